@@ -89,6 +89,9 @@ func (d *Deriver) hold(whole string, before, now *item) {
 	if now == nil {
 		return
 	}
+	if known, ok := d.holder(now.index.Owner); ok {
+		now.index.Owner = known // one copy of the name for all leases of a holder
+	}
 	holder := now.index.Owner
 	d.expiry.held.Set(Holding{holder, whole})
 	if at, _ := RecordOf(holder); at.Path != "" {
@@ -99,12 +102,18 @@ func (d *Deriver) hold(whole string, before, now *item) {
 }
 
 // holds reports whether somebody has a lease.
-func (d *Deriver) holds(holder string) (found bool) {
-	d.expiry.held.Ascend(Holding{Holder: holder}, func(x Holding) bool {
-		found = x.Holder == holder
+func (d *Deriver) holds(holder string) bool {
+	_, found := d.holder(holder)
+	return found
+}
+
+// holder returns the index's own copy of the name of somebody who has a lease.
+func (d *Deriver) holder(name string) (known string, found bool) {
+	d.expiry.held.Ascend(Holding{Holder: name}, func(x Holding) bool {
+		known, found = x.Holder, x.Holder == name
 		return false
 	})
-	return found
+	return known, found
 }
 
 // Holdings yields the leases of all namespaces by their holders, from a place on.
