@@ -23,7 +23,7 @@ workspace() {
 # gotest PATTERN [PACKAGE...] runs tests, of e2e/foundation unless others are named, and ends the script with their verdict. One of them may
 # report the figure and the target; without it, the tests that passed are counted.
 gotest() {
-  local pattern=$1 report passed
+  local pattern=$1 report passed name
   report=$(mktemp)
   shift
   (($#)) || set -- ./e2e/foundation
@@ -32,6 +32,11 @@ gotest() {
     printf 'FAIL\t%s\n' "a test of $pattern failed"
     exit 1
   fi
+  for name in $(grep -oP '\b(Test|Fuzz)\w+(?=[|)$])' <<<"$pattern"); do # go test passes for a name that nothing has
+    grep -q "^=== RUN  *$name" "$report.log" && continue
+    rm "$report" "$report.log"
+    verdict FAIL "there is no test $name" 'each test that the line names runs'
+  done
   passed=$(grep -c '^ *--- PASS' "$report.log")
   [[ -s $report ]] || printf '%s tests and cases pass; target: all' "$passed" >"$report"
   case $(<"$report") in

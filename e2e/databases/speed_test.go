@@ -67,7 +67,7 @@ func TestCredentialSpeed(t *testing.T) {
 	if vault != nil {
 		beside = fmt.Sprintf("Vault 2.0.1 %.0f/s; server CPU %.0f us, %.2f of Vault's", vault.PerSecond, conclave.CPU, conclave.CPU/vault.CPU)
 	}
-	if !harness.Short() && (share < .6 || vault != nil && conclave.CPU > vault.CPU/3) {
+	if share < .6 || vault != nil && conclave.CPU > vault.CPU/3 {
 		missed = "NOT YET\t"
 	}
 	harness.Report(t, ">= 60 % of plain, and a third of the server CPU of Vault",
