@@ -215,25 +215,13 @@ func (s *Store) restFor(at state.Key, d time.Duration) {
 // putOff notes in an intent why its target does not make the change, for lists and for the next
 // leader.
 func (s *Store) putOff(ctx context.Context, at state.Key, cause error) {
-	done, err := s.host.Use()
-	if err != nil {
-		return
-	}
-	defer done()
-	v, err := s.view(at)
-	if err != nil {
-		return
-	}
-	tx := v.Begin(true)
-	r, err := state.Read(tx, at.Path, new(peerv1.IntentRecord))
-	if err != nil || r.Intent == nil {
-		return
-	}
-	r.Failure = fault.From(cause).Msg
-	if state.Write(tx, at.Path, r, 0) == nil {
-		if _, err = s.commit(ctx, tx); err == nil {
-			_ = s.host.Note("jobs/intents", audit.Field{Name: "put_off", Value: r.Ended}) // a log that fails ends the node
-		}
+	var lease string
+	err := s.change(ctx, at, func(tx *state.Tx, r *peerv1.IntentRecord) error {
+		lease, r.Failure = r.Ended, fault.From(cause).Msg
+		return state.Write(tx, at.Path, r, 0)
+	})
+	if err == nil {
+		_ = s.host.Note("jobs/intents", audit.Field{Name: "put_off", Value: lease}) // a log that fails ends the node
 	}
 }
 

@@ -276,40 +276,23 @@ func (s *Store) Note(tx *state.Tx, now time.Time, mountPrefix string, in *peerv1
 	return m.Engine.Settled(call, &engine.Intent{Kind: in.GetKind(), Subject: in.GetSubject(), Data: in.GetData()}, last)
 }
 
-// maxRaces bounds how often a change is computed again, because somebody else was faster to change
-// what it reads.
-const maxRaces = 20
-
 // change commits a change of an intent and what goes with it.
 func (s *Store) change(ctx context.Context, at state.Key, do func(*state.Tx, *peerv1.IntentRecord) error) error {
-	done, err := s.host.Use()
-	if err != nil {
-		return err
-	}
-	defer done()
-	for range maxRaces {
-		v, err := s.view(at)
-		if err != nil {
-			return err
+	_, err := domain.Change(ctx, s.host, func(tx *state.Tx) error {
+		in, open := tx.View.In(at.Namespace)
+		if !open {
+			return errClosed
 		}
-		tx := v.Begin(true)
-		r, err := state.Read(tx, at.Path, new(peerv1.IntentRecord))
-		if err == nil && r.Intent == nil {
-			err = errGone
+		r, err := state.Read(tx.In(in), at.Path, new(peerv1.IntentRecord))
+		if err != nil || r.Intent == nil {
+			return cmp.Or(err, error(errGone))
 		}
-		if err == nil {
-			err = do(tx, r)
-		}
-		if err != nil {
-			return err
-		}
-		verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-		if err != nil || verdict.Committed() {
-			return err
-		}
-	}
-	return domain.ErrMoved
+		return do(tx.In(in), r)
+	})
+	return err
 }
+
+var errClosed = fault.New(fault.Sealed, "the namespace was closed meanwhile")
 
 func (s *Store) commit(ctx context.Context, tx *state.Tx) (revision uint64, err error) {
 	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
@@ -327,7 +310,7 @@ func (s *Store) view(at state.Key) (*state.View, error) {
 	}
 	in, open := v.In(at.Namespace)
 	if !open {
-		return nil, fault.New(fault.Sealed, "the namespace was closed meanwhile")
+		return nil, errClosed
 	}
 	return in, nil
 }

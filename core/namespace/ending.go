@@ -8,6 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -141,45 +142,31 @@ func (s *Store) finish(ctx context.Context, _ uint64) error {
 }
 
 func (s *Store) finishOne(ctx context.Context, above, name string) error {
-	done, err := s.host.Use()
-	if err != nil {
-		return err
-	}
-	defer done()
-	root, err := s.host.View()
-	if err != nil {
-		return err
-	}
-	in, open := root.In(above)
-	if !open {
-		return nil
-	}
-	tx, now := in.Begin(true), s.host.Node().Now()
-	record, err := namespaceOf(tx, name)
-	if err != nil || record.Ending == "" {
-		return err
-	}
-	way := record.Ending
-	if left, err := s.drain(tx, name, record, way, false); err != nil || left != nil {
-		return err
-	}
-	if way == state.Sealing {
-		err = s.close(tx, name, record)
-	} else {
-		var receipt *conclavev1.DestructionReceipt
-		if receipt, err = s.destroy(tx, name, record, now); err == nil {
-			receipt.Ending = &conclavev1.NamespaceEnd{State: "deleted", NamespaceId: record.Id}
-			err = state.Write(tx, receiptsPrefix+name, receipt, now.Add(receiptsFor).Unix())
+	var id, way string
+	ended, err := domain.ChangeIn(ctx, s.host, above, func(tx *state.Tx) error {
+		record, err := namespaceOf(tx, name)
+		if err != nil || record.Ending == "" {
+			return err
 		}
-	}
-	if err != nil {
+		id, way = record.Id, record.Ending
+		if left, err := s.drain(tx, name, record, way, false); err != nil || left != nil {
+			return err
+		}
+		if way == state.Sealing {
+			return s.close(tx, name, record)
+		}
+		now := s.host.Node().Now()
+		receipt, err := s.destroy(tx, name, record, now)
+		if err != nil {
+			return err
+		}
+		receipt.Ending = &conclavev1.NamespaceEnd{State: "deleted", NamespaceId: record.Id}
+		return state.Write(tx, receiptsPrefix+name, receipt, now.Add(receiptsFor).Unix())
+	})
+	if !ended {
 		return err
 	}
-	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	if err != nil || !verdict.Committed() {
-		return err // what has changed meanwhile is found again
-	}
-	return s.host.Note("jobs/namespaces", audit.Field{Name: "namespace_id", Value: record.Id}, audit.Field{Name: "ended", Value: way})
+	return s.host.Note("jobs/namespaces", audit.Field{Name: "namespace_id", Value: id}, audit.Field{Name: "ended", Value: way})
 }
 
 // receiptOf returns the receipt of a namespace that the job has deleted, nil if there is none.

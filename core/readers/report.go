@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -101,34 +102,23 @@ func (s *Store) answer(ctx context.Context, message proto.Message) proto.Message
 	return &peerv1.ReadersReceipt{Stored: true}
 }
 
-var errLater = fault.New(fault.Unavailable, "the disks are full, or too much changes at once")
+var errFull = fault.New(fault.Unavailable, "the disks are full")
 
 // write stores the first sightings in one transaction, and returns how many these are. Those of a
 // secret stand together.
 func (s *Store) write(ctx context.Context, all []*peerv1.ReadersReport_Sighting) (n int, err error) {
-	for range 10 {
-		if ctx.Err() != nil || s.full != nil && s.full() {
-			return 0, errLater
-		}
-		var committed bool
-		if n, committed, err = s.try(ctx, all); err != nil || committed {
-			return n, err
-		}
+	if s.full != nil && s.full() {
+		return 0, errFull
 	}
-	return 0, errLater
+	_, err = domain.Change(ctx, s.host, func(tx *state.Tx) (err error) {
+		n, err = addFirst(tx, all, s.host.Node().Now())
+		return err
+	})
+	return n, err
 }
 
-func (s *Store) try(ctx context.Context, all []*peerv1.ReadersReport_Sighting) (n int, committed bool, err error) {
-	done, err := s.host.Use()
-	if err != nil {
-		return 0, false, err
-	}
-	defer done()
-	root, err := s.host.View()
-	if err != nil {
-		return 0, false, err
-	}
-	tx, now := root.Begin(true), s.host.Node().Now()
+// addFirst buffers as many sightings as a transaction takes, and returns how many.
+func addFirst(tx *state.Tx, all []*peerv1.ReadersReport_Sighting, now time.Time) (n int, err error) {
 	for size := 0; n < len(all) && size < pieceBytes; {
 		first := all[n]
 		same := slices.IndexFunc(all[n:], func(x *peerv1.ReadersReport_Sighting) bool {
@@ -137,21 +127,17 @@ func (s *Store) try(ctx context.Context, all []*peerv1.ReadersReport_Sighting) (
 		if same < 0 {
 			same = len(all) - n
 		}
-		v, open := root.In(first.Namespace)
+		v, open := tx.View.In(first.Namespace)
 		if open && v.RevisionOf(first.Record) != 0 {
 			added, err := addAll(tx.In(v), all[n:n+same], now)
 			if err != nil {
-				return 0, false, err
+				return 0, err
 			}
 			size += added
 		}
 		n += same
 	}
-	if !tx.Changed() {
-		return n, true, nil
-	}
-	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	return n, err == nil && verdict.Committed(), err
+	return n, nil
 }
 
 // addAll buffers what was read of one secret, and returns how many bytes change.

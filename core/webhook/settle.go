@@ -50,34 +50,14 @@ func (s *Store) settle(ctx context.Context, d *delivery) {
 // change commits a change of what belongs to a webhook. It does nothing if the webhook is gone, or
 // its namespace is sealed.
 func (s *Store) change(ctx context.Context, to state.Key, do func(tx *state.Tx, r *peerv1.WebhookRecord) error) error {
-	for range 5 {
-		committed, err := s.try(ctx, to, do)
-		if err != nil || committed {
+	_, err := domain.ChangeIn(ctx, s.host, to.Namespace, func(tx *state.Tx) error {
+		r, err := load(tx, strings.TrimPrefix(to.Path, prefix))
+		if err != nil || r.Webhook == nil {
 			return err
 		}
-	}
-	return domain.ErrMoved
-}
-
-func (s *Store) try(ctx context.Context, to state.Key, do func(tx *state.Tx, r *peerv1.WebhookRecord) error) (committed bool, err error) {
-	committed = true
-	s.open(func(root *state.View) {
-		in, open := root.In(to.Namespace)
-		if !open {
-			return
-		}
-		tx := in.Begin(true)
-		r, failed := load(tx, strings.TrimPrefix(to.Path, prefix))
-		if err = failed; err != nil || r.Webhook == nil {
-			return
-		}
-		if err = do(tx, r); err != nil || !tx.Changed() {
-			return
-		}
-		verdict, failed := s.host.Node().Propose(ctx, tx.Txn())
-		committed, err = verdict.Committed(), failed
+		return do(tx, r)
 	})
-	return committed, err
+	return err
 }
 
 // crowded returns the webhooks for which too many events wait.
