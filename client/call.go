@@ -3,11 +3,14 @@ package client
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
@@ -129,4 +132,21 @@ func (m *node) attempt(ctx context.Context, limit time.Duration, method string, 
 	defer cancel()
 	defer m.link.afterSilence(limit, cancel).stop()
 	return m.conn.Invoke(ctx, method, in, out, options...)
+}
+
+// exchange is Call with messages of the contract. The input may be nil.
+func exchange[Out proto.Message](ctx context.Context, c *Client, verb, path string, in proto.Message, out Out) (Out, error) {
+	var none Out
+	input, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(in)
+	if err != nil {
+		return none, invalid("the request has a text that is not valid UTF-8, or a time that is none")
+	}
+	text, err := c.Call(ctx, verb, path, json.RawMessage(input))
+	if err == nil && len(text) > 0 {
+		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, out)
+	}
+	if err != nil {
+		return none, err
+	}
+	return out, nil
 }

@@ -24,12 +24,7 @@ func readReport(c *cobra.Command) (*conclavev1.RotationReport, error) {
 	if err != nil {
 		return nil, err
 	}
-	output, err := cluster.Call(c.Context(), "read", "sys/rotation/report", nil)
-	if err != nil {
-		return nil, err
-	}
-	r := new(conclavev1.RotationReport)
-	return r, protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(output, r)
+	return cluster.Rotation().Report(c.Context())
 }
 
 func rotationReport() *cobra.Command {
