@@ -90,7 +90,9 @@ func TestSecretsAreRotatedByAge(t *testing.T) {
 type keeper struct {
 	mu       sync.Mutex
 	password string
-	steps    []string
+	// former is the password that the last step finish has named.
+	former string
+	steps  []string
 	// answer is the status for a step; 0 means 200.
 	answer func(step string, attempt int) int
 }
@@ -98,8 +100,8 @@ type keeper struct {
 func (k *keeper) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	var in struct {
-		Step             string
-		Current, Pending struct{ Password string }
+		Step                     string
+		Current, Pending, Former struct{ Password string }
 	}
 	if json.Unmarshal(body, &in) != nil {
 		w.WriteHeader(http.StatusBadRequest)
@@ -116,6 +118,9 @@ func (k *keeper) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if in.Step == "set" {
 		k.password = in.Pending.Password
+	}
+	if in.Step == "finish" {
+		k.former = in.Former.Password
 	}
 	if in.Step == "undo" {
 		k.password = in.Current.Password
@@ -273,6 +278,11 @@ func TestTheFormerValueWaitsForItsReaders(t *testing.T) {
 	work(5*time.Hour, func() error { return heard.says("rotation.stragglers", "legacy") })
 	if err := former(); !fault.Is(err, fault.NotFound) {
 		t.Errorf("the former value after its time: %v", err)
+	}
+	for _, event := range []string{"begun", "promoted", "waiting", "stragglers", "finished"} {
+		if !strings.Contains(s.journal(), "sys/rotation/"+event) {
+			t.Errorf("the audit log lacks the event %s", event)
+		}
 	}
 	if strings.Contains(heard.all(), "billing") {
 		t.Errorf("a program that has the new value is named: %s", heard.all())

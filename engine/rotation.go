@@ -32,8 +32,8 @@ type Rotation struct {
 // Stages replace the value of the secret that Call.Path names. Its readers find the new value as
 // the pending one until it is promoted, and the one before as the previous one.
 type Stages struct {
-	// Current returns the present value and its version.
-	Current func(call *Call) (*conclavev1.Value, uint32, error)
+	// Value returns the value of a version, the present one for 0.
+	Value func(call *Call, version uint32) (*conclavev1.Value, error)
 	// Pending returns the pending value, nil when there is none.
 	Pending func(call *Call) (*conclavev1.Value, error)
 	// Generate returns a new random value in the form of the present one.

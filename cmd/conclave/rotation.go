@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -275,7 +276,7 @@ func rotationNow() *cobra.Command {
 				}
 				return err
 			}
-			state, err := awaitRotation(c, cluster, args[0])
+			state, err := awaitRotation(c, cluster, args[0], input.Compromised)
 			if err != nil {
 				return err
 			}
@@ -287,8 +288,8 @@ func rotationNow() *cobra.Command {
 	return withYes(c)
 }
 
-// awaitRotation waits until the new value is the current one.
-func awaitRotation(c *cobra.Command, cluster *client.Client, path string) (*rotationState, error) {
+// awaitRotation waits until the new value is the current one, and a compromised one has ended.
+func awaitRotation(c *cobra.Command, cluster *client.Client, path string, compromised bool) (*rotationState, error) {
 	busy.start("waiting for the new value")
 	limit, _ := c.Flags().GetDuration("timeout")
 	for end := time.Now().Add(limit); ; time.Sleep(200 * time.Millisecond) {
@@ -299,9 +300,11 @@ func awaitRotation(c *cobra.Command, cluster *client.Client, path string) (*rota
 			return nil, err
 		}
 		switch s := &out.State; {
+		case s.Failure != "" && s.Step != "" && s.Step != "undo":
+			return nil, fmt.Errorf("the step %s has failed and will be repeated: %s; `conclave rotation why %s` shows how it goes on", s.Step, s.Failure, printable(path))
 		case s.Failure != "":
 			return nil, fmt.Errorf("the rotation has failed: %s; the present value stays", s.Failure)
-		case s.Step == "" || s.Step == "grace":
+		case s.Step == "" || s.Step == "grace" && !compromised:
 			return s, nil
 		case time.Now().After(end):
 			return nil, fmt.Errorf("the rotation goes on, its step is %s; `conclave rotation why %s` tells of it", s.Step, printable(path))
@@ -359,15 +362,25 @@ That counts once somebody else has approved it, and until it expires. It stays o
 }
 
 func rotationApprove() *cobra.Command {
-	return &cobra.Command{
+	return withYes(&cobra.Command{
 		Use: "approve PATH", Short: "Approve the exception that somebody else has asked for", Args: positional("PATH"),
 		Example: "  conclave rotation approve secret/app/legacy",
 		RunE: func(c *cobra.Command, args []string) error {
-			var out rotationException
-			if err := rotationCall(c, "write", "approve", args[0], nil, &out); err != nil {
+			var why struct{ State rotationState }
+			if err := rotationCall(c, "read", "why", args[0], nil, &why); err != nil {
 				return err
 			}
-			return show(c, out, linef("The exception counts %s.", out.String()))
+			e := why.State.Exception
+			if e == nil {
+				return errors.New("nobody has asked for an exception for this secret")
+			}
+			if err := confirm(c, "%s will not be rotated %s.", printable(args[0]), e); err != nil {
+				return err
+			}
+			if err := rotationCall(c, "write", "approve", args[0], map[string]any{"reason": e.Reason, "expires": e.Expires}, e); err != nil {
+				return err
+			}
+			return show(c, e, linef("The exception counts %s.", e))
 		},
-	}
+	})
 }

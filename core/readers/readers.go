@@ -28,8 +28,8 @@ import (
 const Prefix = "core/readers/"
 
 const (
-	// most is how many readers of a secret are kept, and silent how long one is that reads no more.
-	most   = 100
+	// Most is how many readers of a secret are kept, and silent how long one is that reads no more.
+	Most   = 100
 	silent = 90 * 24 * time.Hour
 	// again is how old the time of a reader's last read may be: one that reads the same version for
 	// ever costs a write so often.
@@ -150,9 +150,9 @@ func tidy(r *peerv1.ReadersRecord, newest int64, now time.Time) {
 		return int64(x.Version) > newest || now.Unix()-x.Last >= int64(silent/time.Second)
 	})
 	slices.SortStableFunc(r.Readers, func(a, b *peerv1.Reader) int { return cmp.Compare(b.Last, a.Last) })
-	if n := len(r.Readers); n > most {
-		r.Forgotten += uint64(n - most)
-		r.Readers = r.Readers[:most]
+	if n := len(r.Readers); n > Most {
+		r.Forgotten += uint64(n - Most)
+		r.Readers = r.Readers[:Most]
 	}
 }
 

@@ -112,18 +112,18 @@ func TestMemoryIsBounded(t *testing.T) {
 
 func TestRecordsAreBounded(t *testing.T) {
 	r := new(peerv1.ReadersRecord)
-	for i := range most + 20 {
+	for i := range Most + 20 {
 		if !add(r, &peerv1.Reader{Id: fmt.Sprint(i), Last: start.Unix() + int64(i), Version: 1}) {
 			t.Fatal("a new reader is not worth a write")
 		}
 	}
 	tidy(r, 1, start)
-	if len(r.Readers) != most || r.Forgotten != 20 || r.Readers[0].Id != fmt.Sprint(most+19) {
+	if len(r.Readers) != Most || r.Forgotten != 20 || r.Readers[0].Id != fmt.Sprint(Most+19) {
 		t.Errorf("%d readers are kept and %d counted; the last is %s", len(r.Readers), r.Forgotten, r.Readers[0].Id)
 	}
 	tidy(r, 1, start.Add(silent+50*time.Second))
-	if len(r.Readers) != most-31 {
-		t.Errorf("%d readers have read within the time, not %d", len(r.Readers), most-31)
+	if len(r.Readers) != Most-31 {
+		t.Errorf("%d readers have read within the time, not %d", len(r.Readers), Most-31)
 	}
 	if tidy(r, 0, start); len(r.Readers) > 0 {
 		t.Errorf("%d readers have read a version that the secret never had", len(r.Readers))

@@ -59,7 +59,15 @@ func (s *Store) prepare(at place) (*order, error) {
 		return nil, nil
 	}
 	defer done()
-	t, err := s.open(at, false)
+	root, err := s.host.View()
+	if err != nil {
+		return nil, nil
+	}
+	v, open := root.In(at.namespace)
+	if !open {
+		return nil, nil
+	}
+	t, err := s.open(v.Begin(false), at)
 	if t == nil || err != nil {
 		return nil, err
 	}
@@ -111,7 +119,7 @@ func (t *turn) generate() (*conclavev1.Value, error) {
 // ask writes the request for the service.
 func (t *turn) ask(o *order) error {
 	stages, call := t.mount.Engine.Rotation.Stages, t.call()
-	current, _, err := stages.Current(call)
+	current, err := stages.Value(call, 0)
 	if err != nil && !t.index.Gone {
 		return err
 	}
@@ -126,7 +134,11 @@ func (t *turn) ask(o *order) error {
 	case stepCreate:
 		r.Pending, o.failure = textOf(o.value), nil // the service may make one where nobody else can
 	case stepGrace:
-		r.Step = "finish"
+		former, err := stages.Value(call, t.r.Former)
+		if err != nil && !isRefusal(err) { // somebody may have deleted it
+			return err
+		}
+		r.Step, r.Former = "finish", textOf(former)
 	default:
 		pending, err := stages.Pending(call)
 		if err != nil {
@@ -205,8 +217,8 @@ func (t *turn) waits() (bool, error) {
 	if t.now.Unix() >= t.r.Until {
 		return false, nil
 	}
-	late, anybody, err := t.behind(t.secret, t.r.Version)
-	return !anybody || len(late) > 0, err
+	late, complete, err := t.behind(t.secret, t.r.Version)
+	return !complete || len(late) > 0, err
 }
 
 // glance looks again later whether the former value can end, ever more rarely. Once half of its
@@ -216,7 +228,7 @@ func (t *turn) glance() error {
 		return t.settled()
 	}
 	until := time.Unix(t.r.Until, 0)
-	late, anybody, err := t.behind(t.secret, t.r.Version)
+	late, complete, err := t.behind(t.secret, t.r.Version)
 	if err != nil {
 		return err
 	}
@@ -228,7 +240,7 @@ func (t *turn) glance() error {
 		}
 	}
 	left := until.Sub(t.now)
-	if !anybody {
+	if !complete && len(late) == 0 {
 		return t.plan(until)
 	}
 	return t.plan(t.now.Add(min(max(glances, (graceOf(t.r.Policy)-left)/20), left)))

@@ -44,27 +44,29 @@ type rule struct {
 	folder   string
 	below    bool
 	schedule *schedule.Schedule
+	// broken is why a stored policy cannot be followed, such as a time zone that this node lacks.
+	broken error
 }
 
-func newRule(p *conclavev1.RotationPolicy) (*rule, error) {
+func newRule(p *conclavev1.RotationPolicy) *rule {
 	r := &rule{RotationPolicy: p}
 	if r.folder, r.below = strings.CutSuffix(p.Path, "*"); p.Path == "" {
 		r.below = true
 	}
 	if p.Class != "" {
-		var err error
-		if r.class, err = engine.ClassNamed(p.Class); err != nil {
-			return nil, err
+		if r.class, r.broken = engine.ClassNamed(p.Class); r.broken != nil {
+			r.class = -1 // no secret has it
+			return r
 		}
 	}
 	if p.Schedule != "" {
-		var err error
-		if r.schedule, err = schedule.Parse(p.Schedule); err != nil {
-			return nil, err
-		}
+		r.schedule, r.broken = schedule.Parse(p.Schedule)
 	}
-	return r, nil
+	return r
 }
+
+// rotates reports whether there is a rule, and it says what makes new values.
+func (r *rule) rotates() bool { return r != nil && r.Rotator != "" }
 
 // selects reports whether the policy is for a secret.
 func (r *rule) selects(path string, x *engine.Index) bool {
@@ -116,11 +118,7 @@ func loadRules(tx *state.Tx) (all rules, err error) {
 		if err != nil {
 			return nil, err
 		}
-		r, err := newRule(p)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, r)
+		all = append(all, newRule(p))
 	}
 	slices.SortFunc(all, (*rule).compare)
 	return all, nil
@@ -164,7 +162,7 @@ func (r *rule) due(written time.Time, expires int64) (at time.Time) {
 // time.
 func (r *rule) begins(written, due, now time.Time) bool {
 	switch {
-	case due.IsZero():
+	case due.IsZero() || r.broken != nil:
 		return false
 	case r.schedule == nil:
 		return !now.Before(due)
@@ -203,7 +201,7 @@ func checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 			return fault.New(fault.Invalid, `in the path of a rotation policy "*" stands only at the end, behind a slash`)
 		}
 	}
-	if _, err := newRule(p); err != nil {
+	if err := newRule(p).broken; err != nil {
 		return err
 	}
 	for _, n := range append([]uint64{p.MaxAge, p.RenewBefore, p.Window, p.Grace}, p.Alerts...) {
@@ -232,7 +230,7 @@ func checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 	return nil
 }
 
-var errNoPolicy = fault.New(fault.NotFound, "there is no such rotation policy; 'conclave rotation policy list' shows what there is")
+var errNoPolicy = fault.New(fault.NotFound, "there is no such rotation policy; 'conclave rotation policy' shows what there is")
 
 func readPolicy(_ context.Context, call *engine.Call, _ *conclavev1.RotationRequest) (*conclavev1.RotationPolicy, error) {
 	p, err := state.Read(state.Whole(call.Tx), policiesPrefix+call.Path, new(conclavev1.RotationPolicy))

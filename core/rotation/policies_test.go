@@ -1,10 +1,14 @@
 package rotation
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // A password keeps the expiry that a person has given it when it is rotated. So from the first
@@ -23,5 +27,43 @@ func TestRenewalsComeToAnEnd(t *testing.T) {
 	}
 	if n == 100 {
 		t.Error("there is always another renewal")
+	}
+}
+
+// The survey does not look at a secret until the time that quietUntil names.
+func TestNothingChangesWhileASecretIsQuiet(t *testing.T) {
+	written := time.Unix(1_700_000_000, 0)
+	for _, r := range []*rule{
+		nil,
+		newRule(&conclavev1.RotationPolicy{MaxAge: 40 * 86400}),
+		newRule(&conclavev1.RotationPolicy{RenewBefore: 20 * 86400, Rotator: byGenerate}),
+		newRule(&conclavev1.RotationPolicy{MaxAge: 40 * 86400, Rotator: byGenerate, Schedule: "0 3 * * SAT"}),
+	} {
+		for _, record := range []*peerv1.RotationRecord{
+			{},
+			{Next: written.Add(43 * day).Unix()},
+			{Exception: &conclavev1.RotationException{ApprovedBy: "second", Expires: stamp(written.Add(45 * day))}},
+		} {
+			x := &secret{rule: r, r: record, written: written, index: &engine.Index{Expires: written.Add(55 * day).Unix()}}
+			said, until := "", int64(0)
+			for x.now = written; x.now.Before(written.Add(60 * day)); x.now = x.now.Add(30 * time.Minute) {
+				says := fmt.Sprint(x.notes(), x.warnings(), x.begins())
+				if x.now.Unix() < until && says != said {
+					t.Fatalf("after %v: %s, and before %s", x.now.Sub(written), says, said)
+				}
+				if said, until = says, x.quietUntil(); x.begins() {
+					until = 0
+				}
+			}
+		}
+	}
+}
+
+// A stored policy that did not parse stopped all rotations of its namespace, and no report said so.
+func TestABrokenPolicyIsReported(t *testing.T) {
+	r := newRule(&conclavev1.RotationPolicy{Name: "old", MaxAge: 1, Rotator: byGenerate, Schedule: "CRON_TZ=No/Where 0 3 * * *"})
+	x := &secret{rule: r, index: new(engine.Index), written: time.Unix(1, 0), now: time.Unix(100, 0)}
+	if x.begins() || !strings.Contains(x.failure(), "the policy old") {
+		t.Errorf("it begins: %v; its failure is %q", x.begins(), x.failure())
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -46,8 +47,12 @@ func (s *Store) proceed(ctx context.Context, _ uint64) error {
 	}
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	for sleep.For(ctx, steps) {
-		for _, p := range s.planned(free) {
+	for pause := steps; sleep.For(ctx, pause); {
+		due := s.planned(free)
+		if pause = steps; len(due) >= maxSteps { // more are waiting
+			pause = steps / 20
+		}
+		for _, p := range due {
 			if !take(p.place) {
 				continue
 			}
@@ -146,39 +151,26 @@ func (o *order) isOf(t *turn) bool {
 // secret that is only deleted can come back, and its target may have the new value, so that
 // rotation goes on then.
 func (s *Store) drop(ctx context.Context, p plan) error {
-	done, err := s.host.Use()
-	if err != nil {
-		return nil
-	}
-	defer done()
-	root, err := s.host.View()
-	if err != nil {
-		return nil
-	}
-	v, open := root.In(p.namespace)
-	if !open {
-		return nil
-	}
-	tx, name := v.Begin(true), p.mount+p.name
-	tx.Guard(name)
-	tx.Guard(mount.TablePath)
-	r, err := state.Read(tx, statesPrefix+name, new(peerv1.RotationRecord))
-	if err != nil {
-		return err
-	}
-	engine.Unplan(tx.Below(plansPrefix), p.at, name)
-	switch {
-	case v.RevisionOf(name) == 0 || !s.mounts.Has(v, p.mount):
-		tx.Delete(statesPrefix + name)
-	case r.Id != "" && r.Next == p.at.Unix():
-		next := s.host.Node().Now().Add(longest)
-		r.Next = next.Unix()
-		engine.Plan(tx.Below(plansPrefix), next, name)
-		if err := state.Write(tx, statesPrefix+name, r, 0); err != nil {
+	_, err := domain.ChangeIn(ctx, s.host, p.namespace, func(tx *state.Tx) error {
+		name := p.mount + p.name
+		tx.Guard(name)
+		tx.Guard(mount.TablePath)
+		r, err := state.Read(tx, statesPrefix+name, new(peerv1.RotationRecord))
+		if err != nil {
 			return err
 		}
-	}
-	_, err = s.host.Node().Propose(ctx, tx.Txn())
+		engine.Unplan(tx.Below(plansPrefix), p.at, name)
+		switch {
+		case tx.View.RevisionOf(name) == 0 || !s.mounts.Has(tx.View, p.mount):
+			tx.Delete(statesPrefix + name)
+		case r.Id != "" && r.Next == p.at.Unix():
+			next := s.host.Node().Now().Add(longest)
+			r.Next = next.Unix()
+			engine.Plan(tx.Below(plansPrefix), next, name)
+			return state.Write(tx, statesPrefix+name, r, 0)
+		}
+		return nil
+	})
 	return err
 }
 
@@ -211,6 +203,7 @@ func (s *Store) start(ctx context.Context, at place, o *order) error {
 			return nil
 		}
 		if earlier, busy := err.(*intent.Pending); busy { // that gives it a new value, too
+			t.r.Again = t.r.Compromised // readers have seen that one as pending
 			return t.await(earlier.At.Path)
 		}
 		return t.stumble(err)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -114,12 +115,14 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	}
 	say := func(text string) { out.Advice = append(out.Advice, text) }
 	switch {
-	case x.rule == nil || x.rule.Rotator == "":
-		say("No policy says what makes the new value: people have to rotate this secret. 'conclave rotation policy write' can name a rotator.")
+	case !x.rule.rotates():
+		say("No policy says what makes the new value: people have to rotate this secret. 'conclave rotation policy --help' shows how to name a rotator.")
 	case x.mount.Engine.Rotation.Stages == nil:
 		say("The target knows one password only, so the former one ends at once. With a pair of accounts that alternate (alternate_username), the one before goes on until the next rotation.")
 	case compromised:
 		say("The former value ends at once, without grace.")
+	case len(known) >= readers.Most:
+		say("There may be more readers than are listed. The former value stays readable until " + graceText(x.rule) + " after the rotation.")
 	case programs == 0:
 		say("No program is known to have read the secret lately. The former value stays readable until " + graceText(x.rule) + " after the rotation.")
 	default:
@@ -135,8 +138,8 @@ func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 	if err != nil {
 		return nil, err
 	}
-	if t.rule == nil || t.rule.Rotator == "" {
-		return nil, fault.New(fault.Precondition, "no rotation policy says what makes the new value of this secret: write one with a rotator, 'conclave rotation policy write --help' shows how; or write the new value yourself")
+	if !t.rule.rotates() {
+		return nil, fault.New(fault.Precondition, "no rotation policy says what makes the new value of this secret: write one with a rotator, 'conclave rotation policy --help' shows how; or write the new value yourself")
 	}
 	if in.DryRun {
 		return s.impactOf(t.secret, in.Compromised)
@@ -195,7 +198,9 @@ func (s *Store) except(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 
 var errNoException = fault.New(fault.NotFound, "nobody has asked for an exception for this secret")
 
-func (s *Store) approve(ctx context.Context, call *engine.Call, _ *conclavev1.RotationRequest) (*conclavev1.RotationException, error) {
+// approve takes the reason and the end that the approver has seen, if they are given: the requester
+// can change both until then.
+func (s *Store) approve(ctx context.Context, call *engine.Call, seen *conclavev1.RotationException) (*conclavev1.RotationException, error) {
 	x, err := s.find(state.Whole(call.Tx), call.Now, call.Path)
 	if err != nil {
 		return nil, err
@@ -208,6 +213,8 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, _ *conclavev1.Ro
 		return nil, errNoException
 	case !e.Expires.AsTime().After(call.Now):
 		return nil, fault.New(fault.Precondition, "the exception has expired; ask for a new one")
+	case seen.Reason != "" && seen.Reason != e.Reason, seen.Expires != nil && !proto.Equal(seen.Expires, e.Expires):
+		return nil, fault.New(fault.Precondition, "the exception has another reason or end now; look at it again with 'conclave rotation why %s'", x.path)
 	case samePerson(e.RequestedBy, by):
 		return nil, fault.New(fault.Denied, "permission denied: somebody else than who asked for the exception has to approve it")
 	}

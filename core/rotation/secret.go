@@ -133,6 +133,9 @@ func (x *secret) judged(capability policy.Capability) string {
 // failure is why the last rotation has failed, as long as the secret has the value that it was to
 // replace.
 func (x *secret) failure() string {
+	if x.rule != nil && x.rule.broken != nil {
+		return "the policy " + x.rule.Name + " has to be written again: " + fault.From(x.rule.broken).Msg
+	}
 	if x.r.GetId() == "" && x.r.GetFormer() != x.index.Version {
 		return ""
 	}
@@ -156,7 +159,7 @@ func (x *secret) isPaused() bool { return x.r.GetPaused() || x.rule != nil && x.
 
 func (x *secret) isOverdue() bool {
 	due := x.due()
-	if x.rule != nil && x.rule.Rotator != "" {
+	if x.rule.rotates() {
 		due = due.Add(lateness)
 	}
 	return !x.due().IsZero() && !x.now.Before(due) && !x.isExempt()
@@ -206,7 +209,7 @@ func (w *warning) mark() string {
 // warnings are those that are due now and were not given. Of the warnings about one time that is
 // the last one.
 func (x *secret) warnings() (all []warning) {
-	if x.rule == nil || x.index.Gone {
+	if x.index.Gone {
 		return nil
 	}
 	add := func(event string, about time.Time, before time.Duration) {

@@ -45,7 +45,6 @@ const (
 	glances = time.Minute
 	// A step that has failed is tried again after a time that grows from shortest to longest.
 	shortest, longest = 10 * time.Second, time.Hour
-	maxRaces          = 20
 )
 
 // turn is a look at a secret whose rotation goes on, in a transaction of its own.
@@ -63,18 +62,12 @@ type event struct {
 
 func (s *Store) warn(what string, err error) { s.host.Logger().Warn(what, "cause", fault.Detail(err)) }
 
-// open returns a turn, nil if the secret is gone or its namespace is not open.
-func (s *Store) open(at place, writes bool) (*turn, error) {
-	root, err := s.host.View()
-	if err != nil || hold.Of(root) != nil {
+// open returns a turn, nil while the cluster is held.
+func (s *Store) open(tx *state.Tx, at place) (*turn, error) {
+	if hold.Of(tx.View) != nil {
 		return nil, nil
 	}
-	v, open := root.In(at.namespace)
-	if !open {
-		return nil, nil
-	}
-	tx := v.Begin(writes)
-	x, err := s.find(tx, s.host.Node().Now(), s.mounts.PathOf(v, at.mount)+"/"+at.name)
+	x, err := s.find(tx, s.host.Node().Now(), s.mounts.PathOf(tx.View, at.mount)+"/"+at.name)
 	if err != nil {
 		return nil, err
 	}
@@ -83,31 +76,17 @@ func (s *Store) open(at place, writes bool) (*turn, error) {
 
 // change commits what do changes of a secret and its rotation.
 func (s *Store) change(ctx context.Context, at place, do func(*turn) error) error {
-	for range maxRaces {
-		done, err := s.host.Use()
-		if err != nil {
-			return nil
-		}
-		t, err := s.open(at, true)
-		if t == nil || err != nil {
-			done()
+	var t *turn
+	committed, err := domain.ChangeIn(ctx, s.host, at.namespace, func(tx *state.Tx) (err error) {
+		if t, err = s.open(tx, at); t == nil {
 			return err
 		}
-		if err = do(t); err != nil || !t.tx.Changed() {
-			done()
-			return err
-		}
-		txn := t.tx.Txn()
-		done()
-		verdict, err := s.host.Node().Propose(ctx, txn)
-		if err != nil {
-			return err
-		}
-		if verdict.Committed() {
-			return t.note()
-		}
+		return do(t)
+	})
+	if !committed {
+		return err
 	}
-	return domain.ErrMoved
+	return t.note()
 }
 
 func (t *turn) note() error {
@@ -164,7 +143,10 @@ func (t *turn) keep() error {
 func (t *turn) heed() error {
 	all := t.warnings()
 	for _, w := range all {
-		more := map[string]any{"policy": t.rule.Name, "time": w.about.UTC().Format(time.RFC3339)}
+		more := map[string]any{"time": w.about.UTC().Format(time.RFC3339)}
+		if t.rule != nil {
+			more["policy"] = t.rule.Name
+		}
 		if err := t.tell(w.event, more); err != nil {
 			return err
 		}
@@ -186,6 +168,9 @@ func (t *turn) warned(w *warning) {
 
 // begin starts a rotation by the policy as it is now.
 func (t *turn) begin(compromised bool) error {
+	if t.r.Id != "" && compromised {
+		return t.hurry()
+	}
 	if t.r.Id != "" {
 		return fault.New(fault.Precondition, "a rotation of this secret is under way; 'conclave rotation why %s' shows its step", t.path)
 	}
@@ -198,12 +183,24 @@ func (t *turn) begin(compromised bool) error {
 	return t.plan(t.now)
 }
 
+// hurry lets the rotation that is under way end without grace, and has another one follow it.
+func (t *turn) hurry() error {
+	t.r.Compromised, t.r.Again = true, true
+	if t.r.Step == stepGrace {
+		t.r.Until = t.now.Unix()
+	}
+	return t.plan(t.now)
+}
+
 // end forgets a rotation. Why says that it has failed; then the next one waits, the longer the more
 // have failed.
 func (t *turn) end(why string) error {
 	t.unplan()
 	before := t.r
 	t.r = &peerv1.RotationRecord{Paused: before.Paused, Exception: before.Exception, Warned: before.Warned, Failure: why}
+	if before.Again && t.rule.rotates() {
+		return t.begin(true)
+	}
 	if why != "" {
 		t.r.Former, t.r.Failures = before.Former, before.Failures+1
 		t.r.Next = t.now.Add(pauseAfter(t.r.Failures)).Unix()
@@ -318,19 +315,20 @@ func (t *turn) promote() error {
 }
 
 // behind are the programs that have read the secret and do not have a version yet. People are not
-// waited for.
-func (s *Store) behind(x *secret, version uint32) (all []readers.Reader, anybody bool, err error) {
+// waited for. Complete says that there are no others: of too many readers the silent ones are
+// forgotten first, and without any reader nobody knows how the value has reached its users.
+func (s *Store) behind(x *secret, version uint32) (all []readers.Reader, complete bool, err error) {
 	known, err := s.readers.Of(x.tx.View, x.mount.Prefix, x.name)
 	for _, r := range known {
 		if r.Kind == readers.Person {
 			continue
 		}
-		anybody = true
+		complete = len(known) < readers.Most
 		if r.Version < version {
 			all = append(all, r)
 		}
 	}
-	return all, anybody, err
+	return all, complete, err
 }
 
 func namesOf(all []readers.Reader) string {

@@ -2,9 +2,11 @@ package rotation
 
 import (
 	"context"
+	"maps"
+	"math"
 	"time"
 
-	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -22,29 +24,42 @@ const (
 // place is a secret, wherever its mount is.
 type place struct{ namespace, mount, name string }
 
-// known is what a survey has read of a secret. That counts until the records change, and then the
-// state has other indices for them: so nothing is opened twice. Engines that rotate by themselves
-// have few secrets, and are asked each time.
-type known struct {
+// finding is what a survey has found out about a secret. It holds while the records are the same,
+// which the state has the same indices for, and until the next time that matters for the secret.
+type finding struct {
 	index, stated *engine.Index
-	written       time.Time
-	r             *peerv1.RotationRecord
-	seen          uint64
+	until         int64
+	round         uint64
+	notes         []string
+	// wanted says that a rotation is to begin, or a warning to be given.
+	wanted bool
 }
 
-// survey remembers what the leader knows of secrets under policies.
+// shelf has the findings on the secrets of a mount, by their names.
+type shelf map[string]*finding
+
+// shelfKey names a mount and all else that its findings depend on.
+type shelfKey struct {
+	namespace, prefix, path string
+	// policies is how many there are, and newest the revision of the one that was written last.
+	policies int
+	newest   uint64
+}
+
+// survey remembers what the leader knows of secrets that have a policy or expire.
 type survey struct {
 	*Store
-	known map[place]*known
-	round uint64
+	shelves map[shelfKey]shelf
+	round   uint64
+	now     time.Time
 }
 
 // follow begins the rotations that policies demand, and warns of what they say is late.
 func (s *Store) follow(ctx context.Context, _ uint64) error {
-	f := &survey{Store: s, known: map[place]*known{}}
+	f := &survey{Store: s}
 	defer s.count(nil)
 	for pause := time.Duration(0); sleep.For(ctx, pause); pause = surveys {
-		wanted, counts := f.look()
+		wanted, counts := f.look(ctx)
 		s.count(counts)
 		for _, at := range wanted {
 			if ctx.Err() != nil {
@@ -65,96 +80,134 @@ func (s *Store) count(counts map[string]int) {
 }
 
 // look finds the secrets of which something is to be done, and counts what is to be said of all.
-func (f *survey) look() (wanted []place, counts map[string]int) {
-	done, err := f.host.Use()
+// The keys are in use for one secret at a time.
+func (f *survey) look(ctx context.Context) (wanted []place, counts map[string]int) {
+	before, now := f.shelves, f.host.Node().Now()
+	if now.Before(f.now) { // the time was set back
+		before = nil
+	}
+	f.round, f.now, f.shelves, counts = f.round+1, now, map[shelfKey]shelf{}, map[string]int{}
+	root, err := f.host.View()
 	if err != nil {
 		return nil, nil
 	}
-	defer done()
-	v, err := f.host.View()
-	if err != nil || hold.Of(v) != nil {
-		return nil, nil
-	}
-	f.round++
-	now, counts := f.host.Node().Now(), map[string]int{}
-	for in := range v.Namespaces() {
-		all, err := loadRules(in.Begin(false))
-		if err != nil {
-			f.warn("the rotation policies of a namespace cannot be read", err)
+	for in := range root.Namespaces() {
+		all, mounts := f.settings(in)
+		key, limit := shelfKey{namespace: in.Namespace(), policies: len(all)}, len(wanted)+atLook
+		for _, r := range all {
+			key.newest = max(key.newest, in.RevisionOf(policiesPrefix+r.Name))
 		}
-		table, err := f.mounts.Table(in)
-		if err != nil || len(all) == 0 {
-			continue
-		}
-		before := len(wanted)
-		for path, m := range table.ByPath {
+		for path, m := range mounts {
 			if m.Engine.Rotation == nil {
 				continue
 			}
-			for x := range f.under(in, all, path, m, now) {
-				for _, note := range x.notes() {
+			key.prefix, key.path = m.Prefix, path
+			if f.shelves[key] = before[key]; before[key] == nil {
+				f.shelves[key] = shelf{}
+			}
+			f.walk(ctx, in, all, m, key, func(name string, found *finding) {
+				for _, note := range found.notes {
 					counts[note]++
 				}
-				if len(wanted)-before < atLook && (x.begins() || len(x.warnings()) > 0) {
-					wanted = append(wanted, place{in.Namespace(), m.Prefix, x.name})
+				if found.wanted && len(wanted) < limit {
+					wanted = append(wanted, place{in.Namespace(), m.Prefix, name})
 				}
-			}
-		}
-	}
-	for at, k := range f.known {
-		if k.seen != f.round {
-			delete(f.known, at)
+			})
 		}
 	}
 	return wanted, counts
 }
 
-// under yields the secrets of a mount that a policy selects. What is yielded is used at once.
-func (f *survey) under(in *state.View, all rules, path string, m *mount.Mount, now time.Time) func(yield func(*secret) bool) {
-	return func(yield func(*secret) bool) {
-		tx := in.Begin(false)
-		x := &secret{tx: tx, mount: m, now: now}
-		for name, index := range m.Engine.Rotation.Secrets(tx.Below(m.Prefix)) {
-			x.path, x.name, x.index = path+"/"+name, name, index
-			if x.rule = all.of(x.path, index); x.rule == nil {
-				continue
-			}
-			k, err := f.read(x)
-			if err != nil {
-				f.warn("a secret cannot be read, so nobody knows when it is due", err)
-				continue
-			}
-			if x.written, x.r = k.written, k.r; !yield(x) {
+// settings are the policies and mounts of a namespace, none while the cluster is held.
+func (f *survey) settings(in *state.View) (all rules, mounts map[string]*mount.Mount) {
+	err := domain.Read(f.host, func(root *state.View) error {
+		table, err := f.mounts.Table(in)
+		if err != nil || hold.Of(root) != nil {
+			return err
+		}
+		if all, err = loadRules(in.Begin(false)); err == nil {
+			mounts = table.ByPath
+		}
+		return err
+	})
+	if err != nil && err != state.ErrSealed {
+		f.warn("the rotation policies of a namespace cannot be read", err)
+	}
+	return all, mounts
+}
+
+// walk visits the findings on the secrets of a mount. Engines that rotate by themselves have few
+// secrets, and are asked each time.
+func (f *survey) walk(ctx context.Context, in *state.View, all rules, m *mount.Mount, key shelfKey, visit func(string, *finding)) {
+	known, tx, seen, now := f.shelves[key], in.Begin(false), 0, f.now.Unix()
+	stated := maps.Collect(tx.Below(statesPrefix+m.Prefix).Scan("", ""))
+	for name, index := range m.Engine.Rotation.Secrets(tx.Below(m.Prefix)) {
+		if len(all) == 0 && index.Expires == 0 {
+			continue
+		}
+		found := known[name]
+		if found == nil || found.index != index || found.stated != stated[name] || now >= found.until || m.Engine.Rotation.Begin != nil {
+			x := &secret{tx: tx, mount: m, path: key.path + "/" + name, name: name, index: index, now: f.now}
+			found = &finding{index: index, stated: stated[name], until: math.MaxInt64}
+			err := domain.Read(f.host, func(*state.View) error { return found.examine(x, all) })
+			if err == state.ErrSealed || ctx.Err() != nil {
 				return
 			}
+			if err != nil {
+				f.warn("a secret cannot be read, so nobody knows when it is due", err)
+			}
+			known[name] = found
 		}
+		seen, found.round = seen+1, f.round
+		visit(name, found)
+	}
+	if seen < len(known) {
+		maps.DeleteFunc(known, func(_ string, found *finding) bool { return found.round != f.round })
 	}
 }
 
-func (f *survey) read(x *secret) (*known, error) {
-	at := place{x.tx.View.Namespace(), x.mount.Prefix, x.name}
-	stated := x.tx.View.Index(x.record())
-	k := f.known[at]
-	if own := x.mount.Engine.Rotation.Begin != nil; k == nil || own || k.index != x.index || k.stated != stated {
-		written, err := x.mount.Engine.Rotation.Written(x.tx.Below(x.mount.Prefix), x.name)
-		if err != nil {
-			return nil, err
-		}
-		k = &known{index: x.index, stated: stated, written: written}
-		if stated != nil {
-			if err = x.load(); err != nil {
-				return nil, err
-			}
-			k.r = x.r
-		}
-		f.known[at] = k
+func (f *finding) examine(x *secret, all rules) (err error) {
+	if x.rule = all.of(x.path, x.index); x.rule == nil && x.index.Expires == 0 {
+		return nil
 	}
-	k.seen = f.round
-	return k, nil
+	if x.written, err = x.mount.Engine.Rotation.Written(x.tx.Below(x.mount.Prefix), x.name); err != nil {
+		return err
+	}
+	if err = x.load(); err != nil {
+		return err
+	}
+	f.notes, f.wanted, f.until = x.notes(), x.begins() || len(x.warnings()) > 0, x.quietUntil()
+	if f.wanted { // its window may close
+		f.until = 0
+	}
+	return nil
+}
+
+// quietUntil is the next moment at which time alone can change what is to be said or done of a
+// secret, in Unix seconds.
+func (x *secret) quietUntil() int64 {
+	due := x.due()
+	moments := []time.Time{due.Add(lateness), time.Unix(x.r.Next, 0), x.r.Exception.GetExpires().AsTime()}
+	for _, about := range []time.Time{due, time.Unix(x.index.Expires, 0)} {
+		moments = append(moments, about)
+		for _, before := range x.rule.alerts(about.Sub(x.written)) {
+			moments = append(moments, about.Add(-before))
+		}
+	}
+	if x.rule != nil && x.rule.schedule != nil {
+		moments = append(moments, x.rule.schedule.Next(x.now))
+	}
+	until := int64(math.MaxInt64)
+	for _, at := range moments {
+		if at.After(x.now) {
+			until = min(until, at.Unix())
+		}
+	}
+	return until
 }
 
 // begins reports whether the policy wants a rotation to begin now.
 func (x *secret) begins() bool {
-	return x.rule != nil && x.rule.Rotator != "" && !x.index.Gone && x.r.GetId() == "" && !x.isPaused() && !x.isExempt() && x.r.GetNext() <= x.now.Unix() &&
+	return x.rule.rotates() && !x.index.Gone && x.r.GetId() == "" && !x.isPaused() && !x.isExempt() && x.r.GetNext() <= x.now.Unix() &&
 		x.rule.begins(x.written, x.due(), x.now)
 }

@@ -18,12 +18,13 @@ const (
 	pieceBytes   = 1 << 20
 )
 
-// rights are the records by which callers are served, besides auth methods, and the webhooks that
-// the cluster calls. Everything else below core/ ends with the old cluster: its certificates,
-// members and keys, tokens and what depends on them (leases, wrapped answers, cubbyholes,
-// lockouts).
+// rights are the records by which callers are served, besides auth methods, the webhooks that the
+// cluster calls, and how it rotates. Everything else below core/ ends with the old cluster: its
+// certificates, members and keys, tokens and what depends on them (leases, wrapped answers,
+// cubbyholes, lockouts).
 var rights = [...]string{
 	"core/policies/", "core/passwords/", "core/roles/", "core/quotas", "core/webhooks/",
+	"core/rotation-policies/", "core/rotations/", "core/rotation-plans/",
 	"core/entities/", "core/entity-names/", "core/merged/", "core/aliases/", "core/alias-ids/", "core/groups/",
 }
 

@@ -54,18 +54,15 @@ func rotation() *engine.Rotation {
 		},
 		Describes: func(name string) string { return "metadata/" + name },
 		Changes:   func(name string) string { return "data/" + name },
-		Stages:    &engine.Stages{Current: current, Pending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion},
+		Stages:    &engine.Stages{Value: versionValue, Pending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion},
 	}
 }
 
 func hasValue(x *engine.Index) bool { return x != nil && x.Version != 0 && !x.Gone }
 
-func current(call *engine.Call) (*conclavev1.Value, uint32, error) {
-	out, err := valueOf(call, new(conclavev1.GetRequest))
-	if err != nil {
-		return nil, 0, err
-	}
-	return out.Value, out.Version.Version, nil
+func versionValue(call *engine.Call, n uint32) (*conclavev1.Value, error) {
+	out, err := valueOf(call, &conclavev1.GetRequest{Version: n})
+	return out.GetValue(), err
 }
 
 func loadPending(call *engine.Call, s *secret) (there bool, err error) {

@@ -49,7 +49,9 @@ type RotationRecord struct {
 	// How many rotations have failed one after the other.
 	Failures uint32 `protobuf:"varint,14,opt,name=failures,proto3" json:"failures,omitempty"`
 	// Where the change is that an engine makes at its target, while that is not settled.
-	Intent        string `protobuf:"bytes,15,opt,name=intent,proto3" json:"intent,omitempty"`
+	Intent string `protobuf:"bytes,15,opt,name=intent,proto3" json:"intent,omitempty"`
+	// The secret was reported as compromised meanwhile, so the new value may be known, too: another rotation follows.
+	Again         bool `protobuf:"varint,16,opt,name=again,proto3" json:"again,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -189,11 +191,18 @@ func (x *RotationRecord) GetIntent() string {
 	return ""
 }
 
+func (x *RotationRecord) GetAgain() bool {
+	if x != nil {
+		return x.Again
+	}
+	return false
+}
+
 var File_peer_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\n" +
-	"\x16peer/v1/rotation.proto\x12\apeer.v1\x1a\x1aconclave/v1/rotation.proto\"\xbf\x03\n" +
+	"\x16peer/v1/rotation.proto\x12\apeer.v1\x1a\x1aconclave/v1/rotation.proto\"\xd5\x03\n" +
 	"\x0eRotationRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x123\n" +
@@ -210,7 +219,8 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\texception\x18\f \x01(\v2\x1e.conclave.v1.RotationExceptionR\texception\x12\x16\n" +
 	"\x06warned\x18\r \x03(\tR\x06warned\x12\x1a\n" +
 	"\bfailures\x18\x0e \x01(\rR\bfailures\x12\x16\n" +
-	"\x06intent\x18\x0f \x01(\tR\x06intentB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x06intent\x18\x0f \x01(\tR\x06intent\x12\x14\n" +
+	"\x05again\x18\x10 \x01(\bR\x05againB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_rotation_proto_rawDescOnce sync.Once
