@@ -32,10 +32,11 @@ func (s strike) String() string {
 // effects are the kinds of the intents of changes.
 var effects = map[string]string{
 	"create": "create", "renew": "renew", "revoke": "drop", "rotate": "set-password", "alternate": "set-password", "due": "set-password", "root": "set-root",
+	"policy": "set-password",
 }
 
 // strikes are all of them, those of one change far apart: its next one waits for the last.
-func strikes() (all []strike) {
+func strikes(changes ...string) (all []strike) {
 	for _, step := range []strike{
 		{step: "begun", how: "kill"},
 		{step: "saved", how: "kill"},
@@ -50,7 +51,7 @@ func strikes() (all []strike) {
 		{step: "request", how: "pause"},
 		{step: "changed", how: "pause"},
 	} {
-		for _, change := range []string{"create", "rotate", "renew", "alternate", "revoke", "root", "due"} {
+		for _, change := range changes {
 			if (step.step == "saved" || step.step == "set") && change != "root" {
 				continue
 			}
@@ -151,6 +152,8 @@ func (k *kept) change(what string) error {
 		return k.call("write", "database/rotate-role/web", nil, nil)
 	case "alternate":
 		return k.call("write", "database/rotate-role/pair", nil, nil)
+	case "policy":
+		return k.call("write", "sys/rotation/rotate/database/static-roles/web", nil, nil)
 	case "due":
 		return k.call("write", "database/static-roles/timed", map[string]any{"rotation_period": 5}, nil)
 	}
@@ -251,7 +254,7 @@ func (k *kept) agree() error {
 // TestKills lets leaders die, or sleep and wake up, at every step of every kind of change.
 func TestKills(t *testing.T) {
 	k := newKept(t)
-	all := strikes()
+	all := strikes("create", "rotate", "renew", "alternate", "revoke", "root", "due")
 	if harness.Short() {
 		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		all = all[:3]
@@ -275,4 +278,38 @@ func TestKills(t *testing.T) {
 	testwait.Within(t, time.Minute, k.agree)
 	harness.Report(t, "accounts equal leases, a known password always logs in, and no leader that wakes up locks anybody out",
 		"the leader died or slept at %d steps of 7 kinds of changes: the accounts are those with a lease, and %d of %[2]d logins with a password that the cluster told succeeded", len(all), logins)
+}
+
+// TestRotatorKills does the same to rotations that a policy has the engine make.
+func TestRotatorKills(t *testing.T) {
+	k := newKept(t)
+	k.must("write", "sys/rotation/policies/web", map[string]any{"path": "database/static-roles/web", "max_age": "1d", "rotator": "database"})
+	all := strikes("policy")
+	if harness.Short() {
+		all = all[:1]
+	}
+	password := func() string {
+		var got account
+		testwait.Within(t, time.Minute, func() error { return k.call("read", "database/static-creds/web", nil, &got) })
+		return got.Password
+	}
+	k.live()
+	watched := k.watch(t, "web")
+	for _, s := range all {
+		before := password()
+		k.round(s)
+		testwait.Within(t, 2*time.Minute, func() error {
+			why, err := k.client.Rotation().Why(t.Context(), "database/static-roles/web")
+			if err == nil && why.State.Step+why.State.Failure != "" {
+				err = fmt.Errorf("%v: %v", s, why.State)
+			}
+			return err
+		})
+		after := password()
+		if _, err := k.pg.Query("web", after, "SELECT 1"); err != nil || after == before {
+			t.Errorf("%v: the password is new: %v; its login: %v", s, after != before, err)
+		}
+	}
+	harness.Report(t, "each rotation ends, and a known password always logs in",
+		"the leader died or slept at %d steps of the rotator database; %d of %[2]d logins with a password that the cluster told succeeded", len(all), watched())
 }

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -120,24 +121,60 @@ func (k *kept) known() error {
 	return errors.New("the target takes a password that is neither the current nor the pending one")
 }
 
-type strike struct{ when, step, how string }
+// store writes a password, and a policy for it alone.
+func (k *kept) store(name string, p *conclavev1.RotationPolicy) {
+	p.Name, p.Path, p.MaxAge, p.Grace = name, "secret/"+name, 86400, 2
+	if err := k.client.Rotation().WritePolicy(k.Context(), p); err != nil {
+		k.Fatal(err)
+	}
+	k.must("write", "secret/data/"+name, map[string]any{"data": map[string]string{"password": "first"}})
+	k.must("write", "secret/metadata/"+name, map[string]string{"class": "password"})
+}
+
+// await waits until no rotation of a secret is under way.
+func (k *kept) await(name string) {
+	testwait.Within(k.T, 2*time.Minute, func() error {
+		why, err := k.client.Rotation().Why(k.Context(), "secret/"+name)
+		if err == nil && why.State.Step != "" {
+			err = fmt.Errorf("the rotation of %s is at step %s", name, why.State.Step)
+		}
+		return err
+	})
+}
+
+func (k *kept) current(name string) (password string, version int) {
+	var out struct {
+		Data     value
+		Metadata struct{ Version int }
+	}
+	testwait.Within(k.T, time.Minute, func() error { return k.call("read", "secret/data/"+name, nil, &out) })
+	return out.Data.Password, out.Metadata.Version
+}
+
+// strike is what happens to the leader while a secret is rotated: "key" by the webhook, or
+// "generated".
+type strike struct{ secret, when, step, how string }
 
 func (s strike) String() string {
-	return fmt.Sprintf("%s of the leader %s step %s", s.how, s.when, s.step)
+	return fmt.Sprintf("%s of the leader %s step %s of %s", s.how, s.when, s.step, s.secret)
 }
 
 func (k *kept) round(s strike) {
 	k.target.mu.Lock()
 	k.target.refuses = s.step == "undo"
 	k.target.mu.Unlock()
-	leader, before := k.Leader(), k.target.takes()
+	leader := k.Leader()
+	_, want := k.current(s.secret)
+	if s.step != "undo" {
+		want++
+	}
 	if err := os.WriteFile(k.order+".new", fmt.Appendf(nil, "%s %s %s", s.when, s.step, s.how), 0o600); err != nil {
 		k.Fatal(err)
 	}
 	if err := os.Rename(k.order+".new", k.order); err != nil {
 		k.Fatal(err)
 	}
-	k.must("write", "sys/rotation/rotate/secret/key", map[string]bool{"compromised": false})
+	k.must("write", "sys/rotation/rotate/secret/"+s.secret, map[string]bool{"compromised": false})
 	testwait.Within(k.T, time.Minute, func() error {
 		if _, err := os.Stat(k.order); err == nil {
 			return fmt.Errorf("there was no %v", s)
@@ -157,18 +194,13 @@ func (k *kept) round(s strike) {
 		leader.Start()
 	}
 	leader.AwaitReady()
-	testwait.Within(k.T, 2*time.Minute, func() error {
-		var why struct {
-			State struct{ Step, Failure string }
-		}
-		if err := k.call("read", "sys/rotation/why/secret/key", nil, &why); err != nil || why.State.Step != "" {
-			return fmt.Errorf("the rotation is at step %q, %v", why.State.Step, err)
-		}
-		return nil
-	})
-	current, err := k.at("current")
-	if after := k.target.takes(); err != nil || after != current || (after == before) != (s.step == "undo") {
-		k.Errorf("%v: the target takes the current password: %v; it is the one of before: %v; %v", s, after == current, after == before, err)
+	k.await(s.secret)
+	current, version := k.current(s.secret)
+	if version != want {
+		k.Errorf("%v: version %d is the current one, want %d", s, version, want)
+	}
+	if s.secret == "key" && current != k.target.takes() {
+		k.Errorf("%v: the target does not take the current password", s)
 	}
 }
 
@@ -181,19 +213,20 @@ func TestKills(t *testing.T) {
 	c := harness.Start(t, harness.Options{Build: harness.Build{Tags: []string{"faults"}}, Env: []string{"CONCLAVE_STRIKE=" + order}})
 	k := &kept{t, c, service, c.Client(), order}
 	k.must("write", "sys/webhooks/keys", map[string]any{"url": server.URL, "allow_loopback": true})
-	k.must("write", "sys/rotation/policies/keys", map[string]any{"path": "secret/*", "max_age": "90d", "grace": "2s", "rotator": "webhook", "webhook": "keys"})
-	k.must("write", "secret/data/key", map[string]any{"data": map[string]string{"password": "first"}})
-	k.must("write", "secret/metadata/key", map[string]string{"class": "password"})
+	k.store("key", &conclavev1.RotationPolicy{Rotator: "webhook", Webhook: "keys"})
+	k.store("generated", &conclavev1.RotationPolicy{Rotator: "generate"})
 
 	var all []strike
-	for _, step := range []string{"create", "set", "test", "grace", "undo"} {
-		for _, when := range []string{"before", "after"} {
-			all = append(all, strike{when, step, "kill"}, strike{when, step, "pause"})
+	for secret, steps := range map[string][]string{"key": {"create", "set", "test", "grace", "undo"}, "generated": {"create", "grace"}} {
+		for _, step := range steps {
+			for _, when := range []string{"before", "after"} {
+				all = append(all, strike{secret, when, step, "kill"}, strike{secret, when, step, "pause"})
+			}
 		}
 	}
 	if harness.Short() {
 		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-		all = all[:2]
+		all = all[:1]
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var looks atomic.Int64
@@ -213,5 +246,5 @@ func TestKills(t *testing.T) {
 	cancel()
 	watcher.Wait()
 	harness.Report(t, "each rotation ends or is taken back, and readers always find the password that the target takes",
-		"the leader died or slept at %d steps of rotations by a webhook; in %d looks the target took the current or the pending password", len(all), looks.Load())
+		"the leader died or slept at %d steps of the rotators webhook and generate; in %d looks the target took the current or the pending password", len(all), looks.Load())
 }
