@@ -19,8 +19,8 @@ import (
 type Deriver struct {
 	ring  *keyring.Keyring
 	items *btree.Map[string, *item]
-	paths map[fsm.Name]place
-	homes map[string]*home // never altered: replaced
+	paths map[fsm.Name]string // the keys of items
+	homes map[string]*home    // never altered: replaced
 	// opening are namespaces that have their keys again, and not all of their records yet. Nobody
 	// sees them before. Never altered: replaced.
 	opening map[string]*home
@@ -62,7 +62,7 @@ func NewDeriver(ring *keyring.Keyring, feed *Feed, opened func(path string, valu
 
 // Derive builds the views from nothing.
 func (d *Deriver) Derive(s *fsm.State) (any, error) {
-	d.items, d.paths, d.terms = new(btree.Map[string, *item]), make(map[fsm.Name]place, s.Len()), nil
+	d.items, d.paths, d.terms = new(btree.Map[string, *item]), make(map[fsm.Name]string, s.Len()), nil
 	d.homes, d.opening, d.closing, d.unheard = nil, nil, map[string]*home{}, false
 	if wrapped, ok := s.Get(fsm.Open(OpenKeyring)); ok {
 		if err := d.turn(wrapped.Value); err != nil || d.blind {
@@ -136,8 +136,7 @@ func (d *Deriver) Update(last any, s *fsm.State, changes []fsm.Applied) (any, er
 				}
 			}
 		case c.Value == nil:
-			if at, ok := d.paths[c.Name]; ok {
-				d.remove(c.Name, at, c.Revision)
+			if at, ok := d.remove(c.Name, c.Revision); ok {
 				events = at.tell(events, Event{Revision: c.Revision, Purged: true})
 			} else {
 				d.lost.forget(c.Name)
@@ -209,7 +208,7 @@ func (d *Deriver) put(s *fsm.State, name fsm.Name, value []byte, revision uint64
 	it := &item{name: name, revision: revision, sealed: value, home: h, index: r.Index}
 	whole := h.prefix + path
 	at = place{h, whole[len(h.prefix):]} // one copy of the path for all
-	d.paths[name] = at
+	d.paths[name] = whole
 	before, known := d.items.Set(whole, it)
 	d.expires(h, whole, before, it, revision)
 	if known {
@@ -329,14 +328,20 @@ func (d *Deriver) awaited() map[fsm.Name]bool {
 	return nil
 }
 
-func (d *Deriver) remove(name fsm.Name, at place, revision uint64) {
-	delete(d.paths, name)
-	whole := at.home.prefix + at.path
-	if before, known := d.items.Delete(whole); known {
-		d.expires(at.home, whole, before, nil, revision)
-		d.held.count(at.home, at.path, before, -1)
-		d.countTerm(before, -1)
+func (d *Deriver) remove(name fsm.Name, revision uint64) (at place, known bool) {
+	whole, known := d.paths[name]
+	if !known {
+		return at, false
 	}
+	delete(d.paths, name)
+	before, known := d.items.Delete(whole)
+	if !known {
+		return at, false
+	}
+	at = place{before.home, whole[len(before.home.prefix):]}
+	d.expires(at.home, whole, before, nil, revision)
+	d.held.count(at.home, at.path, before, -1)
+	d.countTerm(before, -1)
 	d.spell(at.home, at.path, revision, false)
 	d.mark(at.home, at.path, revision)
 	if id, ok := strings.CutPrefix(at.path, KeysPrefix); ok {
@@ -344,6 +349,7 @@ func (d *Deriver) remove(name fsm.Name, at place, revision uint64) {
 	} else if id, ok := strings.CutPrefix(at.path, SealsPrefix); ok {
 		d.lost.note(id, nil)
 	}
+	return at, true
 }
 
 // close hides a namespace with all that are in it. Their records are lost until the keys come back.
@@ -373,7 +379,7 @@ func (d *Deriver) drop(h *home, most int, revision uint64) int {
 		return true
 	})
 	for _, it := range gone {
-		d.remove(it.name, d.paths[it.name], revision)
+		d.remove(it.name, revision)
 		d.lost.add(h.id, it.name)
 	}
 	return len(gone)

@@ -173,8 +173,9 @@ func manyLiveLeases(t *testing.T) string {
 	l.lendMany(0, n, func(int) time.Time { return later })
 	each := (l.heapOf(leader) - before) / float64(n)
 	// These are over when the next leader begins.
-	l.lendMany(n, 100, func(int) time.Time { return time.Now().Add(2 * time.Second) })
-	<-time.After(1500 * time.Millisecond)
+	end := time.Now().Add(2 * time.Second).Truncate(time.Second)
+	l.lendMany(n, 100, func(int) time.Time { return end })
+	<-time.After(time.Until(end) - 300*time.Millisecond)
 	killed := time.Now()
 	leader.Kill()
 	next := l.Leader()
