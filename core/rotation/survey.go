@@ -27,16 +27,16 @@ type place struct{ namespace, mount, name string }
 // finding is what a survey has found out about a secret. It holds while the records are the same,
 // which the state has the same indices for, and until the next time that matters for the secret.
 type finding struct {
+	name          string
 	index, stated *engine.Index
 	until         int64
-	round         uint64
 	notes         []string
 	// wanted says that a rotation is to begin, or a warning to be given.
 	wanted bool
 }
 
-// shelf has the findings on the secrets of a mount, by their names.
-type shelf map[string]*finding
+// shelf has the findings on the secrets of a mount, in the order of their names.
+type shelf []*finding
 
 // shelfKey names a mount and all else that its findings depend on.
 type shelfKey struct {
@@ -50,7 +50,6 @@ type shelfKey struct {
 type survey struct {
 	*Store
 	shelves map[shelfKey]shelf
-	round   uint64
 	now     time.Time
 }
 
@@ -86,7 +85,7 @@ func (f *survey) look(ctx context.Context) (wanted []place, counts map[string]in
 	if now.Before(f.now) { // the time was set back
 		before = nil
 	}
-	f.round, f.now, f.shelves, counts = f.round+1, now, map[shelfKey]shelf{}, map[string]int{}
+	f.now, f.shelves, counts = now, map[shelfKey]shelf{}, map[string]int{}
 	root, err := f.host.View()
 	if err != nil {
 		return nil, nil
@@ -102,17 +101,15 @@ func (f *survey) look(ctx context.Context) (wanted []place, counts map[string]in
 				continue
 			}
 			key.prefix, key.path = m.Prefix, path
-			if f.shelves[key] = before[key]; before[key] == nil {
-				f.shelves[key] = shelf{}
-			}
-			f.walk(ctx, in, all, m, key, func(name string, found *finding) {
+			f.shelves[key] = f.update(ctx, in, all, path, m, before[key])
+			for _, found := range f.shelves[key] {
 				for _, note := range found.notes {
 					counts[note]++
 				}
 				if found.wanted && len(wanted) < limit {
-					wanted = append(wanted, place{in.Namespace(), m.Prefix, name})
+					wanted = append(wanted, place{in.Namespace(), m.Prefix, found.name})
 				}
-			})
+			}
 		}
 	}
 	return wanted, counts
@@ -136,34 +133,34 @@ func (f *survey) settings(in *state.View) (all rules, mounts map[string]*mount.M
 	return all, mounts
 }
 
-// walk visits the findings on the secrets of a mount. Engines that rotate by themselves have few
-// secrets, and are asked each time.
-func (f *survey) walk(ctx context.Context, in *state.View, all rules, m *mount.Mount, key shelfKey, visit func(string, *finding)) {
-	known, tx, seen, now := f.shelves[key], in.Begin(false), 0, f.now.Unix()
+// update returns the findings on the secrets of the mount at a path. Engines that rotate by
+// themselves have few secrets, and are asked each time.
+func (f *survey) update(ctx context.Context, in *state.View, all rules, path string, m *mount.Mount, known shelf) shelf {
+	tx, now, next := in.Begin(false), f.now.Unix(), make(shelf, 0, len(known))
 	stated := maps.Collect(tx.Below(statesPrefix+m.Prefix).Scan("", ""))
 	for name, index := range m.Engine.Rotation.Secrets(tx.Below(m.Prefix)) {
 		if len(all) == 0 && index.Expires == 0 {
 			continue
 		}
-		found := known[name]
-		if found == nil || found.index != index || found.stated != stated[name] || now >= found.until || m.Engine.Rotation.Begin != nil {
-			x := &secret{tx: tx, mount: m, path: key.path + "/" + name, name: name, index: index, now: f.now}
-			found = &finding{index: index, stated: stated[name], until: math.MaxInt64}
-			err := domain.Read(f.host, func(*state.View) error { return found.examine(x, all) })
-			if err == state.ErrSealed || ctx.Err() != nil {
-				return
-			}
-			if err != nil {
-				f.warn("a secret cannot be read, so nobody knows when it is due", err)
-			}
-			known[name] = found
+		for len(known) > 0 && known[0].index != index && known[0].name < name {
+			known = known[1:]
 		}
-		seen, found.round = seen+1, f.round
-		visit(name, found)
+		if len(known) > 0 && known[0].index == index && known[0].stated == stated[name] && now < known[0].until && m.Engine.Rotation.Begin == nil {
+			next, known = append(next, known[0]), known[1:]
+			continue
+		}
+		x := &secret{tx: tx, mount: m, path: path + "/" + name, name: name, index: index, now: f.now}
+		found := &finding{name: name, index: index, stated: stated[name], until: math.MaxInt64}
+		err := domain.Read(f.host, func(*state.View) error { return found.examine(x, all) })
+		if err == state.ErrSealed || ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			f.warn("a secret cannot be read, so nobody knows when it is due", err)
+		}
+		next = append(next, found)
 	}
-	if seen < len(known) {
-		maps.DeleteFunc(known, func(_ string, found *finding) bool { return found.round != f.round })
-	}
+	return next
 }
 
 func (f *finding) examine(x *secret, all rules) (err error) {
