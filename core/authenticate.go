@@ -1,11 +1,7 @@
 package core
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
-	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -125,33 +121,7 @@ func admit(i *access.Caller, v *state.View, from string, r *Request, now time.Ti
 	if !i.Stands(v, now) {
 		return nil, "", gone
 	}
-	return i, from, accepts(i, r, now)
-}
-
-// accepts checks what a token is bound to, and that a forwarded certificate is the one that was
-// issued.
-func accepts(i *access.Caller, r *Request, now time.Time) error {
-	if i.Entity != nil && i.Entity.Disabled {
-		return access.ErrDisabled
-	}
-	if len(i.Bound) > 0 {
-		at, err := netip.ParseAddrPort(r.Remote)
-		if err != nil || !slices.ContainsFunc(i.Bound, func(p netip.Prefix) bool { return p.Contains(at.Addr().Unmap()) }) {
-			return fault.New(fault.Denied, "the token may not be used from this address")
-		}
-	}
-	if want := i.Token.GetCertificateSha256(); len(want) > 0 {
-		if r.Certificate == nil {
-			return fault.New(fault.Denied, "the token works only together with its client certificate")
-		}
-		if got := sha256.Sum256(r.Certificate.Raw); !bytes.Equal(want, got[:]) {
-			return fault.New(fault.Denied, "the token works only together with its own client certificate")
-		}
-		if now.After(r.Certificate.NotAfter) { // TLS has not looked at it
-			return fault.New(fault.Unauthenticated, "the token's client certificate has expired; log in again with a new one")
-		}
-	}
-	return nil
+	return i, from, i.Accepts(r.Remote, r.Certificate, now)
 }
 
 // mayReset takes only operators, or anybody could keep a cluster sealed. Their certificates are

@@ -22,8 +22,10 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/authority"
 	"github.com/conclave-secrets/conclave/core/backup"
+	"github.com/conclave-secrets/conclave/core/breakglass"
 	"github.com/conclave-secrets/conclave/core/ceremony"
 	"github.com/conclave-secrets/conclave/core/cubbyhole"
+	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/identity"
@@ -114,6 +116,7 @@ type Core struct {
 	ceremonies *ceremony.Store
 	backups    *backup.Store
 	gate       hold.Gate
+	cutoffs    *cutoff.Gate
 	domains    []domain.Domain
 	shapes     map[protoreflect.FullName]func(proto.Message) ([]byte, error)
 	feed       state.Feed
@@ -151,7 +154,8 @@ func New(cfg Config) *Core {
 	c.readers = readers.New(c.host, c.mounts, c.tokens, cfg.Audit, c.report, cfg.Full)
 	c.backups = backup.New(c.host, cfg.ID, c.saveArchive)
 	hash := func(value []byte) []byte { return c.keys.Load().Hash(value) }
-	c.wrapped = wrapping.New(hash)
+	c.cutoffs = cutoff.NewGate(c.tokens)
+	c.wrapped = wrapping.New(hash, c.cutoffs.AdmitUnwrap)
 	c.intents = intent.New(c.host, c.mounts, c.backups)
 	c.snapshots = snapshot.New(c.host, c.mounts, cfg.FSM.Save)
 	c.leases = lease.New(c.host, c.mounts, c.tokens, c.intents, c.quotas)
@@ -165,6 +169,10 @@ func New(cfg Config) *Core {
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
 		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), share.Domain(), lockout.Domain(),
 		c.intents.Domain(), c.leases.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts),
+		breakglass.New(breakglass.Parts{
+			Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
+			Readers: c.readers, Intents: c.intents, Rotations: rotations, Members: c.members, Authority: c.authority, Terms: terms,
+		}).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusAnswers}}},
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/keys"
 	"github.com/conclave-secrets/conclave/core/lockout"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -400,7 +401,7 @@ func (c *call) authorise(a *attempt, op *Op) (t mount.Target, found bool, err er
 	t, found = c.core.mounts.Resolve(a.tx.View, op.Verb, op.Path, op.fits)
 	switch {
 	case found && (t.Route.Anonymous || t.Route.Open):
-		return t, found, nil
+		return t, found, c.admit(a, t, op)
 	case c.identity == nil:
 		return t, found, access.ErrAnonymous
 	}
@@ -436,6 +437,10 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 	call.Tx = c.veiled(a, target, op, call.Tx)
 	out, err := c.handle(ctx, a, target, call, input)
 	c.recorded.idle = err == nil && c.identity == nil && call.Login == nil && !a.tx.Changed()
+	if err == nil && cutoff.NoteRead(a.tx, c.identity, target) && !a.writes {
+		a.outcome = leaders
+		return nil, nil
+	}
 	follows := call.Lease != nil || call.Intent != nil
 	if err == nil && (a.tx.Changed() || follows) {
 		err = c.core.checkSpace(target.Route, call)
@@ -445,7 +450,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 	}
 	if err == nil && call.Login != nil {
 		c.recorded.caller = named(target.Mount, call.Login)
-		return c.core.tokens.Login(a.tx, target.Mount, op.Path, call)
+		return c.core.tokens.Login(a.tx, target.Mount, op.Path, call, c.core.cutoffs.AdmitLogin)
 	}
 	if err == nil && op.Verb == engine.Delete {
 		c.core.tokens.EndDeleted(a.tx, a.now, op.Path)

@@ -95,7 +95,7 @@ func (c *call) recognise(ctx context.Context, at *state.Chain, now time.Time) (i
 	}
 	for _, m := range all {
 		if known, ok := c.core.inlines.Get(c.credential(at.Views[m.at], m.Mount), struct{}{}); ok && known.stands(at.Views[m.at], now) {
-			return known.identity, at.From(m.at), accepts(known.identity, c.request, now)
+			return known.identity, at.From(m.at), known.identity.Accepts(c.request.Remote, c.request.Certificate, now)
 		}
 	}
 	tx := at.View().Begin(true) // of all, so that who is known below is judged anew when somebody above could know them
@@ -139,7 +139,7 @@ func (c *call) inline(ctx context.Context, tx *state.Tx, m voucher, now time.Tim
 	}
 	v := tx.View
 	c.core.inlines.Put(c.credential(v, m.Mount), struct{}{}, &inline{id, v.Revision().Epoch, v.Marks(), until})
-	return id, accepts(id, c.request, now)
+	return id, id.Accepts(c.request.Remote, c.request.Certificate, now)
 }
 
 // named is how audit records know who was recognised, with a token or without: by one id as long as

@@ -2,6 +2,7 @@ package core
 
 import (
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/trail"
@@ -9,8 +10,16 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
+// admit judges an operation by the break-glass orders in force.
+func (c *call) admit(a *attempt, t mount.Target, op *Op) error {
+	return c.core.cutoffs.Admit(cutoff.Call{View: a.tx.View, Now: a.now, Caller: c.identity, Remote: c.request.Remote, Verb: op.Verb, Target: t})
+}
+
 // permit authorises an operation: what no rule allows is denied.
 func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
+	if err := c.admit(a, t, op); err != nil {
+		return err
+	}
 	q := policy.Question{Path: a.from + op.Path, Capability: access.CapabilityOf(op.Verb), Now: a.now, WrapTTL: c.request.WrapTTL, Parameters: func() []engine.Parameter { return op.parameters(t.Route) }}
 	if found {
 		if t.Route.Sudo {

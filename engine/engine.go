@@ -62,6 +62,8 @@ type Engine struct {
 	// Terms is set by auth methods whose logins name a role or user: what its record, see
 	// Login.Role, gives to whoever logs in now. Tokens are renewed by it.
 	Terms func(tx Tx, role string) (*Login, error)
+	// Roles is set by the same methods.
+	Roles *Roles
 	// Plugins are the names by which Vault's catalog lists the databases that the engine knows.
 	Plugins []string
 	// Effects make the changes outside of the cluster that routes announce, by the kind of the

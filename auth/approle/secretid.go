@@ -188,3 +188,24 @@ func remove(tx engine.Tx, edition, path string, s *peerv1.SecretIDRecord) {
 	tx.Delete(path)
 	tx.Delete(accessorPrefix + edition + "/" + s.Accessor)
 }
+
+// secretIDsOf returns the records of the accessors of a role's secret ids.
+func secretIDsOf(tx engine.Tx, role string) (found []string, err error) {
+	r, ok, err := auth.Read(tx, role, new(peerv1.AppRoleRecord))
+	if err != nil || !ok {
+		return nil, err
+	}
+	for path := range tx.Scan(accessorPrefix+r.Edition+"/", "") {
+		found = append(found, path)
+	}
+	return found, nil
+}
+
+func endSecretID(tx engine.Tx, accessor string) error {
+	r, ok, err := tx.Get(accessor)
+	if ok {
+		tx.Delete(string(r.Value))
+		tx.Delete(accessor)
+	}
+	return err
+}

@@ -74,6 +74,7 @@ func Engine() engine.Engine {
 			}
 			return m.recognise(ctx, call, role)
 		},
+		Roles: &engine.Roles{Prefix: rolePrefix, Metadata: "cert_name"},
 		Terms: auth.TermsOf(func(r *conclavev1.CertRole) auth.Terms { return r }),
 	}
 }

@@ -57,6 +57,7 @@ func named(kind string) engine.Engine {
 			engine.Handle(engine.Delete, "role/*", "delete a role", roles.Delete),
 		},
 		Recognise: m.recognise,
+		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role"},
 		Terms:     auth.TermsOf(func(r *conclavev1.JWTRole) auth.Terms { return r }),
 	}
 }

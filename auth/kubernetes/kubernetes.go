@@ -43,6 +43,7 @@ func Engine() engine.Engine {
 			engine.Handle(engine.Delete, "role/*", "delete a role", roles.Delete),
 		},
 		Recognise: recognise,
+		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role"},
 		Terms:     auth.TermsOf(func(r *conclavev1.KubernetesRole) auth.Terms { return r }),
 	}
 }

@@ -43,6 +43,7 @@ func newEngine(h *hasher) engine.Engine {
 	user.Exists = users.Exists
 	return engine.Engine{
 		Type: "userpass", Summary: "logs in people by a name, a password and a second factor", UserNames: true,
+		Roles: &engine.Roles{Prefix: userPrefix, Metadata: "username"},
 		Terms: auth.TermsOf(func(u *peerv1.UserRecord) auth.Terms { return u.User }),
 		Routes: []engine.Route{
 			personal(engine.Handle(engine.Write, "login/+", "log in with a password", m.login)),

@@ -39,6 +39,8 @@ type Caller struct {
 	// auth/approle/role/billing.
 	Origin string
 	Ended  bool
+	// Term is the key term that a batch token is sealed under, 0 for other callers.
+	Term uint32
 	// Entity is nil without one.
 	Entity *Entity
 	// Reads are what a caller without a record of their own was worked out from.
@@ -138,6 +140,16 @@ const CertificatesPrefix = "core/certificates/"
 // IsCertificate reports whether a caller's record is a certificate, and no token.
 func IsCertificate(record string) bool { return strings.HasPrefix(record, CertificatesPrefix) }
 
+// FirstSerial is the serial number of the certificate that another one renews, or else its own. A
+// renewal is what a holder issues under their own name: whoever else takes the name is another.
+func FirstSerial(record string, x *engine.Index) string {
+	if x != nil && x.Description != "" {
+		return x.Description
+	}
+	serial, _, _ := strings.Cut(strings.TrimPrefix(record, CertificatesPrefix), "/")
+	return serial
+}
+
 // ErrDisabled refuses whose entity is disabled.
 var ErrDisabled = fault.New(fault.Denied, "the entity of this identity is disabled; an operator can enable it again")
 
@@ -146,6 +158,8 @@ var ErrDisabled = fault.New(fault.Denied, "the entity of this identity is disabl
 type Entity struct {
 	ID       string
 	Disabled bool
+	// Merged are the ids of the entities that have become a part of it.
+	Merged []string
 	// Policies are those of the entity and its groups.
 	Policies []string
 	// Subject is what templates can say of it.

@@ -56,7 +56,11 @@ func (s *Store) issueCertificate(ctx context.Context, call *engine.Call, in *con
 	if err != nil {
 		return nil, err
 	}
-	if err := state.Write(tx, CertificatePath(record.Serial, record.Fingerprint), record, record.Expires.Seconds); err != nil {
+	index := engine.Index{Expires: record.Expires.Seconds}
+	if by := access.CallerOf(ctx); access.IsCertificate(by.Record) && by.Name == in.Name {
+		index.Description = access.FirstSerial(by.Record, tx.View.Index(by.Record))
+	}
+	if err := state.WriteIndexed(tx, CertificatePath(record.Serial, record.Fingerprint), record, index); err != nil {
 		return nil, err
 	}
 	return &conclavev1.IssueCertificateResponse{

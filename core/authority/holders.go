@@ -111,3 +111,19 @@ func (s *Store) Load(tx *state.Tx) (*ca.Authority, error) {
 	}
 	return ca.Load(certificate, secret.Copy(key.Value))
 }
+
+// Attest signs a text, and returns what it takes to verify that: the authority's certificate, and
+// those of each authority by the one before it.
+func (s *Store) Attest(tx *state.Tx, text []byte) (signature, certificate []byte, proofs [][]byte, err error) {
+	a, err := s.Load(tx.In(tx.Root()))
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	all, _, err := Of(s.host.State())
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	digest := sha256.Sum256(text)
+	signature, err = a.Sign(digest[:])
+	return signature, a.Certificate(), all.Proofs(), err
+}

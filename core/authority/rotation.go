@@ -33,7 +33,8 @@ import (
 // Whatever changes who is trusted writes state.OpenCA anew, so that its revision stands for the
 // whole.
 
-const usualOverlap = 30 * 24 * time.Hour
+// UsualOverlap is how long a former authority counts unless somebody says otherwise.
+const UsualOverlap = 30 * 24 * time.Hour
 
 // Domain looks after the certificate authority and what it signs.
 func (s *Store) Domain() domain.Domain {
@@ -97,38 +98,46 @@ func Former(tx *state.Tx) (all *peerv1.FormerAuthorities, counts *conclavev1.For
 }
 
 func (s *Store) rotateAuthority(_ context.Context, call *engine.Call, in *conclavev1.RotateAuthorityRequest) (*conclavev1.Json, error) {
-	overlap, err := engine.TTL(in.OverlapSeconds, usualOverlap, 366*24*time.Hour)
+	overlap, err := engine.TTL(in.OverlapSeconds, UsualOverlap, 366*24*time.Hour)
 	if err != nil {
 		return nil, err
 	}
-	tx := state.Whole(call.Tx)
+	old, next, err := s.Rotate(state.Whole(call.Tx), call.Now, overlap)
+	if err != nil {
+		return nil, err
+	}
+	return engine.JSON(map[string]any{"serial": next.Serial(), "former": old.Serial(), "ends": call.Now.Add(overlap).UTC().Truncate(time.Second)})
+}
+
+// Rotate creates the next authority. Certificates of the old one count during the overlap.
+func (s *Store) Rotate(tx *state.Tx, now time.Time, overlap time.Duration) (old, next *ca.Authority, err error) {
 	former, counts, err := Former(tx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if counts != nil {
-		return nil, fault.New(fault.Precondition, "the authority before this one still counts: end it first, with 'conclave operator ca finish'")
+		return nil, nil, fault.New(fault.Precondition, "the authority before this one still counts: end it first, with 'conclave operator ca finish'")
 	}
-	old, err := s.Load(tx)
+	old, err = s.Load(tx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	next, proof, err := old.Next(call.Now)
+	next, proof, err := old.Next(now)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	former.Authorities = append(former.Authorities, &conclavev1.FormerAuthority{
-		Certificate: old.Certificate(), Successor: proof, Ends: timestamppb.New(call.Now.Add(overlap)),
+		Certificate: old.Certificate(), Successor: proof, Ends: timestamppb.New(now.Add(overlap)),
 	})
 	b, err := proto.Marshal(former)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	tx.Put(KeyPath, &engine.Record{Value: next.Key().Expose()})
 	tx.PutOpen(state.OpenCA, next.Certificate())
 	tx.PutOpen(state.OpenFormer, b)
 	tx.PutOpen(state.OpenShred, []byte(old.Serial())) // so that the old key leaves the disks, too
-	return engine.JSON(map[string]any{"serial": next.Serial(), "former": old.Serial(), "ends": call.Now.Add(overlap).UTC().Truncate(time.Second)})
+	return old, next, nil
 }
 
 func (s *Store) finishAuthority(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {

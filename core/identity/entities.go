@@ -149,7 +149,7 @@ func (e *Entity) Access() *access.Entity {
 	if e == nil {
 		return nil
 	}
-	known := &access.Entity{ID: e.ID, Disabled: e.Disabled, Policies: e.AllPolicies(), Subject: e.describe(), Records: []access.Seen{{Path: EntitiesPrefix + e.ID, Revision: e.revision}}}
+	known := &access.Entity{ID: e.ID, Disabled: e.Disabled, Merged: e.Merged, Policies: e.AllPolicies(), Subject: e.describe(), Records: []access.Seen{{Path: EntitiesPrefix + e.ID, Revision: e.revision}}}
 	for _, n := range e.namesakes {
 		known.Records = append(known.Records, access.Seen{Path: EntitiesPrefix + n.id, Revision: n.revision})
 	}

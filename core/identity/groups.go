@@ -2,6 +2,7 @@ package identity
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"iter"
 	"slices"
@@ -258,4 +259,12 @@ func (g *group) has(raw []byte) bool {
 	at := func(i int) []byte { return g.Entities[i*rawSize : (i+1)*rawSize] }
 	i := sort.Search(n, func(i int) bool { return bytes.Compare(at(i), raw) >= 0 })
 	return len(raw) == rawSize && i < n && bytes.Equal(at(i), raw)
+}
+
+// ID returns the id of the group with a name or id, "" when there is none.
+func (t *Table) ID(name string) string {
+	if g := cmp.Or(t.byID[name], t.byName[nameKey(name)]); g != nil {
+		return g.id
+	}
+	return ""
 }

@@ -90,6 +90,11 @@ func pathOf(mountPrefix, subject string) string {
 	return mount.Intents + mountPrefix + hex.EncodeToString(sum[:16])
 }
 
+// Of returns the intent for a subject, an empty one when there is none.
+func Of(v *state.View, mountPrefix, subject string) (*peerv1.IntentRecord, error) {
+	return state.Read(v.Begin(false), pathOf(mountPrefix, subject), new(peerv1.IntentRecord))
+}
+
 // mountOf is the prefix of the mount that an intent belongs to.
 func mountOf(path string) string {
 	id, _, _ := strings.Cut(strings.TrimPrefix(path, mount.Intents), "/")

@@ -79,6 +79,9 @@ func (s *Store) Begin(tx *state.Tx, now time.Time, root *secret.Bytes) error {
 	return state.Write(tx, termPath, r, 0)
 }
 
+// Term is the newest key term.
+func (s *Store) Term() uint32 { return s.ring().Term() }
+
 func (s *Store) rotate(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 	return new(conclavev1.Nothing), s.Begin(state.Whole(call.Tx), call.Now, nil)
 }

@@ -125,14 +125,7 @@ func shortest(all ...time.Duration) (least time.Duration) {
 // put writes a lease. Its index tells who holds it, so that it is found to have ended without being
 // opened.
 func put(tx *state.Tx, at string, r *peerv1.LeaseRecord, expires int64, holder token.Holder) error {
-	if err := state.Write(tx, at, r, expires); err != nil {
-		return err
-	}
-	written, _, err := tx.Get(at)
-	if err == nil {
-		written.Index.Owner, written.Index.Environment = holder.Name, holder.Origin
-	}
-	return err
+	return state.WriteIndexed(tx, at, r, engine.Index{Expires: expires, Owner: holder.Name, Environment: holder.Origin})
 }
 
 // Answer is what the answer to a call says besides its lease, if it has one.
@@ -183,4 +176,25 @@ func (s *Store) end(tx *state.Tx, now time.Time, at string, r *peerv1.LeaseRecor
 func mountOf(at string) string {
 	id, _, _ := strings.Cut(strings.TrimPrefix(at, mount.Leases), "/")
 	return id + "/"
+}
+
+// Expire lets a lease have expired, so that the job ends it at the pace of its target.
+func Expire(tx *state.Tx, now time.Time, at string) error {
+	r, there, err := tx.Get(at)
+	if there {
+		index := r.Index
+		index.Expires = now.Add(-time.Minute).Unix() // beyond the grace of a new leader
+		tx.Put(at, &engine.Record{Index: index, Value: r.Value})
+	}
+	return err
+}
+
+// TakenBack reports whether a lease has ended and its subject is gone at the target. If not, it
+// returns what the target has said, once that has failed for a while.
+func TakenBack(v *state.View, at, subject string) (gone bool, failure string, err error) {
+	if v.RevisionOf(at) != 0 {
+		return false, "", nil
+	}
+	r, err := intent.Of(v, mountOf(at), subject)
+	return r.Intent == nil || r.Made, r.Failure, err
 }

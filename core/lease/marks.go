@@ -80,22 +80,12 @@ func eachHeld(v *state.View, holder string, visit func(at state.Key) bool) {
 			if h.Holder != holder {
 				return
 			}
-			if at := h.Lease(); liesIn(v, at.Namespace) && !visit(at) {
+			if at := h.Lease(); v.Encloses(v.Namespace(), at.Namespace) && !visit(at) {
 				from, more = h.BehindMount(), true
 				break
 			}
 		}
 	}
-}
-
-// liesIn reports whether a namespace is the one of a view, or in it.
-func liesIn(v *state.View, namespace string) bool {
-	for in, open := v.In(namespace); open; in, open = in.Above() {
-		if in.Namespace() == v.Namespace() {
-			return true
-		}
-	}
-	return false
 }
 
 func hasMarked(v *state.View, mark string) (found bool) {

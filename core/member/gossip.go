@@ -18,7 +18,8 @@ func NewGossipKey() []byte {
 	return key
 }
 
-func changeGossipKey(tx *state.Tx) { tx.Put(GossipPath, &engine.Record{Value: NewGossipKey()}) }
+// ChangeGossipKey gives the members another key.
+func ChangeGossipKey(tx *state.Tx) { tx.Put(GossipPath, &engine.Record{Value: NewGossipKey()}) }
 
 // GossipKey is the key by which the members gossip now. A sealed node cannot know it, and one that
 // was removed shall not.

@@ -297,22 +297,26 @@ func Move(m, place *peerv1.MemberRecord) (changed bool) {
 }
 
 func (s *Store) removeMember(_ context.Context, call *engine.Call, _ *conclavev1.RemoveMemberRequest) (*conclavev1.RemoveMemberResponse, error) {
-	tx := state.Whole(call.Tx)
-	m, err := Find(tx, call.Path)
+	return &conclavev1.RemoveMemberResponse{}, s.Remove(state.Whole(call.Tx), call.Path)
+}
+
+// Remove takes a node out of the cluster for good.
+func (s *Store) Remove(tx *state.Tx, id string) error {
+	m, err := Find(tx, id)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := survives(tx, s.host.Node().Servers(), m); err != nil {
-		return nil, err
+		return err
 	}
 	b, err := proto.Marshal(&peerv1.RemovedRecord{Incarnation: m.Incarnation})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	tx.PutOpen(state.OpenRemoved+call.Path, b)
-	tx.PutOpen(state.OpenMembers+call.Path, nil)
-	changeGossipKey(tx)
-	return &conclavev1.RemoveMemberResponse{}, nil
+	tx.PutOpen(state.OpenRemoved+id, b)
+	tx.PutOpen(state.OpenMembers+id, nil)
+	ChangeGossipKey(tx)
+	return nil
 }
 
 // survives refuses to remove a member without whom the other voters could not go on. Those that are

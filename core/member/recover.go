@@ -93,7 +93,7 @@ func (s *Store) EndRecovery(ctx context.Context) error {
 		tx.PutOpen(state.OpenMembers+m.Id, nil)
 	}
 	tx.PutOpen(state.OpenRecovered, nil)
-	changeGossipKey(tx)
+	ChangeGossipKey(tx)
 	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
 	if err == nil && !verdict.Committed() {
 		err = domain.ErrMoved

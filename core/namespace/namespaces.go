@@ -5,7 +5,6 @@ package namespace
 import (
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"slices"
 	"strings"
 	"time"
@@ -192,11 +191,7 @@ func (s *Store) destroy(tx *state.Tx, name string, record *peerv1.NamespaceRecor
 	tx.Delete(state.NamespacesPrefix + name)
 	forgetReceipt(tx, name)
 	tx.PutOpen(state.OpenShred, []byte(record.Id))
-	root := tx.Root()
-	a, err := s.authority.Load(root.Begin(false))
-	if err != nil {
-		return nil, err
-	}
+	var err error
 	statement := &conclavev1.DestructionReceipt_Statement{
 		Cluster: state.Cluster(s.host.State()), Namespace: name, NamespaceId: record.Id, Destroyed: timestamppb.New(now),
 		Covers: "The keys of the namespace and of all namespaces in it are removed from the live state. Each node that runs then writes a new snapshot of the state, " +
@@ -208,16 +203,11 @@ func (s *Store) destroy(tx *state.Tx, name string, record *peerv1.NamespaceRecor
 	if statement.Archives, err = s.archives(tx, record.Created); err != nil {
 		return nil, err
 	}
-	authorities, _, err := authority.Of(s.host.State())
-	if err != nil {
-		return nil, err
-	}
-	out := &conclavev1.DestructionReceipt{Authority: a.Certificate(), Proofs: authorities.Proofs()}
+	out := new(conclavev1.DestructionReceipt)
 	if out.Statement, err = proto.Marshal(statement); err != nil {
 		return nil, err
 	}
-	digest := sha256.Sum256(out.Statement)
-	out.Signature, err = a.Sign(digest[:])
+	out.Signature, out.Authority, out.Proofs, err = s.authority.Attest(tx, out.Statement)
 	return out, err
 }
 

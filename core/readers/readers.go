@@ -31,9 +31,9 @@ const (
 	// Most is how many readers of a secret are kept, and silent how long one is that reads no more.
 	Most   = 100
 	silent = 90 * 24 * time.Hour
-	// again is how old the time of a reader's last read may be: one that reads the same version for
+	// Again is how old the time of a reader's last read may be: one that reads the same version for
 	// ever costs a write so often.
-	again = 15 * time.Minute
+	Again = 15 * time.Minute
 )
 
 // The kinds of readers.
@@ -178,7 +178,7 @@ func add(r *peerv1.ReadersRecord, seen *peerv1.Reader) bool {
 		return false
 	case seen.Confirms && (!known.Confirms || known.Version != seen.Version || known.Made != seen.Made), newer(seen.Version, seen.Made, known.Version, known.Made):
 		known.Version, known.Made, known.Confirms = seen.Version, seen.Made, seen.Confirms
-	case seen.Last-known.Last < int64(again/time.Second):
+	case seen.Last-known.Last < int64(Again/time.Second):
 		return false
 	}
 	known.Name, known.Last = seen.Name, max(known.Last, seen.Last)

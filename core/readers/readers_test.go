@@ -73,8 +73,8 @@ func TestNewsAreHandedOverOnce(t *testing.T) {
 	want(0, start.Add(time.Minute), "the same version, and an older one")
 	read(s, start.Add(time.Minute), "1", "a", 3)
 	want(1, start.Add(time.Minute), "a new version")
-	read(s, start.Add(time.Minute+again), "1", "a", 3)
-	want(1, start.Add(time.Minute+again), "the same after a while")
+	read(s, start.Add(time.Minute+Again), "1", "a", 3)
+	want(1, start.Add(time.Minute+Again), "the same after a while")
 
 	// What was read while the leader got the news is news again.
 	read(s, start, "2", "a", 1)

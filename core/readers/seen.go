@@ -97,7 +97,7 @@ func (s *shard) knows(k *key, version uint32, made uint64, now int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := s.seen[*k]
-	return x != nil && !newer(version, made, x.version, x.made) && now-x.last < int64(again/time.Second)
+	return x != nil && !newer(version, made, x.version, x.made) && now-x.last < int64(Again/time.Second)
 }
 
 // note takes a sighting. If there is no room for it, the next read of the same reader brings it
@@ -172,7 +172,7 @@ func (m *memory) news(now time.Time) (found []news) {
 		for k, x := range s.seen {
 			if x.fresh {
 				found = append(found, news{k, *x})
-			} else if now.Unix()-x.last >= int64(again/time.Second) {
+			} else if now.Unix()-x.last >= int64(Again/time.Second) {
 				delete(s.seen, k)
 			}
 		}

@@ -2,10 +2,13 @@ package snapshot
 
 import (
 	"context"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -29,6 +32,16 @@ var rights = [...]string{
 }
 
 func (b *bringing) rights(ctx context.Context, from *state.View, path string) error {
+	table, err := state.Read(from.Begin(false), cutoff.TablePath, new(peerv1.CutoffTable))
+	if err != nil {
+		return err
+	}
+	for _, c := range table.Cutoffs { // they name certificates and namespaces of the old cluster
+		if len(c.Actions) > 0 {
+			b.out.Notes = append(b.out.Notes, fmt.Sprintf("the break-glass order %s (%s: %s) was in force and is not restored: give it again before you confirm",
+				c.Order, strings.Join(c.Actions, ", "), strings.Join(c.Selector, " ")))
+		}
+	}
 	for _, prefix := range rights {
 		if err := b.copy(ctx, from, path, prefix, nil); err != nil {
 			return err

@@ -194,3 +194,8 @@ func (v *View) Within() (all []string, known bool) {
 	}
 	return all, true
 }
+
+// TermOf is the key term of what Unseal has opened.
+func (v *View) TermOf(value []byte) uint32 {
+	return uint32((&item{home: v.home, sealed: value}).term())
+}

@@ -2,6 +2,10 @@ package state
 
 import (
 	"encoding/binary"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -79,3 +83,12 @@ var ErrSealed = fault.New(fault.Sealed, "the node is sealed; operators open the 
 
 // ClusterName is for people. Vault makes one up, too.
 func ClusterName(id string) string { return "conclave-" + id[:min(8, len(id))] }
+
+// OrderSeal seals all nodes with the commit.
+func (t *Tx) OrderSeal(now time.Time) error {
+	when, err := proto.Marshal(timestamppb.New(now))
+	if err == nil {
+		t.PutOpen(OpenSealed, when)
+	}
+	return err
+}

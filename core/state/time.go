@@ -53,7 +53,7 @@ func (t *Tx) SetBack(by time.Duration) {
 		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, o.revision), uint64(o.seconds))
 	}
 	t.PutOpen(openTime, b)
-	t.open = append(t.open, t.View.state.EndComputed())
+	t.EndComputed()
 }
 
 // Older is by how many seconds the times count as earlier that were written at a revision.

@@ -109,6 +109,12 @@ func (t *Tx) PutOpen(path string, value []byte) {
 	t.open = append(t.open, fsm.Change{Name: fsm.Open(path), Value: value})
 }
 
+// EndComputed has all writes computed again that were judged on a state before this commit.
+func (t *Tx) EndComputed() { t.open = append(t.open, t.View.state.EndComputed()) }
+
+// Touched is how many records the transaction guards and changes so far.
+func (t *Tx) Touched() int { return len(t.guards) + len(t.order) }
+
 // After asks for an effect that is no change of the state, once the transaction is committed or
 // known to change nothing.
 func (t *Tx) After(effect func(context.Context) error) { t.after = append(t.after, effect) }

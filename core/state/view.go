@@ -97,6 +97,19 @@ func (v *View) Above() (*View, bool) {
 	return v.In(v.home.above.id)
 }
 
+// Inside reports whether the view is of the namespace with an id, or of one in it.
+func (v *View) Inside(id string) bool { return v.Encloses(id, v.home.id) }
+
+// Encloses reports whether an open namespace is another one, or lies in it.
+func (v *View) Encloses(outer, inner string) bool {
+	for h := v.homes[inner]; h != nil; h = h.above {
+		if h.id == outer {
+			return true
+		}
+	}
+	return false
+}
+
 // Opening reports whether a namespace has its keys again, but not all of its records yet. In does
 // not find it until then.
 func (v *View) Opening(id string) bool { return v.opening[id] != nil }
@@ -190,6 +203,9 @@ func (v *View) Count(prefix string) int {
 
 // Marks tell when something below the marked prefixes has changed last in the namespace.
 func (v *View) Marks() Marks { return v.marks.of(v.home.id) }
+
+// RootMarks are those of the root namespace.
+func (v *View) RootMarks() Marks { return v.marks.of("") }
 
 // marks are those of the namespaces in which something marked has changed since a revision. In the
 // others they are that revision: a record that was deleted before it has left no trace.

@@ -4,9 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -15,12 +12,7 @@ import (
 )
 
 func (s *Store) sealAll(_ context.Context, call *engine.Call, _ *conclavev1.SealRequest) (*conclavev1.SealResponse, error) {
-	order, err := proto.Marshal(timestamppb.New(call.Now))
-	if err != nil {
-		return nil, err
-	}
-	state.Whole(call.Tx).PutOpen(state.OpenSealed, order)
-	return &conclavev1.SealResponse{}, nil
+	return &conclavev1.SealResponse{}, state.Whole(call.Tx).OrderSeal(call.Now)
 }
 
 func (s *Store) transfer(_ context.Context, call *engine.Call, in *conclavev1.TransferLeadershipRequest) (*conclavev1.TransferLeadershipResponse, error) {

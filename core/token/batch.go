@@ -81,6 +81,7 @@ func (s *Store) Batch(views []*state.View, token string) (id *access.Caller, of 
 		if id, err = s.CallerBy(v.Begin(false), r, r.Parent, r.Origin); err != nil {
 			return nil, 0, err
 		}
+		id.Term = v.TermOf(sealed)
 		id.Identity = audit.Identity{Kind: "batch token", Name: r.DisplayName, ID: AccessorOf(name)}
 		s.callers.Put(v.Key(name), stampOf(v, 0), id)
 		return id, i, nil

@@ -118,7 +118,7 @@ func (s *Store) termsNow(tx *state.Tx, origin string, r *peerv1.TokenRecord) (*e
 // applyRoleNow puts the times of a token role into the terms. A role without a list gives what the
 // maker of a token has, so only what it forbids can have been taken away.
 func applyRoleNow(tx *state.Tx, name string, r *peerv1.TokenRecord, l *engine.Login) error {
-	role, err := tokenRole(tx, name)
+	role, err := Role(tx, name)
 	if err != nil {
 		return err
 	}

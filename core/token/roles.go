@@ -19,7 +19,8 @@ import (
 // rolesPrefix holds token roles, at auth/token/roles/NAME.
 const rolesPrefix = created + "roles/"
 
-func tokenRole(tx *state.Tx, name string) (*conclavev1.TokenRole, error) {
+// Role returns a token role.
+func Role(tx *state.Tx, name string) (*conclavev1.TokenRole, error) {
 	role, err := state.Read(tx, rolesPrefix+name, new(conclavev1.TokenRole))
 	if err == nil && role.Name == "" {
 		err = fault.New(fault.NotFound, "there is no such token role; 'conclave list auth/token/roles' shows what there is")
@@ -33,7 +34,7 @@ func roleExists(call *engine.Call) (bool, error) {
 }
 
 func (s *Store) readTokenRole(_ context.Context, call *engine.Call, _ *conclavev1.TokenRoleRequest) (*conclavev1.TokenRole, error) {
-	return tokenRole(state.Whole(call.Tx), call.Path)
+	return Role(state.Whole(call.Tx), call.Path)
 }
 
 func (s *Store) listTokenRoles(_ context.Context, call *engine.Call, _ *conclavev1.TokenRoleRequest) (*conclavev1.TokenRoles, error) {
@@ -102,7 +103,7 @@ func checkTokenRole(r *conclavev1.TokenRole) error {
 
 func (s *Store) deleteTokenRole(_ context.Context, call *engine.Call, _ *conclavev1.TokenRoleRequest) (*conclavev1.TokenRoleEmpty, error) {
 	tx := state.Whole(call.Tx)
-	if _, err := tokenRole(tx, call.Path); err != nil {
+	if _, err := Role(tx, call.Path); err != nil {
 		return nil, err
 	}
 	tx.Delete(rolesPrefix + call.Path)

@@ -119,7 +119,7 @@ func (s *Store) createToken(ctx context.Context, call *engine.Call, in *conclave
 	if call.Path == "" {
 		return s.makeToken(ctx, call, in, new(conclavev1.TokenRole), created)
 	}
-	role, err := tokenRole(state.Whole(call.Tx), call.Path)
+	role, err := Role(state.Whole(call.Tx), call.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +135,7 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 	record := &peerv1.TokenRecord{
 		DisplayName: in.DisplayName, TtlSeconds: in.TtlSeconds, PeriodSeconds: in.PeriodSeconds, Uses: in.NumUses,
 		Renewable: in.Renewable == nil || *in.Renewable, Metadata: in.Meta, BoundCidrs: in.BoundCidrs, CertificateSha256: in.CertificateSha256,
-		ExplicitMaxTtl: min(in.ExplicitMaxTtlSeconds, engine.Century), Path: createPath, Origin: origin, Listed: listing(role),
+		ExplicitMaxTtl: min(in.ExplicitMaxTtlSeconds, engine.Century), Path: createPath, Origin: origin, Listed: listing(role), Address: call.Remote.AsSlice(),
 	}
 	sudo := caller.May(policy.Update|policy.Sudo, access.CalledBy(ctx).From+createPath, call.Now)
 	outside := caller.Namespace != tx.View.Namespace()
@@ -366,14 +366,18 @@ func (s *Store) describeLogin(tx *state.Tx, r *peerv1.TokenRecord, expires int64
 	return out, nil
 }
 
-// Login turns what an auth method has recognised into a token.
-func (s *Store) Login(tx *state.Tx, m *mount.Mount, path string, call *engine.Call) (*conclavev1.LoginResponse, error) {
+// Login turns what an auth method has recognised into a token, unless admit refuses that.
+func (s *Store) Login(tx *state.Tx, m *mount.Mount, path string, call *engine.Call, admit func(*state.Tx, *peerv1.TokenRecord) error) (*conclavev1.LoginResponse, error) {
 	l, issue := call.Login, s.Issue
 	if l.Batch {
 		issue = s.issueBatch
 	}
 	record, err := s.Recognised(tx, call.Now, m, path, l)
 	if err != nil {
+		return nil, err
+	}
+	record.Address = call.Remote.AsSlice()
+	if err := admit(tx, record); err != nil {
 		return nil, err
 	}
 	out, err := issue(tx, call.Now, record, permitted(l, m.Config))

@@ -20,10 +20,15 @@ import (
 )
 
 // Store makes and opens wrapped answers. Make it with New.
-type Store struct{ hash func(value []byte) []byte }
+type Store struct {
+	hash  func(value []byte) []byte
+	admit func(v *state.View, record string) error
+}
 
-// New returns a store. Hash is a keyed one.
-func New(hash func(value []byte) []byte) *Store { return &Store{hash} }
+// New returns a store. Hash is a keyed one, and admit may refuse that an answer is opened.
+func New(hash func(value []byte) []byte, admit func(v *state.View, record string) error) *Store {
+	return &Store{hash, admit}
+}
 
 // A wrapped answer reaches somebody by way of others who must not read it: they carry a token that
 // opens the answer once. If it was opened on the way, its receiver finds out.
@@ -89,6 +94,9 @@ func (s *Store) take(tx *state.Tx, now time.Time, token string) (r *peerv1.Wrapp
 	}
 	if !ok || x.Index.Expires <= now.Unix() {
 		return nil, "", errWrapping
+	}
+	if err := s.admit(tx.View, path); err != nil {
+		return nil, "", err
 	}
 	tx.Delete(path)
 	r = new(peerv1.WrappedRecord)

@@ -369,7 +369,9 @@ type TokenRecord struct {
 	// The policies are from the list of its token role. The role may have lost that since.
 	Listed bool `protobuf:"varint,22,opt,name=listed,proto3" json:"listed,omitempty"`
 	// The origin of the token that the binding to a certificate comes from, if that is another one.
-	CertifiedBy   string `protobuf:"bytes,23,opt,name=certified_by,json=certifiedBy,proto3" json:"certified_by,omitempty"`
+	CertifiedBy string `protobuf:"bytes,23,opt,name=certified_by,json=certifiedBy,proto3" json:"certified_by,omitempty"`
+	// The address that asked for it, 4 or 16 bytes.
+	Address       []byte `protobuf:"bytes,24,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -563,6 +565,13 @@ func (x *TokenRecord) GetCertifiedBy() string {
 		return x.CertifiedBy
 	}
 	return ""
+}
+
+func (x *TokenRecord) GetAddress() []byte {
+	if x != nil {
+		return x.Address
+	}
+	return nil
 }
 
 // LockoutRecord counts failed logins for some of a method's names.
@@ -1624,7 +1633,7 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x05mount\x18\x02 \x01(\v2\x12.conclave.v1.MountR\x05mount\x125\n" +
 	"\x06config\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\"*\n" +
 	"\x0fJoinTokenRecord\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\x99\x06\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xb3\x06\n" +
 	"\vTokenRecord\x12!\n" +
 	"\fdisplay_name\x18\x01 \x01(\tR\vdisplayName\x12\x1a\n" +
 	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12\x18\n" +
@@ -1651,7 +1660,8 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x10explicit_max_ttl\x18\x14 \x01(\x04R\x0eexplicitMaxTtl\x12\x18\n" +
 	"\arenewed\x18\x15 \x01(\x03R\arenewed\x12\x16\n" +
 	"\x06listed\x18\x16 \x01(\bR\x06listed\x12!\n" +
-	"\fcertified_by\x18\x17 \x01(\tR\vcertifiedBy\x1a;\n" +
+	"\fcertified_by\x18\x17 \x01(\tR\vcertifiedBy\x12\x18\n" +
+	"\aaddress\x18\x18 \x01(\fR\aaddress\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +

@@ -1,0 +1,107 @@
+// Package breakglass carries out orders that end all that a selector matches.
+//
+// An order is a statement that approvers sign with their certificates. The last approval puts it in
+// force, in one entry: from then on package cutoff refuses calls by it. The leader's job does the
+// rest, see steps.go. Each step is committed with the status of its targets, so any leader goes on
+// where the last one stopped. ADR 14 has the reasons.
+package breakglass
+
+import (
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/authority"
+	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/identity"
+	"github.com/conclave-secrets/conclave/core/intent"
+	"github.com/conclave-secrets/conclave/core/keyterm"
+	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/readers"
+	"github.com/conclave-secrets/conclave/core/rotation"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/token"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Parts are the domains that orders act on.
+type Parts struct {
+	Host       domain.Host
+	Log        *audit.Log
+	Gate       *cutoff.Gate
+	Mounts     *mount.Router
+	Policies   *access.Policies
+	Identities *identity.Store
+	Tokens     *token.Store
+	Readers    *readers.Store
+	Intents    *intent.Store
+	Rotations  *rotation.Store
+	Members    *member.Store
+	Authority  *authority.Store
+	Terms      *keyterm.Store
+}
+
+// Store plans orders and carries them out. Make it with New.
+type Store struct {
+	Parts
+	wake chan struct{}
+}
+
+// New returns a store.
+func New(p Parts) *Store { return &Store{p, make(chan struct{}, 1)} }
+
+// Domain has the routes and the leader's jobs.
+func (s *Store) Domain() domain.Domain {
+	routes := domain.ForOperators(
+		engine.Handle(engine.Read, "breakglass/settings", "show who approves break-glass orders", readiness),
+		engine.Handle(engine.Write, "breakglass/settings", "name the approvers, while too few can approve that", s.writeSettings),
+		engine.Handle(engine.Read, "breakglass/plan", "list what an order would hit", s.plan),
+		engine.Handle(engine.Write, "breakglass/orders", "propose an order", s.propose),
+		engine.Handle(engine.Read, "breakglass/orders", "list orders", listOrders),
+		engine.Handle(engine.Read, "breakglass/orders/+", "show an order with its timeline", readOrder),
+		engine.Handle(engine.Delete, "breakglass/orders/+", "withdraw an order that is not approved yet", s.withdraw),
+		engine.Handle(engine.Write, "breakglass/orders/+/approve", "sign an order", s.approve),
+		engine.Handle(engine.Write, "breakglass/orders/+/resume", "try again what an order has not achieved", s.resume),
+		engine.Handle(engine.Read, "breakglass/orders/+/targets", "list the targets of an order", listTargets),
+		engine.Handle(engine.Read, "breakglass/orders/+/audit", "tell what this node's audit log has of an order", s.audited),
+		engine.Handle(engine.Write, "breakglass/drills", "sign the report of a drill", s.signReport),
+	)
+	for i := range routes {
+		routes[i].Frees, routes[i].Unmetered = routes[i].Verb == engine.Write, true // an intruder may have used up both
+	}
+	ask := engine.Handle(engine.Write, "breakglass/access", "ask for emergency access", s.askAccess)
+	claim := engine.Handle(engine.Write, "breakglass/access/+", "get the token of approved emergency access", s.claimAccess).Freeing()
+	ask.RootNamespace, claim.RootNamespace = true, true
+	return domain.Domain{
+		Sys:   append(routes, ask, claim),
+		Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
+		Jobs:  []cluster.Job{{Name: "breakglass", Run: s.run}, {Name: "breakglass-alarms", Run: s.watch}},
+		Keep: func(open func(namespace string) bool) {
+			if !open("") {
+				s.Gate.Forget()
+			}
+		},
+	}
+}
+
+// orphans are the records of orders that have expired.
+func orphans(v *state.View, _ time.Time) (found []string) {
+	if v.Namespace() != "" {
+		return nil
+	}
+	for _, prefix := range []string{pagesPrefix, cutoff.MarksPrefix, cutoff.ReadsPrefix} {
+		for id := range engine.Names(v.Begin(false).Below(prefix), "", "") {
+			if v.RevisionOf(ordersPrefix+strings.TrimSuffix(id, "/")) != 0 {
+				continue
+			}
+			for path := range v.Scan(prefix+id, "") {
+				found = append(found, path)
+			}
+		}
+	}
+	return found
+}

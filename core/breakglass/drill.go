@@ -1,0 +1,86 @@
+package breakglass
+
+import (
+	"cmp"
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+const (
+	// drillPath has the report of the last drill that has passed.
+	drillPath = "core/breakglass/drill"
+	// canaryAge is how old the namespace of a drill is at most: nobody's work is in one so new.
+	canaryAge = time.Hour
+	maxReport = 256 << 10
+)
+
+var canaryForm = regexp.MustCompile(`^namespace=(` + order.DrillPrefix + `[0-9a-f]{12})$`)
+
+// canaryOf returns the name of a drill's namespace and certificate. Its order needs no approvers,
+// so it may hit nothing else.
+func canaryOf(e *entry) (string, error) {
+	name := canaryForm.FindStringSubmatch(strings.Join(e.said.Selector, " "))
+	if name == nil || e.has(order.Seal) {
+		return "", invalid("a drill selects a namespace of its own, and does not seal; run 'conclave breakglass drill'")
+	}
+	r, err := state.Read(e.tx, state.NamespacesPrefix+name[1], new(peerv1.NamespaceRecord))
+	if err == nil && e.now.Sub(time.Unix(r.Created, 0)) > canaryAge {
+		err = invalid("the namespace of a drill is less than an hour old; run 'conclave breakglass drill'")
+	}
+	return name[1], err
+}
+
+// signReport vouches for who has measured the checks and when, and for what the order has done.
+func (s *Store) signReport(ctx context.Context, call *engine.Call, in *conclavev1.DrillReport) (*conclavev1.SignedDrillReport, error) {
+	if len(in.Checks) == 0 || proto.Size(in) > maxReport {
+		return nil, invalid("a report has checks, and at most %d KiB", maxReport>>10)
+	}
+	tx, r := state.Whole(call.Tx), proto.CloneOf(in)
+	r.Cluster, r.Operator, r.Time, r.Timeline = state.Cluster(s.Host.State()), access.CallerOf(ctx).Name, timestamppb.New(call.Now), nil
+	r.Passed = !slices.ContainsFunc(r.Checks, func(c *conclavev1.DrillReport_Check) bool { return !c.Passed })
+	if r.Order != "" {
+		if err := s.reportOn(tx, call.Now, r); err != nil {
+			return nil, err
+		}
+	}
+	text, err := order.ReportText(r)
+	if err != nil {
+		return nil, err
+	}
+	out := &conclavev1.SignedDrillReport{Report: r}
+	out.Signature, out.Authority, out.Proofs, err = s.Authority.Attest(tx, text)
+	return out, err
+}
+
+// reportOn completes a report from its order. There is one for each, or a drill would count for
+// ever.
+func (s *Store) reportOn(tx *state.Tx, now time.Time, r *conclavev1.DrillReport) error {
+	const reported = "reported"
+	e, err := load(tx, now, r.Order)
+	if err != nil {
+		return err
+	}
+	if e.Scope.GetCanary() == "" || e.age() > canaryAge || slices.ContainsFunc(e.Order.Timeline, func(x *conclavev1.OrderEvent) bool { return x.Event == reported }) {
+		return fault.New(fault.Precondition, "the order is not that of a drill of the last hour, or has its report already")
+	}
+	r.Passed = r.Passed && e.Order.State == order.Done
+	r.Selector, r.Counts, r.Timeline = e.said.Selector, e.Order.Counts, slices.Clone(e.Order.Timeline)
+	if e.event(reported, "passed: %t", r.Passed); r.Passed {
+		err = state.Write(tx, drillPath, r, 0)
+	}
+	return cmp.Or(err, s.hand(e))
+}

@@ -1,0 +1,214 @@
+package breakglass
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+const (
+	usualListed = 20
+	// maxListed keeps a plan within what clients take. The targets of an order come in pages.
+	maxListed = 25_000
+)
+
+func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.PlanRequest) (*conclavev1.Plan, error) {
+	root := state.Whole(call.Tx).View
+	if in.Limit > maxListed {
+		return nil, invalid("a plan lists at most %d targets of each kind; propose the order to see all", maxListed)
+	}
+	scope, err := s.resolve(root, in.Selector)
+	if err != nil {
+		return nil, err
+	}
+	actions := in.Actions
+	if len(actions) == 0 {
+		if actions = usualActions; scope.Node != "" {
+			actions = []string{order.Revoke, order.Rotate}
+		}
+	}
+	if err := checkActions(cutoff.NewScope(scope), actions); err != nil {
+		return nil, err
+	}
+	f, err := s.search(ctx, root, scope, actions)
+	if err != nil {
+		return nil, err
+	}
+	limit := int(cmp.Or(in.Limit, usualListed))
+	out := &conclavev1.Plan{Leases: map[string]uint32{}, Warnings: f.cautions()}
+	listed := map[string]int{}
+	for _, t := range f.targets {
+		if t.Shown.Detail == noRotator {
+			t.Shown.Status = order.Manual
+		}
+		if listed[t.Shown.Kind]++; listed[t.Shown.Kind] <= limit {
+			out.Targets = append(out.Targets, t.Shown)
+		}
+		if t.Shown.Kind == kindLease {
+			out.Leases[path.Join(t.Shown.Namespace, path.Dir(t.Shown.Id))]++
+		}
+	}
+	out.Counts = countsOf(f.targets)
+	if err := cmp.Or(f.listPolicies(out), f.listReaders(out)); err != nil {
+		return nil, err
+	}
+	out.Consequences, out.Readers = f.consequences(out), out.Readers[:min(len(out.Readers), limit)]
+	if out.Required, err = f.required(ctx); err != nil {
+		return nil, err
+	}
+	if err := checkApprovers(f.table, root, call.Now, &peerv1.Cutoff{Scope: f.scope.Scope, Actions: actions}, out.Required, nil); err != nil {
+		out.Obstacle = fault.From(err).Msg
+	}
+	return out, nil
+}
+
+// cautions are what responders may wrongly expect of the order.
+func (f *search) cautions() []string {
+	all := slices.Clone(f.warnings)
+	caution := func(holds bool, text string) {
+		if holds {
+			all = append(all, text)
+		}
+	}
+	logsIn := f.scope.Whole() || f.scope.NamesCallers() && f.scope.Token == "" && f.scope.Certificate == ""
+	caution(len(f.targets) == 0 && !f.has(order.Lock, order.ReadOnly, order.Seal), "Nothing matches now. Check the selector and the actions.")
+	caution(logsIn && !f.has(order.Disable, order.Quarantine, order.Lock) && f.has(order.Revoke, order.Rotate),
+		"Whoever still has a password, or a token of their platform, can log in again and read new values. The action disable prevents that.")
+	caution(f.scope.NamesSecrets() && !f.scope.NamesCallers() && f.has(order.Revoke),
+		"The selector names secrets and no callers, so no token or certificate is revoked.")
+	caution(f.scope.Node != "", "The node has seen the tokens and database accounts of its callers. They stay valid unless another order revokes them.")
+	return all
+}
+
+// listPolicies names the policies that allow reading any of the secrets.
+func (f *search) listPolicies(out *conclavev1.Plan) error {
+	acls, names, spaces := map[*policy.ACL]*space{}, map[*policy.ACL]string{}, map[string]*space{}
+	for _, in := range f.spaces {
+		spaces[in.Namespace()] = in
+		for name := range in.Begin(false).Below(access.PoliciesPrefix).Scan("", "") {
+			acl, err := f.Policies.ACL(in.View, &access.Caller{Policies: []string{name}}, nil)
+			if err != nil && !fault.Is(err, fault.Denied) {
+				return err
+			}
+			if acl != nil {
+				acls[acl], names[acl] = in, path.Join(in.path, name)
+			}
+		}
+	}
+	reaches, found := map[*space]*reach{}, map[string]bool{}
+	for _, t := range f.targets {
+		if !isSecret(t) {
+			continue
+		}
+		in := spaces[t.Namespace]
+		if reaches[in] == nil {
+			reaches[in] = newReach(acls, in, f.now)
+		}
+		_, name := splitRecord(t.Record)
+		at := strings.TrimSuffix(t.Shown.Id, "/"+name)
+		for acl := range reaches[in].allowing(at, in.mounts[at], name, cmp.Or(in.Index(t.Record), new(engine.Index))) {
+			found[names[acl]] = true
+		}
+	}
+	out.Policies = slices.Sorted(maps.Keys(found))
+	return nil
+}
+
+func (f *search) listReaders(out *conclavev1.Plan) error {
+	byID := map[string]*conclavev1.Plan_Reader{}
+	for _, t := range f.targets {
+		if !isSecret(t) {
+			continue
+		}
+		in, _ := f.root.In(t.Namespace)
+		all, err := f.Readers.Of(in, "", t.Record)
+		if err != nil {
+			return err
+		}
+		for _, r := range all {
+			if byID[r.ID] == nil {
+				byID[r.ID] = &conclavev1.Plan_Reader{Kind: r.Kind, Id: r.ID, Name: r.Name, Selected: f.ids[callerOf(r)]}
+			}
+			byID[r.ID].Secrets++
+		}
+	}
+	ids := slices.Sorted(maps.Keys(byID))
+	for _, selected := range []bool{false, true} {
+		for _, id := range ids {
+			if byID[id].Selected == selected {
+				out.Readers = append(out.Readers, byID[id])
+			}
+		}
+	}
+	return nil
+}
+
+// consequences say what stops working.
+func (f *search) consequences(p *conclavev1.Plan) (all []string) {
+	say := func(holds bool, format string, args ...any) {
+		if holds {
+			all = append(all, fmt.Sprintf(format, args...))
+		}
+	}
+	others := len(slices.DeleteFunc(slices.Clone(p.Readers), (*conclavev1.Plan_Reader).GetSelected))
+	callers, manual := f.scope.NamesCallers() || f.scope.Whole(), order.Count(p.Counts, order.Manual)
+	say(callers && f.has(order.Revoke), "The tokens and certificates are revoked for good, and so are batch tokens, which cannot be listed.")
+	say(f.has(order.Disable, order.Quarantine), "Calls and logins that the selector matches are refused until the order is undone.")
+	say(len(p.Leases) > 0, "The accounts of the leases are dropped, with their sessions.")
+	say(others > 0 && f.has(order.Rotate), "Readers who are not selected, and have to read the new values: %d.", others)
+	say(manual > 0, "Secrets without a rotator, which people have to replace: %d.", manual)
+	say(f.has(order.Lock), "Only approvers are served there until the order is undone.")
+	say(f.has(order.ReadOnly), "Only approvers can write there until the order is undone.")
+	say(f.has(order.Seal), "The cluster is sealed, and serves nobody until the key holders unseal it.")
+	say(f.scope.Node != "", "The node is removed, all batch tokens are revoked, and all certificates have to be issued again.")
+	return all
+}
+
+// required is how many approvals the order needs. A rule counts if it has a target in common with
+// it, so no way of writing a selector gets around one. So does a rule whose names are gone.
+func (f *search) required(ctx context.Context) (uint32, error) {
+	if f.has(order.Lock, order.ReadOnly, order.Seal) || f.scope.Node != "" {
+		return f.table.Highest(), nil
+	}
+	n := f.table.Settings.GetThreshold()
+	for _, rule := range f.table.Settings.GetRules() {
+		if rule.Threshold <= n {
+			continue
+		}
+		scope, err := f.resolve(f.root, rule.Selector)
+		if err != nil {
+			n = rule.Threshold
+			continue
+		}
+		guarded, err := f.search(ctx, f.root, scope, usualActions)
+		if err != nil {
+			return 0, err
+		}
+		if has := keysOf(guarded.targets); slices.ContainsFunc(f.targets, func(t *target) bool { return has[keyOf(t)] }) {
+			n = rule.Threshold
+		}
+	}
+	return n, nil
+}
+
+func keysOf(targets []*target) map[state.Key]bool {
+	all := make(map[state.Key]bool, len(targets))
+	for _, t := range targets {
+		all[keyOf(t)] = true
+	}
+	return all
+}

@@ -1,0 +1,147 @@
+package breakglass
+
+import (
+	"iter"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/readers"
+	"github.com/conclave-secrets/conclave/core/rotation"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+// revealing is the route by which the secrets of a mount are read, nil if it keeps none.
+func revealing(m *mount.Mount) *engine.Route {
+	for i := range m.Engine.Routes {
+		if m.Engine.Routes[i].Reveals != nil {
+			return &m.Engine.Routes[i]
+		}
+	}
+	return nil
+}
+
+func kindOfSecrets(m *mount.Mount) string {
+	if m.Engine.Effects != nil {
+		return kindStatic
+	}
+	return kindSecret
+}
+
+const noRotator = "no rotation policy has a rotator for it: replace the value by hand"
+
+// findSecrets finds those that the terms about secrets hold for. If there are terms about callers,
+// one of these has to be allowed to read them, or has to have done so.
+func (f *search) findSecrets(in *space) error {
+	closes := f.has(order.Quarantine) && f.scope.NamesSecrets() || f.has(order.Quarantine, order.Disable) && !f.scope.NamesCallers()
+	if !in.Inside(f.scope.Namespace) || !closes && !f.has(order.Rotate) && f.scope.Node == "" {
+		return nil
+	}
+	rotatable, err := rotation.Rotatable(in.View)
+	if err != nil {
+		return err
+	}
+	may := newReach(f.rights, in, f.now)
+	for _, at := range slices.Sorted(maps.Keys(in.mounts)) {
+		m := in.mounts[at]
+		for name, x := range secretsOf(in.View, m) {
+			hit := f.scope.HasSecret(in.View, m.Prefix, name, x)
+			if hit && f.scope.NamesCallers() && !may.allows(at, m, name, x) {
+				if hit, err = f.wasRead(in, m.Prefix+name); err != nil {
+					return err
+				}
+			}
+			if !hit {
+				continue
+			}
+			t := f.add(in, kindOfSecrets(m), m.Prefix+name, at+"/"+name, x.Owner)
+			if f.has(order.Rotate) && (m.Engine.Rotation == nil || !rotatable(t.Shown.Id, x)) {
+				t.Shown.Detail = noRotator
+			}
+		}
+	}
+	return nil
+}
+
+func secretsOf(v *state.View, m *mount.Mount) iter.Seq2[string, *engine.Index] {
+	switch tx := v.Begin(false).Below(m.Prefix); {
+	case m.Engine.Rotation != nil:
+		return m.Engine.Rotation.Secrets(tx)
+	case revealing(m) != nil:
+		return engine.Below(tx, "", "")
+	}
+	return func(func(string, *engine.Index) bool) {}
+}
+
+func (f *search) wasRead(in *space, record string) (bool, error) {
+	if in.RevisionOf(readers.Prefix+record) == 0 {
+		return false, nil
+	}
+	all, err := f.Readers.Of(in.View, "", record)
+	return slices.ContainsFunc(all, func(r readers.Reader) bool { return f.ids[callerOf(r)] }), err
+}
+
+// right is an ACL with the way from the namespace that it speaks of to the one that is searched.
+type right struct {
+	acl  *policy.ACL
+	from string
+}
+
+// reach tells which of many ACLs allow reading a secret. It asks only those that allow anything in
+// its folder.
+type reach struct {
+	now     time.Time
+	folders map[string][]right
+}
+
+func newReach(acls map[*policy.ACL]*space, in *space, now time.Time) *reach {
+	var all []right
+	for acl, home := range acls {
+		if in.Inside(home.Namespace()) {
+			all = append(all, right{acl, strings.TrimPrefix(in.path[len(home.path):]+"/", "/")})
+		}
+	}
+	return &reach{now, map[string][]right{".": all}}
+}
+
+func (r *reach) in(folder string) []right {
+	found, known := r.folders[folder]
+	if !known {
+		for _, x := range r.in(path.Dir(folder)) {
+			if x.acl.Reaches(x.from+folder, r.now) {
+				found = append(found, x)
+			}
+		}
+		r.folders[folder] = found
+	}
+	return found
+}
+
+// allowing yields the ACLs that allow reading a secret of the mount at a path.
+func (r *reach) allowing(at string, m *mount.Mount, name string, index *engine.Index) iter.Seq[*policy.ACL] {
+	return func(yield func(*policy.ACL) bool) {
+		route := revealing(m)
+		if route == nil || !strings.HasPrefix(name, route.Reveals.Record) {
+			return // such as the password of a connection
+		}
+		whole := at + "/" + strings.TrimRight(route.Pattern, "*+") + name[len(route.Reveals.Record):]
+		for _, x := range r.in(path.Dir(whole)) {
+			if x.acl.Capabilities(x.from+whole, r.now, index.Environment)&policy.Read != 0 && !yield(x.acl) {
+				return
+			}
+		}
+	}
+}
+
+func (r *reach) allows(at string, m *mount.Mount, name string, index *engine.Index) bool {
+	for range r.allowing(at, m, name, index) {
+		return true
+	}
+	return false
+}

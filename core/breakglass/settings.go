@@ -1,0 +1,149 @@
+package breakglass
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+const (
+	maxApprovers = 32
+	maxRules     = 8
+)
+
+var errNoApprovers = fault.New(fault.Precondition, "nobody approves break-glass orders yet; name the approvers with 'conclave breakglass setup'")
+
+func readiness(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.BreakGlassReadiness, error) {
+	tx := state.Whole(call.Tx)
+	table, err := cutoff.Load(tx)
+	if err != nil {
+		return nil, err
+	}
+	last, err := state.Read(tx, drillPath, new(conclavev1.DrillReport))
+	return &conclavev1.BreakGlassReadiness{Settings: table.Settings, Unable: table.Unable(tx.View, call.Now), LastDrill: last.Time}, err
+}
+
+// writeSettings is for the first approvers, and for when too few are left. Otherwise it takes an
+// order, or one operator could make themselves a quorum without an alarm.
+func (s *Store) writeSettings(_ context.Context, call *engine.Call, in *conclavev1.BreakGlassSettings) (*conclavev1.BreakGlassSettings, error) {
+	tx := state.Whole(call.Tx)
+	table, err := cutoff.Load(tx)
+	if err != nil {
+		return nil, err
+	}
+	if !table.Stranded(tx.View, call.Now) {
+		return nil, fault.New(fault.AlreadyExists, "there are approvers, and they have to approve new settings: propose an order with the action configure")
+	}
+	if table.Settings == nil {
+		table.Configured = call.Now.Unix()
+	} else {
+		table.Forced = call.Now.Unix()
+	}
+	if table.Settings, err = s.checkSettings(tx.View, call.Now, table, in); err != nil {
+		return nil, err
+	}
+	return table.Settings, table.Save(tx)
+}
+
+// checkSettings returns settings in which each approver is bound to a certificate.
+func (s *Store) checkSettings(root *state.View, now time.Time, table *cutoff.Table, in *conclavev1.BreakGlassSettings) (*conclavev1.BreakGlassSettings, error) {
+	n := uint32(len(in.GetApprovers()))
+	switch {
+	case n == 0 || n > maxApprovers:
+		return nil, invalid("name between 1 and %d approvers", maxApprovers)
+	case in.Threshold == 0 || in.Threshold > n:
+		return nil, invalid("the threshold is between 1 and the number of approvers")
+	case len(in.Rules) > maxRules:
+		return nil, invalid("there are at most %d rules", maxRules)
+	case in.DrillIntervalSeconds > engine.Century:
+		return nil, invalid("the interval of drills is a century at most")
+	}
+	for _, rule := range in.Rules {
+		if rule.Threshold <= in.Threshold || rule.Threshold > n {
+			return nil, invalid("a rule demands more approvals than the threshold, and at most as many as there are approvers")
+		}
+		if _, err := s.resolve(root, rule.Selector); err != nil {
+			return nil, err
+		}
+	}
+	out := proto.CloneOf(in)
+	if err := bind(root, now, table, out.Approvers); err != nil {
+		return nil, err
+	}
+	if unable := table.Under(out).Unable(root, now); len(unable) > 0 {
+		return nil, invalid("an order shuts out %s; name other approvers, or undo it first", strings.Join(unable, ", "))
+	}
+	return out, nil
+}
+
+// bind sets the serial number of each approver. Who is one already keeps theirs.
+func bind(root *state.View, now time.Time, table *cutoff.Table, approvers []*conclavev1.BreakGlassSettings_Approver) error {
+	found := map[string][]string{}
+	for record, x := range root.Scan(access.CertificatesPrefix, "") {
+		c, err := state.Read(root.Begin(false), record, new(conclavev1.Certificate))
+		if err != nil {
+			return err
+		}
+		if c.Role != conclavev1.Role_ROLE_OPERATOR || !access.Lives(x, now) {
+			continue
+		}
+		for _, a := range approvers {
+			if first := access.FirstSerial(record, x); a.Name == c.Name && (a.Serial == "" || a.Serial == c.Serial || a.Serial == first) {
+				found[a.Name] = append(found[a.Name], first)
+			}
+		}
+	}
+	seen := map[string]bool{}
+	for _, a := range approvers {
+		if err := engine.CheckName("the name of an approver", a.Name); err != nil {
+			return err
+		}
+		serials := access.Sorted(found[a.Name])
+		if i := slices.IndexFunc(serials, table.IsApprover); i >= 0 {
+			serials = serials[i : i+1]
+		}
+		switch {
+		case seen[a.Name]:
+			return invalid("%s is named twice", a.Name)
+		case len(serials) == 0:
+			return invalid("%s has no valid certificate of an operator; 'conclave operator cert list' shows who has", a.Name)
+		case len(serials) > 1:
+			return invalid("there are several certificates named %s; say which is meant, as %[1]s:SERIAL", a.Name)
+		}
+		a.Serial, seen[a.Name] = serials[0], true
+	}
+	return nil
+}
+
+// checkApprovers refuses an order after which too few approvers could act. Where they call from is
+// known of those who have approved it.
+func checkApprovers(table *cutoff.Table, root *state.View, now time.Time, c *peerv1.Cutoff, required uint32, approvals []*conclavev1.OrderApproval) error {
+	if table.Settings == nil {
+		return errNoApprovers
+	}
+	unable, scope := table.With(c).Unable(root, now), cutoff.NewScope(c.Scope)
+	for _, a := range approvals {
+		who := cutoff.Who{Certificate: a.Name, Serial: table.SerialOf(a.Name)}
+		if who.From, _ = netip.ParseAddr(a.Address); cutoff.ShutsOut(scope, c.Actions) && table.Selects(root, scope, &who) {
+			unable = append(unable, a.Name)
+		}
+	}
+	unable = access.Sorted(unable)
+	if left := len(table.Settings.Approvers) - len(unable); left < int(required) {
+		return fault.New(fault.Precondition, "%d approvers are needed, and with this order only %d could act, without %s; narrow it, or name other approvers with 'conclave breakglass setup'",
+			required, left, strings.Join(unable, ", "))
+	}
+	return nil
+}

@@ -1,0 +1,289 @@
+package core_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+// populate returns tokens by their names: ann of the group ci with a child and a batch token, a
+// workload, a runner of a role, and web.
+func (r *response) populate() map[string]string {
+	r.op(engine.Write, "sys/auth/dir", `{"type": "dir"}`)
+	r.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+	r.op(engine.Write, "auth/approle/role/runner", `{"role_id": "runner-id", "token_policies": "ci"}`)
+	login := func(method, from, input string) *conclavev1.LoginResponse {
+		request := r.request(engine.Write, "auth/"+method+"/login", &conclavev1.CallRequest{Input: []byte(input)})
+		request.Remote = from + ":1"
+		out, err := r.do(request)
+		if err != nil {
+			r.Fatal(err)
+		}
+		return out.(*conclavev1.LoginResponse)
+	}
+	ann := login("dir", "10.1.0.1", `{"name": "ann", "policies": "ci"}`)
+	r.op(engine.Write, "identity/entity/id/"+ann.EntityId, `{"name": "ann"}`)
+	r.op(engine.Write, "identity/group/name/ci", `{"member_entity_ids": ["`+ann.EntityId+`"]}`)
+	id := r.op(engine.Write, "auth/approle/role/runner/secret-id", `{}`).text("secret_id")
+	tokens := map[string]string{
+		"ann":      ann.Token,
+		"child":    r.by(ann.Token).token(&conclavev1.CreateTokenRequest{DisplayName: "child"}).Token,
+		"batch":    r.by(ann.Token).token(&conclavev1.CreateTokenRequest{Type: "batch"}).Token,
+		"workload": login("dir", "10.2.0.1", `{"name": "spiffe://x/ci/a", "policies": "ci"}`).Token,
+		"runner":   login("approle", "10.2.0.2", `{"role_id": "runner-id", "secret_id": "`+id+`"}`).Token,
+		"web":      r.carol.token(&conclavev1.CreateTokenRequest{DisplayName: "web", Policies: []string{"web"}}).Token,
+	}
+	r.served(tokens["runner"], "ci/dev")
+	r.core.HandOverReaders(r.Context())
+	return tokens
+}
+
+func (r *response) refused(tokens map[string]string) string {
+	var all []string
+	for _, name := range slices.Sorted(maps.Keys(tokens)) {
+		if _, err := r.by(tokens[name]).lookup(); err != nil {
+			all = append(all, name)
+		}
+	}
+	return strings.Join(all, " ")
+}
+
+// The plan, the cut-off before anything is removed, and what stays revoked all agree.
+func TestSelectors(t *testing.T) {
+	const ci, ann = " secret/ci/dev secret/ci/prod", "ann batch child"
+	for selector, want := range map[string]struct{ plan, refused string }{
+		"entity=ann":                          {"ann child entity" + ci, ann},
+		"alias=Ann":                           {"ann child entity" + ci, ann},
+		"group=ci environment=prod":           {"ann child entity secret/ci/prod", ann},
+		"token=ACCESSOR":                      {"ann child" + ci, ann},
+		"network=10.1.0.0/16":                 {"ann child" + ci, ann},
+		"group=ci network=10.2.0.0/16":        {"", ""},
+		"spiffe=spiffe://x/ci":                {"entity" + ci + " spiffe://x/ci/a", "workload"},
+		"spiffe=spiffe://x/c":                 {"", ""},
+		"alias=runner-id":                     {"entity runner secret-id" + ci, "runner"},
+		"role=auth/approle/role/runner":       {"auth/approle/role/runner runner secret-id" + ci, "runner"},
+		"mount=auth/approle":                  {"auth/approle auth/approle/role/runner runner secret-id" + ci, "runner"},
+		"certificate=car* owner=web":          {"carol secret/web/dev secret/web/prod web", "web"},
+		"read=secret/ci/dev since=2020-01-01": {"runner" + ci, "runner"},
+		"read=secret/ci/dev since=2120-01-01": {"", ""},
+		"path=secret/ci/* class=password":     {ci[1:], ""},
+		"sensitivity=high":                    {"", ""},
+	} {
+		t.Run(selector, func(t *testing.T) {
+			r := setUpResponse(t, coretest.Directory("dir", false))
+			tokens := r.populate()
+			selector := strings.Replace(selector, "ACCESSOR", r.core.AccessorOf(tokens["ann"]), 1)
+			plan := r.must(engine.Read, "sys/breakglass/plan", &conclavev1.PlanRequest{Selector: strings.Fields(selector)}).(*conclavev1.Plan)
+			if got := listed(plan.Targets, false); got != want.plan {
+				t.Errorf("the plan has %q, want %q", got, want.plan)
+			}
+			said := r.give(statement(selector, order.Revoke))
+			if got := r.refused(tokens); got != want.refused {
+				t.Errorf("at once %q are refused, want %q", got, want.refused)
+			}
+			r.later(time.Minute)
+			r.finish(said)
+			if got := r.refused(tokens); got != want.refused {
+				t.Errorf("in the end %q are refused, want %q", got, want.refused)
+			}
+		})
+	}
+}
+
+func TestSelectorsThatAreRefused(t *testing.T) {
+	r := setUpResponse(t)
+	token := r.named("x").Token
+	for selector, want := range map[string]string{
+		"": "name what is meant", "all owner=ci": "alone", "team=ci": "keys", "owner=": "no value", "path=/": "no value", "owner=a owner=b": "twice",
+		"path=secret/data/ci": "without data/", "owner=c*": "no pattern", "mount=none": "no such mount", "group=none": "no such group",
+		"entity=none": "no such entity", "namespace=none": "no such namespace", "role=auth/none": "no such auth method", "network=10": "10.0.0.0/8",
+		"read=secret/ci/dev": "belong together", "node=n9": "no such node", "token=" + token: "accessor", token: "keys",
+	} {
+		if _, err := r.tryPropose(statement(selector, order.Revoke)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), token) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	if strings.Contains(r.journal(), token) {
+		t.Error("the audit log has the token")
+	}
+}
+
+func TestThePlanShowsTheBlastRadius(t *testing.T) {
+	r := setUpResponse(t)
+	r.policy("pinned", "environment = \"prod\"\n"+`path "secret/+/*" { capabilities = ["read"] }`)
+	r.served(r.named("billing", "ci").Token, "ci/prod")
+	r.core.HandOverReaders(t.Context())
+	plan := r.must(engine.Read, "sys/breakglass/plan", &conclavev1.PlanRequest{Selector: []string{"token=" + r.named("x", "pinned").Accessor}}).(*conclavev1.Plan)
+	if got := fmt.Sprint(listed(plan.Targets, true), plan.Policies); got != "secret/ci/prod:planned secret/web/prod:manual x:planned[ci pinned web]" {
+		t.Error(got)
+	}
+	if len(plan.Readers) != 1 || plan.Readers[0].Name != "billing" || plan.Readers[0].Selected {
+		t.Errorf("the readers are %v", plan.Readers)
+	}
+}
+
+func TestWhatMatchesAtTheCommitIsHit(t *testing.T) {
+	r := setUpResponse(t, coretest.Directory("dir", false))
+	tokens := r.populate()
+	said := r.propose(statement("group=ci", order.Revoke, order.Disable))
+	r.op(engine.Write, "sys/auth/dir/tune", `{"token_type": "batch"}`)
+	batch, entity := r.login("dir", `{"name": "spiffe://x/ci/a", "policies": "ci"}`)
+	r.op(engine.Write, "identity/group/name/ci", `{"member_entity_ids": ["`+entity+`"]}`)
+	r.alice.approve(said)
+	r.bob.approve(said)
+	if got := r.finish(said); got != "ann:skipped child:skipped entity:done:late entity:skipped spiffe://x/ci/a:done:late" || r.refused(tokens) != "workload" {
+		t.Errorf("%s; refused: %s", got, r.refused(tokens))
+	}
+	r.op(engine.Delete, "identity/group/name/ci", "")
+	if _, err := r.tryLogin("dir", `{"name": "spiffe://x/ci/a"}`); !fault.Is(err, fault.Denied) {
+		t.Errorf("who has left the group since logs in: %v", err)
+	}
+	r.undo(said)
+	if again, _ := r.login("dir", `{"name": "spiffe://x/ci/a", "policies": "ci"}`); r.served(batch, "ci/prod") || !r.served(again, "ci/prod") {
+		t.Error("after undo the old batch token works, or a new one does not")
+	}
+}
+
+func TestActionsUntilUndo(t *testing.T) {
+	// What a token can do: read and write ci/prod, read ci/dev. Then whether root reads ci/prod.
+	for what, want := range map[string]string{
+		"disable token=ID":                     "false false false true",
+		"quarantine token=ID environment=prod": "false false true true",
+		"quarantine environment=prod":          "false false true false",
+		"disable mount=secret":                 "false false false false",
+		"lock all":                             "false false false false",
+		"read-only all":                        "true false true true",
+		"lock namespace=team":                  "true true true true",
+	} {
+		t.Run(what, func(t *testing.T) {
+			r := setUpResponse(t)
+			team, token := r.tenant("team"), r.named("x", "ci")
+			can := func() string {
+				_, err := r.as(token.Token, engine.Write, "secret/data/ci/prod", `{"data": {"password": "second"}}`)
+				return fmt.Sprint(r.served(token.Token, "ci/prod"), err == nil, r.served(token.Token, "ci/dev"), r.served("", "ci/prod"))
+			}
+			action, selector, _ := strings.Cut(strings.Replace(what, "ID", token.Accessor, 1), " ")
+			said := r.give(statement(selector, action))
+			if r.finish(said); can() != want {
+				t.Errorf("got %s, want %s", can(), want)
+			}
+			if _, err := team.as("", engine.Read, "sys/mounts", ""); fault.Is(err, fault.Denied) != (action == order.Lock) {
+				t.Errorf("in the namespace: %v", err)
+			}
+			r.bob.op(engine.Write, "secret/data/ci/prod", `{"data": {"password": "third"}}`)
+			if r.undo(said); can() != "true true true true" {
+				t.Errorf("after undo: %s", can())
+			}
+		})
+	}
+}
+
+func TestWrappedAnswersAreCutOff(t *testing.T) {
+	r := setUpResponse(t)
+	token := r.named("x", "ci")
+	request := r.by(token.Token).request(engine.Read, "secret/data/ci/prod", new(conclavev1.GetRequest))
+	request.WrapTTL = time.Hour
+	out, err := r.do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	said := r.give(statement("token="+token.Accessor, order.Revoke))
+	_, atOnce := r.unwrap(out.(*conclavev1.WrapInfo).Token)
+	r.finish(said)
+	if _, later := r.unwrap(out.(*conclavev1.WrapInfo).Token); !fault.Is(atOnce, fault.Denied) || !fault.Is(later, fault.NotFound) {
+		t.Errorf("at once: %v; later: %v", atOnce, later)
+	}
+}
+
+func TestAWriteThatWasJudgedBeforeTheOrderFails(t *testing.T) {
+	r := setUpResponse(t)
+	term := fsm.Change{Name: r.node.fsm.State().SameTerm().Name, Value: []byte{1}} // as each leader writes it
+	if _, err := r.node.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{term}}); err != nil {
+		t.Fatal(err)
+	}
+	team := r.tenant("team")
+	team.policy("app", `path "secret/*" { capabilities = ["create"] }`)
+	token := team.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, NoParent: true})
+	said := r.propose(statement("namespace=team", order.Disable))
+	r.alice.approve(said)
+	r.node.before = func() { r.bob.approve(said) }
+	if _, err := team.as(token.Token, engine.Write, "secret/data/new", `{"data": {"a": "b"}}`); err == nil || !strings.Contains(err.Error(), said.Id) {
+		t.Errorf("the write: %v", err)
+	}
+}
+
+func TestSecretsWithoutARotatorAreLeftToPeople(t *testing.T) {
+	r := setUpResponse(t)
+	said := r.give(statement("environment=prod", order.Rotate))
+	if got := r.finish(said); got != "secret/ci/prod:done secret/web/prod:manual" {
+		t.Error(got)
+	}
+	if _, err := r.stageOf("ci/prod", "previous"); !fault.Is(err, fault.NotFound) {
+		t.Errorf("the compromised value: %v", err)
+	}
+	r.op(engine.Write, "secret/data/web/prod", `{"data": {"password": "second"}}`)
+	r.op(engine.Write, ordersPath+"/"+said.Id+"/resume", "")
+	if got := r.finish(said); got != "secret/ci/prod:done secret/web/prod:done" {
+		t.Error(got)
+	}
+}
+
+func TestAnOrderSealsOnce(t *testing.T) {
+	r := setUpResponse(t)
+	r.run()
+	token := r.named("x", "ci")
+	said := r.give(statement("token="+token.Accessor, order.Revoke, order.Seal))
+	r.until(func() error { r.awaitSealed(); return nil })
+	r.unseal()
+	if got := r.finish(said); got != "x:done" || r.served(token.Token, "ci/prod") {
+		t.Error(got)
+	}
+}
+
+func TestEmergencyAccess(t *testing.T) {
+	r := setUpResponse(t)
+	r.op(engine.Write, "auth/token/roles/on-call", `{"allowed_policies": "ci"}`)
+	said := r.propose(&conclavev1.OrderStatement{Actions: []string{order.Access}, Role: "on-call", TtlSeconds: 600})
+	refused := func(what string, by *approver) {
+		t.Helper()
+		if _, err := by.as("", engine.Write, "sys/breakglass/access/"+said.Id, ""); !fault.Is(err, fault.Denied) {
+			t.Errorf("a claim %s: %v", what, err)
+		}
+	}
+	r.bob.approve(said)
+	refused("with one approval", r.alice)
+	r.carol.approve(said)
+	refused("by somebody else", r.bob)
+	r.op(engine.Write, "auth/token/roles/on-call", `{"allowed_policies": "ci,web"}`)
+	token := r.alice.op(engine.Write, "sys/breakglass/access/"+said.Id, "").text("token")
+	refused("for the second time", r.alice)
+	r.awaitAlarm("has emergency access")
+	if _, err := r.as(token, engine.Write, "auth/token/create", ""); err == nil || !r.served(token, "ci/prod") || r.served(token, "web/prod") {
+		t.Error("the token does not have just the rights that were signed")
+	}
+	if r.later(10 * time.Minute); r.served(token, "ci/dev") {
+		t.Error("the token outlives its time")
+	}
+	if got := r.finish(said); got != "secret/ci/prod:done" {
+		t.Errorf("rotated: %s", got)
+	}
+}
+
+func TestARestoreNamesOrdersInForce(t *testing.T) {
+	r := setUpResponse(t)
+	r.give(statement("owner=ci", order.Quarantine))
+	out, err := setUpCluster(t, "newcluster").unseal().restore(r.archive(), false, r.init.Shares...)
+	if err != nil || !strings.Contains(strings.Join(out.Notes, "\n"), "quarantine: owner=ci") {
+		t.Errorf("%v, %v", out.GetNotes(), err)
+	}
+}

@@ -1,0 +1,58 @@
+package cutoff
+
+import (
+	"iter"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+const (
+	// AccessPath, with the id of an order, is where tokens for emergency access are created.
+	AccessPath = "sys/breakglass/access/"
+	// ReadsPrefix has what these have read, as ORDER/~NAMESPACE/RECORD in the root namespace.
+	ReadsPrefix = "core/breakglass/reads/"
+)
+
+// accessOf is the order that has given a caller emergency access, "" for other callers.
+func accessOf(c *access.Caller) string {
+	if c == nil {
+		return ""
+	}
+	if id, ok := strings.CutPrefix(c.Token.GetPath(), AccessPath); ok {
+		return id
+	}
+	return ""
+}
+
+// NoteRead buffers that a caller with emergency access reads a secret for the first time, and
+// reports whether it has done so. The read is then committed before it is answered: the record of
+// readers may lose some, and these secrets have to be rotated.
+func NoteRead(tx *state.Tx, c *access.Caller, t mount.Target) bool {
+	id := accessOf(c)
+	if id == "" || t.Route.Reveals == nil {
+		return false
+	}
+	root, path := tx.Root(), ReadsPrefix+id+"/~"+t.Namespace+"/"+t.Mount.Prefix+t.Route.Reveals.Record+t.Rest
+	if root.RevisionOf(path) != 0 {
+		return false
+	}
+	tx.In(root).Put(path, new(engine.Record))
+	return true
+}
+
+// Reads yields the secrets that were read by the emergency access of an order.
+func Reads(root *state.View, id string) iter.Seq[state.Key] {
+	return func(yield func(state.Key) bool) {
+		prefix := ReadsPrefix + id + "/~"
+		for path := range root.Scan(prefix, "") {
+			namespace, record, _ := strings.Cut(path[len(prefix):], "/")
+			if !yield(state.Key{Namespace: namespace, Path: record}) {
+				return
+			}
+		}
+	}
+}

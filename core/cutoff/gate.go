@@ -1,0 +1,226 @@
+// Package cutoff judges every call and login by the break-glass orders in force, ahead of all
+// policies.
+//
+// An order is a rule here, not a list of credentials. So one entry of the log cuts off any number
+// of them on all nodes (G3), those created a moment before included. Package breakglass writes the
+// rules, and removes the credentials afterwards.
+package cutoff
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/identity"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/token"
+	"github.com/conclave-secrets/conclave/core/trail"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+// Gate refuses what orders forbid. Make it with NewGate.
+type Gate struct {
+	tokens *token.Store
+	last   atomic.Pointer[seen]
+}
+
+// seen is the table of the states with a mark.
+type seen struct {
+	at    engine.Revision
+	table *Table
+}
+
+// NewGate returns a gate.
+func NewGate(tokens *token.Store) *Gate { return &Gate{tokens: tokens} }
+
+// Forget drops the table from memory.
+func (g *Gate) Forget() { g.last.Store(nil) }
+
+func (g *Gate) table(v *state.View) (*Table, error) {
+	at := engine.Revision{Epoch: v.Revision().Epoch, Index: v.RootMarks()[state.Mounts]}
+	if last := g.last.Load(); last != nil && last.at == at {
+		return last.table, nil
+	}
+	root, _ := v.In("")
+	t, err := Load(root.Begin(false))
+	if inject.Off("cutoff") {
+		t.Cutoffs = nil
+	}
+	if err == nil {
+		g.last.Store(&seen{at, t})
+	}
+	return t, err
+}
+
+// Call is an operation to judge.
+type Call struct {
+	// View is of the namespace that is called.
+	View *state.View
+	Now  time.Time
+	// Caller is nil for routes that need no identity.
+	Caller *access.Caller
+	Remote string
+	Verb   engine.Verb
+	// Target is empty if nothing answers the path.
+	Target mount.Target
+}
+
+var (
+	errOldTerm = fault.New(fault.Unauthenticated, "the batch token is revoked, because a node was compromised; log in again")
+	errNoChild = fault.New(fault.Denied, "permission denied: a token for emergency access creates no other tokens")
+)
+
+// Admit refuses an operation that an order forbids.
+func (g *Gate) Admit(c Call) error {
+	t, err := g.table(c.View)
+	switch {
+	case err != nil:
+		return err
+	case c.Caller != nil && c.Caller.Term != 0 && c.Caller.Term < t.LeastTerm:
+		return errOldTerm
+	case accessOf(c.Caller) != "" && c.createsToken():
+		return errNoChild
+	case len(t.Cutoffs) == 0 || c.isCeremony():
+		return nil
+	}
+	return g.judge(t, c)
+}
+
+func (c *Call) createsToken() bool {
+	return c.Target.Mount != nil && c.Target.Mount.Engine.Type == "token" && strings.HasPrefix(c.Target.Route.Pattern, "create")
+}
+
+// isCeremony reports whether key holders or nodes call. No order may stand in their way.
+func (c *Call) isCeremony() bool {
+	t := c.Target
+	return c.Caller == nil && t.Mount != nil && t.Mount.BuiltIn && !t.Route.Vault.Bearer
+}
+
+// changes reports whether a read-only lock refuses the call. Readers have to log in, and to keep
+// their tokens and leases.
+func (c *Call) changes() bool {
+	t := c.Target
+	return c.Verb.Changes() && (t.Route == nil || !t.Route.Anonymous && !(t.Mount.BuiltIn && t.Route.Frees && strings.Contains(t.Route.Pattern, "renew")))
+}
+
+// judgement is a call with its caller, followed by those whose tokens theirs was made with.
+type judgement struct {
+	Call
+	table *Table
+	root  *state.View
+	chain []Who
+}
+
+func (g *Gate) judge(t *Table, c Call) error {
+	root, _ := c.View.In("")
+	j := &judgement{Call: c, table: t, root: root, chain: []Who{WhoIs(root, c.Caller)}}
+	if at, err := netip.ParseAddrPort(c.Remote); err == nil {
+		j.chain[0].From = at.Addr().Unmap().WithZone("")
+	}
+	if c.Caller == nil {
+		j.chain[0].Namespace = c.View.Namespace()
+	} else if home, open := root.In(c.Caller.Namespace); open {
+		for _, record := range c.Caller.Parents {
+			parent, err := g.tokens.Caller(home, record)
+			if err != nil {
+				return err
+			}
+			if parent != nil {
+				j.chain = append(j.chain, WhoIs(root, parent))
+			}
+		}
+	}
+	for i, cut := range t.Cutoffs {
+		if j.isRevokedBatch(cut, t.scopes[i]) {
+			return fault.Wrap(reason(cut), fault.Unauthenticated, "the token is revoked by the break-glass order %s; log in again", cut.Order)
+		}
+		if len(cut.Actions) > 0 && j.refuses(cut, t.scopes[i]) && !j.rescues(t.scopes[i]) {
+			return refusal(cut)
+		}
+	}
+	return nil
+}
+
+func reason(c *peerv1.Cutoff) error {
+	return trail.Reason("break-glass order " + c.Order + ", incident " + c.Incident)
+}
+
+func refusal(c *peerv1.Cutoff) error {
+	return fault.Wrap(reason(c), fault.Denied, "permission denied by the break-glass order %s; ask the operators who respond to the incident", c.Order)
+}
+
+func (j *judgement) selected(c *peerv1.Cutoff, s *Scope, chain []Who) bool {
+	return slices.ContainsFunc(chain, func(w Who) bool {
+		return j.table.Selects(j.root, s, &w) ||
+			w.Entity != nil && s.NamesIdentities() && j.root.RevisionOf(Mark(c.Order, identity.EntitiesPrefix+w.Entity.ID)) != 0
+	})
+}
+
+func (j *judgement) isRevokedBatch(c *peerv1.Cutoff, s *Scope) bool {
+	if c.BatchUntil == 0 || j.Caller == nil || j.Caller.Term == 0 {
+		return false
+	}
+	chain := slices.Clone(j.chain)
+	chain[0].From = netip.Addr{}
+	return cmp.Or(cmp.Compare(j.Caller.Token.Epoch, c.Epoch), cmp.Compare(j.Caller.Token.Issued, c.Index)) <= 0 && j.selected(c, s, chain)
+}
+
+func (j *judgement) refuses(c *peerv1.Cutoff, s *Scope) bool {
+	has := func(action string) bool { return slices.Contains(c.Actions, action) }
+	switch {
+	case s.NamesCallers() && j.selected(c, s, j.chain) && (ShutsOut(s, c.Actions) || has(order.Quarantine) && s.HasTarget(j.View, j.Target)):
+		return true
+	case j.table.IsApprover(j.chain[0].Serial) || accessOf(j.Caller) != "": // they respond
+		return false
+	case j.View.Inside(s.Namespace) && (has(order.Lock) || has(order.ReadOnly) && j.changes()):
+		return true
+	case s.NamesCallers():
+		return false
+	case s.NamesSecrets():
+		return (has(order.Quarantine) || has(order.Disable)) && s.HasTarget(j.View, j.Target)
+	}
+	return ShutsOut(s, c.Actions) && j.selected(c, s, j.chain) || j.View.Inside(s.Namespace) && (has(order.Quarantine) || has(order.Disable))
+}
+
+// rescues reports whether root operates a locked cluster that too few approvers are left to
+// unlock. It needs to name new ones.
+func (j *judgement) rescues(s *Scope) bool {
+	return s.Whole() && j.Caller != nil && j.Target.Route != nil && j.Target.Route.RootNamespace && j.Caller.IsRoot() && j.table.Stranded(j.root, j.Now)
+}
+
+// AdmitLogin refuses the token of a login if an order shuts its holder out.
+func (g *Gate) AdmitLogin(tx *state.Tx, record *peerv1.TokenRecord) error {
+	t, err := g.table(tx.View)
+	if err != nil || len(t.Cutoffs) == 0 {
+		return err
+	}
+	caller, err := g.tokens.CallerBy(tx, record, "", record.Origin)
+	if err != nil {
+		return err
+	}
+	return g.judge(t, Call{View: tx.View, Caller: caller, Verb: engine.Read})
+}
+
+// AdmitUnwrap refuses a wrapped answer that an order has found.
+func (g *Gate) AdmitUnwrap(v *state.View, record string) error {
+	t, err := g.table(v)
+	if err != nil {
+		return err
+	}
+	root, _ := v.In("")
+	for _, c := range t.Cutoffs {
+		if len(c.Actions) > 0 && root.RevisionOf(Mark(c.Order, record)) != 0 {
+			return refusal(c)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,123 @@
+// Package order is what the cluster and its clients have to agree on about break-glass orders: the
+// words, and the bytes that are signed.
+package order
+
+import (
+	"crypto"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/span"
+)
+
+// The actions on what a selector matches.
+const (
+	Revoke     = "revoke"
+	Disable    = "disable"
+	Rotate     = "rotate"
+	Quarantine = "quarantine"
+	Lock       = "lock"
+	ReadOnly   = "read-only"
+	Seal       = "seal"
+)
+
+// Actions lists those above.
+var Actions = []string{Revoke, Disable, Rotate, Quarantine, Lock, ReadOnly, Seal}
+
+// The actions that stand alone, without a selector.
+const (
+	Access    = "access"
+	Undo      = "undo"
+	Configure = "configure"
+)
+
+// The states of an order.
+const (
+	Pending   = "pending"
+	Running   = "running"
+	Done      = "done"
+	Expired   = "expired"
+	Withdrawn = "withdrawn"
+)
+
+// The status of a target, besides Done.
+const (
+	Planned = "planned"
+	Waiting = "waiting"
+	Manual  = "manual"
+	Failed  = "failed"
+	Skipped = "skipped"
+)
+
+// DrillPrefix begins the names of the namespaces of drills.
+const DrillPrefix = "drill-"
+
+// Count adds up the targets that have one of the statuses, or all without any.
+func Count(counts []*conclavev1.OrderCount, statuses ...string) (n int) {
+	for _, c := range counts {
+		if len(statuses) == 0 || slices.Contains(statuses, c.Status) {
+			n += int(c.Count)
+		}
+	}
+	return n
+}
+
+// Summary says in a line what an order does.
+func Summary(s *conclavev1.OrderStatement) string {
+	parts := append([]string{strings.Join(s.Actions, ",")}, s.Selector...)
+	if s.Undoes != "" {
+		parts = append(parts, s.Undoes)
+	}
+	if s.Role != "" {
+		parts = append(parts, "as", s.Role, "for", span.String(time.Duration(s.TtlSeconds)*time.Second))
+	}
+	if s.Settings != nil {
+		parts = append(parts, fmt.Sprint(s.Settings.Threshold), "of")
+		for _, a := range s.Settings.Approvers {
+			parts = append(parts, a.Name)
+		}
+	}
+	return strings.Join(parts, " ")
+}
+
+// Text is what an approver signs: a heading and the statement, with its fields in the order of
+// their numbers. The heading keeps the signature from counting for anything else.
+func Text(s *conclavev1.OrderStatement) ([]byte, error) {
+	return proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte("conclave break-glass order\n"), s)
+}
+
+// Sign approves a statement.
+func Sign(s *conclavev1.OrderStatement, key crypto.Signer) ([]byte, error) {
+	text, err := Text(s)
+	if err != nil {
+		return nil, err
+	}
+	hash := crypto.SHA256
+	if _, whole := key.Public().(ed25519.PublicKey); whole {
+		hash = 0
+	}
+	return crypto.SignMessage(key, rand.Reader, text, hash)
+}
+
+var algorithms = map[x509.PublicKeyAlgorithm]x509.SignatureAlgorithm{
+	x509.ECDSA: x509.ECDSAWithSHA256, x509.RSA: x509.SHA256WithRSA, x509.Ed25519: x509.PureEd25519,
+}
+
+// Signed reports whether the holder of a certificate has approved a statement.
+func Signed(s *conclavev1.OrderStatement, by *x509.Certificate, signature []byte) bool {
+	text, err := Text(s)
+	return err == nil && by.CheckSignature(algorithms[by.PublicKeyAlgorithm], text, signature) == nil
+}
+
+// ReportText is what the cluster's authority signs of a drill.
+func ReportText(r *conclavev1.DrillReport) ([]byte, error) {
+	return proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte("conclave drill report\n"), r)
+}
