@@ -17,32 +17,42 @@ import (
 // returns what it says. The authorities are those that the caller trusts, in PEM; without any, the
 // receipt is only known to be whole and signed by the authority that it names itself.
 func VerifyReceipt(receipt []byte, authorities PEM) (*conclavev1.DestructionReceipt_Statement, error) {
-	var r struct {
-		Statement []byte   `json:"statement"`
-		Signature []byte   `json:"signature"`
-		Authority []byte   `json:"authority"`
-		Proofs    [][]byte `json:"proofs"`
-	}
+	var r attestation
 	if json.Unmarshal(receipt, &r) != nil {
 		return nil, invalid("this is no receipt: it is not written as the cluster gave it")
 	}
-	authority, err := x509.ParseCertificate(r.Authority)
-	if err != nil {
-		return nil, invalid("the receipt names no authority that could have signed it")
-	}
-	key, ok := authority.PublicKey.(*ecdsa.PublicKey)
-	digest := sha256.Sum256(r.Statement)
-	if !ok || !ecdsa.VerifyASN1(key, digest[:], r.Signature) {
-		return nil, invalid("the receipt is not signed by the authority that it names: it was altered")
-	}
-	if len(authorities) > 0 && !trusts(authorities, authority, r.Proofs) {
-		return nil, invalid("the receipt is signed by an authority of another cluster, or by one of this cluster from before those that you trust")
+	if err := r.verify("receipt", authorities); err != nil {
+		return nil, err
 	}
 	statement := new(conclavev1.DestructionReceipt_Statement)
 	if proto.Unmarshal(r.Statement, statement) != nil || statement.GetNamespaceId() == "" {
 		return nil, invalid("what is signed is no statement about a namespace")
 	}
 	return statement, nil
+}
+
+// attestation is a statement that the authority of a cluster has signed.
+type attestation struct {
+	Statement []byte   `json:"statement"`
+	Signature []byte   `json:"signature"`
+	Authority []byte   `json:"authority"`
+	Proofs    [][]byte `json:"proofs"`
+}
+
+func (r attestation) verify(what string, authorities PEM) error {
+	authority, err := x509.ParseCertificate(r.Authority)
+	if err != nil {
+		return invalid("the %s names no authority that could have signed it", what)
+	}
+	key, ok := authority.PublicKey.(*ecdsa.PublicKey)
+	digest := sha256.Sum256(r.Statement)
+	if !ok || !ecdsa.VerifyASN1(key, digest[:], r.Signature) {
+		return invalid("the %s is not signed by the authority that it names: it was altered", what)
+	}
+	if len(authorities) > 0 && !trusts(authorities, authority, r.Proofs) {
+		return invalid("the %s is signed by an authority of another cluster, or by one of this cluster from before those that you trust", what)
+	}
+	return nil
 }
 
 func trusts(authorities PEM, authority *x509.Certificate, proofs [][]byte) bool {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"os"
 	"strings"
 	"time"
 
@@ -40,6 +41,15 @@ func connect(c *cobra.Command) (*client.Client, error) {
 	}
 	busy.start("waiting for the cluster")
 	return client.New(config)
+}
+
+// trustedAuthority is the one in a file, or else that of the context, if there is one.
+func trustedAuthority(c *cobra.Command, file string) (client.PEM, error) {
+	if file != "" {
+		return os.ReadFile(file)
+	}
+	config, _ := configuration(c)
+	return config.CA, nil
 }
 
 // folderAt finds the mount of a path such as secret/app/db: its first segment, unless --mount names

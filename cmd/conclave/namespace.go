@@ -259,13 +259,9 @@ The signature must be that of the cluster's authority, which --ca names; as a ru
 			if err != nil {
 				return err
 			}
-			var trusted client.PEM
-			if authority != "" {
-				if trusted, err = os.ReadFile(authority); err != nil {
-					return err
-				}
-			} else if config, err := configuration(c); err == nil {
-				trusted = config.CA
+			trusted, err := trustedAuthority(c, authority)
+			if err != nil {
+				return err
 			}
 			s, err := client.VerifyReceipt(receipt, trusted)
 			if err != nil {

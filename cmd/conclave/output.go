@@ -13,6 +13,8 @@ import (
 	"unicode"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 	"gopkg.in/yaml.v3"
 )
 
@@ -47,6 +49,15 @@ func show(c *cobra.Command, data any, text fmt.Stringer) error {
 	}
 	_, err := c.OutOrStdout().Write(b.Bytes())
 	return err
+}
+
+// showMessage is show for a message of the contract.
+func showMessage(c *cobra.Command, m proto.Message, text fmt.Stringer) error {
+	data, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
+	if err != nil {
+		return err
+	}
+	return show(c, json.RawMessage(data), text)
 }
 
 func encodeJSON(w io.Writer, data any, indent string) error {
@@ -149,10 +160,14 @@ func (t *table) add(cells ...string) { *t = append(*t, cells) }
 func (t table) String() string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	filled := make([]bool, len(t[0]))
+	for i := range filled {
+		filled[i] = i == 0 || slices.ContainsFunc(t[1:], func(r []string) bool { return r[i] != "" })
+	}
 	for _, row := range t {
 		var cells []string
 		for i, cell := range row {
-			if slices.ContainsFunc(t[1:], func(r []string) bool { return r[i] != "" }) || i == 0 {
+			if filled[i] {
 				cells = append(cells, printable(cell))
 			}
 		}

@@ -15,6 +15,8 @@ recommends: [ca-certificates]
 contents:
   - {src: bin/package/conclave, dst: /usr/bin/conclave, file_info: {mode: 0755}}
   - {src: deploy/systemd/conclave.service, dst: /lib/systemd/system/conclave.service, file_info: {mode: 0644}}
+  - {src: deploy/systemd/conclave-drill.service, dst: /lib/systemd/system/conclave-drill.service, file_info: {mode: 0644}}
+  - {src: deploy/systemd/conclave-drill.timer, dst: /lib/systemd/system/conclave-drill.timer, file_info: {mode: 0644}}
   - {src: deploy/package/conclave.hcl, dst: /etc/conclave/conclave.hcl, type: config|noreplace, file_info: {mode: 0644}}
   - {src: bin/package/completion.bash, dst: /usr/share/bash-completion/completions/conclave, file_info: {mode: 0644}}
   - {src: docs/operate.md, dst: /usr/share/doc/conclave/operate.md, file_info: {mode: 0644}}

@@ -1,0 +1,256 @@
+// Package drill rehearses a break-glass order on a scope of its own, and reports what it measures.
+//
+// It is a client like any other, so it sees of each node what an intruder would.
+package drill
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/span"
+)
+
+// The objectives.
+const (
+	planWithin    = 2 * time.Second
+	cutOffWithin  = time.Second
+	doneWithin    = time.Minute
+	recoverWithin = time.Minute
+)
+
+var actions = []string{order.Revoke, order.Disable, order.Rotate}
+
+type drill struct {
+	config   client.Config
+	operator *client.Client
+	name     string
+	// databases are paths that give accounts.
+	databases []string
+	report    *conclavev1.DrillReport
+	// undo takes back what was built, the last first.
+	undo []func(context.Context) error
+}
+
+// Run carries out a drill as the operator of a config, and removes what it has built. Databases are
+// paths that give accounts, such as database/creds/ro. A missed objective is in the report, and no
+// error. There may be a report besides an error, if something could not be removed.
+func Run(ctx context.Context, config client.Config, databases ...string) (report *conclavev1.SignedDrillReport, err error) {
+	id := make([]byte, 6)
+	_, _ = rand.Read(id) // never fails
+	d := &drill{config: config, name: order.DrillPrefix + hex.EncodeToString(id), databases: databases, report: new(conclavev1.DrillReport)}
+	defer func() {
+		for _, undo := range slices.Backward(d.undo) {
+			if failed := undo(context.WithoutCancel(ctx)); failed != nil && !errors.Is(failed, client.ErrNotFound) {
+				err = errors.Join(err, fmt.Errorf("a part of %s is left, remove it by hand: %w", d.name, failed))
+			}
+		}
+	}()
+	if d.operator, err = d.connect(config); err != nil {
+		return nil, err
+	}
+	if err := d.rehearse(ctx); err != nil {
+		return nil, err
+	}
+	return d.operator.BreakGlass().SignReport(ctx, d.report)
+}
+
+// DryRun plans an order on a live scope, and reports whether it could be carried out.
+func DryRun(ctx context.Context, operator *client.Client, selector []string) (*conclavev1.SignedDrillReport, error) {
+	d := &drill{operator: operator, report: &conclavev1.DrillReport{Selector: selector}}
+	plan, err := d.plan(ctx, selector)
+	if err != nil {
+		return nil, err
+	}
+	manual := order.Count(plan.Counts, order.Manual)
+	d.check("Approvers", "enough can act, also after the order", plan.Obstacle == "", "%s", cmp.Or(plan.Obstacle, fmt.Sprintf("%d are needed", plan.Required)))
+	d.check("Rotation", "every secret has a rotator", manual == 0, "without one: %d", manual)
+	d.report.Counts, d.report.Omitted = plan.Counts, append(plan.Warnings, "The order was planned and not carried out, so no cut-off was measured.")
+	return operator.BreakGlass().SignReport(ctx, d.report)
+}
+
+func (d *drill) check(name, objective string, passed bool, result string, args ...any) {
+	d.report.Checks = append(d.report.Checks, &conclavev1.DrillReport_Check{Name: name, Objective: objective, Passed: passed, Result: fmt.Sprintf(result, args...)})
+}
+
+// judge is check for what has passed unless there is a problem.
+func (d *drill) judge(name, objective string, problem error, result string, args ...any) {
+	if problem != nil {
+		d.check(name, objective, false, "%s", strings.ReplaceAll(problem.Error(), "\n", "; "))
+		return
+	}
+	d.check(name, objective, true, result, args...)
+}
+
+func rounded(d time.Duration) time.Duration { return max(d, 0).Round(time.Millisecond) }
+
+func (d *drill) plan(ctx context.Context, selector []string) (*conclavev1.Plan, error) {
+	began := time.Now()
+	plan, err := d.operator.BreakGlass().Plan(ctx, &conclavev1.PlanRequest{Selector: selector})
+	took, n := time.Since(began), order.Count(plan.GetCounts())
+	d.check("Plan", "finds targets within "+span.String(planWithin), n > 0 && took <= planWithin, "%d after %v", n, rounded(took))
+	return plan, err
+}
+
+// give proposes an order of the drill, and approves it.
+func (d *drill) give(ctx context.Context, s *conclavev1.OrderStatement) (*conclavev1.Order, error) {
+	s.Incident, s.Reason, s.Drill, s.Expires = d.name, "a drill", true, timestamppb.New(time.Now().Add(time.Hour))
+	proposed, err := d.operator.BreakGlass().Propose(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	return d.operator.BreakGlass().Approve(ctx, proposed.Statement)
+}
+
+func (d *drill) rehearse(ctx context.Context) error {
+	if err := d.checkApprovers(ctx); err != nil {
+		return err
+	}
+	canary, err := d.build(ctx, d.name)
+	if err != nil {
+		return err
+	}
+	control, err := d.build(ctx, d.name+"-control")
+	if err != nil {
+		return err
+	}
+	selector := []string{"namespace=" + d.name}
+	if _, err := d.plan(ctx, selector); err != nil {
+		return err
+	}
+	nodes, stop, err := d.probe(ctx, canary)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	o, err := d.give(ctx, &conclavev1.OrderStatement{Selector: selector, Actions: actions})
+	if err != nil {
+		return err
+	}
+	acknowledged := time.Now()
+	d.report.Order = o.Statement.Id
+	if o, err = d.await(ctx, acknowledged, len(canary.leases)); err != nil {
+		return err
+	}
+	sleep.For(ctx, time.Until(acknowledged.Add(2*cutOffWithin)))
+	stop()
+	for _, n := range nodes {
+		calls, watches, problem := n.cutOff(acknowledged)
+		d.judge("Cut-off on "+n.id, "no later call succeeds, and all ends within "+span.String(cutOffWithin), problem, "calls after %v, the watch after %v", calls, watches)
+	}
+	d.judge("Logins", "are refused", canary.refusesLogin(ctx), "refused")
+	d.judge("Outside the scope", "nothing is touched", errors.Join(d.checkTargets(ctx, canary), control.untouched(ctx)), "all targets are the drill's, and a twin of its scope works as before")
+	problem := checkAudit(ctx, nodes, o)
+	for again := 0; problem != nil && again < 3 && sleep.For(ctx, time.Second); again++ { // the last event follows its commit
+		problem = checkAudit(ctx, nodes, o)
+	}
+	d.judge("Audit", "has every event, target and read", problem, "%d events and %d targets", len(o.Timeline), order.Count(o.Counts))
+	began := time.Now()
+	problem = d.recover(ctx, canary)
+	d.judge("Recovery", "after undo a new login reads new values within "+span.String(recoverWithin), problem, "after %v", rounded(time.Since(began)))
+	return ctx.Err()
+}
+
+func (d *drill) checkApprovers(ctx context.Context) error {
+	r, err := d.operator.BreakGlass().Readiness(ctx)
+	if err != nil {
+		return err
+	}
+	if r.Settings == nil {
+		d.report.Omitted = append(d.report.Omitted, "No approvers are named, so no real order can be given yet: see 'conclave breakglass setup'.")
+		return nil
+	}
+	able := len(r.Settings.Approvers) - len(r.Unable)
+	d.check("Approvers", fmt.Sprintf("%d can act", r.Settings.Threshold), able >= int(r.Settings.Threshold), "%d of %d", able, len(r.Settings.Approvers))
+	d.report.Omitted = append(d.report.Omitted, "One operator has signed the order; the other approvers were not asked.")
+	return nil
+}
+
+// await follows the order until it is done, or too late.
+func (d *drill) await(ctx context.Context, since time.Time, accounts int) (o *conclavev1.Order, err error) {
+	gone, goneAfter := 0, time.Duration(0)
+	for o.GetState() != order.Done && time.Since(since) < doneWithin {
+		sleep.For(ctx, 50*time.Millisecond)
+		if o, err = d.operator.BreakGlass().Order(ctx, d.report.Order); err != nil {
+			return nil, err
+		}
+		for _, c := range o.Counts {
+			if c.Kind == "lease" && c.Status == order.Done && int(c.Count) > gone {
+				gone, goneAfter = int(c.Count), time.Since(since)
+			}
+		}
+	}
+	done, all := order.Count(o.Counts, order.Done), order.Count(o.Counts)
+	d.check("Order", "all targets are done within "+span.String(doneWithin), o.State == order.Done && done == all, "%d of %d after %v", done, all, rounded(time.Since(since)))
+	if accounts == 0 {
+		d.report.Omitted = append(d.report.Omitted, "No database was named, so no account outside of the cluster was dropped.")
+	} else {
+		d.check("Database accounts", "are dropped within "+span.String(doneWithin), gone == accounts, "%d of %d after %v", gone, accounts, rounded(goneAfter))
+	}
+	return o, nil
+}
+
+func (d *drill) checkTargets(ctx context.Context, canary *scope) error {
+	all, err := d.operator.BreakGlass().Targets(ctx, d.report.Order)
+	for _, t := range all {
+		if t.Namespace != d.name && t.Name != d.name && !slices.Contains(canary.leases, t.Id) {
+			return fmt.Errorf("the order has hit the %s %s", t.Kind, t.Id)
+		}
+	}
+	return err
+}
+
+func checkAudit(ctx context.Context, nodes []*node, o *conclavev1.Order) error {
+	events, targets := map[uint32]bool{}, 0
+	for _, n := range nodes {
+		found, err := n.operator.BreakGlass().Audited(ctx, o.Statement.Id)
+		if err != nil {
+			return fmt.Errorf("%s: %w", n.id, err)
+		}
+		if int(found.Reads) < n.reads() {
+			return fmt.Errorf("%s has answered %d reads, and its log has %d", n.id, n.reads(), found.Reads)
+		}
+		for _, i := range found.Events {
+			events[i] = true
+		}
+		targets += int(found.Targets)
+	}
+	if len(events) < len(o.Timeline) || targets < order.Count(o.Counts) {
+		return fmt.Errorf("the logs have %d of %d events, and %d of %d targets", len(events), len(o.Timeline), targets, order.Count(o.Counts))
+	}
+	return nil
+}
+
+func (d *drill) recover(ctx context.Context, canary *scope) error {
+	ctx, cancel := context.WithTimeout(ctx, recoverWithin)
+	defer cancel()
+	if _, err := d.give(ctx, &conclavev1.OrderStatement{Actions: []string{order.Undo}, Undoes: d.report.Order}); err != nil {
+		return err
+	}
+	for kind, config := range canary.callers {
+		if _, err := canary.read(ctx, config); !isRefusal(err) {
+			return fmt.Errorf("the revoked %s is not refused after undo", kind)
+		}
+	}
+	token, err := canary.login(ctx)
+	if err != nil {
+		return err
+	}
+	value, err := canary.read(ctx, canary.bearing(token))
+	if err == nil && value == canary.value {
+		err = errors.New("the secret has the value of before")
+	}
+	return err
+}

@@ -1,0 +1,141 @@
+package drill
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/sleep"
+)
+
+// pace is the pause between two reads of a probe.
+const pace = 20 * time.Millisecond
+
+// probe is a caller of the scope that keeps trying one node.
+type probe struct {
+	kind  string
+	reads int
+	// served is when the last read began that has succeeded, and refused when the first refusal
+	// after it came.
+	served, refused time.Time
+	// failure is the last error that was no refusal.
+	failure error
+}
+
+// node is one that is probed. Its probes are looked at once they have stopped.
+type node struct {
+	id       string
+	operator *client.Client
+	calls    []*probe
+	watch    probe
+}
+
+// probe has all callers of a scope read at each node until stop, and returns once each has tried.
+func (d *drill) probe(ctx context.Context, s *scope) (nodes []*node, stop func(), err error) {
+	members, err := d.operator.Sys().ListMembers(ctx, new(conclavev1.ListMembersRequest))
+	if err != nil {
+		return nil, nil, err
+	}
+	var runs []func(ctx context.Context, tried func())
+	for _, m := range members.Members {
+		at := func(config client.Config) *client.Client {
+			config.Addresses, config.FailFast = []string{m.ApiAddress}, true
+			c, failed := d.connect(config)
+			err = cmp.Or(err, failed)
+			return c
+		}
+		n, watcher := &node{id: m.Id, operator: at(d.config), watch: probe{kind: "watch"}}, at(s.callers["token"])
+		runs = append(runs, func(ctx context.Context, tried func()) { n.watch.follow(ctx, watcher, tried) })
+		for _, kind := range slices.Sorted(maps.Keys(s.callers)) {
+			p, c := &probe{kind: kind}, at(s.callers[kind])
+			n.calls, runs = append(n.calls, p), append(runs, func(ctx context.Context, tried func()) { p.repeat(ctx, c, tried) })
+		}
+		nodes = append(nodes, n)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var running, ready sync.WaitGroup
+	for _, run := range runs {
+		ready.Add(1)
+		running.Go(func() {
+			tried := sync.OnceFunc(ready.Done)
+			defer tried()
+			defer time.AfterFunc(10*time.Second, tried).Stop() // a node that is silent fails its check
+			run(ctx, tried)
+		})
+	}
+	ready.Wait()
+	return nodes, func() { cancel(); running.Wait() }, nil
+}
+
+func (p *probe) repeat(ctx context.Context, c *client.Client, tried func()) {
+	for sleep.For(ctx, pace) {
+		began := time.Now()
+		if _, err := c.KV("").Get(ctx, secretName); ctx.Err() == nil {
+			p.note(began, err)
+		}
+		tried()
+	}
+}
+
+func (p *probe) follow(ctx context.Context, c *client.Client, tried func()) {
+	began := time.Now()
+	for _, err := range c.KV("").Watch(ctx, secretName, client.WatchOptions{Existing: true, Values: true}) {
+		if ctx.Err() == nil {
+			p.note(began, err)
+		}
+		tried()
+	}
+}
+
+func (p *probe) note(began time.Time, err error) {
+	switch {
+	case err == nil:
+		p.reads, p.served, p.refused = p.reads+1, began, time.Time{}
+	case !isRefusal(err):
+		p.failure = err
+	case p.refused.IsZero():
+		p.refused = time.Now()
+	}
+}
+
+// cutOff returns how long after the order the probe was refused.
+func (p *probe) cutOff(acknowledged time.Time) (time.Duration, error) {
+	after := rounded(p.refused.Sub(acknowledged))
+	switch {
+	case p.served.After(acknowledged):
+		return 0, fmt.Errorf("the %s was still served %v after the order", p.kind, rounded(p.served.Sub(acknowledged)))
+	case p.reads == 0:
+		return 0, fmt.Errorf("the %s was not served before the order: %w", p.kind, cmp.Or(p.failure, errors.New("no answer, or a refusal")))
+	case p.refused.IsZero():
+		return 0, fmt.Errorf("the %s was never refused", p.kind)
+	case after > cutOffWithin:
+		return 0, fmt.Errorf("the %s was refused only after %v", p.kind, after)
+	}
+	return after, nil
+}
+
+func (n *node) cutOff(acknowledged time.Time) (calls, watch time.Duration, problem error) {
+	for _, p := range n.calls {
+		after, err := p.cutOff(acknowledged)
+		calls, problem = max(calls, after), cmp.Or(problem, err)
+	}
+	watch, err := n.watch.cutOff(acknowledged)
+	return calls, watch, cmp.Or(problem, err)
+}
+
+func (n *node) reads() (sum int) {
+	for _, p := range n.calls {
+		sum += p.reads
+	}
+	return sum
+}

@@ -1,0 +1,104 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client/drill"
+)
+
+func breakGlassDrill() *cobra.Command {
+	var databases []string
+	var dry bool
+	var folder string
+	c := &cobra.Command{
+		Use: "drill [--dry-run SELECTOR...]", Short: "Rehearse an order on a scope of its own, and write a signed report", Args: positional("[SELECTOR]..."),
+		Long: `Rehearse an order on a scope of its own, and write a signed report as JSON and HTML.
+
+The drill creates two namespaces, revokes one of them for real while its callers read at every node, and removes
+both. It ends with code 2 if an objective is missed. A dry run plans an order on a live scope and changes nothing.`,
+		Example: "  conclave breakglass drill --database database/creds/ro\n  conclave breakglass drill --dry-run environment=prod",
+		RunE: responding(func(r responder, args []string) error {
+			if dry != (len(args) > 0) || dry && len(databases) > 0 {
+				return usage("a drill builds its own scope; --dry-run takes a selector, and no --database")
+			}
+			config, err := configuration(r.Command)
+			if err = cmp.Or(err, os.MkdirAll(folder, 0o700)); err != nil {
+				return err
+			}
+			ctx, stop := signal.NotifyContext(r.Context(), os.Interrupt, syscall.SIGTERM) // so that it cleans up
+			defer stop()
+			busy.start("the drill runs")
+			var signed *conclavev1.SignedDrillReport
+			if dry {
+				signed, err = drill.DryRun(ctx, r.cluster, selectorOf(args))
+			} else {
+				signed, err = drill.Run(ctx, config, databases...)
+			}
+			if signed == nil {
+				return err
+			}
+			err = errors.Join(err, showMessage(r.Command, signed, drillText(signed.Report)), keepDrill(r.Command, folder, signed))
+			if err == nil && !signed.Report.Passed {
+				return errReported
+			}
+			return err
+		}),
+	}
+	c.Flags().StringSliceVar(&databases, "database", nil, "get real accounts at these `paths`, such as database/creds/ro")
+	c.Flags().BoolVar(&dry, "dry-run", false, "only check that an order with the selector could be carried out")
+	c.Flags().StringVar(&folder, "out", ".", "the `folder` for the report")
+	return c
+}
+
+func keepDrill(c *cobra.Command, folder string, r *conclavev1.SignedDrillReport) error {
+	name := "drill-"
+	if r.Report.Order == "" {
+		name = "dry-run-"
+	}
+	name = filepath.Join(folder, name+r.Report.Time.AsTime().Format("20060102-150405.000"))
+	text, err := drill.JSON(r)
+	if err != nil {
+		return err
+	}
+	page, err := drill.HTML(r)
+	if err != nil {
+		return err
+	}
+	return errors.Join(writeReport(c, name+".json", text), writeReport(c, name+".html", page))
+}
+
+func breakGlassVerify() *cobra.Command {
+	var authority string
+	c := &cobra.Command{
+		Use: "verify FILE", Short: "Check the signature of a drill's report, offline", Args: positional("FILE"),
+		Example: "  conclave breakglass verify drill-20270131-030000.000.html --ca ca.crt",
+		RunE: func(c *cobra.Command, args []string) error {
+			file, err := readAll(c, args[0])
+			if err != nil {
+				return err
+			}
+			trusted, err := trustedAuthority(c, authority)
+			if err != nil {
+				return err
+			}
+			if len(trusted) == 0 {
+				return usage("name the certificate of the cluster's authority with --ca")
+			}
+			r, err := drill.Verify(file, trusted)
+			if err != nil {
+				return err
+			}
+			return showMessage(c, r, append(drillText(r), line("The report is signed by the cluster, and unchanged.")))
+		},
+	}
+	c.Flags().StringVar(&authority, "ca", "", "`file` with the certificate of the cluster's authority (default that of your context)")
+	return c
+}

@@ -1,0 +1,141 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+func isUnfinished(o *conclavev1.Order) bool { return isPending(o) || o.State == order.Running }
+
+func hasTargets(o *conclavev1.Order) bool {
+	return len(o.Counts) > 0 && (isUnfinished(o) || o.State == order.Done)
+}
+
+func breakGlassList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the orders, the newest first", Args: positional(), Example: "  conclave breakglass list",
+		RunE: responding(func(r responder, _ []string) error {
+			all, err := r.Orders(r.Context())
+			if err != nil {
+				return err
+			}
+			return showMessage(r.Command, all, ordersText(all.Orders))
+		}),
+	}
+}
+
+func breakGlassStatus() *cobra.Command {
+	var wait bool
+	c := &cobra.Command{
+		Use: "status ORDER|INCIDENT", Short: "Show how far an order is", Args: positional("ORDER"),
+		Example: "  conclave breakglass status INC-42 --wait",
+		RunE: withOrder(isUnfinished, func(r responder, o *conclavev1.Order) error {
+			if wait {
+				return r.await(o)
+			}
+			return r.show(o)
+		}),
+	}
+	c.Flags().BoolVar(&wait, "wait", false, "follow the order to its end; fail if it is not carried out, or a target fails")
+	return c
+}
+
+func (r responder) await(o *conclavev1.Order) error {
+	for told := ""; isUnfinished(o); time.Sleep(250 * time.Millisecond) {
+		progress := fmt.Sprintf("%s, %d of %d targets left", o.State, order.Count(o.Counts, order.Planned, order.Waiting), order.Count(o.Counts))
+		if progress != told {
+			r.PrintErrln(progress)
+			told = progress
+		}
+		switch now, err := r.Order(r.Context(), o.Statement.Id); {
+		case err == nil:
+			o = now
+		case errors.Is(err, client.ErrSealed) && slices.Contains(o.Statement.Actions, order.Seal):
+			return showMessage(r.Command, o, line("The cluster is sealed. What is left of the order follows after `conclave operator unseal`."))
+		default:
+			return err
+		}
+	}
+	if err := r.show(o); err != nil || o.State == order.Done && order.Count(o.Counts, order.Failed) == 0 {
+		return err
+	}
+	return errReported
+}
+
+func breakGlassResume() *cobra.Command {
+	return &cobra.Command{
+		Use: "resume ORDER|INCIDENT", Short: "Try again now what an order has not achieved", Args: positional("ORDER"),
+		Long: `Try again now what an order has not achieved.
+
+An order goes on by itself, also after the loss of a node. This asks databases again without a pause, repeats
+rotations that have failed, and notes the secrets that people have replaced.`,
+		Example: "  conclave breakglass resume INC-42",
+		RunE: withOrder(hasTargets, func(r responder, o *conclavev1.Order) error {
+			o, err := r.Resume(r.Context(), o.Statement.Id)
+			if err != nil {
+				return err
+			}
+			return r.show(o)
+		}),
+	}
+}
+
+func breakGlassTargets() *cobra.Command {
+	var open bool
+	c := &cobra.Command{
+		Use: "targets ORDER|INCIDENT", Short: "List all targets of an order, each with its status", Args: positional("ORDER"),
+		Example: "  conclave breakglass targets INC-42 --open",
+		RunE: withOrder(hasTargets, func(r responder, o *conclavev1.Order) error {
+			all, err := r.Targets(r.Context(), o.Statement.Id)
+			if err != nil {
+				return err
+			}
+			all = slices.DeleteFunc(all, func(t *conclavev1.OrderTarget) bool {
+				return open && (t.Status == order.Done || t.Status == order.Skipped)
+			})
+			return showMessage(r.Command, &conclavev1.OrderTargets{Targets: all}, targetsText(all))
+		}),
+	}
+	c.Flags().BoolVar(&open, "open", false, "only those that are not done")
+	return c
+}
+
+func breakGlassTimeline() *cobra.Command {
+	type event struct {
+		Time     time.Time `json:"time"`
+		Incident string    `json:"incident"`
+		Order    string    `json:"order"`
+		Event    string    `json:"event"`
+		Detail   string    `json:"detail"`
+	}
+	return &cobra.Command{
+		Use: "timeline ORDER|INCIDENT", Short: "Show what happened when, over all orders of an incident", Args: positional("INCIDENT"),
+		Example: "  conclave breakglass timeline INC-42 -o json > INC-42.json",
+		RunE: responding(func(r responder, args []string) error {
+			orders, err := r.named(args[0])
+			if err != nil {
+				return err
+			}
+			var all []event
+			for _, o := range orders {
+				for _, e := range o.Timeline {
+					all = append(all, event{e.Time.AsTime(), o.Statement.Incident, o.Statement.Id, e.Event, e.Detail})
+				}
+			}
+			slices.SortStableFunc(all, func(a, b event) int { return a.Time.Compare(b.Time) })
+			t := newTable("TIME", "ORDER", "EVENT", "DETAIL")
+			for _, e := range all {
+				t.add(when(e.Time), e.Order, e.Event, e.Detail)
+			}
+			return show(r.Command, all, t)
+		}),
+	}
+}
