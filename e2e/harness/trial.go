@@ -46,3 +46,14 @@ func replaceByTrial(b Build, dir string, replace map[string]string) error {
 	}
 	return nil
 }
+
+// Lenders is a build with an engine that lends things, and calls that make many records at once.
+func Lenders(clock bool) Build {
+	const module = "\t\"github.com/conclave-secrets/conclave/"
+	return Build{Clock: clock, Trial: filepath.Join(Root(), "e2e/leases/testdata/trial"), Lines: map[string]string{
+		"server/node.go: import (":                   module + "engine/loan\"",
+		"server/node.go: kv1.Engine(),":              "\tloan.Engine(),",
+		"core/core.go: import (":                     module + "core/bulk\"",
+		"core/core.go: c.domains = []domain.Domain{": "\t\tbulk.New(),",
+	}}
+}

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -19,17 +18,6 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 )
-
-// lenders is a build with an engine that lends things, and a call that makes many leases at once.
-func lenders(clock bool) harness.Build {
-	const module = "\t\"github.com/conclave-secrets/conclave/"
-	return harness.Build{Clock: clock, Trial: filepath.Join(harness.Root(), "e2e/leases/testdata/trial"), Lines: map[string]string{
-		"server/node.go: import (":                   module + "engine/loan\"",
-		"server/node.go: kv1.Engine(),":              "\tloan.Engine(),",
-		"core/core.go: import (":                     module + "core/bulk\"",
-		"core/core.go: c.domains = []domain.Domain{": "\t\tbulk.New(),",
-	}}
-}
 
 // desk is the target: it notes when things come back.
 type desk struct {
@@ -95,7 +83,7 @@ type library struct {
 }
 
 func newLibrary(t *testing.T, clock bool) *library {
-	l := &library{harness.Start(t, harness.Options{Build: lenders(clock)}), newDesk(t), t, nil}
+	l := &library{harness.Start(t, harness.Options{Build: harness.Lenders(clock)}), newDesk(t), t, nil}
 	l.client = l.Client()
 	l.must("write", "sys/mounts/loan", map[string]string{"type": "loan"})
 	l.must("write", "loan/config", map[string]string{"url": l.URL})

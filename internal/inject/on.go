@@ -32,15 +32,25 @@ func Set(cures ...string) {
 }
 
 // Point kills the process, or lets it sleep, if the file that CONCLAVE_STRIKE names says so: "STEP
-// OF kill" or "STEP OF pause". The first process to pass the step removes the file.
+// OF kill" or "STEP OF pause". The first process to pass the step removes that line, and the file
+// with its last one.
 func Point(step, of string) {
 	file := os.Getenv("CONCLAVE_STRIKE")
 	if file == "" {
 		return
 	}
 	order, err := os.ReadFile(file)
-	how, here := strings.CutPrefix(string(order), step+" "+of+" ")
-	if err != nil || !here || os.Remove(file) != nil {
+	first, rest, more := strings.Cut(string(order), "\n")
+	how, here := strings.CutPrefix(first, step+" "+of+" ")
+	if err != nil || !here {
+		return
+	}
+	if more {
+		err = os.WriteFile(file, []byte(rest), 0o600)
+	} else {
+		err = os.Remove(file)
+	}
+	if err != nil {
 		return
 	}
 	if how == "pause" {

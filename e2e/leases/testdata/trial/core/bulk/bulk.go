@@ -1,10 +1,11 @@
-// Package bulk makes many leases at once, as if each had been given by a call.
+// Package bulk makes many records at once, as if each had been given by a call.
 package bulk
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -17,7 +18,11 @@ import (
 
 // New returns the domain.
 func New() domain.Domain {
-	return domain.Domain{Sys: []engine.Route{engine.Handle(engine.Write, "bulk", "make leases", write)}}
+	return domain.Domain{Sys: []engine.Route{
+		engine.Handle(engine.Write, "bulk", "make leases", write),
+		engine.Handle(engine.Write, "bulk/copies/*", "copy a token or certificate 1,000 times", copies),
+		engine.Handle(engine.Read, "bulk/revisions", "list records with their revisions", revisions),
+	}}
 }
 
 // write makes leases on the things from First on, which expire at a time in Unix seconds.
@@ -60,4 +65,29 @@ func write(ctx context.Context, call *engine.Call, in *conclavev1.Json) (*concla
 		written.Index.Owner = holder
 	}
 	return new(conclavev1.Nothing), nil
+}
+
+func copies(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+	tx := state.Whole(call.Tx)
+	_, id, _ := strings.Cut(call.Path, "/")
+	for path := range tx.View.Scan("core/"+call.Path, "") {
+		r, _, err := tx.Get(path)
+		if err != nil {
+			return nil, err
+		}
+		for range 1000 {
+			tx.Put(strings.Replace(path, id, state.NewID(), 1), r)
+		}
+	}
+	return new(conclavev1.Nothing), nil
+}
+
+func revisions(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.Json, error) {
+	v, page := state.Whole(call.Tx).View, map[string]uint64{}
+	for path := range v.Scan("", in.After) {
+		if page[path] = v.RevisionOf(path); len(page) == 20_000 {
+			break
+		}
+	}
+	return engine.JSON(page)
 }
