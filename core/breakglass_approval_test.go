@@ -9,6 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -107,6 +109,11 @@ func TestRulesRaiseTheThreshold(t *testing.T) {
 			t.Errorf("%s is %s with two approvals", selector, got)
 		}
 	}
+	// With fewer approvers than a rule demands, one operator could name others.
+	r.give(statement("certificate=carol", order.Disable))
+	if _, err := r.as("", engine.Write, "sys/breakglass/settings", `{"approvers": [{"name": "alice"}], "threshold": 1}`); !fault.Is(err, fault.AlreadyExists) {
+		t.Errorf("one operator changes the settings: %v", err)
+	}
 }
 
 func TestOneApproverInAnEmergency(t *testing.T) {
@@ -129,13 +136,18 @@ func TestOneApproverInAnEmergency(t *testing.T) {
 func TestALockedClusterWithoutApproversIsNotLost(t *testing.T) {
 	r := setUpResponse(t)
 	said := r.give(statement("all", order.Lock))
-	if _, err := r.as("", engine.Read, "sys/certificates", ""); !fault.Is(err, fault.Denied) {
-		t.Errorf("an operator who is no approver: %v", err)
-	}
+	generated := r.alice.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}, NoParent: true})
 	r.later(301 * 24 * time.Hour)
+	rescuer := r.by(generated.Token)
+	if _, err := rescuer.as("", engine.Read, "sys/certificates", ""); !fault.Is(err, fault.Denied) {
+		t.Errorf("a root token that the key holders have not agreed to: %v", err)
+	}
+	if err := r.core.Restore(t.Context(), generated.Accessor, func(x *peerv1.TokenRecord, _ *engine.Index) { x.Path = token.GeneratedRoot }); err != nil {
+		t.Fatal(err)
+	}
 	r.awaitAlarm("too few can approve")
-	r.alice, r.bob = r.newApprover("alice"), r.newApprover("bob")
-	r.op(engine.Write, "sys/breakglass/settings", `{"approvers": [{"name": "alice"}, {"name": "bob"}], "threshold": 2, "drill_interval": "90d"}`)
+	r.alice, r.bob = rescuer.newApprover("alice"), rescuer.newApprover("bob")
+	rescuer.op(engine.Write, "sys/breakglass/settings", `{"approvers": [{"name": "alice"}, {"name": "bob"}], "threshold": 2, "drill_interval": "90d"}`)
 	r.awaitAlarm("replaced without approval")
 	r.awaitAlarm("no break-glass drill has passed for 90d")
 	if r.undo(said); !r.served("", "ci/prod") {
@@ -158,6 +170,19 @@ func TestADrillHitsNothingButItsOwn(t *testing.T) {
 		in.Drill = true
 		if _, err := r.tryPropose(in); !fault.Is(err, fault.Invalid) {
 			t.Errorf("%s as a drill: %v", order.Summary(in), err)
+		}
+	}
+}
+
+// Approvers counted as able while their addresses were refused, so nobody could undo the order.
+func TestAnOrderForANetworkSparesApprovers(t *testing.T) {
+	r := setUpResponse(t)
+	r.give(statement("network=0.0.0.0/0", order.Disable))
+	for who, served := range map[*stage]bool{r.stage: false, r.carol.stage: true} {
+		request := who.request(engine.Read, ordersPath, new(conclavev1.Nothing))
+		request.Remote = "10.0.0.1:1"
+		if _, err := r.do(request); (err == nil) != served {
+			t.Errorf("%s: %v", who.operator.Subject.CommonName, err)
 		}
 	}
 }

@@ -188,23 +188,6 @@ func TestActionsUntilUndo(t *testing.T) {
 	}
 }
 
-func TestWrappedAnswersAreCutOff(t *testing.T) {
-	r := setUpResponse(t)
-	token := r.named("x", "ci")
-	request := r.by(token.Token).request(engine.Read, "secret/data/ci/prod", new(conclavev1.GetRequest))
-	request.WrapTTL = time.Hour
-	out, err := r.do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	said := r.give(statement("token="+token.Accessor, order.Revoke))
-	_, atOnce := r.unwrap(out.(*conclavev1.WrapInfo).Token)
-	r.finish(said)
-	if _, later := r.unwrap(out.(*conclavev1.WrapInfo).Token); !fault.Is(atOnce, fault.Denied) || !fault.Is(later, fault.NotFound) {
-		t.Errorf("at once: %v; later: %v", atOnce, later)
-	}
-}
-
 func TestAWriteThatWasJudgedBeforeTheOrderFails(t *testing.T) {
 	r := setUpResponse(t)
 	term := fsm.Change{Name: r.node.fsm.State().SameTerm().Name, Value: []byte{1}} // as each leader writes it

@@ -36,6 +36,8 @@ type Stages struct {
 	Value func(call *Call, version uint32) (*conclavev1.Value, error)
 	// Pending returns the pending value, nil when there is none.
 	Pending func(call *Call) (*conclavev1.Value, error)
+	// Generates reports whether Generate can do so for secrets of a class.
+	Generates func(conclavev1.Class) bool
 	// Generate returns a new random value in the form of the present one.
 	Generate func(call *Call, password func() (string, error)) (*conclavev1.Value, error)
 	// Propose makes a value the pending one. Nil takes that back.

@@ -173,7 +173,11 @@ func (d *drill) checkApprovers(ctx context.Context) error {
 		return nil
 	}
 	able := len(r.Settings.Approvers) - len(r.Unable)
-	d.check("Approvers", fmt.Sprintf("%d can act", r.Settings.Threshold), able >= int(r.Settings.Threshold), "%d of %d", able, len(r.Settings.Approvers))
+	needed := r.Settings.Threshold
+	for _, rule := range r.Settings.Rules {
+		needed = max(needed, rule.Threshold)
+	}
+	d.check("Approvers", fmt.Sprintf("%d can act", needed), able >= int(needed), "%d of %d", able, len(r.Settings.Approvers))
 	d.report.Omitted = append(d.report.Omitted, "One operator has signed the order; the other approvers were not asked.")
 	return nil
 }
@@ -197,7 +201,7 @@ func (d *drill) await(ctx context.Context, since time.Time, accounts int) (o *co
 	if accounts == 0 {
 		d.report.Omitted = append(d.report.Omitted, "No database was named, so no account outside of the cluster was dropped.")
 	} else {
-		d.check("Database accounts", "are dropped within "+span.String(doneWithin), gone == accounts, "%d of %d after %v", gone, accounts, rounded(goneAfter))
+		d.check("Database accounts", "the database confirms to the cluster that they are dropped, within "+span.String(doneWithin), gone == accounts, "%d of %d after %v", gone, accounts, rounded(goneAfter))
 	}
 	return o, nil
 }

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -186,8 +187,9 @@ func isRefusal(err error) bool {
 	return errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrUnauthenticated)
 }
 
+// refusesLogin wants the order itself to refuse: the secret id is revoked besides.
 func (s *scope) refusesLogin(ctx context.Context) error {
-	if _, err := s.loginAgain(ctx); !isRefusal(err) {
+	if _, err := s.loginAgain(ctx); !isRefusal(err) || !strings.Contains(err.Error(), s.drill.report.Order) {
 		return cmp.Or(err, errors.New("a login has succeeded"))
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
@@ -92,12 +93,14 @@ func (r responder) show(o *conclavev1.Order) error {
 
 // named returns the order with an id, or those of an incident, the newest first.
 func (r responder) named(name string) ([]*conclavev1.Order, error) {
+	if orderID.MatchString(name) {
+		if o, err := r.Order(r.Context(), name); !errors.Is(err, client.ErrNotFound) {
+			return []*conclavev1.Order{o}, err
+		}
+	}
 	all, err := r.Orders(r.Context())
 	if err != nil {
 		return nil, err
-	}
-	if i := slices.IndexFunc(all.Orders, func(o *conclavev1.Order) bool { return o.Statement.Id == name }); i >= 0 {
-		return all.Orders[i : i+1], nil
 	}
 	found := slices.DeleteFunc(all.Orders, func(o *conclavev1.Order) bool { return o.Statement.Incident != name })
 	if len(found) == 0 {
@@ -120,6 +123,13 @@ func withOrder(fits func(*conclavev1.Order) bool, run func(responder, *conclavev
 		}
 		return run(r, append(fitting, all...)[0])
 	})
+}
+
+func oneOrder(c *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return errors.New("name an order or its incident; `conclave breakglass list` shows them")
+	}
+	return positional("ORDER")(c, args)
 }
 
 func isPending(o *conclavev1.Order) bool { return o.State == order.Pending }
@@ -156,13 +166,10 @@ func breakGlassOrder() *cobra.Command {
 }
 
 func breakGlassApprove() *cobra.Command {
-	wanted := func(o *conclavev1.Order) bool {
-		return isPending(o) || o.Statement.Emergency && len(o.Approvals) > 0 && len(o.Approvals) < int(o.Required)
-	}
 	return withYes(&cobra.Command{
-		Use: "approve ORDER|INCIDENT", Short: "Show an order, and sign it with your certificate", Args: positional("ORDER"),
+		Use: "approve ORDER|INCIDENT", Short: "Show an order, and sign it with your certificate", Args: oneOrder,
 		Example: "  conclave breakglass approve INC-42",
-		RunE: withOrder(wanted, func(r responder, o *conclavev1.Order) error {
+		RunE: withOrder(isPending, func(r responder, o *conclavev1.Order) error {
 			if err := r.confirm(o); err != nil {
 				return err
 			}
@@ -173,7 +180,7 @@ func breakGlassApprove() *cobra.Command {
 
 func breakGlassWithdraw() *cobra.Command {
 	return &cobra.Command{
-		Use: "withdraw ORDER|INCIDENT", Short: "Take back an order of yours that is not approved yet", Args: positional("ORDER"),
+		Use: "withdraw ORDER|INCIDENT", Short: "Take back an order of yours that is not approved yet", Args: oneOrder,
 		Example: "  conclave breakglass withdraw INC-42",
 		RunE: withOrder(isPending, func(r responder, o *conclavev1.Order) error {
 			o, err := r.Withdraw(r.Context(), o.Statement.Id)
@@ -188,7 +195,7 @@ func breakGlassWithdraw() *cobra.Command {
 func breakGlassUndo() *cobra.Command {
 	p := newProposal(order.Undo)
 	return p.flags(&cobra.Command{
-		Use: "undo ORDER|INCIDENT", Short: "Propose to lift what an order has in force", Args: positional("ORDER"),
+		Use: "undo ORDER|INCIDENT", Short: "Propose to lift what an order has in force", Args: oneOrder,
 		Long: `Propose to lift what an order has in force: disable, quarantine, locks and emergency access.
 
 It needs as many approvals as the order did. What is revoked or rotated stays so.`,
@@ -231,7 +238,7 @@ func breakGlassClaim() *cobra.Command {
 	}
 	granted := func(o *conclavev1.Order) bool { return o.InForce && o.Statement.Role != "" }
 	return &cobra.Command{
-		Use: "claim ORDER|INCIDENT", Short: "Print the token of your approved emergency access, once", Args: positional("ORDER"),
+		Use: "claim ORDER|INCIDENT", Short: "Print the token of your approved emergency access, once", Args: oneOrder,
 		Example: "  export CONCLAVE_TOKEN=$(conclave breakglass claim INC-44)",
 		RunE: func(c *cobra.Command, args []string) error {
 			if orderID.MatchString(args[0]) { // it takes no right to list orders

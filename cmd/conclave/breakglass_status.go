@@ -35,7 +35,7 @@ func breakGlassList() *cobra.Command {
 func breakGlassStatus() *cobra.Command {
 	var wait bool
 	c := &cobra.Command{
-		Use: "status ORDER|INCIDENT", Short: "Show how far an order is", Args: positional("ORDER"),
+		Use: "status ORDER|INCIDENT", Short: "Show how far an order is", Args: oneOrder,
 		Example: "  conclave breakglass status INC-42 --wait",
 		RunE: withOrder(isUnfinished, func(r responder, o *conclavev1.Order) error {
 			if wait {
@@ -48,9 +48,17 @@ func breakGlassStatus() *cobra.Command {
 	return c
 }
 
+// forPeople are the commands without which targets of a kind are never done.
+var forPeople = map[string]string{"root-key": "conclave operator rekey start", "authority": "conclave operator ca finish"}
+
 func (r responder) await(o *conclavev1.Order) error {
 	for told := ""; isUnfinished(o); time.Sleep(250 * time.Millisecond) {
 		progress := fmt.Sprintf("%s, %d of %d targets left", o.State, order.Count(o.Counts, order.Planned, order.Waiting), order.Count(o.Counts))
+		for _, c := range o.Counts {
+			if ask := forPeople[c.Kind]; ask != "" && c.Status != order.Done && !isPending(o) {
+				progress += "; it waits for `" + ask + "`"
+			}
+		}
 		if progress != told {
 			r.PrintErrln(progress)
 			told = progress
@@ -72,7 +80,7 @@ func (r responder) await(o *conclavev1.Order) error {
 
 func breakGlassResume() *cobra.Command {
 	return &cobra.Command{
-		Use: "resume ORDER|INCIDENT", Short: "Try again now what an order has not achieved", Args: positional("ORDER"),
+		Use: "resume ORDER|INCIDENT", Short: "Try again now what an order has not achieved", Args: oneOrder,
 		Long: `Try again now what an order has not achieved.
 
 An order goes on by itself, also after the loss of a node. This asks databases again without a pause, repeats
@@ -91,7 +99,7 @@ rotations that have failed, and notes the secrets that people have replaced.`,
 func breakGlassTargets() *cobra.Command {
 	var open bool
 	c := &cobra.Command{
-		Use: "targets ORDER|INCIDENT", Short: "List all targets of an order, each with its status", Args: positional("ORDER"),
+		Use: "targets ORDER|INCIDENT", Short: "List all targets of an order, each with its status", Args: oneOrder,
 		Example: "  conclave breakglass targets INC-42 --open",
 		RunE: withOrder(hasTargets, func(r responder, o *conclavev1.Order) error {
 			all, err := r.Targets(r.Context(), o.Statement.Id)
@@ -117,7 +125,7 @@ func breakGlassTimeline() *cobra.Command {
 		Detail   string    `json:"detail"`
 	}
 	return &cobra.Command{
-		Use: "timeline ORDER|INCIDENT", Short: "Show what happened when, over all orders of an incident", Args: positional("INCIDENT"),
+		Use: "timeline ORDER|INCIDENT", Short: "Show what happened when, over all orders of an incident", Args: oneOrder,
 		Example: "  conclave breakglass timeline INC-42 -o json > INC-42.json",
 		RunE: responding(func(r responder, args []string) error {
 			orders, err := r.named(args[0])

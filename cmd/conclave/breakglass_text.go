@@ -92,10 +92,16 @@ func readinessText(r *conclavev1.BreakGlassReadiness) fmt.Stringer {
 }
 
 func orderState(o *conclavev1.Order) string {
+	text := o.State
 	if o.InForce {
-		return o.State + ", in force"
+		text += ", in force"
 	}
-	return o.State
+	for _, status := range []string{order.Failed, order.Manual} {
+		if n := order.Count(o.Counts, status); n > 0 {
+			text += fmt.Sprintf(", %d %s", n, status)
+		}
+	}
+	return text
 }
 
 // orderText has all that an approver signs.

@@ -33,7 +33,7 @@ Reads of the last seconds may be missing. A reader that confirms versions, as 'c
 			if all.Forgotten > 0 {
 				about = append(about, [2]string{"Less recent readers", fmt.Sprint(all.Forgotten)})
 			}
-			return show(c, all, sections{about, t})
+			return show(c, all, sections{about, t.or(line("No reader is known. A read shows here within 10 seconds."))})
 		},
 	}
 }

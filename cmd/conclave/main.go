@@ -100,8 +100,11 @@ func group(name, short string, commands ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// elsewhere are commands that Vault has under another name.
+// elsewhere are commands that people look for under another name, such as Vault's.
 var elsewhere = map[string]string{
+	"conclave breakglass revoke":  "conclave breakglass order SELECTOR --do revoke",
+	"conclave breakglass lock":    "conclave breakglass order SELECTOR --do lock",
+	"conclave breakglass cancel":  "conclave breakglass withdraw",
 	"conclave secrets":            "conclave mount",
 	"conclave unseal":             "conclave operator unseal",
 	"conclave seal":               "conclave operator seal",

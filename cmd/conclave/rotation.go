@@ -4,11 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 )
 
@@ -97,11 +99,24 @@ What makes the new value:
 			if _, err := cluster.Call(c.Context(), "write", path, input); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"written": args[0]}, line("Written. `conclave rotation report` shows the secrets that it selects."))
+			return show(c, map[string]string{"written": args[0]}, line("Written."+selectedBy(c, cluster, args[0])))
 		},
 	}
 	c.Flags().BoolVar(&remove, "delete", false, "delete the policy")
 	return withYes(c)
+}
+
+// selectedBy says for how many secrets a policy counts, if the caller may know.
+func selectedBy(c *cobra.Command, cluster *client.Client, policy string) string {
+	report, err := cluster.Rotation().Report(c.Context())
+	if err != nil {
+		return ""
+	}
+	n := len(slices.DeleteFunc(report.Secrets, func(s *conclavev1.RotationState) bool { return s.Policy != policy }))
+	if n == 0 {
+		return " It counts for no secret that you can see. A folder is written as secret/app/*, without data/."
+	}
+	return fmt.Sprintf(" Secrets that it counts for: %d. `conclave rotation report` shows them.", n)
 }
 
 // rotationState is what the cluster says of the rotation of a secret.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -38,6 +39,11 @@ type webhookView struct {
 	GivenUp       uint64   `json:"given_up,omitempty"`
 }
 
+var events = []string{
+	"secret.expiring", "secret.expired", "rotation.due", "rotation.overdue", "rotation.begun", "rotation.promoted",
+	"rotation.finished", "rotation.failed", "rotation.waiting", "rotation.stragglers",
+}
+
 func webhookCreate() *cobra.Command {
 	var v webhookView
 	var caFile string
@@ -48,6 +54,11 @@ func webhookCreate() *cobra.Command {
   conclave webhook create rotator https://rotate.example.com/ --ca internal-ca.crt       # gets no events, and is called by its name`,
 		RunE: func(c *cobra.Command, args []string) error {
 			v.URL = args[1]
+			for _, pattern := range v.Events {
+				if prefix, many := strings.CutSuffix(pattern, "*"); !slices.ContainsFunc(events, func(e string) bool { return e == pattern || many && strings.HasPrefix(e, prefix) }) {
+					c.PrintErrf("Warning: this version has no event %s. It has %s.\n", printable(pattern), strings.Join(events, ", "))
+				}
+			}
 			if caFile != "" {
 				authorities, err := os.ReadFile(caFile)
 				if err != nil {

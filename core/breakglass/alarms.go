@@ -62,7 +62,7 @@ func (s *Store) prune(tx *state.Tx) error {
 	}
 	n := len(table.Cutoffs)
 	table.Cutoffs = slices.DeleteFunc(table.Cutoffs, func(c *peerv1.Cutoff) bool {
-		return len(c.Actions) == 0 && c.BatchUntil <= s.Host.Node().Now().Unix() || c.Scope.Canary != "" && isDeleted(tx.View, c.Scope.Namespace)
+		return len(c.Actions) == 0 && !c.Leftovers && c.BatchUntil <= s.Host.Node().Now().Unix() || c.Scope.Canary != "" && isDeleted(tx.View, c.Scope.Namespace)
 	})
 	if len(table.Cutoffs) == n {
 		return nil
@@ -91,7 +91,7 @@ func alarms(tx *state.Tx, now time.Time) (map[string]string, error) {
 			all[id] = fmt.Sprintf("incident %s: %s; see 'conclave breakglass status %s'", e.said.Incident, why, id)
 		}
 	}
-	if table.Stranded(tx.View, now) {
+	if table.Able(tx.View, now) < table.Highest() {
 		all["approvers"] = "too few can approve break-glass orders, without " + strings.Join(table.Unable(tx.View, now), ", ") + ": name others with 'conclave breakglass setup'"
 	}
 	if now.Sub(time.Unix(table.Forced, 0)) < day {

@@ -64,6 +64,9 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, in *conclavev1.O
 	if err := s.activate(e, table); err != nil {
 		return nil, err
 	}
+	if found != nil {
+		s.matched.Store(e.said.Id, matched{e.Activated, found.targets})
+	}
 	return e.Order, s.hand(e)
 }
 
@@ -165,7 +168,8 @@ func (s *Store) activate(e *entry, table *cutoff.Table) (err error) {
 }
 
 func (e *entry) cutoff() *peerv1.Cutoff {
-	c := &peerv1.Cutoff{Order: e.said.Id, Incident: e.said.Incident, Selector: e.said.Selector, Scope: e.Scope}
+	c := &peerv1.Cutoff{Order: e.said.Id, Incident: e.said.Incident, Selector: e.said.Selector, Scope: e.Scope, Unsorted: e.Proposed}
+	c.Epoch, c.Index = e.tx.View.Revision().Epoch, e.tx.View.Revision().Index
 	c.Actions = slices.DeleteFunc(slices.Clone(e.said.Actions), func(a string) bool { return a != order.Revoke && !lasts(a) })
 	return c
 }

@@ -8,6 +8,7 @@ package breakglass
 
 import (
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
@@ -49,10 +50,12 @@ type Parts struct {
 type Store struct {
 	Parts
 	wake chan struct{}
+	// matched has, by the ids of orders, what this node has found at their last approval.
+	matched sync.Map
 }
 
 // New returns a store.
-func New(p Parts) *Store { return &Store{p, make(chan struct{}, 1)} }
+func New(p Parts) *Store { return &Store{Parts: p, wake: make(chan struct{}, 1)} }
 
 // Domain has the routes and the leader's jobs.
 func (s *Store) Domain() domain.Domain {
@@ -83,6 +86,7 @@ func (s *Store) Domain() domain.Domain {
 		Keep: func(open func(namespace string) bool) {
 			if !open("") {
 				s.Gate.Forget()
+				s.matched.Clear()
 			}
 		},
 	}

@@ -53,7 +53,7 @@ func (f *search) addCredential(in *space, kind, record string) error {
 	if err != nil {
 		return err
 	}
-	f.ids[c.ID], f.ids[f.Tokens.Payer(f.root, c)] = true, true
+	f.ids[c.ID] = true
 	if c.ACL != nil {
 		f.rights[c.ACL] = in
 	}

@@ -19,13 +19,16 @@ func (s *Store) hit(e *entry, t *target) (status, detail string, err error) {
 		return order.Skipped, "its namespace was deleted", nil
 	}
 	if !open {
-		return t.Shown.Status, "its namespace is sealed", nil
+		return order.Failed, "its namespace is sealed: unseal it, then resume the order", nil
 	}
 	tx := e.tx.In(in)
 	switch t.Shown.Kind {
 	case kindNode, kindKeyTerm, kindAuthority, kindRootKey:
 		return s.replaceKey(e, t)
 	case kindSecret, kindStatic:
+		if exposed, err := s.isExposed(e); exposed || err != nil {
+			return t.Shown.Status, t.Shown.Detail, err
+		}
 		return s.rotate(e, tx, t)
 	case kindLease:
 		return endLease(tx, e.now, t)
@@ -75,7 +78,7 @@ func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string
 	}
 	if t.Shown.Status == order.Waiting {
 		switch step, failure, err := rotation.Progress(tx.View, t.Record); {
-		case err != nil || step != "":
+		case err != nil || step != "" && (failure == "" || e.age() < day): // the rotation itself never gives up
 			return order.Waiting, failure, err
 		case failure != "":
 			return order.Failed, failure, nil
@@ -88,6 +91,9 @@ func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string
 	}
 	if t.Before = value; !rotates {
 		return order.Manual, "it counts as read: replace the value", nil
+	}
+	if tx.View.Index(t.Record).Gone {
+		return order.Manual, "it is deleted here: see to it that its value works nowhere, or write a new one", nil
 	}
 	begun, err := s.Rotations.Compromise(tx, e.now, s.Mounts.PathOf(tx.View, prefix)+"/"+name)
 	if !begun {

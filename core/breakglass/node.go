@@ -39,6 +39,15 @@ func (s *Store) replicates(node string) bool {
 	return slices.ContainsFunc(s.Host.Node().Servers(), func(x cluster.Server) bool { return member.NodeID(x.ID) == node && members[x.ID] == nil })
 }
 
+// isExposed reports whether the order is for a node that could still read a new value.
+func (s *Store) isExposed(e *entry) (bool, error) {
+	if e.Scope.GetNode() == "" {
+		return false, nil
+	}
+	table, err := cutoff.Load(e.tx)
+	return s.replicates(e.Scope.Node) || s.Terms.Term() < table.LeastTerm, err
+}
+
 // replaceKey is hit for what a node has known.
 func (s *Store) replaceKey(e *entry, t *target) (status, detail string, err error) {
 	if s.replicates(e.Scope.Node) {
@@ -81,6 +90,8 @@ func (s *Store) replaceAuthority(e *entry, t *target) (status, detail string, er
 	const finish = "the old one still counts: issue its certificates again, then run 'conclave operator ca finish'"
 	_, former, err := authority.Former(e.tx)
 	switch {
+	case former != nil && t.Shown.Status == order.Planned:
+		return order.Planned, "the node has had the newest one, too: end the change that is under way with 'conclave operator ca finish', and a second one follows", nil
 	case err != nil || former != nil:
 		return t.Shown.Status, finish, err
 	case t.Shown.Status == order.Waiting:

@@ -70,7 +70,7 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 	if out.Required, err = f.required(ctx); err != nil {
 		return nil, err
 	}
-	if err := checkApprovers(f.table, root, call.Now, &peerv1.Cutoff{Scope: f.scope.Scope, Actions: actions}, out.Required, nil); err != nil {
+	if err := checkApprovers(f.table, root, call.Now, &peerv1.Cutoff{Scope: f.scope.Scope, Actions: actions}, out.Required); err != nil {
 		out.Obstacle = fault.From(err).Msg
 	}
 	return out, nil
@@ -90,6 +90,8 @@ func (f *search) cautions() []string {
 		"Whoever still has a password, or a token of their platform, can log in again and read new values. The action disable prevents that.")
 	caution(f.scope.NamesSecrets() && !f.scope.NamesCallers() && f.has(order.Revoke),
 		"The selector names secrets and no callers, so no token or certificate is revoked.")
+	caution(f.has(order.Rotate) && (f.scope.Read != "" || f.scope.Network != "" || f.scope.NamesCallers() && len(f.rights) == 0),
+		"Of credentials that have ended or are not stored, such as batch tokens, nobody knows what they could read. To be sure, select their role or the secrets.")
 	caution(f.scope.Node != "", "The node has seen the tokens and database accounts of its callers. They stay valid unless another order revokes them.")
 	return all
 }
@@ -191,6 +193,10 @@ func (f *search) required(ctx context.Context) (uint32, error) {
 		}
 		scope, err := f.resolve(f.root, rule.Selector)
 		if err != nil {
+			n = rule.Threshold
+			continue
+		}
+		if f.scope.Whole() && f.root.Encloses(f.scope.Namespace, scope.Namespace) {
 			n = rule.Threshold
 			continue
 		}

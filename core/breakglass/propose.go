@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// maxPending is for each proposer, so that nobody takes the room of the others.
-	maxPending = 20
+	// maxUnapproved is for each proposer, so that nobody takes the room of the others.
+	maxUnapproved = 100
 	// maxApproval is how long an order may wait for its approvals.
 	maxApproval = 7 * day
 	// headroom is what the usual bound leaves for logins between the plan and the approval.
@@ -45,7 +45,7 @@ func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.O
 	said := proto.CloneOf(in)
 	said.Id, said.Cluster, said.Proposer = state.NewID(), state.Cluster(s.Host.State()), fmt.Sprintf("%s (%s %s)", by.Name, by.Kind, by.ID)
 	said.Actions = access.Sorted(said.Actions)
-	e := &entry{&peerv1.OrderRecord{Order: &conclavev1.Order{Statement: said, State: order.Pending}, Step: stepApprove, Proposer: personOf(by)}, said, tx, call.Now}
+	e := &entry{&peerv1.OrderRecord{Order: &conclavev1.Order{Statement: said, State: order.Pending}, Step: stepApprove, Proposer: personOf(by), Proposed: tx.View.Revision().Index}, said, tx, call.Now}
 	switch {
 	case e.has(order.Access):
 		said.Policies, err = policiesOf(tx, said)
@@ -107,12 +107,12 @@ func checkRoom(root *state.View, proposer string) error {
 	}
 	n := 0
 	for _, x := range root.Scan(ordersPrefix, "") {
-		if x.Owner == proposer && (x.Description == stepStage || x.Description == stepApprove) {
+		if x.Owner == proposer && x.Version == 0 {
 			n++
 		}
 	}
-	if n >= maxPending {
-		return fault.New(fault.Precondition, "%d of your orders wait for approval; withdraw some with 'conclave breakglass withdraw'", n)
+	if n >= maxUnapproved {
+		return fault.New(fault.Precondition, "%d of your orders of the last days have not taken effect; have somebody else propose this one", n)
 	}
 	return nil
 }
@@ -148,7 +148,9 @@ func (s *Store) assess(ctx context.Context, call *engine.Call, e *entry, table *
 		return nil, nil
 	}
 	if e.Scope == nil {
-		e.Order.Required = table.Highest()
+		if e.Order.Required = table.Highest(); e.has(order.Configure) { // or a lost key could not be replaced
+			e.Order.Required = table.Attainable(e.tx.View, e.now)
+		}
 		return nil, nil
 	}
 	a, err := engine.Ask(ctx, call, "assess", func(ctx context.Context) (a assessment, err error) {
@@ -173,6 +175,8 @@ func (e *entry) undone() (*entry, error) {
 	switch {
 	case err != nil:
 		return nil, err
+	case other.Order.State == order.Pending:
+		return nil, fault.New(fault.Precondition, "that order is not approved yet; its proposer takes it back with 'conclave breakglass withdraw'")
 	case !other.inForce():
 		return nil, fault.New(fault.Precondition, "that order has nothing in force to undo; what is revoked or rotated stays so")
 	case e.said.Drill != other.said.Drill:
@@ -191,9 +195,9 @@ func (e *entry) checkScope(table *cutoff.Table, found *search) error {
 	}
 	required := e.Order.Required
 	if e.said.Emergency { // it is for the day when too few can act, and must only leave no fewer
-		required = min(required, uint32(len(table.Settings.Approvers)-len(table.Unable(e.tx.View, e.now))))
+		required = min(required, table.Able(e.tx.View, e.now))
 	}
-	return checkApprovers(table, e.tx.View, e.now, &peerv1.Cutoff{Scope: e.Scope, Actions: e.said.Actions}, required, e.Order.Approvals)
+	return checkApprovers(table, e.tx.View, e.now, &peerv1.Cutoff{Scope: e.Scope, Actions: e.said.Actions}, required)
 }
 
 func (s *Store) withdraw(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Order, error) {

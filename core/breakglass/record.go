@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// ordersPrefix has the orders by their ids. The index of each has its step and its proposer.
+	// ordersPrefix has the orders by their ids. The index of each has its step, its proposer, and a
+	// version once it has taken effect.
 	ordersPrefix = "core/breakglass/orders/"
 	day          = 24 * time.Hour
 	// An order is kept for so long after its end, or if it never took effect.
@@ -74,6 +75,9 @@ func (e *entry) event(name, format string, args ...any) {
 func (e *entry) save() error {
 	e.Order.InForce = e.inForce()
 	index := engine.Index{Description: e.Step, Owner: e.Proposer}
+	if e.Activated != 0 {
+		index.Version = 1
+	}
 	switch {
 	case int(e.Recorded) < len(e.Order.Timeline):
 		index.Description = cmp.Or(e.Step, "audit")

@@ -227,11 +227,13 @@ func (f *search) hasHolder(lease *engine.Index) (bool, error) {
 }
 
 func (f *search) findWrapped(in *space) error {
-	if !f.has(order.Revoke) {
+	if !f.has(order.Revoke, order.Disable, order.Quarantine) {
 		return nil
 	}
 	for record, x := range in.Scan(state.WrappedPrefix, "") {
-		hit := f.ids[x.Owner] || f.scope.Whole() && in.Inside(f.scope.Namespace)
+		// See wrapping.NoteMaker. The owner is the maker's entity or first ancestor.
+		hit := f.ids[x.Owner] || slices.ContainsFunc(strings.Fields(x.Description), func(id string) bool { return f.ids[id] }) ||
+			f.scope.HasCaller(f.root, &cutoff.Who{Namespace: in.Namespace(), Origin: x.Environment})
 		if !access.Lives(x, f.now) || !hit && (f.scope.NamesCallers() || f.scope.Whole()) {
 			continue
 		}
@@ -239,7 +241,8 @@ func (f *search) findWrapped(in *space) error {
 		if err != nil {
 			return err
 		}
-		if t := f.Mounts.Watched(in.View, engine.Read, r.Path); hit || t != nil && f.scope.HasTarget(in.View, *t) {
+		whatever := hit && (f.has(order.Revoke, order.Disable) || !f.scope.NamesSecrets())
+		if t := f.Mounts.Watched(in.View, engine.Read, r.Path); whatever || t != nil && f.scope.HasTarget(in.View, *t) {
 			f.add(in, kindWrapped, record, r.Accessor, r.Path)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/readers"
@@ -34,7 +35,7 @@ func kindOfSecrets(m *mount.Mount) string {
 	return kindSecret
 }
 
-const noRotator = "no rotation policy has a rotator for it: replace the value by hand"
+const noRotator = "no rotation policy has a rotator that fits it: replace the value by hand"
 
 // findSecrets finds those that the terms about secrets hold for. If there are terms about callers,
 // one of these has to be allowed to read them, or has to have done so.
@@ -51,7 +52,7 @@ func (f *search) findSecrets(in *space) error {
 	for _, at := range slices.Sorted(maps.Keys(in.mounts)) {
 		m := in.mounts[at]
 		for name, x := range secretsOf(in.View, m) {
-			hit := f.scope.HasSecret(in.View, m.Prefix, name, x)
+			hit := f.scope.HasSecret(in.View, m.Prefix, name, x) && (m.Engine.Rotation == nil || x.Version != 0)
 			if hit && f.scope.NamesCallers() && !may.allows(at, m, name, x) {
 				if hit, err = f.wasRead(in, m.Prefix+name); err != nil {
 					return err
@@ -61,7 +62,7 @@ func (f *search) findSecrets(in *space) error {
 				continue
 			}
 			t := f.add(in, kindOfSecrets(m), m.Prefix+name, at+"/"+name, x.Owner)
-			if f.has(order.Rotate) && (m.Engine.Rotation == nil || !rotatable(t.Shown.Id, x)) {
+			if f.has(order.Rotate) && !rotatable(m, t.Shown.Id, x) {
 				t.Shown.Detail = noRotator
 			}
 		}
@@ -71,9 +72,9 @@ func (f *search) findSecrets(in *space) error {
 
 func secretsOf(v *state.View, m *mount.Mount) iter.Seq2[string, *engine.Index] {
 	switch tx := v.Begin(false).Below(m.Prefix); {
-	case m.Engine.Rotation != nil:
+	case m.Engine.Rotation != nil && m.Engine.Rotation.Stages == nil:
 		return m.Engine.Rotation.Secrets(tx)
-	case revealing(m) != nil:
+	case revealing(m) != nil: // with deleted ones, which an intruder may have read first
 		return engine.Below(tx, "", "")
 	}
 	return func(func(string, *engine.Index) bool) {}
@@ -84,7 +85,11 @@ func (f *search) wasRead(in *space, record string) (bool, error) {
 		return false, nil
 	}
 	all, err := f.Readers.Of(in.View, "", record)
-	return slices.ContainsFunc(all, func(r readers.Reader) bool { return f.ids[callerOf(r)] }), err
+	return slices.ContainsFunc(all, func(r readers.Reader) bool {
+		// A certificate may have been revoked since.
+		return f.ids[callerOf(r)] || f.scope.Certificate != "" && serialForm.MatchString(r.ID) && (r.Kind == readers.Certificate || r.Kind == readers.Person) &&
+			f.scope.HasCaller(f.root, &cutoff.Who{ID: r.ID, Serial: r.ID, Certificate: r.Name})
+	}), err
 }
 
 // right is an ACL with the way from the namespace that it speaks of to the one that is searched.

@@ -43,6 +43,8 @@ func termsOf(selector []string) (map[string]string, error) {
 	for _, term := range selector {
 		key, value, _ := strings.Cut(term, "=")
 		switch {
+		case key == "env":
+			return nil, invalid("the term is called environment")
 		case !slices.Contains(keys, key):
 			return nil, invalid("a selector is %q alone, or terms KEY=VALUE with the keys %s", everything, strings.Join(keys, ", "))
 		case strings.Trim(value, "/* ") == "":

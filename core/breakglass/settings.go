@@ -2,7 +2,6 @@ package breakglass
 
 import (
 	"context"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -79,7 +79,7 @@ func (s *Store) checkSettings(root *state.View, now time.Time, table *cutoff.Tab
 		}
 	}
 	out := proto.CloneOf(in)
-	if err := bind(root, now, table, out.Approvers); err != nil {
+	if err := s.bind(root, now, table, out.Approvers); err != nil {
 		return nil, err
 	}
 	if unable := table.Under(out).Unable(root, now); len(unable) > 0 {
@@ -89,7 +89,7 @@ func (s *Store) checkSettings(root *state.View, now time.Time, table *cutoff.Tab
 }
 
 // bind sets the serial number of each approver. Who is one already keeps theirs.
-func bind(root *state.View, now time.Time, table *cutoff.Table, approvers []*conclavev1.BreakGlassSettings_Approver) error {
+func (s *Store) bind(root *state.View, now time.Time, table *cutoff.Table, approvers []*conclavev1.BreakGlassSettings_Approver) error {
 	found := map[string][]string{}
 	for record, x := range root.Scan(access.CertificatesPrefix, "") {
 		c, err := state.Read(root.Begin(false), record, new(conclavev1.Certificate))
@@ -97,6 +97,9 @@ func bind(root *state.View, now time.Time, table *cutoff.Table, approvers []*con
 			return err
 		}
 		if c.Role != conclavev1.Role_ROLE_OPERATOR || !access.Lives(x, now) {
+			continue
+		}
+		if who, err := s.Tokens.Caller(root, record); err != nil || !who.May(policy.Update|policy.Sudo, "sys/breakglass/orders/id/approve", now) {
 			continue
 		}
 		for _, a := range approvers {
@@ -118,29 +121,21 @@ func bind(root *state.View, now time.Time, table *cutoff.Table, approvers []*con
 		case seen[a.Name]:
 			return invalid("%s is named twice", a.Name)
 		case len(serials) == 0:
-			return invalid("%s has no valid certificate of an operator; 'conclave operator cert list' shows who has", a.Name)
+			return invalid("%s has no valid certificate of an operator with sudo on sys/breakglass/*; 'conclave operator cert list' shows who has", a.Name)
 		case len(serials) > 1:
-			return invalid("there are several certificates named %s; say which is meant, as %[1]s:SERIAL", a.Name)
+			return invalid("there are several certificates named %s; say which is meant, as %[1]s:SERIAL with one of %[2]s", a.Name, strings.Join(serials, ", "))
 		}
 		a.Serial, seen[a.Name] = serials[0], true
 	}
 	return nil
 }
 
-// checkApprovers refuses an order after which too few approvers could act. Where they call from is
-// known of those who have approved it.
-func checkApprovers(table *cutoff.Table, root *state.View, now time.Time, c *peerv1.Cutoff, required uint32, approvals []*conclavev1.OrderApproval) error {
+// checkApprovers refuses an order after which too few approvers could act.
+func checkApprovers(table *cutoff.Table, root *state.View, now time.Time, c *peerv1.Cutoff, required uint32) error {
 	if table.Settings == nil {
 		return errNoApprovers
 	}
-	unable, scope := table.With(c).Unable(root, now), cutoff.NewScope(c.Scope)
-	for _, a := range approvals {
-		who := cutoff.Who{Certificate: a.Name, Serial: table.SerialOf(a.Name)}
-		if who.From, _ = netip.ParseAddr(a.Address); cutoff.ShutsOut(scope, c.Actions) && table.Selects(root, scope, &who) {
-			unable = append(unable, a.Name)
-		}
-	}
-	unable = access.Sorted(unable)
+	unable := table.With(c).Unable(root, now)
 	if left := len(table.Settings.Approvers) - len(unable); left < int(required) {
 		return fault.New(fault.Precondition, "%d approvers are needed, and with this order only %d could act, without %s; narrow it, or name other approvers with 'conclave breakglass setup'",
 			required, left, strings.Join(unable, ", "))

@@ -90,90 +90,6 @@ func (e *entry) heedTime() error {
 	return nil
 }
 
-// find returns the targets that an order has now. Its scope and warnings are brought up to date.
-func (s *Store) find(ctx context.Context, seen *entry) (found []*target, err error) {
-	err = s.look(seen.said.Id, func(e *entry) (err error) {
-		if e.has(order.Access) {
-			found, err = s.readByAccess(e)
-			return err
-		}
-		f, err := s.search(ctx, e.tx.View, e.Scope, e.said.Actions)
-		if err == nil {
-			found, seen.Scope, seen.Order.Warnings = f.targets, f.scope.Scope, f.cautions()
-		}
-		return err
-	})
-	return found, err
-}
-
-func (s *Store) stage(ctx context.Context, seen *entry) (bool, error) {
-	found, err := s.find(ctx, seen)
-	if err == nil {
-		found, err = s.revise(ctx, seen.said.Id, found, nil)
-	}
-	if err != nil {
-		return false, err
-	}
-	return s.change(ctx, seen, stepStage, func(e *entry) error {
-		e.Order.Counts, e.Step = countsOf(found), stepApprove
-		return nil
-	})
-}
-
-// collect skips what does not match any more. Secrets stay: who has read them may have revoked
-// their own token to hide that.
-func (s *Store) collect(ctx context.Context, seen *entry) (bool, error) {
-	if seen.Scope.GetRead() != "" {
-		if went, err := s.change(ctx, seen, "readers", s.cutOffReaders); went || err != nil || seen.age() < lastReads {
-			return went, err
-		}
-	}
-	found, err := s.find(ctx, seen)
-	if err != nil {
-		return false, err
-	}
-	for _, t := range found {
-		t.Shown.Late = seen.Scope != nil
-	}
-	matches := keysOf(found)
-	all, err := s.revise(ctx, seen.said.Id, found, func(root *state.View, t *target) bool {
-		if matches[keyOf(t)] || isSecret(t) {
-			return false
-		}
-		if in, open := root.In(t.Namespace); !open || in.RevisionOf(t.Record) == 0 {
-			return false
-		}
-		t.Shown.Status, t.Shown.Detail = order.Skipped, "it did not match any more when the order took effect"
-		return true
-	})
-	if err == nil {
-		err = s.recordTargets(seen, all)
-	}
-	if err != nil {
-		return false, err
-	}
-	return s.change(ctx, seen, stepCollect, func(e *entry) error {
-		e.Order.Counts, e.Order.Warnings, e.Step = countsOf(all), seen.Order.Warnings, stepWork
-		for _, t := range all {
-			if t.Shown.Late {
-				e.Order.Late++
-			}
-		}
-		e.event("collected", "targets: %d, not in the plan: %d", len(all), e.Order.Late)
-		return nil
-	})
-}
-
-// cutOffReaders adds the readers of whom the leader has heard only after the order took effect.
-func (s *Store) cutOffReaders(e *entry) error {
-	f, known := &search{Store: s, root: e.tx.View, scope: cutoff.NewScope(e.Scope)}, len(e.Scope.Readers)
-	if err := f.findReaders(); err != nil || len(e.Scope.Readers) == known {
-		return err
-	}
-	e.tx.EndComputed()
-	return e.changeCutoff(func(c *peerv1.Cutoff) { c.Scope = e.Scope })
-}
-
 func (e *entry) changeCutoff(change func(*peerv1.Cutoff)) error {
 	table, err := cutoff.Load(e.tx)
 	if err != nil || table.Of(e.said.Id) == nil {
@@ -230,7 +146,7 @@ func (e *entry) conclude() error {
 	switch {
 	case e.has(order.Revoke) && e.Scope.Node == "" && !e.Revoked && planned == 0:
 		e.Revoked = true
-		e.event("revoked", "all stored credentials are removed")
+		e.event("revoked", "the stored credentials are removed, and logins are not held up any more")
 		return e.changeCutoff(e.release)
 	case e.has(order.Seal) && !e.Sealed && (planned+waiting == 0 || e.age() >= sealAfter):
 		e.Sealed = true
@@ -241,6 +157,7 @@ func (e *entry) conclude() error {
 			e.Step = stepReview
 		}
 		e.event("done", "done: %d, left to people: %d, failed: %d", order.Count(counts, order.Done), order.Count(counts, order.Manual), order.Count(counts, order.Failed))
+		return e.changeCutoff(e.noteLeftovers)
 	}
 	return nil
 }
@@ -248,10 +165,15 @@ func (e *entry) conclude() error {
 // release lets the callers of a scope log in again. Their batch tokens are stored nowhere, so these
 // are refused for as long as one can live.
 func (e *entry) release(c *peerv1.Cutoff) {
+	e.noteLeftovers(c)
 	c.Actions = slices.DeleteFunc(c.Actions, func(action string) bool { return action == order.Revoke })
 	if scope, at := cutoff.NewScope(c.Scope), e.tx.View.Revision(); scope.NamesCallers() || scope.Whole() {
 		c.Epoch, c.Index, c.BatchUntil = at.Epoch, at.Index, e.now.Add(token.MaxTTL+day).Unix()
 	}
+}
+
+func (e *entry) noteLeftovers(c *peerv1.Cutoff) {
+	c.Leftovers = e.has(order.Revoke) && slices.ContainsFunc(e.Order.Counts, func(n *conclavev1.OrderCount) bool { return n.Kind == kindToken && n.Status == order.Failed })
 }
 
 // resume has targets outside asked again at once, and the job look again at what has failed or was

@@ -129,7 +129,7 @@ func (s *Store) agreeToRoot(ctx context.Context, call *engine.Call, in *conclave
 		name += " for " + r.Operator
 	}
 	record := &peerv1.TokenRecord{
-		DisplayName: name, Policies: []string{access.Root}, Path: "sys/generate-root", TtlSeconds: uint64(rootLasts / time.Second), ExplicitMaxTtl: uint64(rootLasts / time.Second),
+		DisplayName: name, Policies: []string{access.Root}, Path: token.GeneratedRoot, TtlSeconds: uint64(rootLasts / time.Second), ExplicitMaxTtl: uint64(rootLasts / time.Second),
 	}
 	made, err := s.tokens.Issue(tx, call.Now, record, rootLasts)
 	if err != nil {

@@ -89,10 +89,19 @@ func (g *Gate) Admit(c Call) error {
 		return errOldTerm
 	case accessOf(c.Caller) != "" && c.createsToken():
 		return errNoChild
-	case len(t.Cutoffs) == 0 || c.isCeremony():
+	case !t.concerns(c.Caller) || c.isCeremony():
 		return nil
+	case c.isSelfService():
+		if c.Caller, err = g.user(&c); err != nil {
+			return err
+		}
 	}
 	return g.judge(t, c)
+}
+
+// concerns reports whether any order could refuse a caller. Most only wait for batch tokens.
+func (t *Table) concerns(c *access.Caller) bool {
+	return slices.ContainsFunc(t.Cutoffs, func(cut *peerv1.Cutoff) bool { return len(cut.Actions) > 0 || cut.Leftovers || c != nil && c.Term != 0 })
 }
 
 func (c *Call) createsToken() bool {
@@ -105,11 +114,36 @@ func (c *Call) isCeremony() bool {
 	return c.Caller == nil && t.Mount != nil && t.Mount.BuiltIn && !t.Route.Vault.Bearer
 }
 
-// changes reports whether a read-only lock refuses the call. Readers have to log in, and to keep
-// their tokens and leases.
+// isSelfService reports whether a user changes their own account, proved by its password.
+func (c *Call) isSelfService() bool {
+	r := c.Target.Route
+	return r != nil && r.Account != nil && !strings.HasPrefix(r.Pattern, "login")
+}
+
+// changes reports whether a read-only lock refuses the call. Readers have to log in, and to keep or
+// give back their tokens and leases.
 func (c *Call) changes() bool {
-	t := c.Target
-	return c.Verb.Changes() && (t.Route == nil || !t.Route.Anonymous && !(t.Mount.BuiltIn && t.Route.Frees && strings.Contains(t.Route.Pattern, "renew")))
+	switch t := c.Target; {
+	case t.Route == nil || !c.Verb.Changes():
+		return c.Verb.Changes()
+	case t.Route.Anonymous:
+		return c.isSelfService()
+	default:
+		return !t.Mount.BuiltIn || !strings.Contains(t.Route.Pattern, "renew") && !strings.Contains(t.Route.Pattern, "revoke")
+	}
+}
+
+// user is whose account a call of self-service changes.
+func (g *Gate) user(c *Call) (*access.Caller, error) {
+	m, record := c.Target.Mount, new(peerv1.TokenRecord)
+	name, err := engine.UserName(c.Target.Rest)
+	if err != nil || m.Engine.Roles == nil {
+		return nil, nil
+	}
+	if alias := c.View.Index(state.AliasesPrefix + m.Accessor + "/" + name); alias != nil {
+		record.EntityId = alias.Owner
+	}
+	return g.tokens.CallerBy(c.View.Begin(false), record, "", m.Prefix+m.Engine.Roles.Prefix+name)
 }
 
 // judgement is a call with its caller, followed by those whose tokens theirs was made with.
@@ -123,7 +157,8 @@ type judgement struct {
 func (g *Gate) judge(t *Table, c Call) error {
 	root, _ := c.View.In("")
 	j := &judgement{Call: c, table: t, root: root, chain: []Who{WhoIs(root, c.Caller)}}
-	if at, err := netip.ParseAddrPort(c.Remote); err == nil {
+	// Nobody knows where approvers will call from, so an order for a network could lock out all.
+	if at, err := netip.ParseAddrPort(c.Remote); err == nil && !t.IsApprover(j.chain[0].Serial) {
 		j.chain[0].From = at.Addr().Unmap().WithZone("")
 	}
 	if c.Caller == nil {
@@ -140,10 +175,10 @@ func (g *Gate) judge(t *Table, c Call) error {
 		}
 	}
 	for i, cut := range t.Cutoffs {
-		if j.isRevokedBatch(cut, t.scopes[i]) {
+		if j.isRevoked(cut, t.scopes[i]) {
 			return fault.Wrap(reason(cut), fault.Unauthenticated, "the token is revoked by the break-glass order %s; log in again", cut.Order)
 		}
-		if len(cut.Actions) > 0 && j.refuses(cut, t.scopes[i]) && !j.rescues(t.scopes[i]) {
+		if len(cut.Actions) > 0 && j.refuses(cut, t.scopes[i]) && !j.rescues(cut) {
 			return refusal(cut)
 		}
 	}
@@ -165,19 +200,19 @@ func (j *judgement) selected(c *peerv1.Cutoff, s *Scope, chain []Who) bool {
 	})
 }
 
-func (j *judgement) isRevokedBatch(c *peerv1.Cutoff, s *Scope) bool {
-	if c.BatchUntil == 0 || j.Caller == nil || j.Caller.Term == 0 {
+func (j *judgement) isRevoked(c *peerv1.Cutoff, s *Scope) bool {
+	if c.BatchUntil == 0 || j.Caller == nil || j.Caller.Token == nil || j.Caller.Term == 0 && !c.Leftovers {
 		return false
 	}
 	chain := slices.Clone(j.chain)
 	chain[0].From = netip.Addr{}
-	return cmp.Or(cmp.Compare(j.Caller.Token.Epoch, c.Epoch), cmp.Compare(j.Caller.Token.Issued, c.Index)) <= 0 && j.selected(c, s, chain)
+	return j.predates(c) && j.selected(c, s, chain)
 }
 
 func (j *judgement) refuses(c *peerv1.Cutoff, s *Scope) bool {
 	has := func(action string) bool { return slices.Contains(c.Actions, action) }
 	switch {
-	case s.NamesCallers() && j.selected(c, s, j.chain) && (ShutsOut(s, c.Actions) || has(order.Quarantine) && s.HasTarget(j.View, j.Target)):
+	case s.NamesCallers() && j.selected(c, s, j.chain) && (refusesAll(s, c.Actions) || has(order.Quarantine) && s.HasTarget(j.View, j.Target)):
 		return true
 	case j.table.IsApprover(j.chain[0].Serial) || accessOf(j.Caller) != "": // they respond
 		return false
@@ -188,19 +223,23 @@ func (j *judgement) refuses(c *peerv1.Cutoff, s *Scope) bool {
 	case s.NamesSecrets():
 		return (has(order.Quarantine) || has(order.Disable)) && s.HasTarget(j.View, j.Target)
 	}
-	return ShutsOut(s, c.Actions) && j.selected(c, s, j.chain) || j.View.Inside(s.Namespace) && (has(order.Quarantine) || has(order.Disable))
+	return refusesAll(s, c.Actions) && j.selected(c, s, j.chain) || j.View.Inside(s.Namespace) && (has(order.Quarantine) || has(order.Disable))
 }
 
-// rescues reports whether root operates a locked cluster that too few approvers are left to
-// unlock. It needs to name new ones.
-func (j *judgement) rescues(s *Scope) bool {
-	return s.Whole() && j.Caller != nil && j.Target.Route != nil && j.Target.Route.RootNamespace && j.Caller.IsRoot() && j.table.Stranded(j.root, j.Now)
+// rescues reports whether the key holders have let somebody operate the cluster since the order.
+// That is the way out if the approvers are lost.
+func (j *judgement) rescues(c *peerv1.Cutoff) bool {
+	return j.Caller != nil && j.Caller.Token.GetPath() == token.GeneratedRoot && !j.predates(c) && j.Target.Route != nil && j.Target.Route.RootNamespace
+}
+
+func (j *judgement) predates(c *peerv1.Cutoff) bool {
+	return cmp.Or(cmp.Compare(j.Caller.Token.Epoch, c.Epoch), cmp.Compare(j.Caller.Token.Issued, c.Index)) <= 0
 }
 
 // AdmitLogin refuses the token of a login if an order shuts its holder out.
 func (g *Gate) AdmitLogin(tx *state.Tx, record *peerv1.TokenRecord) error {
 	t, err := g.table(tx.View)
-	if err != nil || len(t.Cutoffs) == 0 {
+	if err != nil || !t.concerns(nil) {
 		return err
 	}
 	caller, err := g.tokens.CallerBy(tx, record, "", record.Origin)
@@ -210,7 +249,7 @@ func (g *Gate) AdmitLogin(tx *state.Tx, record *peerv1.TokenRecord) error {
 	return g.judge(t, Call{View: tx.View, Caller: caller, Verb: engine.Read})
 }
 
-// AdmitUnwrap refuses a wrapped answer that an order has found.
+// AdmitUnwrap refuses a wrapped answer that an order has found, or may still find.
 func (g *Gate) AdmitUnwrap(v *state.View, record string) error {
 	t, err := g.table(v)
 	if err != nil {
@@ -218,8 +257,12 @@ func (g *Gate) AdmitUnwrap(v *state.View, record string) error {
 	}
 	root, _ := v.In("")
 	for _, c := range t.Cutoffs {
-		if len(c.Actions) > 0 && root.RevisionOf(Mark(c.Order, record)) != 0 {
+		switch {
+		case len(c.Actions) == 0:
+		case root.RevisionOf(Mark(c.Order, record)) != 0:
 			return refusal(c)
+		case c.Unsorted != 0 && v.RevisionOf(record) > c.Unsorted && c.Scope.Canary == "":
+			return fault.New(fault.Unavailable, "a break-glass order is finding its targets; unwrap again in a moment")
 		}
 	}
 	return nil

@@ -64,8 +64,8 @@ func (t *Table) Selects(v *state.View, s *Scope, w *Who) bool {
 	return s.HasCaller(v, w) && !(s.Whole() && t.IsApprover(w.Serial))
 }
 
-// ShutsOut reports whether actions refuse all calls of the callers of a scope.
-func ShutsOut(s *Scope, actions []string) bool {
+// refusesAll reports whether actions refuse all calls of the callers of a scope.
+func refusesAll(s *Scope, actions []string) bool {
 	return slices.Contains(actions, order.Revoke) || slices.Contains(actions, order.Disable) ||
 		slices.Contains(actions, order.Quarantine) && !s.NamesSecrets()
 }
@@ -88,7 +88,7 @@ func (t *Table) Unable(root *state.View, now time.Time) (names []string) {
 
 func (t *Table) shutsOut(root *state.View, w *Who) bool {
 	for i, s := range t.scopes {
-		if ShutsOut(s, t.Cutoffs[i].Actions) && t.Selects(root, s, w) {
+		if refusesAll(s, t.Cutoffs[i].Actions) && t.Selects(root, s, w) {
 			return true
 		}
 	}
@@ -109,16 +109,6 @@ func (t *Table) Under(s *conclavev1.BreakGlassSettings) *Table {
 	return &Table{r, t.scopes}
 }
 
-// SerialOf returns the certificate of the approver with a name, "" without one.
-func (t *Table) SerialOf(name string) string {
-	for _, a := range t.Settings.GetApprovers() {
-		if a.Name == name {
-			return a.Serial
-		}
-	}
-	return ""
-}
-
 // Highest is how many approvals the most demanding order needs.
 func (t *Table) Highest() uint32 {
 	n := t.Settings.GetThreshold()
@@ -128,7 +118,17 @@ func (t *Table) Highest() uint32 {
 	return n
 }
 
-// Stranded reports whether too few approvers can act to change who approves.
+// Able is how many approvers can act.
+func (t *Table) Able(root *state.View, now time.Time) uint32 {
+	return uint32(len(t.Settings.GetApprovers()) - len(t.Unable(root, now)))
+}
+
+// Attainable is Highest as far as so many can act, and at least the threshold.
+func (t *Table) Attainable(root *state.View, now time.Time) uint32 {
+	return max(min(t.Highest(), t.Able(root, now)), t.Settings.GetThreshold())
+}
+
+// Stranded reports whether too few approvers can act to give any order.
 func (t *Table) Stranded(root *state.View, now time.Time) bool {
-	return t.Settings == nil || len(t.Settings.Approvers)-len(t.Unable(root, now)) < int(t.Highest())
+	return t.Settings == nil || t.Able(root, now) < t.Settings.Threshold
 }

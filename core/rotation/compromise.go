@@ -4,14 +4,15 @@ import (
 	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
 // Rotatable returns what tells whether a policy of a namespace has a rotator for a secret.
-func Rotatable(v *state.View) (func(path string, x *engine.Index) bool, error) {
+func Rotatable(v *state.View) (func(m *mount.Mount, path string, x *engine.Index) bool, error) {
 	all, err := loadRules(v.Begin(false))
-	return func(path string, x *engine.Index) bool { return all.of(path, x).rotates() }, err
+	return func(m *mount.Mount, path string, x *engine.Index) bool { return all.of(path, x).fits(m, x) }, err
 }
 
 // Compromise begins a rotation without grace, and reports false if the secret has no rotator. The
@@ -21,7 +22,7 @@ func (s *Store) Compromise(tx *state.Tx, now time.Time, path string) (begun bool
 	if err == errNoSecret {
 		return false, nil
 	}
-	if err != nil || !x.rule.rotates() || x.index.Gone {
+	if err != nil || !x.rule.fits(x.mount, x.index) {
 		return false, err
 	}
 	return true, (&turn{Store: s, secret: x}).begin(true)

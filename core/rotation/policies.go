@@ -8,6 +8,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/password"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -67,6 +68,17 @@ func newRule(p *conclavev1.RotationPolicy) *rule {
 
 // rotates reports whether there is a rule, and it says what makes new values.
 func (r *rule) rotates() bool { return r != nil && r.Rotator != "" }
+
+// fits reports whether there is a rule whose rotator can give a secret a new value.
+func (r *rule) fits(m *mount.Mount, x *engine.Index) bool {
+	switch {
+	case !r.rotates() || m.Engine.Rotation == nil || x.Gone:
+		return false
+	case m.Engine.Rotation.Stages == nil:
+		return r.Rotator == byDatabase
+	}
+	return r.Rotator == byWebhook || r.Rotator == byGenerate && m.Engine.Rotation.Stages.Generates(conclavev1.Class(x.Class))
+}
 
 // selects reports whether the policy is for a secret.
 func (r *rule) selects(path string, x *engine.Index) bool {
@@ -212,6 +224,8 @@ func checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 	switch {
 	case p.MaxAge == 0 && p.RenewBefore == 0:
 		return fault.New(fault.Invalid, "a rotation policy has max_age, such as 90d, or renew_before, such as 30d, or both")
+	case p.MaxAge != 0 && seconds(p.MaxAge) < 15*time.Minute:
+		return fault.New(fault.Invalid, "max_age is at least 15m; a number without a unit is seconds, and days are written like 90d")
 	case p.Window != 0 && p.Schedule == "":
 		return fault.New(fault.Invalid, "window is for a schedule: it says for how long after its times rotations may begin")
 	case len(p.Alerts) > maxAlerts:

@@ -83,6 +83,9 @@ func (s *Store) why(ctx context.Context, call *engine.Call, _ *conclavev1.Rotati
 		c := &conclavev1.RotationWhy_Candidate{Policy: r.RotationPolicy, Reason: "does not count: " + x.rule.Name + " " + x.rule.prevails(r)}
 		if r == all.of(x.path, x.index) {
 			c.Reason = "counts: it is the most specific policy that selects the secret"
+			if r.rotates() && !r.fits(x.mount, x.index) {
+				c.Reason += "; but its rotator " + r.Rotator + " cannot rotate a secret of this class"
+			}
 		}
 		out.Policies = append(out.Policies, c)
 	}

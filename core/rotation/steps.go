@@ -171,6 +171,10 @@ func (t *turn) begin(compromised bool) error {
 	if t.r.Id != "" && compromised {
 		return t.hurry()
 	}
+	if t.r.Step == stepGrace {
+		return fault.New(fault.Precondition, "the last rotation is under way until its former value ends, at %s at the latest; --compromised ends that now",
+			time.Unix(t.r.Until, 0).UTC().Format("2006-01-02 15:04 UTC"))
+	}
 	if t.r.Id != "" {
 		return fault.New(fault.Precondition, "a rotation of this secret is under way; 'conclave rotation why %s' shows its step", t.path)
 	}

@@ -50,6 +50,8 @@ func New(mounts *mount.Router, policies *access.Policies, identities *identity.S
 // ends a whole tree at once, on every node. The records of what is dead are swept later.
 const (
 	Prefix = "core/tokens/"
+	// GeneratedRoot is the path of root tokens that the key holders have agreed to.
+	GeneratedRoot = "sys/generate-root"
 	// usualTTL and MaxTTL hold when nothing else is said.
 	usualTTL = 32 * 24 * time.Hour
 	MaxTTL   = 32 * 24 * time.Hour

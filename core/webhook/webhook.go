@@ -11,6 +11,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -198,5 +200,9 @@ func check(in *conclavev1.Webhook) error {
 			return fault.New(fault.Invalid, `an event is named like rotation.failed; "rotation.*" stands for all that begin so, and "*" for all`)
 		}
 	}
-	return termsOf(in).Check(in.Url)
+	err := termsOf(in).Check(in.Url)
+	if u, _ := url.Parse(in.Url); err != nil && !in.AllowLoopback && u != nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()) {
+		return fault.Wrap(err, fault.KindOf(err), "%s; a service on the nodes themselves needs --allow-loopback", err)
+	}
+	return err
 }

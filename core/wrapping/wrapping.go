@@ -2,6 +2,7 @@
 package wrapping
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
@@ -67,6 +69,15 @@ func (s *Store) Wrap(now time.Time, answer proto.Message, path string, ttl time.
 	return info, &engine.Record{Index: engine.Index{Expires: now.Add(ttl).Unix()}, Value: b}, err
 }
 
+// NoteMaker puts into the index of a wrapped answer who has asked for it, for break-glass orders:
+// the id of the caller, that of the parent of a batch token, and their role.
+func NoteMaker(r *engine.Record, by *access.Caller) {
+	r.Index.Description, r.Index.Environment = by.ID, cmp.Or(by.Origin, by.Certifier)
+	if by.Record == "" && len(by.Parents) > 0 {
+		r.Index.Description += " " + token.AccessorOf(by.Parents[0])
+	}
+}
+
 // wrappingRoutes are for whoever has a wrapping token: it is all the proof that they need.
 func (s *Store) wrappingRoutes() []engine.Route {
 	routes := []engine.Route{
@@ -86,21 +97,21 @@ func echo(_ context.Context, _ *engine.Call, in *conclavev1.Json) (*conclavev1.J
 
 // take finds a wrapped answer and removes it. Of two that come at the same time one finds the
 // record changed.
-func (s *Store) take(tx *state.Tx, now time.Time, token string) (r *peerv1.WrappedRecord, owner string, err error) {
+func (s *Store) take(tx *state.Tx, now time.Time, token string) (r *peerv1.WrappedRecord, index *engine.Index, err error) {
 	path := s.Path(token)
 	x, ok, err := tx.Get(path)
 	if err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
 	if !ok || x.Index.Expires <= now.Unix() {
-		return nil, "", errWrapping
+		return nil, nil, errWrapping
 	}
 	if err := s.admit(tx.View, path); err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
 	tx.Delete(path)
 	r = new(peerv1.WrappedRecord)
-	return r, x.Index.Owner, proto.Unmarshal(x.Value, r)
+	return r, &x.Index, proto.Unmarshal(x.Value, r)
 }
 
 func (s *Store) unwrap(_ context.Context, call *engine.Call, in *conclavev1.WrappingRequest) (proto.Message, error) {
@@ -126,7 +137,7 @@ func (s *Store) lookupWrapped(_ context.Context, call *engine.Call, in *conclave
 
 func (s *Store) rewrap(_ context.Context, call *engine.Call, in *conclavev1.WrappingRequest) (*conclavev1.WrapInfo, error) {
 	tx := state.Whole(call.Tx)
-	r, owner, err := s.take(tx, call.Now, in.Token)
+	r, before, err := s.take(tx, call.Now, in.Token)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +149,7 @@ func (s *Store) rewrap(_ context.Context, call *engine.Call, in *conclavev1.Wrap
 	if err != nil {
 		return nil, err
 	}
-	again.Index.Owner = owner
+	again.Index.Owner, again.Index.Description, again.Index.Environment = before.Owner, before.Description, before.Environment
 	tx.Put(s.Path(info.Token), again)
 	return info, nil
 }

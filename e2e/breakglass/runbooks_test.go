@@ -20,10 +20,10 @@ import (
 // shell runs commands in the folder of the cluster.
 func (s *site) shell(commands ...string) string {
 	s.Helper()
-	ctx, cancel := context.WithTimeout(s.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", strings.Join(commands, "\n"))
-	c.Dir, c.WaitDelay, c.Env = s.Dir, time.Second, append(s.Environment(), "CONCLAVE_ADDR="+strings.Join(s.Config().Addresses, ","))
+	c.Dir, c.WaitDelay, c.Env = s.Dir, time.Second, s.Environment()
 	out, err := c.CombinedOutput()
 	if err != nil {
 		s.Fatalf("%v\n%s", err, out)
@@ -104,7 +104,7 @@ func TestRunbooks(t *testing.T) {
 		}
 		t.Run(title, func(t *testing.T) {
 			s := newSite(t, harness.Options{}).withCI()
-			s.shell(prepare)
+			s.shell("conclave login --addr "+strings.Join(s.Config().Addresses, ","), prepare)
 			incidents[title](s, func() { s.shell(testguide.Blocks(section, "sh")...) })
 		})
 	}

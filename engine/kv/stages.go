@@ -20,7 +20,7 @@ const (
 
 var (
 	errStage     = fault.New(fault.Invalid, "a stage is current, pending or previous")
-	errNoPending = fault.New(fault.NotFound, "no rotation of this secret is under way, so there is no pending value")
+	errNoPending = fault.New(fault.NotFound, "no rotation of this secret is setting a new value now, so there is no pending value")
 )
 
 // pendingPath is where the pending value lies, as a secret with that version alone. No version has
@@ -54,7 +54,7 @@ func rotation() *engine.Rotation {
 		},
 		Describes: func(name string) string { return "metadata/" + name },
 		Changes:   func(name string) string { return "data/" + name },
-		Stages:    &engine.Stages{Value: versionValue, Pending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion},
+		Stages:    &engine.Stages{Value: versionValue, Pending: pending, Generates: class.Generates, Generate: generate, Propose: propose, Promote: promote, End: endVersion},
 	}
 }
 

@@ -61,7 +61,7 @@ var layers = map[string]string{
 	"core/sys":          "core/state core/access core/domain core/mount core/identity core/token core/authority core/member engine",
 	"core/keyterm":      "core/state core/domain core/authority engine audit cluster crypto",
 	"core/ceremony":     "core/state core/access core/domain core/keyterm core/namespace core/token engine seal crypto",
-	"core/wrapping":     "core/state core/domain core/token engine",
+	"core/wrapping":     "core/state core/access core/domain core/token engine",
 	"core/cutoff":       "core/state core/policy core/access core/mount core/identity core/token core/trail engine",
 	"core/breakglass":   "core/state core/policy core/access core/domain core/mount core/identity core/token core/cutoff core/intent core/lease core/readers core/rotation core/authority core/member core/keyterm engine audit cluster crypto",
 	"transport":         "core engine audit seal cluster fsm crypto",

@@ -231,13 +231,17 @@ type Cutoff struct {
 	Scope *Scope                 `protobuf:"bytes,2,opt,name=scope,proto3" json:"scope,omitempty"`
 	// Those that refuse calls now.
 	Actions []string `protobuf:"bytes,3,rep,name=actions,proto3" json:"actions,omitempty"`
-	// Batch tokens of the scope that were made from this state or an earlier one are revoked. They have all expired by batch_until.
+	// A state since the order took effect. With batch_until, batch tokens of the scope that were made from it or before are revoked; they have all expired by then.
 	Epoch      uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Index      uint64 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
 	BatchUntil int64  `protobuf:"varint,6,opt,name=batch_until,json=batchUntil,proto3" json:"batch_until,omitempty"`
 	// For people.
-	Selector      []string `protobuf:"bytes,7,rep,name=selector,proto3" json:"selector,omitempty"`
-	Incident      string   `protobuf:"bytes,8,opt,name=incident,proto3" json:"incident,omitempty"`
+	Selector []string `protobuf:"bytes,7,rep,name=selector,proto3" json:"selector,omitempty"`
+	Incident string   `protobuf:"bytes,8,opt,name=incident,proto3" json:"incident,omitempty"`
+	// Until the order has collected its targets, nobody knows whether wrapped answers after this revision are among them. Then it is 0.
+	Unsorted uint64 `protobuf:"varint,9,opt,name=unsorted,proto3" json:"unsorted,omitempty"`
+	// Some stored tokens could not be removed, so they are refused as batch tokens are.
+	Leftovers     bool `protobuf:"varint,10,opt,name=leftovers,proto3" json:"leftovers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -326,6 +330,20 @@ func (x *Cutoff) GetIncident() string {
 		return x.Incident
 	}
 	return ""
+}
+
+func (x *Cutoff) GetUnsorted() uint64 {
+	if x != nil {
+		return x.Unsorted
+	}
+	return 0
+}
+
+func (x *Cutoff) GetLeftovers() bool {
+	if x != nil {
+		return x.Leftovers
+	}
+	return false
 }
 
 type CutoffTable struct {
@@ -425,7 +443,9 @@ type OrderRecord struct {
 	// The accessor of the token for emergency access.
 	Token string `protobuf:"bytes,10,opt,name=token,proto3" json:"token,omitempty"`
 	// The parameters of the key shares when a node was removed. They change with the root key.
-	Shares        []byte `protobuf:"bytes,11,opt,name=shares,proto3" json:"shares,omitempty"`
+	Shares []byte `protobuf:"bytes,11,opt,name=shares,proto3" json:"shares,omitempty"`
+	// The revision of the state that it was proposed on.
+	Proposed      uint64 `protobuf:"varint,12,opt,name=proposed,proto3" json:"proposed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -535,6 +555,13 @@ func (x *OrderRecord) GetShares() []byte {
 		return x.Shares
 	}
 	return nil
+}
+
+func (x *OrderRecord) GetProposed() uint64 {
+	if x != nil {
+		return x.Proposed
+	}
+	return 0
 }
 
 // TargetPage has some targets of an order.
@@ -678,7 +705,7 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"\x05since\x18\x13 \x01(\x03R\x05since\x12\x18\n" +
 	"\areaders\x18\x14 \x03(\tR\areaders\x12\x12\n" +
 	"\x04node\x18\x1e \x01(\tR\x04node\x12\x16\n" +
-	"\x06canary\x18\x1f \x01(\tR\x06canary\"\xe3\x01\n" +
+	"\x06canary\x18\x1f \x01(\tR\x06canary\"\x9d\x02\n" +
 	"\x06Cutoff\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\tR\x05order\x12$\n" +
 	"\x05scope\x18\x02 \x01(\v2\x0e.peer.v1.ScopeR\x05scope\x12\x18\n" +
@@ -688,7 +715,10 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"\vbatch_until\x18\x06 \x01(\x03R\n" +
 	"batchUntil\x12\x1a\n" +
 	"\bselector\x18\a \x03(\tR\bselector\x12\x1a\n" +
-	"\bincident\x18\b \x01(\tR\bincident\"\xcc\x01\n" +
+	"\bincident\x18\b \x01(\tR\bincident\x12\x1a\n" +
+	"\bunsorted\x18\t \x01(\x04R\bunsorted\x12\x1c\n" +
+	"\tleftovers\x18\n" +
+	" \x01(\bR\tleftovers\"\xcc\x01\n" +
 	"\vCutoffTable\x12)\n" +
 	"\acutoffs\x18\x01 \x03(\v2\x0f.peer.v1.CutoffR\acutoffs\x12;\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1f.conclave.v1.BreakGlassSettingsR\bsettings\x12\x1e\n" +
@@ -697,7 +727,7 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"configured\x12\x16\n" +
 	"\x06forced\x18\x04 \x01(\x03R\x06forced\x12\x1d\n" +
 	"\n" +
-	"least_term\x18\x05 \x01(\rR\tleastTerm\"\xbf\x02\n" +
+	"least_term\x18\x05 \x01(\rR\tleastTerm\"\xdb\x02\n" +
 	"\vOrderRecord\x12(\n" +
 	"\x05order\x18\x01 \x01(\v2\x12.conclave.v1.OrderR\x05order\x12$\n" +
 	"\x05scope\x18\x02 \x01(\v2\x0e.peer.v1.ScopeR\x05scope\x12\x12\n" +
@@ -710,7 +740,8 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"\x06lifted\x18\t \x01(\bR\x06lifted\x12\x14\n" +
 	"\x05token\x18\n" +
 	" \x01(\tR\x05token\x12\x16\n" +
-	"\x06shares\x18\v \x01(\fR\x06shares\"\xcb\x01\n" +
+	"\x06shares\x18\v \x01(\fR\x06shares\x12\x1a\n" +
+	"\bproposed\x18\f \x01(\x04R\bproposed\"\xcb\x01\n" +
 	"\n" +
 	"TargetPage\x124\n" +
 	"\atargets\x18\x01 \x03(\v2\x1a.peer.v1.TargetPage.TargetR\atargets\x1a\x86\x01\n" +

@@ -35,6 +35,15 @@ func Generate(c conclavev1.Class, present Value, password func() (string, error)
 	return Value{}, invalid("a new %s has to come from whoever issues it: rotate it by a webhook", engine.ClassName(c))
 }
 
+// Generates reports whether Generate makes values of a class.
+func Generates(c conclavev1.Class) bool {
+	switch c {
+	case conclavev1.Class_CLASS_PASSWORD, conclavev1.Class_CLASS_API_KEY, conclavev1.Class_CLASS_TOKEN, conclavev1.Class_CLASS_ENCRYPTION_KEY, conclavev1.Class_CLASS_SSH_KEY:
+		return true
+	}
+	return false
+}
+
 // replace puts a new text in the place of the one that word finds.
 func (v Value) replace(generate func() (string, error), names ...string) (Value, error) {
 	text, err := generate()
