@@ -36,11 +36,11 @@ func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.O
 	if err != nil {
 		return nil, err
 	}
-	if table.Settings == nil && !in.Drill {
-		return nil, errNoApprovers
-	}
 	if err := cmp.Or(checkStatement(in, call.Now), checkRoom(tx.View, personOf(by))); err != nil {
 		return nil, err
+	}
+	if table.Settings == nil && !in.Drill {
+		return nil, errNoApprovers
 	}
 	said := proto.CloneOf(in)
 	said.Id, said.Cluster, said.Proposer = state.NewID(), state.Cluster(s.Host.State()), fmt.Sprintf("%s (%s %s)", by.Name, by.Kind, by.ID)
