@@ -1,6 +1,7 @@
 package wire_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -12,10 +13,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/conclave-secrets/conclave/cluster/wire"
-	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/cluster/wire"
+	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
 )
 
 // join adds a member with a transport to the network.
@@ -107,10 +109,13 @@ func TestSilentMembersAreForgotten(t *testing.T) {
 				<-time.After(2 * time.Hour)
 			}
 			synctest.Wait()
-			return runtime.NumGoroutine()
+			// NumGoroutine would count those outside the bubble too, which come and go as they
+			// like.
+			stacks := make([]byte, 1<<20)
+			return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("(durable), synctest bubble"))
 		}
 		few := running(0, 3)
-		if many := running(3, 20); many > few {
+		if many := running(3, 20); few == 0 || many > few {
 			t.Errorf("%d goroutines run after 3 members have come and gone, %d after 20", few, many)
 		}
 	})
