@@ -5,6 +5,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/kv/class"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	jsonobject "github.com/conclave-secrets/conclave/internal/object"
 )
@@ -91,11 +92,16 @@ func (e *edit) compare(want *uint32) error {
 	return fault.New(fault.Conflict, "%s: the current version is %d, not %d; read it and try again", differs, e.index.Version, *want)
 }
 
+func (e *edit) trim(kind kind, value []byte) []byte {
+	return class.Trim(conclavev1.Class(e.index.Class), class.Value{Object: kind == object, Data: value})
+}
+
 // write adds a version once it fits the secret's metadata, as changed by meta.
 func (e *edit) write(kind kind, value []byte, meta *conclavev1.Metadata) (*conclavev1.PutResponse, error) {
 	if err := e.describe(meta); err != nil {
 		return nil, err
 	}
+	value = e.trim(kind, value)
 	if err := e.classify(kind, value, meta.GetExpires() != nil); err != nil {
 		return nil, err
 	}
@@ -106,6 +112,9 @@ func (e *edit) write(kind kind, value []byte, meta *conclavev1.Metadata) (*concl
 		version described
 	}
 	out.Version = out.version.set(e.index.Version, e.versions[len(e.versions)-1])
+	if out.Warning = class.Warning(conclavev1.Class(e.index.Class), class.Value{Object: kind == object, Data: value}); out.Warning != "" {
+		e.call.Warn("%s", out.Warning)
+	}
 	var err error
 	out.CustomMetadata, err = decodeCustom(e.custom)
 	return &out.PutResponse, err

@@ -502,8 +502,10 @@ type PutResponse struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Version        *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	CustomMetadata *CustomMetadata        `protobuf:"bytes,2,opt,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What the writer should know of the value, empty as a rule.
+	Warning       string `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutResponse) Reset() {
@@ -548,6 +550,13 @@ func (x *PutResponse) GetCustomMetadata() *CustomMetadata {
 		return x.CustomMetadata
 	}
 	return nil
+}
+
+func (x *PutResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 type PatchRequest struct {
@@ -2325,10 +2334,11 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\v2\x12.conclave.v1.ValueR\x05value\x12'\n" +
 	"\rcheck_and_set\x18\x04 \x01(\rH\x00R\vcheckAndSet\x88\x01\x01\x121\n" +
 	"\bmetadata\x18\x05 \x01(\v2\x15.conclave.v1.MetadataR\bmetadataB\x10\n" +
-	"\x0e_check_and_set\"\x83\x01\n" +
+	"\x0e_check_and_set\"\x9d\x01\n" +
 	"\vPutResponse\x12.\n" +
 	"\aversion\x18\x01 \x01(\v2\x14.conclave.v1.VersionR\aversion\x12D\n" +
-	"\x0fcustom_metadata\x18\x02 \x01(\v2\x1b.conclave.v1.CustomMetadataR\x0ecustomMetadata\"\x9a\x01\n" +
+	"\x0fcustom_metadata\x18\x02 \x01(\v2\x1b.conclave.v1.CustomMetadataR\x0ecustomMetadata\x12\x18\n" +
+	"\awarning\x18\x03 \x01(\tR\awarning\"\x9a\x01\n" +
 	"\fPatchRequest\x12\x14\n" +
 	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12%\n" +

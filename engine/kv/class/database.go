@@ -1,10 +1,21 @@
 package class
 
 import (
+	"bytes"
 	"regexp"
 	"strconv"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/object"
+)
+
+const (
+	// scheme has room for jdbc:mysql and for SQLAlchemy's oracle+cx_oracle.
+	scheme   = `^(jdbc:)?[a-zA-Z][a-zA-Z0-9+._-]*://`
+	userInfo = `[^\s:@/?#]*:([^\s:@/?#%]|%[0-9a-fA-F]{2})+@`
+	// socket and secret are parameters of a URL.
+	socket = `(host|unix_socket|unix_sock|socket|cloudSqlInstance)=[^\s&]`
+	secret = `(?i:password)=[^\s&]`
 )
 
 // forms are the ways in which drivers write a connection string. Each must name a server and a
@@ -12,7 +23,20 @@ import (
 var forms = []*regexp.Regexp{
 	// postgres://app:password@db:5432/orders, redis://:password@cache,
 	// mongodb://app:password@a:27017,b:27017/?tls=true
-	regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9+.-]*://[^\s:@/?#]*:([^\s:@/?#%]|%[0-9a-fA-F]{2})+@[^\s@/?#]+([/?#]\S*)?$`),
+	regexp.MustCompile(scheme + userInfo + `[^\s@/?#]+([/?#]\S*)?$`),
+	// postgres://app:password@/orders?host=/cloudsql/project:region:db
+	regexp.MustCompile(scheme + userInfo + `/\S*[?&]` + socket + `\S*$`),
+	// postgres://db/orders?user=app&password=..., postgres:///orders?host=db&password=...
+	regexp.MustCompile(scheme + `([^\s/?#]\S*[?&]` + secret + `|/\S*[?&](` + socket + `\S*&` + secret + `|` + secret + `\S*&` + socket + `))\S*$`),
+	// mssql+pyodbc:///?odbc_connect=SERVER%3Ddb%3BPWD%3D...
+	regexp.MustCompile(scheme + `/\?odbc_connect=\S*(?i:(pwd|password)%3D)\S+$`),
+	// app/password@db:1521/orders, jdbc:oracle:thin:app/password@//db/orders,
+	// app/password@(DESCRIPTION=...)
+	regexp.MustCompile(`^(jdbc:oracle:\w+:)?[^\s:@/]+/("[^"\n]+"|[^\s@"]+)@(\(.+\)|[^\s@]+)$`),
+	// cache:6380,password=...,ssl=True
+	regexp.MustCompile(`^[\w.:\[\]-]+(,.*)?, *(?i:password)=[^\s,].*$`),
+	// app:password@/orders, which is on the same machine
+	regexp.MustCompile(`^[^\s:@/]+:/?[^/\n].*@(tcp)?/[^/\s]*$`),
 	// jdbc:postgresql://db/orders?user=app&password=..., jdbc:sqlserver://db;user=app;password=...
 	regexp.MustCompile(`^jdbc:[a-z0-9:]+//[^\s/?;]+\S*[?&;](?i:password)=[^&;]+`),
 	// app:password@tcp(db:3306)/orders
@@ -24,18 +48,39 @@ var forms = []*regexp.Regexp{
 
 const maxConnectionString = 8 << 10
 
+// stringFields are where an object has a connection string.
+var stringFields = []string{"connection_string", "url"}
+
+// Trim returns a value as it is stored: a connection string loses the line end that editors add,
+// which drivers would take for a part of it.
+func Trim(c conclavev1.Class, v Value) []byte {
+	if c != conclavev1.Class_CLASS_DB_CREDENTIAL {
+		return v.Data
+	}
+	if !v.Object {
+		return bytes.TrimRight(v.Data, "\r\n")
+	}
+	for _, name := range stringFields {
+		text, _ := v.text(name)
+		if line := bytes.TrimRight(text, "\r\n"); len(line) < len(text) {
+			v, _ = v.with(map[string]string{name: string(line)}) // texts always encode
+		}
+	}
+	return v.Data
+}
+
 func dbCredential(v Value) (int64, error) {
 	if !v.Object {
 		return 0, connectionString(v.Data)
 	}
-	for _, name := range []string{"connection_string", "url"} {
+	for _, name := range stringFields {
 		if v.has(name) {
 			text, _ := v.text(name)
 			return 0, connectionString(text)
 		}
 	}
-	for _, name := range []string{"host", "username", "password"} {
-		if _, ok := v.text(name); !ok {
+	for _, names := range [][]string{{"host"}, {"username", "user"}, {"password"}} {
+		if _, ok := v.word(names...); !ok {
 			return 0, errDatabase
 		}
 	}

@@ -1,70 +1,92 @@
 package class
 
 import (
-	"crypto"
-	"crypto/x509"
+	"bytes"
 	"encoding/pem"
+	"slices"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
 // tlsCert takes the first certificate for the one that the key belongs to, as TLS servers do.
+// Without a key their order does not matter.
 func tlsCert(v Value) (int64, error) {
+	all, key, err := certificatesAndKey(v)
+	if err != nil {
+		return 0, err
+	}
+	if key == nil {
+		return max(leafOf(all).expires.Unix(), 1), nil
+	}
+	switch belongs, read := all[0].hasKey(key); {
+	case !read:
+		return 0, invalid("the private key of the tls-cert is not valid PKCS #8, PKCS #1 or SEC 1, or is too large")
+	case !belongs:
+		return 0, invalid("the private key does not belong to the certificate, which must come before those of its chain")
+	}
+	return max(all[0].expires.Unix(), 1), nil
+}
+
+// Warning is what the writer of a value that has passed Check should know, "" as a rule.
+func Warning(c conclavev1.Class, v Value) string {
+	if c != conclavev1.Class_CLASS_TLS_CERT {
+		return ""
+	}
+	if all, _, _ := certificatesAndKey(v); !slices.ContainsFunc(all, func(c *certificate) bool { return c.public == nil }) {
+		return ""
+	}
+	return "A certificate has an unusual key or encoding, and was read as plain ASN.1. Its expiry is known; some programs will refuse it"
+}
+
+func pemOf(v Value) ([]*pem.Block, error) {
 	data := v.Data
 	if v.Object {
 		data = nil
 		for _, name := range []string{"certificate", "chain", "private_key"} {
 			text, ok := v.text(name)
 			if !ok && (name == "certificate" || v.has(name)) {
-				return 0, errCert
+				return nil, errCert
 			}
 			data = append(append(data, text...), '\n')
 		}
 	}
 	found, whole := blocks(data)
-	if !whole {
-		return 0, invalid("a PEM block of the tls-cert is damaged; store the files as they were issued")
+	switch {
+	case !whole && bytes.Contains(data, []byte("\ufeff")):
+		return nil, invalid("the tls-cert has a byte-order mark; save it as UTF-8 without one, or store it as certificate=@FILE")
+	case !whole:
+		return nil, invalid("a PEM block of the tls-cert is damaged; store the files as they were issued")
+	case len(found) > maxCertificates:
+		return nil, invalid("a tls-cert has at most %d PEM blocks", maxCertificates)
 	}
-	leaf, key, err := certificateAndKey(found)
-	if err != nil {
-		return 0, err
-	}
-	if key != nil {
-		public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
-		if !ok || !public.Equal(leaf.PublicKey) {
-			return 0, invalid("the private key does not belong to the certificate, which must come before those of its chain")
-		}
-	}
-	return max(leaf.NotAfter.Unix(), 1), nil
+	return found, nil
 }
 
 var errCert = invalid("a tls-cert is PEM text, or a JSON object with PEM text in the field certificate and, where there are any, in private_key and chain")
 
-func certificateAndKey(found []*pem.Block) (leaf *x509.Certificate, key crypto.Signer, err error) {
-	if len(found) > maxCertificates {
-		return nil, nil, invalid("a tls-cert has at most %d PEM blocks", maxCertificates)
+func certificatesAndKey(v Value) (all []*certificate, key *pem.Block, err error) {
+	found, err := pemOf(v)
+	if err != nil {
+		return nil, nil, err
 	}
 	for _, block := range found {
 		switch {
-		case block.Type == "CERTIFICATE":
-			c, err := x509.ParseCertificate(block.Bytes)
-			if err != nil {
+		case isCertificate(block):
+			c, ok := certificateIn(block)
+			if !ok {
 				return nil, nil, invalid("a certificate of the tls-cert is not valid X.509")
 			}
-			if leaf == nil {
-				leaf = c
-			}
+			all = append(all, c)
 		case isPrivate(block) && encrypted(block):
 			return nil, nil, invalid("the private key of a tls-cert is stored without passphrase, so that it can be checked; it is encrypted here")
 		case isPrivate(block) && key == nil:
-			var ok bool
-			if key, ok = privateKey(block); !ok {
-				return nil, nil, invalid("the private key of the tls-cert is not valid PKCS #8, PKCS #1 or SEC 1, or is too large")
-			}
+			key = block
 		case isPrivate(block):
 			return nil, nil, invalid("a tls-cert has one private key")
 		}
 	}
-	if leaf == nil {
+	if len(all) == 0 {
 		return nil, nil, errCert
 	}
-	return leaf, key, nil
+	return all, key, nil
 }
