@@ -96,3 +96,16 @@ func (f *folder) remove() {
 	}
 	_ = f.lock.Close() // nil without one
 }
+
+// MemoryFolder creates a private folder that is on no disk. The caller removes it.
+func MemoryFolder() (string, error) {
+	for _, in := range []string{os.Getenv("XDG_RUNTIME_DIR"), "/dev/shm"} {
+		if path, err := os.MkdirTemp(in, "conclave-"); err == nil {
+			if checkFolder(path) == nil {
+				return path, nil
+			}
+			_ = os.Remove(path)
+		}
+	}
+	return "", errors.New("the value would be written to a disk: this needs a tmpfs of Linux at XDG_RUNTIME_DIR or /dev/shm")
+}

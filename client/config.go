@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // Config says where a cluster is and who asks.
@@ -111,7 +113,7 @@ func (c *Config) overlay(env func(string) string) error {
 		c.Namespace = namespace
 	}
 	if file := env("CONCLAVE_CACERT"); file != "" {
-		ca, err := os.ReadFile(file)
+		ca, err := textfile.Read(file)
 		if err != nil {
 			return invalid("CONCLAVE_CACERT: %v", err)
 		}
@@ -142,11 +144,11 @@ func (c *Config) overlay(env func(string) string) error {
 
 func identityFiles(certificate, key string) func() ([]byte, []byte, error) {
 	return func() ([]byte, []byte, error) {
-		c, err := os.ReadFile(certificate)
+		c, err := textfile.Read(certificate)
 		if err != nil {
 			return nil, nil, invalid("the client certificate: %v", err)
 		}
-		k, err := os.ReadFile(key)
+		k, err := textfile.Read(key)
 		if err != nil {
 			return nil, nil, invalid("the client key: %v", err)
 		}

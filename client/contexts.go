@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // Contexts are clusters and identities that were kept under a name, one file each:
@@ -48,7 +49,7 @@ func ReadContext(name string) (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Config{}, &Error{Reason: ErrNotFound, Message: "there is no context " + file + ": run `conclave login`"}
 	}

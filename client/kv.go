@@ -30,7 +30,7 @@ func (k *KV) Put(ctx context.Context, path string, value Value, options ...PutOp
 	if err != nil {
 		return Version{}, err
 	}
-	return versionOf(r.GetVersion()), nil
+	return writtenOf(r), nil
 }
 
 func (k *KV) putRequest(path string, value Value, options []PutOption) (*conclavev1.PutRequest, error) {
@@ -55,7 +55,7 @@ func (k *KV) Patch(ctx context.Context, path string, fields any, check ...CheckA
 	if err != nil {
 		return Version{}, err
 	}
-	return versionOf(r.GetVersion()), nil
+	return writtenOf(r), nil
 }
 
 func (k *KV) patchRequest(path string, fields any, check []CheckAndSet) (*conclavev1.PatchRequest, error) {

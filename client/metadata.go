@@ -76,6 +76,8 @@ type Version struct {
 	// Deleted is when the version was or will be deleted.
 	Deleted   time.Time `json:"deleted,omitzero"`
 	Destroyed bool      `json:"destroyed,omitempty"`
+	// Warning is what the writer should know of the value. Only Put and Patch set it.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Gone reports whether the value cannot be read any more, because the version is deleted or
@@ -86,6 +88,12 @@ func (v Version) Gone() bool {
 
 func versionOf(p *conclavev1.Version) Version {
 	return Version{Number: p.GetVersion(), Created: moment(p.GetCreated()), Deleted: moment(p.GetDeleted()), Destroyed: p.GetDestroyed()}
+}
+
+func writtenOf(r *conclavev1.PutResponse) Version {
+	v := versionOf(r.GetVersion())
+	v.Warning = r.GetWarning()
+	return v
 }
 
 // PutOption is what a write does besides storing the value: CheckAndSet, or a change of metadata.

@@ -2,13 +2,14 @@ package client
 
 import (
 	"context"
-	"os"
 	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // ProofFile returns a Config.Proof that reads a file, such as the token of a service account that
@@ -23,7 +24,7 @@ func ProofFile(name string) func() (string, error) {
 		if time.Since(read) < time.Second {
 			return proof, nil
 		}
-		text, err := os.ReadFile(name)
+		text, err := textfile.Read(name)
 		if err != nil {
 			return "", invalid("the proof for the auth method: %v", err)
 		}

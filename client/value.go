@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -71,12 +72,27 @@ func (s *Secret) IsObject() bool { return s.object }
 // Bytes returns the value; an object comes as JSON. It must not be altered.
 func (s *Secret) Bytes() []byte { return s.data }
 
+// Value returns the value as Put takes it.
+func (s *Secret) Value() Value { return Value{data: s.data, object: s.object} }
+
 // Decode fills a map or a struct with JSON tags from an object.
 func (s *Secret) Decode(into any) error {
+	return s.fill(json.NewDecoder(bytes.NewReader(s.data)), into)
+}
+
+// DecodeNumbers is Decode that keeps every digit: where a field is of the type any, a number
+// becomes a json.Number and not a float64.
+func (s *Secret) DecodeNumbers(into any) error {
+	d := json.NewDecoder(bytes.NewReader(s.data))
+	d.UseNumber()
+	return s.fill(d, into)
+}
+
+func (s *Secret) fill(d *json.Decoder, into any) error {
 	if !s.object {
 		return invalid("%s holds bytes, not fields", s.Path)
 	}
-	if json.Unmarshal(s.data, into) != nil {
+	if d.Decode(into) != nil {
 		return invalid("the fields of %s do not fit the type %T", s.Path, into)
 	}
 	return nil

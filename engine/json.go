@@ -58,6 +58,9 @@ func decode(in proto.Message, text []byte) error {
 			return fault.New(fault.Invalid, "%s is given twice: it has an older name, too", f.Name())
 		}
 		seen[f.Name()] = true
+		if err := checkEmbedded(f, given[name]); err != nil {
+			return err
+		}
 		value := shape(f, given[name])
 		if isOurs(f) && value[0] == '{' {
 			if err := decode(in.ProtoReflect().Mutable(f).Message().Interface(), value); err != nil {
@@ -73,6 +76,19 @@ func decode(in proto.Message, text []byte) error {
 	}
 	setGiven(in, seen)
 	return nil
+}
+
+// embedded matches text that is meant as a JSON list or object.
+var embedded = regexp.MustCompile(`(?s)^[\[{]\s*".*[\]}]\s*$`)
+
+// checkEmbedded refuses broken JSON where a list or map is wanted. Split at its commas it would be
+// stored as something else.
+func checkEmbedded(f protoreflect.FieldDescriptor, value json.RawMessage) error {
+	var text string
+	if !f.IsList() && !f.IsMap() || json.Unmarshal(value, &text) != nil || !embedded.MatchString(text) || json.Valid([]byte(text)) {
+		return nil
+	}
+	return fault.New(fault.Invalid, "the value of %s is not valid JSON; look for a trailing comma or a missing quote", f.Name())
 }
 
 // isOurs reports whether a field holds one message of the contract, whose own fields are then taken

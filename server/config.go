@@ -16,6 +16,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // Config is the configuration file of a node.
@@ -73,7 +74,7 @@ type Listen struct {
 
 // ReadConfig reads and checks a file. The error names all problems.
 func ReadConfig(path string) (*Config, error) {
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // auditCommand holds the commands on audit logs.
@@ -79,7 +80,7 @@ func keepCheckpoint(file string, text []byte) error {
 func (v *verification) read() (against []*audit.Checkpoint, err error) {
 	var signed func(digest, signature []byte) error
 	if v.signer != "" {
-		text, err := os.ReadFile(v.signer)
+		text, err := textfile.Read(v.signer)
 		if err != nil {
 			return nil, err
 		}
@@ -92,7 +93,7 @@ func (v *verification) read() (against []*audit.Checkpoint, err error) {
 		}
 	}
 	for _, file := range v.checkpoints {
-		text, err := os.ReadFile(file)
+		text, err := textfile.Read(file)
 		if err != nil {
 			return nil, err
 		}

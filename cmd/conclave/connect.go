@@ -2,13 +2,13 @@ package main
 
 import (
 	"context"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 const defaultTimeout = 30 * time.Second
@@ -46,7 +46,7 @@ func connect(c *cobra.Command) (*client.Client, error) {
 // trustedAuthority is the one in a file, or else that of the context, if there is one.
 func trustedAuthority(c *cobra.Command, file string) (client.PEM, error) {
 	if file != "" {
-		return os.ReadFile(file)
+		return textfile.Read(file)
 	}
 	config, _ := configuration(c)
 	return config.CA, nil

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client/vaultimport"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 func importCommand() *cobra.Command {
@@ -101,7 +102,7 @@ The source's token is asked for, or taken from VAULT_TOKEN or standard input. It
 func trusting(file string) (*http.Client, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if file != "" {
-		text, err := os.ReadFile(file)
+		text, err := textfile.Read(file)
 		if err != nil {
 			return nil, err
 		}

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"math"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -17,7 +17,7 @@ import (
 
 func kvCommand() *cobra.Command {
 	c := group("kv", "Read and write versioned secrets",
-		kvPut(), kvPatch(), kvGet(), kvDelete(), kvUndelete(), kvDestroy(), kvRestore(), kvList(), kvSearch(), kvReaders(), kvWatch(), kvMetadata())
+		kvPut(), kvPatch(), kvGet(), kvEdit(), kvDiff(), kvRollback(), kvCopy(), kvMove(), kvDelete(), kvUndelete(), kvDestroy(), kvRestore(), kvList(), kvSearch(), kvReaders(), kvWatch(), kvMetadata())
 	c.Long = `Read and write versioned secrets.
 
 A path begins with the mount that holds the secret: secret/app/db is app/db in the mount secret. Mounts with a slash in
@@ -71,6 +71,9 @@ func readValue(c *cobra.Command, args []string, bytesFrom string) (client.Value,
 			return client.Value{}, usage("VALUE is missing: write key to be asked, key=@file or key=-")
 		}
 		fields, err := readFields(c, args)
+		if err == nil && fields.isEnvelope() {
+			err = usage("this is the whole output of `kv get -o json`; `kv get --raw` prints the value alone, and `kv copy` copies a secret")
+		}
 		return client.Object(fields), err
 	}
 	if len(args) > 0 {
@@ -94,6 +97,9 @@ type written struct {
 func showVersion(c *cobra.Command, path string, version client.Version, err error) error {
 	if err != nil {
 		return err
+	}
+	if version.Warning != "" {
+		c.PrintErrln("Warning:", printable(version.Warning))
 	}
 	return show(c, written{path, version}, linef("%s is now at version %d.", printable(path), version.Number))
 }
@@ -232,6 +238,12 @@ type view struct {
 	Bytes    []byte          `json:"bytes,omitempty"`
 }
 
+// isEnvelope reports whether the fields are those of a view.
+func (f fields) isEnvelope() bool {
+	has := func(name string) bool { _, fromJSON := f.values[name].(json.RawMessage); return fromJSON }
+	return has("path") && has("version") && has("created") && (has("data") || has("bytes"))
+}
+
 func viewOf(path string, s *client.Secret) view {
 	v := view{Path: path, Version: client.Version{Number: s.Version, Created: s.Created}, Metadata: s.Metadata}
 	if s.IsObject() {
@@ -251,77 +263,15 @@ func secretText(path string, s *client.Secret) fmt.Stringer {
 		}
 		return sections{about, line(text)}
 	}
-	fields := newTable("KEY", "VALUE")
+	fields, long := newTable("KEY", "VALUE"), sections{}
 	for _, key := range s.Fields() {
-		fields.add(key, s.Field(key))
+		value := s.Field(key)
+		if flat := strings.NewReplacer("\r\n", "", "\n", "", "\t", "").Replace(value); strings.Contains(strings.TrimSpace(value), "\n") && printable(flat) == flat {
+			long, value = append(long, linef("%s:\n%s", printable(key), strings.TrimSuffix(value, "\n"))), "(below)" // so that it can be copied
+		}
+		fields.add(key, value)
 	}
-	return sections{about, fields}
-}
-
-// chosen are versions of a secret; none means the newest.
-type chosen struct {
-	kv         *client.KV
-	name, path string // with and without the mount
-	versions   []uint32
-}
-
-// versionsCommand acts on the newest version of a secret, or on those of --versions.
-func versionsCommand(use, short, done string, act func(c *cobra.Command, on *chosen) error) *cobra.Command {
-	var versions []uint
-	c := &cobra.Command{
-		Use: use + " PATH", Short: short, Args: positional("PATH"), ValidArgsFunction: completePath,
-		Example: fmt.Sprintf("  conclave kv %s secret/app/db\n  conclave kv %s secret/app/db --versions 2,3", use, use),
-		RunE: func(c *cobra.Command, args []string) error {
-			on := &chosen{name: args[0], versions: []uint32{}}
-			for _, v := range versions {
-				if v == 0 || v > math.MaxUint32 {
-					return usage("--versions takes numbers such as 2,3")
-				}
-				on.versions = append(on.versions, uint32(v))
-			}
-			var err error
-			if on.kv, on.path, err = secretAt(c, on.name); err != nil {
-				return err
-			}
-			if err := act(c, on); err != nil {
-				return err
-			}
-			return show(c, map[string]any{"path": on.name, "versions": on.versions}, linef(done, printable(on.name)))
-		},
-	}
-	c.Flags().UintSliceVar(&versions, "versions", nil, "these `versions` instead of the newest")
-	return c
-}
-
-func kvDelete() *cobra.Command {
-	return versionsCommand("delete", "Delete versions of a secret; undelete brings them back",
-		"Deleted. `conclave kv undelete %s` brings it back.",
-		func(c *cobra.Command, on *chosen) error { return on.kv.Delete(c.Context(), on.path, on.versions...) })
-}
-
-func kvUndelete() *cobra.Command {
-	return versionsCommand("undelete", "Bring back deleted versions of a secret", "%s is back.",
-		func(c *cobra.Command, on *chosen) error { return on.kv.Undelete(c.Context(), on.path, on.versions...) })
-}
-
-func kvDestroy() *cobra.Command {
-	return withYes(versionsCommand("destroy", "Remove the values of versions for good",
-		"Destroyed. `conclave kv metadata purge %s` removes the rest.",
-		func(c *cobra.Command, on *chosen) error {
-			known, err := on.kv.Describe(c.Context(), on.path)
-			if err != nil {
-				return err
-			}
-			if len(on.versions) == 0 {
-				on.versions = []uint32{known.Current} // what is shown now, even if a newer one comes meanwhile
-			}
-			err = confirm(c, "The values of these versions of %s will be gone for good: %s. The newest is %d.",
-				printable(on.name), strings.Trim(fmt.Sprint(on.versions), "[]"), known.Current)
-			if err != nil {
-				return err
-			}
-			return on.kv.DestroyVersions(c.Context(), on.path, on.versions)
-		}))
+	return append(sections{about, fields}, long...)
 }
 
 func kvList() *cobra.Command {
@@ -359,6 +309,8 @@ func showEntries(c *cobra.Command, entries iter.Seq2[client.Entry, error]) error
 		m, version := e.Metadata, number(e.Version)
 		if e.Deleted {
 			version += " (deleted)"
+		} else if !m.Expires.IsZero() && m.Expires.Before(time.Now()) {
+			version += " (expired)"
 		}
 		text.add(e.Name, version, string(m.Class), m.Owner, m.Environment, when(m.Expires), m.Description)
 	}

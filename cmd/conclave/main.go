@@ -89,13 +89,15 @@ func group(name, short string, commands ...*cobra.Command) *cobra.Command {
 		if here := elsewhere[name]; here != "" {
 			return usage("%s; here it is `%s`", problem, here)
 		}
-		if similar := c.SuggestionsFor(args[0]); len(similar) > 0 {
-			problem += "; did you mean " + strings.Join(similar, " or ") + "?"
+		for distance := 1; distance <= 2; distance++ {
+			c.SuggestionsMinimumDistance = distance
+			if similar := c.SuggestionsFor(args[0]); len(similar) > 0 {
+				return usage("%s; did you mean %s?", problem, strings.Join(similar, " or "))
+			}
 		}
 		return usage("%s", problem)
 	}}
 	c.Args = cobra.ArbitraryArgs
-	c.SuggestionsMinimumDistance = 2
 	c.AddCommand(commands...)
 	return c
 }
@@ -105,6 +107,10 @@ var elsewhere = map[string]string{
 	"conclave breakglass revoke":  "conclave breakglass order SELECTOR --do revoke",
 	"conclave breakglass lock":    "conclave breakglass order SELECTOR --do lock",
 	"conclave breakglass cancel":  "conclave breakglass withdraw",
+	"conclave get":                "conclave kv get",
+	"conclave put":                "conclave kv put",
+	"conclave version":            "conclave --version",
+	"conclave init":               "conclave operator init",
 	"conclave secrets":            "conclave mount",
 	"conclave unseal":             "conclave operator unseal",
 	"conclave seal":               "conclave operator seal",
@@ -118,6 +124,9 @@ func flagError(c *cobra.Command, err error) error {
 	_, text, _ = strings.Cut(text, " in -")
 	if name, _, _ := strings.Cut(text, "="); c.Flags().Lookup(name) != nil {
 		return fmt.Errorf("-%s needs two dashes: --%[1]s", name)
+	}
+	if strings.HasPrefix(text, "format") || strings.HasSuffix(err.Error(), "unknown flag: --format") {
+		return errors.New("the format is chosen with -o, such as -o json")
 	}
 	if text == "f" && c.Name() == "write" {
 		return errors.New("-f is not needed: a write may go without values")

@@ -15,6 +15,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 func certCommand() *cobra.Command {
@@ -145,7 +146,7 @@ func spareOther(c *cobra.Command, cluster *client.Client, at issuedView, in *con
 		return nil
 	}
 	holder := "somebody unknown"
-	text, _ := os.ReadFile(at.Certificate)
+	text, _ := textfile.Read(at.Certificate)
 	if certificates, err := ca.ParseCertificates(text); err == nil {
 		old, _ := ca.Identify(certificates[0])
 		status, err := cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest))

@@ -5,13 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 const schedulePath = "sys/snapshots/schedule"
@@ -107,7 +107,7 @@ key; in scripts that is a line of standard input, or a file.`,
 // readKeys reads what belongs to a bucket and stands in files.
 func (v *scheduleView) readKeys(c *cobra.Command, keyFile, caFile string) error {
 	if caFile != "" {
-		authorities, err := os.ReadFile(caFile)
+		authorities, err := textfile.Read(caFile)
 		if err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func (v *scheduleView) readKeys(c *cobra.Command, keyFile, caFile string) error 
 	var key []byte
 	var err error
 	if keyFile != "" {
-		key, err = os.ReadFile(keyFile)
+		key, err = textfile.Read(keyFile)
 	} else {
 		key, err = hiddenOrLine(c, "Secret access key")
 	}

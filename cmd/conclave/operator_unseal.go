@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/crypto/secret"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 func operatorUnseal() *cobra.Command {
@@ -46,9 +46,9 @@ type unsealing struct {
 
 // shareInput asks for shares, on a terminal or line by line.
 type shareInput struct {
-	of     string        // what they open
-	lines  *bufio.Reader // nil on a terminal
-	given  uint32        // shares that count
+	of     string          // what they open
+	lines  *textfile.Words // nil on a terminal
+	given  uint32          // shares that count
 	needed uint32
 	few    string // the error when input ends early, with both numbers
 }
@@ -59,7 +59,7 @@ const fewAtOnce = "%d of %d shares are given: run the command again, with all of
 func newShareInput(c *cobra.Command, of string) shareInput {
 	s := shareInput{of: of, few: "the " + of + " is still sealed: %d of %d shares are given; others may add theirs"}
 	if !interactive() {
-		s.lines = bufio.NewReader(c.InOrStdin())
+		s.lines = textfile.NewWords(c.InOrStdin())
 	}
 	return s
 }
@@ -172,7 +172,7 @@ func (u *shareInput) read(c *cobra.Command) (*secret.Bytes, error) {
 		if u.lines == nil {
 			text, err = hidden(c, u.question(), "")
 		} else {
-			text, err = u.lines.ReadBytes('\n')
+			text, err = u.lines.Next()
 		}
 		if len(bytes.TrimSpace(text)) > 0 {
 			defer secret.Wipe(text)

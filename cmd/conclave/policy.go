@@ -3,8 +3,6 @@ package main
 import (
 	"bytes"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -56,12 +54,12 @@ func policyWrite() *cobra.Command {
 	}
 }
 
-// readAll reads a file, or standard input for "-".
+// readAll returns the text of a file, or of standard input for "-".
 func readAll(c *cobra.Command, file string) ([]byte, error) {
-	if file == "-" {
-		return io.ReadAll(c.InOrStdin())
+	if file != "-" {
+		file = "@" + file
 	}
-	return os.ReadFile(file)
+	return (&fieldReader{command: c}).decoded(file)
 }
 
 func policyRead() *cobra.Command {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // busy shows that a command waits. There is one terminal, so there is one of it.
@@ -113,14 +114,11 @@ func hiddenOrLine(c *cobra.Command, question string) ([]byte, error) {
 	if interactive() {
 		return hidden(c, question, "")
 	}
-	line, err := bufio.NewReader(c.InOrStdin()).ReadBytes('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	if line = bytes.TrimSpace(line); len(line) == 0 {
+	line, err := textfile.NewWords(c.InOrStdin()).Next()
+	if err == io.EOF {
 		return nil, usage("standard input holds no %s", strings.ToLower(question))
 	}
-	return line, nil
+	return line, err
 }
 
 // confirm shows what will be touched and asks. --yes answers for scripts.

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 func tokenCommand() *cobra.Command {
@@ -76,7 +76,7 @@ func (t *tokenFlags) run(c *cobra.Command, _ []string) error {
 		t.in.Renewable = new(bool)
 	}
 	if t.certificate != "" {
-		text, err := os.ReadFile(t.certificate)
+		text, err := textfile.Read(t.certificate)
 		if err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	jsonobject "github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 const valuesHelp = `Values:
@@ -23,6 +24,7 @@ const valuesHelp = `Values:
   key=-         standard input
   key=value     the value itself, which others may see in the shell's history and the process list
   @file, -      a JSON object with several keys, from a file or standard input
+Files are UTF-8, or UTF-16 with a byte-order mark; the mark is not stored.
 A single line loses the line end that editors and echo add. To begin a value with @, or to write a lone -, put \ before it.`
 
 // positional demands arguments by name. A last name with "..." takes any number, at least one
@@ -108,6 +110,8 @@ func (r *fieldReader) read(arg string) error {
 	var text string
 	var err error
 	switch {
+	case !given && strings.ContainsAny(key, "./") && isFile(key):
+		return usage("%s is a file: write key=@%[1]s for its text, @%[1]s for its JSON, or with `kv put` --bytes %[1]s", key)
 	case !given:
 		text, err = r.ask(key)
 	case value == "-" || strings.HasPrefix(value, "@"):
@@ -126,6 +130,11 @@ func (r *fieldReader) read(arg string) error {
 		return usage("the value of %s is not UTF-8 text: store it alone with `conclave kv put PATH --bytes FILE`, or in base64", key)
 	}
 	return r.set(key, text)
+}
+
+func isFile(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode().IsRegular()
 }
 
 func (r *fieldReader) set(key string, value any) error {
@@ -166,8 +175,17 @@ func (r *fieldReader) content(source string) ([]byte, error) {
 	return io.ReadAll(r.command.InOrStdin())
 }
 
-func (r *fieldReader) text(key, source string) (string, error) {
+// decoded is content as UTF-8, without a byte-order mark.
+func (r *fieldReader) decoded(source string) ([]byte, error) {
 	content, err := r.content(source)
+	if textfile.IsUnmarked(content) {
+		return nil, fmt.Errorf("%s: %w", source, textfile.ErrUnmarked)
+	}
+	return textfile.UTF8(content), err
+}
+
+func (r *fieldReader) text(key, source string) (string, error) {
+	content, err := r.decoded(source)
 	if err != nil {
 		return "", err
 	}
@@ -178,7 +196,7 @@ func (r *fieldReader) text(key, source string) (string, error) {
 }
 
 func (r *fieldReader) object(source string) error {
-	content, err := r.content(source)
+	content, err := r.decoded(source)
 	if err != nil {
 		return err
 	}

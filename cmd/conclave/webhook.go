@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 const webhooksPath = "sys/webhooks"
@@ -60,7 +60,7 @@ func webhookCreate() *cobra.Command {
 				}
 			}
 			if caFile != "" {
-				authorities, err := os.ReadFile(caFile)
+				authorities, err := textfile.Read(caFile)
 				if err != nil {
 					return err
 				}

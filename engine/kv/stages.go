@@ -133,6 +133,7 @@ func propose(call *engine.Call, value *conclavev1.Value) error {
 	if err != nil {
 		return err
 	}
+	b = e.trim(kind, b)
 	if err := e.classify(kind, b, false); err != nil {
 		return err
 	}

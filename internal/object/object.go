@@ -105,6 +105,8 @@ func (c *checker) value() string {
 	return "expected a value"
 }
 
+const trailingComma = "a trailing comma comes before this bracket; remove it"
+
 func (c *checker) object() string {
 	first := len(c.names)
 	c.space()
@@ -139,7 +141,9 @@ func (c *checker) object() string {
 		switch c.peek() {
 		case ',':
 			c.pos++
-			c.space()
+			if c.space(); c.peek() == '}' {
+				return trailingComma
+			}
 		case '}':
 			if c.repeats(c.names[first:]) {
 				return "two fields of the object that ends here have the same name"
@@ -188,7 +192,9 @@ func (c *checker) array() string {
 		switch c.peek() {
 		case ',':
 			c.pos++
-			c.space()
+			if c.space(); c.peek() == ']' {
+				return trailingComma
+			}
 		case ']':
 			c.pos++
 			return ""

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+func kvCopy() *cobra.Command {
+	return copyCommand("copy", "cp", "Copy a secret with its metadata to a new path", false)
+}
+
+func kvMove() *cobra.Command {
+	return copyCommand("move", "mv", "Copy a secret to a new path, and delete its versions at the old one; undelete brings them back", true)
+}
+
+func copyCommand(name, alias, short string, moves bool) *cobra.Command {
+	var history bool
+	c := &cobra.Command{
+		Use: name + " FROM TO", Aliases: []string{alias}, Short: short, Args: positional("FROM", "TO"), ValidArgsFunction: completePath,
+		Example: fmt.Sprintf("  conclave kv %s secret/app/db secret/shop/db\n  conclave kv %[1]s secret/app/db secret/shop/db --all-versions", name),
+		RunE: func(c *cobra.Command, args []string) error {
+			source, from, err := secretAt(c, args[0])
+			if err != nil {
+				return err
+			}
+			target, to, err := secretAt(c, args[1])
+			if err != nil {
+				return err
+			}
+			known, err := source.Describe(c.Context(), from)
+			if err != nil {
+				return err
+			}
+			values, readable, err := versionsOf(c.Context(), source, known, history)
+			if err != nil {
+				return err
+			}
+			written, err := writeCopy(c.Context(), target, to, known.Metadata, values)
+			if err != nil {
+				return fmt.Errorf("%d of %d versions are copied, and %s is as it was: %w", written.Number, len(values), printable(args[0]), err)
+			}
+			if moves { // a version that came meanwhile stays
+				if err := source.DeleteVersions(c.Context(), from, readable); err != nil {
+					return fmt.Errorf("the secret is copied, and still at %s, too: %w", printable(args[0]), err)
+				}
+			}
+			return showVersion(c, args[1], written, nil)
+		},
+	}
+	c.Flags().BoolVar(&history, "all-versions", false, "all versions that can be read, numbered from 1, instead of the newest")
+	return c
+}
+
+// versionsOf fails if the newest version is deleted: an older value must not become the current
+// one.
+func versionsOf(ctx context.Context, kv *client.KV, known *client.Description, history bool) (values []client.Value, readable []uint32, err error) {
+	for _, v := range known.Versions {
+		if v.Number != known.Current && !v.Gone() {
+			readable = append(readable, v.Number)
+		}
+	}
+	slices.Sort(readable)
+	readable = append(readable, known.Current)
+	for _, n := range readable {
+		if history || n == known.Current {
+			s, err := kv.GetVersion(ctx, known.Path, n)
+			if err != nil {
+				return nil, nil, err
+			}
+			values = append(values, s.Value())
+		}
+	}
+	return values, readable, nil
+}
+
+func writeCopy(ctx context.Context, kv *client.KV, path string, m client.Metadata, values []client.Value) (written client.Version, err error) {
+	for _, value := range values {
+		next, err := kv.Put(ctx, path, value, client.CheckAndSet(written.Number),
+			client.SetClass(m.Class), client.SetOwner(m.Owner), client.SetEnvironment(m.Environment), client.SetSensitivity(m.Sensitivity), client.SetDescription(m.Description),
+			client.SetCustom(m.Custom), client.SetMaxVersions(m.MaxVersions), client.SetDeleteVersionAfter(m.DeleteVersionAfter), client.SetCASRequired(m.CASRequired))
+		if errors.Is(err, client.ErrCheckAndSet) {
+			err = errors.New("there is a secret at the new path, perhaps a deleted one; `conclave kv metadata purge` removes it")
+		}
+		if err != nil {
+			return written, err
+		}
+		written = next
+	}
+	if m.Expires.IsZero() {
+		return written, nil
+	}
+	now, err := kv.Describe(ctx, path)
+	if err == nil && now.Expires.IsZero() { // the value does not state it itself
+		err = kv.SetMetadata(ctx, path, client.SetExpires(m.Expires))
+	}
+	return written, err
+}
