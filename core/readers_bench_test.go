@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -9,29 +10,33 @@ import (
 )
 
 // What a read pays for the record of readers. Reads with and without it take turns, and so does who
-// begins: the first of two is slower, whichever it is.
+// begins: the first of two is slower, whichever it is. The figures are medians, since one stall of
+// the audit log's disk adds more to a sum than all that is to be measured.
 func BenchmarkReaders(b *testing.B) {
 	s := setUp(b).unseal()
 	s.must(engine.Write, "secret/data/app/db", put("app/db", string(make([]byte, 256))))
 	reveals := s.core.Reveals()
 	credentials := [2]*engine.Credential{*reveals, nil}
-	var took [2]time.Duration
-	reads := 0
+	const turn = 50
+	var with, without, more []time.Duration
 	for b.Loop() {
-		for turn := range 2 {
-			i := (turn + reads/500) % 2
+		var took [2]time.Duration
+		for _, i := range []int{0, 1, 1, 0} {
 			*reveals = credentials[i]
 			began := time.Now()
-			for range 500 {
+			for range turn {
 				s.must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 			}
 			took[i] += time.Since(began)
 		}
-		reads += 500
+		with, without, more = append(with, took[0]), append(without, took[1]), append(more, took[0]-took[1])
 	}
-	each := func(d time.Duration) float64 { return float64(d.Nanoseconds()) / float64(reads) }
+	each := func(rounds []time.Duration) float64 {
+		slices.Sort(rounds)
+		return float64(rounds[len(rounds)/2].Nanoseconds()) / (2 * turn)
+	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(each(took[0]), "ns/read")
-	b.ReportMetric(each(took[1]), "ns/read-without")
-	b.ReportMetric(each(took[0]-took[1]), "ns/readers")
+	b.ReportMetric(each(with), "ns/read")
+	b.ReportMetric(each(without), "ns/read-without")
+	b.ReportMetric(each(more), "ns/readers")
 }
