@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -77,7 +78,7 @@ func readValue(c *cobra.Command, args []string, bytesFrom string) (client.Value,
 		return client.Object(fields), err
 	}
 	if len(args) > 0 {
-		return client.Value{}, usage("--bytes stores one value without keys: leave %q out", args[0])
+		return client.Value{}, usage("--bytes stores one value without keys: leave out all that follows the path")
 	}
 	if bytesFrom != "-" {
 		bytesFrom = "@" + bytesFrom
@@ -240,8 +241,11 @@ type view struct {
 
 // isEnvelope reports whether the fields are those of a view.
 func (f fields) isEnvelope() bool {
-	has := func(name string) bool { _, fromJSON := f.values[name].(json.RawMessage); return fromJSON }
-	return has("path") && has("version") && has("created") && (has("data") || has("bytes"))
+	whole, err := json.Marshal(f)
+	strict := json.NewDecoder(bytes.NewReader(whole))
+	strict.DisallowUnknownFields()
+	var v view
+	return err == nil && strict.Decode(&v) == nil && v.Path != "" && v.Number > 0 && !v.Created.IsZero() && (bytes.HasPrefix(v.Data, []byte("{")) || v.Bytes != nil)
 }
 
 func viewOf(path string, s *client.Secret) view {

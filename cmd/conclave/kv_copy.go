@@ -11,6 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
+var errTaken = errors.New("there is a secret at the new path, perhaps a deleted one; `conclave kv metadata purge` removes it")
+
 func kvCopy() *cobra.Command {
 	return copyCommand("copy", "cp", "Copy a secret with its metadata to a new path", false)
 }
@@ -41,13 +43,22 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if _, err := target.Describe(c.Context(), to); err == nil { // metadata alone would pass the check-and-set
+				return errTaken
+			}
 			written, err := writeCopy(c.Context(), target, to, known.Metadata, values)
 			if err != nil {
-				return fmt.Errorf("%d of %d versions are copied, and %s is as it was: %w", written.Number, len(values), printable(args[0]), err)
+				if written.Number > 0 { // nobody may take an old value for the current one
+					err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("before another try, remove the partial copy with `conclave kv metadata purge`"))
+				}
+				return fmt.Errorf("%s is not copied: %w", printable(args[0]), err)
 			}
-			if moves { // a version that came meanwhile stays
+			if moves {
 				if err := source.DeleteVersions(c.Context(), from, readable); err != nil {
 					return fmt.Errorf("the secret is copied, and still at %s, too: %w", printable(args[0]), err)
+				}
+				if now, err := source.Describe(c.Context(), from); err == nil && now.Current != known.Current {
+					return fmt.Errorf("version %d is moved, but somebody has written version %d meanwhile, which stays at %s", known.Current, now.Current, printable(args[0]))
 				}
 			}
 			return showVersion(c, args[1], written, nil)
@@ -85,7 +96,7 @@ func writeCopy(ctx context.Context, kv *client.KV, path string, m client.Metadat
 			client.SetClass(m.Class), client.SetOwner(m.Owner), client.SetEnvironment(m.Environment), client.SetSensitivity(m.Sensitivity), client.SetDescription(m.Description),
 			client.SetCustom(m.Custom), client.SetMaxVersions(m.MaxVersions), client.SetDeleteVersionAfter(m.DeleteVersionAfter), client.SetCASRequired(m.CASRequired))
 		if errors.Is(err, client.ErrCheckAndSet) {
-			err = errors.New("there is a secret at the new path, perhaps a deleted one; `conclave kv metadata purge` removes it")
+			err = errTaken
 		}
 		if err != nil {
 			return written, err

@@ -67,13 +67,14 @@ func deleteBelow(c *cobra.Command, name string) error {
 		return err
 	}
 	var found []string
+	var versions []uint32 // what is shown now, even if a newer one comes meanwhile
 	shown := newTable("SECRET", "VERSION")
 	for e, err := range kv.ListAll(c.Context(), folder) {
 		if err != nil {
 			return err
 		}
 		if !e.Deleted && e.Version != 0 {
-			found = append(found, e.Name)
+			found, versions = append(found, e.Name), append(versions, e.Version)
 			shown.add(name+"/"+e.Name, number(e.Version))
 		}
 	}
@@ -84,7 +85,7 @@ func deleteBelow(c *cobra.Command, name string) error {
 		return err
 	}
 	for i, below := range found {
-		if err := kv.Delete(c.Context(), strings.TrimPrefix(folder+"/"+below, "/")); err != nil {
+		if err := kv.Delete(c.Context(), strings.TrimPrefix(folder+"/"+below, "/"), versions[i]); err != nil {
 			return fmt.Errorf("%d of %d are deleted, and then %s has failed: %w", i, len(found), printable(below), err)
 		}
 	}

@@ -5,12 +5,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"syscall"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -37,40 +39,57 @@ own elsewhere. If somebody else writes the secret meanwhile, nothing is changed.
 			if err != nil {
 				return err
 			}
-			value, changed, err := edited(c, s)
+			name, before, err := editable(s)
 			if err != nil {
 				return err
 			}
-			if !changed {
-				return show(c, written{args[0], client.Version{Number: s.Version, Created: s.Created}}, line("Nothing was changed."))
+			for text := before; ; {
+				if text, err = inEditor(name, text); err != nil {
+					return err
+				}
+				if text = withoutAdditions(before, text); len(text) == 0 || bytes.Equal(text, before) {
+					return show(c, written{args[0], client.Version{Number: s.Version, Created: s.Created}}, line("Nothing was changed."))
+				}
+				value := client.Bytes(text)
+				if s.IsObject() {
+					value, err = client.Object(json.RawMessage(text)), jsonobject.Check(text)
+				}
+				var version client.Version
+				if err == nil {
+					version, err = kv.Put(c.Context(), path, value, client.CheckAndSet(s.Version))
+				}
+				if err == nil || !interactive() || confirm(c, "%v. The editor opens again with your text.", err) != nil {
+					return showVersion(c, args[0], version, err)
+				}
 			}
-			version, err := kv.Put(c.Context(), path, value, client.CheckAndSet(s.Version))
-			return showVersion(c, args[0], version, err)
 		},
 	}
 }
 
-func edited(c *cobra.Command, s *client.Secret) (value client.Value, changed bool, err error) {
-	if !s.IsObject() {
-		after, err := inEditor("value", s.Bytes())
-		if !bytes.Contains(s.Bytes(), []byte("\n")) {
-			after = trimLine(after)
-		}
-		return client.Bytes(after), len(after) > 0 && !bytes.Equal(after, s.Bytes()), err
+func editable(s *client.Secret) (name string, text []byte, err error) {
+	if s.IsObject() {
+		var indented bytes.Buffer
+		err := encodeJSON(&indented, json.RawMessage(s.Bytes()), "  ")
+		return "value.json", indented.Bytes(), err
 	}
-	var before bytes.Buffer
-	if err := encodeJSON(&before, json.RawMessage(s.Bytes()), "  "); err != nil {
-		return value, false, err
+	if !utf8.Valid(s.Bytes()) || bytes.ContainsRune(s.Bytes(), 0) {
+		return "", nil, errors.New("the value is no text, and an editor would damage it; replace it with `conclave kv put PATH --bytes FILE`")
 	}
-	for text := before.Bytes(); ; {
-		if text, err = inEditor("value.json", text); err != nil || bytes.Equal(text, before.Bytes()) {
-			return value, false, err
-		}
-		text = textfile.UTF8(text)
-		if err = jsonobject.Check(text); err == nil || !interactive() || confirm(c, "%v. The editor opens again.", err) != nil {
-			return client.Object(json.RawMessage(text)), true, err
-		}
+	return "value", s.Bytes(), nil
+}
+
+// withoutAdditions removes what editors add by themselves: a byte-order mark and a last line end.
+func withoutAdditions(before, after []byte) []byte {
+	if bytes.Equal(before, textfile.UTF8(before)) {
+		after = textfile.UTF8(after)
 	}
+	for _, end := range [][]byte{{'\n'}, {'\r'}} {
+		if bytes.HasSuffix(before, end) {
+			break
+		}
+		after = bytes.TrimSuffix(after, end)
+	}
+	return after
 }
 
 func inEditor(name string, text []byte) ([]byte, error) {

@@ -111,7 +111,8 @@ func (r *fieldReader) read(arg string) error {
 	var err error
 	switch {
 	case !given && strings.ContainsAny(key, "./") && isFile(key):
-		return usage("%s is a file: write key=@%[1]s for its text, @%[1]s for its JSON, or with `kv put` --bytes %[1]s", key)
+		fmt.Fprintf(r.command.ErrOrStderr(), "%s is taken for the name of a key. For the file write key=@%[1]s, or @%[1]s if it is JSON.\n", printable(key))
+		fallthrough
 	case !given:
 		text, err = r.ask(key)
 	case value == "-" || strings.HasPrefix(value, "@"):
@@ -181,7 +182,11 @@ func (r *fieldReader) decoded(source string) ([]byte, error) {
 	if textfile.IsUnmarked(content) {
 		return nil, fmt.Errorf("%s: %w", source, textfile.ErrUnmarked)
 	}
-	return textfile.UTF8(content), err
+	text := textfile.UTF8(content)
+	if !bytes.Equal(text, content) {
+		fmt.Fprintf(r.command.ErrOrStderr(), "%s is stored as UTF-8 without its byte-order mark; `kv put --bytes` keeps every byte.\n", printable(source))
+	}
+	return text, err
 }
 
 func (r *fieldReader) text(key, source string) (string, error) {

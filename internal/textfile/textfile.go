@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -22,7 +23,7 @@ func UTF8(file []byte) []byte {
 		return text
 	}
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), file)
-	if err != nil || bytes.ContainsAny(text, "\x00\ufffd") {
+	if err != nil || bytes.ContainsAny(text, "\x00\ufffd") || !bytes.ContainsFunc(text, func(r rune) bool { return r < utf8.RuneSelf }) {
 		return file
 	}
 	return text

@@ -17,6 +17,9 @@ import (
 type certificate struct {
 	issuer, subject, key []byte
 	expires              time.Time
+	authority            bool
+	// skipped is set if some TLS servers do not know the type of its PEM block.
+	skipped bool
 	// public is nil if package x509 does not know the key or refuses the certificate, as with
 	// Brainpool, secp256k1, RSA-PSS, Ed448 and negative serial numbers.
 	public crypto.PublicKey
@@ -47,24 +50,29 @@ func certificateIn(b *pem.Block) (*certificate, bool) {
 		return nil, false
 	}
 	s := &plain.Signed
-	c := &certificate{issuer: s.Issuer.FullBytes, subject: s.Subject.FullBytes, key: s.Key.Bits.Bytes, expires: s.Validity.NotAfter}
+	c := &certificate{issuer: s.Issuer.FullBytes, subject: s.Subject.FullBytes, key: s.Key.Bits.Bytes, expires: s.Validity.NotAfter, skipped: b.Type != "CERTIFICATE"}
 	if known, err := x509.ParseCertificate(plain.Raw); err == nil {
-		c.public = known.PublicKey
+		c.public, c.authority = known.PublicKey, known.IsCA
 	}
 	return c, true
 }
 
-// leafOf is the certificate that has issued none of the others. Of several it is the one that
-// expires first.
+// leafOf is the certificate that has issued none of the others. Authorities that were left in a
+// file do not count beside it. Of several it is the one that expires first.
 func leafOf(all []*certificate) *certificate {
-	leaves := slices.DeleteFunc(slices.Clone(all), func(c *certificate) bool {
+	leaves := all
+	passOver := func(match func(*certificate) bool) {
+		if rest := slices.DeleteFunc(slices.Clone(leaves), match); len(rest) > 0 {
+			leaves = rest
+		}
+	}
+	passOver(func(c *certificate) bool {
 		return slices.ContainsFunc(all, func(o *certificate) bool {
 			return bytes.Equal(o.issuer, c.subject) && !bytes.Equal(o.subject, c.subject)
 		})
 	})
-	if len(leaves) == 0 { // they have signed each other
-		leaves = all
-	}
+	passOver(func(c *certificate) bool { return c.authority })
+	passOver(func(c *certificate) bool { return bytes.Equal(c.issuer, c.subject) })
 	return slices.MinFunc(leaves, func(a, b *certificate) int { return a.expires.Compare(b.expires) })
 }
 

@@ -32,11 +32,11 @@ var forms = []*regexp.Regexp{
 	regexp.MustCompile(scheme + `/\?odbc_connect=\S*(?i:(pwd|password)%3D)\S+$`),
 	// app/password@db:1521/orders, jdbc:oracle:thin:app/password@//db/orders,
 	// app/password@(DESCRIPTION=...)
-	regexp.MustCompile(`^(jdbc:oracle:\w+:)?[^\s:@/]+/("[^"\n]+"|[^\s@"]+)@(\(.+\)|[^\s@]+)$`),
+	regexp.MustCompile(`^(jdbc:oracle:\w+:)?[^\s:@/]+/("[^"\n]+"|[^\s@"/][^\s@"]*)@(\(.+\)|[^\s@]+)$`),
 	// cache:6380,password=...,ssl=True
 	regexp.MustCompile(`^[\w.:\[\]-]+(,.*)?, *(?i:password)=[^\s,].*$`),
 	// app:password@/orders, which is on the same machine
-	regexp.MustCompile(`^[^\s:@/]+:/?[^/\n].*@(tcp)?/[^/\s]*$`),
+	regexp.MustCompile(`^[^\s:@/]+:(/?[^/\n])+/?@(tcp)?/[^/\s]*$`),
 	// jdbc:postgresql://db/orders?user=app&password=..., jdbc:sqlserver://db;user=app;password=...
 	regexp.MustCompile(`^jdbc:[a-z0-9:]+//[^\s/?;]+\S*[?&;](?i:password)=[^&;]+`),
 	// app:password@tcp(db:3306)/orders
@@ -64,6 +64,9 @@ func Trim(c conclavev1.Class, v Value) []byte {
 		text, _ := v.text(name)
 		if line := bytes.TrimRight(text, "\r\n"); len(line) < len(text) {
 			v, _ = v.with(map[string]string{name: string(line)}) // texts always encode
+		}
+		if v.has(name) {
+			break
 		}
 	}
 	return v.Data

@@ -57,6 +57,7 @@ func TestSamplesOfTools(t *testing.T) {
 			"leaf.crt middle.crt root.crt", "leaf.crt root.crt middle.crt", "middle.crt leaf.crt root.crt", "middle.crt root.crt leaf.crt",
 			"root.crt leaf.crt middle.crt", "root.crt middle.crt leaf.crt", "root.crt leaf.crt", "leaf.key leaf.crt middle.crt", "leaf.crt leaf.old",
 			"leaf.trusted", "leaf.trusted leaf.key", "leaf.x509", "leaf.text", "leaf.crlf leaf.key",
+			"leaf.crt middle.crt stray.crt", "root.trusted leaf.crt leaf.key", "leaf.trusted middle.crt leaf.key",
 		},
 		"rsa": {"rsa.crt rsa.key", "rsa.crt rsa.old"}, "ed25519": {"ed25519.crt ed25519.key"}, "far": {"far.crt far.key"}, "brainpool": {"brainpool.crt brainpool.old"},
 		"refused": {"leaf.csr", "leaf.key", "leaf.crt leaf.locked", "root.crt leaf.crt leaf.key", "leaf.crt brainpool.key", "brainpool.crt leaf.key"},
@@ -94,7 +95,7 @@ func TestSamplesOfDrivers(t *testing.T) {
 		},
 		true: {
 			"postgresql://db/orders?user=app", "postgresql://db/orders?password=&user=app", "postgresql:///orders?password=pw", "app@/orders", "app:@/orders",
-			"jdbc:oracle:thin:@//db:1521/orders", "app/@db", "cache:6380,ssl=True", "sqlite:///orders.db",
+			"jdbc:oracle:thin:@//db:1521/orders", "app/@db", "cache:6380,ssl=True", "sqlite:///orders.db", "postgres//app:pw@db/orders", "jdbc:mysql://app@/orders",
 		},
 	} {
 		for _, s := range texts {

@@ -18,13 +18,16 @@ func tlsCert(v Value) (int64, error) {
 	if key == nil {
 		return max(leafOf(all).expires.Unix(), 1), nil
 	}
-	switch belongs, read := all[0].hasKey(key); {
-	case !read:
-		return 0, invalid("the private key of the tls-cert is not valid PKCS #8, PKCS #1 or SEC 1, or is too large")
-	case !belongs:
-		return 0, invalid("the private key does not belong to the certificate, which must come before those of its chain")
+	plain := max(slices.IndexFunc(all, func(c *certificate) bool { return !c.skipped }), 0)
+	for _, i := range slices.Compact([]int{plain, 0}) {
+		switch belongs, read := all[i].hasKey(key); {
+		case !read:
+			return 0, invalid("the private key of the tls-cert is not valid PKCS #8, PKCS #1 or SEC 1, or is too large")
+		case belongs:
+			return max(all[i].expires.Unix(), 1), nil
+		}
 	}
-	return max(all[0].expires.Unix(), 1), nil
+	return 0, invalid("the private key does not belong to the certificate, which must come before those of its chain")
 }
 
 // Warning is what the writer of a value that has passed Check should know, "" as a rule.
@@ -53,7 +56,7 @@ func pemOf(v Value) ([]*pem.Block, error) {
 	found, whole := blocks(data)
 	switch {
 	case !whole && bytes.Contains(data, []byte("\ufeff")):
-		return nil, invalid("the tls-cert has a byte-order mark; save it as UTF-8 without one, or store it as certificate=@FILE")
+		return nil, invalid("the tls-cert has a byte-order mark; save each of its files as UTF-8 without one")
 	case !whole:
 		return nil, invalid("a PEM block of the tls-cert is damaged; store the files as they were issued")
 	case len(found) > maxCertificates:

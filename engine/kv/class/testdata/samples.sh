@@ -10,6 +10,7 @@ curve=(-newkey ec -pkeyopt)
 certify root 3650 "${curve[@]}" ec_paramgen_curve:P-384
 certify middle 20 "${curve[@]}" ec_paramgen_curve:P-256 -CA root.crt -CAkey root.key
 certify leaf 30 "${curve[@]}" ec_paramgen_curve:P-256 -CA middle.crt -CAkey middle.key
+certify stray 1 -newkey ed25519
 certify rsa 41 -newkey rsa:2048
 certify ed25519 42 -newkey ed25519
 certify far 20000 "${curve[@]}" ec_paramgen_curve:P-521
@@ -22,7 +23,7 @@ for other in '' -other; do
 done
 for name in rsa leaf brainpool; do openssl pkey -in $name.key -traditional -out $name.old; done
 openssl pkey -in leaf.key -aes128 -passout file:leaf.end -out leaf.locked
-openssl x509 -in leaf.crt -addtrust serverAuth -out leaf.trusted
+for name in leaf root; do openssl x509 -in $name.crt -addtrust serverAuth -out $name.trusted; done
 openssl x509 -in leaf.crt -text -out leaf.text
 openssl req -new -key leaf.key -subj /CN=leaf -out leaf.csr
 sed 's/ CERTIFICATE/ X509 CERTIFICATE/' leaf.crt >leaf.x509
