@@ -230,14 +230,14 @@ var orderID = regexp.MustCompile(`^[0-9a-f]{24}$`)
 
 func breakGlassClaim() *cobra.Command {
 	claim := func(r responder, id string) error {
-		token, err := r.Claim(r.Context(), id)
+		token, err := r.Claim(once(r.Command), id)
 		if err != nil {
 			return err
 		}
 		return show(r.Command, map[string]string{"token": token}, line(token))
 	}
 	granted := func(o *conclavev1.Order) bool { return o.InForce && o.Statement.Role != "" }
-	return &cobra.Command{
+	return givenOnce(&cobra.Command{
 		Use: "claim ORDER|INCIDENT", Short: "Print the token of your approved emergency access, once", Args: oneOrder,
 		Example: "  export CONCLAVE_TOKEN=$(conclave breakglass claim INC-44)",
 		RunE: func(c *cobra.Command, args []string) error {
@@ -246,5 +246,5 @@ func breakGlassClaim() *cobra.Command {
 			}
 			return withOrder(granted, func(r responder, o *conclavev1.Order) error { return claim(r, o.Statement.Id) })(c, args)
 		},
-	}
+	})
 }

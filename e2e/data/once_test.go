@@ -68,6 +68,10 @@ var once = []struct {
 		command: "operator cert issue", args: "$N --operator --out $N", files: true, shows: "is valid until",
 		before: "conclave operator cert issue $N --operator --out $N", meanwhile: asNamed, after: asNamed,
 	},
+	{
+		command: "breakglass claim", args: "$N --context first", shows: `cvs_\S+`,
+		before: "conclave --context first breakglass access on-call --for 10m --emergency --incident $N --reason test --yes",
+	},
 	{command: "webhook create", args: "$N https://hooks.example/", shows: `whsec_\S+`},
 	{command: "webhook rotate", args: "$N", shows: `whsec_\S+`, before: "conclave webhook create $N https://hooks.example/"},
 	{command: "operator join-token", args: "$N", shows: `^\S{40,}\n$`},
@@ -80,26 +84,35 @@ var once = []struct {
 }
 
 const (
+	approvers = `for name in first second; do
+			conclave operator cert issue $name --operator --out $name
+			conclave login --context $name --cert $name/client.crt --key $name/client.key
+		done
+		conclave breakglass setup --approvers first,second --threshold 2
+		conclave write auth/token/roles/on-call allowed_policies=default`
 	role    = "conclave write auth/approle/role/$N token_policies=default secret_id_num_uses=1\n"
 	asNamed = `CONCLAVE_ADDR=$IP CONCLAVE_CACERT=$N/ca.crt CONCLAVE_CLIENT_CERT=$N/client.crt CONCLAVE_CLIENT_KEY=$N/client.key conclave operator members`
 )
 
 // again are the commands whose answers are there the next time as well, or that only say what they
 // did. The end of TestOnce has 'operator ca rotate', and TestInitOnce has 'operator init'.
-const again = `auth disable, auth enable, auth list, completion bash, completion fish, completion powershell, completion zsh, database config, database creds,
-	database health, database reset, database role, database rotate, database rotate-root, database static-role, dev, help, import vault, kv delete,
-	kv destroy, kv get, kv list, kv metadata get, kv metadata purge, kv metadata put, kv patch, kv put, kv readers, kv restore, kv search, kv undelete,
-	kv watch, lease list, lease lookup, lease renew, lease revoke, lease revoke-force, lease revoke-prefix, logout, mount disable, mount enable,
-	mount list, namespace create, namespace list, namespace lock, namespace read, namespace seal, namespace unlock, namespace unseal,
-	namespace verify-receipt, operator ca finish, operator ca rotate, operator ca status, operator cert list, operator cert revoke, operator confirm,
-	operator generate-root cancel, operator generate-root share, operator generate-root start, operator generate-root status, operator init,
-	operator join, operator members, operator recover, operator rekey cancel, operator rekey share, operator rekey start, operator rekey status,
-	operator rekey verify, operator remove, operator restart-grant, operator rotate, operator seal, operator set-time-back, operator share verify,
+const again = `auth disable, auth enable, auth list, breakglass access, breakglass approve, breakglass drill, breakglass list, breakglass order,
+	breakglass plan, breakglass resume, breakglass setup, breakglass status, breakglass targets, breakglass timeline, breakglass undo,
+	breakglass verify, breakglass withdraw, completion bash, completion fish, completion powershell, completion zsh, database config,
+	database creds, database health, database reset, database role, database rotate, database rotate-root, database static-role, dev, help,
+	import vault, kv copy, kv delete, kv destroy, kv diff, kv edit, kv get, kv list, kv metadata get, kv metadata purge, kv metadata put,
+	kv move, kv patch, kv put, kv readers, kv restore, kv rollback, kv search, kv undelete, kv watch, lease list, lease lookup, lease renew,
+	lease revoke, lease revoke-force, lease revoke-prefix, logout, mount disable, mount enable, mount list, namespace create, namespace list,
+	namespace lock, namespace read, namespace seal, namespace unlock, namespace unseal, namespace verify-receipt, operator ca finish,
+	operator ca rotate, operator ca status, operator cert list, operator cert revoke, operator confirm, operator generate-root cancel,
+	operator generate-root share, operator generate-root start, operator generate-root status, operator init, operator join, operator members,
+	operator recover, operator rekey cancel, operator rekey share, operator rekey start, operator rekey status, operator rekey verify,
+	operator remove, operator restart-grant, operator rotate, operator seal, operator set-time-back, operator share verify,
 	operator snapshot list, operator snapshot rehearse, operator snapshot restore, operator snapshot save, operator snapshot schedule delete,
-	operator snapshot schedule set, operator snapshot schedule show, operator snapshot verify, operator status, operator transfer, operator unseal,
-	operator upgrade-check, policy delete, policy list, policy paths, policy read, policy why, policy write, rotation approve, rotation calendar,
-	rotation except, rotation impact, rotation now, rotation pause, rotation policy, rotation report, rotation resume, rotation why, run, server,
-	status, token explain, token list, token renew, token revoke, webhook delete, webhook list, webhook test`
+	operator snapshot schedule set, operator snapshot schedule show, operator snapshot verify, operator status, operator transfer,
+	operator unseal, operator upgrade-check, policy delete, policy list, policy paths, policy read, policy why, policy write, rotation approve,
+	rotation calendar, rotation except, rotation impact, rotation now, rotation pause, rotation policy, rotation report, rotation resume,
+	rotation why, run, server, status, token explain, token list, token renew, token revoke, webhook delete, webhook list, webhook test`
 
 // desk is where an operator works.
 type desk struct {
@@ -171,6 +184,7 @@ func TestOnce(t *testing.T) {
 	}
 	first := &desk{t, c, "first"}
 	first.must("ssh-keygen -q -t ed25519 -N '' -f holder; conclave auth enable approle", "at first")
+	first.must(approvers, "at first")
 	places := outputs(t)
 	t.Run("commands", func(t *testing.T) {
 		for i, x := range once {
