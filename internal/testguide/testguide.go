@@ -4,9 +4,9 @@ package testguide
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"strings"
 	"testing"
 )
@@ -35,8 +35,11 @@ type Question struct {
 // Text returns the guide.
 func Text(t testing.TB) string {
 	t.Helper()
-	_, here, _, _ := runtime.Caller(0)
-	text, err := os.ReadFile(filepath.Join(filepath.Dir(here), "../../docs/policies.md"))
+	module, err := exec.Command("go", "env", "GOMOD").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(filepath.Join(filepath.Dir(string(module)), "docs/policies.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
