@@ -374,7 +374,9 @@ type CreateTokenRequest struct {
 	// A token role that says what the token is like. It stands in the path.
 	Role string `protobuf:"bytes,14,opt,name=role,proto3" json:"role,omitempty"`
 	// The token belongs to the entity with this alias of the method "token", instead of the caller's. The role must allow it.
-	EntityAlias   string `protobuf:"bytes,15,opt,name=entity_alias,json=entityAlias,proto3" json:"entity_alias,omitempty"`
+	EntityAlias string `protobuf:"bytes,15,opt,name=entity_alias,json=entityAlias,proto3" json:"entity_alias,omitempty"`
+	// The token itself, instead of a random one. It needs the capability sudo, in the root namespace.
+	Id            string `protobuf:"bytes,16,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -514,6 +516,13 @@ func (x *CreateTokenRequest) GetEntityAlias() string {
 	return ""
 }
 
+func (x *CreateTokenRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 // LookupTokenRequest names a token by one of its fields; none means the caller's own.
 type LookupTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -601,7 +610,11 @@ type LookupTokenResponse struct {
 	// 0 without a limit of its own.
 	ExplicitMaxTtlSeconds uint64 `protobuf:"varint,23,opt,name=explicit_max_ttl_seconds,json=explicitMaxTtlSeconds,proto3" json:"explicit_max_ttl_seconds,omitempty"`
 	// Absent when it never was.
-	Renewed       *timestamppb.Timestamp `protobuf:"bytes,24,opt,name=renewed,proto3" json:"renewed,omitempty"`
+	Renewed *timestamppb.Timestamp `protobuf:"bytes,24,opt,name=renewed,proto3" json:"renewed,omitempty"`
+	// The namespace that it belongs to, with a slash at the end; empty for the root namespace.
+	NamespacePath string `protobuf:"bytes,25,opt,name=namespace_path,json=namespacePath,proto3" json:"namespace_path,omitempty"`
+	// That of its token role when it was made.
+	PathSuffix    string `protobuf:"bytes,26,opt,name=path_suffix,json=pathSuffix,proto3" json:"path_suffix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -802,6 +815,20 @@ func (x *LookupTokenResponse) GetRenewed() *timestamppb.Timestamp {
 		return x.Renewed
 	}
 	return nil
+}
+
+func (x *LookupTokenResponse) GetNamespacePath() string {
+	if x != nil {
+		return x.NamespacePath
+	}
+	return ""
+}
+
+func (x *LookupTokenResponse) GetPathSuffix() string {
+	if x != nil {
+		return x.PathSuffix
+	}
+	return ""
 }
 
 type RenewTokenRequest struct {
@@ -1126,6 +1153,8 @@ type TokenRole struct {
 	TokenType string `protobuf:"bytes,13,opt,name=token_type,json=tokenType,proto3" json:"token_type,omitempty"`
 	// Aliases that tokens made with it may have, in any case; "*" stands for any text.
 	AllowedEntityAliases []string `protobuf:"bytes,14,rep,name=allowed_entity_aliases,json=allowedEntityAliases,proto3" json:"allowed_entity_aliases,omitempty"`
+	// Ends the path of the tokens that are made from now on, by which they can be revoked together.
+	PathSuffix string `protobuf:"bytes,15,opt,name=path_suffix,json=pathSuffix,proto3" json:"path_suffix,omitempty"`
 	// The fields that a change is about, see engine.Update.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1258,6 +1287,13 @@ func (x *TokenRole) GetAllowedEntityAliases() []string {
 		return x.AllowedEntityAliases
 	}
 	return nil
+}
+
+func (x *TokenRole) GetPathSuffix() string {
+	if x != nil {
+		return x.PathSuffix
+	}
+	return ""
 }
 
 func (x *TokenRole) GetGiven() []string {
@@ -1927,7 +1963,7 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\bnum_uses\x18\v \x01(\rR\anumUses\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8f\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9d\x05\n" +
 	"\x12CreateTokenRequest\x12\x1a\n" +
 	"\bpolicies\x18\x01 \x03(\tR\bpolicies\x12*\n" +
 	"\vttl_seconds\x18\x02 \x01(\x04B\t\x92\xb2\x19\x05leaseR\n" +
@@ -1946,15 +1982,16 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"boundCidrs\x12-\n" +
 	"\x12certificate_sha256\x18\r \x01(\fR\x11certificateSha256\x12\x12\n" +
 	"\x04role\x18\x0e \x01(\tR\x04role\x12!\n" +
-	"\fentity_alias\x18\x0f \x01(\tR\ventityAlias\x1a7\n" +
+	"\fentity_alias\x18\x0f \x01(\tR\ventityAlias\x12\x14\n" +
+	"\x02id\x18\x10 \x01(\tB\x04\x88\xb2\x19\x01R\x02id\x1a7\n" +
 	"\tMetaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01:\x06\x9a\xb2\x19\x02idB\f\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\f\n" +
 	"\n" +
 	"_renewable\"L\n" +
 	"\x12LookupTokenRequest\x12\x1a\n" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1a\n" +
-	"\baccessor\x18\x02 \x01(\tR\baccessor\"\xd7\a\n" +
+	"\baccessor\x18\x02 \x01(\tR\baccessor\"\x9f\b\n" +
 	"\x13LookupTokenResponse\x12\x1a\n" +
 	"\baccessor\x18\x01 \x01(\tR\baccessor\x12!\n" +
 	"\fdisplay_name\x18\x02 \x01(\tR\vdisplayName\x12\x1a\n" +
@@ -1982,7 +2019,10 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"ttlSeconds\x120\n" +
 	"\x14creation_ttl_seconds\x18\x16 \x01(\x04R\x12creationTtlSeconds\x127\n" +
 	"\x18explicit_max_ttl_seconds\x18\x17 \x01(\x04R\x15explicitMaxTtlSeconds\x124\n" +
-	"\arenewed\x18\x18 \x01(\v2\x1a.google.protobuf.TimestampR\arenewed\x1a;\n" +
+	"\arenewed\x18\x18 \x01(\v2\x1a.google.protobuf.TimestampR\arenewed\x12%\n" +
+	"\x0enamespace_path\x18\x19 \x01(\tR\rnamespacePath\x12\x1f\n" +
+	"\vpath_suffix\x18\x1a \x01(\tR\n" +
+	"pathSuffix\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"x\n" +
@@ -2002,7 +2042,7 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\x11AccessorsResponse\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\x1d\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tR\tnextAfter\"\x8f\x05\n" +
+	"next_after\x18\x02 \x01(\tR\tnextAfter\"\x9f\x05\n" +
 	"\tTokenRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
 	"\x10allowed_policies\x18\x02 \x03(\tR\x0fallowedPolicies\x122\n" +
@@ -2019,8 +2059,10 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\x17token_no_default_policy\x18\f \x01(\bR\x14tokenNoDefaultPolicy\x12\x1d\n" +
 	"\n" +
 	"token_type\x18\r \x01(\tR\ttokenType\x124\n" +
-	"\x16allowed_entity_aliases\x18\x0e \x03(\tR\x14allowedEntityAliases\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given:\x0f\x9a\xb2\x19\vpath_suffixB\f\n" +
+	"\x16allowed_entity_aliases\x18\x0e \x03(\tR\x14allowedEntityAliases\x12\x1f\n" +
+	"\vpath_suffix\x18\x0f \x01(\tR\n" +
+	"pathSuffix\x12\x14\n" +
+	"\x05given\x18d \x03(\tR\x05givenB\f\n" +
 	"\n" +
 	"_renewable\"\x12\n" +
 	"\x10TokenRoleRequest\" \n" +

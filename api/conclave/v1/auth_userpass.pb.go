@@ -33,10 +33,12 @@ type UserpassConfig struct {
 	// Words that no password may contain, in any case. The user's own name is always one of them.
 	PasswordForbiddenWords []string `protobuf:"bytes,3,rep,name=password_forbidden_words,json=passwordForbiddenWords,proto3" json:"password_forbidden_words,omitempty"`
 	// What authenticator apps show beside the user's name; empty means "Conclave".
-	TotpIssuer    string   `protobuf:"bytes,4,opt,name=totp_issuer,json=totpIssuer,proto3" json:"totp_issuer,omitempty"`
-	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TotpIssuer string `protobuf:"bytes,4,opt,name=totp_issuer,json=totpIssuer,proto3" json:"totp_issuer,omitempty"`
+	// A password policy, at sys/policies/password/NAME, that takes the place of the usual rules. Those that are set above still hold.
+	PasswordPolicy string   `protobuf:"bytes,5,opt,name=password_policy,json=passwordPolicy,proto3" json:"password_policy,omitempty"`
+	Given          []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UserpassConfig) Reset() {
@@ -97,6 +99,13 @@ func (x *UserpassConfig) GetTotpIssuer() string {
 	return ""
 }
 
+func (x *UserpassConfig) GetPasswordPolicy() string {
+	if x != nil {
+		return x.PasswordPolicy
+	}
+	return ""
+}
+
 func (x *UserpassConfig) GetGiven() []string {
 	if x != nil {
 		return x.Given
@@ -114,6 +123,8 @@ type UserpassUser struct {
 	TotpEnabled bool `protobuf:"varint,3,opt,name=totp_enabled,json=totpEnabled,proto3" json:"totp_enabled,omitempty"`
 	// Beside a password: nobody knows it, as after an import. True until another one is written.
 	PasswordUnset bool `protobuf:"varint,4,opt,name=password_unset,json=passwordUnset,proto3" json:"password_unset,omitempty"`
+	// Instead of a password: its bcrypt hash. Written, and never read.
+	PasswordHash string `protobuf:"bytes,5,opt,name=password_hash,json=passwordHash,proto3" json:"password_hash,omitempty"`
 	// The token. 0 and empty mean the usual.
 	TokenTtl             uint64   `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
 	TokenMaxTtl          uint64   `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
@@ -187,6 +198,13 @@ func (x *UserpassUser) GetPasswordUnset() bool {
 		return x.PasswordUnset
 	}
 	return false
+}
+
+func (x *UserpassUser) GetPasswordHash() string {
+	if x != nil {
+		return x.PasswordHash
+	}
+	return ""
 }
 
 func (x *UserpassUser) GetTokenTtl() uint64 {
@@ -376,8 +394,10 @@ func (x *UserpassKeys) GetKeys() []string {
 }
 
 type UserpassPasswordRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Password      string                 `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Password string                 `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
+	// Instead of a password: its bcrypt hash.
+	PasswordHash  string `protobuf:"bytes,2,opt,name=password_hash,json=passwordHash,proto3" json:"password_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -415,6 +435,13 @@ func (*UserpassPasswordRequest) Descriptor() ([]byte, []int) {
 func (x *UserpassPasswordRequest) GetPassword() string {
 	if x != nil {
 		return x.Password
+	}
+	return ""
+}
+
+func (x *UserpassPasswordRequest) GetPasswordHash() string {
+	if x != nil {
+		return x.PasswordHash
 	}
 	return ""
 }
@@ -672,19 +699,21 @@ var File_conclave_v1_auth_userpass_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_userpass_proto_rawDesc = "" +
 	"\n" +
-	"\x1fconclave/v1/auth_userpass.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xe3\x01\n" +
+	"\x1fconclave/v1/auth_userpass.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x8c\x02\n" +
 	"\x0eUserpassConfig\x12.\n" +
 	"\x13password_min_length\x18\x01 \x01(\rR\x11passwordMinLength\x120\n" +
 	"\x14password_min_classes\x18\x02 \x01(\rR\x12passwordMinClasses\x128\n" +
 	"\x18password_forbidden_words\x18\x03 \x03(\tR\x16passwordForbiddenWords\x12\x1f\n" +
 	"\vtotp_issuer\x18\x04 \x01(\tR\n" +
-	"totpIssuer\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\"\xb1\x04\n" +
+	"totpIssuer\x12'\n" +
+	"\x0fpassword_policy\x18\x05 \x01(\tR\x0epasswordPolicy\x12\x14\n" +
+	"\x05given\x18d \x03(\tR\x05given\"\xdc\x04\n" +
 	"\fUserpassUser\x12 \n" +
 	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12#\n" +
 	"\rtotp_required\x18\x02 \x01(\bR\ftotpRequired\x12!\n" +
 	"\ftotp_enabled\x18\x03 \x01(\bR\vtotpEnabled\x12%\n" +
-	"\x0epassword_unset\x18\x04 \x01(\bR\rpasswordUnset\x12\x1b\n" +
+	"\x0epassword_unset\x18\x04 \x01(\bR\rpasswordUnset\x12)\n" +
+	"\rpassword_hash\x18\x05 \x01(\tB\x04\x88\xb2\x19\x01R\fpasswordHash\x12\x1b\n" +
 	"\ttoken_ttl\x18\x1e \x01(\x04R\btokenTtl\x12\"\n" +
 	"\rtoken_max_ttl\x18\x1f \x01(\x04R\vtokenMaxTtl\x123\n" +
 	"\x16token_explicit_max_ttl\x18  \x01(\x04R\x13tokenExplicitMaxTtl\x12!\n" +
@@ -699,9 +728,10 @@ const file_conclave_v1_auth_userpass_proto_rawDesc = "" +
 	"\x0fUserpassRequest\"\x0f\n" +
 	"\rUserpassEmpty\"\"\n" +
 	"\fUserpassKeys\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\";\n" +
+	"\x04keys\x18\x01 \x03(\tR\x04keys\"f\n" +
 	"\x17UserpassPasswordRequest\x12 \n" +
-	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\"Z\n" +
+	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12)\n" +
+	"\rpassword_hash\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\fpasswordHash\"Z\n" +
 	"\x14UserpassLoginRequest\x12 \n" +
 	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12 \n" +
 	"\bpasscode\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\"\x84\x01\n" +

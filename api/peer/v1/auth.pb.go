@@ -250,11 +250,13 @@ func (x *UserRecord) GetPending() *SecondFactor {
 
 // PasswordHash is argon2id of a password.
 type PasswordHash struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	MemoryKib     uint32                 `protobuf:"varint,1,opt,name=memory_kib,json=memoryKib,proto3" json:"memory_kib,omitempty"`
-	Rounds        uint32                 `protobuf:"varint,2,opt,name=rounds,proto3" json:"rounds,omitempty"`
-	Salt          []byte                 `protobuf:"bytes,3,opt,name=salt,proto3" json:"salt,omitempty"`
-	Key           []byte                 `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	MemoryKib uint32                 `protobuf:"varint,1,opt,name=memory_kib,json=memoryKib,proto3" json:"memory_kib,omitempty"`
+	Rounds    uint32                 `protobuf:"varint,2,opt,name=rounds,proto3" json:"rounds,omitempty"`
+	Salt      []byte                 `protobuf:"bytes,3,opt,name=salt,proto3" json:"salt,omitempty"`
+	Key       []byte                 `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
+	// Instead of the others: a hash that was made elsewhere, until the first login.
+	Bcrypt        string `protobuf:"bytes,5,opt,name=bcrypt,proto3" json:"bcrypt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -315,6 +317,13 @@ func (x *PasswordHash) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *PasswordHash) GetBcrypt() string {
+	if x != nil {
+		return x.Bcrypt
+	}
+	return ""
 }
 
 type SecondFactor struct {
@@ -414,13 +423,14 @@ const file_peer_v1_auth_proto_rawDesc = "" +
 	"\x04user\x18\x01 \x01(\v2\x19.conclave.v1.UserpassUserR\x04user\x121\n" +
 	"\bpassword\x18\x02 \x01(\v2\x15.peer.v1.PasswordHashR\bpassword\x12-\n" +
 	"\x06factor\x18\x03 \x01(\v2\x15.peer.v1.SecondFactorR\x06factor\x12/\n" +
-	"\apending\x18\x04 \x01(\v2\x15.peer.v1.SecondFactorR\apending\"k\n" +
+	"\apending\x18\x04 \x01(\v2\x15.peer.v1.SecondFactorR\apending\"\x83\x01\n" +
 	"\fPasswordHash\x12\x1d\n" +
 	"\n" +
 	"memory_kib\x18\x01 \x01(\rR\tmemoryKib\x12\x16\n" +
 	"\x06rounds\x18\x02 \x01(\rR\x06rounds\x12\x12\n" +
 	"\x04salt\x18\x03 \x01(\fR\x04salt\x12\x10\n" +
-	"\x03key\x18\x04 \x01(\fR\x03key\"j\n" +
+	"\x03key\x18\x04 \x01(\fR\x03key\x12\x16\n" +
+	"\x06bcrypt\x18\x05 \x01(\tR\x06bcrypt\"j\n" +
 	"\fSecondFactor\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\fR\x06secret\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x03R\x04used\x12\x1a\n" +
