@@ -418,6 +418,11 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		return nil, c.core.mounts.NoRoute(a.tx.View, op.Verb, op.Path)
 	}
 	op.Mount, op.target = target.Mount.Engine.Type, target
+	if target.Mount.NamesCallers() {
+		if err := engine.CheckPlainPath(op.Path); err != nil {
+			return nil, err
+		}
+	}
 	if op.Verb == engine.Delete && target.Rest == "" && strings.HasSuffix(target.Route.Pattern, "/*") {
 		return nil, fault.New(fault.Invalid, "name what to delete: %s/NAME", op.Path)
 	}

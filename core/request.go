@@ -94,9 +94,9 @@ func (r *Request) check() error {
 	case len(r.Ops) > maxOps:
 		r.Ops = r.Ops[:1] // on record, or a small request would make a long record
 		return fault.New(fault.Invalid, "a batch holds at most %d operations", maxOps)
-	case r.Namespace != "" && engine.CheckPath(r.Namespace) != nil:
+	case r.Namespace != "" && engine.CheckPlainPath(r.Namespace) != nil:
 		return fault.New(fault.Invalid, "a namespace is written like team/api, without a slash at either end")
-	case r.Method != "" && engine.CheckPath(r.Method) != nil, len(r.Role) > 128:
+	case r.Method != "" && engine.CheckPlainPath(r.Method) != nil, len(r.Role) > 128:
 		return fault.New(fault.Invalid, "an auth method is named by its path, such as auth/jwt, and a role by up to 128 characters")
 	case r.Role != "" && !r.isInline():
 		return fault.New(fault.Invalid, "a role is for calls that an auth method judges; name the method, too")

@@ -23,7 +23,8 @@ func CheckLine(what, s string, most int) error {
 const MaxPath = 1024
 
 // CheckPath refuses every path that is not written in its one canonical form, so that no two
-// spellings name one thing: a path that was authorised is the path that is used.
+// spellings name one thing: a path that was authorised is the path that is used. Nothing decodes or
+// trims a path behind the edge, so "%", a backslash and a space are characters like any other.
 func CheckPath(path string) error {
 	if len(path) > MaxPath {
 		return fault.New(fault.Invalid, "a path has at most %d bytes", MaxPath)
@@ -32,8 +33,8 @@ func CheckPath(path string) error {
 		return fault.New(fault.Invalid, "a path is UTF-8 text")
 	}
 	for _, r := range path {
-		if r == '\\' || r == utf8.RuneError || !unicode.IsPrint(r) {
-			return fault.New(fault.Invalid, "a path has no control, invisible or backslash characters")
+		if r == utf8.RuneError || !unicode.IsPrint(r) {
+			return fault.New(fault.Invalid, "a path has no control or invisible characters")
 		}
 	}
 	for segment := range strings.SplitSeq(path, "/") {
@@ -42,10 +43,20 @@ func CheckPath(path string) error {
 			return fault.New(fault.Invalid, "a path has no empty part: no leading, trailing or doubled slash")
 		case segment == "." || segment == "..":
 			return fault.New(fault.Invalid, `a path has no "." or ".." part`)
-		case segment != strings.TrimSpace(segment):
-			return fault.New(fault.Invalid, "no part of a path begins or ends with a space")
-		case strings.Contains(segment, "%"):
-			return fault.New(fault.Invalid, "a path is not percent-encoded and holds no percent sign")
+		}
+	}
+	return nil
+}
+
+// CheckPlainPath is CheckPath for what is no secret: mounts, namespaces, users, entities. Some of
+// their names are compared without spaces, and others are put into URLs without encoding.
+func CheckPlainPath(path string) error {
+	if err := CheckPath(path); err != nil {
+		return err
+	}
+	for segment := range strings.SplitSeq(path, "/") {
+		if strings.ContainsAny(segment, `%\`) || segment != strings.TrimSpace(segment) {
+			return fault.New(fault.Invalid, "only the name of a secret can have a percent sign, a backslash, or a space at either end")
 		}
 	}
 	return nil

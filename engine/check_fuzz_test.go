@@ -14,8 +14,11 @@ func FuzzPath(f *testing.F) {
 		f.Add(p)
 	}
 	f.Fuzz(func(t *testing.T, p string) {
-		if engine.CheckPath(p) == nil && (path.Clean("/"+p) != "/"+p || strings.ContainsAny(p, "\\%\x00\n\x1b")) {
+		if engine.CheckPath(p) == nil && (path.Clean("/"+p) != "/"+p || strings.ContainsAny(p, "\x00\n\x1b")) {
 			t.Errorf("%q is accepted", p)
+		}
+		if engine.CheckPlainPath(p) == nil && (engine.CheckPath(p) != nil || strings.ContainsAny(p, "\\%") || strings.Contains("/"+p, "/ ")) {
+			t.Errorf("%q is accepted as plain", p)
 		}
 	})
 }

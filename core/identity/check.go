@@ -39,7 +39,7 @@ func rename(tx *state.Tx, prefix, id, old, name string) error {
 
 // CheckNamed checks what entities and groups have in common.
 func CheckNamed(name string, metadata map[string]string, policies []string) error {
-	if _, err := precis.Nickname.CompareKey(name); err != nil || len(name) > 255 || engine.CheckPath(name) != nil {
+	if _, err := precis.Nickname.CompareKey(name); err != nil || len(name) > 255 || engine.CheckPlainPath(name) != nil {
 		return fault.New(fault.Invalid, "a name has up to 255 bytes, which could stand in a path: no control characters, and no space, slash or percent sign at the wrong place")
 	}
 	if len(policies) > 256 {

@@ -88,6 +88,9 @@ func (s *Router) checkMountPath(tx *state.Tx, path string) error {
 		return fault.New(fault.Invalid, `a mount path has at most 128 bytes, does not end with "tune" and begins with none of auth, cubbyhole, identity and sys; `+
 			"'conclave auth enable' makes auth methods")
 	}
+	if err := engine.CheckPlainPath(path); err != nil {
+		return err
+	}
 	if _, ok, err := tx.Get(state.NamespacesPrefix + first); ok || err != nil {
 		return fault.Wrap(err, fault.AlreadyExists, "there is a namespace at %s, and what lies below belongs to it", first)
 	}
@@ -235,9 +238,6 @@ func (s *Router) moveMount(_ context.Context, call *engine.Call, in *conclavev1.
 		return nil, fault.New(fault.Invalid, "no matching mount at the path to move from; 'conclave mount list' shows what there is")
 	}
 	method := strings.HasPrefix(from, Auth)
-	if err := engine.CheckPath(to); err != nil {
-		return nil, err
-	}
 	if method != strings.HasPrefix(to, Auth) {
 		return nil, fault.New(fault.Invalid, "an auth method stays below auth/, and other mounts outside")
 	}

@@ -56,7 +56,7 @@ func (s *Router) checkMethodPath(path string) error {
 	if len(path) > 128 || path == "" || strings.HasSuffix(path, "/tune") || s.BuiltIn[Auth+first] != nil {
 		return fault.New(fault.Invalid, `the path of an auth method has at most 128 bytes, does not end with "/tune" and is not "token" or below it`)
 	}
-	return nil
+	return engine.CheckPlainPath(path)
 }
 
 func checkMethod(m *conclavev1.Mount, c *conclavev1.AuthMethodConfig) error {

@@ -141,3 +141,9 @@ func (t Target) Environments(call *engine.Call, input proto.Message) ([]string, 
 
 // Secrets reports whether the mount is one of a secret engine.
 func (m *Mount) Secrets() bool { return !m.BuiltIn && !m.Method }
+
+// NamesCallers reports whether the paths of the mount name users, roles or entities. Those may be
+// found without regard to spaces, so "ann " would get past a rule for "ann".
+func (m *Mount) NamesCallers() bool {
+	return m.Method || m.BuiltIn && (m.Engine.Type == "identity" || m.Engine.Type == "token")
+}

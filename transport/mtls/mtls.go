@@ -1,8 +1,8 @@
 // Package mtls makes the TLS settings of a node's ports from its one certificate.
 //
-// Everything is TLS 1.3 without session tickets, so that each connection is judged anew. Who may
-// speak on a port is decided by the role in the certificate's URI: members on the peer port,
-// everybody else on the API port.
+// Everything is TLS 1.3; the HTTP port takes TLS 1.2 too. There are no session tickets, so that
+// each connection is judged anew. Who may speak on a port is decided by the role in the
+// certificate's URI: members on the peer port, everybody else on the API port.
 package mtls
 
 import (
@@ -79,6 +79,18 @@ func (i *Identity) Certified(protocols ...string) *tls.Config {
 			return fault.New(fault.Unauthenticated, "this port takes clients with a certificate of the cluster only")
 		}
 		return nil
+	}
+	return config
+}
+
+// WithTLS12 lets a port take TLS 1.2 too, for runtimes that have nothing newer. Its suites are
+// those with forward secrecy and authenticated encryption.
+func WithTLS12(config *tls.Config) *tls.Config {
+	config.MinVersion = tls.VersionTLS12
+	config.CipherSuites = []uint16{
+		tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+		tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+		tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 	}
 	return config
 }

@@ -43,14 +43,12 @@ func (x *exchange) request(ctx context.Context) (*core.Request, error) {
 	return r, x.wrapping(r)
 }
 
-// below is the path below /v1/.
+// below is the path below /v1/. The library has decoded it, once; %2F has become a slash like any
+// other, before core judges the path.
 func (x *exchange) below() (string, error) {
 	path, ok := strings.CutPrefix(x.r.URL.Path, "/v1/")
 	if !ok {
 		return "", fault.New(fault.NotFound, "the API lies below /v1/")
-	}
-	if strings.Contains(strings.ToLower(x.r.URL.RawPath), "%2f") {
-		return "", fault.New(fault.Invalid, "a slash in a path is not percent-encoded")
 	}
 	return path, nil
 }
@@ -93,18 +91,8 @@ var errMethod = fault.New(fault.Unimplemented, "this method is not for this path
 
 // headers reads what Vault's headers say; others are ignored.
 func (x *exchange) headers(r *core.Request) (err error) {
-	if r.Token, err = x.header("X-Vault-Token"); err != nil {
+	if r.Token, err = x.token(); err != nil {
 		return err
-	}
-	authorization, err := x.header("Authorization")
-	if err != nil {
-		return err
-	}
-	if bearer, ok := strings.CutPrefix(authorization, "Bearer "); ok {
-		if r.Token != "" && r.Token != bearer {
-			return fault.New(fault.Invalid, "the headers X-Vault-Token and Authorization name two tokens")
-		}
-		r.Token = bearer
 	}
 	if r.Namespace, err = x.header("X-Vault-Namespace"); err != nil {
 		return err
@@ -125,6 +113,19 @@ func (x *exchange) headers(r *core.Request) (err error) {
 	}
 	r.WrapTTL = time.Duration(seconds) * time.Second
 	return nil
+}
+
+// token is the caller's. Beside X-Vault-Token the header Authorization is not read: proxies add it
+// for their own logins.
+func (x *exchange) token() (string, error) {
+	if token, err := x.header("X-Vault-Token"); token != "" || err != nil {
+		return token, err
+	}
+	authorization, err := x.header("Authorization")
+	if bearer, ok := strings.CutPrefix(authorization, "Bearer "); ok {
+		return bearer, nil
+	}
+	return "", err
 }
 
 func (x *exchange) header(name string) (string, error) {

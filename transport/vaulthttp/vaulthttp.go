@@ -61,7 +61,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 		settings = s.Identity.Certified
 	}
 	h := &http.Server{
-		Handler: s, TLSConfig: settings("h2", "http/1.1"),
+		Handler: s, TLSConfig: mtls.WithTLS12(settings("h2", "http/1.1")),
 		MaxHeaderBytes: maxHeader, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: maxTime, WriteTimeout: 2 * maxTime, IdleTimeout: 2 * time.Minute,
 		HTTP2:    &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: maxUnread},
 		ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelDebug), // strangers' broken handshakes
