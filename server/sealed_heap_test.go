@@ -93,7 +93,6 @@ func TestSealedNodeForgetsWhatItServed(t *testing.T) {
 		t.Fatal(err)
 	}
 	testwait.Eventually(t, func() error {
-		node.do("collect")
 		if left := planted.in(t, node, "dump", path); len(left) > 0 {
 			return fmt.Errorf("a sealed node has texts of these kinds in memory: %v", left)
 		}

@@ -13,7 +13,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"runtime/debug"
 	"strings"
 	"testing"
@@ -80,7 +79,9 @@ func startAlone(t *testing.T) (*server.Config, *alone) {
 		t.Fatal(err)
 	}
 	node := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
-	node.Env = append(os.Environ(), nodeAlone+"="+string(text))
+	// The collector overwrites what it frees, so what is found afterwards is still referred to. Old
+	// bytes would otherwise stay in the unused end of a span, which a heap dump lists as an object.
+	node.Env = append(os.Environ(), nodeAlone+"="+string(text), "GODEBUG=clobberfree=1")
 	in, err := node.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -181,8 +182,6 @@ func runAlone(t *testing.T, config string) {
 		switch do, path, _ := strings.Cut(lines.Text(), " "); do {
 		case "collect":
 			free()
-			overwrite()
-			debug.FreeOSMemory()
 		case "dump":
 			free()
 			dumpHeap(t, path)
@@ -209,18 +208,6 @@ func dumpHeap(t *testing.T, path string) {
 	}
 	defer f.Close()
 	debug.WriteHeapDump(f.Fd())
-}
-
-// overwrite takes the free places of the heap for a moment, which Go clears for that. What is found
-// afterwards is still referred to.
-func overwrite() {
-	for size := 8; size <= 32<<10; size += max(8, size/16) {
-		kept := make([][]byte, min(24<<20/size, 400_000))
-		for i := range kept {
-			kept[i] = make([]byte, size)
-		}
-		runtime.KeepAlive(kept)
-	}
 }
 
 // inMemory counts how often each text is in the writable memory of a process.
