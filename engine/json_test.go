@@ -2,9 +2,11 @@ package engine_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -80,6 +82,68 @@ func TestTextOfListsThatAreTakenAsTheyAre(t *testing.T) {
 		}
 		if diff := cmp.Diff(want, got.(*conclavev1.DatabaseRole).CreationStatements); diff != "" {
 			t.Errorf("%s: %s", text, diff)
+		}
+	}
+}
+
+func TestLooseForms(t *testing.T) {
+	for _, c := range []struct {
+		text string
+		want proto.Message
+	}{
+		{`{"token_ttl":"1d12h","token_max_ttl":"1.5d","token_period":"","token_num_uses":" 5"}`, &conclavev1.AppRole{TokenTtl: 129600, TokenMaxTtl: 129600, TokenNumUses: 5}},
+		{`{"policies":[" a",2024],"renewable":"","no_default_policy":1}`, &conclavev1.CreateTokenRequest{Policies: []string{"a", "2024"}, NoDefaultPolicy: true}},
+		{`{"meta":["a=1,2","b=x=y",{"c":3.0}]}`, &conclavev1.CreateTokenRequest{Meta: map[string]string{"a": "1,2", "b": "x=y", "c": "3.0"}}},
+		{`{"meta":"a=1,2"}`, &conclavev1.CreateTokenRequest{Meta: map[string]string{"a": "1,2"}}},
+		{`{"meta":"a=1, b=2"}`, &conclavev1.CreateTokenRequest{Meta: map[string]string{"a": "1", "b": "2"}}},
+		{`{"clock_skew_leeway":"-1s","max_age":"1h"}`, &conclavev1.JWTRole{ClockSkewLeeway: -1, MaxAge: 3600}},
+		{`{"alerts":"7d,1d"}`, &conclavev1.RotationPolicy{Alerts: []uint64{604800, 86400}}},
+	} {
+		got := c.want.ProtoReflect().New().Interface()
+		err := fill(got, c.text)
+		if given := got.ProtoReflect().Descriptor().Fields().ByName(engine.Given); given != nil {
+			got.ProtoReflect().Clear(given)
+		}
+		if diff := cmp.Diff(c.want, got, protocmp.Transform()); err != nil || diff != "" {
+			t.Errorf("%s: %v\n%s", c.text, err, diff)
+		}
+	}
+}
+
+// Null for a duration took a limit away.
+func TestNullLeavesADurationAlone(t *testing.T) {
+	stored, in := &conclavev1.AppRole{TokenTtl: 60, TokenMaxTtl: 90}, new(conclavev1.AppRole)
+	err := fill(in, `{"token_ttl":"","token_max_ttl":null}`)
+	if engine.Update(stored, in); err != nil || stored.TokenTtl != 0 || stored.TokenMaxTtl != 90 {
+		t.Errorf("got %v, %v", stored, err)
+	}
+}
+
+func fill(m proto.Message, text string) error {
+	given, err := engine.Object([]byte(text))
+	if err != nil {
+		return err
+	}
+	return engine.Fill(m, given)
+}
+
+// A duration was taken for any number, and of two values the last one.
+func TestAmbiguousInputIsRefusedByItsName(t *testing.T) {
+	for text, want := range map[string]string{
+		`{"num_uses":"1h"}`:          "num_uses must be a number",
+		`{"ttl":"1h","ttl":"2h"}`:    "ttl is given twice",
+		`{"ttl":["1h","2h"]}`:        "ttl_seconds must be a duration",
+		`{"ttl":"1d-1h"}`:            "ttl_seconds must be a duration",
+		`{"ttl":"-1h"}`:              "ttl_seconds must be a duration",
+		`{"renewable":2}`:            "renewable must be true or false",
+		`{"meta":"a=1,2,b=3"}`:       "meta is ambiguous",
+		`{"meta":"a=1,a=2"}`:         "meta has a key twice",
+		`{"meta":{"a":"1","a":"2"}}`: "meta has a key twice",
+		`{"meta":{"a":["1"]}}`:       "meta is an object whose values are text",
+		"{\"policies\":\"\xff\"}":    "UTF-8",
+	} {
+		if err := fill(new(conclavev1.CreateTokenRequest), text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}
 }

@@ -42,8 +42,8 @@ type knower struct {
 
 // object returns the fields of an object that a message has.
 func (k *knower) object(in proto.Message, text []byte) ([]byte, error) {
-	var given map[string]json.RawMessage
-	if json.Unmarshal(text, &given) != nil {
+	given, err := Object(text)
+	if err != nil {
 		return text, nil
 	}
 	before, changed := len(given), false

@@ -132,25 +132,54 @@ func encodeTuned(m proto.Message) ([]byte, error) {
 	return json.Marshal(f)
 }
 
-// enabled is what Vault's clients send. They fill in all fields, mostly with nothing.
+// enabled is what a mount or an auth method is enabled with. Vault's clients fill in all fields,
+// mostly with nothing.
 type enabled struct {
-	Type                  string                     `json:"type"`
-	Description           string                     `json:"description"`
-	Config                map[string]json.RawMessage `json:"config"`
-	Options               map[string]string          `json:"options"`
-	Local                 bool                       `json:"local"`
-	SealWrap              bool                       `json:"seal_wrap"`
-	ExternalEntropyAccess bool                       `json:"external_entropy_access"`
-	RequiredMetadata      []string                   `json:"required_metadata"`
+	mount   *conclavev1.Mount
+	config  map[string]json.RawMessage
+	options map[string]string
 }
 
-// readEnabled reads what a mount, or an auth method, is enabled with.
+// beside are settings that stand beside the config when a mount is enabled.
+var beside = []string{"local", "seal_wrap", "external_entropy_access"}
+
 func readEnabled(m proto.Message, text []byte, example string) (in enabled, err error) {
-	var given map[string]json.RawMessage
-	if json.Unmarshal(text, &in) != nil || json.Unmarshal(text, &given) != nil || in.Type == "" {
-		return in, fault.New(fault.Invalid, "the input is a JSON object like %s", example)
+	given, err := engine.Object(text)
+	if err != nil {
+		return in, err
 	}
-	return in, engine.CheckKnown(m, given, "options", "local", "seal_wrap", "external_entropy_access")
+	if err := engine.CheckKnown(m, given, append([]string{"options"}, beside...)...); err != nil {
+		return in, err
+	}
+	if in.options, err = engine.Texts("options", given["options"]); err != nil {
+		return in, err
+	}
+	config, err := engine.Pairs("config", given["config"])
+	if err != nil {
+		return in, err
+	}
+	in.mount, in.config = new(conclavev1.Mount), only(given, beside...)
+	for name, value := range config {
+		if !slices.Contains(beside, name) {
+			in.config[name] = value
+		}
+	}
+	err = engine.Fill(in.mount, only(given, "type", "description", "required_metadata"))
+	if err == nil && in.mount.Type == "" {
+		err = fault.New(fault.Invalid, "the input is a JSON object like %s", example)
+	}
+	return in, err
+}
+
+// only returns the named fields, as far as they say something.
+func only(given map[string]json.RawMessage, names ...string) map[string]json.RawMessage {
+	found := map[string]json.RawMessage{}
+	for _, name := range names {
+		if value := given[name]; value != nil && string(value) != "false" {
+			found[name] = value
+		}
+	}
+	return found
 }
 
 func decodeEnable(text []byte) (proto.Message, error) {
@@ -158,15 +187,11 @@ func decodeEnable(text []byte) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	kind, err := typeOf(in.Type, in.Options)
-	if err != nil {
+	if in.mount.Type, err = typeOf(in.mount.Type, in.options); err != nil {
 		return nil, err
 	}
-	config, err := configOf(in.Config)
-	config.Local, config.SealWrap, config.ExternalEntropyAccess = in.Local, in.SealWrap, in.ExternalEntropyAccess
-	return &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{
-		Type: kind, Description: in.Description, Config: config, RequiredMetadata: in.RequiredMetadata,
-	}}, err
+	in.mount.Config, err = configOf(in.config)
+	return &conclavev1.EnableMountRequest{Mount: in.mount}, err
 }
 
 // enableFields are the fields of what enables a mount or an auth method, some of which are settings
@@ -178,7 +203,7 @@ func enableFields(m proto.Message) map[string]any {
 		delete(all, "path")
 	}
 	config, _ := all["config"].(map[string]any)
-	for _, name := range []string{"local", "seal_wrap", "external_entropy_access"} {
+	for _, name := range beside {
 		if config[name] != nil {
 			all[name] = config[name]
 			delete(config, name)
@@ -200,19 +225,20 @@ func tuneFields(m proto.Message) map[string]any {
 }
 
 func decodeTune(text []byte) (proto.Message, error) {
-	var in map[string]json.RawMessage
-	var options struct{ Options map[string]string }
-	if json.Unmarshal(text, &in) != nil || json.Unmarshal(text, &options) != nil {
-		return nil, fault.New(fault.Invalid, `the input is a JSON object like {"default_lease_ttl": "1h"}`)
+	in, err := engine.Object(text)
+	if err != nil {
+		return nil, err
+	}
+	options, err := engine.Texts("options", in["options"])
+	if err != nil {
+		return nil, err
 	}
 	out := new(conclavev1.TuneMountRequest)
-	if len(options.Options) > 0 {
-		var err error
-		if out.Type, err = typeOf("kv", options.Options); err != nil {
+	if options["version"] != "" {
+		if out.Type, err = typeOf("kv", options); err != nil {
 			return nil, err
 		}
 	}
-	var err error
 	out.Config, err = configOf(in)
 	return out, err
 }
@@ -242,11 +268,7 @@ func fillSettings(config proto.Message, given map[string]json.RawMessage) error 
 			known[name] = value
 		}
 	}
-	text, err := json.Marshal(known)
-	if err != nil {
-		return err
-	}
-	return engine.Fill(config, text)
+	return engine.Fill(config, known)
 }
 
 // Visible are the mounts of the caller's namespace that it may know of: those that it has any right

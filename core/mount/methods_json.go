@@ -3,12 +3,13 @@ package mount
 import (
 	"cmp"
 	"encoding/json"
+	"maps"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // How Vault shows auth methods and takes them: like mounts, with settings of their own.
@@ -93,15 +94,14 @@ func decodeEnableMethod(text []byte) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	config, err := methodConfigOf(in.Config)
-	config.Local, config.SealWrap, config.ExternalEntropyAccess = in.Local, in.SealWrap, in.ExternalEntropyAccess
-	return &conclavev1.EnableAuthMethodRequest{Type: in.Type, Description: in.Description, Config: config}, err
+	config, err := methodConfigOf(in.config)
+	return &conclavev1.EnableAuthMethodRequest{Type: in.mount.Type, Description: in.mount.Description, Config: config}, err
 }
 
 func decodeMethodConfig(text []byte) (proto.Message, error) {
-	var in map[string]json.RawMessage
-	if json.Unmarshal(text, &in) != nil {
-		return nil, fault.New(fault.Invalid, `the input is a JSON object like {"default_lease_ttl": "1h"}`)
+	in, err := engine.Object(text)
+	if err != nil {
+		return nil, err
 	}
 	return methodConfigOf(in)
 }
@@ -109,21 +109,24 @@ func decodeMethodConfig(text []byte) (proto.Message, error) {
 func methodConfigOf(given map[string]json.RawMessage) (*conclavev1.AuthMethodConfig, error) {
 	config := new(conclavev1.AuthMethodConfig)
 	const all, whole, short = "user_lockout_config", "lockout_counter_reset_duration", "lockout_counter_reset"
+	inner, err := engine.Pairs(all, given[all])
+	if err != nil {
+		return config, err
+	}
 	lockout := map[string]json.RawMessage{}
-	if given[all] == nil || json.Unmarshal(given[all], &lockout) == nil && lockout != nil {
-		for name, value := range given { // in the form that is read
-			if one, ok := strings.CutPrefix(name, "user_"); ok && name != all && strings.HasPrefix(one, "lockout_") {
-				lockout[one] = value
-				delete(given, name)
-			}
+	maps.Copy(lockout, inner)
+	for name, value := range given { // in the form that is read
+		if one, ok := strings.CutPrefix(name, "user_"); ok && name != all && strings.HasPrefix(one, "lockout_") {
+			lockout[one] = value
+			delete(given, name)
 		}
-		if lockout[short] != nil {
-			lockout[whole] = lockout[short]
-			delete(lockout, short)
-		}
-		if len(lockout) > 0 {
-			given[all], _ = json.Marshal(lockout) // what was JSON is JSON
-		}
+	}
+	if lockout[short] != nil {
+		lockout[whole] = lockout[short]
+		delete(lockout, short)
+	}
+	if len(lockout) > 0 {
+		given[all], _ = json.Marshal(lockout) // what was JSON is JSON
 	}
 	return config, fillSettings(config, given)
 }

@@ -13,20 +13,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 type fields = map[string]any
@@ -37,48 +31,10 @@ type server struct {
 	client         *http.Client
 }
 
-// clusterAddress is what Vault's log has of its addresses. That of its API is the one before.
-var clusterAddress = regexp.MustCompile(`cluster address: "127\.0\.0\.1:(\d+)"`)
-
 // startVault runs a Vault in memory, and returns it with the environment of its own commands.
 func startVault(t *testing.T) (*server, []string) {
-	program, err := exec.LookPath("vault")
-	if err != nil {
-		t.Skip("this needs Vault 2.0.1 in the path; conda-forge has it: micromamba create -y -p DIR -c conda-forge vault=2.0.1")
-	}
-	dir := t.TempDir()
-	log, err := os.Create(filepath.Join(dir, "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	env := append(os.Environ(), "HOME="+dir)
-	x := exec.Command(program, "server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token", "-dev-listen-address=127.0.0.1:0")
-	x.Dir, x.Env, x.Stdout, x.Stderr = dir, env, log, log
-	x.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := x.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = x.Process.Kill()
-		_ = x.Wait()
-		_ = log.Close()
-	})
-	s := &server{token: "root", client: &http.Client{Timeout: time.Minute}}
-	testwait.Within(t, time.Minute, func() error {
-		text, err := os.ReadFile(log.Name())
-		if err != nil {
-			return err
-		}
-		found := clusterAddress.FindSubmatch(text)
-		if found == nil {
-			return fmt.Errorf("Vault does not listen yet:\n%s", text)
-		}
-		port, _ := strconv.Atoi(string(found[1])) // digits
-		s.address = fmt.Sprintf("http://127.0.0.1:%d", port-1)
-		_, err = s.try("GET", "secret/config", nil) // the last that it makes at its start
-		return err
-	})
-	return s, append(env, "VAULT_ADDR="+s.address, "VAULT_TOKEN=root")
+	v := harness.StartDevVault(t)
+	return &server{v.Address, v.Token, &http.Client{Timeout: time.Minute}}, v.Env
 }
 
 // api is a node as clients of Vault see it.

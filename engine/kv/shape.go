@@ -1,7 +1,9 @@
 package kv
 
 import (
+	"bytes"
 	"encoding/json"
+	"errors"
 	"strconv"
 	"strings"
 	"time"
@@ -37,26 +39,46 @@ var (
 
 // written is the input of a write.
 type written struct {
-	Data    json.RawMessage `json:"data"`
-	Options struct {
-		CAS *json.Number `json:"cas"`
-	} `json:"options"`
+	Data    single `json:"data"`
+	Options single `json:"options"`
 }
 
-func (w *written) cas() (*uint32, error) {
-	if w.Options.CAS == nil {
-		return nil, nil
+// single is a value that may be given once. Writes are too frequent for engine.Object.
+type single []byte
+
+var errTwice = fault.New(fault.Invalid, "data or options is given twice")
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (s *single) UnmarshalJSON(text []byte) error {
+	if *s != nil {
+		return errTwice
 	}
-	n, err := strconv.ParseUint(w.Options.CAS.String(), 10, 32)
-	if err != nil {
-		return nil, fault.New(fault.Invalid, "options.cas is the number of the version that must be current")
+	*s = bytes.Clone(text)
+	return nil
+}
+
+// cas is the version that must be current. An empty one is 0, as in Vault: a variable that was not
+// set must not turn the check off.
+func (w *written) cas() (cas *uint32, err error) {
+	options, err := engine.Pairs("options", []byte(w.Options))
+	for name, value := range options {
+		if !strings.EqualFold(name, "cas") {
+			continue
+		}
+		in := new(conclavev1.PutRequest)
+		if cas != nil || engine.Fill(in, map[string]json.RawMessage{"check_and_set": value}) != nil {
+			return nil, fault.New(fault.Invalid, "options.cas is the number of the version that must be current")
+		}
+		cas = in.CheckAndSet
 	}
-	cas := uint32(n)
-	return &cas, nil
+	return cas, err
 }
 
 func decodeWritten(text []byte) (w written, cas *uint32, err error) {
-	if json.Unmarshal(text, &w) != nil || len(w.Data) == 0 || w.Data[0] != '{' {
+	if err = json.Unmarshal(text, &w); errors.Is(err, errTwice) {
+		return w, nil, err
+	}
+	if err != nil || len(w.Data) == 0 || w.Data[0] != '{' {
 		return w, nil, fault.New(fault.Invalid, `no data provided: the input is a JSON object like {"data": {"name": "value"}, "options": {"cas": 0}}`)
 	}
 	cas, err = w.cas()
@@ -75,10 +97,11 @@ func decodePatch(text []byte) (proto.Message, error) {
 
 func decodeVersions(text []byte) (proto.Message, error) {
 	in := &conclavev1.VersionsRequest{IgnoreMissing: true}
-	if len(text) == 0 {
-		return in, nil
+	given, err := engine.Object(text)
+	if err != nil {
+		return nil, err
 	}
-	return in, engine.Fill(in, text)
+	return in, engine.Fill(in, given)
 }
 
 // decodeNamed is for calls that are about the versions that they name. Who names none must not lose
@@ -96,40 +119,30 @@ func decodeNamed(text []byte) (proto.Message, error) {
 func decodeMetadata(merge bool) func(text []byte) (proto.Message, error) {
 	return func(text []byte) (proto.Message, error) {
 		in := &conclavev1.WriteMetadataRequest{Metadata: new(conclavev1.Metadata)}
-		var given map[string]json.RawMessage
-		if len(text) > 0 && json.Unmarshal(text, &given) != nil {
-			return nil, fault.New(fault.Invalid, "the input is no JSON object")
+		given, err := engine.Object(text)
+		if err != nil {
+			return nil, err
 		}
 		if custom, ok := given["custom_metadata"]; ok {
-			var fields map[string]*string
-			if json.Unmarshal(custom, &fields) != nil {
-				return nil, fault.New(fault.Invalid, "custom_metadata is an object whose values are text")
+			fields, err := engine.Texts("custom_metadata", custom)
+			if err != nil {
+				return nil, err
 			}
-			in.Metadata.CustomMetadata = &conclavev1.CustomMetadata{Fields: map[string]string{}, Merge: merge && fields != nil}
-			for name, text := range fields {
-				in.Metadata.CustomMetadata.Fields[name] = ""
-				if text != nil {
-					in.Metadata.CustomMetadata.Fields[name] = *text
-				}
-			}
+			in.Metadata.CustomMetadata = &conclavev1.CustomMetadata{Fields: fields, Merge: merge && string(custom) != "null"}
 			delete(given, "custom_metadata")
 		}
 		for name, value := range given {
 			given[name] = plain(name, value)
 		}
-		rest, err := json.Marshal(given)
-		if err != nil {
-			return nil, err
-		}
-		return in, engine.Fill(in.Metadata, rest)
+		return in, engine.Fill(in.Metadata, given)
 	}
 }
 
-// plain gives a field its form in the contract. Null takes back what was set.
+// plain gives a field its form in the contract. Null and "" take back what was set.
 func plain(name string, value json.RawMessage) json.RawMessage {
 	var text string
 	switch {
-	case string(value) != "null":
+	case string(value) != "null" && string(value) != `""`:
 		if name == "class" && json.Unmarshal(value, &text) == nil {
 			value, _ = json.Marshal("CLASS_" + strings.ToUpper(strings.ReplaceAll(text, "-", "_"))) // text always encodes
 		}

@@ -1,14 +1,9 @@
 package engine
 
 import (
-	"google.golang.org/protobuf/proto"
-
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
-
-// Fill sets the fields of a message by a JSON object, as taken by Decode.
-func Fill(m proto.Message, text []byte) error { return decode(m, text) }
 
 // CheckData refuses what cannot be kept as it is at a path: anything but an object with fields.
 func CheckData(path string, text []byte) error {
