@@ -19,8 +19,6 @@ type Build struct {
 	Tags []string
 	// Clock makes the wall clock of each node settable: see Node.SetClock.
 	Clock bool
-	// Race adds the race detector.
-	Race bool
 	// Trial is a folder that is laid over the sources, and Lines are added to them: each after the
 	// first line of a file that ends like the key, as "FILE: LINE".
 	Trial string
@@ -44,10 +42,6 @@ func Binary(t testing.TB, b Build) string {
 	}
 	name := strings.Join(append([]string{"conclave"}, b.Tags...), "-")
 	args := []string{"build", "-tags", strings.Join(b.Tags, ",")}
-	if b.Race {
-		name += "-race"
-		args = append(args, "-race")
-	}
 	if b.Clock {
 		name += "-clock"
 	}

@@ -4,11 +4,10 @@ package leases
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -142,25 +141,20 @@ func steadyEnds(t *testing.T) string {
 	if p > 2*time.Second && !harness.Short() {
 		t.Errorf("one of a thousand ends %v late", p)
 	}
-	return fmt.Sprintf("%d leases a second end for %d s: one of a thousand more than %v late", rate, seconds, p.Round(time.Millisecond))
+	latest := slices.Max(late)
+	if latest > 5*time.Second && !harness.Short() {
+		t.Errorf("one ends %v late, at the rate up to which G4 holds", latest)
+	}
+	return fmt.Sprintf("%d leases a second end for %d s: one of a thousand more than %v late, the latest %v", rate, seconds, p.Round(time.Millisecond), latest.Round(time.Millisecond))
 }
 
-var heap = regexp.MustCompile(`(?m)^go_memstats_heap_alloc_bytes (\S+)$`)
-
-// heapOf is what a node has in memory without garbage: the least that it shows in the two minutes
-// after which Go collects at the latest. A short run has some garbage in it.
-func (l *library) heapOf(n *harness.Node) (least float64) {
-	for end := time.Now().Add(time.Duration(harness.Rounds(130, 1)) * time.Second); time.Now().Before(end); {
-		if _, body, err := n.Get("/metrics"); err == nil {
-			if m := heap.FindStringSubmatch(body); m != nil {
-				if bytes, err := strconv.ParseFloat(m[1], 64); err == nil && (least == 0 || bytes < least) {
-					least = bytes
-				}
-			}
-		}
-		_, _ = l.client.KV("secret").Put(l.Context(), "app/garbage", client.Bytes(make([]byte, 1<<20)))
+// heap is how many bytes the leader has in memory, without garbage.
+func (l *library) heap() float64 {
+	var heap struct{ Live float64 }
+	if err := json.Unmarshal(l.must("write", "sys/bulk/collect", nil), &heap); err != nil || heap.Live == 0 {
+		l.Fatalf("the leader reports %v bytes: %v", heap.Live, err)
 	}
-	return least
+	return heap.Live
 }
 
 // manyLiveLeases has a new leader begin with very many leases that go on.
@@ -168,10 +162,10 @@ func manyLiveLeases(t *testing.T) string {
 	l := newLibrary(t, false)
 	n := harness.Rounds(1_000_000, 20_000)
 	leader := l.Leader()
-	before := l.heapOf(leader)
+	before := l.heap()
 	later := time.Now().Add(24 * time.Hour)
 	l.lendMany(0, n, func(int) time.Time { return later })
-	each := (l.heapOf(leader) - before) / float64(n)
+	each := (l.heap() - before) / float64(n)
 	// These are over when the next leader begins.
 	end := time.Now().Add(2 * time.Second).Truncate(time.Second)
 	l.lendMany(n, 100, func(int) time.Time { return end })

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"runtime"
+	"runtime/metrics"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -22,6 +24,7 @@ func New() domain.Domain {
 		engine.Handle(engine.Write, "bulk", "make leases", write),
 		engine.Handle(engine.Write, "bulk/copies/*", "copy a token or certificate 1,000 times", copies),
 		engine.Handle(engine.Read, "bulk/revisions", "list records with their revisions", revisions),
+		engine.Handle(engine.Write, "bulk/collect", "collect the leader's garbage, and say how many bytes are left", collect),
 	}}
 }
 
@@ -90,4 +93,12 @@ func revisions(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest
 		}
 	}
 	return engine.JSON(page)
+}
+
+func collect(context.Context, *engine.Call, *conclavev1.Nothing) (*conclavev1.Json, error) {
+	runtime.GC()
+	runtime.GC() // pools let go of what they hold at the second time
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	return engine.JSON(map[string]uint64{"live": live[0].Value.Uint64()})
 }
