@@ -2,9 +2,12 @@
 
 GO    ?= go
 TOOL  := $(GO) tool -modfile=internal/tools/go.mod
+# Building buf takes minutes, so one that is installed goes first.
+BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/internal/tools/buf/go.mod github.com/bufbuild/buf/cmd/buf)
+RELEASE := 197258b
 OURS  := $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
 
-.PHONY: help build test race lint fmt generate fuzz accept compat bench cover package
+.PHONY: help build test race lint fmt contract generate fuzz accept compat bench cover package
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## /{printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -18,7 +21,7 @@ test: ## run the tests
 race: ## run the tests with the race detector [P=packages]
 	$(GO) test -race $(or $(P),./...)
 
-lint: ## check format, layers and common mistakes
+lint: contract ## check format, layers and common mistakes
 	@unformatted=$$($(TOOL) gofumpt -l $(OURS)) && test -z "$$unformatted" || { echo "Run make fmt for: $$unformatted"; exit 1; }
 	@unwrapped=$$($(GO) run ./internal/comments -l $(OURS)) && test -z "$$unwrapped" || { echo "Run make fmt for: $$unwrapped"; exit 1; }
 	$(GO) vet ./...
@@ -29,11 +32,14 @@ fmt: ## format the code and wrap its comments
 	@$(GO) run ./internal/comments $(OURS)
 	@$(TOOL) gofumpt -w $(OURS)
 
-generate: ## make the Go code of the API anew and check its contract
+contract: ## check the API against its style and against the release
+	cd api && $(BUF) lint
+	git archive $(RELEASE):api | (cd api && $(BUF) breaking --against -#format=tar)
+
+generate: ## make the Go code of the API anew
 	@mkdir -p bin
 	$(GO) build -modfile=internal/tools/go.mod -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
-	cd api && PATH="$(CURDIR)/bin:$$PATH" $(GO) run -modfile=../internal/tools/buf/go.mod github.com/bufbuild/buf/cmd/buf lint
-	cd api && PATH="$(CURDIR)/bin:$$PATH" $(GO) run -modfile=../internal/tools/buf/go.mod github.com/bufbuild/buf/cmd/buf generate
+	cd api && PATH="$(CURDIR)/bin:$$PATH" $(BUF) generate
 
 fuzz: ## run each fuzz target for TIME (default 10s)
 	@for p in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \

@@ -93,7 +93,7 @@ func (b BreakGlass) Targets(ctx context.Context, id string) (all []*conclavev1.O
 		if err != nil {
 			return nil, err
 		}
-		if all, request.After = append(all, page.Targets...), page.Next; page.Next == "" {
+		if all, request.After = append(all, page.Targets...), page.GetNextAfter(); request.After == "" {
 			return all, nil
 		}
 	}

@@ -55,7 +55,7 @@ func (s *stage) schedule(directory string, keep int) {
 }
 
 func (s *stage) archives() []*conclavev1.BackupArchive {
-	return s.must(engine.Read, "sys/snapshots/archives", new(conclavev1.BackupRequest)).(*conclavev1.BackupArchives).Archives
+	return s.must(engine.Read, "sys/snapshots/archives", new(conclavev1.NamesRequest)).(*conclavev1.BackupArchives).Archives
 }
 
 // passes lets the jobs run at a time until a condition holds.

@@ -179,7 +179,7 @@ func TestAnOrderForANetworkSparesApprovers(t *testing.T) {
 	r := setUpResponse(t)
 	r.give(statement("network=0.0.0.0/0", order.Disable))
 	for who, served := range map[*stage]bool{r.stage: false, r.carol.stage: true} {
-		request := who.request(engine.Read, ordersPath, new(conclavev1.Nothing))
+		request := who.request(engine.Read, ordersPath, new(conclavev1.NamesRequest))
 		request.Remote = "10.0.0.1:1"
 		if _, err := r.do(request); (err == nil) != served {
 			t.Errorf("%s: %v", who.operator.Subject.CommonName, err)

@@ -143,7 +143,7 @@ func TestOperatorUnlocks(t *testing.T) {
 	for range 5 {
 		d.want(fault.Unauthenticated, "app", "guess", "with a wrong secret")
 	}
-	users := d.must(engine.Read, "sys/locked-users", &conclavev1.AuthMethodRequest{}).(*conclavev1.LockedUsers).Users
+	users := d.must(engine.Read, "sys/locked-users", &conclavev1.NamesRequest{}).(*conclavev1.LockedUsers).Users
 	if len(users) != 1 || users[0].AliasIdentifier != "app" || users[0].Path != "auth/approle" {
 		t.Fatalf("locked out are %v", users)
 	}

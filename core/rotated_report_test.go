@@ -104,7 +104,7 @@ func TestRotationReport(t *testing.T) {
 		}
 		want["secret/"+f[0]] = fmt.Sprint(f[6], " [", f[8], "]")
 	}
-	report := s.must(engine.Read, "sys/rotation/report", new(conclavev1.RotationRequest)).(*conclavev1.RotationReport)
+	report := s.must(engine.Read, "sys/rotation/report", new(conclavev1.NamesRequest)).(*conclavev1.RotationReport)
 	if len(report.Secrets) != len(want) {
 		t.Errorf("the report has %d of %d secrets", len(report.Secrets), len(want))
 	}

@@ -176,7 +176,7 @@ func Encoders(routes []Route) map[protoreflect.FullName]func(proto.Message) ([]b
 	found := map[protoreflect.FullName]func(proto.Message) ([]byte, error){}
 	for _, r := range routes {
 		if r.Shape.Encode != nil {
-			found[r.answers] = r.Shape.Encode
+			found[r.answers] = withNextAfter(r.Shape.Encode)
 		}
 	}
 	return found

@@ -3,8 +3,6 @@ package engine
 import (
 	"iter"
 	"strings"
-
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
 // last sorts behind everything that begins alike, because no UTF-8 text has this byte.
@@ -53,15 +51,4 @@ func Names(tx Tx, folder, after string) iter.Seq2[string, *Index] {
 			}
 		}
 	}
-}
-
-// ListNames answers a request for names.
-func ListNames(in *conclavev1.NamesRequest, names iter.Seq2[string, *Index]) *conclavev1.NameList {
-	out := new(conclavev1.NameList)
-	for name := range names {
-		if out.Keys = append(out.Keys, name); int64(len(out.Keys)) == in.Limit {
-			break
-		}
-	}
-	return out
 }

@@ -155,7 +155,7 @@ func TestSecretIDBelongsToItsRole(t *testing.T) {
 func TestDestroyAndLookup(t *testing.T) {
 	w := newWorld(t, &conclavev1.AppRole{})
 	a, b := w.secret(&conclavev1.AppRoleSecretIDRequest{Ttl: 60}), w.secret(&conclavev1.AppRoleSecretIDRequest{NumUses: 2})
-	keys := enginetest.Call[*conclavev1.AppRoleKeys](t, w.Mount, engine.List, "role/app/secret-id", &conclavev1.AppRoleRequest{}).Keys
+	keys := enginetest.Call[*conclavev1.NameList](t, w.Mount, engine.List, "role/app/secret-id", &conclavev1.NamesRequest{}).Keys
 	if len(keys) != 2 {
 		t.Errorf("the accessors are %q", keys)
 	}

@@ -28,9 +28,7 @@ const (
 // usual is a role of which nothing was said.
 var usual = &conclavev1.AppRole{BindSecretId: true}
 
-var roles = auth.Roles[*conclavev1.AppRoleRequest, *peerv1.AppRoleRecord, *conclavev1.AppRoleKeys, *conclavev1.AppRoleEmpty]{
-	Prefix: rolePrefix, Kind: "role", Names: func(keys []string) *conclavev1.AppRoleKeys { return &conclavev1.AppRoleKeys{Keys: keys} },
-}
+var roles = auth.Roles[*conclavev1.AppRoleRequest, *peerv1.AppRoleRecord, *conclavev1.AppRoleEmpty]{Prefix: rolePrefix, Kind: "role"}
 
 func load(tx engine.Tx, name string) (*peerv1.AppRoleRecord, bool, error) {
 	r, ok, err := auth.Read(tx, rolePrefix+name, new(peerv1.AppRoleRecord))

@@ -110,19 +110,19 @@ func limits(r *conclavev1.AppRole, in *conclavev1.AppRoleSecretIDRequest) (uses 
 	return uses, ttl, err
 }
 
-func listSecretIDs(_ context.Context, call *engine.Call, _ *conclavev1.AppRoleRequest) (*conclavev1.AppRoleKeys, error) {
+func listSecretIDs(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
 	r, err := find(call.Tx, call.Path)
 	if err != nil {
 		return nil, err
 	}
-	out := new(conclavev1.AppRoleKeys)
+	var accessors []string
 	prefix := accessorPrefix + r.Edition + "/"
 	for path, index := range call.Tx.Scan(prefix, "") {
 		if index.Expires == 0 || !over(index.Expires-call.Tx.Older(path), call.Now) {
-			out.Keys = append(out.Keys, path[len(prefix):])
+			accessors = append(accessors, path[len(prefix):])
 		}
 	}
-	return out, nil
+	return engine.PageOfNames(in, accessors), nil
 }
 
 // way finds the path of the secret id that a request names.

@@ -33,9 +33,7 @@ const (
 	editionPath = engine.Private + "edition"
 )
 
-var roles = auth.Roles[*conclavev1.CertRequest, *conclavev1.CertRole, *conclavev1.CertKeys, *conclavev1.CertEmpty]{
-	Prefix: rolePrefix, Kind: "role", Names: func(keys []string) *conclavev1.CertKeys { return &conclavev1.CertKeys{Keys: keys} },
-}
+var roles = auth.Roles[*conclavev1.CertRequest, *conclavev1.CertRole, *conclavev1.CertEmpty]{Prefix: rolePrefix, Kind: "role"}
 
 // method has what a node remembers. All of it can be worked out or asked for again.
 type method struct {

@@ -365,7 +365,7 @@ func TestBadSettings(t *testing.T) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	if !slices.Equal(enginetest.Call[*conclavev1.CertKeys](t, s.Mount, engine.List, "certs", &conclavev1.CertRequest{}).Keys, nil) {
+	if !slices.Equal(enginetest.Call[*conclavev1.NameList](t, s.Mount, engine.List, "certs", &conclavev1.NamesRequest{}).Keys, nil) {
 		t.Error("a refused role is there")
 	}
 }

@@ -188,9 +188,7 @@ func storedLists(tx engine.Tx) (lists []*list, err error) {
 	return lists, nil
 }
 
-var lists = auth.Roles[*conclavev1.CertRequest, *conclavev1.CertCRL, *conclavev1.CertKeys, *conclavev1.CertEmpty]{
-	Prefix: crlPrefix, Kind: "list", Names: func(keys []string) *conclavev1.CertKeys { return &conclavev1.CertKeys{Keys: keys} },
-}
+var lists = auth.Roles[*conclavev1.CertRequest, *conclavev1.CertCRL, *conclavev1.CertEmpty]{Prefix: crlPrefix, Kind: "list"}
 
 func readCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertRequest) (*conclavev1.CertCRLResponse, error) {
 	record, err := lists.Read(ctx, call, in)

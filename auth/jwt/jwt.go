@@ -22,9 +22,7 @@ const (
 	rolePrefix = "role/"
 )
 
-var roles = auth.Roles[*conclavev1.JWTRequest, *conclavev1.JWTRole, *conclavev1.JWTRoles, *conclavev1.JWTEmpty]{
-	Prefix: rolePrefix, Kind: "role", Names: func(keys []string) *conclavev1.JWTRoles { return &conclavev1.JWTRoles{Keys: keys} },
-}
+var roles = auth.Roles[*conclavev1.JWTRequest, *conclavev1.JWTRole, *conclavev1.JWTEmpty]{Prefix: rolePrefix, Kind: "role"}
 
 // Engine returns the method.
 func Engine() engine.Engine { return named("jwt") }

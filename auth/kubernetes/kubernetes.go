@@ -21,9 +21,7 @@ const (
 	rolePrefix = "role/"
 )
 
-var roles = auth.Roles[*conclavev1.KubernetesRequest, *conclavev1.KubernetesRole, *conclavev1.KubernetesRoles, *conclavev1.KubernetesEmpty]{
-	Prefix: rolePrefix, Kind: "role", Names: func(keys []string) *conclavev1.KubernetesRoles { return &conclavev1.KubernetesRoles{Keys: keys} },
-}
+var roles = auth.Roles[*conclavev1.KubernetesRequest, *conclavev1.KubernetesRole, *conclavev1.KubernetesEmpty]{Prefix: rolePrefix, Kind: "role"}
 
 // Engine returns the method.
 func Engine() engine.Engine {

@@ -10,9 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-var users = auth.Roles[*conclavev1.UserpassRequest, *peerv1.UserRecord, *conclavev1.UserpassKeys, *conclavev1.UserpassEmpty]{
-	Prefix: userPrefix, Kind: "user", Names: func(keys []string) *conclavev1.UserpassKeys { return &conclavev1.UserpassKeys{Keys: keys} },
-}
+var users = auth.Roles[*conclavev1.UserpassRequest, *peerv1.UserRecord, *conclavev1.UserpassEmpty]{Prefix: userPrefix, Kind: "user"}
 
 func find(call *engine.Call) (*peerv1.UserRecord, error) {
 	u, ok, err := auth.Read(call.Tx, userPrefix+call.Path, new(peerv1.UserRecord))

@@ -115,9 +115,10 @@ func checkGrants(grants []*conclavev1.Grant) error {
 	return nil
 }
 
-func (s *Store) listCertificates(_ context.Context, call *engine.Call, _ *conclavev1.ListCertificatesRequest) (*conclavev1.ListCertificatesResponse, error) {
+func (s *Store) listCertificates(_ context.Context, call *engine.Call, in *conclavev1.ListCertificatesRequest) (*conclavev1.ListCertificatesResponse, error) {
 	all, err := s.certificates(state.Whole(call.Tx).View, call.Now)
-	return &conclavev1.ListCertificatesResponse{Certificates: all}, err
+	all, next := engine.Page(all, in.After, in.Limit, (*conclavev1.Certificate).GetSerial)
+	return &conclavev1.ListCertificatesResponse{Certificates: all, NextAfter: next}, err
 }
 
 // certificates are those of operators and clients that have not expired.

@@ -113,7 +113,7 @@ func (s *Store) deleteSchedule(_ context.Context, call *engine.Call, _ *conclave
 	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r, 0)
 }
 
-func (s *Store) listArchives(_ context.Context, call *engine.Call, _ *conclavev1.BackupRequest) (*conclavev1.BackupArchives, error) {
+func (s *Store) listArchives(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.BackupArchives, error) {
 	r, err := read(state.Whole(call.Tx))
 	if err != nil {
 		return nil, err
@@ -124,6 +124,9 @@ func (s *Store) listArchives(_ context.Context, call *engine.Call, _ *conclavev1
 			out.Archives = append(out.Archives, all[a.Name])
 		}
 	}
+	out.Archives, out.NextAfter = engine.Page(out.Archives, in.After, in.Limit, func(a *conclavev1.BackupArchive) string {
+		return engine.NewestFirst(a.Created.AsTime(), a.Name)
+	})
 	return out, nil
 }
 

@@ -139,19 +139,36 @@ func listTargets(_ context.Context, call *engine.Call, in *conclavev1.OrderTarge
 	if e.Step == stepStage {
 		return nil, fault.New(fault.Unavailable, "the targets of the order are still being stored; try again in a moment")
 	}
-	out, prefix, n := new(conclavev1.OrderTargets), pagesPrefix+e.said.Id+"/", 0
-	for name := range e.tx.Below(prefix).Scan("", in.After) {
+	// A target's key is the name of its stored page and its place there, as in 00000002/00000017.
+	type keyed struct {
+		key    string
+		target *conclavev1.OrderTarget
+	}
+	var found []keyed
+	limit, prefix := uint32(pagesAtOnce*pageSize), pagesPrefix+e.said.Id+"/"
+	limit = min(cmp.Or(in.Limit, limit), limit)
+	first, _, _ := strings.Cut(in.After, "/")
+	for name := range e.tx.Below(prefix).Scan("", "") {
+		if name < first {
+			continue
+		}
 		p, err := loadPage(e.tx, prefix+name)
 		if err != nil {
 			return nil, err
 		}
-		for _, t := range p.Targets {
-			out.Targets = append(out.Targets, t.Shown)
+		for i, t := range p.Targets {
+			if key := fmt.Sprintf("%s/%08d", name, i); key > in.After {
+				found = append(found, keyed{key, t.Shown})
+			}
 		}
-		if n++; n == pagesAtOnce {
-			out.Next = name
+		if len(found) > int(limit) {
 			break
 		}
+	}
+	out := new(conclavev1.OrderTargets)
+	found, out.NextAfter = engine.Page(found, in.After, limit, func(k keyed) string { return k.key })
+	for _, k := range found {
+		out.Targets = append(out.Targets, k.target)
 	}
 	return out, nil
 }

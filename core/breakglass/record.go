@@ -109,7 +109,7 @@ func readOrder(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*co
 	return e.Order, nil
 }
 
-func listOrders(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Orders, error) {
+func listOrders(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.Orders, error) {
 	tx, out := state.Whole(call.Tx), new(conclavev1.Orders)
 	for id := range tx.Below(ordersPrefix).Scan("", "") {
 		e, err := load(tx, call.Now, id)
@@ -120,6 +120,9 @@ func listOrders(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*c
 	}
 	slices.SortFunc(out.Orders, func(a, b *conclavev1.Order) int {
 		return b.Timeline[0].Time.AsTime().Compare(a.Timeline[0].Time.AsTime())
+	})
+	out.Orders, out.NextAfter = engine.Page(out.Orders, in.After, in.Limit, func(o *conclavev1.Order) string {
+		return engine.NewestFirst(o.Timeline[0].Time.AsTime(), o.Statement.Id)
 	})
 	return out, nil
 }

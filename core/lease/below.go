@@ -218,6 +218,7 @@ func namespaces(v *state.View, inside bool) []*state.View {
 type failing struct {
 	*conclavev1.Irrevocable_Lease
 	accessor string
+	intent   string
 }
 
 // failing finds the leases that have ended while their target does not take back what they cover.
@@ -238,7 +239,7 @@ func (s *Store) failing(v *state.View, in *conclavev1.LeasesRequest) (found []fa
 				}
 				if r.Failure != "" {
 					id := strings.TrimSuffix(e.Mount.Path+"/"+r.Ended, "/")
-					found = append(found, failing{&conclavev1.Irrevocable_Lease{LeaseId: id, Subject: r.Intent.GetSubject(), Error: r.Failure}, mount.AccessorOf(e)})
+					found = append(found, failing{&conclavev1.Irrevocable_Lease{LeaseId: id, Subject: r.Intent.GetSubject(), Error: r.Failure}, mount.AccessorOf(e), at})
 				}
 			}
 		}
@@ -249,11 +250,10 @@ func (s *Store) failing(v *state.View, in *conclavev1.LeasesRequest) (found []fa
 func (s *Store) irrevocable(_ context.Context, call *engine.Call, in *conclavev1.LeasesRequest) (*conclavev1.Irrevocable, error) {
 	all, err := s.failing(state.Whole(call.Tx).View, in)
 	out := &conclavev1.Irrevocable{LeaseCount: int64(len(all))}
+	if all, out.NextAfter = engine.Page(all, in.After, in.Limit, func(l failing) string { return l.intent }); out.NextAfter != nil {
+		out.More = proto.Bool(true)
+	}
 	for _, l := range all {
-		if in.Limit > 0 && int64(len(out.Leases)) == in.Limit {
-			out.More = proto.Bool(true)
-			break
-		}
 		out.Leases = append(out.Leases, l.Irrevocable_Lease)
 	}
 	return out, err

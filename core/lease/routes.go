@@ -68,7 +68,7 @@ func (s *Store) list(_ context.Context, call *engine.Call, in *conclavev1.NamesR
 	tx := state.Whole(call.Tx)
 	m, rest := s.mounts.Of(tx.View, call.Path)
 	if m == nil {
-		return &conclavev1.NameList{Keys: s.listMounts(tx, call.Path)}, nil
+		return engine.PageOfNames(in, s.listMounts(tx, call.Path)), nil
 	}
 	return engine.ListNames(in, engine.Names(tx.Below(mount.Leases+m.Prefix), rest, in.After)), nil
 }

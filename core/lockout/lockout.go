@@ -169,12 +169,15 @@ func lockedUsers(tx *state.Tx, now time.Time, yield func(*peerv1.MountTable_Entr
 	return nil
 }
 
-func listLockedUsers(_ context.Context, call *engine.Call, _ *conclavev1.AuthMethodRequest) (*conclavev1.LockedUsers, error) {
+func listLockedUsers(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.LockedUsers, error) {
 	out := &conclavev1.LockedUsers{NamespaceId: state.Whole(call.Tx).View.Namespace()}
 	err := lockedUsers(state.Whole(call.Tx), call.Now, func(e *peerv1.MountTable_Entry, l *Failures, n *peerv1.LockoutRecord_Name) {
 		out.Users = append(out.Users, &conclavev1.LockedUser{
 			MountAccessor: mount.AccessorOf(e), Path: e.Mount.Path, AliasIdentifier: n.Name, Until: &timestamppb.Timestamp{Seconds: l.ends(n)},
 		})
+	})
+	out.Users, out.NextAfter = engine.Page(out.Users, in.After, in.Limit, func(u *conclavev1.LockedUser) string {
+		return u.MountAccessor + " " + u.AliasIdentifier
 	})
 	return out, err
 }

@@ -105,8 +105,9 @@ func Find(tx *state.Tx, id string) (*peerv1.MemberRecord, error) {
 	return m, proto.Unmarshal(b, m)
 }
 
-func (s *Store) listMembers(_ context.Context, call *engine.Call, _ *conclavev1.ListMembersRequest) (*conclavev1.ListMembersResponse, error) {
-	return &conclavev1.ListMembersResponse{Members: s.list(state.Whole(call.Tx).View)}, nil
+func (s *Store) listMembers(_ context.Context, call *engine.Call, in *conclavev1.ListMembersRequest) (*conclavev1.ListMembersResponse, error) {
+	members, next := engine.Page(s.list(state.Whole(call.Tx).View), in.After, in.Limit, (*conclavev1.Member).GetId)
+	return &conclavev1.ListMembersResponse{Members: members, NextAfter: next}, nil
 }
 
 // peer is a member with what Raft knows of it.

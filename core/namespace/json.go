@@ -75,7 +75,7 @@ func encodeNamespaces(m proto.Message) ([]byte, error) {
 }
 
 // listReached lists all namespaces in this one, and in them, that the caller has any right in.
-func (s *Store) listReached(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.NameList, error) {
+func (s *Store) listReached(ctx context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
 	id, out := access.CallerOf(ctx), new(conclavev1.NameList)
 	if id == nil {
 		return nil, access.ErrAnonymous
@@ -99,7 +99,8 @@ func (s *Store) listReached(ctx context.Context, call *engine.Call, _ *conclavev
 		}
 		return nil
 	}
-	return out, look(state.Whole(call.Tx).View, "")
+	err := look(state.Whole(call.Tx).View, "")
+	return engine.PageOfNames(in, out.Keys), err
 }
 
 // decodeShare takes a share by Vault's name for it, too.

@@ -121,7 +121,7 @@ func (s *Store) readNamespace(_ context.Context, call *engine.Call, _ *conclavev
 	return out, err
 }
 
-func (s *Store) listNamespaces(_ context.Context, call *engine.Call, _ *conclavev1.NamespaceRequest) (*conclavev1.NamespaceList, error) {
+func (s *Store) listNamespaces(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NamespaceList, error) {
 	out := new(conclavev1.NamespaceList)
 	tx := state.Whole(call.Tx)
 	for path := range tx.View.Scan(state.NamespacesPrefix, "") {
@@ -132,6 +132,9 @@ func (s *Store) listNamespaces(_ context.Context, call *engine.Call, _ *conclave
 		}
 		out.Namespaces = append(out.Namespaces, describeNamespace(name, record))
 	}
+	out.Namespaces, out.NextAfter = engine.Page(out.Namespaces, in.After, in.Limit, func(n *conclavev1.Namespace) string {
+		return n.Name + "/" // as Vault's API lists it
+	})
 	return out, nil
 }
 

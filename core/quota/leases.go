@@ -68,13 +68,13 @@ func (s *Store) CheckLeases(tx *state.Tx, namespace, path string) error {
 	}
 }
 
-func (s *Store) listLeaseCounts(_ context.Context, call *engine.Call, _ *conclavev1.QuotaRequest) (*conclavev1.NameList, error) {
+func (s *Store) listLeaseCounts(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
 	all, err := leaseTable(state.Whole(call.Tx).View)
-	out := new(conclavev1.NameList)
+	var names []string
 	for _, q := range all {
-		out.Keys = append(out.Keys, q.Name)
+		names = append(names, q.Name)
 	}
-	return out, err
+	return engine.PageOfNames(in, names), err
 }
 
 func (s *Store) readLeaseCount(_ context.Context, call *engine.Call, _ *conclavev1.QuotaRequest) (*conclavev1.LeaseCountQuota, error) {

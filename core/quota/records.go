@@ -279,13 +279,13 @@ func (s *Store) writeQuotaConfig(_ context.Context, call *engine.Call, in *concl
 	return new(conclavev1.QuotaEmpty), state.Write(tx, Path, table, 0)
 }
 
-func (s *Store) listQuotas(_ context.Context, call *engine.Call, _ *conclavev1.QuotaRequest) (*conclavev1.NameList, error) {
+func (s *Store) listQuotas(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
 	table, err := quotaTable(state.Whole(call.Tx))
-	out := new(conclavev1.NameList)
+	var names []string
 	for _, q := range table.RateLimits {
-		out.Keys = append(out.Keys, q.Name)
+		names = append(names, q.Name)
 	}
-	return out, err
+	return engine.PageOfNames(in, names), err
 }
 
 var errNoQuota = fault.New(fault.NotFound, "there is no such quota; 'conclave list sys/quotas/rate-limit' shows what there is")

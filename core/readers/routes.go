@@ -29,7 +29,7 @@ func (s *Store) routes() []engine.Route {
 	return all
 }
 
-func (s *Store) list(ctx context.Context, call *engine.Call, _ *conclavev1.ReadersRequest) (*conclavev1.Readers, error) {
+func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.ReadersRequest) (*conclavev1.Readers, error) {
 	secret, t, err := s.secretOf(ctx, call, true)
 	if err != nil {
 		return nil, err
@@ -49,6 +49,9 @@ func (s *Store) list(ctx context.Context, call *engine.Call, _ *conclavev1.Reade
 			Version: x.Version, Confirms: x.Confirms,
 		})
 	}
+	out.Readers, out.NextAfter = engine.Page(out.Readers, in.After, in.Limit, func(r *conclavev1.Readers_Reader) string {
+		return r.Kind + " " + r.Id // not by time: who reads between two pages would be missed
+	})
 	return out, nil
 }
 

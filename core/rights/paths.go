@@ -2,6 +2,7 @@ package rights
 
 import (
 	"context"
+	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
@@ -76,5 +77,8 @@ func pathsOf(i *access.Caller, call *engine.Call, in *conclavev1.PathsRequest) (
 			out.Paths = append(out.Paths, &conclavev1.PathsResponse_Entry{Path: path, Capabilities: can.Words(), Environments: may.Environments})
 		}
 	}
+	out.Paths, out.NextAfter = engine.Page(out.Paths, in.After, in.Limit, func(e *conclavev1.PathsResponse_Entry) string {
+		return strings.Join(append([]string{e.Path}, e.Environments...), " ")
+	})
 	return out, nil
 }

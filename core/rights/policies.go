@@ -66,12 +66,13 @@ func (s *Store) readPolicy(_ context.Context, call *engine.Call, _ *conclavev1.R
 	return &conclavev1.ReadPolicyResponse{Name: call.Path, Policy: record.Text}, nil
 }
 
-func (s *Store) listPolicies(_ context.Context, call *engine.Call, _ *conclavev1.ListPoliciesRequest) (*conclavev1.ListPoliciesResponse, error) {
+func (s *Store) listPolicies(_ context.Context, call *engine.Call, in *conclavev1.ListPoliciesRequest) (*conclavev1.ListPoliciesResponse, error) {
 	names := []string{access.Default}
 	for path := range state.Whole(call.Tx).View.Scan(access.PoliciesPrefix, "") {
 		names = append(names, strings.TrimPrefix(path, access.PoliciesPrefix))
 	}
-	return &conclavev1.ListPoliciesResponse{Names: append(access.Sorted(names), access.Root)}, nil
+	names, next := engine.Page(append(access.Sorted(names), access.Root), in.After, in.Limit, engine.ByName)
+	return &conclavev1.ListPoliciesResponse{Names: names, NextAfter: next}, nil
 }
 
 func (s *Store) deletePolicy(_ context.Context, call *engine.Call, _ *conclavev1.DeletePolicyRequest) (*conclavev1.DeletePolicyResponse, error) {

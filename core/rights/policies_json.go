@@ -40,12 +40,12 @@ var (
 )
 
 // listPolicyTexts leaves out the policy root, which has no text.
-func (s *Store) listPolicyTexts(ctx context.Context, call *engine.Call, _ *conclavev1.ListPoliciesRequest) (*conclavev1.Json, error) {
+func (s *Store) listPolicyTexts(ctx context.Context, call *engine.Call, in *conclavev1.ListPoliciesRequest) (*conclavev1.Json, error) {
 	type about struct {
 		Name   string `json:"name"`
 		Policy string `json:"policy"`
 	}
-	all, err := s.listPolicies(ctx, call, nil)
+	all, err := s.listPolicies(ctx, call, in)
 	if err != nil {
 		return nil, err
 	}
@@ -64,5 +64,6 @@ func (s *Store) listPolicyTexts(ctx context.Context, call *engine.Call, _ *concl
 	return engine.JSON(struct {
 		Keys []string         `json:"keys"`
 		Info map[string]about `json:"key_info"`
-	}{all.Names, info})
+		Next *string          `json:"next_after,omitempty"`
+	}{all.Names, info, all.NextAfter})
 }

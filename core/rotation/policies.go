@@ -148,21 +148,23 @@ func (all rules) of(path string, x *engine.Index) *rule {
 
 func seconds(n uint64) time.Duration { return time.Duration(n) * time.Second }
 
-func (r *rule) window() time.Duration { return cmp.Or(seconds(r.Window), usualWindow) }
+func (r *rule) window() time.Duration { return cmp.Or(seconds(r.WindowSeconds), usualWindow) }
 
 // graceOf is how long a policy lets the former value go on at most.
-func graceOf(p *conclavev1.RotationPolicy) time.Duration { return cmp.Or(seconds(p.Grace), usualGrace) }
+func graceOf(p *conclavev1.RotationPolicy) time.Duration {
+	return cmp.Or(seconds(p.GraceSeconds), usualGrace)
+}
 
 // due is when the policy wants a new value at the latest, the zero time for never. Expires is when
 // the present one does, in Unix seconds. One that was made shortly before that has half of its
 // life, or it would be replaced at once, and the next one, too.
 func (r *rule) due(written time.Time, expires int64) (at time.Time) {
-	if r.MaxAge != 0 {
-		at = written.Add(seconds(r.MaxAge))
+	if r.MaxAgeSeconds != 0 {
+		at = written.Add(seconds(r.MaxAgeSeconds))
 	}
 	end := time.Unix(expires, 0)
-	if r.RenewBefore != 0 && expires != 0 && written.Before(end) {
-		if renew := end.Add(-min(seconds(r.RenewBefore), end.Sub(written)/2)); at.IsZero() || renew.Before(at) {
+	if r.RenewBeforeSeconds != 0 && expires != 0 && written.Before(end) {
+		if renew := end.Add(-min(seconds(r.RenewBeforeSeconds), end.Sub(written)/2)); at.IsZero() || renew.Before(at) {
 			at = renew
 		}
 	}
@@ -186,8 +188,8 @@ func (r *rule) begins(written, due, now time.Time) bool {
 // span would be given at once.
 func (r *rule) alerts(span time.Duration) (all []time.Duration) {
 	given := usualAlerts
-	if r != nil && len(r.Alerts) > 0 {
-		given = r.Alerts
+	if r != nil && len(r.AlertsSeconds) > 0 {
+		given = r.AlertsSeconds
 	}
 	for _, a := range given {
 		if seconds(a) < span {
@@ -216,19 +218,19 @@ func checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 	if err := newRule(p).broken; err != nil {
 		return err
 	}
-	for _, n := range append([]uint64{p.MaxAge, p.RenewBefore, p.Window, p.Grace}, p.Alerts...) {
+	for _, n := range append([]uint64{p.MaxAgeSeconds, p.RenewBeforeSeconds, p.WindowSeconds, p.GraceSeconds}, p.AlertsSeconds...) {
 		if n > engine.Century {
 			return fault.New(fault.Invalid, "times of a rotation policy are seconds, at most a century")
 		}
 	}
 	switch {
-	case p.MaxAge == 0 && p.RenewBefore == 0:
+	case p.MaxAgeSeconds == 0 && p.RenewBeforeSeconds == 0:
 		return fault.New(fault.Invalid, "a rotation policy has max_age, such as 90d, or renew_before, such as 30d, or both")
-	case p.MaxAge != 0 && seconds(p.MaxAge) < 15*time.Minute:
+	case p.MaxAgeSeconds != 0 && seconds(p.MaxAgeSeconds) < 15*time.Minute:
 		return fault.New(fault.Invalid, "max_age is at least 15m; a number without a unit is seconds, and days are written like 90d")
-	case p.Window != 0 && p.Schedule == "":
+	case p.WindowSeconds != 0 && p.Schedule == "":
 		return fault.New(fault.Invalid, "window is for a schedule: it says for how long after its times rotations may begin")
-	case len(p.Alerts) > maxAlerts:
+	case len(p.AlertsSeconds) > maxAlerts:
 		return fault.New(fault.Invalid, "a rotation policy has at most %d alerts", maxAlerts)
 	case !slices.Contains([]string{"", byGenerate, byWebhook, byDatabase}, p.Rotator):
 		return fault.New(fault.Invalid, "rotator is generate, webhook or database; without one people rotate, and are warned")

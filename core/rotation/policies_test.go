@@ -14,7 +14,7 @@ import (
 // A password keeps the expiry that a person has given it when it is rotated. So from the first
 // renewal on it was due again at once, for ever.
 func TestRenewalsComeToAnEnd(t *testing.T) {
-	r := &rule{RotationPolicy: &conclavev1.RotationPolicy{RenewBefore: uint64(30 * day / time.Second)}}
+	r := &rule{RotationPolicy: &conclavev1.RotationPolicy{RenewBeforeSeconds: uint64(30 * day / time.Second)}}
 	written := time.Unix(1_700_000_000, 0)
 	expires := written.Add(365 * day)
 	if due := r.due(written, expires.Unix()); !due.Equal(expires.Add(-30 * day)) {
@@ -35,9 +35,9 @@ func TestNothingChangesWhileASecretIsQuiet(t *testing.T) {
 	written := time.Unix(1_700_000_000, 0)
 	for _, r := range []*rule{
 		nil,
-		newRule(&conclavev1.RotationPolicy{MaxAge: 40 * 86400}),
-		newRule(&conclavev1.RotationPolicy{RenewBefore: 20 * 86400, Rotator: byGenerate}),
-		newRule(&conclavev1.RotationPolicy{MaxAge: 40 * 86400, Rotator: byGenerate, Schedule: "0 3 * * SAT"}),
+		newRule(&conclavev1.RotationPolicy{MaxAgeSeconds: 40 * 86400}),
+		newRule(&conclavev1.RotationPolicy{RenewBeforeSeconds: 20 * 86400, Rotator: byGenerate}),
+		newRule(&conclavev1.RotationPolicy{MaxAgeSeconds: 40 * 86400, Rotator: byGenerate, Schedule: "0 3 * * SAT"}),
 	} {
 		for _, record := range []*peerv1.RotationRecord{
 			{},
@@ -61,7 +61,7 @@ func TestNothingChangesWhileASecretIsQuiet(t *testing.T) {
 
 // A stored policy that did not parse stopped all rotations of its namespace, and no report said so.
 func TestABrokenPolicyIsReported(t *testing.T) {
-	r := newRule(&conclavev1.RotationPolicy{Name: "old", MaxAge: 1, Rotator: byGenerate, Schedule: "CRON_TZ=No/Where 0 3 * * *"})
+	r := newRule(&conclavev1.RotationPolicy{Name: "old", MaxAgeSeconds: 1, Rotator: byGenerate, Schedule: "CRON_TZ=No/Where 0 3 * * *"})
 	x := &secret{rule: r, index: new(engine.Index), written: time.Unix(1, 0), now: time.Unix(100, 0)}
 	if x.begins() || !strings.Contains(x.failure(), "the policy old") {
 		t.Errorf("it begins: %v; its failure is %q", x.begins(), x.failure())

@@ -244,7 +244,7 @@ func (s *Store) endException(ctx context.Context, call *engine.Call, _ *conclave
 }
 
 // report has the secrets that the caller may know of.
-func (s *Store) report(ctx context.Context, call *engine.Call, _ *conclavev1.RotationRequest) (*conclavev1.RotationReport, error) {
+func (s *Store) report(ctx context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.RotationReport, error) {
 	tx := state.Whole(call.Tx)
 	all, err := loadRules(tx)
 	if err != nil {
@@ -258,6 +258,7 @@ func (s *Store) report(ctx context.Context, call *engine.Call, _ *conclavev1.Rot
 	if out.Namespace, err = tx.View.Path(); err != nil {
 		return nil, err
 	}
+	var secrets []*secret
 	reader := tx.View.Begin(false)
 	for path, m := range table.ByPath {
 		if m.Engine.Rotation == nil {
@@ -265,17 +266,20 @@ func (s *Store) report(ctx context.Context, call *engine.Call, _ *conclavev1.Rot
 		}
 		for name, index := range m.Engine.Rotation.Secrets(reader.Below(m.Prefix)) {
 			x := &secret{tx: reader, mount: m, path: path + "/" + name, name: name, index: index, now: call.Now}
-			if !x.permits(ctx, policy.Read) {
-				continue
+			if x.path > in.After && x.permits(ctx, policy.Read) {
+				secrets = append(secrets, x)
 			}
-			described, err := s.row(x, all)
-			if err != nil {
-				return nil, err
-			}
-			out.Secrets = append(out.Secrets, described)
 		}
 	}
-	slices.SortFunc(out.Secrets, func(a, b *conclavev1.RotationState) int { return strings.Compare(a.Path, b.Path) })
+	slices.SortFunc(secrets, func(a, b *secret) int { return strings.Compare(a.path, b.path) })
+	secrets, out.NextAfter = engine.Page(secrets, in.After, in.Limit, func(x *secret) string { return x.path })
+	for _, x := range secrets {
+		described, err := s.row(x, all)
+		if err != nil {
+			return nil, err
+		}
+		out.Secrets = append(out.Secrets, described)
+	}
 	return out, nil
 }
 

@@ -82,7 +82,7 @@ func count(what, prefix string) func(context.Context, *engine.Call, *conclavev1.
 }
 
 // versionHistory has one version: that whose API this is. It is as old as the cluster.
-func (s *Store) versionHistory(_ context.Context, _ *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {
+func (s *Store) versionHistory(_ context.Context, _ *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.Json, error) {
 	made, err := s.authority.Made()
 	if err != nil {
 		return nil, err
@@ -92,10 +92,14 @@ func (s *Store) versionHistory(_ context.Context, _ *engine.Call, _ *conclavev1.
 		Previous  *string `json:"previous_version"`
 		Installed string  `json:"timestamp_installed"`
 	}
+	keys, info := engine.PageOfNames(in, []string{engine.VaultVersion}).Keys, map[string]version{}
+	for _, key := range keys {
+		info[key] = version{Installed: made.UTC().Format(time.RFC3339)}
+	}
 	return engine.JSON(struct {
 		Keys []string           `json:"keys"`
 		Info map[string]version `json:"key_info"`
-	}{[]string{engine.VaultVersion}, map[string]version{engine.VaultVersion: {Installed: made.UTC().Format(time.RFC3339)}}})
+	}{append([]string{}, keys...), info})
 }
 
 func (s *Store) sanitizedConfig(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {
@@ -181,12 +185,12 @@ func (s *Store) listKinds(context.Context, *engine.Call, *conclavev1.Nothing) (*
 	return engine.JSON(out)
 }
 
-func (s *Store) listKindsOf(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.NameList, error) {
+func (s *Store) listKindsOf(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
 	names, ok := s.kinds()[call.Path]
 	if !ok {
 		return nil, fault.New(fault.Invalid, "there are the kinds auth, secret and database")
 	}
-	return &conclavev1.NameList{Keys: names}, nil
+	return engine.PageOfNames(in, names), nil
 }
 
 func (s *Store) readKind(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {

@@ -37,12 +37,8 @@ func (s *Store) readTokenRole(_ context.Context, call *engine.Call, _ *conclavev
 	return Role(state.Whole(call.Tx), call.Path)
 }
 
-func (s *Store) listTokenRoles(_ context.Context, call *engine.Call, _ *conclavev1.TokenRoleRequest) (*conclavev1.TokenRoles, error) {
-	out := new(conclavev1.TokenRoles)
-	for path := range state.Whole(call.Tx).View.Scan(rolesPrefix, "") {
-		out.Keys = append(out.Keys, strings.TrimPrefix(path, rolesPrefix))
-	}
-	return out, nil
+func (s *Store) listTokenRoles(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
+	return engine.ListNames(in, engine.Names(state.Whole(call.Tx).Below(rolesPrefix), "", in.After)), nil
 }
 
 func (s *Store) writeTokenRole(_ context.Context, call *engine.Call, in *conclavev1.TokenRole) (*conclavev1.TokenRoleEmpty, error) {

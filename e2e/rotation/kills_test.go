@@ -123,7 +123,7 @@ func (k *kept) known() error {
 
 // store writes a password, and a policy for it alone.
 func (k *kept) store(name string, p *conclavev1.RotationPolicy) {
-	p.Name, p.Path, p.MaxAge, p.Grace = name, "secret/"+name, 86400, 2
+	p.Name, p.Path, p.MaxAgeSeconds, p.GraceSeconds = name, "secret/"+name, 86400, 2
 	if err := k.client.Rotation().WritePolicy(k.Context(), p); err != nil {
 		k.Fatal(err)
 	}

@@ -61,7 +61,12 @@ func detailed(call *engine.Call, in *conclavev1.NamesRequest, names iter.Seq2[st
 		folder += "/"
 	}
 	keys, info := []string{}, map[string]*metadataForm{}
+	out := map[string]any{"key_info": info}
 	for name, x := range names {
+		if in.Limit > 0 && int64(len(keys)) == in.Limit {
+			out["next_after"] = keys[len(keys)-1]
+			break
+		}
 		if keys = append(keys, name); x != nil {
 			r, ok, err := call.Tx.Get(folder + name)
 			if err != nil {
@@ -79,10 +84,8 @@ func detailed(call *engine.Call, in *conclavev1.NamesRequest, names iter.Seq2[st
 				info[name] = formOf(about)
 			}
 		}
-		if int64(len(keys)) == in.Limit {
-			break
-		}
 	}
-	text, err := json.Marshal(map[string]any{"keys": keys, "key_info": info})
+	out["keys"] = keys
+	text, err := json.Marshal(out)
 	return &conclavev1.Json{Object: text}, err
 }

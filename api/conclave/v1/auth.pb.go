@@ -1339,6 +1339,7 @@ func (*TokenRoleRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{14}
 }
 
+// TokenRoles is what the first release answers in place of NameList.
 type TokenRoles struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
@@ -1614,7 +1615,11 @@ func (x *ReadPolicyResponse) GetPolicy() string {
 }
 
 type ListPoliciesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Continue after this: the next_after of the page before.
+	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// At most this many; 0 means all.
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1649,9 +1654,25 @@ func (*ListPoliciesRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{21}
 }
 
+func (x *ListPoliciesRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ListPoliciesRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 type ListPoliciesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Names []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1691,6 +1712,13 @@ func (x *ListPoliciesResponse) GetNames() []string {
 		return x.Names
 	}
 	return nil
+}
+
+func (x *ListPoliciesResponse) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
 }
 
 type DeletePolicyRequest struct {
@@ -2079,10 +2107,15 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"@\n" +
 	"\x12ReadPolicyResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06policy\x18\x02 \x01(\tR\x06policy\"\x15\n" +
-	"\x13ListPoliciesRequest\",\n" +
+	"\x06policy\x18\x02 \x01(\tR\x06policy\"A\n" +
+	"\x13ListPoliciesRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"_\n" +
 	"\x14ListPoliciesResponse\x12\x14\n" +
-	"\x05names\x18\x01 \x03(\tR\x05names\")\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\"\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\")\n" +
 	"\x13DeletePolicyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
 	"\x14DeletePolicyResponse\"y\n" +
@@ -2217,6 +2250,7 @@ func file_conclave_v1_auth_proto_init() {
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_auth_proto_msgTypes[4].OneofWrappers = []any{}
 	file_conclave_v1_auth_proto_msgTypes[13].OneofWrappers = []any{}
+	file_conclave_v1_auth_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -261,6 +261,7 @@ func (*AppRoleEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{2}
 }
 
+// AppRoleKeys is what the first release answers in place of NameList.
 type AppRoleKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`

@@ -421,6 +421,7 @@ func (*CertEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_cert_proto_rawDescGZIP(), []int{3}
 }
 
+// CertKeys is what the first release answers in place of NameList.
 type CertKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`

@@ -493,6 +493,7 @@ func (*JWTEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{3}
 }
 
+// JWTRoles is what the first release answers in place of NameList.
 type JWTRoles struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`

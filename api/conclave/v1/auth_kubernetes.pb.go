@@ -341,6 +341,7 @@ func (*KubernetesEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_kubernetes_proto_rawDescGZIP(), []int{3}
 }
 
+// KubernetesRoles is what the first release answers in place of NameList.
 type KubernetesRoles struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`

@@ -245,8 +245,10 @@ func (x *AuthMethod) GetUuid() string {
 }
 
 type AuthMethods struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Methods       []*AuthMethod          `protobuf:"bytes,1,rep,name=methods,proto3" json:"methods,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Methods []*AuthMethod          `protobuf:"bytes,1,rep,name=methods,proto3" json:"methods,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -286,6 +288,13 @@ func (x *AuthMethods) GetMethods() []*AuthMethod {
 		return x.Methods
 	}
 	return nil
+}
+
+func (x *AuthMethods) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
 }
 
 // AuthMethodConfig is what a method's tokens are like unless a role says more, and who is locked out.
@@ -533,7 +542,9 @@ type LockedUsers struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Users []*LockedUser          `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
 	// The id of their namespace, empty for the root.
-	NamespaceId   string `protobuf:"bytes,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	NamespaceId string `protobuf:"bytes,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,3,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -578,6 +589,13 @@ func (x *LockedUsers) GetUsers() []*LockedUser {
 func (x *LockedUsers) GetNamespaceId() string {
 	if x != nil {
 		return x.NamespaceId
+	}
+	return ""
+}
+
+func (x *LockedUsers) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
 	}
 	return ""
 }
@@ -670,9 +688,12 @@ const file_conclave_v1_auth_method_proto_rawDesc = "" +
 	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1a\n" +
 	"\baccessor\x18\x04 \x01(\tR\baccessor\x125\n" +
 	"\x06config\x18\x05 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\x12\x12\n" +
-	"\x04uuid\x18\x06 \x01(\tR\x04uuid:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"@\n" +
+	"\x04uuid\x18\x06 \x01(\tR\x04uuid:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"s\n" +
 	"\vAuthMethods\x121\n" +
-	"\amethods\x18\x01 \x03(\v2\x17.conclave.v1.AuthMethodR\amethods\"\xf5\x06\n" +
+	"\amethods\x18\x01 \x03(\v2\x17.conclave.v1.AuthMethodR\amethods\x12\"\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\xf5\x06\n" +
 	"\x10AuthMethodConfig\x12*\n" +
 	"\x11default_lease_ttl\x18\x01 \x01(\x04R\x0fdefaultLeaseTtl\x12\"\n" +
 	"\rmax_lease_ttl\x18\x02 \x01(\x04R\vmaxLeaseTtl\x12 \n" +
@@ -696,10 +717,13 @@ const file_conclave_v1_auth_method_proto_rawDesc = "" +
 	"\x11lockout_threshold\x18\x01 \x01(\rR\x10lockoutThreshold\x12)\n" +
 	"\x10lockout_duration\x18\x02 \x01(\x04R\x0flockoutDuration\x12C\n" +
 	"\x1elockout_counter_reset_duration\x18\x03 \x01(\x04R\x1blockoutCounterResetDuration\x12'\n" +
-	"\x0flockout_disable\x18\x04 \x01(\bR\x0elockoutDisable\"_\n" +
+	"\x0flockout_disable\x18\x04 \x01(\bR\x0elockoutDisable\"\x92\x01\n" +
 	"\vLockedUsers\x12-\n" +
 	"\x05users\x18\x01 \x03(\v2\x17.conclave.v1.LockedUserR\x05users\x12!\n" +
-	"\fnamespace_id\x18\x02 \x01(\tR\vnamespaceId\"\xa4\x01\n" +
+	"\fnamespace_id\x18\x02 \x01(\tR\vnamespaceId\x12\"\n" +
+	"\n" +
+	"next_after\x18\x03 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\xa4\x01\n" +
 	"\n" +
 	"LockedUser\x12%\n" +
 	"\x0emount_accessor\x18\x01 \x01(\tR\rmountAccessor\x12\x12\n" +
@@ -752,6 +776,8 @@ func file_conclave_v1_auth_method_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_auth_method_proto_msgTypes[4].OneofWrappers = []any{}
+	file_conclave_v1_auth_method_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

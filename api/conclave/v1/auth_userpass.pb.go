@@ -349,6 +349,7 @@ func (*UserpassEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{3}
 }
 
+// UserpassKeys is what the first release answers in place of NameList.
 type UserpassKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`

@@ -311,7 +311,9 @@ func (x *BackupStatus) GetDue() bool {
 type BackupArchives struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newest first.
-	Archives      []*BackupArchive `protobuf:"bytes,1,rep,name=archives,proto3" json:"archives,omitempty"`
+	Archives []*BackupArchive `protobuf:"bytes,1,rep,name=archives,proto3" json:"archives,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +353,13 @@ func (x *BackupArchives) GetArchives() []*BackupArchive {
 		return x.Archives
 	}
 	return nil
+}
+
+func (x *BackupArchives) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
 }
 
 // BackupArchive is an archive that the schedule has made.
@@ -466,9 +475,12 @@ const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\x06newest\x18\x02 \x01(\v2\x1a.conclave.v1.BackupArchiveR\x06newest\x12.\n" +
 	"\x04next\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x18\n" +
 	"\afailure\x18\x04 \x01(\tR\afailure\x12\x10\n" +
-	"\x03due\x18\x05 \x01(\bR\x03due\"H\n" +
+	"\x03due\x18\x05 \x01(\bR\x03due\"{\n" +
 	"\x0eBackupArchives\x126\n" +
-	"\barchives\x18\x01 \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchives\"\xd3\x01\n" +
+	"\barchives\x18\x01 \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchives\x12\"\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\xd3\x01\n" +
 	"\rBackupArchive\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\x12\n" +
@@ -519,6 +531,7 @@ func file_conclave_v1_backup_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_backup_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

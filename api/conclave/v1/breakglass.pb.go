@@ -738,7 +738,9 @@ func (x *Order) GetWarnings() []string {
 type Orders struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newest first.
-	Orders        []*Order `protobuf:"bytes,1,rep,name=orders,proto3" json:"orders,omitempty"`
+	Orders []*Order `protobuf:"bytes,1,rep,name=orders,proto3" json:"orders,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -780,10 +782,19 @@ func (x *Orders) GetOrders() []*Order {
 	return nil
 }
 
+func (x *Orders) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
+}
+
 type OrderTargetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Next of the page before.
-	After         string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// Continue after this: the next_after of the page before.
+	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// At most this many; 0 means as many as fit into one answer.
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -825,11 +836,18 @@ func (x *OrderTargetsRequest) GetAfter() string {
 	return ""
 }
 
+func (x *OrderTargetsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 type OrderTargets struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Targets []*OrderTarget         `protobuf:"bytes,1,rep,name=targets,proto3" json:"targets,omitempty"`
-	// Empty on the last page.
-	Next          string `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -871,9 +889,9 @@ func (x *OrderTargets) GetTargets() []*OrderTarget {
 	return nil
 }
 
-func (x *OrderTargets) GetNext() string {
-	if x != nil {
-		return x.Next
+func (x *OrderTargets) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
 	}
 	return ""
 }
@@ -1630,14 +1648,20 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\x06counts\x18\x06 \x03(\v2\x17.conclave.v1.OrderCountR\x06counts\x12\x12\n" +
 	"\x04late\x18\a \x01(\rR\x04late\x123\n" +
 	"\btimeline\x18\b \x03(\v2\x17.conclave.v1.OrderEventR\btimeline\x12\x1a\n" +
-	"\bwarnings\x18\t \x03(\tR\bwarnings\"4\n" +
+	"\bwarnings\x18\t \x03(\tR\bwarnings\"g\n" +
 	"\x06Orders\x12*\n" +
-	"\x06orders\x18\x01 \x03(\v2\x12.conclave.v1.OrderR\x06orders\"+\n" +
+	"\x06orders\x18\x01 \x03(\v2\x12.conclave.v1.OrderR\x06orders\x12\"\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"A\n" +
 	"\x13OrderTargetsRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\"V\n" +
+	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"u\n" +
 	"\fOrderTargets\x122\n" +
-	"\atargets\x18\x01 \x03(\v2\x18.conclave.v1.OrderTargetR\atargets\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\tR\x04next\"Y\n" +
+	"\atargets\x18\x01 \x03(\v2\x18.conclave.v1.OrderTargetR\atargets\x12\"\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"Y\n" +
 	"\vPlanRequest\x12\x1a\n" +
 	"\bselector\x18\x01 \x03(\tR\bselector\x12\x18\n" +
 	"\aactions\x18\x02 \x03(\tR\aactions\x12\x14\n" +
@@ -1762,6 +1786,8 @@ func file_conclave_v1_breakglass_proto_init() {
 	if File_conclave_v1_breakglass_proto != nil {
 		return
 	}
+	file_conclave_v1_breakglass_proto_msgTypes[8].OneofWrappers = []any{}
+	file_conclave_v1_breakglass_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -1334,7 +1334,11 @@ type PathsRequest struct {
 	Accessor string                 `protobuf:"bytes,1,opt,name=accessor,proto3" json:"accessor,omitempty"`
 	EntityId string                 `protobuf:"bytes,2,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
 	// Only paths with this capability, such as read.
-	Capability    string `protobuf:"bytes,3,opt,name=capability,proto3" json:"capability,omitempty"`
+	Capability string `protobuf:"bytes,3,opt,name=capability,proto3" json:"capability,omitempty"`
+	// Continue after this: the next_after of the page before.
+	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	// At most this many; 0 means all.
+	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1390,10 +1394,26 @@ func (x *PathsRequest) GetCapability() string {
 	return ""
 }
 
+func (x *PathsRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *PathsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 type PathsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Paths         []*PathsResponse_Entry `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
-	Policies      []string               `protobuf:"bytes,2,rep,name=policies,proto3" json:"policies,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Paths    []*PathsResponse_Entry `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
+	Policies []string               `protobuf:"bytes,2,rep,name=policies,proto3" json:"policies,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,3,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1440,6 +1460,13 @@ func (x *PathsResponse) GetPolicies() []string {
 		return x.Policies
 	}
 	return nil
+}
+
+func (x *PathsResponse) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
 }
 
 type IdentityList_Info struct {
@@ -1775,20 +1802,25 @@ const file_conclave_v1_identity_proto_rawDesc = "" +
 	"\balias_id\x18\x03 \x01(\tR\aaliasId\x12\x1d\n" +
 	"\n" +
 	"alias_name\x18\x04 \x01(\tR\taliasName\x120\n" +
-	"\x14alias_mount_accessor\x18\x05 \x01(\tR\x12aliasMountAccessor\"g\n" +
+	"\x14alias_mount_accessor\x18\x05 \x01(\tR\x12aliasMountAccessor\"\x93\x01\n" +
 	"\fPathsRequest\x12\x1a\n" +
 	"\baccessor\x18\x01 \x01(\tR\baccessor\x12\x1b\n" +
 	"\tentity_id\x18\x02 \x01(\tR\bentityId\x12\x1e\n" +
 	"\n" +
 	"capability\x18\x03 \x01(\tR\n" +
-	"capability\"\xc8\x01\n" +
+	"capability\x12\x14\n" +
+	"\x05after\x18\x04 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\"\xfb\x01\n" +
 	"\rPathsResponse\x126\n" +
 	"\x05paths\x18\x01 \x03(\v2 .conclave.v1.PathsResponse.EntryR\x05paths\x12\x1a\n" +
-	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x1ac\n" +
+	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12\"\n" +
+	"\n" +
+	"next_after\x18\x03 \x01(\tH\x00R\tnextAfter\x88\x01\x01\x1ac\n" +
 	"\x05Entry\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\"\n" +
 	"\fcapabilities\x18\x02 \x03(\tR\fcapabilities\x12\"\n" +
-	"\fenvironments\x18\x03 \x03(\tR\fenvironmentsBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\fenvironments\x18\x03 \x03(\tR\fenvironmentsB\r\n" +
+	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_identity_proto_rawDescOnce sync.Once
@@ -1874,6 +1906,7 @@ func file_conclave_v1_identity_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_identity_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -327,8 +327,10 @@ type LeasesRequest struct {
 	Type                   string                 `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
 	Limit                  int64                  `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	IncludeChildNamespaces bool                   `protobuf:"varint,3,opt,name=include_child_namespaces,json=includeChildNamespaces,proto3" json:"include_child_namespaces,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// Continue after this: the next_after of the page before.
+	After         string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LeasesRequest) Reset() {
@@ -380,6 +382,13 @@ func (x *LeasesRequest) GetIncludeChildNamespaces() bool {
 		return x.IncludeChildNamespaces
 	}
 	return false
+}
+
+func (x *LeasesRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
 }
 
 // LeaseCount has them by the accessor of their mount.
@@ -486,7 +495,9 @@ type Irrevocable struct {
 	LeaseCount int64                  `protobuf:"varint,1,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
 	Leases     []*Irrevocable_Lease   `protobuf:"bytes,2,rep,name=leases,proto3" json:"leases,omitempty"`
 	// There are more: ask again.
-	More          *bool `protobuf:"varint,3,opt,name=more,proto3,oneof" json:"more,omitempty"`
+	More *bool `protobuf:"varint,3,opt,name=more,proto3,oneof" json:"more,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,4,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -540,6 +551,13 @@ func (x *Irrevocable) GetMore() bool {
 		return *x.More
 	}
 	return false
+}
+
+func (x *Irrevocable) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
 }
 
 type LeaseHolders_Holder struct {
@@ -691,11 +709,12 @@ const file_conclave_v1_lease_proto_rawDesc = "" +
 	"\trenewable\x18\x05 \x01(\bR\trenewable\x12\x10\n" +
 	"\x03ttl\x18\x06 \x01(\x04R\x03ttl\"\f\n" +
 	"\n" +
-	"LeaseEmpty\"s\n" +
+	"LeaseEmpty\"\x89\x01\n" +
 	"\rLeasesRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x03R\x05limit\x128\n" +
-	"\x18include_child_namespaces\x18\x03 \x01(\bR\x16includeChildNamespaces\"\xa5\x01\n" +
+	"\x18include_child_namespaces\x18\x03 \x01(\bR\x16includeChildNamespaces\x12\x14\n" +
+	"\x05after\x18\x04 \x01(\tR\x05after\"\xa5\x01\n" +
 	"\n" +
 	"LeaseCount\x12\x1f\n" +
 	"\vlease_count\x18\x01 \x01(\x03R\n" +
@@ -709,17 +728,20 @@ const file_conclave_v1_lease_proto_rawDesc = "" +
 	"\x06Holder\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
-	"\x06leases\x18\x03 \x01(\x04R\x06leases\"\xdc\x01\n" +
+	"\x06leases\x18\x03 \x01(\x04R\x06leases\"\x8f\x02\n" +
 	"\vIrrevocable\x12\x1f\n" +
 	"\vlease_count\x18\x01 \x01(\x03R\n" +
 	"leaseCount\x126\n" +
 	"\x06leases\x18\x02 \x03(\v2\x1e.conclave.v1.Irrevocable.LeaseR\x06leases\x12\x17\n" +
-	"\x04more\x18\x03 \x01(\bH\x00R\x04more\x88\x01\x01\x1aR\n" +
+	"\x04more\x18\x03 \x01(\bH\x00R\x04more\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"next_after\x18\x04 \x01(\tH\x01R\tnextAfter\x88\x01\x01\x1aR\n" +
 	"\x05Lease\x12\x19\n" +
 	"\blease_id\x18\x01 \x01(\tR\aleaseId\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05errorB\a\n" +
-	"\x05_moreBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x05_moreB\r\n" +
+	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_lease_proto_rawDescOnce sync.Once

@@ -606,8 +606,10 @@ func (x *UnsealNamespaceResponse) GetProgress() uint32 {
 }
 
 type NamespaceList struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Namespaces    []*Namespace           `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Namespaces []*Namespace           `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -647,6 +649,13 @@ func (x *NamespaceList) GetNamespaces() []*Namespace {
 		return x.Namespaces
 	}
 	return nil
+}
+
+func (x *NamespaceList) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
 }
 
 // DestructionReceipt proves that the keys of a namespace were destroyed.
@@ -942,11 +951,14 @@ const file_conclave_v1_namespace_proto_rawDesc = "" +
 	"\x17UnsealNamespaceResponse\x12\x16\n" +
 	"\x06sealed\x18\x01 \x01(\bR\x06sealed\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x1a\n" +
-	"\bprogress\x18\x03 \x01(\rR\bprogress\"G\n" +
+	"\bprogress\x18\x03 \x01(\rR\bprogress\"z\n" +
 	"\rNamespaceList\x126\n" +
 	"\n" +
 	"namespaces\x18\x01 \x03(\v2\x16.conclave.v1.NamespaceR\n" +
-	"namespaces\"\xd2\x03\n" +
+	"namespaces\x12\"\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\xd2\x03\n" +
 	"\x12DestructionReceipt\x12\x1c\n" +
 	"\tstatement\x18\x01 \x01(\fR\tstatement\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12\x1c\n" +
@@ -1018,6 +1030,7 @@ func file_conclave_v1_namespace_proto_init() {
 	}
 	file_conclave_v1_backup_proto_init()
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_namespace_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -78,7 +78,23 @@ func (x *Revision) GetIndex() uint64 {
 // Error is the detail of every failed call.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A word that programs can rely on, such as "sealed", "check_and_set" or "not_found".
+	// One of these words, with the status code of the call. Their meaning is fixed. Treat a word that you do not know as its status code.
+	//
+	//	internal         INTERNAL             a fault of the node; its log has the cause
+	//	invalid          INVALID_ARGUMENT     the request is wrong in any state
+	//	unauthenticated  UNAUTHENTICATED      the token, certificate or password is missing, wrong or expired
+	//	denied           PERMISSION_DENIED    no policy allows the call
+	//	not_found        NOT_FOUND            what the call names does not exist
+	//	already_exists   ALREADY_EXISTS       what the call would create exists
+	//	conflict         ABORTED              check-and-set failed, or another change came first; read again
+	//	precondition     FAILED_PRECONDITION  the present state does not allow the call
+	//	out_of_range     OUT_OF_RANGE         a watch cannot resume at this revision; list again
+	//	exhausted        RESOURCE_EXHAUSTED   a quota or limit is reached; see retry_after_ms
+	//	sealed           UNAVAILABLE          the node or namespace is sealed
+	//	unavailable      UNAVAILABLE          the node cannot answer now; try another or try later
+	//	unknown          UNKNOWN              a change may or may not have taken effect
+	//	canceled         CANCELLED            the caller gave up
+	//	unimplemented    UNIMPLEMENTED        this server has no such call
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// What happened and what to do next. It never repeats a value of the request.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`

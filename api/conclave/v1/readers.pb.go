@@ -23,7 +23,11 @@ const (
 )
 
 type ReadersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Continue after this: the next_after of the page before.
+	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// At most this many; 0 means all.
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -58,6 +62,20 @@ func (*ReadersRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_readers_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *ReadersRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ReadersRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 // Readers are those who have read a secret, the last one first.
 type Readers struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -66,8 +84,10 @@ type Readers struct {
 	Forgotten uint64 `protobuf:"varint,2,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
 	// The newest version of the secret; 0 if it has no versions.
 	CurrentVersion uint32 `protobuf:"varint,3,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,4,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Readers) Reset() {
@@ -119,6 +139,13 @@ func (x *Readers) GetCurrentVersion() uint32 {
 		return x.CurrentVersion
 	}
 	return 0
+}
+
+func (x *Readers) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
 }
 
 // ConfirmVersionRequest says which version of a secret the caller uses from now on.
@@ -304,12 +331,16 @@ var File_conclave_v1_readers_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\n" +
-	"\x19conclave/v1/readers.proto\x12\vconclave.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x10\n" +
-	"\x0eReadersRequest\"\xe2\x02\n" +
+	"\x19conclave/v1/readers.proto\x12\vconclave.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"<\n" +
+	"\x0eReadersRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x95\x03\n" +
 	"\aReaders\x125\n" +
 	"\areaders\x18\x01 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x1c\n" +
 	"\tforgotten\x18\x02 \x01(\x04R\tforgotten\x12'\n" +
-	"\x0fcurrent_version\x18\x03 \x01(\rR\x0ecurrentVersion\x1a\xd8\x01\n" +
+	"\x0fcurrent_version\x18\x03 \x01(\rR\x0ecurrentVersion\x12\"\n" +
+	"\n" +
+	"next_after\x18\x04 \x01(\tH\x00R\tnextAfter\x88\x01\x01\x1a\xd8\x01\n" +
 	"\x06Reader\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -317,7 +348,8 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\x05first\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
 	"\x04last\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x12\x1a\n" +
-	"\bconfirms\x18\a \x01(\bR\bconfirms\"1\n" +
+	"\bconfirms\x18\a \x01(\bR\bconfirmsB\r\n" +
+	"\v_next_after\"1\n" +
 	"\x15ConfirmVersionRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\"\x18\n" +
 	"\x16ConfirmVersionResponseBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
@@ -359,6 +391,7 @@ func file_conclave_v1_readers_proto_init() {
 	if File_conclave_v1_readers_proto != nil {
 		return
 	}
+	file_conclave_v1_readers_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

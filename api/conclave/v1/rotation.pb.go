@@ -34,17 +34,17 @@ type RotationPolicy struct {
 	Environment string `protobuf:"bytes,5,opt,name=environment,proto3" json:"environment,omitempty"`
 	Sensitivity string `protobuf:"bytes,6,opt,name=sensitivity,proto3" json:"sensitivity,omitempty"`
 	// The age in seconds at which a value is replaced; 0 means that age does not matter.
-	MaxAge uint64 `protobuf:"varint,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	MaxAgeSeconds uint64 `protobuf:"varint,10,opt,name=max_age_seconds,json=maxAgeSeconds,proto3" json:"max_age_seconds,omitempty"`
 	// How many seconds before a secret expires its value is replaced; 0 means that expiry does not matter.
-	RenewBefore uint64 `protobuf:"varint,11,opt,name=renew_before,json=renewBefore,proto3" json:"renew_before,omitempty"`
+	RenewBeforeSeconds uint64 `protobuf:"varint,11,opt,name=renew_before_seconds,json=renewBeforeSeconds,proto3" json:"renew_before_seconds,omitempty"`
 	// When rotations begin: minute, hour, day, month and weekday, perhaps after a time zone, as in "CRON_TZ=Europe/Berlin 0 3 * * SAT". Empty means as soon as they are due.
 	Schedule string `protobuf:"bytes,12,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// For how many seconds after such a time they may begin; 0 means an hour.
-	Window uint64 `protobuf:"varint,13,opt,name=window,proto3" json:"window,omitempty"`
+	WindowSeconds uint64 `protobuf:"varint,13,opt,name=window_seconds,json=windowSeconds,proto3" json:"window_seconds,omitempty"`
 	// For how many seconds the former value stays readable at most, while somebody has not read the new one. 0 means a day.
-	Grace uint64 `protobuf:"varint,14,opt,name=grace,proto3" json:"grace,omitempty"`
+	GraceSeconds uint64 `protobuf:"varint,14,opt,name=grace_seconds,json=graceSeconds,proto3" json:"grace_seconds,omitempty"`
 	// How many seconds before a secret is due or expires people are warned.
-	Alerts []uint64 `protobuf:"varint,15,rep,packed,name=alerts,proto3" json:"alerts,omitempty"`
+	AlertsSeconds []uint64 `protobuf:"varint,15,rep,packed,name=alerts_seconds,json=alertsSeconds,proto3" json:"alerts_seconds,omitempty"`
 	// What makes the new value: generate, webhook or database. Empty means people, who are warned.
 	Rotator string `protobuf:"bytes,16,opt,name=rotator,proto3" json:"rotator,omitempty"`
 	// By which generate makes passwords. Empty means the usual rules.
@@ -131,16 +131,16 @@ func (x *RotationPolicy) GetSensitivity() string {
 	return ""
 }
 
-func (x *RotationPolicy) GetMaxAge() uint64 {
+func (x *RotationPolicy) GetMaxAgeSeconds() uint64 {
 	if x != nil {
-		return x.MaxAge
+		return x.MaxAgeSeconds
 	}
 	return 0
 }
 
-func (x *RotationPolicy) GetRenewBefore() uint64 {
+func (x *RotationPolicy) GetRenewBeforeSeconds() uint64 {
 	if x != nil {
-		return x.RenewBefore
+		return x.RenewBeforeSeconds
 	}
 	return 0
 }
@@ -152,23 +152,23 @@ func (x *RotationPolicy) GetSchedule() string {
 	return ""
 }
 
-func (x *RotationPolicy) GetWindow() uint64 {
+func (x *RotationPolicy) GetWindowSeconds() uint64 {
 	if x != nil {
-		return x.Window
+		return x.WindowSeconds
 	}
 	return 0
 }
 
-func (x *RotationPolicy) GetGrace() uint64 {
+func (x *RotationPolicy) GetGraceSeconds() uint64 {
 	if x != nil {
-		return x.Grace
+		return x.GraceSeconds
 	}
 	return 0
 }
 
-func (x *RotationPolicy) GetAlerts() []uint64 {
+func (x *RotationPolicy) GetAlertsSeconds() []uint64 {
 	if x != nil {
-		return x.Alerts
+		return x.AlertsSeconds
 	}
 	return nil
 }
@@ -728,7 +728,9 @@ type RotationReport struct {
 	Secrets []*RotationState       `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
 	Cluster string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// Its path from the root.
-	Namespace     string `protobuf:"bytes,4,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Namespace string `protobuf:"bytes,4,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,5,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -787,6 +789,13 @@ func (x *RotationReport) GetCluster() string {
 func (x *RotationReport) GetNamespace() string {
 	if x != nil {
 		return x.Namespace
+	}
+	return ""
+}
+
+func (x *RotationReport) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
 	}
 	return ""
 }
@@ -902,21 +911,21 @@ var File_conclave_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd1\x03\n" +
+	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9c\x04\n" +
 	"\x0eRotationPolicy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x14\n" +
 	"\x05class\x18\x03 \x01(\tR\x05class\x12\x14\n" +
 	"\x05owner\x18\x04 \x01(\tR\x05owner\x12 \n" +
 	"\venvironment\x18\x05 \x01(\tR\venvironment\x12 \n" +
-	"\vsensitivity\x18\x06 \x01(\tR\vsensitivity\x12\x17\n" +
-	"\amax_age\x18\n" +
-	" \x01(\x04R\x06maxAge\x12!\n" +
-	"\frenew_before\x18\v \x01(\x04R\vrenewBefore\x12\x1a\n" +
-	"\bschedule\x18\f \x01(\tR\bschedule\x12\x16\n" +
-	"\x06window\x18\r \x01(\x04R\x06window\x12\x14\n" +
-	"\x05grace\x18\x0e \x01(\x04R\x05grace\x12\x16\n" +
-	"\x06alerts\x18\x0f \x03(\x04R\x06alerts\x12\x18\n" +
+	"\vsensitivity\x18\x06 \x01(\tR\vsensitivity\x12&\n" +
+	"\x0fmax_age_seconds\x18\n" +
+	" \x01(\x04R\rmaxAgeSeconds\x120\n" +
+	"\x14renew_before_seconds\x18\v \x01(\x04R\x12renewBeforeSeconds\x12\x1a\n" +
+	"\bschedule\x18\f \x01(\tR\bschedule\x12%\n" +
+	"\x0ewindow_seconds\x18\r \x01(\x04R\rwindowSeconds\x12#\n" +
+	"\rgrace_seconds\x18\x0e \x01(\x04R\fgraceSeconds\x12%\n" +
+	"\x0ealerts_seconds\x18\x0f \x03(\x04R\ralertsSeconds\x12\x18\n" +
 	"\arotator\x18\x10 \x01(\tR\arotator\x12'\n" +
 	"\x0fpassword_policy\x18\x11 \x01(\tR\x0epasswordPolicy\x12\x18\n" +
 	"\awebhook\x18\x12 \x01(\tR\awebhook\x12\x16\n" +
@@ -959,12 +968,15 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\x0eRotationImpact\x120\n" +
 	"\x05state\x18\x01 \x01(\v2\x1a.conclave.v1.RotationStateR\x05state\x125\n" +
 	"\areaders\x18\x02 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x16\n" +
-	"\x06advice\x18\x03 \x03(\tR\x06advice\"\xae\x01\n" +
+	"\x06advice\x18\x03 \x03(\tR\x06advice\"\xe1\x01\n" +
 	"\x0eRotationReport\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x124\n" +
 	"\asecrets\x18\x02 \x03(\v2\x1a.conclave.v1.RotationStateR\asecrets\x12\x18\n" +
 	"\acluster\x18\x03 \x01(\tR\acluster\x12\x1c\n" +
-	"\tnamespace\x18\x04 \x01(\tR\tnamespace\"\xd9\x01\n" +
+	"\tnamespace\x18\x04 \x01(\tR\tnamespace\x12\"\n" +
+	"\n" +
+	"next_after\x18\x05 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\xd9\x01\n" +
 	"\vRotationWhy\x120\n" +
 	"\x05state\x18\x01 \x01(\v2\x1a.conclave.v1.RotationStateR\x05state\x12>\n" +
 	"\bpolicies\x18\x02 \x03(\v2\".conclave.v1.RotationWhy.CandidateR\bpolicies\x1aX\n" +
@@ -1030,6 +1042,7 @@ func file_conclave_v1_rotation_proto_init() {
 		return
 	}
 	file_conclave_v1_readers_proto_init()
+	file_conclave_v1_rotation_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -1069,7 +1069,11 @@ func (x *Member) GetHttpAddress() string {
 }
 
 type ListMembersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Continue after this: the next_after of the page before.
+	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// At most this many; 0 means all.
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1104,9 +1108,25 @@ func (*ListMembersRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{14}
 }
 
+func (x *ListMembersRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ListMembersRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 type ListMembersResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Members       []*Member              `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Members []*Member              `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1146,6 +1166,13 @@ func (x *ListMembersResponse) GetMembers() []*Member {
 		return x.Members
 	}
 	return nil
+}
+
+func (x *ListMembersResponse) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
 }
 
 type CreateJoinTokenRequest struct {
@@ -2083,7 +2110,11 @@ func (x *Certificate) GetAuthority() string {
 }
 
 type ListCertificatesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Continue after this: the next_after of the page before.
+	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// At most this many; 0 means all.
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2118,9 +2149,25 @@ func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{30}
 }
 
+func (x *ListCertificatesRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ListCertificatesRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 type ListCertificatesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Certificates  []*Certificate         `protobuf:"bytes,1,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Certificates []*Certificate         `protobuf:"bytes,1,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2160,6 +2207,13 @@ func (x *ListCertificatesResponse) GetCertificates() []*Certificate {
 		return x.Certificates
 	}
 	return nil
+}
+
+func (x *ListCertificatesResponse) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
 }
 
 type RevokeCertificateRequest struct {
@@ -2830,7 +2884,11 @@ func (*DisableMountResponse) Descriptor() ([]byte, []int) {
 }
 
 type ListMountsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Continue after this: the next_after of the page before.
+	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// At most this many; 0 means all.
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2865,9 +2923,25 @@ func (*ListMountsRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{44}
 }
 
+func (x *ListMountsRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ListMountsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 type ListMountsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mounts        []*Mount               `protobuf:"bytes,1,rep,name=mounts,proto3" json:"mounts,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Mounts []*Mount               `protobuf:"bytes,1,rep,name=mounts,proto3" json:"mounts,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2907,6 +2981,13 @@ func (x *ListMountsResponse) GetMounts() []*Mount {
 		return x.Mounts
 	}
 	return nil
+}
+
+func (x *ListMountsResponse) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
 }
 
 type InitRequest struct {
@@ -3329,10 +3410,15 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06sealed\x18\n" +
 	" \x01(\bR\x06sealed\x12%\n" +
 	"\x0egossip_address\x18\v \x01(\tR\rgossipAddress\x12!\n" +
-	"\fhttp_address\x18\f \x01(\tR\vhttpAddress\"\x14\n" +
-	"\x12ListMembersRequest\"D\n" +
+	"\fhttp_address\x18\f \x01(\tR\vhttpAddress\"@\n" +
+	"\x12ListMembersRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"w\n" +
 	"\x13ListMembersResponse\x12-\n" +
-	"\amembers\x18\x01 \x03(\v2\x13.conclave.v1.MemberR\amembers\"R\n" +
+	"\amembers\x18\x01 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12\"\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"R\n" +
 	"\x16CreateJoinTokenRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1f\n" +
 	"\vttl_seconds\x18\x02 \x01(\x04R\n" +
@@ -3405,10 +3491,15 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06grants\x18\x06 \x03(\v2\x12.conclave.v1.GrantR\x06grants\x12 \n" +
 	"\vfingerprint\x18\a \x01(\fR\vfingerprint\x12\x1a\n" +
 	"\bpolicies\x18\b \x03(\tR\bpolicies\x12\x1c\n" +
-	"\tauthority\x18\t \x01(\tR\tauthority\"\x19\n" +
-	"\x17ListCertificatesRequest\"X\n" +
+	"\tauthority\x18\t \x01(\tR\tauthority\"E\n" +
+	"\x17ListCertificatesRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x8b\x01\n" +
 	"\x18ListCertificatesResponse\x12<\n" +
-	"\fcertificates\x18\x01 \x03(\v2\x18.conclave.v1.CertificateR\fcertificates\"2\n" +
+	"\fcertificates\x18\x01 \x03(\v2\x18.conclave.v1.CertificateR\fcertificates\x12\"\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"2\n" +
 	"\x18RevokeCertificateRequest\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\"\x1b\n" +
 	"\x19RevokeCertificateResponse\"\xc5\x02\n" +
@@ -3450,10 +3541,15 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x13EnableMountResponse\")\n" +
 	"\x13DisableMountRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\"\x16\n" +
-	"\x14DisableMountResponse\"\x13\n" +
-	"\x11ListMountsRequest\"@\n" +
+	"\x14DisableMountResponse\"?\n" +
+	"\x11ListMountsRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"s\n" +
 	"\x12ListMountsResponse\x12*\n" +
-	"\x06mounts\x18\x01 \x03(\v2\x12.conclave.v1.MountR\x06mounts\"\x94\x01\n" +
+	"\x06mounts\x18\x01 \x03(\v2\x12.conclave.v1.MountR\x06mounts\x12\"\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\x94\x01\n" +
 	"\vInitRequest\x12\x16\n" +
 	"\x06shares\x18\x01 \x01(\rR\x06shares\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x1e\n" +
@@ -3657,6 +3753,9 @@ func file_conclave_v1_sys_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_snapshot_proto_init()
+	file_conclave_v1_sys_proto_msgTypes[15].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[31].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

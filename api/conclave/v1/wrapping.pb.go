@@ -198,12 +198,13 @@ func (x *WrappingRequest) GetToken() string {
 	return ""
 }
 
-// NamesRequest asks for names in order. Without a limit it is answered with all of them.
+// NamesRequest asks for a page of a list that has no request of its own.
 type NamesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Continue after this name.
-	After         string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	Limit         int64  `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Continue after this: the next_after of the page before.
+	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// At most this many; 0 means all.
+	Limit         int64 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,8 +254,10 @@ func (x *NamesRequest) GetLimit() int64 {
 }
 
 type NameList struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Keys  []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	// Absent on the last page.
+	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -296,6 +299,13 @@ func (x *NameList) GetKeys() []string {
 	return nil
 }
 
+func (x *NameList) GetNextAfter() string {
+	if x != nil && x.NextAfter != nil {
+		return *x.NextAfter
+	}
+	return ""
+}
+
 var File_conclave_v1_wrapping_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_wrapping_proto_rawDesc = "" +
@@ -314,9 +324,12 @@ const file_conclave_v1_wrapping_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\":\n" +
 	"\fNamesRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\x03R\x05limit\"\x1e\n" +
+	"\x05limit\x18\x02 \x01(\x03R\x05limit\"Q\n" +
 	"\bNameList\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keysBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\"\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_wrapping_proto_rawDescOnce sync.Once
@@ -354,6 +367,7 @@ func file_conclave_v1_wrapping_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_wrapping_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
