@@ -337,8 +337,9 @@ func TestLeaseOfAnInnerNamespace(t *testing.T) {
 	}
 	lease.Name(out, "team/bank/creds/app", in.Ops[0].Path)
 	id := out.(*conclavev1.Leased).Lease.Id
-	for _, spelling := range []string{"sys/leases/renew", "sys/leases/revoke", "sys/leases/lookup"} {
-		if _, err := s.as(other.bearer, engine.Write, spelling, fmt.Sprintf(`{"lease_id": %q}`, id)); !fault.Is(err, fault.NotFound) {
+	// Over HTTP a revocation of what is not found succeeds, so one that has no effect is denied.
+	for spelling, want := range map[string]fault.Kind{"sys/leases/renew": fault.NotFound, "sys/leases/revoke": fault.Denied, "sys/leases/lookup": fault.NotFound} {
+		if _, err := s.as(other.bearer, engine.Write, spelling, fmt.Sprintf(`{"lease_id": %q}`, id)); !fault.Is(err, want) {
 			t.Errorf("%s by somebody else: %v", spelling, err)
 		}
 	}
@@ -545,7 +546,7 @@ func TestPathOfLeaseIsWhatPoliciesJudge(t *testing.T) {
 	if _, err := s.as(desk.bearer, engine.Write, "sys/leases/revoke/bank/x", fmt.Sprintf(`{"lease_id": %q}`, l.Id)); !fault.Is(err, fault.Invalid) {
 		t.Errorf("two ids: %v", err)
 	}
-	if _, err := s.as(desk.bearer, engine.Write, "sys/leases/revoke/bank"+strings.TrimPrefix(l.Id, "other"), ""); !fault.Is(err, fault.NotFound) {
+	if _, err := s.as(desk.bearer, engine.Write, "sys/leases/revoke/bank"+strings.TrimPrefix(l.Id, "other"), ""); !fault.Is(err, fault.Denied) {
 		t.Errorf("the lease of another mount: %v", err)
 	}
 	if err := b.has(1); err != nil {

@@ -45,11 +45,18 @@ func Engine() engine.Engine {
 			engine.Handle(engine.List, "role/+/secret-id", "list the accessors of secret ids", listSecretIDs),
 			engine.Handle(engine.Write, "tidy/secret-id", "do nothing: what has ended is removed by itself", tidy),
 			engine.Handle(engine.Write, "role/+/secret-id/lookup", "describe a secret id", lookup(bySecretID)).Shaped(engine.Changed(secretIDForm)).InVault(engine.Vault{Missing: engine.Empty}),
-			engine.Handle(engine.Write, "role/+/secret-id/destroy", "end a secret id", destroy(bySecretID)).Freeing(),
+			engine.Handle(engine.Write, "role/+/secret-id/destroy", "end a secret id", destroy(bySecretID)).Freeing().
+				InVault(repeatable("role/*/secret-id/destroy")),
 			engine.Handle(engine.Write, "role/+/secret-id-accessor/lookup", "describe a secret id by its accessor", lookup(byAccessor)),
-			engine.Handle(engine.Write, "role/+/secret-id-accessor/destroy", "end a secret id by its accessor", destroy(byAccessor)).Freeing(),
+			engine.Handle(engine.Write, "role/+/secret-id-accessor/destroy", "end a secret id by its accessor", destroy(byAccessor)).Freeing().
+				InVault(repeatable("role/*/secret-id-accessor/destroy")),
 		}...),
 	}
+}
+
+// repeatable is for ending a secret id, which may have ended before. Vault takes DELETE for it, too.
+func repeatable(pattern string) engine.Vault {
+	return engine.Vault{Missing: engine.Empty, Also: []engine.Spelling{{Verb: engine.Delete, Pattern: pattern}}}
 }
 
 // roleForm leaves the id to its own path, as a policy may. Secret ids are never local to a node.

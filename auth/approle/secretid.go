@@ -129,10 +129,16 @@ func listSecretIDs(_ context.Context, call *engine.Call, in *conclavev1.NamesReq
 type way func(tx engine.Tx, edition string, in *conclavev1.AppRoleSecretIDName) (string, error)
 
 func bySecretID(_ engine.Tx, edition string, in *conclavev1.AppRoleSecretIDName) (string, error) {
+	if in.SecretId == "" {
+		return "", fault.New(fault.Invalid, "missing secret_id")
+	}
 	return secretPath(edition, in.SecretId), nil
 }
 
 func byAccessor(tx engine.Tx, edition string, in *conclavev1.AppRoleSecretIDName) (string, error) {
+	if in.SecretIdAccessor == "" {
+		return "", fault.New(fault.Invalid, "missing secret_id_accessor")
+	}
 	r, ok, err := tx.Get(accessorPrefix + edition + "/" + in.SecretIdAccessor)
 	if err != nil || !ok {
 		return "", fault.Wrap(err, fault.NotFound, "failed to find accessor entry: the role has no such secret id, or it has expired")
@@ -175,6 +181,10 @@ func lookup(by way) func(context.Context, *engine.Call, *conclavev1.AppRoleSecre
 
 func destroy(by way) func(context.Context, *engine.Call, *conclavev1.AppRoleSecretIDName) (*conclavev1.AppRoleEmpty, error) {
 	return func(_ context.Context, call *engine.Call, in *conclavev1.AppRoleSecretIDName) (*conclavev1.AppRoleEmpty, error) {
+		// Vault's API takes "not found" for success, which a mistake in the request must not be.
+		if _, err := find(call.Tx, call.Path); fault.Is(err, fault.NotFound) {
+			return nil, fault.New(fault.Invalid, "%s", fault.From(err).Msg)
+		}
 		edition, path, s, err := named(call, in, by)
 		if err != nil {
 			return nil, err

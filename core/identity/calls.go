@@ -23,7 +23,7 @@ func (s *Store) engine() *engine.Engine {
 	entities := []engine.Route{
 		engine.Handle(engine.Write, "entity", "make or change an entity", s.writeEntity),
 		engine.Handle(engine.Write, "entity/merge", "make one entity of several", s.mergeEntities),
-		engine.Handle(engine.Write, "entity/batch-delete", "delete entities with their aliases", s.deleteEntities).Freeing(),
+		engine.Handle(engine.Write, "entity/batch-delete", "delete entities with their aliases", s.deleteEntities).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
 		engine.Handle(engine.List, "entity/id", "list entities by id", s.listEntities).Shaped(identitiesShape),
 		engine.Handle(engine.Read, "entity/id/*", "describe an entity", s.readEntity),
 		engine.Handle(engine.Write, "entity/id/*", "change an entity", s.writeEntityByID),

@@ -38,13 +38,20 @@ func folderPath(folder string) string {
 	return folder + "/"
 }
 
-var errNowhere = fault.New(fault.NotFound, "no mount has given leases at this path; 'conclave lease list' shows what there is")
+// errNowhere is for a prefix that lies in no mount. Vault's API takes "not found" for success, so
+// that is said only if no lease can begin with the prefix.
+func (s *Store) errNowhere(v *state.View, prefix string) error {
+	if s.mounts.Covers(v, prefix) {
+		return fault.New(fault.Invalid, "nothing was revoked: a prefix begins with the whole path of one mount, in its own namespace; 'conclave lease list' shows what there is")
+	}
+	return fault.New(fault.NotFound, "no mount has given leases at this path; 'conclave lease list' shows what there is")
+}
 
 func (s *Store) revokePrefix(_ context.Context, call *engine.Call, _ *conclavev1.LeaseRequest) (*conclavev1.LeaseEmpty, error) {
 	tx := state.Whole(call.Tx)
 	m, folder := s.mounts.Of(tx.View, call.Path)
 	if m == nil || m.BuiltIn {
-		return nil, errNowhere
+		return nil, s.errNowhere(tx.View, call.Path)
 	}
 	below := m.Prefix + folderPath(folder)
 	later := tx.View.Count(mount.Leases+below) > maxAwaited
@@ -93,7 +100,7 @@ func (s *Store) revokeForce(_ context.Context, call *engine.Call, _ *conclavev1.
 		}
 	}
 	if len(places) == 0 {
-		return nil, errNowhere
+		return nil, s.errNowhere(tx.View, call.Path)
 	}
 	f := &forgetting{Store: s, tx: tx, now: call.Now, out: new(conclavev1.Irrevocable)}
 	for i := range places {

@@ -17,6 +17,9 @@ import (
 
 var errNone = fault.New(fault.NotFound, "lease not found: it has ended, or was never given")
 
+// errOutOfReach reads like errNone, and is for a lease that is or may be there.
+var errOutOfReach = fault.New(fault.NotFound, "%s", errNone.Msg)
+
 // found is a lease in its namespace.
 type found struct {
 	tx *state.Tx
@@ -38,6 +41,10 @@ func (s *Store) find(ctx context.Context, call *engine.Call, id string) (*found,
 	}
 	tx := state.Whole(call.Tx)
 	tx, way, err := s.enter(tx, id)
+	caller, called := access.CallerOf(ctx), access.CalledBy(ctx)
+	if fault.Is(err, fault.NotFound) && caller.May(policy.Update, called.From+way+called.Path, call.Now) {
+		return nil, errOutOfReach // others do not learn that there is such a namespace
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -49,14 +56,13 @@ func (s *Store) find(ctx context.Context, call *engine.Call, id string) (*found,
 		return nil, errNone
 	}
 	if now := s.idOf(tx.View, f.at); way != "" || now != id {
-		caller, called := access.CallerOf(ctx), access.CalledBy(ctx)
 		own, _ := s.tokens.Holder(tx.View, caller)
 		path, inPath := strings.CutSuffix(called.Path, "/"+id)
 		if inPath {
 			path += "/" + now
 		}
 		if f.holder() != own && !caller.May(policy.Update, called.From+way+path, call.Now) {
-			return nil, errNone
+			return nil, errOutOfReach
 		}
 	}
 	f.r, err = state.Read(tx, f.at, new(peerv1.LeaseRecord))
@@ -73,7 +79,7 @@ func (s *Store) enter(tx *state.Tx, path string) (in *state.Tx, way string, err 
 		r, err := state.Read(in, state.NamespacesPrefix+name, new(peerv1.NamespaceRecord))
 		v, open := in.View.In(r.Id)
 		if err != nil || !open || r.Locked || r.Sealed || r.Ending != "" {
-			return nil, "", fault.Wrap(err, fault.NotFound, "%s", errNone.Msg)
+			return nil, way + name + "/", fault.Wrap(err, fault.NotFound, "%s", errNone.Msg)
 		}
 		in, way = in.In(v), way+name+"/"
 	}

@@ -3,6 +3,7 @@ package lease
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -26,17 +27,24 @@ func also(patterns ...string) engine.Vault {
 	return v
 }
 
+// repeatable is also for a revocation, which succeeds if there is nothing to revoke.
+func repeatable(patterns ...string) engine.Vault {
+	v := also(patterns...)
+	v.Missing = engine.Empty
+	return v
+}
+
 func (s *Store) routes() []engine.Route {
 	routes := []engine.Route{
 		engine.Handle(engine.Write, "leases/lookup", "tell what a lease is and when it ends", s.lookup),
 		engine.Handle(engine.Write, "leases/renew/*", "let a lease last longer", s.renew).Freeing().InVault(also("renew", "renew/*")),
-		engine.Handle(engine.Write, "leases/revoke/*", "take back at once what a lease covers", s.revoke).Freeing().InVault(also("revoke", "revoke/*")),
+		engine.Handle(engine.Write, "leases/revoke/*", "take back at once what a lease covers", s.revoke).Freeing().InVault(repeatable("revoke", "revoke/*")),
 	}
 	operate := []engine.Route{
 		engine.Handle(engine.List, "leases/lookup/*", "list the leases on what a path has given", s.list),
-		engine.Handle(engine.Write, "leases/revoke-prefix/*", "take back what all leases below a path cover", s.revokePrefix).Freeing().InVault(also("revoke-prefix/*")),
+		engine.Handle(engine.Write, "leases/revoke-prefix/*", "take back what all leases below a path cover", s.revokePrefix).Freeing().InVault(repeatable("revoke-prefix/*")),
 		engine.Handle(engine.Write, "leases/revoke-holder/*", "take back what all leases of an entity, token or certificate cover", s.revokeHolder).Freeing(),
-		engine.Handle(engine.Write, "leases/revoke-force/*", "forget the leases below a path, whatever their targets say", s.revokeForce).Freeing().InVault(also("revoke-force/*")),
+		engine.Handle(engine.Write, "leases/revoke-force/*", "forget the leases below a path, whatever their targets say", s.revokeForce).Freeing().InVault(repeatable("revoke-force/*")),
 		engine.Handle(engine.Write, "leases/tidy", "ask targets again that do not take back what they have given", s.tidy).Freeing(),
 		engine.Handle(engine.Read, "leases/count", "count leases by their mounts", s.count),
 		engine.Handle(engine.Read, "leases/top", "list who holds the most leases", s.top),
@@ -139,6 +147,9 @@ func (s *Store) revoke(ctx context.Context, call *engine.Call, in *conclavev1.Le
 		return nil, err
 	}
 	f, err := s.find(ctx, call, id)
+	if errors.Is(err, errOutOfReach) { // "not found" would count as revoked
+		return nil, fault.New(fault.Denied, "permission denied: the lease was not revoked: its namespace is sealed or locked, or no policy allows revoking it where it is")
+	}
 	if err != nil {
 		return nil, err
 	}

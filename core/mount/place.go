@@ -40,3 +40,19 @@ func (s *Router) wayInto(path string) string {
 		}
 	}
 }
+
+// Covers reports whether a path lies in a mount or in a namespace below, or is the beginning of the
+// path of a mount.
+func (s *Router) Covers(v *state.View, path string) bool {
+	first, _, _ := strings.Cut(path, "/")
+	table, err := s.Table(v)
+	if m, _ := s.Of(v, path); err != nil || m != nil || strings.HasPrefix(Tokens, path) || v.Index(state.NamespacesPrefix+first) != nil {
+		return true
+	}
+	for at := range table.ByPath {
+		if strings.HasPrefix(at, path) {
+			return true
+		}
+	}
+	return false
+}

@@ -69,7 +69,11 @@ func (s *Store) revokePrefix(_ context.Context, call *engine.Call, _ *conclavev1
 	tx := state.Whole(call.Tx)
 	m, rest := s.mounts.Of(tx.View, mount.Auth+call.Path)
 	if m == nil || rest != "" && tx.View.Index(m.Prefix+rest) == nil {
-		return nil, fault.New(fault.NotFound, "there is no such auth method, or it has no such role or user; 'conclave read sys/auth' shows what there is")
+		kind := fault.NotFound
+		if s.mounts.Covers(tx.View, mount.Auth+call.Path) { // such as auth/userpass/login/ann, whose tokens would go on after a success
+			kind = fault.Invalid
+		}
+		return nil, fault.New(kind, "there is no such auth method, or it has no such role or user; 'conclave read sys/auth' shows what there is")
 	}
 	end(tx, call.Now, m.Prefix+rest)
 	return new(conclavev1.RevokeTokenResponse), nil

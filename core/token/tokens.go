@@ -75,7 +75,7 @@ func (s *Store) engine() *engine.Engine {
 		engine.Handle(engine.Write, "renew-accessor", "renew the token with an accessor", s.renewToken).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
 		engine.Handle(engine.Write, "revoke-self", "end the caller's token", s.revokeSelf).Freeing(),
 		engine.Handle(engine.Write, "revoke", "end a token and all that were made with it", s.revokeToken).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
-		engine.Handle(engine.Write, "revoke-accessor", "end the token with an accessor and all that were made with it", s.revokeToken).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
+		engine.Handle(engine.Write, "revoke-accessor", "end the token with an accessor and all that were made with it", s.revokeToken).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
 		engine.Handle(engine.Write, "revoke-orphan", "end a token and let those live that were made with it", s.revokeOrphan).
 			Shaped(engine.Shape{Fields: engine.Without("orphan")}).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
 		engine.Handle(engine.List, "accessors", "list the accessors of all tokens", s.listAccessors).Shaped(pageShape),
@@ -412,7 +412,7 @@ func (s *Store) Recognised(tx *state.Tx, now time.Time, m *mount.Mount, path str
 func (s *Store) Domain() domain.Domain {
 	revoke := engine.Handle(engine.Write, "leases/revoke-prefix/auth/*", "end all tokens that came by an auth method, or by a role of it", s.revokePrefix)
 	revoke.Sudo, revoke.Frees = true, true
-	revoke.Vault.Also = []engine.Spelling{{Pattern: "revoke-prefix/auth/*"}}
+	revoke.Vault = engine.Vault{Also: []engine.Spelling{{Pattern: "revoke-prefix/auth/*"}}, Missing: engine.Empty}
 	return domain.Domain{
 		Mounts: map[string]*engine.Engine{mount.Tokens: s.engine()},
 		Sys:    []engine.Route{revoke},
