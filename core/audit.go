@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/lease"
+	"github.com/conclave-secrets/conclave/core/sharing"
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -21,6 +22,8 @@ type recorded struct {
 	requested bool
 	// caller is who has logged in.
 	caller audit.Identity
+	// givers are who has shared what operations read.
+	givers map[*Op]string
 	// idle says that the call got an answer that anybody gets, and changed nothing.
 	idle bool
 	// counted says that a refusal is on record as one of many, see trail.Anonymous.
@@ -117,6 +120,9 @@ func (c *call) hash() func([]byte) []byte {
 func (c *call) told(fields []audit.Field, i int) []audit.Field {
 	if c.identity != nil && c.identity.Entity != nil {
 		fields = append(fields, audit.Field{Name: "entity", Value: c.identity.Entity.ID})
+	}
+	if giver := c.recorded.givers[&c.request.Ops[i]]; giver != "" {
+		fields = append(fields, audit.Field{Name: sharing.GiverField, Value: giver})
 	}
 	return trail.Fields(fields, c.request.Ops[i].message(), true, c.hash())
 }

@@ -20,6 +20,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/auditsearch"
 	"github.com/conclave-secrets/conclave/core/authority"
 	"github.com/conclave-secrets/conclave/core/backup"
 	"github.com/conclave-secrets/conclave/core/breakglass"
@@ -44,6 +45,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/share"
+	"github.com/conclave-secrets/conclave/core/sharing"
 	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/sys"
@@ -117,6 +119,7 @@ type Core struct {
 	backups    *backup.Store
 	gate       hold.Gate
 	cutoffs    *cutoff.Gate
+	sharing    *sharing.Store
 	domains    []domain.Domain
 	shapes     map[protoreflect.FullName]func(proto.Message) ([]byte, error)
 	feed       state.Feed
@@ -155,6 +158,8 @@ func New(cfg Config) *Core {
 	c.backups = backup.New(c.host, cfg.ID, c.saveArchive)
 	hash := func(value []byte) []byte { return c.keys.Load().Hash(value) }
 	c.cutoffs = cutoff.NewGate(c.tokens)
+	c.sharing = sharing.New(c.mounts, c.identities, c.tokens, c.cutoffs)
+	c.mounts.Received = c.sharing.Received
 	c.wrapped = wrapping.New(hash, c.cutoffs.AdmitUnwrap)
 	c.intents = intent.New(c.host, c.mounts, c.backups)
 	c.snapshots = snapshot.New(c.host, c.mounts, cfg.FSM.Save)
@@ -173,6 +178,7 @@ func New(cfg Config) *Core {
 			Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
 			Readers: c.readers, Intents: c.intents, Rotations: rotations, Members: c.members, Authority: c.authority, Terms: terms,
 		}).Domain(),
+		c.sharing.Domain(), auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusAnswers}}},
 	}

@@ -84,6 +84,16 @@ func (c *Core) relay(ctx context.Context, r *Request, k *keys.Keys) (*peerv1.For
 	if leader == "" || leader == c.self() {
 		return nil, fault.New(fault.Unavailable, "the cluster has no leader at the moment; a majority of its nodes must be up")
 	}
+	if r.Ops[0].Path != "sys/leader" { // that is answered by who leads no more
+		var done func()
+		ctx, done = c.waiting.For(ctx, leader)
+		defer done()
+	}
+	return c.send(ctx, leader, r, k)
+}
+
+// send brings a member a request.
+func (c *Core) send(ctx context.Context, server string, r *Request, k *keys.Keys) (*peerv1.ForwardResponse, error) {
 	wire := &peerv1.Call{
 		Introduce: r.register,
 		Id:        r.ID, Edge: r.Edge, Remote: r.Remote, Token: r.Token, Namespace: r.Namespace, IdempotencyKey: r.IdempotencyKey,
@@ -112,17 +122,12 @@ func (c *Core) relay(ctx context.Context, r *Request, k *keys.Keys) (*peerv1.For
 	if k != nil {
 		message.Proof = k.Proof(b)
 	}
-	if r.Ops[0].Path != "sys/leader" { // that is answered by who leads no more
-		var done func()
-		ctx, done = c.waiting.For(ctx, leader)
-		defer done()
-	}
 	if k != nil { // or a hung leader would keep the keys in memory
 		var done func()
 		ctx, done = k.Until(ctx)
 		defer done()
 	}
-	w, err := c.cfg.Peers.Forward(ctx, leader, message)
+	w, err := c.cfg.Peers.Forward(ctx, server, message)
 	if err == nil && len(w.Results) == 0 {
 		err = fault.New(fault.Unknown, "the leader gave no answer; the write may or may not have taken effect: read before you repeat it")
 	}
@@ -132,20 +137,30 @@ func (c *Core) relay(ctx context.Context, r *Request, k *keys.Keys) (*peerv1.For
 // report tells the leader what a domain knows on this node, and returns the answer, nil without
 // one.
 func (c *Core) report(ctx context.Context, report proto.Message) proto.Message {
+	answer, _ := c.exchange(report, func(r *Request, k *keys.Keys) (*peerv1.ForwardResponse, error) { return c.relay(ctx, r, k) })
+	return answer
+}
+
+// ask returns what a domain of any member answers to a message.
+func (c *Core) ask(ctx context.Context, server string, message proto.Message) (proto.Message, error) {
+	return c.exchange(message, func(r *Request, k *keys.Keys) (*peerv1.ForwardResponse, error) { return c.send(ctx, server, r, k) })
+}
+
+func (c *Core) exchange(message proto.Message, send func(*Request, *keys.Keys) (*peerv1.ForwardResponse, error)) (proto.Message, error) {
 	k, done, err := c.use()
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	defer done()
-	w, err := c.relay(ctx, &Request{ID: state.NewID(), Ops: []Op{{Verb: engine.Write, Path: "sys/reports", Input: report}}}, k)
+	w, err := send(&Request{ID: state.NewID(), Ops: []Op{{Verb: engine.Write, Path: "sys/reports", Input: message}}}, k)
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	results, err := fromWire(w, 1)
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	return results[0].Output
+	return results[0].Output, results[0].Err
 }
 
 // Forwarded answers a request that another member has passed on to this node as the leader.

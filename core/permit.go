@@ -5,6 +5,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/sharing"
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -12,7 +13,26 @@ import (
 
 // admit judges an operation by the break-glass orders in force.
 func (c *call) admit(a *attempt, t mount.Target, op *Op) error {
-	return c.core.cutoffs.Admit(cutoff.Call{View: a.tx.View, Now: a.now, Caller: c.identity, Remote: c.request.Remote, Verb: op.Verb, Target: t})
+	return c.core.cutoffs.Admit(c.judged(a, t, op))
+}
+
+func (c *call) judged(a *attempt, t mount.Target, op *Op) cutoff.Call {
+	return cutoff.Call{View: a.tx.View, Now: a.now, Caller: c.identity, Remote: c.request.Remote, Verb: op.Verb, Target: t}
+}
+
+// shared reports whether somebody has shared with the caller what their policies do not allow.
+func (c *call) shared(a *attempt, t mount.Target, op *Op, own policy.Reason) (bool, error) {
+	q := policy.Question{Path: op.Path, Capability: policy.Read, Now: a.now, WrapTTL: c.request.WrapTTL}
+	q.Parameters = func() []engine.Parameter { return op.parameters(t.Route) }
+	giver, err := c.core.sharing.Giver(c.judged(a, t, op), q, own)
+	if err != nil || giver == nil {
+		return false, err
+	}
+	if c.recorded.givers == nil {
+		c.recorded.givers = map[*Op]string{}
+	}
+	c.recorded.givers[op] = sharing.NameOf(giver)
+	return true, nil
 }
 
 // permit authorises an operation: what no rule allows is denied.
@@ -42,11 +62,15 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 	if pages {
 		q.Limit = op.names(t.Route, 0)
 	}
-	if d := c.identity.ACL.Decide(&q); d.Allowed {
+	d := c.identity.ACL.Decide(&q)
+	if d.Allowed {
 		if pages {
 			op.names(t.Route, d.Limit)
 		}
 		return nil
+	}
+	if shared, err := c.shared(a, t, op, d.Reason); shared || err != nil {
+		return err
 	}
 	// Audit records tell which rule it was. Who may ask for it hears it at once; others hear what
 	// to do.

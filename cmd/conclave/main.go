@@ -49,7 +49,7 @@ func run(args []string) int {
 
 func rootCommand() *cobra.Command {
 	root := group("conclave", "Keep secrets in a cluster that a quorum of people opens",
-		kvCommand(), policyCommand(), tokenCommand(), leaseCommand(), unwrapCommand(), mountCommand(), namespaceCommand(), authCommand(), loginCommand(), logoutCommand(), statusCommand(),
+		kvCommand(), policyCommand(), tokenCommand(), leaseCommand(), shareSecretCommand(), unwrapCommand(), mountCommand(), namespaceCommand(), authCommand(), loginCommand(), logoutCommand(), statusCommand(),
 		runCommand(), databaseCommand(), rotationCommand(), webhookCommand(), breakGlassCommand(), importCommand(), operatorCommand(), auditCommand(), serverCommand(), devCommand())
 	root.AddCommand(genericCommands()...)
 	root.Long = `Conclave keeps secrets in a cluster that a quorum of people opens.

@@ -28,11 +28,11 @@ type Domain struct {
 	Jobs []cluster.Job
 	// Keep forgets what was worked out from records of namespaces that are not open.
 	Keep func(open func(namespace string) bool)
-	// Answer is the leader's to what a member reports, nil if the report is for another domain.
+	// Answer is this node's to what a member reports or asks, nil if that is for another domain.
 	Answer func(ctx context.Context, report proto.Message) proto.Message
 }
 
-// Answer is the leader's to the report of a member, nil if the message is none.
+// Answer is this node's to a report or question of a member, nil if the message is none.
 func Answer(ctx context.Context, domains []Domain, message proto.Message) proto.Message {
 	for _, d := range domains {
 		if d.Answer != nil {

@@ -2,6 +2,7 @@ package identity
 
 import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -98,4 +99,17 @@ func claimSpellings(tx *state.Tx, now int64, accessor, name string) error {
 	_, _, err := tx.Get(path)
 	tx.Put(path, &engine.Record{Index: engine.Index{Expires: now + 60}})
 	return err
+}
+
+// ByAlias finds the entity that an auth method knows by a name, "" when there is none.
+func ByAlias(tx *state.Tx, m *mount.Mount, name string) (string, error) {
+	name, invalid := aliasName(m.Engine, name)
+	if invalid != nil {
+		return "", nil
+	}
+	others, err := namesakes(tx, m.Accessor, name)
+	if err != nil {
+		return "", err
+	}
+	return ownerOf(tx, m.Accessor, name, others)
 }

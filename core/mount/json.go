@@ -338,7 +338,7 @@ func (s *Router) readVisible(ctx context.Context, call *engine.Call, _ *conclave
 		return nil, denied
 	}
 	path := strings.TrimSuffix(strings.TrimSuffix(call.Path, rest), "/")
-	if !id.ACL.Reaches(from+path, call.Now) {
+	if !id.ACL.Reaches(from+path, call.Now) && !s.Received(state.Whole(call.Tx).View, id, call.Path, call.Now) {
 		return nil, denied
 	}
 	about := DescribeBuiltIn(path, m)

@@ -8,6 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -21,7 +22,9 @@ type Router struct {
 	Engines, Methods map[string]*engine.Engine // by type
 	// BuiltIn are core's own mounts, by path. They are in every namespace.
 	BuiltIn map[string]*Mount
-	tables  state.Cache[state.Key, engine.Revision, *Table]
+	// Received reports whether the secret at a path was shared with a caller.
+	Received func(v *state.View, caller *access.Caller, path string, now time.Time) bool
+	tables   state.Cache[state.Key, engine.Revision, *Table]
 }
 
 // NewRouter returns a router for mounts of the given types.

@@ -1,0 +1,49 @@
+package client
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+)
+
+// Share lets somebody read the secret at a path such as "secret/app/db" for a while, 0 meaning an
+// hour. With names an entity, a user of an auth method, or a client certificate. The share ends
+// early with the client's token or certificate; a warning says so if that expires first.
+func (c *Client) Share(ctx context.Context, path, with string, ttl time.Duration) (share *conclavev1.SharedSecret, warnings []string, err error) {
+	if ttl < 0 || ttl > 0 && ttl < time.Second {
+		return nil, nil, invalid("a secret is shared for at least a second")
+	}
+	r, err := c.sharing(ctx, "write", path, &conclavev1.ShareSecretRequest{With: with, TtlSeconds: uint64(ttl / time.Second)})
+	if err != nil {
+		return nil, nil, err
+	}
+	share = new(conclavev1.SharedSecret)
+	return share, r.Warnings, protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(r.Output, share)
+}
+
+// Unshare ends a share before its time. If there is none it succeeds, with a warning.
+func (c *Client) Unshare(ctx context.Context, path, with string) (warnings []string, err error) {
+	r, err := c.sharing(ctx, "delete", path, &conclavev1.UnshareSecretRequest{With: with})
+	return r.GetWarnings(), err
+}
+
+// Shares lists the shares of a secret or folder, or all with an empty path.
+func (c *Client) Shares(ctx context.Context, path string) ([]*conclavev1.SharedSecret, error) {
+	all, err := exchange(ctx, c, "list", sharingAt(path), nil, new(conclavev1.SharedSecrets))
+	return all.GetShares(), err
+}
+
+func (c *Client) sharing(ctx context.Context, verb, path string, in proto.Message) (*conclavev1.CallResponse, error) {
+	input, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(in)
+	if err != nil {
+		return nil, invalid("the name is not valid UTF-8")
+	}
+	return c.Generic().Call(ctx, &conclavev1.CallRequest{Verb: verb, Path: sharingAt(path), Input: input})
+}
+
+func sharingAt(path string) string { return strings.TrimSuffix("sys/sharing/"+path, "/") }

@@ -1,0 +1,108 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+)
+
+func auditSearch() *cobra.Command {
+	var q client.AuditQuery
+	var until past
+	since := past(time.Now().Add(-7 * 24 * time.Hour))
+	c := &cobra.Command{
+		Use:   "search [PATH]",
+		Short: "Show who read or changed what, from the audit logs of all nodes",
+		Long: `Show who read or changed what, from the audit logs of all nodes, the oldest first.
+
+PATH is a secret or a folder, as for 'conclave kv', or any path of the API. Only calls in the current namespace are found. The search needs
+the capabilities read and sudo on sys/audit-search/PATH. If a node does not answer, the calls of the others are shown and the exit code is 2.`,
+		Example: `  conclave audit search secret/app/db --since 7d
+  conclave audit search --by alice --since 2027-01-31
+  conclave audit search secret/app --by billing -o json`,
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: completePath,
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				q.Path = strings.TrimSuffix(args[0], "/*")
+			}
+			if q.Path = trimSlash(q.Path); q.Path == "" && q.By == "" {
+				return usage("name a PATH, or a caller with --by")
+			}
+			if q.Since, q.Until = time.Time(since), time.Time(until); !q.Until.IsZero() && !c.Flags().Changed("since") {
+				q.Since = q.Until.Add(-7 * 24 * time.Hour)
+			}
+			cluster, err := connect(c)
+			if err != nil {
+				return err
+			}
+			busy.start("searching the audit logs")
+			found, err := cluster.SearchAudit(c.Context(), q)
+			if err != nil {
+				return err
+			}
+			return showCalls(c, q, found)
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&q.By, "by", "", "only the calls of `who`: a name, the accessor of a token, or an entity")
+	f.Var(&since, "since", "how far back to search: a duration such as 12h, a day, or a time")
+	f.Lookup("since").DefValue = "7d"
+	f.Var(&until, "until", "leave out the calls from this time on")
+	f.Uint32Var(&q.Limit, "limit", 100, "show this `number` of the newest calls, at most 1000")
+	return c
+}
+
+func showCalls(c *cobra.Command, q client.AuditQuery, found *conclavev1.AuditSearchResponse) error {
+	t := newTable("TIME", "WHO", "VERB", "PATH", "RESULT", "SHARED BY", "FROM", "NODE")
+	for _, e := range found.Entries {
+		who := cmp.Or(e.IdentityName, e.IdentityId, "unauthenticated")
+		t.add(when(e.Time.AsTime()), who, e.Verb, e.Path, e.Result, e.SharedBy, e.Remote, e.Node)
+	}
+	searched := q.Since
+	if found.NextUntil != nil {
+		searched = found.NextUntil.AsTime()
+	}
+	if err := showMessage(c, found, t.or(linef("No such call was found since %s.", when(searched)))); err != nil {
+		return err
+	}
+	if found.NextUntil != nil {
+		fmt.Fprintf(c.ErrOrStderr(), "For older calls, repeat the search with --until %s\n", searched.Format(time.RFC3339Nano))
+	}
+	var failed error
+	for _, gap := range found.Gaps {
+		missing := "calls"
+		if gap.Before != nil {
+			missing = "calls before " + when(gap.Before.AsTime())
+		} else {
+			failed = errReported
+		}
+		fmt.Fprintf(c.ErrOrStderr(), "Warning: the %s of node %s are missing: %s.\n", missing, printable(gap.Node), printable(gap.Reason))
+	}
+	return failed
+}
+
+// past is a time: a day, a time in RFC 3339, or how long ago.
+type past time.Time
+
+func (p *past) String() string { return when(time.Time(*p)) }
+func (*past) Type() string     { return "time" }
+
+func (p *past) Set(text string) error {
+	var ago period
+	if ago.Set(text) == nil {
+		*p = past(time.Now().Add(-time.Duration(ago)))
+		return nil
+	}
+	if (*instant)(p).Set(text) != nil {
+		return errors.New("write how long ago, such as 7d or 12h, a day such as 2027-01-31, or a time such as 2027-01-31T12:00:00Z")
+	}
+	return nil
+}

@@ -1,0 +1,149 @@
+package auditsearch
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/sharing"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+const (
+	// readTime is how long a node reads its log for one search, and answerTime how long it is
+	// waited for.
+	readTime   = 5 * time.Second
+	answerTime = readTime + 3*time.Second
+)
+
+// result is what one node has found.
+type result struct {
+	node string
+	*peerv1.AuditFound
+}
+
+// gather asks all members at once.
+func (s *Store) gather(ctx context.Context, q *peerv1.AuditQuery) []result {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	servers := slices.Sorted(maps.Keys(member.All(s.host.State())))
+	all := make([]result, len(servers))
+	var asking sync.WaitGroup
+	for i, server := range servers {
+		asking.Go(func() { all[i] = result{member.NodeID(server), s.foundBy(ctx, server, q)} })
+	}
+	asking.Wait()
+	return all
+}
+
+func (s *Store) foundBy(ctx context.Context, server string, q *peerv1.AuditQuery) *peerv1.AuditFound {
+	if server == s.self {
+		return s.read(ctx, q)
+	}
+	answer, err := s.ask(ctx, server, q)
+	if found, ok := answer.(*peerv1.AuditFound); ok {
+		return found
+	}
+	// The text of the error is not passed on: it has addresses, which are not for tenants.
+	switch {
+	case fault.Is(err, fault.Sealed):
+		return &peerv1.AuditFound{Failure: "it is sealed"}
+	case fault.Is(err, fault.Invalid):
+		return &peerv1.AuditFound{Failure: "its version of Conclave cannot search"}
+	}
+	return &peerv1.AuditFound{Failure: "it did not answer"}
+}
+
+// answer is that to another member.
+func (s *Store) answer(ctx context.Context, message proto.Message) proto.Message {
+	if q, ok := message.(*peerv1.AuditQuery); ok {
+		return s.read(ctx, q)
+	}
+	return nil
+}
+
+// read searches the log of this node.
+func (s *Store) read(ctx context.Context, q *peerv1.AuditQuery) *peerv1.AuditFound {
+	ctx, cancel := context.WithTimeout(ctx, readTime)
+	defer cancel()
+	select {
+	case s.turns <- struct{}{}:
+		defer func() { <-s.turns }()
+	case <-ctx.Done():
+		return &peerv1.AuditFound{Failure: "it is busy with other searches"}
+	}
+	found, err := s.log.Search(ctx, audit.Query{
+		Namespace: q.Namespace, Paths: q.Paths, By: q.By, Entity: q.EntityId,
+		Since: q.Since.AsTime(), Until: q.Until.AsTime(), Limit: int(min(max(q.Limit, 1), maxLimit)),
+	})
+	if err != nil {
+		s.host.Logger().Error("the audit log cannot be searched", "cause", err)
+		return &peerv1.AuditFound{Failure: "it cannot read its audit log; its own log has the cause"}
+	}
+	out := &peerv1.AuditFound{Reached: optional(found.Reached), Begins: optional(found.Begins)}
+	for _, c := range found.Calls {
+		out.Entries = append(out.Entries, entryOf(c))
+	}
+	return out
+}
+
+func optional(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return timestamppb.New(t)
+}
+
+func entryOf(c audit.Call) *conclavev1.AuditEntry {
+	r := c.Request
+	e := &conclavev1.AuditEntry{
+		Time: timestamppb.New(r.Time), RequestId: r.ID, Verb: r.Verb, Path: r.Path, Remote: r.Remote, Result: "unknown",
+		IdentityKind: r.Identity.Kind, IdentityName: r.Identity.Name, IdentityId: r.Identity.ID,
+		EntityId: r.Field("entity"), SharedBy: r.Field(sharing.GiverField),
+	}
+	if c.Response != nil {
+		e.Result = cmp.Or(c.Response.Error, "ok")
+	}
+	return e
+}
+
+// merge keeps the newest entries of the time that every node which has answered has searched in
+// full, so that a search which goes on from there misses nothing and repeats nothing.
+func merge(all []result, limit int) *conclavev1.AuditSearchResponse {
+	out := new(conclavev1.AuditSearchResponse)
+	var floor time.Time
+	for _, r := range all {
+		switch {
+		case r.Failure != "":
+			out.Gaps = append(out.Gaps, &conclavev1.AuditGap{Node: r.node, Reason: r.Failure})
+		case r.Begins != nil:
+			out.Gaps = append(out.Gaps, &conclavev1.AuditGap{Node: r.node, Reason: "older files of its log were moved away", Before: r.Begins})
+		}
+		if r.Reached != nil && r.Reached.AsTime().After(floor) {
+			floor = r.Reached.AsTime()
+		}
+		for _, e := range slices.Backward(r.Entries) {
+			e.Node = r.node
+			out.Entries = append(out.Entries, e)
+		}
+	}
+	slices.SortStableFunc(out.Entries, func(a, b *conclavev1.AuditEntry) int { return a.Time.AsTime().Compare(b.Time.AsTime()) })
+	if n := len(out.Entries); n > limit {
+		if oldest := out.Entries[n-limit].Time.AsTime(); oldest.After(floor) && out.Entries[0].Time.AsTime().Before(oldest) {
+			floor = oldest
+		}
+	}
+	out.Entries = slices.DeleteFunc(out.Entries, func(e *conclavev1.AuditEntry) bool { return e.Time.AsTime().Before(floor) })
+	out.NextUntil = optional(floor)
+	return out
+}

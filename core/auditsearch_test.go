@@ -1,0 +1,97 @@
+package core_test
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// calls returns what a search of the audit log finds, as WHO VERB PATH RESULT.
+func (s *stage) calls(path, by string) (all []string) {
+	s.Helper()
+	found := s.must(engine.Read, strings.TrimSuffix("sys/audit-search/"+path, "/"), &conclavev1.AuditSearchRequest{By: by})
+	for _, e := range found.(*conclavev1.AuditSearchResponse).Entries {
+		all = append(all, strings.TrimSpace(strings.Join([]string{e.IdentityName, e.Verb, e.Path, e.Result, e.SharedBy}, " ")))
+	}
+	return all
+}
+
+func TestAuditSearchFindsWhoReadASecret(t *testing.T) {
+	c := newColleagues(t)
+	c.reads(c.bob, "app/db")
+	c.reads(c.ann, "app/dbx")
+	c.share()
+	c.op(engine.Write, "identity/entity/id/"+c.bobEntity, `{"name": "Robert"}`)
+	bobs := []string{"bob read secret/data/app/db denied", "bob read secret/data/app/db ok ann"}
+	for _, x := range []struct {
+		path, by string
+		want     []string
+	}{
+		{"secret/app/db", "", []string{
+			"first-operator write secret/data/app/db ok", "first-operator write secret/data/app/db/below ok",
+			bobs[0], "ann write sys/sharing/secret/app/db ok", bobs[1],
+		}},
+		{"secret/data/app/db", "BOB", bobs},
+		{"", "robert", bobs},
+		{"secret", c.bobEntity, bobs},
+		{"secret/ops", "bob", nil},
+	} {
+		if got := c.calls(x.path, x.by); !slices.Equal(got, x.want) {
+			t.Errorf("%s by %s:\n%s", x.path, x.by, strings.Join(got, "\n"))
+		}
+	}
+}
+
+func TestAuditSearchNeedsARightOfItsOwn(t *testing.T) {
+	s := setUp(t).unseal()
+	s.policy("reader", `path "*" { capabilities = ["read", "list"] }`)
+	s.policy("team", `path "sys/audit-search/secret/team/*" { capabilities = ["read", "sudo"] }`)
+	for _, x := range []struct {
+		policy, path string
+		allowed      bool
+	}{{"reader", "/secret/team/db", false}, {"team", "/secret/team/db", true}, {"team", "/secret/other", false}, {"team", "", false}} {
+		token := s.token(&conclavev1.CreateTokenRequest{Policies: []string{x.policy}}).Token
+		if _, err := s.as(token, engine.Read, "sys/audit-search"+x.path, ""); (err == nil) != x.allowed {
+			t.Errorf("%+v: %v", x, err)
+		}
+	}
+	for _, input := range []string{`{"limit": 1001}`, `{"since": "2999-01-01T00:00:00Z"}`} {
+		if _, err := s.as("", engine.Read, "sys/audit-search", input); !fault.Is(err, fault.Invalid) {
+			t.Errorf("%s: %v", input, err)
+		}
+	}
+}
+
+func TestAuditSearchStaysInItsNamespace(t *testing.T) {
+	s := setUp(t).unseal()
+	for _, path := range []string{"sys/namespaces/a", "sys/namespaces/ab", "a/sys/namespaces/in"} {
+		s.op(engine.Write, path, `{}`)
+	}
+	for _, namespace := range []string{"", "a/", "ab/", "a/in/"} {
+		name, _ := json.Marshal(`path "x" { capabilities = ["read"] }`)
+		s.op(engine.Write, namespace+"sys/policies/acl/of-"+strings.ReplaceAll(namespace, "/", ""), `{"policy": `+string(name)+`}`)
+	}
+	a := *s
+	a.namespace = "a"
+	if got := a.calls("sys/policies", ""); !slices.Equal(got, []string{"first-operator write sys/policies/acl/of-a ok"}) {
+		t.Errorf("in a: %q", got)
+	}
+	if got := s.calls("sys/policies", ""); len(got) != 1 {
+		t.Errorf("in the root namespace: %q", got)
+	}
+
+	// Records name a namespace by its path, and these are of a time before the present one was made.
+	s.later(time.Hour)
+	_, _ = s.as("", engine.Read, "later/sys/mounts", "")
+	s.op(engine.Write, "sys/namespaces/later", `{}`)
+	a.namespace = "later"
+	if got := a.calls("sys/mounts", ""); got != nil {
+		t.Errorf("a tenant sees calls from before its time: %q", got)
+	}
+}

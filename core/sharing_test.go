@@ -1,0 +1,140 @@
+package core_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+const giverRules = `
+path "secret/data/app/*" { capabilities = ["read"] }
+path "sys/sharing/*"     { capabilities = ["update", "delete", "list"] }`
+
+// colleagues are ann, who may read and share secret/app/*, and bob, who may not.
+type colleagues struct {
+	*stage
+	ann, bob, annEntity, bobEntity string
+}
+
+func newColleagues(t *testing.T) *colleagues {
+	c := &colleagues{stage: people(t)}
+	c.policy("giver", giverRules)
+	for _, path := range []string{"app/db", "app/db/below", "ops/root"} {
+		c.must(engine.Write, "secret/data/"+path, put(path, "v"))
+	}
+	c.ann, c.annEntity = c.login("staff", `{"name": "ann", "policies": ["giver"]}`)
+	c.bob, c.bobEntity = c.login("staff", `{"name": "bob"}`)
+	return c
+}
+
+func (c *colleagues) share() {
+	c.Helper()
+	if _, err := c.as(c.ann, engine.Write, "sys/sharing/secret/app/db", `{"with": "Bob", "ttl": "10m"}`); err != nil {
+		c.Fatal(fault.Detail(err))
+	}
+	if !c.reads(c.bob, "app/db") {
+		c.Fatal("the receiver cannot read the secret")
+	}
+}
+
+func TestShareAllowsOneReadAndNoMore(t *testing.T) {
+	c := newColleagues(t)
+	if c.reads(c.bob, "app/db") {
+		t.Fatal("it is read before it is shared")
+	}
+	c.share()
+	other, _ := c.login("staff", `{"name": "eve"}`)
+	if c.reads(other, "app/db") || c.reads(c.bob, "app/db/below") {
+		t.Error("the share reaches another person or secret")
+	}
+	for verb, path := range map[engine.Verb]string{engine.Write: "secret/data/app/db", engine.Delete: "secret/data/app/db", engine.Read: "secret/metadata/app/db"} {
+		if _, err := c.as(c.bob, verb, path, "{}"); !fault.Is(err, fault.Denied) {
+			t.Errorf("%s %s: %v", verb, path, err)
+		}
+	}
+	if _, err := c.as(c.bob, engine.Read, "sys/internal/ui/mounts/secret/app/db", ""); err != nil {
+		t.Errorf("what 'vault kv get' asks first: %v", err)
+	}
+	c.policy("passes-on", `path "sys/sharing/*" { capabilities = ["update"] }`)
+	c.op(engine.Write, "identity/entity/id/"+c.bobEntity, `{"policies": ["passes-on"]}`)
+	if _, err := c.as(c.bob, engine.Write, "sys/sharing/secret/app/db", `{"with": "eve"}`); !fault.Is(err, fault.Denied) {
+		t.Errorf("the receiver shares it further: %v", err)
+	}
+}
+
+func TestShareEnds(t *testing.T) {
+	for name, end := range map[string]func(*colleagues){
+		"in time":              func(c *colleagues) { c.later(10 * time.Minute) },
+		"when revoked":         func(c *colleagues) { c.op(engine.Delete, "sys/sharing/secret/app/db", `{"with": "bob"}`) },
+		"with the token":       func(c *colleagues) { c.op(engine.Write, "auth/token/revoke", fmt.Sprintf(`{"token": %q}`, c.ann)) },
+		"with a disabled ann":  func(c *colleagues) { c.op(engine.Write, "identity/entity/id/"+c.annEntity, `{"disabled": true}`) },
+		"with the right":       func(c *colleagues) { c.policy("giver", strings.Replace(giverRules, "app/*", "web/*", 1)) },
+		"with that of sharing": func(c *colleagues) { c.policy("giver", strings.Replace(giverRules, `"update", `, "", 1)) },
+		"by a deny for bob": func(c *colleagues) {
+			c.policy("never", `path "secret/data/*" { capabilities = ["deny"] }`)
+			c.op(engine.Write, "identity/entity/id/"+c.bobEntity, `{"policies": ["never"]}`)
+		},
+		"by the environment": func(c *colleagues) {
+			c.policy("giver", `environment = "dev"`+giverRules)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newColleagues(t)
+			c.share()
+			if end(c); c.reads(c.bob, "app/db") {
+				t.Error("the secret is still read")
+			}
+		})
+	}
+}
+
+func TestShareIsRefused(t *testing.T) {
+	c := newColleagues(t)
+	c.login("robots", `{"name": "twin"}`)
+	c.login("staff", `{"name": "twin"}`)
+	batch := c.token(&conclavev1.CreateTokenRequest{Policies: []string{"giver"}, Type: "batch"}).Token
+	for _, x := range []struct{ token, path, input, says string }{
+		{c.bob, "secret/app/db", `{"with": "ann"}`, "sys/sharing"},
+		{c.ann, "secret/ops/root", `{"with": "bob"}`, "capability read on secret/data/ops/root"},
+		{c.ann, "secret/ops/none", `{"with": "bob"}`, "capability read on secret/data/ops/none"},
+		{c.ann, "secret/app/none", `{"with": "bob"}`, "no secret"},
+		{c.ann, "sys/mounts", `{"with": "bob"}`, "key-value"},
+		{c.ann, "secret/app/db", `{"with": "nobody"}`, "nobody has this name"},
+		{c.ann, "secret/app/db", `{"with": "twin"}`, "user of auth/robots"},
+		{c.ann, "secret/app/db", `{}`, "missing with"},
+		{c.ann, "secret/app/db", `{"with": "bob", "ttl": "744h"}`, "at most 30d"},
+		{batch, "secret/app/db", `{"with": "bob"}`, "service token"},
+	} {
+		before := c.node.Index()
+		if _, err := c.as(x.token, engine.Write, "sys/sharing/"+x.path, x.input); err == nil || !strings.Contains(err.Error(), x.says) || c.node.Index() != before {
+			t.Errorf("%s %s: %v", x.path, x.input, err)
+		}
+	}
+}
+
+func TestShareWithCertificateOnUnversionedMount(t *testing.T) {
+	s := setUp(t).unseal()
+	s.op(engine.Write, "sys/mounts/old", `{"type": "kv", "options": {"version": "1"}}`)
+	s.op(engine.Write, "old/db", `{"password": "p"}`)
+	issued := s.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+		Name: "carol", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: request(t), Policies: []string{"default"},
+	}).(*conclavev1.IssueCertificateResponse)
+	read := func() error {
+		r := s.request(engine.Read, "old/db", new(conclavev1.CallRequest))
+		r.Certificate = parse(t, issued.Certificate)
+		_, err := s.do(r)
+		return err
+	}
+	if err := read(); !fault.Is(err, fault.Denied) {
+		t.Fatal(err)
+	}
+	s.op(engine.Write, "sys/sharing/old/db", `{"with": "carol"}`)
+	if err := read(); err != nil {
+		t.Fatal(err)
+	}
+}
