@@ -71,8 +71,10 @@ func (m *Metadata) from(p *conclavev1.Metadata) {
 
 // Version is what is known of one version of a secret.
 type Version struct {
-	Number  uint32    `json:"version"`
-	Created time.Time `json:"created,omitzero"`
+	Number uint32 `json:"version"`
+	// CreatedBy names the identity that wrote the version, if that is known.
+	CreatedBy string    `json:"created_by,omitempty"`
+	Created   time.Time `json:"created,omitzero"`
 	// Deleted is when the version was or will be deleted.
 	Deleted   time.Time `json:"deleted,omitzero"`
 	Destroyed bool      `json:"destroyed,omitempty"`
@@ -87,7 +89,10 @@ func (v Version) Gone() bool {
 }
 
 func versionOf(p *conclavev1.Version) Version {
-	return Version{Number: p.GetVersion(), Created: moment(p.GetCreated()), Deleted: moment(p.GetDeleted()), Destroyed: p.GetDestroyed()}
+	return Version{
+		Number: p.GetVersion(), CreatedBy: p.GetCreatedBy(), Created: moment(p.GetCreated()),
+		Deleted: moment(p.GetDeleted()), Destroyed: p.GetDestroyed(),
+	}
 }
 
 func writtenOf(r *conclavev1.PutResponse) Version {

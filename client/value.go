@@ -45,10 +45,12 @@ func (v Value) proto() *conclavev1.Value {
 
 // Secret is one version of a secret. It prints without its value.
 type Secret struct {
-	Path     string
-	Version  uint32
-	Created  time.Time
-	Metadata Metadata
+	Path    string
+	Version uint32
+	Created time.Time
+	// CreatedBy names the identity that wrote the version, if that is known.
+	CreatedBy string
+	Metadata  Metadata
 
 	data   []byte
 	object bool
@@ -56,6 +58,7 @@ type Secret struct {
 
 func newSecret(path string, r *conclavev1.GetResponse) *Secret {
 	s := &Secret{Path: path, Version: r.GetVersion().GetVersion(), Created: moment(r.GetVersion().GetCreated())}
+	s.CreatedBy = r.GetVersion().GetCreatedBy()
 	s.Metadata.from(r.GetMetadata())
 	switch v := r.GetValue().GetKind().(type) {
 	case *conclavev1.Value_Object:

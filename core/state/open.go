@@ -45,6 +45,9 @@ func FormatOf(v *View) uint32 {
 	return FormatIn(b)
 }
 
+// Format is FormatOf for engines, which have no view.
+func (p *part) Format() uint32 { return FormatOf(p.tx.View) }
+
 // FormatIn reads the record of the format.
 func FormatIn(b []byte) uint32 {
 	if len(b) != 8 {

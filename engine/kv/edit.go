@@ -1,7 +1,9 @@
 package kv
 
 import (
+	"cmp"
 	"errors"
+	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -51,7 +53,7 @@ func (e *edit) save() {
 	e.updated = e.call.Now.UnixMilli()
 	if n := len(e.versions); n > 0 {
 		e.newest = e.versions[n-1]
-		e.older = encodeHistory(e.versions[:n-1])
+		e.older, e.olderWriters = encodeHistory(e.versions[:n-1]), encodeWriters(e.versions[:n-1])
 		e.index.Gone = e.newest.kind == none || e.newest.gone(e.call.Now)
 		e.index.GoneAt = 0
 		if e.newest.planned {
@@ -63,13 +65,26 @@ func (e *edit) save() {
 
 // add makes value the newest version.
 func (e *edit) add(kind kind, value []byte) {
-	v := version{kind: kind, created: e.call.Now.UnixMilli()}
+	v := version{kind: kind, created: e.call.Now.UnixMilli(), writer: writerOf(e.call)}
 	if lasts := e.lasts(); lasts != 0 {
 		// A whole second, rounded up, because that is how the index counts.
 		end := e.call.Now.Add(time.Duration(lasts)*time.Second + time.Second - 1)
 		v.deleted, v.planned = end.Unix()*1000, true
 	}
 	e.follow(v, value)
+}
+
+// maxWriter bounds the name that each version keeps, in bytes.
+const maxWriter = 128
+
+// writerOf names the caller, unless the cluster still has format 1: nodes of that format take a
+// record with a writer for damaged.
+func writerOf(call *engine.Call) string {
+	if tx, ok := call.Tx.(interface{ Format() uint32 }); ok && tx.Format() < 2 {
+		return ""
+	}
+	name := cmp.Or(call.Caller, "token") // only tokens may lack a name
+	return strings.ToValidUTF8(name[:min(len(name), maxWriter)], "")
 }
 
 // follow puts a version behind the newest, which moves to a record of its own.

@@ -126,7 +126,7 @@ func TestGetTellsEverythingAtOnce(t *testing.T) {
 	put := enginetest.Call[*conclavev1.PutResponse](t, s.Mount, engine.Write, "data/a/b", in)
 	got := enginetest.Call[*conclavev1.GetResponse](t, s.Mount, engine.Read, "data/a/b", &conclavev1.GetRequest{})
 	want := &conclavev1.GetResponse{Value: in.Value, Metadata: meta, Version: &conclavev1.Version{
-		Version: 1, Created: timestamppb.New(s.now), Deleted: timestamppb.New(s.now.Add(time.Minute)),
+		Version: 1, Created: timestamppb.New(s.now), Deleted: timestamppb.New(s.now.Add(time.Minute)), CreatedBy: "token",
 	}}
 	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 		t.Error(diff)

@@ -65,7 +65,7 @@ func TestMetadataKeepsWhatIsNotNamed(t *testing.T) {
 			Environment: proto.String("prod"), MaxVersions: proto.Uint32(5), Expires: &timestamppb.Timestamp{Seconds: 2000000000},
 		},
 		CurrentVersion: 1, Created: timestamppb.New(s.now), Updated: timestamppb.New(s.now),
-		Versions: []*conclavev1.Version{{Version: 1, Created: timestamppb.New(s.now)}},
+		Versions: []*conclavev1.Version{{Version: 1, Created: timestamppb.New(s.now), CreatedBy: "token"}},
 	}
 	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 		t.Error(diff)

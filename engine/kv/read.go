@@ -155,7 +155,7 @@ type described struct {
 
 func (d *described) set(n uint32, v version) *conclavev1.Version {
 	d.Version.Version = n
-	d.Destroyed = v.kind == none
+	d.Destroyed, d.CreatedBy = v.kind == none, v.writer
 	d.Created = stamp(&d.created, v.created)
 	if v.deleted != 0 {
 		d.Deleted = stamp(&d.deleted, v.deleted)

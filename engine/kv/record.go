@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -19,12 +20,14 @@ import (
 //	10 older   (state created deleted)* as varints: the versions before the newest, without gaps
 //	11 value                           of the newest version
 //	12 custom metadata                 (name text)*, each with its length before it
+//	13 writer  14 older writers        since format 2; name*, each with its length, in the order of 10
 type secret struct {
 	created, updated int64
 	settings
 	derivedExpiry bool
 	newest        version
 	older         []byte
+	olderWriters  []byte
 	custom        []byte
 	value         []byte
 }
@@ -42,6 +45,8 @@ type version struct {
 	// planned says that the version goes when the time of deletion has come. Other deletions hold
 	// whatever a clock says.
 	planned bool
+	// writer is the name of who has written it, if that is known.
+	writer string
 }
 
 func (v version) gone(now time.Time) bool {
@@ -70,7 +75,7 @@ func (v *version) setState(state uint64) bool {
 var errDamaged = fault.New(fault.Internal, "the stored secret does not decode: a newer version wrote it, or it is damaged; restore a backup or purge it")
 
 func (s *secret) encode() []byte {
-	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+80)
+	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+len(s.newest.writer)+len(s.olderWriters)+88)
 	for i, v := range [...]uint64{
 		uint64(s.created), uint64(s.updated), uint64(s.maxVersions), s.deleteAfter, protowire.EncodeBool(s.casRequired),
 		protowire.EncodeBool(s.derivedExpiry), uint64(s.newest.created), uint64(s.newest.deleted), s.newest.state(),
@@ -87,6 +92,14 @@ func (s *secret) encode() []byte {
 	if len(s.custom) > 0 {
 		b = protowire.AppendTag(b, 12, protowire.BytesType)
 		b = protowire.AppendBytes(b, s.custom)
+	}
+	if s.newest.writer != "" {
+		b = protowire.AppendTag(b, 13, protowire.BytesType)
+		b = protowire.AppendString(b, s.newest.writer)
+	}
+	if len(s.olderWriters) > 0 {
+		b = protowire.AppendTag(b, 14, protowire.BytesType)
+		b = protowire.AppendBytes(b, s.olderWriters)
 	}
 	if s.newest.kind != none {
 		b = protowire.AppendTag(b, 11, protowire.BytesType)
@@ -129,6 +142,10 @@ func (s *secret) setBytes(number protowire.Number, v []byte) bool {
 		s.value = v
 	case 12:
 		s.custom = v
+	case 13:
+		s.newest.writer = string(v)
+	case 14:
+		s.olderWriters = v
 	default:
 		return false
 	}
@@ -179,6 +196,13 @@ func (s *secret) history() ([]version, error) {
 		}
 		versions = append(versions, v)
 	}
+	for i, b := 0, s.olderWriters; len(b) > 0; i++ {
+		name, n := protowire.ConsumeString(b)
+		if n < 0 || i >= len(versions) {
+			return nil, errDamaged
+		}
+		versions[i].writer, b = name, b[n:]
+	}
 	return versions, nil
 }
 
@@ -200,6 +224,17 @@ func encodeHistory(versions []version) []byte {
 		b = protowire.AppendVarint(b, v.state())
 		b = protowire.AppendVarint(b, uint64(v.created))
 		b = protowire.AppendVarint(b, uint64(v.deleted))
+	}
+	return b
+}
+
+// encodeWriters returns nothing if no writer is known, which keeps the record readable in format 1.
+func encodeWriters(versions []version) (b []byte) {
+	if !slices.ContainsFunc(versions, func(v version) bool { return v.writer != "" }) {
+		return nil
+	}
+	for _, v := range versions {
+		b = protowire.AppendString(b, v.writer)
 	}
 	return b
 }

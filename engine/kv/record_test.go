@@ -2,14 +2,17 @@ package kv
 
 import (
 	"reflect"
+	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 func TestRecordKeepsEverything(t *testing.T) {
-	older := []version{{binary, 1, 0, false}, {none, 2, 3, false}, {object, 4, 5000, true}}
+	older := []version{{binary, 1, 0, false, ""}, {none, 2, 3, false, "ada"}, {object, 4, 5000, true, ""}}
 	s := secret{
 		created: 1, updated: 2, settings: settings{maxVersions: 3, deleteAfter: 4, casRequired: true}, derivedExpiry: true,
-		newest: version{object, 6, 7000, true}, older: encodeHistory(older), value: []byte(`{}`),
+		newest: version{object, 6, 7000, true, "ben"}, older: encodeHistory(older), olderWriters: encodeWriters(older), value: []byte(`{}`),
 	}
 	var got secret
 	if err := got.decode(s.encode()); err != nil || !reflect.DeepEqual(got, s) {
@@ -24,9 +27,29 @@ func TestRecordKeepsEverything(t *testing.T) {
 	}
 }
 
+type txOfFormat struct {
+	engine.Tx
+	format uint32
+}
+
+func (tx txOfFormat) Format() uint32 { return tx.format }
+
+// Nodes of format 1 take a record with fields that they do not know for damaged.
+func TestWritersAreStoredSinceFormat2(t *testing.T) {
+	long := "a" + strings.Repeat("é", maxWriter)
+	for format, want := range map[uint32]string{1: "", 2: long[:maxWriter-1]} {
+		if got := writerOf(&engine.Call{Caller: long, Tx: txOfFormat{format: format}}); got != want {
+			t.Errorf("format %d: got %q, want %q", format, got, want)
+		}
+	}
+	if got := encodeWriters(make([]version, 3)); got != nil {
+		t.Errorf("versions without writers give %q", got)
+	}
+}
+
 // FuzzRecord decodes anything without a panic, and keeps what it understood.
 func FuzzRecord(f *testing.F) {
-	s := secret{created: 1, newest: version{binary, 6, 7000, true}, older: encodeHistory([]version{{object, 4, 5, false}}), value: []byte("x")}
+	s := secret{created: 1, newest: version{binary, 6, 7000, true, "ada"}, older: encodeHistory([]version{{object, 4, 5, false, ""}}), value: []byte("x")}
 	f.Add(s.encode())
 	f.Add([]byte{})
 	f.Add([]byte{0x52, 3, 1, 2, 3})

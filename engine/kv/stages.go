@@ -155,6 +155,7 @@ func promote(call *engine.Call) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
+	call.Caller = "rotation"
 	out, err := e.write(s.newest.kind, s.value, nil)
 	if err != nil {
 		return 0, err
