@@ -86,6 +86,9 @@ var (
 	steering = regexp.MustCompile(`^(PATH|IFS|BASH_ENV|SHELLOPTS|PS4|PROMPT_COMMAND|LD_.*|DYLD_.*|GCONV_PATH|GIT_SSH_COMMAND|CLASSPATH|JAVA_TOOL_OPTIONS|_JAVA_OPTIONS|JDK_JAVA_OPTIONS|DOTNET_STARTUP_HOOKS|NODE_(OPTIONS|PATH)|PERL5(LIB|OPT)|PYTHON(PATH|HOME|STARTUP)|RUBY(LIB|OPT))$`)
 )
 
+// Steers reports whether a variable changes how programs run, as PATH and LD_PRELOAD do.
+func Steers(name string) bool { return steering.MatchString(name) }
+
 // variables names all values: those that are mapped as the mapping says, and the other fields of
 // the paths by their own names in upper case.
 func variables(paths []string, mappings []Mapping, contents map[string]content) (map[string]string, error) {
@@ -141,7 +144,7 @@ func (m Mapping) check(taken map[string]Mapping) error {
 	switch {
 	case !nameable.MatchString(m.Name):
 		return fmt.Errorf("%s cannot be the name of a variable: add --map '%s=%s'", m.source(), suggest(m.Field), m.source())
-	case steering.MatchString(m.Name):
+	case Steers(m.Name):
 		return fmt.Errorf("%s would change how the command runs, by the variable %s: add --map '%s=%s'", m.source(), m.Name, longer, m.source())
 	case twice:
 		return fmt.Errorf("%s and %s would both be %s: add --map '%s=%s'", other.source(), m.source(), m.Name, longer, m.source())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"time"
 
@@ -116,6 +117,12 @@ func fromStatus(address string, err error) *Error {
 	case codes.Unavailable:
 		e.Message = address + " cannot be reached: " + reachability(e.Message)
 		e.down = true
+	case codes.Unimplemented:
+		if strings.Contains(e.Message, "unexpected HTTP status code") { // gRPC's words for a plain 404
+			host, _, _ := net.SplitHostPort(address)
+			e.Reason, e.Message = ErrInvalid, fmt.Sprintf("%s speaks HTTP, not gRPC; port 8200 is for VAULT_ADDR. "+
+				"CONCLAVE_ADDR takes the gRPC port, by default %s", address, net.JoinHostPort(host, defaultPort))
+		}
 	}
 	return e
 }

@@ -16,6 +16,7 @@ type KV struct {
 	mount   string
 	rpc     conclavev1.KVClient
 	cluster *Client
+	either  *anyVersion // of AnyKV
 }
 
 // Put writes a new version:

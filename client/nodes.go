@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -92,6 +93,9 @@ func newNodes(config *Config) (*nodes, error) {
 }
 
 func (n *nodes) connect(address string) (*node, error) {
+	if at, err := url.Parse(address); err == nil && at.Hostname() != "" { // as VAULT_ADDR has it
+		return nil, invalid("the address of a node is no URL: write host:port with the gRPC port, by default %s", net.JoinHostPort(at.Hostname(), defaultPort))
+	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		host, port, err = net.SplitHostPort(net.JoinHostPort(address, defaultPort))

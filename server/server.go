@@ -11,10 +11,11 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/version"
 )
 
-// Version is set when a release is built.
-var Version = "0.1.0-dev"
+// Version is what a node reports as its version.
+var Version = version.String()
 
 // Run runs a node until ctx ends. A node that belongs to no cluster waits for an operator on its
 // setup socket first.

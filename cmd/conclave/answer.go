@@ -52,7 +52,7 @@ func answerText(fields object, settings bool) (text sections) {
 		if value := fields[name]; isNested(value) {
 			text = append(text, nested{name, value})
 		} else if settings || plain(value) != "" {
-			plainOnes.add(name, plain(value))
+			text = append(text, plainOnes.addValue(name, plain(value))...)
 		}
 	}
 	if len(plainOnes) > 1 {

@@ -10,8 +10,8 @@ import (
 )
 
 func authCommand() *cobra.Command {
-	c := group("auth", "Enable, disable and list the ways to log in", authEnable(), authDisable(), authList())
-	c.Long = `Enable, disable and list the ways to log in.
+	c := group("auth", "Enable, disable and list auth methods", authEnable(), authDisable(), authList())
+	c.Long = `Enable, disable and list auth methods.
 
 A method is then set up at its paths, which are those of Vault: ` + "`conclave write auth/approle/role/billing token_policies=billing`" + `.
 How long its tokens live, and when names are locked out after failed logins, is at sys/auth/PATH/tune.`
@@ -21,7 +21,7 @@ How long its tokens live, and when names are locked out after failed logins, is 
 func authEnable() *cobra.Command {
 	var path, description string
 	c := &cobra.Command{
-		Use: "enable TYPE", Short: "Add a way to log in", Args: positional("TYPE"),
+		Use: "enable TYPE", Short: "Enable an auth method", Args: positional("TYPE"),
 		Example: `  conclave auth enable approle
   conclave auth enable userpass --path people --description "Everybody with a badge"`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -47,7 +47,7 @@ func authEnable() *cobra.Command {
 
 func authDisable() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "disable PATH", Short: "Remove a way to log in, with its roles and users", Args: positional("PATH"),
+		Use: "disable PATH", Short: "Disable an auth method, with its roles and users", Args: positional("PATH"),
 		Example: "  conclave auth disable people",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -75,7 +75,7 @@ type methodView struct {
 
 func authList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the ways to log in", Args: positional(),
+		Use: "list", Short: "List auth methods", Args: positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {

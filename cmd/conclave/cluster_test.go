@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"filippo.io/age"
@@ -25,9 +26,9 @@ import (
 )
 
 // TestCluster runs each script against a cluster of its own, as the operator. The files share-1 to
-// share-5 and root-token hold what opens it, ADDRESS is where it listens, and "revoke NAME" ends a
-// certificate. "receive NAME" sets a variable to the address of an HTTP service that takes
-// everything.
+// share-5 and root-token hold what opens it, ADDRESS and HTTP_ADDRESS are where it listens, and
+// "revoke NAME" ends a certificate. "receive NAME" sets a variable to the address of an HTTP
+// service that takes everything.
 func TestCluster(t *testing.T) {
 	scripts, err := filepath.Glob("testdata/script/cluster/*.txtar")
 	if err != nil || len(scripts) == 0 {
@@ -76,6 +77,7 @@ func operatorHome(e *testscript.Env, cluster *devcluster.Cluster) error {
 		return err
 	}
 	e.Setenv("ADDRESS", cluster.Config.Addresses[0])
+	e.Setenv("HTTP_ADDRESS", strings.TrimPrefix(cluster.Vault[0], "https://"))
 	context, err := json.Marshal(cluster.Config)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -63,7 +64,7 @@ func folderAt(c *cobra.Command, path string) (*client.KV, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	return cluster.KV(mount), rest, nil
+	return cluster.AnyKV(mount), rest, nil
 }
 
 // secretAt is folderAt for commands that work on one secret rather than a folder.
@@ -110,7 +111,7 @@ func completePath(c *cobra.Command, args []string, typed string) ([]string, cobr
 	}
 	folder := rest[:strings.LastIndex(rest, "/")+1]
 	var found []string
-	for entry, err := range cluster.KV(mount).List(ctx, strings.TrimSuffix(folder, "/")) {
+	for entry, err := range cluster.AnyKV(mount).List(ctx, strings.TrimSuffix(folder, "/")) {
 		if err != nil || len(found) == 100 {
 			break
 		}
@@ -122,6 +123,32 @@ func completePath(c *cobra.Command, args []string, typed string) ([]string, cobr
 		}
 	}
 	return found, directive
+}
+
+// completeField completes the keys of the secret that the command line names. That reads the
+// secret, which the audit log shows.
+func completeField(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(args) == 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), 2*time.Second)
+	defer cancel()
+	kv, path, err := secretAt(c, args[0])
+	busy.stop()
+	if err != nil {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	version, _ := c.Flags().GetUint32("version")
+	s, err := kv.GetVersion(ctx, path, version)
+	if err != nil {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return slices.DeleteFunc(s.Fields(), func(key string) bool { return printable(key) != key }), cobra.ShellCompDirectiveNoFileComp
+}
+
+// completeFields offers the fields that a command's answer always has.
+func completeFields(c *cobra.Command, names ...string) {
+	must(c.RegisterFlagCompletionFunc("field", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)))
 }
 
 func completeMount(ctx context.Context, cluster *client.Client, typed string) []string {

@@ -169,6 +169,7 @@ func databaseCreds() *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&field, "field", "", "print only the value of this `field`")
+	completeFields(c, "username", "password", "lease_id")
 	c.Flags().BoolVar(&static, "static", false, "the role is a static one")
 	return c
 }

@@ -18,13 +18,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
-
-// devContext is the name under which a running dev cluster can be found.
-const devContext = "conclave-dev"
 
 func devCommand() *cobra.Command {
 	var dir string
@@ -33,7 +28,9 @@ func devCommand() *cobra.Command {
 		Use:   "dev",
 		Short: "Run a cluster to try things out",
 		Long: `Run a real cluster of three nodes in this terminal, ready to use, until Ctrl-C. Its keys lie beside its data: it is for
-trying things out, never for real secrets.`,
+trying things out, never for real secrets.
+
+Where its usual ports are in use, it takes free ones. A second dev cluster gets a context of its own, and prints its name.`,
 		Example: `  conclave dev
   eval "$(conclave dev --env)"      # in a second terminal
   conclave dev --data-dir ~/conclave-dev`,
@@ -50,27 +47,11 @@ trying things out, never for real secrets.`,
 	return c
 }
 
-func devEnv(c *cobra.Command) error {
-	if !devRuns(c) {
-		return fmt.Errorf("no dev cluster runs; start one with `%s dev`", program())
-	}
-	_, err := fmt.Fprintf(c.OutOrStdout(), "export CONCLAVE_CONTEXT=%s\n", devContext)
-	return err
-}
-
-// devRuns tells a running cluster from a context that one has left behind when it was killed.
-func devRuns(c *cobra.Command) bool {
-	config, err := client.ReadContext(devContext)
-	return err == nil && try(c, config) == nil
-}
-
 // dev keeps the data of a cluster that has failed, because its log tells why.
 func dev(c *cobra.Command, dir string) (err error) {
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	if devRuns(c) {
-		return fmt.Errorf("a dev cluster runs already; `%s dev --env` leads to it", program())
-	}
+	c.PrintErrln("Starting a cluster of three nodes...")
 	if dir == "" {
 		if dir, err = os.MkdirTemp("", "conclave-dev-"); err != nil {
 			return err
@@ -93,10 +74,14 @@ func dev(c *cobra.Command, dir string) (err error) {
 	}
 	defer func() { _ = log.Close() }()
 
-	busy.start("starting three nodes")
+	addresses, err := devAddresses(3)
+	if err != nil {
+		return err
+	}
+	busy.start("initializing, unsealing and joining")
 	starting, cancel := context.WithTimeout(ctx, time.Minute)
 	cluster, err := devcluster.Start(starting, devcluster.Options{
-		Dir: dir, Nodes: devAddresses(3), Logger: slog.New(slog.NewJSONHandler(log, nil)),
+		Dir: dir, Nodes: addresses, Logger: slog.New(slog.NewJSONHandler(log, nil)),
 	})
 	cancel()
 	busy.stop()
@@ -104,15 +89,12 @@ func dev(c *cobra.Command, dir string) (err error) {
 		return fmt.Errorf("the cluster did not start: %w\nIts log is %s", err, log.Name())
 	}
 	defer func() { _ = cluster.Stop() }()
-	if _, err := client.WriteContext(devContext, cluster.Config); err != nil {
+	name := freeDevContext(c, cluster.Config.Cluster)
+	defer forgetDev(name)
+	if err := publishDev(name, cluster); err != nil {
 		return err
 	}
-	defer func() { _ = client.RemoveContext(devContext) }()
-	authority := filepath.Join(dir, "ca.crt")
-	if err := os.WriteFile(authority, cluster.Config.CA, 0o644); err != nil {
-		return err
-	}
-	if err := greet(c.OutOrStdout(), cluster, dir); err != nil {
+	if err := greet(c.OutOrStdout(), cluster, name); err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
@@ -125,24 +107,30 @@ func dev(c *cobra.Command, dir string) (err error) {
 	}
 }
 
-func greet(out io.Writer, c *devcluster.Cluster, dir string) error {
+func greet(out io.Writer, c *devcluster.Cluster, context string) error {
+	nodes, choice := newTable("  NODE", "GRPC", "HTTP"), ""
+	for i, address := range c.Config.Addresses {
+		nodes.add(fmt.Sprintf("  n%d", i+1), address, c.Vault[i])
+	}
+	if context != devContext {
+		choice = " --context " + context
+	}
 	_, err := fmt.Fprintf(out, `
 A cluster of three nodes is ready, with the mount "secret/":
 
-  %s
-
+%s
 In a second terminal:
 
-  eval "$(%s dev --env)"
+  eval "$(%s dev --env%s)"
   %[2]s kv put secret/app/db user=app password
   %[2]s kv get secret/app/db
 
-Tools that speak Vault's API need two settings, and a token from "%[2]s token create":
+The first line also sets VAULT_ADDR and VAULT_CACERT. Tools that speak Vault's API need a token besides:
 
-  export VAULT_ADDR=%[4]s VAULT_CACERT=%[3]s/ca.crt
+  export VAULT_TOKEN=$(%[2]s token create --field token)
 
-Data and log are in %[3]s. Ctrl-C ends it.
-`, strings.Join(c.Config.Addresses, "  "), program(), dir, c.Vault[0])
+Data and log are in %[4]s. Ctrl-C ends it.
+`, nodes, program(), choice, c.Dir)
 	return err
 }
 
@@ -155,25 +143,35 @@ func program() string {
 }
 
 // devAddresses are the usual ports for the first node and those 20 higher for each further one;
-// where they are taken, free ones.
-func devAddresses(n int) []devcluster.Address {
+// where they are taken, free ones. Each is held until all are chosen, so that none comes twice.
+func devAddresses(n int) ([]devcluster.Address, error) {
 	out := make([]devcluster.Address, n)
 	for i := range out {
-		at := func(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(freePort(port+20*i))) }
-		out[i] = devcluster.Address{Host: "127.0.0.1", Listen: server.Listen{
-			HTTP: at(8200), API: at(8210), Peer: at(8211), Gossip: at(8212), Telemetry: at(8213),
-		}}
-	}
-	return out
-}
-
-func freePort(wanted int) int {
-	for _, port := range []int{wanted, 0} {
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err == nil {
-			defer func() { _ = l.Close() }()
-			return l.Addr().(*net.TCPAddr).Port
+		out[i].Host = "127.0.0.1"
+		l := &out[i].Listen
+		for port, address := range map[int]*string{8200: &l.HTTP, 8210: &l.API, 8211: &l.Peer, 8212: &l.Gossip, 8213: &l.Telemetry} {
+			held, err := holdPort(port + 20*i)
+			if err != nil {
+				return nil, err
+			}
+			defer held.Close()
+			*address = held.Addr().String()
 		}
 	}
-	return wanted
+	return out, nil
+}
+
+// holdPort listens at the wanted port or another. Gossip needs it to be free for UDP as well.
+func holdPort(wanted int) (l net.Listener, err error) {
+	for _, port := range []int{wanted, 0, 0, 0} {
+		if l, err = net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port))); err != nil {
+			continue
+		}
+		var udp net.PacketConn
+		if udp, err = net.ListenPacket("udp", l.Addr().String()); err == nil {
+			return l, udp.Close()
+		}
+		_ = l.Close()
+	}
+	return nil, fmt.Errorf("no port is free: %w", err)
 }

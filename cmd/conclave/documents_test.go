@@ -20,7 +20,7 @@ func TestOnboardAnApp(t *testing.T) {
 stdout '^[0-9a-f]{48}Yes|^[0-9a-f]{48}PATH'
 stdout 'Yes: "secret/data/billing/\*" \(policy billing, line 1\) allows read'
 stdout 'It ends in 1h |It ends in 59m'
-stderr 'no rule fits "secret/data/shop/db"; the nearest is "secret/data/billing/\*" \(policy billing, line 1\)'
+stderr 'permission denied: no policy allows read on "secret/data/shop/db"; the nearest is "secret/data/billing/\*" \(policy billing, line 1\)'
 `)
 }
 
@@ -30,6 +30,14 @@ func TestComeFromVault(t *testing.T) {
 stdout '"data":{"user":"app"}'
 stdout '"version":2'
 stdout '^db1$'
+`)
+}
+
+func TestWorkWithSecrets(t *testing.T) {
+	runGuide(t, "secrets.md", `
+stdout 'password +changed'
+stdout '^3 .*first-operator'
+stdout 'secret/app/env is now at version 1'
 `)
 }
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -102,6 +101,6 @@ func withLease(output json.RawMessage, l *conclavev1.Lease) (json.RawMessage, er
 
 func showWarnings(c *cobra.Command, r *conclavev1.CallResponse) {
 	for _, warning := range r.GetWarnings() {
-		_, _ = fmt.Fprintln(c.ErrOrStderr(), "Warning:", printable(warning))
+		warn(c, warning)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testguide"
 )
 
-// The company of docs/policies.md gets its answers from a cluster as the guide prints them.
+// The company of docs/policies-example.md gets its answers from a cluster as the guide prints them.
 func TestGuideOfPolicies(t *testing.T) {
 	cluster := clienttest.Connect(t, clienttest.Start(t, 1).Config)
 	write := func(path string, input any) {

@@ -21,7 +21,7 @@ import (
 )
 
 func importCommand() *cobra.Command {
-	return group("import", "Take over secrets from elsewhere", importVaultCommand())
+	return group("import", "Take over secrets from elsewhere", importVaultCommand(), importEnvCommand())
 }
 
 func importVaultCommand() *cobra.Command {

@@ -18,11 +18,13 @@ import (
 
 func kvCommand() *cobra.Command {
 	c := group("kv", "Read and write versioned secrets",
-		kvPut(), kvPatch(), kvGet(), kvEdit(), kvDiff(), kvRollback(), kvCopy(), kvMove(), kvDelete(), kvUndelete(), kvDestroy(), kvRestore(), kvList(), kvSearch(), kvReaders(), kvWatch(), kvMetadata())
+		kvPut(), kvPatch(), kvGenerate(), kvGet(), kvEdit(), kvHistory(), kvDiff(), kvRollback(), kvCopy(), kvMove(), kvDelete(), kvUndelete(), kvDestroy(), kvRestore(), kvList(), kvSearch(), kvReaders(), kvWatch(), kvMetadata())
 	c.Long = `Read and write versioned secrets.
 
 A path begins with the mount that holds the secret: secret/app/db is app/db in the mount secret. Mounts with a slash in
-their name need --mount.`
+their name need --mount.
+
+At a mount of version 1, put, get, edit, list, copy, move and delete work. Nothing brings back what is deleted there.`
 	c.PersistentFlags().String("mount", "", "the mount, if it is not the first part of the path")
 	return c
 }
@@ -71,10 +73,7 @@ func readValue(c *cobra.Command, args []string, bytesFrom string) (client.Value,
 		if len(args) == 0 {
 			return client.Value{}, usage("VALUE is missing: write key to be asked, key=@file or key=-")
 		}
-		fields, err := readFields(c, args)
-		if err == nil && fields.isEnvelope() {
-			err = usage("this is the whole output of `kv get -o json`; `kv get --raw` prints the value alone, and `kv copy` copies a secret")
-		}
+		fields, err := readSecretFields(c, args)
 		return client.Object(fields), err
 	}
 	if len(args) > 0 {
@@ -90,6 +89,20 @@ func readValue(c *cobra.Command, args []string, bytesFrom string) (client.Value,
 	return client.Bytes(content), err
 }
 
+// readSecretFields refuses a whole answer that was piped in instead of its data.
+func readSecretFields(c *cobra.Command, args []string) (fields, error) {
+	f, err := readFields(c, args)
+	has := func(name string) bool { return f.values[name] != nil }
+	switch {
+	case err != nil:
+	case f.isEnvelope():
+		err = usage("this is the whole output of `kv get -o json`; `kv get --raw` prints the value alone, and `kv copy` copies a secret")
+	case has("request_id") && has("lease_id") && has("lease_duration") && has("renewable") && has("data"):
+		err = usage("this is a whole answer of Vault's API; `vault kv get -field=data -format=json` prints the value alone")
+	}
+	return f, err
+}
+
 type written struct {
 	Path string `json:"path"`
 	client.Version
@@ -100,7 +113,10 @@ func showVersion(c *cobra.Command, path string, version client.Version, err erro
 		return err
 	}
 	if version.Warning != "" {
-		c.PrintErrln("Warning:", printable(version.Warning))
+		warn(c, version.Warning)
+	}
+	if version.Number == 0 {
+		return show(c, written{path, version}, linef("%s is stored.", printable(path)))
 	}
 	return show(c, written{path, version}, linef("%s is now at version %d.", printable(path), version.Number))
 }
@@ -121,7 +137,7 @@ func kvPatch() *cobra.Command {
 			if len(args) == 1 && len(remove) == 0 {
 				return usage("there is nothing to change: write key, key=@file or key=-, or --remove key")
 			}
-			fields, err := readFields(c, args[1:])
+			fields, err := readSecretFields(c, args[1:])
 			if err != nil {
 				return err
 			}
@@ -145,6 +161,7 @@ func kvPatch() *cobra.Command {
 	}
 	c.Flags().Uint32Var(&cas, "cas", 0, "write only if this `version` is the current one")
 	c.Flags().StringSliceVar(&remove, "remove", nil, "remove this `key`")
+	must(c.RegisterFlagCompletionFunc("remove", completeField))
 	return c
 }
 
@@ -180,7 +197,8 @@ func kvGet() *cobra.Command {
 		Example: `  conclave kv get secret/app/db
   PGPASSWORD=$(conclave kv get secret/app/db --field password) psql
   conclave kv get secret/app/keystore --raw > app.jks
-  conclave kv get secret/app/db --version 3 -o json`,
+  conclave kv get secret/app/db --version 3 -o json
+  conclave kv get secret/app/db -o env > .env`,
 		Args:              positional("PATH"),
 		ValidArgsFunction: completePath,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -210,6 +228,8 @@ func kvGet() *cobra.Command {
 					return noField(args[0], field)
 				}
 				return writeValue(c, []byte(value))
+			case format(c) == "env":
+				return showEnv(c, args[0], s)
 			}
 			return show(c, viewOf(args[0], s), secretText(args[0], s))
 		},
@@ -217,6 +237,7 @@ func kvGet() *cobra.Command {
 	c.Flags().Uint32Var(&version, "version", 0, "read this `version` instead of the newest")
 	c.Flags().StringVar(&stage, "stage", "", "current, pending or previous: `which` value of a secret that is rotated")
 	c.Flags().StringVar(&field, "field", "", "print only the value of this `key`")
+	must(c.RegisterFlagCompletionFunc("field", completeField))
 	c.Flags().BoolVar(&raw, "raw", false, "print only the value, byte for byte")
 	return c
 }
@@ -245,11 +266,15 @@ func (f fields) isEnvelope() bool {
 	strict := json.NewDecoder(bytes.NewReader(whole))
 	strict.DisallowUnknownFields()
 	var v view
-	return err == nil && strict.Decode(&v) == nil && v.Path != "" && v.Number > 0 && !v.Created.IsZero() && (bytes.HasPrefix(v.Data, []byte("{")) || v.Bytes != nil)
+	return err == nil && strict.Decode(&v) == nil && v.Path != "" && f.values["version"] != nil && (v.Number == 0 || !v.Created.IsZero()) && (bytes.HasPrefix(v.Data, []byte("{")) || v.Bytes != nil)
+}
+
+func versionOf(s *client.Secret) client.Version {
+	return client.Version{Number: s.Version, CreatedBy: s.CreatedBy, Created: s.Created}
 }
 
 func viewOf(path string, s *client.Secret) view {
-	v := view{Path: path, Version: client.Version{Number: s.Version, Created: s.Created}, Metadata: s.Metadata}
+	v := view{Path: path, Version: versionOf(s), Metadata: s.Metadata}
 	if s.IsObject() {
 		v.Data = s.Bytes()
 	} else {
@@ -259,7 +284,7 @@ func viewOf(path string, s *client.Secret) view {
 }
 
 func secretText(path string, s *client.Secret) fmt.Stringer {
-	about := append(facts{{"Path", path}, {"Version", fmt.Sprint(s.Version)}, {"Created", when(s.Created)}}, metadataFacts(s.Metadata)...)
+	about := append(facts{{"Path", path}, {"Version", number(s.Version)}, {"Created", when(s.Created)}, {"Created by", s.CreatedBy}}, metadataFacts(s.Metadata)...)
 	if !s.IsObject() {
 		text := fmt.Sprintf("(%d bytes; --raw prints them)", len(s.Bytes()))
 		if shown := string(s.Bytes()); len(shown) < 4096 && printable(strings.ReplaceAll(shown, "\n", "")) == strings.ReplaceAll(shown, "\n", "") {
@@ -269,11 +294,7 @@ func secretText(path string, s *client.Secret) fmt.Stringer {
 	}
 	fields, long := newTable("KEY", "VALUE"), sections{}
 	for _, key := range s.Fields() {
-		value := s.Field(key)
-		if flat := strings.NewReplacer("\r\n", "", "\n", "", "\t", "").Replace(value); strings.Contains(strings.TrimSpace(value), "\n") && printable(flat) == flat {
-			long, value = append(long, linef("%s:\n%s", printable(key), strings.TrimSuffix(value, "\n"))), "(below)" // so that it can be copied
-		}
-		fields.add(key, value)
+		long = append(long, fields.addValue(key, s.Field(key))...)
 	}
 	return append(sections{about, fields}, long...)
 }
@@ -293,27 +314,36 @@ func kvList() *cobra.Command {
 				return err
 			}
 			if recursive {
-				return showEntries(c, kv.ListAll(c.Context(), trimSlash(folder)))
+				return showEntries(c, args[0], kv.ListAll(c.Context(), trimSlash(folder)))
 			}
-			return showEntries(c, kv.List(c.Context(), trimSlash(folder)))
+			return showEntries(c, args[0], kv.List(c.Context(), trimSlash(folder)))
 		},
 	}
 	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "the secrets of all folders below")
 	return c
 }
 
-func showEntries(c *cobra.Command, entries iter.Seq2[client.Entry, error]) error {
-	found := []client.Entry{}
+// entryView is a secret in a listing. Path is what other commands take, as in all answers of kv.
+type entryView struct {
+	Name    string `json:"name"`
+	Path    string `json:"path"`
+	Expired bool   `json:"expired,omitempty"`
+	client.Entry
+}
+
+func showEntries(c *cobra.Command, folder string, entries iter.Seq2[client.Entry, error]) error {
+	found := []entryView{}
 	text := newTable("NAME", "VERSION", "CLASS", "OWNER", "ENVIRONMENT", "EXPIRES", "DESCRIPTION")
 	for e, err := range entries {
 		if err != nil {
 			return err
 		}
-		found = append(found, e)
 		m, version := e.Metadata, number(e.Version)
+		expired := !m.Expires.IsZero() && m.Expires.Before(time.Now())
+		found = append(found, entryView{e.Name, strings.TrimPrefix(trimSlash(folder)+"/"+e.Name, "/"), expired, e})
 		if e.Deleted {
 			version += " (deleted)"
-		} else if !m.Expires.IsZero() && m.Expires.Before(time.Now()) {
+		} else if expired {
 			version += " (expired)"
 		}
 		text.add(e.Name, version, string(m.Class), m.Owner, m.Environment, when(m.Expires), m.Description)
@@ -348,11 +378,11 @@ func kvSearch() *cobra.Command {
 			if c.Flags().Changed("expires-before") {
 				query.ExpiresBefore = instantTime(expires)
 			}
-			return showEntries(c, kv.Search(c.Context(), query))
+			return showEntries(c, args[0], kv.Search(c.Context(), query))
 		},
 	}
 	registerClass(c, &class)
-	c.Flags().StringVar(&query.Owner, "owner", "", "who is asked about the secret")
+	c.Flags().StringVar(&query.Owner, "owner", "", "the owner of the secret")
 	c.Flags().StringVar(&query.Environment, "env", "", "where it is used")
 	c.Flags().StringVar(&query.Sensitivity, "sensitivity", "", "how bad a leak would be")
 	c.Flags().Var(&expires, "expires-before", "a day, or a duration from now such as 30d")

@@ -35,7 +35,11 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			there := &chosen{kv: target, name: args[1], path: to}
 			known, err := source.Describe(c.Context(), from)
+			if errors.Is(err, client.ErrUnversioned) {
+				return copyUnversioned(c, &chosen{kv: source, name: args[0], path: from}, there, moves)
+			}
 			if err != nil {
 				return err
 			}
@@ -46,7 +50,17 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 			if _, err := target.Describe(c.Context(), to); err == nil { // metadata alone would pass the check-and-set
 				return errTaken
 			}
-			written, err := writeCopy(c.Context(), target, to, known.Metadata, values)
+			var written client.Version
+			switch {
+			case !target.Unversioned():
+				written, err = writeCopy(c.Context(), target, to, known.Metadata, values)
+			case history:
+				return usage("the mount of %s keeps no versions: leave out --all-versions", printable(args[1]))
+			default:
+				if err = createUnversioned(c, there, values[0]); err == nil && len(metadataFacts(known.Metadata).String()) > 0 {
+					warn(c, "the copy has no metadata, because its mount keeps none")
+				}
+			}
 			if err != nil {
 				if written.Number > 0 { // nobody may take an old value for the current one
 					err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("before another try, remove the partial copy with `conclave kv metadata purge`"))

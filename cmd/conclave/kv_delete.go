@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -15,6 +16,7 @@ type chosen struct {
 	kv         *client.KV
 	name, path string // with and without the mount
 	versions   []uint32
+	done       string // the report, with %s for the name
 }
 
 // versionsCommand acts on the newest version of a secret, or on those of --versions.
@@ -24,7 +26,7 @@ func versionsCommand(use, short, done string, act func(c *cobra.Command, on *cho
 		Use: use + " PATH", Short: short, Args: positional("PATH"), ValidArgsFunction: completePath,
 		Example: fmt.Sprintf("  conclave kv %s secret/app/db\n  conclave kv %s secret/app/db --versions 2,3", use, use),
 		RunE: func(c *cobra.Command, args []string) error {
-			on := &chosen{name: args[0], versions: []uint32{}}
+			on := &chosen{name: args[0], versions: []uint32{}, done: done}
 			for _, v := range versions {
 				if v == 0 || v > math.MaxUint32 {
 					return usage("--versions takes numbers such as 2,3")
@@ -38,7 +40,7 @@ func versionsCommand(use, short, done string, act func(c *cobra.Command, on *cho
 			if err := act(c, on); err != nil {
 				return err
 			}
-			return show(c, map[string]any{"path": on.name, "versions": on.versions}, linef(done, printable(on.name)))
+			return show(c, map[string]any{"path": on.name, "versions": on.versions}, linef(on.done, printable(on.name)))
 		},
 	}
 	c.Flags().UintSliceVar(&versions, "versions", nil, "these `versions` instead of the newest")
@@ -48,7 +50,13 @@ func versionsCommand(use, short, done string, act func(c *cobra.Command, on *cho
 func kvDelete() *cobra.Command {
 	c := versionsCommand("delete", "Delete versions of a secret; undelete brings them back",
 		"Deleted. `conclave kv undelete %s` brings it back.",
-		func(c *cobra.Command, on *chosen) error { return on.kv.Delete(c.Context(), on.path, on.versions...) })
+		func(c *cobra.Command, on *chosen) error {
+			err := on.kv.Delete(c.Context(), on.path, on.versions...)
+			if errors.Is(err, client.ErrUnversioned) && len(on.versions) == 0 {
+				return deleteUnversioned(c, on)
+			}
+			return err
+		})
 	c.Example += "\n  conclave kv delete -r secret/old-app"
 	one, recursive := c.RunE, c.Flags().BoolP("recursive", "r", false, "the newest version of every secret below a folder; shows them and asks")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -73,7 +81,7 @@ func deleteBelow(c *cobra.Command, name string) error {
 		if err != nil {
 			return err
 		}
-		if !e.Deleted && e.Version != 0 {
+		if !e.Deleted && e.Version != 0 || kv.Unversioned() {
 			found, versions = append(found, e.Name), append(versions, e.Version)
 			shown.add(name+"/"+e.Name, number(e.Version))
 		}
@@ -81,15 +89,21 @@ func deleteBelow(c *cobra.Command, name string) error {
 	if len(found) == 0 {
 		return fmt.Errorf("there is nothing to delete below %s; for a single secret leave out -r", printable(name))
 	}
-	if err := confirm(c, "%sThe newest version of each will be deleted.", shown); err != nil {
+	effect, way := "The newest version of each will be deleted.", " `conclave kv undelete` brings each back."
+	remove := func(path string, version uint32) error { return kv.Delete(c.Context(), path, version) }
+	if kv.Unversioned() {
+		effect, way = "Each will be gone for good: the mount keeps no versions.", ""
+		remove = func(path string, _ uint32) error { return kv.Purge(c.Context(), path) }
+	}
+	if err := confirm(c, "%s%s", shown, effect); err != nil {
 		return err
 	}
 	for i, below := range found {
-		if err := kv.Delete(c.Context(), strings.TrimPrefix(folder+"/"+below, "/"), versions[i]); err != nil {
+		if err := remove(strings.TrimPrefix(folder+"/"+below, "/"), versions[i]); err != nil {
 			return fmt.Errorf("%d of %d are deleted, and then %s has failed: %w", i, len(found), printable(below), err)
 		}
 	}
-	return show(c, map[string]any{"path": name, "deleted": found}, linef("Secrets deleted: %d. `conclave kv undelete` brings each back.", len(found)))
+	return show(c, map[string]any{"path": name, "deleted": found}, linef("Secrets deleted: %d.%s", len(found), way))
 }
 
 func kvUndelete() *cobra.Command {

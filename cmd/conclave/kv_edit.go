@@ -48,7 +48,7 @@ own elsewhere. If somebody else writes the secret meanwhile, nothing is changed.
 					return err
 				}
 				if text = withoutAdditions(before, text); len(text) == 0 || bytes.Equal(text, before) {
-					return show(c, written{args[0], client.Version{Number: s.Version, Created: s.Created}}, line("Nothing was changed."))
+					return show(c, written{args[0], versionOf(s)}, line("Nothing was changed."))
 				}
 				value := client.Bytes(text)
 				if s.IsObject() {
@@ -56,7 +56,7 @@ own elsewhere. If somebody else writes the secret meanwhile, nothing is changed.
 				}
 				var version client.Version
 				if err == nil {
-					version, err = kv.Put(c.Context(), path, value, client.CheckAndSet(s.Version))
+					version, err = replace(c, kv, s, value)
 				}
 				if err == nil || !interactive() || confirm(c, "%v. The editor opens again with your text.", err) != nil {
 					return showVersion(c, args[0], version, err)

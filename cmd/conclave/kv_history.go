@@ -14,6 +14,29 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
+func kvHistory() *cobra.Command {
+	return &cobra.Command{
+		Use: "history PATH", Aliases: []string{"log"}, Short: "List the versions of a secret, and who wrote them", Args: positional("PATH"), ValidArgsFunction: completePath,
+		Example: "  conclave kv history secret/app/db",
+		RunE: func(c *cobra.Command, args []string) error {
+			kv, path, err := secretAt(c, args[0])
+			if err != nil {
+				return err
+			}
+			known, err := kv.Describe(c.Context(), path)
+			if err != nil {
+				return err
+			}
+			all, t := []written{}, newTable("VERSION", "CREATED", "CREATED BY", "STATE")
+			for _, v := range slices.Backward(known.Versions) {
+				all = append(all, written{args[0], v})
+				t.add(number(v.Number), when(v.Created), v.CreatedBy, stateOf(v))
+			}
+			return show(c, all, t.or(line("The secret has metadata, and no version yet.")))
+		},
+	}
+}
+
 func kvRollback() *cobra.Command {
 	var version uint32
 	c := &cobra.Command{

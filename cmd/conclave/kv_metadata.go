@@ -11,10 +11,19 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 func kvMetadata() *cobra.Command {
 	return group("metadata", "Read and change what is known of a secret besides its value", metadataGet(), metadataPut(), metadataPurge())
+}
+
+// descriptionView has "version" and "metadata" as get and list have them, beside the fields that
+// it has always had.
+type descriptionView struct {
+	Version  uint32          `json:"version"`
+	Metadata client.Metadata `json:"metadata,omitzero"`
+	*client.Description
 }
 
 func metadataGet() *cobra.Command {
@@ -36,7 +45,7 @@ func metadataGet() *cobra.Command {
 				versions.add(fmt.Sprint(v.Number), when(v.Created), stateOf(v))
 			}
 			about := facts{{"Path", d.Path}, {"Current version", number(d.Current)}, {"Created", when(d.Created)}, {"Updated", when(d.Updated)}}
-			return show(c, d, sections{append(about, metadataFacts(d.Metadata)...), versions})
+			return show(c, descriptionView{d.Current, d.Metadata, d}, sections{append(about, metadataFacts(d.Metadata)...), versions})
 		},
 	}
 }
@@ -64,7 +73,7 @@ func metadataFacts(m client.Metadata) facts {
 		{"Versions kept", number(m.MaxVersions)},
 	}
 	if m.DeleteVersionAfter > 0 {
-		f = append(f, [2]string{"Versions deleted after", m.DeleteVersionAfter.String()})
+		f = append(f, [2]string{"Versions deleted after", span.String(m.DeleteVersionAfter)})
 	}
 	if m.CASRequired {
 		f = append(f, [2]string{"Writes", "need --cas"})
@@ -149,13 +158,13 @@ type metadataFlags struct {
 func (m *metadataFlags) register(c *cobra.Command) {
 	f := c.Flags()
 	registerClass(c, &m.class)
-	f.StringVar(&m.owner, "owner", "", "who is asked about the secret")
+	f.StringVar(&m.owner, "owner", "", "the owner of the secret")
 	f.StringVar(&m.environment, "env", "", "where it is used, such as production")
 	f.StringVar(&m.sensitivity, "sensitivity", "", "how bad a leak would be")
 	f.StringVar(&m.description, "description", "", "a text for people")
 	f.StringToStringVar(&m.custom, "custom", nil, "any other facts, as `name=text`; an empty text removes one")
 	f.Lookup("custom").DefValue = ""
-	f.Var(&m.expires, "expires", "when the secret stops to work: a day, or a duration from now such as 90d")
+	f.Var(&m.expires, "expires", "when the secret expires: a day, or a duration from now such as 90d")
 }
 
 // fields are the flags that were given.

@@ -36,7 +36,7 @@ With -o json each event is a line. It ends when it is interrupted.`,
 			}
 			busy.stop()
 			options.Folder = path == "" || strings.HasSuffix(path, "/")
-			for event, err := range cluster.KV(mount).Watch(c.Context(), trimSlash(path), options) {
+			for event, err := range cluster.AnyKV(mount).Watch(c.Context(), trimSlash(path), options) {
 				if err != nil {
 					return err
 				}
@@ -100,13 +100,13 @@ func eventText(v eventView) string {
 	case v.Deleted:
 		what = "deleted"
 	}
-	text := fmt.Sprintf("%s  %s  %s\n", time.Now().Format(time.TimeOnly), printable(v.Path), what)
+	text := fmt.Sprintf("%s  %s  %s\n", time.Now().UTC().Format(time.TimeOnly+" UTC"), printable(v.Path), what)
 	if v.Secret != nil {
 		value := v.Secret.Data
 		if value == nil {
 			value = fmt.Appendf(nil, "(%d bytes)", len(v.Secret.Bytes))
 		}
-		text += "          " + printable(string(value)) + "\n"
+		text += "              " + printable(string(value)) + "\n"
 	}
 	return text
 }

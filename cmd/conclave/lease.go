@@ -116,7 +116,8 @@ func leaseLookup() *cobra.Command {
 
 type leaseView struct {
 	ID         string `json:"lease_id"`
-	TTLSeconds uint64 `json:"lease_duration"`
+	Duration   uint64 `json:"lease_duration"` // by Vault's name
+	TTLSeconds uint64 `json:"ttl_seconds"`    // as tokens have it
 	Renewable  bool   `json:"renewable"`
 }
 
@@ -140,7 +141,7 @@ func leaseRenew() *cobra.Command {
 			}
 			showWarnings(c, r)
 			l := r.GetLease()
-			return show(c, leaseView{l.GetId(), l.GetTtl(), l.GetRenewable()}, linef("It lasts for %s.", span.String(time.Duration(l.GetTtl())*time.Second)))
+			return show(c, leaseView{l.GetId(), l.GetTtl(), l.GetTtl(), l.GetRenewable()}, linef("It lasts for %s.", span.String(time.Duration(l.GetTtl())*time.Second)))
 		},
 	}
 	c.Flags().Var(&increment, "increment", "how long from now; as a rule as long as at first")

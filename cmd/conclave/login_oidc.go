@@ -22,6 +22,9 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
+// callbackPort is Vault's, which identity providers are set up for.
+const callbackPort = "8250"
+
 // patience is how long a person may take at the identity provider.
 const patience = 10 * time.Minute
 
@@ -29,15 +32,15 @@ const patience = 10 * time.Minute
 // to a listener of this command, with a code that the cluster exchanges. At is the path of the
 // method. Fields are role and, as in Vault, port and skip_browser.
 func loginByBrowser(c *cobra.Command, cluster *client.Client, at string, fields map[string]any) (*conclavev1.LoginResponse, error) {
-	port, role := "8250", ""
+	port, role := callbackPort, ""
 	for name, into := range map[string]*string{"port": &port, "role": &role} {
 		if text, ok := fields[name].(string); ok {
 			*into = text
 		}
 	}
-	listener, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", port))
+	listener, err := listenForBrowser(c, port, fields["port"] != nil)
 	if err != nil {
-		return nil, fmt.Errorf("the browser could not come back, as another program listens at port %s; choose one with port=PORT: %w", port, err)
+		return nil, err
 	}
 	_, port, _ = net.SplitHostPort(listener.Addr().String())
 	nonce := rand.Text()
@@ -67,6 +70,20 @@ func loginByBrowser(c *cobra.Command, cluster *client.Client, at string, fields 
 		return nil, err
 	}
 	return cluster.Auth().Login(c.Context(), &conclavev1.LoginRequest{Path: at + "/oidc/callback", Input: input})
+}
+
+// listenForBrowser takes a free port instead of one in use, unless the person has named that.
+// Providers should accept any port of the loopback address (RFC 8252, 7.3).
+func listenForBrowser(c *cobra.Command, port string, named bool) (net.Listener, error) {
+	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", port))
+	if err != nil && !named {
+		warn(c, "port "+port+" is in use, so the browser comes back to a free one; if the identity provider refuses that, name one it knows with port=PORT")
+		l, err = net.Listen("tcp", "127.0.0.1:0")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the browser could not come back, as another program listens at port %s; choose one with port=PORT: %w", port, err)
+	}
+	return l, nil
 }
 
 // comeBack waits for the browser to bring what the provider says. Other pages can send browsers

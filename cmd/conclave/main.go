@@ -13,12 +13,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/version"
 )
 
 const (
@@ -43,16 +43,19 @@ func run(args []string) int {
 		report(failed.error)
 		return exitFailed
 	}
-	fmt.Fprintf(os.Stderr, "%s: %v\nSee `%s --help`.\n", root.Name(), err, command.CommandPath())
+	if hints := flagHints(command, args); len(hints) > 0 && !command.HasSubCommands() && (!errors.As(err, new(usageError)) || checkFormat(command) != nil) {
+		err = errors.New(strings.Join(hints, "\n")) // -orphan is parsed as -o rphan
+	}
+	fmt.Fprintf(os.Stderr, "%s %v\nSee `%s --help`.\n", red.on(os.Stderr, "conclave:"), err, command.CommandPath())
 	return exitUsage
 }
 
 func rootCommand() *cobra.Command {
-	root := group("conclave", "Keep secrets in a cluster that a quorum of people opens",
-		kvCommand(), policyCommand(), tokenCommand(), leaseCommand(), shareSecretCommand(), unwrapCommand(), mountCommand(), namespaceCommand(), authCommand(), loginCommand(), logoutCommand(), statusCommand(),
+	root := group("conclave", "Manage secrets",
+		kvCommand(), policyCommand(), tokenCommand(), leaseCommand(), shareSecretCommand(), unwrapCommand(), mountCommand(), namespaceCommand(), authCommand(), loginCommand(), logoutCommand(), whoamiCommand(), statusCommand(),
 		runCommand(), databaseCommand(), rotationCommand(), webhookCommand(), breakGlassCommand(), importCommand(), operatorCommand(), auditCommand(), serverCommand(), devCommand())
 	root.AddCommand(genericCommands()...)
-	root.Long = `Conclave keeps secrets in a cluster that a quorum of people opens.
+	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.
 
 Try it:            conclave dev
 Store a secret:    conclave kv put secret/app/db user=app password
@@ -62,7 +65,7 @@ Commands find the cluster by the context that ` + "`conclave login`" + ` has wri
 CONCLAVE_CLIENT_CERT with CONCLAVE_CLIENT_KEY, or CONCLAVE_TOKEN.
 
 They end with code 0, with 1 when the command line is wrong, or with 2 for what was refused, not found or failed.`
-	root.Version = version()
+	root.Version = version.String()
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(flagError)
 	root.SetOut(results{quiet{os.Stdout}})
@@ -84,54 +87,11 @@ func group(name, short string, commands ...*cobra.Command) *cobra.Command {
 		if len(args) == 0 {
 			return c.Help()
 		}
-		name := c.CommandPath() + " " + args[0]
-		problem := fmt.Sprintf("there is no command %q", name)
-		if here := elsewhere[name]; here != "" {
-			return usage("%s; here it is `%s`", problem, here)
-		}
-		for distance := 1; distance <= 2; distance++ {
-			c.SuggestionsMinimumDistance = distance
-			if similar := c.SuggestionsFor(args[0]); len(similar) > 0 {
-				return usage("%s; did you mean %s?", problem, strings.Join(similar, " or "))
-			}
-		}
-		return usage("%s", problem)
+		return noCommand(c, args)
 	}}
 	c.Args = cobra.ArbitraryArgs
 	c.AddCommand(commands...)
 	return c
-}
-
-// elsewhere are commands that people look for under another name, such as Vault's.
-var elsewhere = map[string]string{
-	"conclave breakglass revoke":  "conclave breakglass order SELECTOR --do revoke",
-	"conclave breakglass lock":    "conclave breakglass order SELECTOR --do lock",
-	"conclave breakglass cancel":  "conclave breakglass withdraw",
-	"conclave get":                "conclave kv get",
-	"conclave put":                "conclave kv put",
-	"conclave version":            "conclave --version",
-	"conclave init":               "conclave operator init",
-	"conclave secrets":            "conclave mount",
-	"conclave unseal":             "conclave operator unseal",
-	"conclave seal":               "conclave operator seal",
-	"conclave auth tune":          "conclave write sys/auth/PATH/tune",
-	"conclave token capabilities": "conclave policy why",
-}
-
-// flagError helps those who write a long flag with one dash.
-func flagError(c *cobra.Command, err error) error {
-	_, text, _ := strings.Cut(err.Error(), "shorthand flag: ")
-	_, text, _ = strings.Cut(text, " in -")
-	if name, _, _ := strings.Cut(text, "="); c.Flags().Lookup(name) != nil {
-		return fmt.Errorf("-%s needs two dashes: --%[1]s", name)
-	}
-	if strings.HasPrefix(text, "format") || strings.HasSuffix(err.Error(), "unknown flag: --format") {
-		return errors.New("the format is chosen with -o, such as -o json")
-	}
-	if text == "f" && c.Name() == "write" {
-		return errors.New("-f is not needed: a write may go without values")
-	}
-	return err
 }
 
 // usageError is a mistake in the command line that only the command itself can see.
@@ -179,31 +139,23 @@ var next = map[client.Reason]string{
 	client.ErrUnimplemented: "The cluster may be older than this command: compare `conclave status` and `conclave --version`.",
 }
 
+const denial = "permission denied"
+
 func report(err error) {
 	if errors.Is(err, errReported) {
 		return
 	}
-	fmt.Fprintf(os.Stderr, "conclave: %v\n", err)
-	e := client.FromError(err)
+	text, e := err.Error(), client.FromError(err)
+	if errors.Is(err, client.ErrDenied) && !strings.HasPrefix(text, denial) { // a command has wrapped it
+		text = denial + ": " + strings.Replace(text, denial+": ", "", 1)
+	}
+	fmt.Fprintln(os.Stderr, red.on(os.Stderr, "conclave:"), text)
 	if e == nil || strings.Contains(e.Message, "conclave ") {
 		return
 	}
 	if step := next[e.Reason]; step != "" {
 		fmt.Fprintln(os.Stderr, step)
 	}
-}
-
-// release is set by the linker in packages.
-var release string
-
-func version() string {
-	if release != "" {
-		return release
-	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
-		return info.Main.Version
-	}
-	return "(devel)"
 }
 
 // must is for what cannot fail unless a command is declared wrongly, which any test notices.

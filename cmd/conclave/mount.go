@@ -12,7 +12,7 @@ import (
 )
 
 func mountCommand() *cobra.Command {
-	return group("mount", "Enable, disable and list the places that hold secrets", mountEnable(), mountDisable(), mountList())
+	return group("mount", "Enable, disable and list secrets engines", mountEnable(), mountDisable(), mountList())
 }
 
 type mountView struct {
@@ -26,7 +26,7 @@ func mountEnable() *cobra.Command {
 	var m conclavev1.Mount
 	c := &cobra.Command{
 		Use:   "enable PATH",
-		Short: "Make a new place for secrets",
+		Short: "Mount a secrets engine",
 		Example: `  conclave mount enable team
   conclave mount enable payments --require class,owner --description "Card payments"
   conclave mount enable old --type kv-v1      # for programs that know no versions`,

@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 func operatorCommand() *cobra.Command {
@@ -217,7 +218,7 @@ a while. Set the clocks of the nodes right first (NTP). Tokens keep the TTL that
 			if err := json.Unmarshal(r.GetOutput(), &back); err != nil {
 				return err
 			}
-			return show(c, back, linef("The time was set back by %s.", time.Duration(back.Seconds)*time.Second))
+			return show(c, back, linef("The time was set back by %s.", span.String(time.Duration(back.Seconds)*time.Second)))
 		},
 	})
 }

@@ -265,7 +265,7 @@ func certList() *cobra.Command {
 
 func certRevoke() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "revoke SERIAL", Short: "End a certificate at once", Args: positional("SERIAL"),
+		Use: "revoke SERIAL", Short: "Revoke a certificate at once", Args: positional("SERIAL"),
 		Long:    "End a certificate at once, on all nodes. `conclave operator cert list` shows the serials.",
 		Example: "  conclave operator cert revoke 3f0c...",
 		RunE: func(c *cobra.Command, args []string) error {

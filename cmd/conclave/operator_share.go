@@ -65,7 +65,7 @@ func checkedShares(v statusView) string {
 	}
 	seen := make([]string, len(v.Checked))
 	for i, s := range v.Checked {
-		seen[i] = fmt.Sprintf("%d on %s", s.Share, s.Time.Local().Format(time.DateOnly))
+		seen[i] = fmt.Sprintf("%d on %s", s.Share, s.Time.UTC().Format(time.DateOnly))
 	}
 	text := strings.Join(seen, ", ")
 	if n := int(v.Shares) - len(seen); n > 0 {

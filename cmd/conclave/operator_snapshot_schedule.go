@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -152,7 +153,7 @@ func awaitArchive(c *cobra.Command, cluster *client.Client) (scheduleStatus, err
 
 func (s scheduleStatus) text() sections {
 	v := s.Schedule
-	f := facts{{"Every", duration(v.Interval)}, {"Kept", fmt.Sprint(v.Keep)}}
+	f := facts{{"Every", span.String(time.Duration(v.Interval) * time.Second)}, {"Kept", fmt.Sprint(v.Keep)}}
 	if v.Bucket == "" {
 		f = append(f, [2]string{"Directory", v.Directory})
 	} else {
@@ -164,13 +165,6 @@ func (s scheduleStatus) text() sections {
 		f = append(f, [2]string{"Newest archive", s.Newest.Name}, [2]string{"Made", when(s.Newest.Created)}, [2]string{"Size", bytesText(s.Newest.Size)})
 	}
 	return sections{append(f, [2]string{"Next", when(s.Next)}, [2]string{"Last failure", s.Failure})}
-}
-
-func duration(seconds uint64) string {
-	if seconds%86400 == 0 {
-		return fmt.Sprintf("%dd", seconds/86400)
-	}
-	return (time.Duration(seconds) * time.Second).String()
 }
 
 func bytesText(n uint64) string {

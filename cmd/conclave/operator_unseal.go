@@ -19,7 +19,7 @@ func operatorUnseal() *cobra.Command {
 	var u unsealing
 	c := &cobra.Command{
 		Use:   "unseal",
-		Short: "Open the cluster with key shares",
+		Short: "Unseal the cluster with key shares",
 		Long: `Open the cluster with key shares, for all its nodes at once.
 
 It asks until enough shares are given. Their holders may run it on different machines, one share each: end it with Ctrl-C after

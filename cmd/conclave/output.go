@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,6 +17,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"gopkg.in/yaml.v3"
+
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 var formats = []string{"table", "json", "yaml"}
@@ -26,8 +29,13 @@ func format(c *cobra.Command) string {
 }
 
 func checkFormat(c *cobra.Command) error {
-	if f := c.Flag("output"); f != nil && !slices.Contains(formats, f.Value.String()) {
+	switch f := c.Flag("output"); {
+	case f == nil || slices.Contains(formats, f.Value.String()):
+		return nil
+	case c.CommandPath() != "conclave kv get":
 		return usage("-o takes table, json or yaml")
+	case f.Value.String() != "env":
+		return usage("-o takes table, json, yaml or env")
 	}
 	return nil
 }
@@ -45,7 +53,11 @@ func show(c *cobra.Command, data any, text fmt.Stringer) error {
 			return err
 		}
 	default:
-		b.WriteString(text.String())
+		if takesColours(os.Stdout) {
+			b.WriteString(coloured(text))
+		} else {
+			b.WriteString(text.String())
+		}
 	}
 	_, err := c.OutOrStdout().Write(b.Bytes())
 	return err
@@ -198,14 +210,32 @@ func (f facts) String() string {
 // sections are texts with an empty line between them.
 type sections []fmt.Stringer
 
-func (s sections) String() string {
+func (s sections) String() string { return s.join(fmt.Stringer.String) }
+
+func (s sections) join(write func(fmt.Stringer) string) string {
 	var texts []string
 	for _, section := range s {
-		if text := section.String(); text != "" {
+		if text := write(section); text != "" {
 			texts = append(texts, text)
 		}
 	}
 	return strings.Join(texts, "\n")
+}
+
+// addValue adds a row of a name and its value. A value of several lines is returned as a section
+// instead, so that it can be copied from the screen.
+func (t *table) addValue(name, value string) (below sections) {
+	flat := strings.NewReplacer("\r\n", "", "\n", "", "\t", "").Replace(value)
+	if !strings.Contains(strings.TrimSpace(value), "\n") || printable(flat) != flat {
+		t.add(name, value)
+		return nil
+	}
+	t.add(name, "(below)")
+	return sections{linef("%s:\n%s", printable(name), strings.TrimSuffix(value, "\n"))}
+}
+
+func warn(c *cobra.Command, text string) {
+	c.PrintErrln(yellow.on(os.Stderr, "Warning:"), printable(text))
 }
 
 // printable keeps stored text from steering the terminal or breaking the table.
@@ -221,7 +251,7 @@ func when(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
-	return t.UTC().Format(time.DateTime) + " UTC"
+	return span.Date(t)
 }
 
 func number[N uint32 | uint64 | int](n N) string {

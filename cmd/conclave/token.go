@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,8 +22,8 @@ import (
 )
 
 func tokenCommand() *cobra.Command {
-	c := group("token", "Make, explain, renew and revoke tokens", tokenCreate(), tokenExplain(), tokenRenew(), tokenRevoke(), tokenList())
-	c.Long = `Make, explain, renew and revoke tokens.
+	c := group("token", "Create, explain, renew and revoke tokens", tokenCreate(), tokenExplain(), tokenRenew(), tokenRevoke(), tokenList())
+	c.Long = `Create, explain, renew and revoke tokens.
 
 A token proves who calls. It is shown once, when it is made; from then on its accessor names it, which is no secret and proves nothing.`
 	return c
@@ -41,7 +42,7 @@ type tokenFlags struct {
 func tokenCreate() *cobra.Command {
 	var t tokenFlags
 	c := &cobra.Command{
-		Use: "create", Short: "Make a token", Args: positional(),
+		Use: "create", Short: "Create a token", Args: positional(),
 		Long: `Make a token with some of your policies, or with those that a token role gives. It ends with yours, unless it is an orphan.`,
 		Example: `  conclave token create --policy billing --ttl 8h
   conclave token create --policy deploy --uses 1 --field token        # prints the token alone
@@ -52,9 +53,9 @@ func tokenCreate() *cobra.Command {
 	f := c.Flags()
 	f.StringSliceVar(&t.in.Policies, "policy", nil, "its `policies`; without any it has yours, or those of the role")
 	f.StringVar(&t.in.Role, "role", "", "a token role, at auth/token/roles/`NAME`")
-	f.Var(&t.ttl, "ttl", "how long it lives unless it is renewed")
-	f.Var(&t.most, "max-ttl", "how long it lives at all")
-	f.Var(&t.period, "period", "it lives for ever, if it is renewed within this time")
+	f.Var(&t.ttl, "ttl", "its TTL; it expires then unless it is renewed")
+	f.Var(&t.most, "max-ttl", "its maximum TTL, renewals included")
+	f.Var(&t.period, "period", "it has no maximum TTL, and expires unless it is renewed within this time")
 	f.Uint32Var(&t.in.NumUses, "uses", 0, "it ends after this `number` of operations")
 	f.BoolVar(&t.final, "no-renewal", false, "it cannot be renewed")
 	f.BoolVar(&t.in.NoParent, "orphan", false, "it outlives yours")
@@ -66,6 +67,7 @@ func tokenCreate() *cobra.Command {
 	f.StringSliceVar(&t.in.BoundCidrs, "cidr", nil, "the `networks` that it works from")
 	f.StringVar(&t.certificate, "bind-cert", "", "`file` with the client certificate that it needs besides")
 	f.StringVar(&t.field, "field", "", "print only the value of this `field`, such as token")
+	completeFields(c, "token", "accessor", "policies", "ttl_seconds", "renewable", "type")
 	wrapFlag(c, &t.wrap)
 	return givenOnce(c)
 }
@@ -151,7 +153,7 @@ func showLogin(c *cobra.Command, v loginView, field string) error {
 func tokenExplain() *cobra.Command {
 	var whose someone
 	c := &cobra.Command{
-		Use: "explain", Aliases: []string{"lookup"}, Short: "Tell when and why a token ends, and what it may do", Args: positional(),
+		Use: "explain", Aliases: []string{"lookup"}, Short: "Show the expiration and capabilities of a token", Args: positional(),
 		Example: "  conclave token explain\n  conclave token explain --accessor 1c6ac0e4d4a5c6b0e5f1a2b3c4d5e6f7",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -159,6 +161,9 @@ func tokenExplain() *cobra.Command {
 				return err
 			}
 			t, err := cluster.Auth().LookupToken(c.Context(), &conclavev1.LookupTokenRequest{Accessor: whose.accessor})
+			if config, _ := configuration(c); err != nil && whose.accessor == "" && config.Token == "" && !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrSealed) {
+				return fmt.Errorf("%w; `conclave whoami` shows any identity", err)
+			}
 			if err != nil {
 				return err
 			}
@@ -178,7 +183,7 @@ func tokenExplain() *cobra.Command {
 func tokenView(t *conclavev1.LookupTokenResponse, paths []pathView) map[string]any {
 	v := map[string]any{
 		"accessor": t.GetAccessor(), "name": t.GetDisplayName(), "policies": t.GetPolicies(), "created": t.GetCreated().AsTime(),
-		"renewable": t.GetRenewable(), "type": t.GetType(), "made_at": t.GetPath(), "end": t.GetEnd(), "paths": paths,
+		"ttl_seconds": t.GetTtlSeconds(), "renewable": t.GetRenewable(), "type": t.GetType(), "made_at": t.GetPath(), "end": t.GetEnd(), "paths": paths,
 	}
 	for name, at := range map[string]*timestamppb.Timestamp{"expires": t.GetExpires(), "latest": t.GetLatest()} {
 		if at != nil {
@@ -229,7 +234,7 @@ func tokenRenew() *cobra.Command {
 	var accessor string
 	var increment period
 	c := &cobra.Command{
-		Use: "renew", Short: "Let a token live for another while", Args: positional(),
+		Use: "renew", Short: "Extend the TTL of a token", Args: positional(),
 		Example: "  conclave token renew\n  conclave token renew --accessor 1c6ac0e4d4a5c6b0e5f1a2b3c4d5e6f7 --increment 8h",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -253,8 +258,8 @@ func tokenRevoke() *cobra.Command {
 	var self, orphan bool
 	var path string
 	c := &cobra.Command{
-		Use: "revoke [ACCESSOR]...", Short: "End tokens at once, on every node, with all that were made with them",
-		Long: `End tokens at once, on every node, with all that were made with them.
+		Use: "revoke [ACCESSOR]...", Short: "Revoke tokens and their child tokens at once, on every node",
+		Long: `Revoke tokens and their child tokens at once, on every node.
 
 Name tokens by their accessors, or write - to give a token itself: it is asked for, or read from standard input. With --path all end that have
 come by an auth method, or by one of its roles or users.`,
@@ -265,6 +270,9 @@ come by an auth method, or by one of its roles or users.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if ways := len(args) + strings.Count(fmt.Sprint(self, path != ""), "true"); ways == 0 || ways > 1 && len(args) != ways {
 				return usage("name tokens by their accessors, or give --self or --path")
+			}
+			if slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "cvs_") || strings.HasPrefix(a, "cvb_") }) {
+				return usage("this is a token, which others can see in a command line; `conclave token revoke -` asks for it, or reads it from standard input")
 			}
 			cluster, err := connect(c)
 			if err != nil {

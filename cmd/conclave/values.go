@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	jsonobject "github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -111,7 +112,7 @@ func (r *fieldReader) read(arg string) error {
 	var err error
 	switch {
 	case !given && strings.ContainsAny(key, "./") && isFile(key):
-		fmt.Fprintf(r.command.ErrOrStderr(), "%s is taken for the name of a key. For the file write key=@%[1]s, or @%[1]s if it is JSON.\n", printable(key))
+		fmt.Fprintf(r.command.ErrOrStderr(), "%s is taken for the name of a key. For the file write key=@%[1]s, @%[1]s if it is JSON, or --bytes %[1]s if it is no text.\n", printable(key))
 		fallthrough
 	case !given:
 		text, err = r.ask(key)
@@ -232,16 +233,18 @@ func (p *period) String() string {
 	if *p == 0 {
 		return ""
 	}
-	return time.Duration(*p).String()
+	return span.String(time.Duration(*p))
 }
 func (*period) Type() string { return "duration" }
 
 func (p *period) Set(text string) error {
 	d, err := time.ParseDuration(text)
-	if days, found := strings.CutSuffix(text, "d"); found {
-		var n uint64
-		n, err = strconv.ParseUint(days, 10, 16) // 179 years
-		d = time.Duration(n) * 24 * time.Hour
+	if days, rest, found := strings.Cut(text, "d"); found {
+		n, wrong := strconv.ParseUint(days, 10, 16) // 179 years
+		if d, err = time.ParseDuration("0s" + rest); wrong != nil {
+			err = wrong
+		}
+		d += time.Duration(n) * 24 * time.Hour
 	}
 	if err != nil || d < 0 {
 		return errors.New("write a duration such as 90d, 12h or 30m")

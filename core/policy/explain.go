@@ -5,9 +5,10 @@ import (
 	"iter"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // Grant is what a path may be used for. Of secrets there, it is for those of the environments
@@ -112,11 +113,11 @@ func (p *pattern) says(policy string, line int) string {
 func bounds(least, most time.Duration) string {
 	switch {
 	case most == 0:
-		return fmt.Sprintf("%s or more", least)
+		return span.String(least) + " or more"
 	case least == 0:
-		return fmt.Sprintf("at most %s", most)
+		return "at most " + span.String(most)
 	}
-	return fmt.Sprintf("%s to %s", least, most)
+	return span.String(least) + " to " + span.String(most)
 }
 
 // overruled names the rule that would allow what a more specific one does not.
@@ -129,16 +130,16 @@ func (a *ACL) overruled(q *Question) string {
 	return fmt.Sprintf("; %s would allow it, but only the most specific rule counts", p.says(r.Policy, r.Line))
 }
 
-// nothing explains why no rule fits.
+// nothing explains why no rule applies.
 func (a *ACL) nothing(q *Question, search bool) string {
 	before := *q
 	before.Now = time.Time{}.Add(1) // when nothing had expired
 	if p, allowed := a.find(&before, q.Capability); p != nil && allowed&Deny == 0 {
 		r := p.decisive(&before, Granted)
-		return fmt.Sprintf("%s allowed %s until %s", p.says(r.Policy, r.Line), q.Capability, r.Expires.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("%s allowed %s until %s", p.says(r.Policy, r.Line), q.Capability, span.Date(r.Expires))
 	}
 	path, best := strings.Split(q.Path, "/"), 0
-	near := "no rule fits " + strconv.Quote(q.Path)
+	near := fmt.Sprintf("no policy allows %s on %q", q.Capability, q.Path)
 	said, places, unused := near, a.places, a.idle
 	if !search {
 		near, places, unused = said+"; 'conclave policy why' looks for the nearest", nil, nil

@@ -25,12 +25,12 @@ path "ends" { capabilities = ["read"] expiration = "2020-01-01T00:00:00Z" }
 path "of-dev" { capabilities = ["read"] }`)}, &Subject{Entity: Named{Name: "a/b"}})
 	for question, want := range map[string]string{
 		"read wrapped":                 `"wrapped" (policy app, line 2) wants the answer wrapped, for 5s or more`,
-		"read short":                   `"short" (policy app, line 3) wants the answer wrapped, for at most 1m0s`,
+		"read short":                   `"short" (policy app, line 3) wants the answer wrapped, for at most 1m`,
 		"update form":                  `"form" (policy app, line 4) needs the parameter "ttl"`,
 		"update form ttl=2h":           `"form" (policy app, line 4) does not allow the parameter "ttl", or not its value`,
 		"update form ttl=1h POLICIES=": `"form" (policy app, line 4) denies the parameter "policies", or its value`,
 		"list names limit=100":         `"names" (policy app, line 5) allows lists of at most 10 names`,
-		"read team/red/x": `no rule fits "team/red/x"; "team/{{identity.entity.metadata.team}}/*" (policy app, line 6) needs identity.entity.metadata.team, ` +
+		"read team/red/x": `no policy allows read on "team/red/x"; "team/{{identity.entity.metadata.team}}/*" (policy app, line 6) needs identity.entity.metadata.team, ` +
 			`which the caller does not have`,
 		"read home/a/b/c":       `"home/a/b/*" (policy app, line 7) has a name in it with one of * + / , and so denies everything`,
 		"update both":           `"both" (policy more, line 1) allows update`,
@@ -39,7 +39,7 @@ path "of-dev" { capabilities = ["read"] }`)}, &Subject{Entity: Named{Name: "a/b"
 		"read of-dev of=dev":    `"of-dev" (policy dev, line 2) allows read, of secrets only for those of the environment dev or test`,
 		"read of-dev of=prod":   `"of-dev" (policy dev, line 2) allows read only for secrets of the environment dev or test`,
 		"update of-dev of=prod": `"of-dev" (policy dev, line 2) allows nothing, not update`,
-		"read nowhere":          `no rule fits "nowhere"`,
+		"read nowhere":          `no policy allows read on "nowhere"`,
 	} {
 		if diff := cmp.Diff(want, acl.Explain(call(t, question))); diff != "" {
 			t.Errorf("%s: %s", question, diff)

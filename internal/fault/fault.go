@@ -73,6 +73,14 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Msg }
 
+// Text is the message as edges send it. A denial begins with the words that clients know it by.
+func (e *Error) Text() string {
+	if e.Kind == Denied && !strings.HasPrefix(e.Msg, "permission denied") {
+		return "permission denied: " + e.Msg
+	}
+	return e.Msg
+}
+
 // Unwrap returns the cause, which must not be shown to clients.
 func (e *Error) Unwrap() error { return e.Err }
 

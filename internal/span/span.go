@@ -1,5 +1,4 @@
-// Package span writes durations as people say them: 32d, 1h30m, 5m. Only the two largest units are
-// told.
+// Package span writes durations and dates for people: 32d, 1h30m, 2026-12-23 14:05 UTC.
 package span
 
 import (
@@ -7,7 +6,10 @@ import (
 	"time"
 )
 
-// String writes a duration. Less than a second is left to Go's own form.
+// Date writes a time to the minute.
+func Date(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
+
+// String writes the two largest units of a duration. Less than a second is left to Go's own form.
 func String(d time.Duration) string {
 	units := []struct {
 		name string

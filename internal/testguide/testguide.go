@@ -1,5 +1,5 @@
-// Package testguide reads the company of docs/policies.md, so that tests can try what the guide
-// says of it.
+// Package testguide reads the company of docs/policies-example.md, so that tests can try what the
+// guide says of it.
 package testguide
 
 import (
@@ -32,18 +32,22 @@ type Question struct {
 	Answer                string
 }
 
-// Text returns the guide.
+// Text returns the guide, followed by its example.
 func Text(t testing.TB) string {
 	t.Helper()
 	module, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := os.ReadFile(filepath.Join(filepath.Dir(string(module)), "docs/policies.md"))
-	if err != nil {
-		t.Fatal(err)
+	var both []byte
+	for _, page := range []string{"policies.md", "policies-example.md"} {
+		text, err := os.ReadFile(filepath.Join(filepath.Dir(string(module)), "docs", page))
+		if err != nil {
+			t.Fatal(err)
+		}
+		both = append(both, text...)
 	}
-	return string(text)
+	return string(both)
 }
 
 // Blocks returns the code of one language in a text.

@@ -23,7 +23,7 @@ var kinds = map[fault.Kind]codes.Code{
 func Detail(err error) *conclavev1.Error {
 	f := fault.From(err)
 	return &conclavev1.Error{
-		Reason: f.Kind.String(), Message: f.Msg, NoEffect: f.Kind != fault.Unknown && f.Kind != fault.Internal && f.Kind != fault.Canceled,
+		Reason: f.Kind.String(), Message: f.Text(), NoEffect: f.Kind != fault.Unknown && f.Kind != fault.Internal && f.Kind != fault.Canceled,
 		RetryAfterMs: uint32(f.After.Milliseconds()),
 	}
 }

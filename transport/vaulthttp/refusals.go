@@ -73,8 +73,8 @@ func (x *exchange) fail(err error) {
 		status = http.StatusRequestEntityTooLarge
 	case status == 0:
 		status = http.StatusInternalServerError
-	case status == http.StatusForbidden: // clients know it by these words
-		text = "permission denied: " + text
+	case status == http.StatusForbidden: // Vault has the same words for unauthenticated clients
+		text = (&fault.Error{Kind: fault.Denied, Msg: text}).Text()
 	case f.Kind == fault.Sealed && text != errSealed.Msg:
 		text = errSealed.Msg + ": " + text
 	}

@@ -1,0 +1,20 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestColoursChangeNoText(t *testing.T) {
+	text := sections{facts{{"State", "serving"}, {"ALARM", "disk"}}, table{{"NAME", "VERSION"}, {"db", "2 (deleted)"}}, line("Done.")}
+	got := coloured(text)
+	for _, want := range []string{red.paint("ALARM"), bold.paint("NAME  VERSION"), yellow.paint("(deleted)")} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q lacks %q", got, want)
+		}
+	}
+	if plain := regexp.MustCompile("\x1b\\[[0-9;]*m").ReplaceAllString(got, ""); plain != text.String() {
+		t.Errorf("got %q, want %q", plain, text)
+	}
+}

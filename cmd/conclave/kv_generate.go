@@ -1,0 +1,51 @@
+package main
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/crypto/password"
+)
+
+// generated passwords need no quotes in shells and URLs, and have about 190 bits.
+var generated = password.Rules{Length: 32, Charsets: []password.Charset{
+	{Characters: "abcdefghijklmnopqrstuvwxyz", Least: 1},
+	{Characters: "ABCDEFGHIJKLMNOPQRSTUVWXYZ", Least: 1},
+	{Characters: "0123456789", Least: 1},
+}}
+
+func kvGenerate() *cobra.Command {
+	return &cobra.Command{
+		Use: "generate PATH KEY...", Short: "Set fields of a secret to random passwords", Args: positional("PATH", "KEY..."), ValidArgsFunction: completePath,
+		Long:    "Set fields of a secret to random passwords of 32 letters and digits, without showing them. Other fields stay.",
+		Example: "  conclave kv generate secret/app/cache password",
+		RunE: func(c *cobra.Command, args []string) error {
+			made := fields{values: map[string]any{}}
+			for _, key := range args[1:] {
+				if key == "" || strings.Contains(key, "=") {
+					return usage("name keys without values; `conclave kv patch` sets a value of your own")
+				}
+				value, err := generated.Generate()
+				if err != nil {
+					return err
+				}
+				made.set(key, value)
+			}
+			kv, path, err := secretAt(c, args[0])
+			if err != nil {
+				return err
+			}
+			version, err := kv.Patch(c.Context(), path, made)
+			if errors.Is(err, client.ErrNotFound) {
+				missing := err
+				if version, err = kv.Put(c.Context(), path, client.Object(made), client.CheckAndSet(0)); errors.Is(err, client.ErrCheckAndSet) {
+					err = missing // it says that the secret is deleted
+				}
+			}
+			return showVersion(c, args[0], version, err)
+		},
+	}
+}
