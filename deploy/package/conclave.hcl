@@ -19,6 +19,9 @@ data_dir = "/var/lib/conclave"
 # datacenter = "dc1"
 # zone       = "a"
 
+# How long the certificates of nodes are valid, 30s at least. A node renews its own when a third of that time is left.
+# certificate_ttl = "720h"
+
 # How long a leader may be silent before the others elect a new one. Three times the longest round trip between nodes, at least.
 # election_timeout = "2s"
 

@@ -7,7 +7,7 @@ maintainer: Conclave maintainers <maintainers@conclave-secrets.example>
 homepage: https://github.com/conclave-secrets/conclave
 license: Apache-2.0
 description: |
-  Secrets manager whose nodes open only to a quorum
+  Replicated secrets manager
   Conclave replicates an encrypted state between several nodes, is unsealed by
   a threshold of key shares, and serves secrets over mutually authenticated TLS.
 depends: [passwd]
@@ -19,8 +19,13 @@ contents:
   - {src: deploy/systemd/conclave-drill.timer, dst: /lib/systemd/system/conclave-drill.timer, file_info: {mode: 0644}}
   - {src: deploy/package/conclave.hcl, dst: /etc/conclave/conclave.hcl, type: config|noreplace, file_info: {mode: 0644}}
   - {src: bin/package/completion.bash, dst: /usr/share/bash-completion/completions/conclave, file_info: {mode: 0644}}
-  - {src: docs/operate.md, dst: /usr/share/doc/conclave/operate.md, file_info: {mode: 0644}}
-  - {src: docs/upgrade.md, dst: /usr/share/doc/conclave/upgrade.md, file_info: {mode: 0644}}
+  # The manual keeps the folders of the repository, so that its links work.
+  - {src: "*.md", dst: /usr/share/doc/conclave/, file_info: {mode: 0644}}
+  - {src: "docs/*.md", dst: /usr/share/doc/conclave/docs/, file_info: {mode: 0644}}
+  - {src: "docs/adr/*.md", dst: /usr/share/doc/conclave/docs/adr/, file_info: {mode: 0644}}
+  - {src: deploy/package/conclave.hcl, dst: /usr/share/doc/conclave/deploy/package/conclave.hcl, file_info: {mode: 0644}}
+  - {src: "deploy/prometheus/*.yml", dst: /usr/share/doc/conclave/deploy/prometheus/, file_info: {mode: 0644}}
+  - {src: deploy/grafana/conclave.json, dst: /usr/share/doc/conclave/deploy/grafana/conclave.json, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/conclave/copyright, file_info: {mode: 0644}}
 scripts:
   postinstall: deploy/package/postinst
