@@ -4,6 +4,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -14,6 +15,8 @@ type PublicStatus struct {
 	Sealed  bool
 	// Threshold of the Shares open the cluster, and this node knows of Progress that were given.
 	Threshold, Shares, Progress int
+	// Nonce names the unseal that those shares belong to.
+	Nonce string
 	// Leads says that this node leads the cluster. Leader is who does, as far as an unsealed node
 	// knows.
 	Leads  bool
@@ -27,10 +30,30 @@ func (c *Core) PublicStatus() PublicStatus {
 		o.Threshold, o.Shares = params.Threshold, params.Shares
 	}
 	if ceremony := c.ceremony.Load(); ceremony != nil {
-		o.Progress = ceremony.Progress()
+		o.Progress, o.Nonce = ceremony.Progress(), ceremony.Nonce()
 	}
 	if !o.Sealed {
 		o.Leads, o.Leader = c.node.IsLeader(), member.All(c.cfg.FSM.State())[c.node.Leader()]
 	}
 	return o
+}
+
+// CORS returns the origins of web pages that may call this node, and the headers that they may
+// send. There are none while CORS is off or the node is sealed. It is as new as the node's state,
+// because health checks must not wait for a leader.
+func (c *Core) CORS() (origins, headers []string) {
+	_, done, err := c.use()
+	if err != nil {
+		return nil, nil
+	}
+	defer done()
+	v, err := state.Unsealed(c.cfg.FSM.State())
+	if err != nil {
+		return nil, nil
+	}
+	config, err := sys.CORS(v.Begin(false))
+	if err != nil {
+		return nil, nil
+	}
+	return config.AllowedOrigins, config.AllowedHeaders
 }

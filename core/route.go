@@ -45,6 +45,6 @@ func (c *Core) endpoint(s *fsm.State, r *Request) (e mount.Endpoint, mounted boo
 	}
 	namespace := strings.TrimSuffix(r.Ops[0].Path, op.Path)
 	e, mounted = c.mounts.Endpoint(at.View(), op.Verb, op.Path)
-	e.Path = namespace + e.Path
+	e.Namespace, e.Path = namespace, namespace+e.Path
 	return e, mounted
 }

@@ -330,7 +330,7 @@ func (c *Core) gather(ctx context.Context, r *Request, in *conclavev1.UnsealRequ
 	if err != nil {
 		return nil, err
 	}
-	out.Sealed, out.Progress = root == nil, uint32(progress)
+	out.Sealed, out.Progress, out.Nonce = root == nil, uint32(progress), ceremony.Nonce()
 	if root == nil {
 		return out, nil
 	}

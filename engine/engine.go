@@ -164,6 +164,8 @@ type Credential struct {
 type Shape struct {
 	// Decode makes the input of a JSON object.
 	Decode func(text []byte) (proto.Message, error)
+	// Example is an input that Decode takes, for help.
+	Example string
 	// Fields are what Decode would take for an input, where they are not those of the message.
 	Fields func(input proto.Message) map[string]any
 	// Encode writes the answer as a JSON object. It belongs to the type of the message: routes that

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cloudflare/circl/group"
 	"github.com/cloudflare/circl/secretsharing"
+	"github.com/google/uuid"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -20,6 +21,7 @@ type Ceremony struct {
 
 	mu       sync.Mutex
 	gathered []*share // valid, each of another number
+	nonce    string
 }
 
 // NewCeremony returns a ceremony without shares.
@@ -55,6 +57,9 @@ func (c *Ceremony) add(piece *secret.Bytes) (int, *secret.Bytes, error) {
 		if g.number == s.number {
 			return len(c.gathered), nil, fault.New(fault.Invalid, "this share was entered already; another holder's is needed")
 		}
+	}
+	if len(c.gathered) == 0 {
+		c.nonce = uuid.NewString()
 	}
 	kept := s
 	c.gathered = append(c.gathered, &kept)
@@ -126,6 +131,14 @@ func (c *Ceremony) Progress() int {
 	return len(c.gathered)
 }
 
+// Nonce names the attempt that the gathered shares belong to, so that key holders see when it was
+// started anew. It is empty without shares.
+func (c *Ceremony) Nonce() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.nonce
+}
+
 // Reset forgets all shares.
 func (c *Ceremony) Reset() {
 	c.mu.Lock()
@@ -137,5 +150,5 @@ func (c *Ceremony) forget() {
 	for _, s := range c.gathered {
 		s.wipe()
 	}
-	c.gathered = nil
+	c.gathered, c.nonce = nil, ""
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
+const tuneExample = `{"default_lease_ttl": "1h", "max_lease_ttl": "24h", "description": "shop"}`
+
 func (s *Router) routes() []engine.Route {
 	move := engine.Handle(engine.Write, "remount", "move a mount or auth method to another path", s.moveMount)
 	move.Sudo, move.Vault.Beside = true, true
@@ -26,11 +28,11 @@ func (s *Router) routes() []engine.Route {
 		// The settings of auth methods are here, too, for who may not make methods: without the
 		// capability sudo, as with Vault.
 		engine.Handle(engine.Read, "mounts/auth/*/tune", "read the settings of an auth method", s.readMethodConfig).Shaped(engine.Shape{Encode: encodeMethodConfig}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/auth/*/tune", "change the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig}),
+		engine.Handle(engine.Write, "mounts/auth/*/tune", "change the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Example: tuneExample}),
 		engine.Handle(engine.Read, "mounts/*/tune", "read the settings of a mount", s.readMountConfig).Shaped(engine.Shape{Encode: encodeTuned}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/*/tune", "change the settings of a mount", s.tuneMount).Shaped(engine.Shape{Decode: decodeTune, Fields: tuneFields}),
+		engine.Handle(engine.Write, "mounts/*/tune", "change the settings of a mount", s.tuneMount).Shaped(engine.Shape{Decode: decodeTune, Fields: tuneFields, Example: tuneExample}),
 		engine.Handle(engine.Read, "mounts/*", "describe a mount", s.readMount).Shaped(engine.Shape{Encode: encodeMount}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/*", "enable an engine at a path", s.enableMount).Shaped(engine.Shape{Decode: decodeEnable, Fields: enableFields}),
+		engine.Handle(engine.Write, "mounts/*", "enable an engine at a path", s.enableMount).Shaped(engine.Shape{Decode: decodeEnable, Fields: enableFields, Example: `{"type": "kv", "options": {"version": "2"}}`}),
 		engine.Handle(engine.Delete, "mounts/*", "remove a mount with everything in it", s.disableMount),
 		move,
 		engine.Handle(engine.Read, "remount/status/*", "tell how the move of a mount went", s.readMove),
@@ -64,7 +66,7 @@ func (s *Router) enableMount(_ context.Context, call *engine.Call, in *conclavev
 	}
 	m := &conclavev1.Mount{Path: call.Path, Type: in.Mount.Type, Description: in.Mount.Description, RequiredMetadata: in.Mount.RequiredMetadata}
 	if s.Engines[m.Type] == nil {
-		return nil, fault.New(fault.Invalid, "there is no engine of this type; there are: %s", typesOf(s.Kinds.Engines))
+		return nil, s.noType(m.Type, false)
 	}
 	for _, field := range m.RequiredMetadata {
 		if !slices.Contains([]string{"class", "owner", "environment"}, field) {

@@ -16,6 +16,8 @@ type Endpoint struct {
 	// Verb and Path are those of the route, by which policies know it.
 	Verb engine.Verb
 	Path string
+	// Namespace is the beginning of Path that names a namespace, with its slash.
+	Namespace string
 }
 
 // Endpoint finds what answers at a verb and path of Vault's API. It reports false when no mount has
@@ -28,7 +30,7 @@ func (s *Router) Endpoint(v *state.View, verb engine.Verb, path string) (e Endpo
 	}
 	below := strings.TrimSuffix(e.Path, rest)
 	if r, spelling, own := spelt(m.Engine.Routes, verb, rest); r != nil {
-		return Endpoint{r, spelling, r.Verb, below + own}, true
+		return Endpoint{Route: r, Spelling: spelling, Verb: r.Verb, Path: below + own}, true
 	}
 	if t, found := s.Resolve(v, verb, e.Path, func(*engine.Route) bool { return true }); found {
 		if e.Route = t.Route; t.Route.Vault.Fold && t.Rest != "" {

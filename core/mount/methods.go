@@ -16,9 +16,9 @@ import (
 func (s *Router) methodRoutes() []engine.Route {
 	routes := []engine.Route{
 		engine.Handle(engine.Read, "auth/*/tune", "read the settings of an auth method", s.readMethodConfig).Shaped(engine.Shape{Encode: encodeMethodConfig}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune"}}, Beside: true}),
-		engine.Handle(engine.Write, "auth/*/tune", "change the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune"}}}),
+		engine.Handle(engine.Write, "auth/*/tune", "change the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Example: tuneExample}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune"}}}),
 		engine.Handle(engine.Read, "auth/*", "describe an auth method", s.readMethod).Shaped(engine.Shape{Encode: encodeMethod}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*"}}, Beside: true}),
-		engine.Handle(engine.Write, "auth/*", "enable an auth method at a path", s.enableMethod).Shaped(engine.Shape{Decode: decodeEnableMethod, Fields: enableFields}),
+		engine.Handle(engine.Write, "auth/*", "enable an auth method at a path", s.enableMethod).Shaped(engine.Shape{Decode: decodeEnableMethod, Fields: enableFields, Example: `{"type": "userpass"}`}),
 		engine.Handle(engine.Delete, "auth/*", "remove an auth method with everything in it", s.disableMethod),
 	}
 	for i := range routes {
@@ -31,7 +31,7 @@ func (s *Router) methodRoutes() []engine.Route {
 
 func (s *Router) enableMethod(_ context.Context, call *engine.Call, in *conclavev1.EnableAuthMethodRequest) (*conclavev1.AuthMethodEmpty, error) {
 	if s.Methods[in.Type] == nil {
-		return nil, fault.New(fault.Invalid, "there is no auth method of this type; there are: %s", typesOf(s.Kinds.Methods))
+		return nil, s.noType(in.Type, true)
 	}
 	if err := s.checkMethodPath(call.Path); err != nil {
 		return nil, err

@@ -146,7 +146,11 @@ func (s *Router) Resolve(v *state.View, verb engine.Verb, path string, fits func
 
 // NoRoute tells why Resolve finds nothing.
 func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
-	if m, rest := s.Of(v, path); m != nil {
+	m, rest := s.Of(v, path)
+	if err := missing(m, rest, path); err != nil {
+		return err
+	}
+	if m != nil {
 		if at, ok := unversioned(m, verb, rest); ok {
 			return fault.New(fault.Unimplemented, "this mount keeps secrets without versions; use 'conclave %s %s'", verb,
 				strings.TrimSuffix(strings.TrimSuffix(path, rest)+at, "/"))

@@ -17,7 +17,7 @@ var (
 	writePolicyShape = engine.Shape{Decode: func(text []byte) (proto.Message, error) {
 		rules, err := policy.DecodeText(text)
 		return &conclavev1.WritePolicyRequest{Policy: rules}, err
-	}, Fields: engine.Without("name"), Encode: func(proto.Message) ([]byte, error) { return []byte("{}"), nil }}
+	}, Example: `{"policy": "path \"secret/data/app\" { capabilities = [\"read\"] }"}`, Fields: engine.Without("name"), Encode: func(proto.Message) ([]byte, error) { return []byte("{}"), nil }}
 	listPoliciesShape = engine.Shape{Encode: func(m proto.Message) ([]byte, error) {
 		return json.Marshal(map[string][]string{"keys": m.(*conclavev1.ListPoliciesResponse).Names})
 	}}

@@ -53,7 +53,6 @@ func (s *Store) aboutRoutes() []engine.Route {
 		engine.Handle(engine.Read, "host-info", "describe the machine of this node", s.hostInfo),
 		engine.Handle(engine.List, "version-history", "list the versions of Vault's API that the cluster has spoken", s.versionHistory),
 		engine.Handle(engine.Read, "config/state/sanitized", "read the settings of this node that are no secret", s.sanitizedConfig),
-		engine.Handle(engine.Read, "config/cors", "tell that no other site's pages may call the cluster", s.cors).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Read, "audit", "list what the audit records are written to", s.listAudit).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Write, "audit-hash/*", "hash a value as audit records do, to find it there", s.auditHash).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Read, "plugins/catalog", "list the kinds of engines and auth methods", s.listKinds),
@@ -62,13 +61,13 @@ func (s *Store) aboutRoutes() []engine.Route {
 	}
 	for i := range routes {
 		routes[i].RootNamespace = true
-		routes[i].Sudo = routes[i].Pattern == "audit" || routes[i].Pattern == "config/cors"
+		routes[i].Sudo = routes[i].Pattern == "audit"
 	}
 	api := engine.Handle(engine.Read, "internal/specs/openapi", "describe the API in OpenAPI, as far as the caller may use it", s.openAPI)
 	replicas := engine.Handle(engine.Read, "replication/status", "tell that this is no copy of another cluster", s.replication)
 	version := engine.Handle(engine.Read, "internal/ui/version", "tell whose API this is", s.version)
 	api.Open, replicas.Open, version.Open = true, true, true
-	return append(routes, api, replicas, version,
+	return append(routes, api, replicas, version, s.helpRoute(),
 		engine.Handle(engine.Read, "internal/counters/entities", "count the entities", count("entities", identity.EntitiesPrefix)),
 		engine.Handle(engine.Read, "internal/counters/tokens", "count the tokens", count("service_tokens", token.Prefix)),
 	)
@@ -132,10 +131,6 @@ func (s *Store) replication(context.Context, *engine.Call, *conclavev1.Nothing) 
 
 func (s *Store) version(context.Context, *engine.Call, *conclavev1.Nothing) (*conclavev1.Json, error) {
 	return engine.JSON(map[string]string{"version": engine.VaultVersion})
-}
-
-func (s *Store) cors(context.Context, *engine.Call, *conclavev1.Nothing) (*conclavev1.Json, error) {
-	return engine.JSON(map[string]bool{"enabled": false})
 }
 
 // listAudit tells of the one log that each node has always.
@@ -217,5 +212,5 @@ func (s *Store) Domain() domain.Domain {
 		engine.Handle(engine.Write, "leader", "hand leadership over", s.transfer).Freeing().InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "step-down"}}}),
 		engine.Handle(engine.Write, "time", "set the time of the cluster back to that of its clocks", s.setTimeBack).Freeing(),
 	)
-	return domain.Domain{Sys: slices.Concat(cluster, s.toolRoutes(), s.aboutRoutes())}
+	return domain.Domain{Sys: slices.Concat(cluster, corsRoutes(), s.toolRoutes(), s.aboutRoutes())}
 }

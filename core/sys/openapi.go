@@ -104,7 +104,7 @@ func (d *apiDocument) add(mount string, r *engine.Route) {
 	if method == "" {
 		return
 	}
-	path := "/" + mount + "/" + strings.NewReplacer("*", "{path}", "+", "{name}").Replace(r.Pattern)
+	path := "/" + templateOf(mount, r)
 	if r.Verb == engine.List {
 		path += "/" // a list of what a path holds is another operation than reading it
 	}

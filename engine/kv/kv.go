@@ -47,9 +47,9 @@ func Engine() engine.Engine {
 			engine.Handle(engine.Write, "history/*", "take over a secret from elsewhere with its versions", takeOver),
 			engine.Handle(engine.Read, "subkeys/*", "read the names of fields without their values", subkeys),
 			engine.Handle(engine.Read, "metadata/*", "describe a secret and its versions", readMetadata).Shaped(describeShape),
-			engine.Handle(engine.Write, "metadata/*", "change metadata and settings", writeMetadata).Shaped(engine.Shape{Decode: decodeMetadata(false)}),
+			engine.Handle(engine.Write, "metadata/*", "change metadata and settings", writeMetadata).Shaped(engine.Shape{Decode: decodeMetadata(false), Example: metadataExample}),
 			engine.Handle(engine.Patch, "metadata/*", "change metadata and settings of a secret that is there", patchMetadata).
-				Shaped(engine.Shape{Decode: decodeMetadata(true)}),
+				Shaped(engine.Shape{Decode: decodeMetadata(true), Example: metadataExample}),
 			engine.Handle(engine.Delete, "metadata/*", "remove a secret with all its versions", purge),
 			engine.Handle(engine.List, "metadata/*", "list names", listNames),
 			engine.Handle(engine.List, "metadata/*", "list names with metadata, page by page", list),

@@ -113,6 +113,7 @@ func TestEndpoints(t *testing.T) {
 	shown := played(t, all)
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
+	u.do("POST", "sys/auth/jwt", `{"type": "jwt"}`)
 	for _, e := range all {
 		switch e.verdict {
 		case "same", "differs":
@@ -127,9 +128,12 @@ func TestEndpoints(t *testing.T) {
 				t.Errorf("%s %s is called %q, and an exchange shows it", e.method, e.path, e.verdict)
 			}
 			path, _, _ := strings.Cut(strings.TrimPrefix(e.path, "/"), "?")
+			path = strings.Replace(path, `(root\|recovery)`, "root", 1)
 			path = regexp.MustCompile(`\(.*\)`).ReplaceAllString(path, "")
 			path = regexp.MustCompile(`:[\w-]+`).ReplaceAllString(path, "some")
-			if status, answer := u.do(strings.ReplaceAll(e.method, "ACME", "POST"), path, "{}"); status/100 != 4 && status != 501 || at(answer, "errors") == "<nil>" {
+			status, answer := u.do(strings.ReplaceAll(e.method, "ACME", "POST"), strings.TrimSuffix(path, "/"), "{}", "Content-Type: application/merge-patch+json")
+			said := at(answer, "errors.0")
+			if status/100 != 4 || said == "<nil>" || strings.HasPrefix(said, "no mount takes") || strings.HasPrefix(said, "not available yet") != (e.verdict == "not yet") {
 				t.Errorf("%s %s is not served, and answers %d %v", e.method, e.path, status, answer)
 			}
 		default:
@@ -157,7 +161,7 @@ func document(t *testing.T, all []*endpoint) {
 
 Port 8200 of every node speaks Vault's HTTP API: point VAULT_ADDR at one, and VAULT_CACERT at the certificate of the cluster's authority.
 Of %d endpoints that Vault and OpenBao document, %d answer the same, %d differ as told here, %d are not there yet and %d never will be.
-The exchanges in transport/vaulthttp/testdata/exchanges show a request and its answer for each that is served.
+The exchanges in transport/vaulthttp/testdata/exchanges show a request and its answer for each that is served. What is not there yet answers "not available yet".
 A write with a field that is unknown here is refused if the field could be a limit; the error names the field to use instead. Other unknown fields are ignored with a warning.
 
 | endpoint | | |

@@ -19,15 +19,16 @@ import (
 // open are the endpoints that answer whoever asks, also while the node is sealed. Some monitors
 // read their fields, so they are all there.
 var open = map[string]opened{
-	"/v1/sys/health":      {[]string{"GET", "HEAD"}, health},
-	"/v1/sys/seal-status": {[]string{"GET"}, sealStatus},
-	"/v1/sys/leader":      {[]string{"GET"}, leader},
-	"/v1/sys/init":        {[]string{"GET", "PUT", "POST"}, initialized},
-	"/v1/sys/unseal":      {[]string{"PUT", "POST"}, unseal},
+	"/v1/sys/health":      {[]string{"GET", "HEAD"}, "answer 200 if this node serves requests, and 503 if not", health},
+	"/v1/sys/seal-status": {[]string{"GET"}, "report whether this node is sealed", sealStatus},
+	"/v1/sys/leader":      {[]string{"GET"}, "report which node leads", leader},
+	"/v1/sys/init":        {[]string{"GET", "PUT", "POST"}, "report that the cluster is initialized", initialized},
+	"/v1/sys/unseal":      {[]string{"PUT", "POST"}, `take a key share, like {"key": "..."}`, unseal},
 }
 
 type opened struct {
 	methods []string
+	summary string
 	answer  func(context.Context, *exchange) (status int, body any, err error)
 }
 
@@ -36,6 +37,11 @@ func (o opened) serve(ctx context.Context, x *exchange) {
 	if slices.Contains(o.methods, x.r.Method) {
 		status, body, err = o.answer(ctx, x)
 	}
+	x.respond(status, body, err)
+}
+
+// respond answers without an envelope, or with the error.
+func (x *exchange) respond(status int, body any, err error) {
 	if err != nil {
 		x.fail(err)
 		return
@@ -103,7 +109,7 @@ type sealForm struct {
 
 func sealOf(o core.PublicStatus) *sealForm {
 	return &sealForm{
-		Type: "shamir", Initialized: true, Sealed: o.Sealed, Threshold: o.Threshold, Shares: o.Shares, Progress: o.Progress, Version: engine.VaultVersion,
+		Type: "shamir", Initialized: true, Sealed: o.Sealed, Threshold: o.Threshold, Shares: o.Shares, Progress: o.Progress, Nonce: o.Nonce, Version: engine.VaultVersion,
 		ClusterName: state.ClusterName(o.Cluster), ClusterID: o.Cluster, StorageType: "raft",
 	}
 }
@@ -158,7 +164,7 @@ func unseal(ctx context.Context, x *exchange) (int, any, error) {
 		return 0, nil, err
 	}
 	s := sealOf(x.Core.PublicStatus())
-	if s.Sealed, s.Progress = out.Sealed, int(out.Progress); !s.Sealed {
+	if s.Sealed, s.Progress, s.Nonce = out.Sealed, int(out.Progress), out.Nonce; !s.Sealed {
 		s.Progress = 0
 	}
 	return http.StatusOK, s, nil

@@ -59,12 +59,17 @@ func TestUnsealOverHTTP(t *testing.T) {
 	if status, a := u.do("PUT", "sys/unseal", `{"reset": true}`); status != 403 {
 		t.Errorf("a stranger who makes the cluster forget its shares hears %d %v", status, a)
 	}
+	var nonces []string
 	for i, share := range c.Shares[:3] {
 		key, _ := json.Marshal(map[string]string{"key": string(share)})
 		status, a := u.do("PUT", "sys/unseal", string(key))
 		if want := []string{"1", "2", "0"}[i]; status != 200 || at(a, "progress") != want || at(a, "sealed") != map[bool]string{true: "false", false: "true"}[i == 2] {
 			t.Fatalf("share %d answers %d %v", i+1, status, a)
 		}
+		nonces = append(nonces, at(a, "nonce"))
+	}
+	if len(nonces[0]) != 36 || nonces[1] != nonces[0] || nonces[2] != "" {
+		t.Errorf("the nonces of one unseal are %q", nonces)
 	}
 	eventually(t, u, 200)
 }

@@ -113,6 +113,13 @@ type exchange struct {
 }
 
 func (x *exchange) answer(ctx context.Context) {
+	if x.crossOrigin() {
+		return
+	}
+	if x.wantsHelp() {
+		x.respond(x.help(ctx))
+		return
+	}
 	if o, ok := open[x.r.URL.Path]; ok {
 		o.serve(ctx, x)
 		return

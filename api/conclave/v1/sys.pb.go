@@ -474,10 +474,12 @@ func (x *UnsealRequest) GetReset_() bool {
 }
 
 type UnsealResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sealed        bool                   `protobuf:"varint,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	Threshold     uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	Progress      uint32                 `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Sealed    bool                   `protobuf:"varint,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	Threshold uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	Progress  uint32                 `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The same for all shares of one attempt to unseal; empty when none is under way.
+	Nonce         string `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -531,6 +533,13 @@ func (x *UnsealResponse) GetProgress() uint32 {
 		return x.Progress
 	}
 	return 0
+}
+
+func (x *UnsealResponse) GetNonce() string {
+	if x != nil {
+		return x.Nonce
+	}
+	return ""
 }
 
 type SealRequest struct {
@@ -3358,11 +3367,12 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\tthreshold\x18\x03 \x01(\rR\tthreshold\"A\n" +
 	"\rUnsealRequest\x12\x1a\n" +
 	"\x05share\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x05share\x12\x14\n" +
-	"\x05reset\x18\x02 \x01(\bR\x05reset\"b\n" +
+	"\x05reset\x18\x02 \x01(\bR\x05reset\"x\n" +
 	"\x0eUnsealResponse\x12\x16\n" +
 	"\x06sealed\x18\x01 \x01(\bR\x06sealed\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x1a\n" +
-	"\bprogress\x18\x03 \x01(\rR\bprogress\"\r\n" +
+	"\bprogress\x18\x03 \x01(\rR\bprogress\x12\x14\n" +
+	"\x05nonce\x18\x04 \x01(\tR\x05nonce\"\r\n" +
 	"\vSealRequest\"\x0e\n" +
 	"\fSealResponse\"\x15\n" +
 	"\x13SaveSnapshotRequest\"*\n" +

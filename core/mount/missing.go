@@ -1,0 +1,107 @@
+package mount
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// What Vault or OpenBao have and Conclave lacks. Whoever asks for it is told so, and does not look
+// for a typing error. The test of the HTTP edge compares these lists with its table of endpoints.
+
+// missingEngines and missingMethods are types of mounts, and so their usual paths.
+var (
+	missingEngines = []string{
+		"ad", "alicloud", "aws", "azure", "consul", "gcp", "gcpkms", "keymgmt", "kmip", "kubernetes", "ldap", "mongodbatlas", "nomad", "openldap",
+		"pki", "rabbitmq", "ssh", "terraform", "totp", "transform", "transit",
+	}
+	missingMethods = []string{"alicloud", "aws", "azure", "cf", "gcp", "github", "kerberos", "ldap", "oci", "okta", "radius", "saml", "spiffe"}
+)
+
+// missingPath is a folder of endpoints, by the type of the mount and the path in it.
+type missingPath struct {
+	// paths are separated by spaces.
+	paths string
+	// why names what is to come, or says why it never will.
+	why   string
+	never bool
+}
+
+var missingPaths = []missingPath{
+	{paths: "jwt/cel oidc/cel", why: "roles in CEL"},
+	{paths: "jwt/oidc/poll oidc/oidc/poll", why: "the device flow"},
+	{paths: "identity/mfa sys/mfa", why: "login MFA; users of userpass can have TOTP"},
+	{paths: "identity/oidc", why: "identity tokens and the OIDC provider"},
+	{paths: "sys/audit", why: "audit devices; each node always writes an audit log"},
+	{paths: "sys/external-keys sys/managed-keys", why: "keys in a KMS or HSM"},
+	{paths: "sys/generate-recovery-token sys/rekey-recovery-key sys/rekey/recovery-key-backup sys/rotate/recovery sys/rotation/recovery", why: "recovery keys"},
+	{paths: "sys/generate-root-token", why: "this endpoint; use sys/generate-root"},
+	{paths: "sys/rekey/backup", why: "backups of key shares"},
+	{paths: "sys/rotate/root sys/rotation/root", why: "this endpoint; use sys/rekey"},
+	{paths: "sys/in-flight-req", why: "the list of requests in progress"},
+	{paths: "sys/internal/counters/activity sys/internal/counters/config", why: "counts of clients"},
+	{paths: "sys/control-group sys/config/control-group", why: "control groups"},
+	{paths: "sys/events", why: "event notifications; 'conclave kv watch' follows changes of secrets"},
+	{paths: "sys/replication", why: "replication between clusters"},
+	{paths: "sys/sync", why: "secrets sync"},
+	{paths: "sys/workflows", why: "workflows"},
+
+	{paths: "sys/config/auditing", why: "audit records hold no request headers", never: true},
+	{paths: "sys/config/ui sys/internal/inspect sys/license", why: "it concerns the program Vault itself", never: true},
+	{paths: "sys/loggers sys/monitor", why: "read the log of a node on its machine", never: true},
+	{paths: "sys/plugins", why: "engines and auth methods are built in", never: true},
+	{paths: "sys/policies/detailed/acl", why: "names of policies have no folders", never: true},
+	{paths: "sys/pprof", why: "profiles hold secrets of the process", never: true},
+	{paths: "sys/raw", why: "it would bypass policies and audit", never: true},
+	{paths: "sys/storage/raft/bootstrap sys/storage/raft/join", why: "use 'conclave operator init' and 'conclave operator join' on the node", never: true},
+	{paths: "sys/storage/raft/autopilot/configuration sys/storage/raft/demote sys/storage/raft/promote", why: "the cluster manages its voters itself", never: true},
+}
+
+// missing returns the error for a path without a route if Vault has one there, and otherwise nil.
+// The mount is nil if there is none.
+func missing(m *Mount, rest, path string) error {
+	if m == nil {
+		below, method := strings.CutPrefix(path, Auth)
+		kind, _, _ := strings.Cut(below, "/")
+		if what := missingType(kind, method); what != "" {
+			return fault.New(fault.NotFound, "not available yet: %s; nothing is mounted at %s", what, strings.TrimSuffix(path, below)+kind)
+		}
+		return nil
+	}
+	for _, p := range missingPaths {
+		for folder := range strings.FieldsSeq(p.paths) {
+			switch {
+			case !strings.HasPrefix(m.Engine.Type+"/"+rest+"/", folder+"/"):
+			case p.never:
+				return fault.New(fault.Unimplemented, "not available in Conclave: %s", p.why)
+			default:
+				return fault.New(fault.Unimplemented, "not available yet: %s", p.why)
+			}
+		}
+	}
+	return nil
+}
+
+// missingType names an engine or auth method of Vault's that Conclave lacks, or returns "".
+func missingType(kind string, method bool) string {
+	switch {
+	case method && slices.Contains(missingMethods, kind):
+		return "the auth method " + kind
+	case !method && slices.Contains(missingEngines, kind):
+		return "the secrets engine " + kind
+	}
+	return ""
+}
+
+// noType refuses to enable a mount of a type that there is not.
+func (s *Router) noType(kind string, method bool) error {
+	what, types := "engine", s.Kinds.Engines
+	if method {
+		what, types = "auth method", s.Kinds.Methods
+	}
+	if later := missingType(kind, method); later != "" {
+		return fault.New(fault.Invalid, "not available yet: %s; there are: %s", later, typesOf(types))
+	}
+	return fault.New(fault.Invalid, "there is no %s of this type; there are: %s", what, typesOf(types))
+}

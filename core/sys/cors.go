@@ -1,0 +1,104 @@
+package sys
+
+import (
+	"context"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// corsPath is the record of the root namespace with the CORS settings. Without it CORS is off.
+const corsPath = "core/cors"
+
+// maxCORS bounds the origins, and the headers.
+const maxCORS = 100
+
+// apiHeaders are always allowed: those that Vault allows, and the one for namespaces.
+var apiHeaders = []string{
+	"Content-Type", "X-Requested-With", "X-Vault-AWS-IAM-Server-ID", "X-Vault-MFA", "X-Vault-No-Request-Forwarding", "X-Vault-Wrap-Format",
+	"X-Vault-Wrap-TTL", "X-Vault-Policy-Override", "Authorization", "X-Vault-Token", "X-Vault-Namespace",
+}
+
+var headerName = regexp.MustCompile(`^[\w-]{1,128}$`)
+
+func corsRoutes() []engine.Route {
+	return domain.ForOperators(
+		engine.Handle(engine.Read, "config/cors", "read which web pages may call the cluster", readCORS).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "config/cors", "let web pages of some origins call the cluster", writeCORS),
+		engine.Handle(engine.Delete, "config/cors", "let no web page call the cluster", deleteCORS),
+	)
+}
+
+// CORS returns the settings in force. They have no origins while CORS is off.
+func CORS(root *state.Tx) (*conclavev1.CorsConfig, error) {
+	c, err := state.Read(root, corsPath, new(conclavev1.CorsConfig))
+	c.AllowedHeaders = slices.Concat(apiHeaders, c.AllowedHeaders)
+	return c, err
+}
+
+func readCORS(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {
+	c, err := CORS(state.Whole(call.Tx))
+	if err != nil {
+		return nil, err
+	}
+	if len(c.AllowedOrigins) == 0 {
+		return engine.JSON(map[string]bool{"enabled": false})
+	}
+	return engine.JSON(map[string]any{"enabled": true, "allowed_origins": c.AllowedOrigins, "allowed_headers": c.AllowedHeaders})
+}
+
+func writeCORS(_ context.Context, call *engine.Call, in *conclavev1.CorsConfig) (*conclavev1.Nothing, error) {
+	switch n := len(in.AllowedOrigins); {
+	case n == 0:
+		return nil, fault.New(fault.Invalid, `allowed_origins needs at least one origin, or "*"; to disable CORS, delete sys/config/cors`)
+	case n > 1 && slices.Contains(in.AllowedOrigins, "*"):
+		return nil, fault.New(fault.Invalid, `to allow all origins, "*" must be the only value of allowed_origins`)
+	case max(n, len(in.AllowedHeaders)) > maxCORS:
+		return nil, fault.New(fault.Invalid, "allowed_origins and allowed_headers have at most %d values each", maxCORS)
+	}
+	c := new(conclavev1.CorsConfig)
+	for i, given := range in.AllowedOrigins {
+		origin, ok := originOf(given)
+		if !ok {
+			return nil, fault.New(fault.Invalid, "value %d of allowed_origins is no origin such as https://tools.example.com: it has a scheme and a host, and no path or wildcard", i+1)
+		}
+		c.AllowedOrigins = append(c.AllowedOrigins, origin)
+	}
+	for i, name := range in.AllowedHeaders {
+		if !headerName.MatchString(name) {
+			return nil, fault.New(fault.Invalid, "value %d of allowed_headers is no name of a header, such as X-Trace-Id", i+1)
+		}
+		if !slices.ContainsFunc(apiHeaders, func(h string) bool { return strings.EqualFold(h, name) }) {
+			c.AllowedHeaders = append(c.AllowedHeaders, name)
+		}
+	}
+	if in.Enabled != nil && !*in.Enabled {
+		call.Warn("CORS is enabled by every write; to disable it, delete sys/config/cors")
+	}
+	return new(conclavev1.Nothing), state.Write(state.Whole(call.Tx), corsPath, c, 0)
+}
+
+// originOf returns an origin as browsers send it (RFC 6454, 6.2), so that it can match.
+func originOf(text string) (string, bool) {
+	if text == "*" {
+		return text, true
+	}
+	text = strings.ToLower(strings.TrimSuffix(text, "/"))
+	u, err := url.Parse(text)
+	if err != nil || len(text) > 300 || u.Host == "" || strings.Contains(text, "*") || text != u.Scheme+"://"+u.Host {
+		return "", false
+	}
+	return strings.TrimSuffix(text, map[string]string{"http": ":80", "https": ":443"}[u.Scheme]), true
+}
+
+func deleteCORS(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+	state.Whole(call.Tx).Delete(corsPath)
+	return new(conclavev1.Nothing), nil
+}
