@@ -132,6 +132,18 @@ func TestClients(t *testing.T) {
 	all := programs(t)
 	cluster := harness.Start(t, harness.Options{})
 	env := environment(t, cluster)
+	passed := flows(t, all, env)
+	kills, rounds, pause := 0, 0, time.Duration(0)
+	t.Run("kill -9", func(t *testing.T) { kills, rounds, pause = carryOn(t, cluster, all, env) })
+	if !t.Failed() {
+		harness.Report(t, "these clients, unchanged, pass their flows on three nodes, and carry on when a node is killed",
+			"%d clients pass %d flows%s; %d times kill -9 of the leader in %d rounds, none of which failed; the longest took %.1f s",
+			len(all), passed, left(), kills, rounds, pause.Seconds())
+	}
+}
+
+// flows runs the flows of all clients side by side, and returns how many have passed.
+func flows(t *testing.T, all []program, env []string) int64 {
 	var passed atomic.Int64
 	t.Run("flows", func(t *testing.T) {
 		for _, p := range all {
@@ -145,13 +157,7 @@ func TestClients(t *testing.T) {
 			})
 		}
 	})
-	kills, rounds, pause := 0, 0, time.Duration(0)
-	t.Run("kill -9", func(t *testing.T) { kills, rounds, pause = carryOn(t, cluster, all, env) })
-	if !t.Failed() {
-		harness.Report(t, "these clients, unchanged, pass their flows on three nodes, and carry on when a node is killed",
-			"%d clients pass %d flows%s; %d times kill -9 of the leader in %d rounds, none of which failed; the longest took %.1f s",
-			len(all), passed.Load(), left(), kills, rounds, pause.Seconds())
-	}
+	return passed.Load()
 }
 
 func left() string {
