@@ -40,6 +40,8 @@ generate: ## make the Go code of the API anew
 	@mkdir -p bin
 	$(GO) build -modfile=internal/tools/go.mod -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
 	cd api && PATH="$(CURDIR)/bin:$$PATH" $(BUF) generate
+	@# The options stay out of protobuf's global registry, see api/conclave/v1/registry.go.
+	perl -pi -e 's/^(\t+)GoPackagePath:/$$1TypeResolver:  options,\n$$&/; s/^(\t+)ExtensionInfos:/$$1TypeRegistry:      typeRegistry,\n$$&/' api/conclave/v1/*.pb.go
 
 fuzz: ## run each fuzz target for TIME (default 10s)
 	@for p in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \

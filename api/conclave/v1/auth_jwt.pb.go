@@ -875,6 +875,7 @@ func file_conclave_v1_auth_jwt_proto_init() {
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
+			TypeResolver:  options,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_auth_jwt_proto_rawDesc), len(file_conclave_v1_auth_jwt_proto_rawDesc)),
 			NumEnums:      0,

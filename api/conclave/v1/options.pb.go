@@ -281,6 +281,7 @@ func file_conclave_v1_options_proto_init() {
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
+			TypeResolver:  options,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_options_proto_rawDesc), len(file_conclave_v1_options_proto_rawDesc)),
 			NumEnums:      0,
@@ -291,6 +292,7 @@ func file_conclave_v1_options_proto_init() {
 		GoTypes:           file_conclave_v1_options_proto_goTypes,
 		DependencyIndexes: file_conclave_v1_options_proto_depIdxs,
 		MessageInfos:      file_conclave_v1_options_proto_msgTypes,
+		TypeRegistry:      typeRegistry,
 		ExtensionInfos:    file_conclave_v1_options_proto_extTypes,
 	}.Build()
 	File_conclave_v1_options_proto = out.File
