@@ -192,7 +192,7 @@ func TestMethodsNeedRightsOfTheirOwn(t *testing.T) {
 	if m := d.must(engine.Read, "sys/mounts", &conclavev1.ListMountsRequest{}).(*conclavev1.ListMountsResponse).Mounts; len(m) != 1 {
 		t.Errorf("the mounts are %v", m)
 	}
-	m := d.must(engine.Read, "sys/auth", &conclavev1.AuthMethodRequest{}).(*conclavev1.AuthMethods).Methods
+	m := d.must(engine.Read, "sys/auth", &conclavev1.NamesRequest{}).(*conclavev1.AuthMethods).Methods
 	if len(m) != 1 || m[0].Path != "approle" || m[0].Accessor == "" {
 		t.Errorf("the methods are %v", m)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
@@ -77,3 +78,6 @@ func withNextAfter(encode func(proto.Message) ([]byte, error)) func(proto.Messag
 		return Marshal(fields)
 	}
 }
+
+// Answers returns the name of the message that the route answers, "" if there are several.
+func (r *Route) Answers() protoreflect.FullName { return r.answers }

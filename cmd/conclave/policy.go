@@ -88,11 +88,16 @@ func policyList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r, err := cluster.Auth().ListPolicies(c.Context(), new(conclavev1.ListPoliciesRequest))
-			if err != nil {
-				return err
+			var names []string
+			for request := new(conclavev1.ListPoliciesRequest); ; {
+				r, err := cluster.Auth().ListPolicies(c.Context(), request)
+				if err != nil {
+					return err
+				}
+				if names, request.After = append(names, r.GetNames()...), r.GetNextAfter(); request.After == "" {
+					return show(c, names, line(strings.Join(names, "\n")))
+				}
 			}
-			return show(c, r.GetNames(), line(strings.Join(r.GetNames(), "\n")))
 		},
 	}
 }

@@ -40,7 +40,7 @@ func (s *Router) routes() []engine.Route {
 	}
 }
 
-func (s *Router) listMounts(_ context.Context, call *engine.Call, _ *conclavev1.ListMountsRequest) (*conclavev1.ListMountsResponse, error) {
+func (s *Router) listMounts(_ context.Context, call *engine.Call, in *conclavev1.ListMountsRequest) (*conclavev1.ListMountsResponse, error) {
 	table, err := state.Read(state.Whole(call.Tx), TablePath, new(peerv1.MountTable))
 	if err != nil {
 		return nil, err
@@ -51,6 +51,7 @@ func (s *Router) listMounts(_ context.Context, call *engine.Call, _ *conclavev1.
 			out.Mounts = append(out.Mounts, describe(e))
 		}
 	}
+	out.Mounts, out.NextAfter = engine.Page(out.Mounts, in.After, in.Limit, (*conclavev1.Mount).GetPath)
 	return out, nil
 }
 

@@ -136,7 +136,7 @@ func (s *Router) readMethodConfig(_ context.Context, call *engine.Call, _ *concl
 	return describeMethod(e).Config, nil
 }
 
-func (s *Router) listMethods(_ context.Context, call *engine.Call, _ *conclavev1.AuthMethodRequest) (*conclavev1.AuthMethods, error) {
+func (s *Router) listMethods(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.AuthMethods, error) {
 	table, err := state.Read(state.Whole(call.Tx), TablePath, new(peerv1.MountTable))
 	if err != nil {
 		return nil, err
@@ -147,6 +147,7 @@ func (s *Router) listMethods(_ context.Context, call *engine.Call, _ *conclavev1
 			out.Methods = append(out.Methods, describeMethod(e))
 		}
 	}
+	out.Methods, out.NextAfter = engine.Page(out.Methods, in.After, in.Limit, (*conclavev1.AuthMethod).GetPath)
 	return out, nil
 }
 

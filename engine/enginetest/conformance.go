@@ -228,6 +228,9 @@ func checkRoutes(t testing.TB, e *engine.Engine) {
 		if !known || !patternForm.MatchString(r.Pattern) || !isLine(r.Summary) {
 			t.Errorf("route %s %q (%q) is not well-formed", r.Verb, r.Pattern, r.Summary)
 		}
+		if r.Verb.Lists() {
+			CheckPaging(t, r)
+		}
 		if r.Input() == r.Input() {
 			t.Errorf("route %s %s makes the same input twice", r.Verb, r.Pattern)
 		}
