@@ -69,9 +69,6 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 
 func (n *nodes) outgoing(ctx context.Context, w way) context.Context {
 	headers := n.headers[:len(n.headers):len(n.headers)]
-	if token := n.token.Load(); token != nil {
-		headers = append(headers, "authorization", "Bearer "+*token)
-	}
 	if w == write || w == login {
 		key, ok := ctx.Value(keyOf{}).(string)
 		if !ok {
@@ -105,14 +102,19 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 		if t != nil {
 			*t = trace{}
 		}
+		attempt, token, err := n.withToken(ctx)
+		if err != nil {
+			return r.abandon(ctx, FromError(err))
+		}
+		r.token = token
 		node := n.choose(w)
-		err := node.attempt(ctx, r.patience(), method, in, out, options)
+		err = node.attempt(attempt, r.patience(), method, in, out, options)
 		if err == nil {
 			if t != nil && len(t.header[leaderHeader]) > 0 {
 				n.lead(t.header[leaderHeader][0])
 			}
 			if status, ok := out.(*conclavev1.StatusResponse); ok && status.GetSealed() {
-				n.serving(ctx, node, in, status)
+				n.serving(attempt, node, in, status)
 			}
 			return nil
 		}

@@ -43,6 +43,9 @@ type session struct {
 
 // New returns a client for the cluster of the config. It connects when the first call needs it.
 func New(config Config) (*Client, error) {
+	if config.TokenSource != nil && (config.Method != "" || config.Proof != nil) {
+		return nil, invalid("a call has one identity: a token source (CONCLAVE_TOKEN_FILE) or an auth method (CONCLAVE_AUTH)")
+	}
 	n, err := newNodes(&config)
 	if err != nil {
 		return nil, err
@@ -55,7 +58,8 @@ func (c *Client) KV(mount string) *KV {
 	return &KV{mount: mount, rpc: conclavev1.NewKVClient(c.nodes), cluster: c}
 }
 
-// Sys returns the calls that operate the cluster.
+// Sys returns the calls that operate the cluster. The interface gets new methods with new versions:
+// a type of yours that implements it must embed it.
 func (c *Client) Sys() conclavev1.SysClient { return c.sys }
 
 // Conn returns the connection under KV and Sys, for calls that they have no method for. It repeats

@@ -31,6 +31,9 @@ type Config struct {
 	Key         PEM `json:"key,omitempty"`
 	// Token is the caller's identity if it has no certificate.
 	Token string `json:"token,omitempty"`
+	// TokenSource is asked for the token at each call, for one that another program renews and
+	// replaces. See TokenFile. Token, and the token of a Login, go before it.
+	TokenSource func() (string, error) `json:"-"`
 	// Method is the path of an auth method, such as "auth/jwt", that judges every call by itself,
 	// so that there is no login and no token. Role says as what; empty leaves it to the method. A
 	// certificate of another authority than the cluster's needs neither, if "auth/cert" takes it.
@@ -76,6 +79,7 @@ func (p *PEM) UnmarshalText(text []byte) error {
 //	CONCLAVE_CLIENT_CERT  file with the caller's certificate
 //	CONCLAVE_CLIENT_KEY   file with its key
 //	CONCLAVE_TOKEN        a token instead of a certificate
+//	CONCLAVE_TOKEN_FILE   file with such a token, read again at each call
 //	CONCLAVE_AUTH         an auth method that judges each call instead, such as auth/jwt
 //	CONCLAVE_ROLE         its role
 //	CONCLAVE_JWT_FILE     file with the token that it wants to see, read again and again
@@ -124,10 +128,14 @@ func (c *Config) overlay(env func(string) string) error {
 	if proof != "" && method == "" { // to go on as the context's identity would surprise
 		return invalid("CONCLAVE_JWT_FILE is for an auth method: name it in CONCLAVE_AUTH, such as auth/jwt")
 	}
-	if certificate == "" && key == "" && token == "" && method == "" {
+	tokenFile := env("CONCLAVE_TOKEN_FILE")
+	if certificate == "" && key == "" && token == "" && tokenFile == "" && method == "" {
 		return nil
 	}
 	c.Certificate, c.Key, c.Token, c.Method, c.Role, c.Proof = nil, nil, token, method, env("CONCLAVE_ROLE"), nil
+	if tokenFile != "" {
+		c.TokenSource = TokenFile(tokenFile)
+	}
 	if proof != "" {
 		c.Proof = ProofFile(proof)
 	}

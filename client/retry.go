@@ -25,7 +25,8 @@ type retry struct {
 	failures int
 	began    time.Time // of the first failure
 	down     int       // failures in a row at nodes that were sealed or could not be reached
-	renewals int       // how often a connection was made anew for this call, with a newer certificate
+	renewals int       // how often a connection was made anew, or a newer token taken, for this call
+	token    string    // of the last attempt
 	unknown  bool      // an attempt may have taken effect
 	answer   *Error    // the last one of a node that was neither sealed nor out of reach
 }
@@ -85,7 +86,7 @@ func (r *retry) note(at *node, e *Error, uncertain bool) {
 func (r *retry) final(ctx context.Context, at *node, e *Error) error {
 	switch e.Reason {
 	case ErrUnauthenticated:
-		if r.renewals < 2*len(r.nodes.list) && r.nodes.renew(&at.link) { // each node has a connection of its own
+		if r.renewals < 2*len(r.nodes.list) && (r.nodes.renew(&at.link) || r.way != login && r.nodes.replaced(r.token)) { // each node has a connection of its own
 			r.renewals++
 			return nil
 		}
@@ -97,7 +98,11 @@ func (r *retry) final(ctx context.Context, at *node, e *Error) error {
 	default:
 		return e
 	}
-	// Judged before the idempotency key was looked up, so it says nothing of the attempts before.
+	return r.abandon(ctx, e) // judged before the idempotency key was looked up
+}
+
+// abandon ends a call with an error that says nothing of the attempts before.
+func (r *retry) abandon(ctx context.Context, e *Error) error {
 	if r.unknown {
 		return ended(ctx, e, true)
 	}

@@ -14,19 +14,23 @@ type stream struct {
 	ctx    context.Context // of the caller
 	nodes  *nodes
 	node   *node
+	token  string
 	cancel context.CancelFunc
 	first  *silenceTimer // cancels; nil once something has arrived
 }
 
 // NewStream opens a stream at one node. It is not opened again by itself: KV.Watch does that.
 func (n *nodes) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	s := &stream{ctx: ctx, nodes: n, node: n.choose(read)}
-	inner, cancel := context.WithCancel(n.outgoing(ctx, read))
+	inner, token, err := n.withToken(n.outgoing(ctx, read))
+	if err != nil {
+		return nil, err
+	}
+	s := &stream{ctx: ctx, nodes: n, node: n.choose(read), token: token}
+	inner, cancel := context.WithCancel(inner)
 	s.cancel = cancel
 	if !desc.ClientStreams { // else the first word is the last: the answer to all that was sent
 		s.first = s.node.link.afterSilence(firstWord, cancel)
 	}
-	var err error
 	if s.ClientStream, err = s.node.conn.NewStream(inner, desc, method, options...); err != nil {
 		return nil, s.fail(err)
 	}
@@ -60,7 +64,7 @@ func (s *stream) fail(err error) error {
 	case e.passing():
 		s.nodes.leave(s.node)
 	case e.Reason == ErrUnauthenticated:
-		e.renewed = s.nodes.renew(&s.node.link)
+		e.renewed = s.nodes.renew(&s.node.link) || s.nodes.replaced(s.token)
 	}
 	return e
 }

@@ -85,7 +85,8 @@ func (k *KV) Watch(ctx context.Context, path string, options WatchOptions) iter.
 	}
 }
 
-// maxRenewals bounds how often in a row a node refuses a certificate that is newer than the last.
+// maxRenewals bounds how often in a row a node refuses a certificate or token that is newer than
+// the last.
 const maxRenewals = 10
 
 // errStopped says that the caller wants no more events.
@@ -129,6 +130,8 @@ func (w *watch) run(ctx context.Context) error {
 			continue
 		case e == nil, ctx.Err() != nil:
 			return err
+		case w.kv.cluster.nodes.closed.Load():
+			return &Error{Reason: ErrCanceled, Message: "the client is closed"}
 		case e.Reason == ErrOutOfRange:
 			w.list, w.after = true, Revision{}
 		case e.Reason == ErrExhausted && progress: // dropped for reading too slowly

@@ -88,6 +88,14 @@ func follow(ctx context.Context, kv *client.KV, use func(database)) error {
 	return nil
 }
 
+func password(db *client.Latest) (string, error) {
+	secret, err := db.Get()
+	if err != nil {
+		return "", err
+	}
+	return secret.Field("password"), nil
+}
+
 func TestLoad(t *testing.T) {
 	kv := clienttest.New(t).KV("secret")
 	if err := store(t.Context(), kv); err != nil {
@@ -108,6 +116,14 @@ func TestExamples(t *testing.T) {
 	}
 	if db, err := load(t.Context(), kv); err != nil || db.Password != "s3cret" {
 		t.Fatalf("got user %s, %v", db.User, err)
+	}
+	db, err := kv.Latest(t.Context(), "app/db")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if got, err := password(db); got != "s3cret" {
+		t.Fatalf("the password is another: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	if err := follow(ctx, kv, func(database) { cancel() }); err != nil && ctx.Err() == nil {

@@ -64,7 +64,7 @@ func (l *login) run(c *cobra.Command, args []string) error {
 		if l.certificate == "" { // who logs in is nobody yet
 			config.Certificate, config.Key = nil, nil
 		}
-		config.Token, config.Method, config.Role, config.Proof, config.Identity = "", "", "", nil, nil
+		config.Token, config.Method, config.Role, config.Proof, config.Identity, config.TokenSource = "", "", "", nil, nil, nil
 	} else if l.certificate == "" && !l.keeps(config) {
 		token, err := hiddenOrLine(c, "Token")
 		if err != nil {
@@ -128,7 +128,7 @@ func (l *login) config(name string) (client.Config, error) {
 	config, err := client.ReadContext(name)
 	if err != nil {
 		config, _ = client.FromEnvironment() // the flags may hold all that is needed
-		config.Certificate, config.Key, config.Token, config.Identity = nil, nil, "", nil
+		config.Certificate, config.Key, config.Token, config.Identity, config.TokenSource = nil, nil, "", nil, nil
 	}
 	if l.ca != "" {
 		config = client.Config{}

@@ -70,6 +70,7 @@ var layers = map[string]string{
 	"server":            "transport core engine auth audit seal cluster fsm crypto client",
 	"client":            "crypto",
 	"client/clienttest": "client server crypto",
+	"client/faketest":   "client engine transport crypto",
 	// An import asks the engines what they would take, so that it can tell before it writes.
 	"client/vaultimport": "client core engine auth crypto",
 	"agent":              "client",

@@ -1,0 +1,65 @@
+package client
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/conclave-secrets/conclave/internal/textfile"
+)
+
+// TokenFile returns a Config.TokenSource that reads a file at each call, such as the sink of Vault
+// Agent. While the file is empty because it is being rewritten, the last token is used.
+func TokenFile(name string) func() (string, error) {
+	var last atomic.Pointer[string]
+	return func() (string, error) {
+		text, err := textfile.Read(name)
+		if err != nil {
+			return "", invalid("the token file: %v", err)
+		}
+		token := strings.TrimSpace(string(text))
+		if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' }) {
+			return "", invalid("the token file %s must hold one token and nothing else, not wrapped and not encrypted", name)
+		}
+		if token != "" {
+			last.Store(&token)
+			return token, nil
+		}
+		if before := last.Load(); before != nil {
+			return *before, nil
+		}
+		return "", invalid("the token file %s is empty; wait until the agent has logged in", name)
+	}
+}
+
+// currentToken returns the token of the last login, or else that of the config; "" without one.
+func (n *nodes) currentToken() (string, error) {
+	if token := n.token.Load(); token != nil {
+		return *token, nil
+	}
+	if n.config.TokenSource == nil {
+		return "", nil
+	}
+	token, err := n.config.TokenSource()
+	if err != nil && FromError(err) == nil {
+		err = &Error{Reason: ErrUnauthenticated, Message: "the token source failed: " + err.Error(), cause: err}
+	}
+	return token, err
+}
+
+// withToken adds the current token to one attempt at a call, and returns it too.
+func (n *nodes) withToken(ctx context.Context) (context.Context, string, error) {
+	token, err := n.currentToken()
+	if err != nil || token == "" {
+		return ctx, "", err
+	}
+	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token), token, nil
+}
+
+// replaced reports whether there is another token by now than one that was refused.
+func (n *nodes) replaced(refused string) bool {
+	token, err := n.currentToken()
+	return err == nil && token != refused
+}
