@@ -133,6 +133,7 @@ func file_conclave_v1_cors_proto_init() {
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
+			TypeResolver:  options,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_cors_proto_rawDesc), len(file_conclave_v1_cors_proto_rawDesc)),
 			NumEnums:      0,
