@@ -346,7 +346,7 @@ func showEntries(c *cobra.Command, folder string, entries iter.Seq2[client.Entry
 		} else if expired {
 			version += " (expired)"
 		}
-		text.add(e.Name, version, string(m.Class), m.Owner, m.Environment, when(m.Expires), m.Description)
+		text.add(listed(e.Name), version, string(m.Class), m.Owner, m.Environment, when(m.Expires), m.Description)
 	}
 	if len(found) == 0 {
 		return show(c, found, line("There are no secrets here."))
@@ -387,4 +387,12 @@ func kvSearch() *cobra.Command {
 	c.Flags().StringVar(&query.Sensitivity, "sensitivity", "", "how bad a leak would be")
 	c.Flags().Var(&expires, "expires-before", "a day, or a duration from now such as 30d")
 	return c
+}
+
+// listed quotes a name that begins or ends with a space, which a table would hide.
+func listed(name string) string {
+	if bare := strings.TrimSuffix(name, "/"); bare != strings.TrimSpace(bare) {
+		return "'" + name + "'"
+	}
+	return name
 }

@@ -55,11 +55,12 @@ var missingPaths = []missingPath{
 	{paths: "sys/pprof", why: "profiles hold secrets of the process", never: true},
 	{paths: "sys/raw", why: "it would bypass policies and audit", never: true},
 	{paths: "sys/storage/raft/bootstrap sys/storage/raft/join", why: "use 'conclave operator init' and 'conclave operator join' on the node", never: true},
-	{paths: "sys/storage/raft/autopilot/configuration sys/storage/raft/demote sys/storage/raft/promote", why: "the cluster manages its voters itself", never: true},
+	{paths: "sys/storage/raft/demote sys/storage/raft/promote", why: "the cluster manages its voters itself", never: true},
 }
 
 // missing returns the error for a path without a route if Vault has one there, and otherwise nil.
-// The mount is nil if there is none.
+// The mount is nil if there is none. Its kind is NotFound, because programs that probe for a feature
+// go on after a 404 and fail at other statuses.
 func missing(m *Mount, rest, path string) error {
 	if m == nil {
 		below, method := strings.CutPrefix(path, Auth)
@@ -74,9 +75,9 @@ func missing(m *Mount, rest, path string) error {
 			switch {
 			case !strings.HasPrefix(m.Engine.Type+"/"+rest+"/", folder+"/"):
 			case p.never:
-				return fault.New(fault.Unimplemented, "not available in Conclave: %s", p.why)
+				return fault.New(fault.NotFound, "not available in Conclave: %s", p.why)
 			default:
-				return fault.New(fault.Unimplemented, "not available yet: %s", p.why)
+				return fault.New(fault.NotFound, "not available yet: %s", p.why)
 			}
 		}
 	}

@@ -7,8 +7,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -147,9 +147,6 @@ func (s *Router) Resolve(v *state.View, verb engine.Verb, path string, fits func
 // NoRoute tells why Resolve finds nothing.
 func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 	m, rest := s.Of(v, path)
-	if err := missing(m, rest, path); err != nil {
-		return err
-	}
 	if m != nil {
 		if at, ok := unversioned(m, verb, rest); ok {
 			return fault.New(fault.Unimplemented, "this mount keeps secrets without versions; use 'conclave %s %s'", verb,
@@ -165,6 +162,9 @@ func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 		if len(verbs) > 0 {
 			return fault.New(fault.Unimplemented, "unsupported operation: %s takes no %s, but %s", path, verb, strings.Join(verbs, ", "))
 		}
+	}
+	if err := missing(m, rest, path); err != nil {
+		return err
 	}
 	if at := s.Misplaced(v, path); at != "" {
 		return fault.New(fault.NotFound, "no mount takes %s at %s: secrets of this mount are at %s; 'conclave kv' knows that by itself", verb, path, at)

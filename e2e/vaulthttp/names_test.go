@@ -152,6 +152,9 @@ func TestNames(t *testing.T) {
 			}
 		}
 	}
+	if out := c.Run("", "kv", "list", "secret"); !strings.Contains(out, "'behind '") {
+		t.Errorf("the list hides a space:\n%s", out)
+	}
 	if len(all) < 60 {
 		t.Errorf("the table has %d spellings", len(all))
 	}
