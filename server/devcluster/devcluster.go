@@ -72,7 +72,11 @@ func Start(ctx context.Context, o Options) (_ *Cluster, err error) {
 	nodes, running := errgroup.WithContext(running)
 	c := &Cluster{Dir: o.Dir, nodes: nodes, stop: stop, logger: o.Logger}
 	defer func() {
-		if err != nil {
+		switch {
+		case err == nil:
+		case running.Err() != nil: // a node has failed, and all else follows from that
+			err = c.Stop()
+		default:
 			err = errors.Join(err, c.Stop())
 		}
 	}()
