@@ -22,7 +22,7 @@ func genericCommands() []*cobra.Command {
 	write := generic("write", "PATH [VALUE]...", "Write fields to a path", `  conclave write auth/approle/role/billing token_policies=billing token_ttl=1h
   conclave write auth/jwt/config jwks_url=https://issuer.example/keys bound_issuer=https://issuer.example
   conclave write auth/userpass/users/alice password           # asks for the password`)
-	write.Long += "\n\n" + valuesHelp + "\nLists are written as a,b and maps as k=v,k=v."
+	write.Long += "\n\n" + valuesHelp + "\nLists are written as a,b and maps as k=v,k=v. If values hold commas, give the key again for each: metadata=a=1,2 metadata=b=3."
 	remove := generic("delete", "PATH", "Delete what is at a path", "  conclave delete auth/approle/role/billing --yes")
 	return []*cobra.Command{read, list, givenOnce(write), givenOnce(withYes(remove))}
 }
@@ -34,7 +34,7 @@ func generic(verb, use, short, example string) *cobra.Command {
 		Use: verb + " " + use, Short: short, Long: short + "." + genericHelp, Example: example,
 		Args: positional(strings.Fields(use)...),
 		RunE: func(c *cobra.Command, args []string) error {
-			input, err := readFields(c, args[1:])
+			input, err := readInput(c, args[1:])
 			if err != nil {
 				return err
 			}

@@ -85,10 +85,21 @@ type fieldReader struct {
 	command *cobra.Command
 	fields  fields
 	stdin   string // the argument that has taken standard input
+	lists   bool   // a key that is given again makes a list
 }
 
 func readFields(c *cobra.Command, args []string) (fields, error) {
-	r := fieldReader{command: c, fields: fields{values: map[string]any{}}}
+	return (&fieldReader{command: c}).all(args)
+}
+
+// readInput is readFields for the input of a call, where a key that is given again makes a list, as
+// in Vault's command. The server refuses a list for a field that takes one value.
+func readInput(c *cobra.Command, args []string) (fields, error) {
+	return (&fieldReader{command: c, lists: true}).all(args)
+}
+
+func (r *fieldReader) all(args []string) (fields, error) {
+	r.fields.values = map[string]any{}
 	for _, arg := range args {
 		if err := r.read(arg); err != nil {
 			return fields{}, err
@@ -140,8 +151,16 @@ func isFile(name string) bool {
 }
 
 func (r *fieldReader) set(key string, value any) error {
-	if _, twice := r.fields.values[key]; twice {
-		return usage("%s is given twice", key)
+	if before, twice := r.fields.values[key]; twice {
+		list, isList := before.([]string)
+		if first, isText := before.(string); isText {
+			list, isList = []string{first}, true
+		}
+		text, isText := value.(string)
+		if !r.lists || !isList || !isText {
+			return usage("%s is given twice", key)
+		}
+		value = append(list, text)
 	}
 	r.fields.set(key, value)
 	return nil
