@@ -2,6 +2,9 @@ package client
 
 import (
 	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
@@ -18,9 +21,43 @@ func (r Rotation) WritePolicy(ctx context.Context, p *conclavev1.RotationPolicy)
 	return err
 }
 
+// Policy returns a policy.
+func (r Rotation) Policy(ctx context.Context, name string) (*conclavev1.RotationPolicy, error) {
+	return exchange(ctx, r.cluster, "read", "sys/rotation/policies/"+name, nil, new(conclavev1.RotationPolicy))
+}
+
+// DeletePolicy deletes a policy. Rotations that are under way go on.
+func (r Rotation) DeletePolicy(ctx context.Context, name string) error {
+	_, err := r.cluster.Call(ctx, "delete", "sys/rotation/policies/"+name, nil)
+	return err
+}
+
 // Why returns which policy counts for a secret, when it is due, and how far its rotation is.
 func (r Rotation) Why(ctx context.Context, path string) (*conclavev1.RotationWhy, error) {
 	return exchange(ctx, r.cluster, "read", "sys/rotation/why/"+path, nil, new(conclavev1.RotationWhy))
+}
+
+// Impact returns whom a rotation would concern.
+func (r Rotation) Impact(ctx context.Context, path string) (*conclavev1.RotationImpact, error) {
+	return exchange(ctx, r.cluster, "read", "sys/rotation/impact/"+path, nil, new(conclavev1.RotationImpact))
+}
+
+// Pause stops the rotations of a secret that would begin by themselves, or lets them go on.
+func (r Rotation) Pause(ctx context.Context, path string, paused bool) error {
+	_, err := exchange(ctx, r.cluster, "write", "sys/rotation/pause/"+path, &conclavev1.RotationPause{Paused: paused}, new(conclavev1.RotationEmpty))
+	return err
+}
+
+// RequestException asks that a secret may live longer than its policy allows, until a time.
+func (r Rotation) RequestException(ctx context.Context, path, reason string, until time.Time) (*conclavev1.RotationException, error) {
+	in := &conclavev1.RotationException{Reason: reason, Expires: timestamppb.New(until)}
+	return exchange(ctx, r.cluster, "write", "sys/rotation/exceptions/"+path, in, new(conclavev1.RotationException))
+}
+
+// Approve approves an exception as Why has shown it. It fails if its reason or end has changed.
+func (r Rotation) Approve(ctx context.Context, seen *conclavev1.RotationException) error {
+	_, err := exchange(ctx, r.cluster, "write", "sys/rotation/approve/"+seen.GetPath(), seen, new(conclavev1.RotationException))
+	return err
 }
 
 // Rotate begins a rotation, and returns whom it concerns. The options may be nil.

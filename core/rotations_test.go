@@ -26,6 +26,8 @@ type safe struct {
 	guests map[string]time.Time
 	// jammed fails all changes of a kind.
 	jammed string
+	// pair says that the code before works, too.
+	pair bool
 	// before is called ahead of each change of the code.
 	before func()
 }
@@ -108,10 +110,11 @@ func (d *safe) engine() engine.Engine {
 				}
 				return &r.Index, err
 			},
-			Written:   func(engine.Tx, string) (time.Time, error) { return time.Unix(0, 0), nil },
-			Describes: func(name string) string { return name },
-			Changes:   func(name string) string { return "turn/" + name },
-			Begin:     func(ctx context.Context, call *engine.Call) error { return d.rotate(ctx, call, false) },
+			Written:    func(engine.Tx, string) (time.Time, error) { return time.Unix(0, 0), nil },
+			Describes:  func(name string) string { return name },
+			Changes:    func(name string) string { return "turn/" + name },
+			Alternates: func(engine.Tx, string) (bool, error) { return d.pair, nil },
+			Begin:      func(ctx context.Context, call *engine.Call) error { return d.rotate(ctx, call, false) },
 		},
 	}
 }

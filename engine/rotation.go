@@ -25,6 +25,9 @@ type Rotation struct {
 	// Begin has the engine make a new value, and set it at its target, as Engine.Due does. The name
 	// is Call.Path. It is nil for engines with Stages.
 	Begin func(ctx context.Context, call *Call) error
+	// Alternates reports whether two accounts take turns, so that the former value works until the
+	// next rotation. Nil means never.
+	Alternates func(tx Tx, name string) (bool, error)
 	// Stages let core make the new value of a secret that the engine only keeps.
 	Stages *Stages
 }
@@ -42,8 +45,9 @@ type Stages struct {
 	Generate func(call *Call, password func() (string, error)) (*conclavev1.Value, error)
 	// Propose makes a value the pending one. Nil takes that back.
 	Propose func(call *Call, value *conclavev1.Value) error
-	// Promote makes the pending value a new version, the current one.
-	Promote func(call *Call) (version uint32, err error)
+	// Promote makes the pending value a new version, the current one. Expires is its expiry in Unix
+	// seconds, unless values of the secret state their own; 0 leaves the expiry as it is.
+	Promote func(call *Call, expires int64) (version uint32, err error)
 	// End hides a version that was replaced.
 	End func(call *Call, version uint32) error
 }

@@ -58,7 +58,7 @@ What makes the new value:
   password_policy   how passwords are made`,
 		Example: `  conclave rotation policy app path='secret/app/*' max_age=90d rotator=generate
   conclave rotation policy certificates class=tls-cert renew_before=30d
-  conclave rotation policy prod-keys class=api-key environment=prod max_age=30d rotator=webhook webhook=keys schedule='0 3 * * SAT'
+  conclave rotation policy prod-keys path='secret/prod/*' class=api-key environment=prod max_age=30d rotator=webhook webhook=keys schedule='0 3 * * SAT'
   conclave rotation policy app --delete`,
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -129,6 +129,7 @@ type rotationState struct {
 	Rotated     *time.Time         `json:"rotated,omitempty"`
 	LastRead    *time.Time         `json:"last_read,omitempty"`
 	Due         *time.Time         `json:"due,omitempty"`
+	Planned     *time.Time         `json:"planned,omitempty"`
 	Expires     *time.Time         `json:"expires,omitempty"`
 	Notes       []string           `json:"notes,omitempty"`
 	Step        string             `json:"step,omitempty"`
@@ -167,6 +168,7 @@ func (s *rotationState) facts() facts {
 		{"Rotated", moment(s.Rotated)},
 		{"Last read", moment(s.LastRead)},
 		{"Due", moment(s.Due)},
+		{"Next rotation", moment(s.Planned)},
 		{"Expires", moment(s.Expires)},
 		{"Notes", strings.Join(s.Notes, ", ")},
 		{"Step", s.Step},

@@ -168,7 +168,8 @@ func showCalendar(c *cobra.Command, r *conclavev1.RotationReport, days int) erro
 		all = append(all, calendarEntry{at.UTC().Format(time.DateOnly), what, path})
 	}
 	for _, s := range r.Secrets {
-		add(s.Due.AsTime(), s.Due != nil, "rotation", s.Path)
+		add(s.Planned.AsTime(), s.Planned != nil, "rotation", s.Path)
+		add(s.Due.AsTime(), s.Due != nil && s.Planned == nil, "due", s.Path)
 		add(s.Expires.AsTime(), s.Expires != nil, "expires", s.Path)
 	}
 	if len(all) == 0 {

@@ -14,7 +14,9 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/engine/kv"
+	"github.com/conclave-secrets/conclave/fsm"
 )
 
 var start = time.Unix(1_800_000_000, 0)
@@ -29,7 +31,12 @@ func reads(t testing.TB) func(s *Store, now time.Time, serial, path string, vers
 	target := &mount.Target{Mount: &mount.Mount{Prefix: "4f/"}, Route: &routes[i]}
 	answer := &conclavev1.GetResponse{Version: &conclavev1.Version{Created: new(timestamppb.Timestamp)}}
 	who := &access.Caller{Identity: audit.Identity{Kind: "certificate", Name: "billing"}, Record: access.CertificatesPrefix + "1", ACL: new(policy.ACL)}
-	tx := new(state.Tx)
+	empty := fsm.New(fsm.Options{})
+	if err := empty.SetDeriver(state.NewDeriver(keyring.New("test"), new(state.Feed), nil)); err != nil {
+		t.Fatal(err)
+	}
+	view, _ := state.From(empty.State())
+	tx := view.Begin(false)
 	return func(s *Store, now time.Time, serial, path string, version uint32) {
 		who.ID, target.Rest, answer.Version.Version, answer.Version.Created.Seconds = serial, path, version, int64(version)
 		s.Saw(tx, now, who, "10.0.0.1:1", target, answer)

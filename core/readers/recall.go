@@ -76,6 +76,9 @@ func (s *Store) recollect(r *audit.Record, version uint32) {
 			version = x.Version
 		}
 	}
+	if isPending(v, secret, version) {
+		version = 0
+	}
 	kind, address := s.kindNamed(at, r)
 	k := key{t.Namespace, t.Mount.Prefix, t.Rest, r.Identity.ID, address}
 	s.seen.of(k.id).recall(&k, &sighting{

@@ -80,11 +80,22 @@ func (s *Store) Saw(tx *state.Tx, now time.Time, who *access.Caller, remote stri
 	if at.knows(&k, version, made, now.Unix()) {
 		return
 	}
+	secret := k.mount + t.Route.Reveals.Record + k.path
+	if isPending(tx.View, secret, version) {
+		version, made = 0, 0
+	}
 	k.path = strings.Clone(k.path) // or it would keep the whole request
 	at.note(&k, &sighting{
-		secret: k.mount + t.Route.Reveals.Record + k.path, kind: s.kindOf(tx.View, who), name: who.Name,
+		secret: secret, kind: s.kindOf(tx.View, who), name: who.Name,
 		version: version, made: made, first: now.Unix(), last: now.Unix(), fresh: true,
 	})
+}
+
+// isPending reports whether a version is one that a rotation may still take back. Having read it
+// says nothing of what a reader uses.
+func isPending(v *state.View, secret string, version uint32) bool {
+	x := v.Index(secret)
+	return x != nil && version > x.Version
 }
 
 func (m *memory) of(id string) *shard {

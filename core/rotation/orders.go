@@ -7,6 +7,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -138,6 +140,10 @@ func (t *turn) ask(o *order) error {
 		if err != nil && !isRefusal(err) { // somebody may have deleted it
 			return err
 		}
+		if former != nil && proto.Equal(former, current) && !t.r.Compromised { // rolled back: the target must go on taking it
+			o.webhook = ""
+			return nil
+		}
 		r.Step, r.Former = "finish", textOf(former)
 	default:
 		pending, err := stages.Pending(call)
@@ -217,7 +223,7 @@ func (t *turn) waits() (bool, error) {
 	if t.now.Unix() >= t.r.Until {
 		return false, nil
 	}
-	late, complete, err := t.behind(t.secret, t.r.Version)
+	late, complete, err := t.behind()
 	return !complete || len(late) > 0, err
 }
 
@@ -228,12 +234,12 @@ func (t *turn) glance() error {
 		return t.settled()
 	}
 	until := time.Unix(t.r.Until, 0)
-	late, complete, err := t.behind(t.secret, t.r.Version)
+	late, complete, err := t.behind()
 	if err != nil {
 		return err
 	}
-	w := warning{"rotation.waiting", until, 0}
-	if len(late) > 0 && !t.now.Before(until.Add(-graceOf(t.r.Policy)/2)) && !slices.Contains(t.r.Warned, w.mark()) {
+	w, grace := warning{"rotation.waiting", until, 0}, min(graceOf(t.r.Policy), until.Sub(t.written))
+	if len(late) > 0 && !t.now.Before(until.Add(-grace/2)) && !slices.Contains(t.r.Warned, w.mark()) {
 		t.warned(&w)
 		if err := t.tell(w.event, map[string]any{"id": t.r.Id, "stragglers": namesOf(late), "until": until.UTC().Format(time.RFC3339)}); err != nil {
 			return err
@@ -243,5 +249,5 @@ func (t *turn) glance() error {
 	if !complete && len(late) == 0 {
 		return t.plan(until)
 	}
-	return t.plan(t.now.Add(min(max(glances, (graceOf(t.r.Policy)-left)/20), left)))
+	return t.plan(t.now.Add(min(max(glances, (grace-left)/20), left)))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/password"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/schedule"
@@ -152,7 +153,8 @@ func (r *rule) window() time.Duration { return cmp.Or(seconds(r.WindowSeconds), 
 
 // graceOf is how long a policy lets the former value go on at most.
 func graceOf(p *conclavev1.RotationPolicy) time.Duration {
-	return cmp.Or(seconds(p.GraceSeconds), usualGrace)
+	grace := cmp.Or(seconds(p.GraceSeconds), usualGrace)
+	return min(grace, cmp.Or(seconds(p.MaxAgeSeconds), grace))
 }
 
 // due is when the policy wants a new value at the latest, the zero time for never. Expires is when
@@ -182,6 +184,19 @@ func (r *rule) begins(written, due, now time.Time) bool {
 		return !now.Before(due)
 	}
 	return r.schedule.Open(now, r.window()) && !r.schedule.Next(written).After(now) && r.schedule.Next(now).After(due)
+}
+
+// planned is the first moment from now on at which begins is true, the zero time for never.
+func (r *rule) planned(written, due, now time.Time) time.Time {
+	switch {
+	case due.IsZero() || r.broken != nil:
+		return time.Time{}
+	case r.begins(written, due, now):
+		return now
+	case r.schedule == nil:
+		return due
+	}
+	return r.schedule.Last(r.schedule.Next(now), due)
 }
 
 // alerts are the warnings about something that comes at the end of a span. Those longer than the
@@ -236,6 +251,10 @@ func checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 		return fault.New(fault.Invalid, "rotator is generate, webhook or database; without one people rotate, and are warned")
 	case (p.Rotator == byWebhook) != (p.Webhook != ""):
 		return fault.New(fault.Invalid, "the rotator webhook needs the name of a webhook in webhook, and others take none; 'conclave webhook list' shows them")
+	case p.Rotator == byWebhook && p.Path == "":
+		return fault.New(fault.Invalid, "the rotator webhook needs a path, such as secret/team/*: the service gets the values, and whoever may change labels below that path decides which")
+	case p.MaxAgeSeconds != 0 && p.GraceSeconds > p.MaxAgeSeconds:
+		return fault.New(fault.Invalid, "grace is at most max_age: the former value ends when the next rotation begins")
 	case p.PasswordPolicy != "" && p.Rotator != byGenerate && p.Rotator != byWebhook:
 		return fault.New(fault.Invalid, "password_policy is for the rotators generate and webhook")
 	}
@@ -269,6 +288,11 @@ func writePolicy(_ context.Context, call *engine.Call, in *conclavev1.RotationPo
 	p.Name = call.Path
 	if err := checkPolicy(tx, p); err != nil {
 		return nil, err
+	}
+	if in.Webhook != "" {
+		if err := webhook.Check(tx, in.Webhook); err != nil {
+			return nil, fault.Wrap(err, fault.Invalid, "%s", fault.From(err).Msg)
+		}
 	}
 	return new(conclavev1.RotationEmpty), state.Write(tx, policiesPrefix+call.Path, p, 0)
 }

@@ -67,3 +67,21 @@ func TestABrokenPolicyIsReported(t *testing.T) {
 		t.Errorf("it begins: %v; its failure is %q", x.begins(), x.failure())
 	}
 }
+
+// The calendar showed the day on which a secret is due, up to a month after its rotation.
+func TestPlannedIsWhenARotationBegins(t *testing.T) {
+	written := time.Unix(1_700_000_000, 0).Truncate(time.Hour)
+	for _, schedule := range []string{"", "0 3 * * SAT", "0 3 1 * *", "0 * * * MON", "0 3 1 3 *"} {
+		r := newRule(&conclavev1.RotationPolicy{MaxAgeSeconds: 40 * 86400, Rotator: byGenerate, Schedule: schedule})
+		due := r.due(written, 0)
+		for _, now := range []time.Time{written, due.Add(-day), due.Add(day)} {
+			want := now
+			for !r.begins(written, due, want) {
+				want = want.Add(time.Hour)
+			}
+			if got := r.planned(written, due, now); !got.Equal(want) {
+				t.Errorf("%q, %v after the write: planned for %v, begins at %v", schedule, now.Sub(written), got, want)
+			}
+		}
+	}
+}

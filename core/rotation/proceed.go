@@ -203,7 +203,9 @@ func (s *Store) start(ctx context.Context, at place, o *order) error {
 			return nil
 		}
 		if earlier, busy := err.(*intent.Pending); busy { // that gives it a new value, too
-			t.r.Again = t.r.Compromised // readers have seen that one as pending
+			if t.r.Compromised { // readers have seen that one as pending
+				t.r.Again = t.accounts
+			}
 			return t.await(earlier.At.Path)
 		}
 		return t.stumble(err)

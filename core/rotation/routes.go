@@ -120,6 +120,10 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	switch {
 	case !x.rule.rotates():
 		say("No policy says what makes the new value: people have to rotate this secret. 'conclave rotation policy --help' shows how to name a rotator.")
+	case x.accounts > 1 && compromised:
+		say("Both accounts of the pair get new passwords, one after the other, so the former ones end within seconds.")
+	case x.accounts > 1:
+		say("Two accounts take turns, so the former password works until the next rotation.")
 	case x.mount.Engine.Rotation.Stages == nil:
 		say("The target knows one password only, so the former one ends at once. With a pair of accounts that alternate (alternate_username), the one before goes on until the next rotation.")
 	case compromised:

@@ -50,13 +50,15 @@ type secret struct {
 	path, name string
 	index      *engine.Index
 	written    time.Time
+	// accounts is 2 if a pair takes turns, and else 1. Only find sets it.
+	accounts uint32
 	// rule is the policy that counts, nil without one.
 	rule *rule
 	r    *peerv1.RotationRecord
 	now  time.Time
 }
 
-var errNoSecret = fault.New(fault.NotFound, "there is no secret at this path that can be rotated; write the path as 'conclave kv get' takes it, such as secret/app/db")
+var errNoSecret = fault.New(fault.NotFound, "there is no secret at this path that can be rotated; write the path as 'conclave kv get' takes it, such as secret/app/db, or as database/static-roles/NAME or database/config/NAME")
 
 // find looks a secret up by its path. One that is deleted may come back, and is found, too. With
 // the error that there is none it returns what is known of the path.
@@ -78,12 +80,24 @@ func (s *Store) find(tx *state.Tx, now time.Time, path string) (*secret, error) 
 	if x.written, err = m.Engine.Rotation.Written(tx.Below(m.Prefix), name); err != nil {
 		return nil, err
 	}
+	if x.accounts, err = accountsOf(m.Engine.Rotation, tx.Below(m.Prefix), name); err != nil {
+		return nil, err
+	}
 	all, err := loadRules(tx)
 	if err != nil {
 		return nil, err
 	}
 	x.rule = all.of(path, index)
 	return x, x.load()
+}
+
+func accountsOf(r *engine.Rotation, tx engine.Tx, name string) (uint32, error) {
+	if r.Alternates != nil {
+		if pair, err := r.Alternates(tx, name); pair || err != nil {
+			return 2, err
+		}
+	}
+	return 1, nil
 }
 
 // load reads the record, with its times by the clock of now. That of a step stays as it is planned.
@@ -148,6 +162,18 @@ func (x *secret) due() time.Time {
 		return time.Time{}
 	}
 	return x.rule.due(x.written, x.index.Expires)
+}
+
+// planned is when the next rotation begins by itself, the zero time for never.
+func (x *secret) planned() time.Time {
+	if !x.rule.rotates() || x.isPaused() {
+		return time.Time{}
+	}
+	from := x.now
+	if x.isExempt() {
+		from = x.r.Exception.Expires.AsTime()
+	}
+	return x.rule.planned(x.written, x.due(), from)
 }
 
 func (x *secret) isExempt() bool {
@@ -260,7 +286,7 @@ func seconded(unix int64) *timestamppb.Timestamp {
 func (s *Store) describe(x *secret) (*conclavev1.RotationState, error) {
 	out := &conclavev1.RotationState{
 		Path: x.path, Owner: x.index.Owner, Environment: x.index.Environment, Expires: seconded(x.index.Expires), Rotated: stamp(x.written),
-		Due: stamp(x.due()), Notes: x.notes(), Exception: x.r.GetException(), Failure: x.failure(), Step: x.r.GetStep(), FormerUntil: seconded(x.r.GetUntil()),
+		Due: stamp(x.due()), Planned: stamp(x.planned()), Notes: x.notes(), Exception: x.r.GetException(), Failure: x.failure(), Step: x.r.GetStep(), FormerUntil: seconded(x.r.GetUntil()),
 	}
 	if x.index.Class != 0 {
 		out.Class = engine.ClassName(conclavev1.Class(x.index.Class))

@@ -1,6 +1,7 @@
 package rotation
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math/rand/v2"
@@ -166,10 +167,14 @@ func (t *turn) warned(w *warning) {
 	t.r.Warned = append(slices.DeleteFunc(t.r.Warned, func(mark string) bool { return strings.HasPrefix(mark, w.event+" ") }), w.mark())
 }
 
-// begin starts a rotation by the policy as it is now.
+// begin starts a rotation by the policy as it is now. A compromised secret gets one for each of its
+// accounts.
 func (t *turn) begin(compromised bool) error {
-	if t.r.Id != "" && compromised {
-		return t.hurry()
+	if compromised {
+		if t.r.Id != "" {
+			return t.hurry()
+		}
+		t.r.Again = t.accounts - 1
 	}
 	if t.r.Step == stepGrace {
 		return fault.New(fault.Precondition, "the last rotation is under way until its former value ends, at %s at the latest; --compromised ends that now",
@@ -187,9 +192,9 @@ func (t *turn) begin(compromised bool) error {
 	return t.plan(t.now)
 }
 
-// hurry lets the rotation that is under way end without grace, and has another one follow it.
+// hurry lets the rotation that is under way end without grace, and has new ones follow it.
 func (t *turn) hurry() error {
-	t.r.Compromised, t.r.Again = true, true
+	t.r.Compromised, t.r.Again = true, t.accounts
 	if t.r.Step == stepGrace {
 		t.r.Until = t.now.Unix()
 	}
@@ -202,8 +207,10 @@ func (t *turn) end(why string) error {
 	t.unplan()
 	before := t.r
 	t.r = &peerv1.RotationRecord{Paused: before.Paused, Exception: before.Exception, Warned: before.Warned, Failure: why}
-	if before.Again && t.rule.rotates() {
-		return t.begin(true)
+	if before.Again > 0 && t.rule.rotates() && (why == "" || t.accounts == 1) { // of a pair, none may be left out
+		err := t.begin(true)
+		t.r.Again = before.Again - 1
+		return cmp.Or(err, t.keep())
 	}
 	if why != "" {
 		t.r.Former, t.r.Failures = before.Former, before.Failures+1
@@ -244,6 +251,12 @@ func isRefusal(err error) bool {
 // then nobody can refuse the end of the former value.
 func (t *turn) stumble(why error) error {
 	text, refused := fault.From(why).Msg, isRefusal(why)
+	if refused && t.r.Policy.Rotator == byWebhook {
+		text = "step " + t.r.Step + ": " + text
+		if t.r.Step == stepUndo {
+			text += "; it is repeated until a webhook named " + t.r.Policy.Webhook + " accepts it"
+		}
+	}
 	first := t.r.Failure == ""
 	t.r.Attempts++
 	t.r.Failure = text
@@ -271,7 +284,7 @@ func (t *turn) take(answer *conclavev1.Value) error {
 	switch t.r.Step {
 	case stepCreate:
 		if answer == nil {
-			return t.stumble(fault.New(fault.Precondition, "there is no new value: the service has to answer one for secrets of this class"))
+			return t.stumble(fault.New(fault.Precondition, `there is no new value: have the service answer the step create with {"pending": VALUE}, or give the secret a class whose values can be generated, such as password`))
 		}
 		if err := stages.Propose(call, answer); err != nil {
 			return t.stumble(err)
@@ -305,12 +318,19 @@ func (t *turn) promote() error {
 		return t.plan(t.now)
 	}
 	var err error
-	if t.r.Version, err = t.mount.Engine.Rotation.Stages.Promote(t.call()); err != nil {
+	if t.r.Version, err = t.mount.Engine.Rotation.Stages.Promote(t.call(), t.nextExpiry()); err != nil {
+		return err
+	}
+	promoted, err := t.find(t.tx, t.now, t.path)
+	if err != nil {
 		return err
 	}
 	t.r.Step, t.r.Failure, t.r.Until = stepGrace, "", t.now.Unix()
 	if !t.r.Compromised {
 		t.r.Until = t.now.Add(graceOf(t.r.Policy)).Unix()
+		if next := promoted.planned(); next.After(t.now) { // none begins during a grace
+			t.r.Until = min(t.r.Until, next.Unix())
+		}
 	}
 	if err := t.tell("rotation.promoted", map[string]any{"id": t.r.Id, "version": strconv.FormatUint(uint64(t.r.Version), 10)}); err != nil {
 		return err
@@ -318,17 +338,33 @@ func (t *turn) promote() error {
 	return t.plan(t.now.Add(min(glances, time.Unix(t.r.Until, 0).Sub(t.now))))
 }
 
-// behind are the programs that have read the secret and do not have a version yet. People are not
-// waited for. Complete says that there are no others: of too many readers the silent ones are
+// nextExpiry lets the new value live as long as the present one, if the policy renews by expiry:
+// with the same expiry it would be due again and again, and then never. Otherwise it is 0.
+func (t *turn) nextExpiry() int64 {
+	life := t.index.Expires - t.written.Unix()
+	if t.r.Policy.RenewBeforeSeconds == 0 || life <= 0 {
+		return 0
+	}
+	return t.now.Unix() + life
+}
+
+// behind are the programs that have read the secret and do not have the new version yet. People are
+// not waited for, nor programs whose version an earlier rotation has ended. Complete says that there are no others: of too many readers the silent ones are
 // forgotten first, and without any reader nobody knows how the value has reached its users.
-func (s *Store) behind(x *secret, version uint32) (all []readers.Reader, complete bool, err error) {
-	known, err := s.readers.Of(x.tx.View, x.mount.Prefix, x.name)
+func (t *turn) behind() (all []readers.Reader, complete bool, err error) {
+	oldest := uint32(0)
+	if t.r.Former > 1 {
+		if _, err := t.mount.Engine.Rotation.Stages.Value(t.call(), t.r.Former-1); isRefusal(err) {
+			oldest = t.r.Former
+		}
+	}
+	known, err := t.readers.Of(t.tx.View, t.mount.Prefix, t.name)
 	for _, r := range known {
-		if r.Kind == readers.Person {
+		if r.Kind == readers.Person || r.Version < oldest && !r.Confirms {
 			continue
 		}
 		complete = len(known) < readers.Most
-		if r.Version < version {
+		if r.Version < t.r.Version {
 			all = append(all, r)
 		}
 	}
@@ -345,7 +381,7 @@ func namesOf(all []readers.Reader) string {
 
 // retire ends the former value.
 func (t *turn) retire() error {
-	late, _, err := t.behind(t.secret, t.r.Version)
+	late, _, err := t.behind()
 	if err != nil {
 		return err
 	}

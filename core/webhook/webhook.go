@@ -164,6 +164,12 @@ func read(tx *state.Tx, name string) (*peerv1.WebhookRecord, error) {
 	return r, err
 }
 
+// Check fails unless there is a webhook of that name.
+func Check(tx *state.Tx, name string) error {
+	_, err := read(tx, name)
+	return err
+}
+
 // Call sends a signed request to a webhook and returns what it answered, an error unless the status
 // is 2xx. The id tells repetitions. No keys are in use while the webhook works, and the caller
 // should hold none either.

@@ -42,6 +42,14 @@ func (d *databases) rotation() *engine.Rotation {
 			}
 			return "rotate-root/" + strings.TrimPrefix(name, configPath)
 		},
+		Alternates: func(tx engine.Tx, name string) (bool, error) {
+			role, static := strings.CutPrefix(name, staticPath)
+			if !static {
+				return false, nil
+			}
+			r, err := staticRole(tx, role)
+			return r.GetRole().GetAlternateUsername() != "", err
+		},
 		Begin: func(ctx context.Context, call *engine.Call) error {
 			role, static := strings.CutPrefix(call.Path, staticPath)
 			if call.Path = role; static {

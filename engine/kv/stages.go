@@ -142,7 +142,7 @@ func propose(call *engine.Call, value *conclavev1.Value) error {
 	return nil
 }
 
-func promote(call *engine.Call) (uint32, error) {
+func promote(call *engine.Call, expires int64) (uint32, error) {
 	var s secret
 	there, err := loadPending(call, &s)
 	if err == nil && !there {
@@ -154,6 +154,9 @@ func promote(call *engine.Call) (uint32, error) {
 	e, err := begin(call)
 	if err != nil {
 		return 0, err
+	}
+	if expires != 0 && !e.derivedExpiry {
+		e.index.Expires = expires
 	}
 	call.Caller = "rotation"
 	out, err := e.write(s.newest.kind, s.value, nil)

@@ -15,8 +15,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
-// Calendar writes an iCalendar file (RFC 5545) with an event on each day on which a secret is due
-// or expires, in UTC. The source tells its events from those of other clusters and namespaces in
+// Calendar writes an iCalendar file (RFC 5545) with an event on each day on which a secret is
+// rotated, is due or expires, in UTC. The source tells its events from those of other clusters and namespaces in
 // the same calendar. A later file of the same source moves events instead of adding them again.
 func Calendar(w io.Writer, r *conclavev1.RotationReport, source string) error {
 	var b bytes.Buffer
@@ -25,7 +25,11 @@ func Calendar(w io.Writer, r *conclavev1.RotationReport, source string) error {
 	property(&b, "PRODID", "-//Conclave//Rotation//EN")
 	property(&b, "X-WR-CALNAME", "Rotation of secrets")
 	for _, s := range r.GetSecrets() {
-		event(&b, r.GetTime(), s, s.GetDue(), source, "due", "Rotation due: "+s.GetPath())
+		if s.GetPlanned() != nil {
+			event(&b, r.GetTime(), s, s.GetPlanned(), source, "due", "Rotation: "+s.GetPath())
+		} else {
+			event(&b, r.GetTime(), s, s.GetDue(), source, "due", "Rotation due: "+s.GetPath())
+		}
 		event(&b, r.GetTime(), s, s.GetExpires(), source, "expires", "Expires: "+s.GetPath())
 	}
 	property(&b, "END", "VCALENDAR")

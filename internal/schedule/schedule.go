@@ -106,6 +106,22 @@ func (s *Schedule) Next(after time.Time) time.Time {
 	}
 }
 
+// Last returns the last time of the schedule up to a limit. First is a time of the schedule, and is
+// returned if no later one is within the limit.
+func (s *Schedule) Last(first, limit time.Time) time.Time {
+	for last := first; ; { // by bisection
+		if next := s.Next(last); next.IsZero() || next.After(limit) {
+			return last
+		}
+		middle := last.Add(limit.Sub(last) / 2)
+		if next := s.Next(middle); next.IsZero() || next.After(limit) {
+			limit = middle
+		} else {
+			last = next
+		}
+	}
+}
+
 // Open reports whether a time of the schedule has come, and less than the window has passed since.
 func (s *Schedule) Open(now time.Time, window time.Duration) bool {
 	next := s.Next(now.Add(-window))

@@ -525,7 +525,9 @@ type RotationState struct {
 	// The step that is under way: create, set, test, promote, or grace while the former value is readable.
 	Step string `protobuf:"bytes,13,opt,name=step,proto3" json:"step,omitempty"`
 	// When the former value ends at the latest.
-	FormerUntil   *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=former_until,json=formerUntil,proto3" json:"former_until,omitempty"`
+	FormerUntil *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=former_until,json=formerUntil,proto3" json:"former_until,omitempty"`
+	// When the next rotation begins by itself. With a schedule that is before it is due.
+	Planned       *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=planned,proto3" json:"planned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -654,6 +656,13 @@ func (x *RotationState) GetStep() string {
 func (x *RotationState) GetFormerUntil() *timestamppb.Timestamp {
 	if x != nil {
 		return x.FormerUntil
+	}
+	return nil
+}
+
+func (x *RotationState) GetPlanned() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Planned
 	}
 	return nil
 }
@@ -948,7 +957,7 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\x12RotationExceptions\x12>\n" +
 	"\n" +
 	"exceptions\x18\x01 \x03(\v2\x1e.conclave.v1.RotationExceptionR\n" +
-	"exceptions\"\x9d\x04\n" +
+	"exceptions\"\xd3\x04\n" +
 	"\rRotationState\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05class\x18\x02 \x01(\tR\x05class\x12\x14\n" +
@@ -964,7 +973,8 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\texception\x18\v \x01(\v2\x1e.conclave.v1.RotationExceptionR\texception\x12\x18\n" +
 	"\afailure\x18\f \x01(\tR\afailure\x12\x12\n" +
 	"\x04step\x18\r \x01(\tR\x04step\x12=\n" +
-	"\fformer_until\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\vformerUntil\"\x91\x01\n" +
+	"\fformer_until\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\vformerUntil\x124\n" +
+	"\aplanned\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\aplanned\"\x91\x01\n" +
 	"\x0eRotationImpact\x120\n" +
 	"\x05state\x18\x01 \x01(\v2\x1a.conclave.v1.RotationStateR\x05state\x125\n" +
 	"\areaders\x18\x02 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x16\n" +
@@ -1022,18 +1032,19 @@ var file_conclave_v1_rotation_proto_depIdxs = []int32{
 	12, // 5: conclave.v1.RotationState.due:type_name -> google.protobuf.Timestamp
 	5,  // 6: conclave.v1.RotationState.exception:type_name -> conclave.v1.RotationException
 	12, // 7: conclave.v1.RotationState.former_until:type_name -> google.protobuf.Timestamp
-	7,  // 8: conclave.v1.RotationImpact.state:type_name -> conclave.v1.RotationState
-	13, // 9: conclave.v1.RotationImpact.readers:type_name -> conclave.v1.Readers.Reader
-	12, // 10: conclave.v1.RotationReport.time:type_name -> google.protobuf.Timestamp
-	7,  // 11: conclave.v1.RotationReport.secrets:type_name -> conclave.v1.RotationState
-	7,  // 12: conclave.v1.RotationWhy.state:type_name -> conclave.v1.RotationState
-	11, // 13: conclave.v1.RotationWhy.policies:type_name -> conclave.v1.RotationWhy.Candidate
-	0,  // 14: conclave.v1.RotationWhy.Candidate.policy:type_name -> conclave.v1.RotationPolicy
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	12, // 8: conclave.v1.RotationState.planned:type_name -> google.protobuf.Timestamp
+	7,  // 9: conclave.v1.RotationImpact.state:type_name -> conclave.v1.RotationState
+	13, // 10: conclave.v1.RotationImpact.readers:type_name -> conclave.v1.Readers.Reader
+	12, // 11: conclave.v1.RotationReport.time:type_name -> google.protobuf.Timestamp
+	7,  // 12: conclave.v1.RotationReport.secrets:type_name -> conclave.v1.RotationState
+	7,  // 13: conclave.v1.RotationWhy.state:type_name -> conclave.v1.RotationState
+	11, // 14: conclave.v1.RotationWhy.policies:type_name -> conclave.v1.RotationWhy.Candidate
+	0,  // 15: conclave.v1.RotationWhy.Candidate.policy:type_name -> conclave.v1.RotationPolicy
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_rotation_proto_init() }

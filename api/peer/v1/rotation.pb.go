@@ -50,8 +50,8 @@ type RotationRecord struct {
 	Failures uint32 `protobuf:"varint,14,opt,name=failures,proto3" json:"failures,omitempty"`
 	// Where the change is that an engine makes at its target, while that is not settled.
 	Intent string `protobuf:"bytes,15,opt,name=intent,proto3" json:"intent,omitempty"`
-	// The secret was reported as compromised meanwhile, so the new value may be known, too: another rotation follows.
-	Again         bool `protobuf:"varint,16,opt,name=again,proto3" json:"again,omitempty"`
+	// How many rotations follow because the secret is compromised: the new value may be known, too, or another account has a known one.
+	Again         uint32 `protobuf:"varint,16,opt,name=again,proto3" json:"again,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -191,11 +191,11 @@ func (x *RotationRecord) GetIntent() string {
 	return ""
 }
 
-func (x *RotationRecord) GetAgain() bool {
+func (x *RotationRecord) GetAgain() uint32 {
 	if x != nil {
 		return x.Again
 	}
-	return false
+	return 0
 }
 
 var File_peer_v1_rotation_proto protoreflect.FileDescriptor
@@ -220,7 +220,7 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\x06warned\x18\r \x03(\tR\x06warned\x12\x1a\n" +
 	"\bfailures\x18\x0e \x01(\rR\bfailures\x12\x16\n" +
 	"\x06intent\x18\x0f \x01(\tR\x06intent\x12\x14\n" +
-	"\x05again\x18\x10 \x01(\bR\x05againB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x05again\x18\x10 \x01(\rR\x05againB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_rotation_proto_rawDescOnce sync.Once
