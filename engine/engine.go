@@ -45,6 +45,8 @@ type Engine struct {
 	// Summary tells in a line what the engine is for.
 	Summary string
 	Routes  []Route
+	// Upgrade is set by an engine that mounts of another type can be changed to.
+	Upgrade *Upgrade
 	// Stale names records that serve nothing any more, such as one whose time is over. Core removes
 	// them in the background, and nothing may depend on when.
 	Stale func(tx Tx, now time.Time) iter.Seq[string]

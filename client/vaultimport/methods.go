@@ -168,6 +168,9 @@ func overlap(at string, ours map[string]*method) string {
 func chosen(data json.RawMessage) object {
 	var all object
 	_ = json.Unmarshal(data, &all) // what is no object has no settings
+	if most := seconds(all["max_lease_ttl"]); seconds(all["default_lease_ttl"]) > most && seconds(all["default_lease_ttl"]) != usualLease {
+		all["default_lease_ttl"] = fmt.Append(nil, most) // a greater one is refused
+	}
 	maps.DeleteFunc(all, func(name string, value json.RawMessage) bool {
 		isTime := name == "default_lease_ttl" || name == "max_lease_ttl"
 		return slices.Contains([]string{"description", "options", "imported_from"}, name) || isTime && seconds(value) == usualLease ||

@@ -1,10 +1,12 @@
 package mount
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 const tuneExample = `{"default_lease_ttl": "1h", "max_lease_ttl": "24h", "description": "shop"}`
@@ -194,12 +197,45 @@ func (s *Router) tuneMount(_ context.Context, call *engine.Call, in *conclavev1.
 		return nil, err
 	}
 	if in.Type != "" && in.Type != e.Mount.Type {
-		return nil, fault.New(fault.Invalid, "a mount keeps its version: enable one of the version that you want, and write the secrets there")
+		if err := s.upgrade(call, e, in.Type); err != nil {
+			return nil, err
+		}
 	}
 	if err := s.configure(e.Mount, in.Config); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.EnableMountResponse), state.Write(tx, TablePath, table, 0)
+}
+
+// upgrade changes the type of a mount. Every write to the mount is guarded by the table, so it
+// commits before the change or is computed again by the new engine.
+func (s *Router) upgrade(call *engine.Call, e *peerv1.MountTable_Entry, kind string) error {
+	to, tx := s.Engines[kind], state.Whole(call.Tx)
+	if to == nil || !to.Reads(e.Mount.Type) {
+		return fault.New(fault.Invalid, "only a kv mount of version 1 can change its version, to 2; enable a new mount and copy the secrets there")
+	}
+	if state.FormatOf(tx.View) < 2 {
+		return fault.New(fault.Precondition, "nodes of an earlier version cannot read an upgraded mount; upgrade all nodes first")
+	}
+	e.Mount.Type = kind
+	inside := &engine.Call{Now: call.Now, Tx: tx.Below(e.Id + "/")}
+	to.Upgrade.Note(inside)
+	call.Warnings = append(call.Warnings, inside.Warnings...)
+	return nil
+}
+
+// checkTTLs refuses a default TTL that no lease or token would get. Settings that were stored with
+// one are judged when a time next changes.
+func checkTTLs(before, after *conclavev1.MountConfig) error {
+	usual, most := after.GetDefaultLeaseTtl(), after.GetMaxLeaseTtl()
+	if usual == before.GetDefaultLeaseTtl() && most == before.GetMaxLeaseTtl() {
+		return nil
+	}
+	if most = cmp.Or(most, usualLease); usual > most {
+		return fault.New(fault.Invalid, "default_lease_ttl is greater than max_lease_ttl, which is %s; lower the one or raise the other",
+			span.String(time.Duration(most)*time.Second))
+	}
+	return nil
 }
 
 // configure changes the settings of a mount.
@@ -211,6 +247,9 @@ func (s *Router) configure(m *conclavev1.Mount, change *conclavev1.MountConfig) 
 	config.Description = m.Description
 	if change != nil {
 		engine.Update(config, change)
+	}
+	if err := checkTTLs(m.Config, config); err != nil {
+		return err
 	}
 	m.Description, config.Description = config.Description, ""
 	if m.Config = config; proto.Size(config) == 0 {

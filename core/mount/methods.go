@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -45,7 +46,7 @@ func (s *Router) enableMethod(_ context.Context, call *engine.Call, in *conclave
 		m.Description = config.Description
 	}
 	config.Description = ""
-	if err := checkMethod(m, config); err != nil {
+	if err := cmp.Or(checkMethod(m, config), checkTTLs(nil, mountConfigOf(config))); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.AuthMethodEmpty), addMount(state.Whole(call.Tx), &peerv1.MountTable_Entry{Id: state.NewID(), Mount: m, Config: config})
@@ -86,9 +87,10 @@ func (s *Router) tuneMethod(_ context.Context, call *engine.Call, in *conclavev1
 		e.Config = new(conclavev1.AuthMethodConfig)
 	}
 	e.Config.Description = e.Mount.Description
+	before := mountConfigOf(e.Config)
 	engine.Update(e.Config, in)
 	e.Mount.Description, e.Config.Description = e.Config.Description, ""
-	if err := checkMethod(e.Mount, e.Config); err != nil {
+	if err := cmp.Or(checkMethod(e.Mount, e.Config), checkTTLs(before, mountConfigOf(e.Config))); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.AuthMethodEmpty), state.Write(tx, TablePath, table, 0)

@@ -48,7 +48,7 @@ func (b *bringing) secret(ctx context.Context, root *state.View) error {
 		return err
 	}
 	m, at := b.mounts.Of(now, b.request.Secret)
-	if m == nil || !m.Secrets() || m.Engine.Type != entry.Mount.Type || at != path {
+	if m == nil || !m.Secrets() || !m.Engine.Reads(entry.Mount.Type) || at != path {
 		return fault.New(fault.Precondition, "there is no mount %s of the type %s now; 'conclave mount enable' makes one", entry.Mount.Path, entry.Mount.Type)
 	}
 	there := now.RevisionOf(m.Prefix+path) != 0

@@ -36,6 +36,7 @@ func Engine() engine.Engine {
 		Type:     "kv",
 		Summary:  "versioned secrets with typed metadata",
 		Rotation: rotation(),
+		Upgrade:  upgrade(),
 		Routes: []engine.Route{
 			engine.Handle(engine.Read, "data/*", "read a version", get).Shaped(getShape).Revealing(engine.Credential{About: "metadata/", Version: versionIn}),
 			engine.Handle(engine.Write, "data/*", "write a new version", put).Shaped(putShape),

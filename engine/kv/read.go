@@ -24,7 +24,7 @@ func load(call *engine.Call, s *secret) (*engine.Index, error) {
 	if !ok {
 		return nil, errNoSecret
 	}
-	return &r.Index, s.decode(r.Value)
+	return &r.Index, s.open(call.Tx, r.Value)
 }
 
 func get(_ context.Context, call *engine.Call, in *conclavev1.GetRequest) (*conclavev1.GetResponse, error) {

@@ -74,7 +74,7 @@ func detailed(call *engine.Call, in *conclavev1.NamesRequest, names iter.Seq2[st
 			}
 			if ok {
 				var s secret
-				if err := s.decode(r.Value); err != nil {
+				if err := s.open(call.Tx, r.Value); err != nil {
 					return nil, err
 				}
 				about, err := s.about(&r.Index)

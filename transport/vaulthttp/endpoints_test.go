@@ -156,6 +156,10 @@ func document(t *testing.T, all []*endpoint) {
 	for _, e := range all {
 		count[e.verdict]++
 	}
+	input, err := os.ReadFile("testdata/input.md")
+	if err != nil {
+		t.Fatal(err)
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, `# Vault's HTTP API, endpoint by endpoint
 
@@ -164,9 +168,10 @@ Of %d endpoints that Vault and OpenBao document, %d answer the same, %d differ a
 The exchanges in transport/vaulthttp/testdata/exchanges show a request and its answer for each that is served. What is not there yet answers "not available yet".
 A write with a field that is unknown here is refused if the field could be a limit; the error names the field to use instead. Other unknown fields are ignored with a warning.
 
+%s
 | endpoint | | |
 |---|---|---|
-`, len(all), count["same"], count["differs"], count["not yet"], count["never"])
+`, len(all), count["same"], count["differs"], count["not yet"], count["never"], input)
 	slices.SortStableFunc(all, func(a, b *endpoint) int {
 		return cmp.Or(strings.Compare(a.path, b.path), strings.Compare(a.method, b.method))
 	})
