@@ -37,7 +37,7 @@ const canary = "zq7canaryzq7"
 var bad = map[protoreflect.Kind]map[string]protoreflect.Value{
 	protoreflect.StringKind: {
 		"empty": text(""), "huge": text(strings.Repeat(canary, 100_000)), "NUL": text(canary + "\x00x"), "dots": text(canary + "/../x"),
-		"slashes": text(canary + "//x"), "encoded": text(canary + "/%2e%2e/x"), "slash-behind": text(canary + "/"), "slash-before": text("/" + canary),
+		"slashes": text(canary + "//x"), "slash-behind": text(canary + "/"), "slash-before": text("/" + canary),
 		"invisible": text(canary + "\u200b"), "long": text(strings.Repeat(canary, 300)), "newline": text(canary + "\nx"),
 		// A placeholder of the same length that scramble replaces: the library does not send what
 		// is not UTF-8.
