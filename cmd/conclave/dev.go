@@ -91,7 +91,7 @@ func dev(c *cobra.Command, dir string) (err error) {
 	defer func() { _ = cluster.Stop() }()
 	name := freeDevContext(c, cluster.Config.Cluster)
 	defer forgetDev(name)
-	if err := publishDev(name, cluster); err != nil {
+	if err := publishDev(name, cluster.Config, dir, cluster.Vault[0]); err != nil {
 		return err
 	}
 	if err := greet(c.OutOrStdout(), cluster, name); err != nil {

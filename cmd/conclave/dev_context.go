@@ -12,16 +12,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
 // devContext is the name under which the first running dev cluster can be found.
 const devContext = "conclave-dev"
 
 // publishDev writes the context of a dev cluster, and beside it what --env prints.
-func publishDev(name string, cluster *devcluster.Cluster) error {
-	authority := filepath.Join(cluster.Dir, "ca.crt")
-	if err := os.WriteFile(authority, cluster.Config.CA, 0o644); err != nil {
+func publishDev(name string, config client.Config, dir, vault string) error {
+	authority := filepath.Join(dir, "ca.crt")
+	if err := os.WriteFile(authority, config.CA, 0o644); err != nil {
 		return err
 	}
 	file := exportsFile(name)
@@ -29,11 +28,11 @@ func publishDev(name string, cluster *devcluster.Cluster) error {
 		return err
 	}
 	exports := fmt.Sprintf("export CONCLAVE_CONTEXT=%s\nexport VAULT_ADDR=%s\nexport VAULT_CACERT='%s'\n",
-		name, cluster.Vault[0], strings.ReplaceAll(authority, "'", `'\''`))
+		name, vault, strings.ReplaceAll(authority, "'", `'\''`))
 	if err := os.WriteFile(file, []byte(exports), 0o600); err != nil {
 		return err
 	}
-	_, err := client.WriteContext(name, cluster.Config)
+	_, err := client.WriteContext(name, config)
 	return err
 }
 

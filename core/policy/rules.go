@@ -229,7 +229,7 @@ func (r *reader) parameters(a item) map[string][]expected {
 					continue
 				}
 				found[name] = append(found[name], expected{text: plainValues(name, []string{v.text})[0]})
-				if d, err := parseSpan(v.text); err == nil && v.text != "0" { // calls tell durations in seconds
+				if d, err := durationOf(v.text); err == nil && v.text != "0" { // calls tell durations in seconds
 					found[name] = append(found[name], expected{text: strconv.FormatInt(int64(d/time.Second), 10)})
 				}
 				if v.kind == isObject {
@@ -250,15 +250,15 @@ func (r *reader) duration(a item) time.Duration {
 	if strings.Trim(text, "0123456789") == "" {
 		text += "s"
 	}
-	d, err := parseSpan(text)
+	d, err := durationOf(text)
 	if err != nil || d < 0 {
 		r.mistake(a.line, "%s is a duration such as 90s or 1h", a.key)
 	}
 	return d
 }
 
-// parseSpan is time.ParseDuration with days.
-func parseSpan(text string) (time.Duration, error) {
+// durationOf is time.ParseDuration with days.
+func durationOf(text string) (time.Duration, error) {
 	if days, ok := strings.CutSuffix(text, "d"); ok {
 		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
 			return time.Duration(n) * 24 * time.Hour, nil
