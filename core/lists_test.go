@@ -1,0 +1,195 @@
+package core_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/auth/approle"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/enginetest"
+	"github.com/conclave-secrets/conclave/engine/kv"
+	"github.com/conclave-secrets/conclave/engine/kv1"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// whole are the reads that look like lists and have no after, with the reason.
+var whole = map[string]string{
+	"secret/metadata/*":              "the versions are a part of one secret",
+	"sys/audit":                      "Vault's form of a fixed answer",
+	"sys/audit-search/*":             "it has pages by time: until, limit and next_until",
+	"sys/breakglass/orders/+":        "one order",
+	"sys/breakglass/plan":            "a summary with a limit; the targets of an order have pages",
+	"sys/ha-status":                  "Vault's form of sys/members",
+	"sys/internal/ui/mounts":         "Vault's form of sys/mounts and sys/auth",
+	"sys/internal/ui/resultant-acl":  "Vault's form of sys/policies/paths-self",
+	"sys/leases/top":                 "a ranking",
+	"sys/plugins/catalog":            "Vault's form of sys/plugins/catalog/+",
+	"sys/quotas/top":                 "a ranking",
+	"sys/rotation/impact/*":          "one secret; sys/readers has pages",
+	"sys/rotation/why/*":             "one explanation",
+	"sys/storage/raft/configuration": "Vault's form of sys/members",
+	"identity/entity/id/*":           "one entity",
+	"identity/entity/name/*":         "one entity",
+	"identity/lookup/self":           "one entity",
+}
+
+// short are the lists that have fewer than two items in the test.
+var short = []string{"sys/leases", "sys/leases/lookup/*", "sys/members", "sys/version-history"}
+
+// isList errs on the side of too many, so that a new list cannot do without pages unnoticed.
+func isList(r *engine.Route) bool {
+	if r.Verb != engine.Read {
+		return r.Verb.Lists()
+	}
+	if answer, err := protoregistry.GlobalTypes.FindMessageByName(r.Answers()); err == nil {
+		for i := range answer.Descriptor().Fields().Len() {
+			if f := answer.Descriptor().Fields().Get(i); f.IsList() && f.Message() != nil {
+				return true
+			}
+		}
+	}
+	return strings.HasPrefix(r.Summary, "list ")
+}
+
+// fillLists gives lists three items, and returns what their patterns' stars stand for.
+func fillLists(r *response) map[string]string {
+	r.op(engine.Write, "sys/mounts/plain", `{"type": "kv-v1"}`)
+	r.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+	service := httptest.NewServer(http.NotFoundHandler())
+	r.Cleanup(service.Close)
+	var said *conclavev1.OrderStatement
+	var accessor string
+	for _, name := range []string{"b", "a-1", "a"} {
+		r.op(engine.Write, "sys/auth/"+name, `{"type": "staff"}`)
+		for path, input := range map[string]string{
+			"auth/approle/role/%s":      `{"role_id": "NAME"}`,
+			"auth/token/roles/%s":       `{}`,
+			"cubbyhole/%s":              `{"k": "v"}`,
+			"identity/group/name/%s":    `{"type": "external"}`,
+			"plain/%s":                  `{"k": "v"}`,
+			"sys/namespaces/%s":         `{}`,
+			"sys/policies/password/%s":  `{"policy": "length = 20\nrule \"charset\" { charset = \"abcdefghijklmnopqrstuvwxyz\" }"}`,
+			"sys/quotas/lease-count/%s": `{"path": "auth/NAME/", "max_leases": 1000}`,
+			"sys/quotas/rate-limit/%s":  `{"path": "auth/NAME/", "rate": 1000}`,
+			"sys/rotation/policies/%s":  `{"path": "secret/NAME/*", "max_age": "900d"}`,
+			"sys/webhooks/%s":           `{"url": "` + service.URL + `", "allow_loopback": true}`,
+		} {
+			r.must(engine.Write, fmt.Sprintf(path, name), &conclavev1.CallRequest{Input: []byte(strings.ReplaceAll(input, "NAME", name))})
+		}
+		group := r.op(engine.Read, "identity/group/name/"+name, "").text("id")
+		r.op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, group, r.accessor(name)))
+		entity := r.op(engine.Write, "identity/entity", fmt.Sprintf(`{"name": %q}`, name)).text("id")
+		r.op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, entity, r.accessor(name)))
+		r.op(engine.Write, "auth/approle/role/b/secret-id", `{}`)
+		r.op(engine.Write, "sys/sharing/secret/ci/prod", fmt.Sprintf(`{"with": %q, "ttl": "8h"}`, entity))
+		token := r.token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}})
+		if accessor = token.Accessor; !r.reads(token.Token, "ci/prod") {
+			r.Fatal("the token does not read")
+		}
+		said = r.propose(statement("path=secret/*", "rotate"))
+	}
+	r.core.HandOverReaders(r.Context())
+	directory := r.TempDir()
+	r.schedule(directory, 5)
+	r.passes(0, r.files(directory, 1, 0))
+	r.passes(time.Hour, r.files(directory, 2, 0))
+	for _, name := range slices.Repeat([]string{"a", "b"}, 5) {
+		(&door{r.stage}).want(fault.Unauthenticated, name, "guess", "with a wrong secret")
+	}
+	return map[string]string{
+		"auth/approle/role/+/secret-id": "b", "sys/breakglass/orders/+/targets": said.Id, "sys/plugins/catalog/+": "auth",
+		"sys/readers/*": "secret/data/ci/prod", "sys/sharing/*": "secret/ci/prod", "accessor": accessor,
+	}
+}
+
+// page returns the items of an answer as JSON, and its next_after.
+func (s *stage) page(verb engine.Verb, path string, input map[string]any) (items []string, next string) {
+	s.Helper()
+	text, err := json.Marshal(input)
+	if err != nil {
+		s.Fatal(err)
+	}
+	out := s.must(verb, path, &conclavev1.CallRequest{Input: text})
+	var shown, fields map[string]json.RawMessage
+	if text, err = s.core.Encode(out); err != nil || json.Unmarshal(text, &shown) != nil {
+		s.Fatalf("%s %s: %s, %v", verb, path, text, err)
+	}
+	if text, err = engine.Encode(out); err != nil || json.Unmarshal(text, &fields) != nil {
+		s.Fatalf("%s %s: %s, %v", verb, path, text, err)
+	}
+	_ = json.Unmarshal(shown["next_after"], &next) // absent on the last page
+	delete(fields, "policies")                     // those behind a list of paths
+	for _, field := range fields {
+		var list []json.RawMessage
+		if json.Unmarshal(field, &list) == nil {
+			for _, item := range list {
+				items = append(items, string(item))
+			}
+		}
+	}
+	return items, next
+}
+
+func TestEveryListHasPages(t *testing.T) {
+	r := setUpResponse(t, coretest.Directory("staff", true))
+	r.stage = r.by(r.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token) // has a cubbyhole
+	stars, unused := fillLists(r), maps.Clone(whole)
+	mounts := maps.Collect(r.core.BuiltIn())
+	mounts["secret"], mounts["plain"], mounts["auth/approle"] = new(kv.Engine()), new(kv1.Engine()), new(approle.Engine())
+	for mount, e := range mounts {
+		for _, route := range e.Routes {
+			name := mount + "/" + route.Pattern
+			if !isList(&route) {
+				continue
+			}
+			if route.Verb == engine.Read && whole[name] != "" {
+				delete(unused, name)
+				continue
+			}
+			t.Run(string(route.Verb)+" "+name, func(t *testing.T) {
+				enginetest.CheckPaging(t, &route)
+				s, input := r.by(r.bearer), map[string]any{}
+				s.TB = t
+				switch name {
+				case "sys/policies/paths":
+					input["accessor"] = stars["accessor"]
+				case "sys/policies/paths-self":
+					s = s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}}).Token)
+				}
+				path := strings.TrimSuffix(mount+"/"+route.Path(stars[name]), "/")
+				all, next := s.page(route.Verb, path, input)
+				if next != "" || len(all) < 2 != slices.Contains(short, name) {
+					t.Fatalf("without a limit there are %d items, and next_after is %q; fillLists has to give it two", len(all), next)
+				}
+				var paged []string
+				for input["limit"] = 1; ; input["after"] = next {
+					var items []string
+					items, next = s.page(route.Verb, path, input)
+					if paged = append(paged, items...); len(items) > 1 || len(paged) > len(all) || next == input["after"] {
+						t.Fatalf("after %v come %v, of %v", input["after"], items, all)
+					}
+					if next == "" {
+						break
+					}
+				}
+				if !slices.Equal(slices.Sorted(slices.Values(paged)), slices.Sorted(slices.Values(all))) {
+					t.Errorf("the pages have %v, and the whole list %v", paged, all)
+				}
+			})
+		}
+	}
+	for name := range unused {
+		t.Errorf("%s is no list; take it out of whole", name)
+	}
+}
