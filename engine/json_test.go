@@ -97,7 +97,7 @@ func TestLooseForms(t *testing.T) {
 		{`{"meta":"a=1,2"}`, &conclavev1.CreateTokenRequest{Meta: map[string]string{"a": "1,2"}}},
 		{`{"meta":"a=1, b=2"}`, &conclavev1.CreateTokenRequest{Meta: map[string]string{"a": "1", "b": "2"}}},
 		{`{"clock_skew_leeway":"-1s","max_age":"1h"}`, &conclavev1.JWTRole{ClockSkewLeeway: -1, MaxAge: 3600}},
-		{`{"alerts":"7d,1d"}`, &conclavev1.RotationPolicy{Alerts: []uint64{604800, 86400}}},
+		{`{"alerts":"7d,1d"}`, &conclavev1.RotationPolicy{AlertsSeconds: []uint64{604800, 86400}}},
 	} {
 		got := c.want.ProtoReflect().New().Interface()
 		err := fill(got, c.text)

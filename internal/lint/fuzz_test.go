@@ -25,6 +25,7 @@ var notFuzzed = map[string]string{
 	"core/policy.ParseCapability": "compares",
 	"engine.decode":               "FuzzDecode reaches it",
 	"engine.parse":                "FuzzDecode reaches it",
+	"engine/kv.UnmarshalJSON":     "FuzzShapes reaches it",
 	"crypto/ca.parsePKCS8":        "FuzzFiles reaches it",
 	"crypto/ca.provenKey":         "FuzzRequests of e2e/attacks reaches it",
 	"fsm.decode":                  "FuzzDecode reaches it",
