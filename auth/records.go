@@ -44,8 +44,8 @@ func Keys(tx engine.Tx, prefix string) (names []string) {
 
 var name = regexp.MustCompile(`^\w([\w.-]{0,126}\w)?$`)
 
-// CheckName refuses what is no name of a role. Names that differ in case are those of two roles, so
-// a rule for the path of one is not evaded by another case.
+// CheckName refuses what is no name of a role. Without engine.Roles.AnyCase, names that differ in
+// case are those of two roles, so a rule for the path of one is not evaded by another case.
 func CheckName(s string) error {
 	if !name.MatchString(s) {
 		return fault.New(fault.Invalid, "a name has up to 128 letters, digits and . _ - without a dot or hyphen at either end")

@@ -93,7 +93,7 @@ func (c *Core) authenticate(at *state.Chain, r *Request, now time.Time) (id *acc
 		}
 		return admit(id, at.Views[i], at.From(i), r, now, token.ErrUnknown)
 	}
-	record := c.tokenPath(r.Token)
+	record := c.tokens.RecordOf(at.Views[0], r.Token)
 	for i := len(at.Views) - 1; i >= 0; i-- {
 		if at.Views[i].RevisionOf(record) != 0 {
 			return c.accept(at.Views[i], record, at.From(i), r, now, token.ErrUnknown)
@@ -135,11 +135,20 @@ func (c *Core) mayReset(r *Request) error {
 	return fault.New(fault.Denied, "only an operator makes the cluster forget the shares that it was given")
 }
 
-// placeOf finds the namespace of a request. Its path may begin with more of it.
+// placeOf finds the namespace of a request. Its path may begin with more of it, and a call about the
+// caller's own token goes to the namespace of that.
 func (c *Core) placeOf(root *state.View, r *Request) (at *state.Chain, err error) {
 	if len(r.Ops) != 1 {
 		return state.Within(root, r.Namespace)
 	}
 	at, r.Namespace, r.Ops[0].Path, err = c.mounts.Place(root, r.Namespace, r.Ops[0].Path)
-	return at, err
+	if err != nil || at.Closed != nil || r.Method != "" || !token.IsAboutSelf(r.Ops[0].Path) {
+		return at, err
+	}
+	home, err := c.tokens.Below(at.View(), r.Token)
+	if err != nil || home == "" {
+		return at, err
+	}
+	r.Namespace = home
+	return state.Within(root, home)
 }

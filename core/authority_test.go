@@ -340,10 +340,7 @@ func TestPoliciesOfAnotherNamespace(t *testing.T) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	if _, err := team.as("", engine.Write, "auth/token/create", `{"policies": "dev"}`); !fault.Is(err, fault.Precondition) {
-		t.Errorf("a parent in another namespace: %v", err)
-	}
-	made, err := team.as("", engine.Write, "auth/token/create", `{"policies": "dev", "no_parent": true}`)
+	made, err := team.as("", engine.Write, "auth/token/create", `{"policies": "dev"}`)
 	if err != nil {
 		t.Fatal(err)
 	}

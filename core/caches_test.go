@@ -62,6 +62,7 @@ func (w *workload) useCaches(in *stage) {
 	pair := w.ca.SPIFFE("spiffe://a.example/app")
 	in.policy("desk", `path "secret/data/*" { capabilities = ["read"] } path "identity/*" { capabilities = ["update"] }`)
 	token := in.must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{Policies: []string{"desk"}, NoParent: true}).(*conclavev1.LoginResponse).Token
+	in.op(engine.Write, "auth/token/lookup", `{"token": "`+token+`"}`)
 	in.op(engine.Write, "identity/entity", `{"name": "ann"}`)
 	if _, err := in.as(token, engine.Write, "identity/entity/name/ann", `{"metadata": {"a": "b"}}`); err != nil {
 		w.Fatal(err)

@@ -290,6 +290,8 @@ func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, writes 
 		a.err = err
 		return a
 	}
+	first := &c.request.Ops[0]
+	first.Path = c.core.mounts.Canonical(at.View(), first.Path)
 	a.tx, a.depth = at.View().Begin(writes), len(at.Names)
 	if a.err = c.core.node.Serving(); a.err != nil {
 		return a

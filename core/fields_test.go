@@ -39,7 +39,7 @@ func TestNoLimitIsDropped(t *testing.T) {
 		{"auth/jwt/role/r", `"role_type": "jwt", "bound_audiences": "x", "user_claim": "sub", `, older, newer, `"verbose_oidc_logging": true`},
 		{"auth/cert/certs/r", fmt.Sprintf(`"certificate": %q, `, testca.New(t, "ca").PEM()), older, newer, `"name": "r"`},
 		{"auth/userpass/users/r", `"password": "violet sofa in the rain", `, older, newer, `"username": "r"`},
-		{"auth/token/roles/r", ``, `"period": 60, "explicit_max_ttl": "1h"`, `{"token_period": 60, "token_explicit_max_ttl": 3600}`, `"path_suffix": "x"`},
+		{"auth/token/roles/r", ``, `"period": 60, "explicit_max_ttl": "1h"`, `{"token_period": 60, "token_explicit_max_ttl": 3600}`, ``},
 	} {
 		if warnings, err := s.asVault(tt.path, "{"+tt.needs+tt.older+"}"); err != nil || len(warnings) > 0 {
 			t.Errorf("%s with older names: %v, %v", tt.path, fault.Detail(err), warnings)
@@ -58,6 +58,9 @@ func TestNoLimitIsDropped(t *testing.T) {
 		if _, err := s.asVault(tt.path, "{"+tt.needs+`"token_num_uses": 9, "allowed_countries": "nz"}`); !fault.Is(err, fault.Invalid) ||
 			!strings.Contains(err.Error(), "allowed_countries") {
 			t.Errorf("%s with a limit that nobody knows: %v", tt.path, err)
+		}
+		if tt.ignorable == "" {
+			continue
 		}
 		if warnings, err := s.asVault(tt.path, "{"+tt.needs+tt.ignorable+"}"); err != nil || len(warnings) != 1 {
 			t.Errorf("%s with %s: %v, %v", tt.path, tt.ignorable, fault.Detail(err), warnings)

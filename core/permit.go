@@ -1,6 +1,8 @@
 package core
 
 import (
+	"strings"
+
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -51,6 +53,13 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 			if q.Environments, err = t.Environments(c.engineCall(a, t), input); err != nil {
 				return err
 			}
+		}
+		if role, anyCase := c.core.mounts.RoleName(a.tx.View, op.Path); anyCase {
+			asked := q
+			if t.Route.Exists != nil && !role.Taken(role.Name) {
+				asked.Capability = policy.Create
+			}
+			q.Path = c.identity.ACL.Spelling(asked, strings.Count(a.from+role.Before, "/"), role.Taken)
 		}
 		if t.Route.Exists != nil {
 			if err := c.createOrUpdate(a, t, &q); err != nil {

@@ -4,6 +4,9 @@ package engine
 type Roles struct {
 	// Prefix begins their records, see Login.Role.
 	Prefix string
+	// AnyCase says that names count in any letter case. Routes get them as they are stored, and new
+	// ones in lower case.
+	AnyCase bool
 	// Metadata is the key in Login.Metadata that has the name of the role.
 	Metadata string
 	// Proofs returns the records of what callers were given to log in by a role, such as secret

@@ -30,7 +30,7 @@ func Engine() engine.Engine {
 	return engine.Engine{
 		Type: "approle", Summary: "logs in services by a role id and a secret id",
 		Stale: stale, Issued: []string{secretPrefix, accessorPrefix},
-		Roles: &engine.Roles{Prefix: rolePrefix, Metadata: roleName, Proofs: secretIDsOf, EndProof: endSecretID},
+		Roles: &engine.Roles{Prefix: rolePrefix, AnyCase: true, Metadata: roleName, Proofs: secretIDsOf, EndProof: endSecretID},
 		Terms: auth.TermsOf(func(r *peerv1.AppRoleRecord) auth.Terms { return r.Role }),
 		Routes: append(propertyRoutes(), []engine.Route{
 			login,

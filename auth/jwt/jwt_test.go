@@ -356,6 +356,30 @@ func browse(t *testing.T, address string) url.Values {
 	return back.Query()
 }
 
+// A failure of UserInfo ended the login, although the ID token had all that the role needs.
+func TestLoginGoesOnWithoutUserInfo(t *testing.T) {
+	const back = "http://localhost:8250/oidc/callback"
+	idp := testidp.New(t)
+	m := mount(t, idp, &conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL, OidcClientId: idp.Client, OidcClientSecret: idp.Secret, DefaultRole: "app"})
+	for _, x := range []struct {
+		info   map[string]any
+		groups string
+		ok     bool
+	}{
+		{nil, "", true},
+		{map[string]any{"sub": "alice", "groups": []string{"ops"}}, "groups", true},
+		{nil, "groups", false}, // the policies of a group may deny
+	} {
+		idp.UserInfo = x.info
+		role(t, m, &conclavev1.JWTRole{UserClaim: "sub", GroupsClaim: x.groups, AllowedRedirectUris: []string{back}})
+		out := enginetest.Call[*conclavev1.OIDCAuthURLResponse](t, m, engine.Write, "oidc/auth_url", &conclavev1.OIDCAuthURLRequest{RedirectUri: back})
+		q := browse(t, out.AuthUrl)
+		if _, err := m.Login("oidc/callback", &conclavev1.OIDCCallbackRequest{State: q.Get("state"), Code: q.Get("code")}); (err == nil) != x.ok {
+			t.Errorf("%+v: %v", x, err)
+		}
+	}
+}
+
 func TestPeople(t *testing.T) {
 	const back = "http://localhost:8250/oidc/callback"
 	idp := testidp.New(t)

@@ -230,8 +230,9 @@ func (m *method) callback(ctx context.Context, call *engine.Call, in *conclavev1
 type tokens struct {
 	ID     string `json:"id_token"`
 	Access string `json:"access_token"`
-	// person is what the provider says besides.
-	person claims
+	// person is what the provider says besides, and partial that it has failed to.
+	person  claims
+	partial bool
 }
 
 // exchange gets the provider's token for a code and checks that it was made for this login.
@@ -262,6 +263,9 @@ func (m *method) exchange(ctx context.Context, call *engine.Call, config *concla
 	if !slices.Contains(audiences, config.OidcClientId) || given && party != config.OidcClientId ||
 		subtle.ConstantTimeCompare([]byte(nonce), []byte(v.secret(key, "nonce"))) != 1 {
 		return nil, fault.New(fault.Unauthenticated, "the identity provider's token was made for another login")
+	}
+	if t.partial {
+		call.Warn("The UserInfo endpoint of the identity provider has failed; only the claims of the ID token count")
 	}
 	if t.person["sub"] == c["sub"] {
 		for name, value := range t.person {
@@ -299,7 +303,8 @@ func (p *provider) exchange(ctx context.Context, terms outbound.Terms, config *c
 		return nil, fmt.Errorf("status %d and no id_token for a code", answer.Status)
 	}
 	t.person, err = p.about(ctx, terms, t.Access)
-	return t, err
+	t.partial = err != nil
+	return t, nil
 }
 
 // about asks who the person is, because many providers tell groups only here.

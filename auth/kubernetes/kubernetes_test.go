@@ -116,6 +116,12 @@ func TestLogin(t *testing.T) {
 	if _, err := m.Login("login", &conclavev1.KubernetesLoginRequest{Role: "nobody", Jwt: ours}); err == nil || !strings.Contains(err.Error(), "no such role") {
 		t.Errorf("a pod that names a role that is not there hears %v", err)
 	}
+	// Kubernetes answers 401 for the reviewer, which was told to pods as the end of their own token.
+	config.TokenReviewerJwt = "ended"
+	enginetest.Call[*conclavev1.KubernetesEmpty](t, m, engine.Write, "config", config)
+	if _, err := login(good); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "reviewer's token") {
+		t.Errorf("with a reviewer's token that has ended: %v", err)
+	}
 	config.TokenReviewerJwt = ""
 	enginetest.Call[*conclavev1.KubernetesEmpty](t, m, engine.Write, "config", config)
 	if _, err := login(good); !fault.Is(err, fault.Precondition) {
@@ -168,7 +174,7 @@ func TestPodsTokenIsForItsOwnAPI(t *testing.T) {
 		enginetest.Call[*conclavev1.KubernetesEmpty](t, m, engine.Write, "config", &conclavev1.KubernetesConfig{
 			KubernetesHost: server.URL, KubernetesCaCert: tt.setCA, AllowLoopback: true,
 		})
-		if _, err := m.Login("login", &conclavev1.KubernetesLoginRequest{Role: "app", Jwt: token}); !fault.Is(err, fault.Unauthenticated) || heard != tt.want {
+		if _, err := m.Login("login", &conclavev1.KubernetesLoginRequest{Role: "app", Jwt: token}); err == nil || heard != tt.want {
 			t.Errorf("%s hears %q: %v", tt.name, heard, fault.Detail(err))
 		}
 	}

@@ -125,8 +125,11 @@ func post(ctx context.Context, terms outbound.Terms, host, reviewer string, ask 
 	}
 	out := new(tokenReview)
 	switch {
+	case answer.Status == http.StatusUnauthorized && reviewer == ask.Spec.Token:
+		return nil, errToken
 	case answer.Status == http.StatusUnauthorized:
-		return nil, errToken // reviewed by itself, or the reviewer's has ended
+		return nil, fault.New(fault.Precondition, "the reviewer's token has expired or was revoked, so Kubernetes has not looked at yours; "+
+			"an operator has to write a new token_reviewer_jwt to the config of this auth method")
 	case answer.Status == http.StatusForbidden:
 		return nil, fault.New(fault.Precondition, "the reviewer may not review tokens; its service account needs the cluster role system:auth-delegator")
 	case answer.Status != http.StatusOK && answer.Status != http.StatusCreated, json.Unmarshal(answer.Body, out) != nil:

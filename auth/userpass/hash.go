@@ -38,19 +38,23 @@ func newHasher(memory, rounds uint32) *hasher {
 var errBusy = fault.New(fault.Exhausted, "too many people log in at once; try again in a moment")
 
 func (h *hasher) compute(ctx context.Context, password string, p *peerv1.PasswordHash) ([]byte, error) {
+	return inTurn(ctx, h, func() []byte { return argon2.IDKey([]byte(password), p.Salt, p.Rounds, p.MemoryKib, 1, keySize) })
+}
+
+func inTurn[T any](ctx context.Context, h *hasher, work func() T) (none T, err error) {
 	select {
 	case h.line <- struct{}{}:
 		defer func() { <-h.line }()
 	default:
-		return nil, errBusy
+		return none, errBusy
 	}
 	select {
 	case h.turns <- struct{}{}:
 		defer func() { <-h.turns }()
 	case <-ctx.Done():
-		return nil, fault.Wrap(ctx.Err(), fault.Exhausted, "%s", errBusy)
+		return none, fault.Wrap(ctx.Err(), fault.Exhausted, "%s", errBusy)
 	}
-	return argon2.IDKey([]byte(password), p.Salt, p.Rounds, p.MemoryKib, 1, keySize), nil
+	return work(), nil
 }
 
 // key is what a password comes to with the salt and the cost of a stored hash, or with the usual

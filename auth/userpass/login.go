@@ -27,14 +27,22 @@ func (m *method) prove(ctx context.Context, call *engine.Call, password string) 
 	if !known && inject.Off("equal-work") {
 		return "", nil, errLogin
 	}
-	key, err := m.key(ctx, call, normal(password), u.Password)
+	right, err := m.matches(ctx, call, password, u.Password)
 	if err != nil {
 		return "", nil, err
 	}
-	if subtle.ConstantTimeCompare(key, u.Password.GetKey()) != 1 || !known || u.User == nil || !auth.Reaches(u.User.TokenBoundCidrs, call.Remote) {
+	if !right || !known || u.User == nil || !auth.Reaches(u.User.TokenBoundCidrs, call.Remote) {
 		return "", nil, errLogin
 	}
 	return name, u, nil
+}
+
+func (m *method) matches(ctx context.Context, call *engine.Call, password string, p *peerv1.PasswordHash) (bool, error) {
+	if p.GetBcrypt() != "" {
+		return m.matchesBcrypt(ctx, call, password, p.Bcrypt)
+	}
+	key, err := m.key(ctx, call, normal(password), p)
+	return subtle.ConstantTimeCompare(key, p.GetKey()) == 1, err
 }
 
 // proveAll is prove with the second factor. The caller saves the user, because a passcode counts
@@ -58,7 +66,13 @@ func (m *method) login(ctx context.Context, call *engine.Call, in *conclavev1.Us
 	if u.User.TotpRequired && u.Factor == nil {
 		return nil, fault.New(fault.Precondition, "this user must have a second factor; set it up with 'conclave write auth/PATH/totp/NAME password'")
 	}
-	if u.Factor != nil {
+	foreign := u.Password.GetBcrypt() != ""
+	if foreign {
+		if u.Password, err = m.hash(ctx, call, normal(in.Password)); err != nil {
+			return nil, err
+		}
+	}
+	if u.Factor != nil || foreign {
 		if err := save(call, name, u); err != nil {
 			return nil, err
 		}

@@ -69,6 +69,7 @@ func userForm(fields map[string]any) {
 	}
 	auth.Usual(fields)
 	delete(fields, "password")
+	delete(fields, "password_hash")
 }
 
 func account(call *engine.Call, _ proto.Message) string {

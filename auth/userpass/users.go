@@ -51,15 +51,16 @@ func (m *method) writeUser(ctx context.Context, call *engine.Call, in *conclavev
 	}
 	unset := u.User.PasswordUnset
 	engine.Update(u.User, in)
-	u.User.Password, u.User.TotpEnabled, u.User.PasswordUnset = "", false, unset
+	u.User.Password, u.User.PasswordHash, u.User.TotpEnabled, u.User.PasswordUnset = "", "", false, unset
 	if err := auth.CheckTerms(u.User); err != nil {
 		return nil, err
 	}
-	if in.Password == "" && !known {
-		return nil, fault.New(fault.Invalid, "missing password: a new user needs one, in the field password")
+	given := in.Password != "" || in.PasswordHash != ""
+	if !given && !known {
+		return nil, fault.New(fault.Invalid, "missing password: a new user needs one, in the field password or password_hash")
 	}
-	if in.Password != "" {
-		if err := m.setPassword(ctx, call, u, in.Password); err != nil {
+	if given {
+		if err := m.setPassword(ctx, call, u, in.Password, in.PasswordHash); err != nil {
 			return nil, err
 		}
 		u.User.PasswordUnset = in.PasswordUnset
@@ -67,11 +68,18 @@ func (m *method) writeUser(ctx context.Context, call *engine.Call, in *conclavev
 	return new(conclavev1.UserpassEmpty), save(call, call.Path, u)
 }
 
-func (m *method) setPassword(ctx context.Context, call *engine.Call, u *peerv1.UserRecord, password string) (err error) {
+func (m *method) setPassword(ctx context.Context, call *engine.Call, u *peerv1.UserRecord, password, hash string) (err error) {
+	u.User.PasswordUnset = false
+	switch {
+	case hash != "" && password != "":
+		return fault.New(fault.Invalid, "password and password_hash cannot be supplied together")
+	case hash != "":
+		u.Password = &peerv1.PasswordHash{Bcrypt: hash}
+		return checkBcrypt(hash)
+	}
 	if err := rules(call, password); err != nil {
 		return err
 	}
-	u.User.PasswordUnset = false
 	u.Password, err = m.hash(ctx, call, normal(password))
 	return err
 }
@@ -81,10 +89,10 @@ func (m *method) writePassword(ctx context.Context, call *engine.Call, in *concl
 	if err != nil {
 		return nil, err
 	}
-	if in.Password == "" {
-		return nil, fault.New(fault.Invalid, "missing password: give the new one in the field password")
+	if in.Password == "" && in.PasswordHash == "" {
+		return nil, fault.New(fault.Invalid, "missing password: give the new one in the field password or password_hash")
 	}
-	if err := m.setPassword(ctx, call, u, in.Password); err != nil {
+	if err := m.setPassword(ctx, call, u, in.Password, in.PasswordHash); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.UserpassEmpty), save(call, call.Path, u)

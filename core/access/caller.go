@@ -26,7 +26,7 @@ type Caller struct {
 	ACL      *policy.ACL
 	// Record is the token or certificate that proves who calls, and Parents are the tokens that it
 	// was made with: it ends with any of them, at once, whether or not its own record is still
-	// there.
+	// there. Parents may be of namespaces above, see Parent.
 	Record  string
 	Parents []string
 	Token   *peerv1.TokenRecord // nil without one
@@ -68,7 +68,10 @@ func (c *Caller) Guard(tx *state.Tx) {
 		tx.Guard(c.Record)
 	}
 	for _, parent := range c.Parents {
-		tx.Guard(parent)
+		in, record := Parent(tx.View, parent)
+		if tx.In(in).Guard(record); record != parent {
+			tx.In(in).GuardRights()
+		}
 	}
 	c.Entity.guard(tx)
 	tx.Need(c.Reads)
@@ -97,7 +100,8 @@ func Lives(x *engine.Index, now time.Time) bool {
 // Stand reports whether all of a token's parents live.
 func Stand(v *state.View, parents []string, now time.Time) bool {
 	for _, path := range parents {
-		x := v.Index(path)
+		in, record := Parent(v, path)
+		x := in.Index(record)
 		if x != nil && x.Gone || inject.Off("token-parents") {
 			return true // it has let its tokens go
 		}

@@ -74,7 +74,8 @@ func (f *search) isSelected(in *space, record string, x *engine.Index) (bool, er
 	}
 	hit := f.table.Selects(f.root, f.scope, &who)
 	if !hit && x.Owner != "" {
-		hit, err = f.isSelected(in, x.Owner, in.Index(x.Owner))
+		home, parent := access.Parent(in.View, x.Owner)
+		hit, err = f.isSelected(&space{View: home}, parent, home.Index(parent))
 	}
 	f.selected[in.Key(record)] = hit
 	return hit, err

@@ -165,7 +165,7 @@ func (g *Gate) judge(t *Table, c Call) error {
 		j.chain[0].Namespace = c.View.Namespace()
 	} else if home, open := root.In(c.Caller.Namespace); open {
 		for _, record := range c.Caller.Parents {
-			parent, err := g.tokens.Caller(home, record)
+			parent, err := g.tokens.Caller(access.Parent(home, record))
 			if err != nil {
 				return err
 			}

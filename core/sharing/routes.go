@@ -93,7 +93,8 @@ func (s *Store) checkSecret(v *state.View, giver *access.Caller, from string, ca
 // endOf is when the caller's token or certificate, or a parent of it, expires; 0 means never.
 func endOf(home *state.View, c *access.Caller) (end int64) {
 	for _, record := range append([]string{c.Record}, c.Parents...) {
-		if x := home.Index(record); x != nil && x.Expires != 0 && (end == 0 || x.Expires < end) {
+		in, record := access.Parent(home, record)
+		if x := in.Index(record); x != nil && x.Expires != 0 && (end == 0 || x.Expires < end) {
 			end = x.Expires
 		}
 	}

@@ -60,7 +60,7 @@ func (s *Store) issueBatch(tx *state.Tx, now time.Time, r *peerv1.TokenRecord, m
 func (s *Store) Batch(views []*state.View, token string) (id *access.Caller, of int, err error) {
 	name := s.path(token)
 	for i, v := range views {
-		if id, ok := s.callers.Get(v.Key(name), stampOf(v, 0)); ok && id.Entity.Stands(v) {
+		if id, ok := s.callers.Get(v.Key(name), stampOf(v, 0)); ok && s.isCurrent(v, id) {
 			return id, i, nil
 		}
 	}

@@ -3,6 +3,7 @@ package token
 import (
 	"cmp"
 	"net/netip"
+	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -26,7 +27,7 @@ func (s *Store) Caller(v *state.View, record string) (*access.Caller, error) {
 	if at.record == 0 {
 		return nil, nil
 	}
-	if id, ok := s.callers.Get(v.Key(record), at); ok && id.Entity.Stands(v) {
+	if id, ok := s.callers.Get(v.Key(record), at); ok && s.isCurrent(v, id) {
 		return id, nil
 	}
 	id, err := s.workOut(v, record)
@@ -36,6 +37,16 @@ func (s *Store) Caller(v *state.View, record string) (*access.Caller, error) {
 	id.Record = record
 	s.callers.Put(v.Key(record), at, id)
 	return id, nil
+}
+
+// isCurrent reports whether a caller who was worked out before is still the same in what the stamp
+// does not cover: the entity, and what ends parents in namespaces above.
+func (s *Store) isCurrent(v *state.View, id *access.Caller) bool {
+	n := len(id.Parents)
+	if n > 0 && strings.HasPrefix(id.Parents[n-1], access.Up) && !id.Ended && s.endedAbove(v, id.Parents) {
+		return false
+	}
+	return id.Entity.Stands(v)
 }
 
 func (s *Store) workOut(v *state.View, record string) (*access.Caller, error) {
@@ -74,7 +85,7 @@ func (s *Store) certified(v *state.View, record string) (*access.Caller, error) 
 func (s *Store) CallerBy(tx *state.Tx, token *peerv1.TokenRecord, parent, origin string) (id *access.Caller, err error) {
 	v := tx.View
 	id = &access.Caller{Policies: token.Policies, Token: token, Namespace: v.Namespace(), Parents: lineage(v, parent), Origin: origin}
-	id.Ended = s.ended(v, origin, token.Epoch, token.Issued) || s.endedAbove(v, id.Parents)
+	id.Ended = s.endedToken(v, origin, token) || s.endedAbove(v, id.Parents)
 	id.Certificate, id.Certifier = token.CertificateSha256, cmp.Or(token.CertifiedBy, origin, token.Origin)
 	for _, cidr := range token.BoundCidrs {
 		if p, err := netip.ParsePrefix(cidr); err == nil {

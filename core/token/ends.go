@@ -56,18 +56,57 @@ func (s *Store) ended(v *state.View, origin string, epoch, issued uint64) bool {
 		return false
 	}
 	for _, mark := range marksOf(origin) {
-		if x := v.Index(mark); x != nil && !inject.Off("ended-marks") && (epoch != 0 && epoch < uint64(x.GoneAt) || (epoch == 0 || epoch == uint64(x.GoneAt)) && issued < v.RevisionOf(mark)) {
+		if marked(v, mark, epoch, issued) {
 			return true
 		}
 	}
 	return record != "" && v.Index(origin) == nil || mount+"/" != created && !s.mounts.Has(v, mount+"/")
 }
 
+// marked reports whether there is a mark that was set after a given state.
+func marked(v *state.View, mark string, epoch, issued uint64) bool {
+	x := v.Index(mark)
+	return x != nil && !inject.Off("ended-marks") &&
+		(epoch != 0 && epoch < uint64(x.GoneAt) || (epoch == 0 || epoch == uint64(x.GoneAt)) && issued < v.RevisionOf(mark))
+}
+
+// suffixSign stands between a token role and a path_suffix in the mark that ends only the tokens
+// with this suffix. The name of no role has it.
+const suffixSign = "#"
+
+// endedToken is ended for one token, which may have a suffix.
+func (s *Store) endedToken(v *state.View, origin string, r *peerv1.TokenRecord) bool {
+	return s.ended(v, origin, r.Epoch, r.Issued) ||
+		r.PathSuffix != "" && marked(v, EndedPrefix+origin+suffixSign+r.PathSuffix, r.Epoch, r.Issued)
+}
+
+// originAt is what ends the tokens that were made at auth/token/create/ROLE or .../ROLE/SUFFIX.
+func originAt(v *state.View, made string) (string, error) {
+	if v.Index(rolesPrefix+made) != nil {
+		return rolesPrefix + made, nil
+	}
+	i := strings.LastIndexByte(made, '/')
+	switch {
+	case i < 0 || v.Index(rolesPrefix+made[:i]) == nil:
+		return "", errNoRole
+	case state.FormatOf(v) < 2: // an earlier version would go on to accept the tokens
+		return "", fault.New(fault.Precondition, "tokens are revoked by a path_suffix once all nodes are upgraded; revoke those of the whole role")
+	}
+	return rolesPrefix + made[:i] + suffixSign + made[i+1:], nil
+}
+
 // revokePrefix ends all tokens that came by a path such as auth/approle, or
 // auth/approle/role/billing.
 func (s *Store) revokePrefix(_ context.Context, call *engine.Call, _ *conclavev1.RevokeByOriginRequest) (*conclavev1.RevokeTokenResponse, error) {
 	tx := state.Whole(call.Tx)
-	m, rest := s.mounts.Of(tx.View, mount.Auth+call.Path)
+	if made, ok := strings.CutPrefix(mount.Auth+call.Path, createPath+"/"); ok {
+		origin, err := originAt(tx.View, made)
+		if err == nil {
+			end(tx, call.Now, origin)
+		}
+		return new(conclavev1.RevokeTokenResponse), err
+	}
+	m, rest := s.mounts.Of(tx.View, s.mounts.Canonical(tx.View, mount.Auth+call.Path))
 	if m == nil || rest != "" && tx.View.Index(m.Prefix+rest) == nil {
 		kind := fault.NotFound
 		if s.mounts.Covers(tx.View, mount.Auth+call.Path) { // such as auth/userpass/login/ann, whose tokens would go on after a success
@@ -84,13 +123,12 @@ func (s *Store) revokePrefix(_ context.Context, call *engine.Call, _ *conclavev1
 func lineage(v *state.View, parent string) (parents []string) {
 	for path := parent; path != "" && len(parents) < 2*maxLineage; {
 		parents = append(parents, path)
-		x := v.Index(path)
-		if x == nil || x.Gone {
+		in, record := access.Parent(v, path)
+		x := in.Index(record)
+		if x == nil || x.Gone || x.Owner == "" || access.IsCertificate(record) {
 			break
 		}
-		if path = x.Owner; access.IsCertificate(parents[len(parents)-1]) {
-			break
-		}
+		path = strings.TrimSuffix(path, record) + x.Owner
 	}
 	return parents
 }
@@ -99,8 +137,9 @@ func lineage(v *state.View, parent string) (parents []string) {
 // until it is swept.
 func (s *Store) endedAbove(v *state.View, parents []string) bool {
 	return slices.ContainsFunc(parents, func(path string) bool {
-		x := v.Index(path)
-		return x != nil && s.endedRecord(v, path, x.Environment, map[string]fate{})
+		in, record := access.Parent(v, path)
+		x := in.Index(record)
+		return x != nil && s.endedRecord(in, record, x.Environment, map[string]fate{})
 	})
 }
 
@@ -161,7 +200,7 @@ func (s *Store) dead(v *state.View, now time.Time) (found []string) {
 		}
 	}
 	for path, x := range v.Scan(EndedPrefix, "") {
-		if x.Expires <= now.Unix() && !needed[path] {
+		if whole, _, _ := strings.Cut(path, suffixSign); x.Expires <= now.Unix() && !needed[whole] {
 			found = append(found, path)
 		}
 	}
@@ -169,8 +208,12 @@ func (s *Store) dead(v *state.View, now time.Time) (found []string) {
 		return found
 	}
 	parents := map[string]bool{}
-	for _, x := range v.Scan(Prefix, "") {
-		parents[x.Owner] = true
+	for in := range v.Namespaces() {
+		if in.Inside(v.Namespace()) {
+			for _, x := range in.Scan(Prefix, "") {
+				parents[access.ParentRecord(x.Owner)] = true
+			}
+		}
 	}
 	return append(found, slices.DeleteFunc(released, func(path string) bool { return parents[path] })...)
 }
@@ -189,6 +232,9 @@ func (s *Store) endedRecord(v *state.View, path, origin string, origins map[stri
 	if !ok {
 		marks := marksOf(origin)
 		f.marked = v.Index(marks[0]) != nil || v.Index(marks[1]) != nil
+		for range v.Scan(marks[1]+suffixSign, "") {
+			f.marked = true
+		}
 		f.gone = !f.marked && s.ended(v, origin, 0, 0)
 		origins[origin] = f
 	}
@@ -197,5 +243,5 @@ func (s *Store) endedRecord(v *state.View, path, origin string, origins map[stri
 	}
 	r, _, err := v.Get(path)
 	token := new(peerv1.TokenRecord)
-	return err == nil && r != nil && proto.Unmarshal(r.Value, token) == nil && s.ended(v, origin, token.Epoch, token.Issued)
+	return err == nil && r != nil && proto.Unmarshal(r.Value, token) == nil && s.endedToken(v, origin, token)
 }

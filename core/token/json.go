@@ -33,7 +33,6 @@ var tokenRoleShape = engine.Changed(func(fields map[string]any) {
 	if fields["renewable"] == nil {
 		fields["renewable"] = true
 	}
-	fields["path_suffix"] = ""
 	fields["period"], fields["explicit_max_ttl"] = fields["token_period"], fields["token_explicit_max_ttl"]
 })
 
@@ -76,6 +75,7 @@ type tokenForm struct {
 	LastRenewal      *string           `json:"last_renewal,omitempty"`
 	LastRenewalTime  int64             `json:"last_renewal_time,omitempty"`
 	Meta             map[string]string `json:"meta"`
+	NamespacePath    string            `json:"namespace_path,omitempty"`
 	NumUses          uint32            `json:"num_uses"`
 	Orphan           bool              `json:"orphan"`
 	Path             string            `json:"path"`
@@ -93,9 +93,10 @@ func tokenFormOf(r *conclavev1.LookupTokenResponse) *tokenForm {
 		EntityID: r.EntityId, ExpireTime: timeText(r.Expires), ExplicitMaxTTL: r.ExplicitMaxTtlSeconds, ID: r.Token, IdentityPolicies: r.IdentityPolicies,
 		IssueTime: timeText(r.Created), LastRenewal: timeText(r.Renewed), LastRenewalTime: r.Renewed.GetSeconds(), Meta: r.Metadata, NumUses: r.NumUses,
 		Orphan: r.Orphan, Path: r.Path, Period: r.PeriodSeconds, Policies: r.Policies, Renewable: r.Renewable && r.Expires != nil, TTL: r.TtlSeconds, Type: r.Type,
+		NamespacePath: r.NamespacePath,
 	}
 	if role, ok := strings.CutPrefix(r.Role, "roles/"); ok && r.Path == createPath {
-		f.Role, f.Path = role, r.Path+"/"+role
+		f.Role, f.Path = role, strings.TrimSuffix(r.Path+"/"+role+"/"+r.PathSuffix, "/")
 	}
 	return f
 }

@@ -32,7 +32,7 @@ func (s *Store) Find(tx *state.Tx, token, accessor string) (string, *peerv1.Toke
 	case strings.HasPrefix(token, BatchPrefix):
 		return "", nil, fault.New(fault.Invalid, "a batch token is stored nowhere: it ends with its time, its parent, its role or its auth method")
 	case token != "":
-		path = s.path(token)
+		path = s.RecordOf(tx.View, token)
 	default:
 		path = Prefix + accessor
 	}
@@ -52,7 +52,10 @@ func (s *Store) lookupSelf(ctx context.Context, call *engine.Call, _ *conclavev1
 		return nil, fault.New(fault.Precondition, "the caller is known by a certificate and has no token")
 	}
 	tx := caller.Home(state.Whole(call.Tx))
-	out := describeToken(tx.View, caller, call.Now)
+	out, err := s.describeToken(tx.View, caller, call.Now)
+	if err != nil {
+		return nil, err
+	}
 	out.Token = access.CalledBy(ctx).Token
 	if caller.Token.Uses > 0 { // this call has taken some
 		left, err := readToken(tx, caller.Record)
@@ -72,7 +75,10 @@ func (s *Store) lookupToken(ctx context.Context, call *engine.Call, in *conclave
 	if err != nil {
 		return nil, err
 	}
-	out := describeToken(state.Whole(call.Tx).View, id, call.Now)
+	out, err := s.describeToken(state.Whole(call.Tx).View, id, call.Now)
+	if err != nil {
+		return nil, err
+	}
 	out.Token = in.Token
 	return out, nil
 }
@@ -99,20 +105,16 @@ func (s *Store) CallerNamed(tx *state.Tx, now time.Time, in *conclavev1.LookupTo
 
 // orphaned reports whether a token has no parent, or one that has let it go.
 func orphaned(v *state.View, id *access.Caller) bool {
-	if len(id.Parents) == 0 {
-		return true
-	}
-	x := v.Index(id.Parents[0])
-	return x != nil && x.Gone
+	return len(id.Parents) == 0 || letGo(v, id.Parents[0])
 }
 
-func describeToken(v *state.View, id *access.Caller, now time.Time) *conclavev1.LookupTokenResponse {
+func (s *Store) describeToken(v *state.View, id *access.Caller, now time.Time) (*conclavev1.LookupTokenResponse, error) {
 	r := id.Token
 	out := &conclavev1.LookupTokenResponse{
 		DisplayName: r.DisplayName, Policies: r.Policies, Created: &timestamppb.Timestamp{Seconds: r.Created},
 		PeriodSeconds: r.PeriodSeconds, NumUses: r.Uses, Renewable: r.Renewable, Orphan: orphaned(v, id), EntityId: r.EntityId, IdentityPolicies: id.IdentityPolicies(),
 		Metadata: r.Metadata, BoundCidrs: r.BoundCidrs, CertificateSha256: r.CertificateSha256, Type: "batch", Path: r.Path,
-		ExplicitMaxTtlSeconds: r.ExplicitMaxTtl,
+		ExplicitMaxTtlSeconds: r.ExplicitMaxTtl, PathSuffix: r.PathSuffix,
 	}
 	if _, role, ok := strings.Cut(id.Origin, "/"); ok {
 		out.Role = role
@@ -132,7 +134,11 @@ func describeToken(v *state.View, id *access.Caller, now time.Time) *conclavev1.
 		out.Latest = &timestamppb.Timestamp{Seconds: r.Latest}
 	}
 	out.End = explainEnd(v, id, expires, now)
-	return out
+	namespace, err := s.pathOf(v)
+	if namespace != "" {
+		out.NamespacePath = namespace + "/"
+	}
+	return out, err
 }
 
 // explainEnd tells when and why a token ends.
@@ -168,12 +174,13 @@ func explainEnd(v *state.View, id *access.Caller, expires int64, now time.Time) 
 }
 
 func letGo(v *state.View, parent string) bool {
-	x := v.Index(parent)
+	in, record := access.Parent(v, parent)
+	x := in.Index(record)
 	return x != nil && x.Gone
 }
 
 func parentName(record string) string {
-	if access.IsCertificate(record) {
+	if record = access.ParentRecord(record); access.IsCertificate(record) {
 		serial, _, _ := strings.Cut(strings.TrimPrefix(record, access.CertificatesPrefix), "/")
 		return "the certificate " + serial + ", which made it"
 	}

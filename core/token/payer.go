@@ -14,7 +14,7 @@ func (s *Store) Payer(root *state.View, i *access.Caller) string {
 	}
 	id := i.ID
 	for _, parent := range i.Parents {
-		if !access.IsCertificate(parent) {
+		if parent = access.ParentRecord(parent); !access.IsCertificate(parent) {
 			id = AccessorOf(parent)
 		} else if maker, err := s.Caller(root, parent); err == nil && maker != nil && !maker.IsRoot() {
 			id = maker.ID

@@ -2,6 +2,7 @@ package token
 
 import (
 	"context"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -19,11 +20,16 @@ import (
 // rolesPrefix holds token roles, at auth/token/roles/NAME.
 const rolesPrefix = created + "roles/"
 
+var (
+	errNoRole = fault.New(fault.NotFound, "unknown role: there is no such token role; 'conclave list auth/token/roles' shows what there is")
+	suffix    = regexp.MustCompile(`^\w[\w.-]{1,126}\w$`)
+)
+
 // Role returns a token role.
 func Role(tx *state.Tx, name string) (*conclavev1.TokenRole, error) {
 	role, err := state.Read(tx, rolesPrefix+name, new(conclavev1.TokenRole))
 	if err == nil && role.Name == "" {
-		err = fault.New(fault.NotFound, "there is no such token role; 'conclave list auth/token/roles' shows what there is")
+		err = errNoRole
 	}
 	return role, err
 }
@@ -85,6 +91,9 @@ func checkTokenRole(r *conclavev1.TokenRole) error {
 	if slices.Contains(r.AllowedPolicies, access.Root) {
 		return fault.New(fault.Invalid, "no role gives the policy root")
 	}
+	if r.PathSuffix != "" && (!suffix.MatchString(r.PathSuffix) || strings.Contains(r.PathSuffix, "..")) {
+		return fault.New(fault.Invalid, "path_suffix has 3 to 128 letters, digits and . _ - without a dot or hyphen at either end, and no two dots together")
+	}
 	switch r.TokenType {
 	case "", "default-service", "service", "default-batch":
 	case "batch":
@@ -141,7 +150,7 @@ func applyRole(r *peerv1.TokenRecord, in *conclavev1.CreateTokenRequest, role *c
 	if len(role.TokenBoundCidrs) > 0 {
 		r.BoundCidrs = role.TokenBoundCidrs
 	}
-	r.PeriodSeconds = lowest(r.PeriodSeconds, role.TokenPeriod)
+	r.PeriodSeconds, r.PathSuffix = lowest(r.PeriodSeconds, role.TokenPeriod), role.PathSuffix
 	if role.TokenNumUses > 0 && (r.Uses == 0 || r.Uses > role.TokenNumUses) {
 		r.Uses = role.TokenNumUses
 	}

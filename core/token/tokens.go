@@ -34,6 +34,7 @@ type Store struct {
 	path       func(token string) string
 	checkCount func(tx *state.Tx) error
 	callers    state.Cache[state.Key, stamp, *access.Caller]
+	paths      state.Cache[string, uint64, string] // of namespaces, by the epoch
 }
 
 // New returns a store. Path tells where a token is kept, and checkCount refuses one that a
@@ -65,7 +66,7 @@ const (
 // engine is the auth method token, which looks after all tokens.
 func (s *Store) engine() *engine.Engine {
 	routes := []engine.Route{
-		engine.Handle(engine.Write, "create/*", "make a token, by a token role if one is named", s.createToken).Shaped(loginShape),
+		engine.Handle(engine.Write, "create/*", "make a token, by a token role if one is named", s.createToken).Shaped(loginShape).InVault(engine.Vault{Missing: engine.BadRequest}),
 		engine.Handle(engine.Write, "create-orphan", "make a token that outlives its maker's", s.createOrphan),
 		engine.Handle(engine.Read, "lookup-self", "describe the caller's token", s.lookupSelf).Shaped(tokenShape).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Write, Pattern: "lookup-self"}, {Pattern: "lookup"}}}),
 		engine.Handle(engine.Write, "lookup", "describe a token", s.lookupToken).InVault(engine.Vault{Missing: engine.Forbidden}),
@@ -153,10 +154,12 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 	case in.NoParent && !sudo:
 		return nil, fault.New(fault.Denied, "a token without parent needs the capability sudo on auth/token/create, or the path auth/token/create-orphan")
 	case in.NoParent:
-	case outside:
-		return nil, fault.New(fault.Precondition, "the caller's token is of another namespace and cannot be the parent; make an orphan")
+	case outside && state.FormatOf(tx.View) < 2: // an earlier version would not find the parent
+		return nil, fault.New(fault.Precondition, "the caller's token is of another namespace and cannot be the parent until all nodes are upgraded; make an orphan")
 	case caller.Record == "":
 		return nil, fault.New(fault.Precondition, "a caller without a token has none that could be the parent; log in for one first")
+	case outside: // its entity is of another namespace
+		record.Parent = strings.Repeat(access.Up, strings.Count(access.CalledBy(ctx).From, "/")) + caller.Record
 	default:
 		record.Parent, record.EntityId, record.Login = caller.Record, caller.Token.GetEntityId(), caller.Token.GetLogin()
 	}
@@ -177,11 +180,23 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 	if err != nil {
 		return nil, err
 	}
+	if batch && outside && record.Parent != "" {
+		return nil, fault.New(fault.Invalid, "the parent of a batch token is of the same namespace; make an orphan or a service token")
+	}
+	if in.Id != "" {
+		if err := checkChoice(tx.View, in.Id, sudo, batch); err != nil {
+			return nil, err
+		}
+	}
 	issue := s.Issue
 	if batch {
 		issue = s.issueBatch
 	}
 	out, err := issue(tx, call.Now, record, MaxTTL)
+	if err == nil && in.Id != "" {
+		out.Token, err = in.Id, s.choose(tx, call.Now, in.Id, out.Accessor)
+		call.Warn("A token with a chosen id is as hard to guess as that id, and scanners do not recognise it")
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -416,7 +431,10 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Mounts: map[string]*engine.Engine{mount.Tokens: s.engine()},
 		Sys:    []engine.Route{revoke},
-		Stale:  []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead}},
-		Keep:   s.callers.Keep,
+		Stale:  []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead}, {Job: "tokens", Every: time.Minute, Find: unchosen}},
+		Keep: func(open func(namespace string) bool) {
+			s.callers.Keep(open)
+			s.paths.Keep(open)
+		},
 	}
 }

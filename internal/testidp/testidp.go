@@ -28,23 +28,27 @@ type Provider struct {
 	Client, Secret string
 	// Person are the claims of who logs in.
 	Person map[string]any
-	t      testing.TB
-	mu     sync.Mutex
-	keys   []jose.JSONWebKey
-	logins map[string]url.Values // by code
-	down   bool
-	asked  int
+	// UserInfo are the claims that the UserInfo endpoint answers. Without any it fails.
+	UserInfo map[string]any
+	t        testing.TB
+	mu       sync.Mutex
+	keys     []jose.JSONWebKey
+	logins   map[string]url.Values // by code
+	down     bool
+	asked    int
 }
 
 // New starts a provider that ends with the test.
 func New(t testing.TB) *Provider {
 	p := &Provider{t: t, Client: "conclave", Secret: "client-secret", Person: map[string]any{"sub": "alice"}, logins: map[string]url.Values{}}
+	p.UserInfo = map[string]any{}
 	p.Rotate()
 	mux := http.NewServeMux()
 	mux.HandleFunc("/.well-known/openid-configuration", p.discovery)
 	mux.HandleFunc("/keys", p.published)
 	mux.HandleFunc("/authorize", p.authorize)
 	mux.HandleFunc("/token", p.token)
+	mux.HandleFunc("/userinfo", p.userInfo)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.mu.Lock()
 		down := p.down
@@ -129,6 +133,7 @@ func answer(w http.ResponseWriter, v any) {
 func (p *Provider) discovery(w http.ResponseWriter, _ *http.Request) {
 	answer(w, map[string]any{
 		"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/authorize", "token_endpoint": p.URL + "/token",
+		"userinfo_endpoint": p.URL + "/userinfo",
 	})
 }
 
@@ -174,5 +179,13 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 	}
 	claims := map[string]any{"aud": p.Client, "nonce": q.Get("nonce"), "auth_time": time.Now().Unix()}
 	maps.Copy(claims, p.Person)
-	answer(w, map[string]any{"id_token": p.Sign(claims), "token_type": "Bearer"})
+	answer(w, map[string]any{"id_token": p.Sign(claims), "access_token": "access", "token_type": "Bearer"})
+}
+
+func (p *Provider) userInfo(w http.ResponseWriter, _ *http.Request) {
+	if p.UserInfo == nil {
+		http.Error(w, "down", http.StatusInternalServerError)
+		return
+	}
+	answer(w, p.UserInfo)
 }

@@ -1,0 +1,77 @@
+package core_test
+
+import (
+	"slices"
+	"testing"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/auth/approle"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// roleStage has the role new, written as "New", and the roles Old, Twin and twin as the first
+// release has stored them. The id of each is its name.
+func roleStage(t *testing.T) *stage {
+	method := approle.Engine()
+	method.Type, method.Roles.AnyCase = "former", false
+	s := setUp(t, method).unseal()
+	s.op(engine.Write, "sys/auth/m", `{"type": "former"}`)
+	for _, name := range []string{"Old", "Twin", "twin"} {
+		s.op(engine.Write, "auth/m/role/"+name, `{"role_id": "`+name+`"}`)
+	}
+	method.Roles.AnyCase = approle.Engine().Roles.AnyCase
+	s.op(engine.Write, "auth/m/role/New", `{"role_id": "new"}`)
+	return s
+}
+
+func TestRoleNamesCountInOneCase(t *testing.T) {
+	s := roleStage(t)
+	s.op(engine.Write, "auth/m/role/OLD", `{"token_ttl": 60}`)
+	if got := s.op(engine.List, "auth/m/role", "").list("keys"); !slices.Equal(got, []string{"Old", "Twin", "new", "twin"}) {
+		t.Errorf("the roles are %q", got)
+	}
+	for typed, want := range map[string]string{"NEW": "new", "new": "new", "old": "Old", "Old": "Old", "Twin": "Twin", "twin": "twin"} {
+		secret := s.op(engine.Write, "auth/m/role/"+typed+"/secret-id", "").text("secret_id")
+		if _, err := s.as("", engine.Write, "auth/m/login", `{"role_id": "`+want+`", "secret_id": "`+secret+`"}`); err != nil {
+			t.Errorf("%s is not %s: %v", typed, want, err)
+		}
+	}
+}
+
+func TestNoCaseOfARoleNameEvadesARule(t *testing.T) {
+	s := roleStage(t)
+	rule := func(path, capability string) string {
+		return `path "auth/m/role/` + path + `" { capabilities = ["` + capability + `"] }` + "\n"
+	}
+	all := rule("*", "read")
+	for _, x := range []struct {
+		rules   string
+		names   []string
+		allowed bool
+	}{
+		{all, []string{"new", "NEW", "old", "Old"}, true},
+		{all + rule("new", "deny"), []string{"new", "New", "NEW"}, false},
+		{all + rule("New", "deny"), []string{"new", "New", "NEW"}, false},
+		{all + rule("NE*", "deny"), []string{"new", "New", "NEW"}, false},
+		{all + rule("New", "update"), []string{"new", "New"}, false},
+		{all + rule("Old", "deny"), []string{"old", "Old", "OLD"}, false},
+		{all + rule("old", "deny"), []string{"old", "Old", "OLD"}, false},
+		{rule("new", "read") + rule("New", "deny"), []string{"new", "New"}, false},
+		{rule("New", "read") + rule("NEW", "deny"), []string{"new", "New"}, false},
+		{rule("NEW", "deny") + rule("New", "read"), []string{"new", "New"}, false},
+		{rule("*", "deny") + rule("New", "read"), []string{"new", "New"}, true},
+		{rule("Old", "read"), []string{"old", "Old"}, true},
+		{rule("Twin", "read"), []string{"Twin"}, true},
+		{rule("Twin", "read"), []string{"twin", "TWIN"}, false},
+		{all + rule("twin", "deny"), []string{"twin", "TWIN"}, false},
+	} {
+		s.policy("p", x.rules)
+		token := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"p"}}).Token
+		for _, name := range x.names {
+			if _, err := s.as(token, engine.Read, "auth/m/role/"+name, ""); (err == nil) != x.allowed || err != nil && !fault.Is(err, fault.Denied) {
+				t.Errorf("%s%s: %v", x.rules, name, err)
+			}
+		}
+	}
+}

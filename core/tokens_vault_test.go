@@ -1,0 +1,144 @@
+package core_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// self asks for a token's own description without naming a namespace, nil if the token is refused.
+func (s *stage) self(token string) *conclavev1.LookupTokenResponse {
+	s.Helper()
+	r := s.request(engine.Read, "auth/token/lookup-self", new(conclavev1.LookupTokenRequest))
+	r.Token, r.Certificate = token, nil
+	out, err := s.do(r)
+	if fault.Is(err, fault.Unauthenticated) {
+		return nil
+	} else if err != nil {
+		s.Fatal(fault.Detail(err))
+	}
+	return out.(*conclavev1.LookupTokenResponse)
+}
+
+func (s *stage) made(by, path, input string) string {
+	s.Helper()
+	a, err := s.as(by, engine.Write, path, input)
+	if err != nil {
+		s.Fatal(fault.Detail(err))
+	}
+	return a.text("token")
+}
+
+func TestTokenOfAChildNamespaceEndsWithItsParent(t *testing.T) {
+	for name, x := range map[string]struct {
+		path  string
+		lives bool
+	}{
+		"revoked":          {"auth/token/revoke", false},
+		"ended by a mark":  {"sys/leases/revoke-prefix/auth/staff", false},
+		"letting go of it": {"auth/token/revoke-orphan", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := people(t)
+			s.op(engine.Write, "sys/namespaces/a", `{}`)
+			s.op(engine.Write, "a/sys/namespaces/b", `{}`)
+			s.op(engine.Write, "a/b/sys/policies/acl/maker", `{"policy": "path \"auth/token/create\" { capabilities = [\"update\"] }"}`)
+			s.policy("admin", `path "a/b/auth/token/create" { capabilities = ["update", "sudo"] }`)
+			parent, _ := s.login("staff", `{"name": "ann", "policies": ["admin"]}`)
+			child := s.made(parent, "a/b/auth/token/create", `{"policies": ["maker"]}`)
+			all := []string{child, s.made(child, "a/b/auth/token/create", `{}`), s.made(child, "a/b/auth/token/create", `{"type": "batch"}`)}
+			for _, token := range all {
+				if got := s.self(token); got.GetNamespacePath() != "a/b/" || got.Orphan || got.EntityId != "" {
+					t.Fatalf("it is described as %v", got)
+				}
+			}
+			input := fmt.Sprintf(`{"token": %q}`, parent)
+			if strings.HasPrefix(x.path, "sys/") {
+				input = ""
+			}
+			s.op(engine.Write, x.path, input)
+			for range 2 { // before and after records are swept
+				for i, token := range all {
+					if lives := s.self(token) != nil; lives != x.lives {
+						t.Errorf("token %d lives: %v", i, lives)
+					}
+				}
+				if err := s.core.Sweep(t.Context(), "tokens"); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+	}
+}
+
+func TestOnlyCallsAboutTheTokenFindItsNamespace(t *testing.T) {
+	s := setUp(t).unseal()
+	s.op(engine.Write, "sys/namespaces/a", `{}`)
+	s.op(engine.Write, "sys/namespaces/b", `{}`)
+	token := s.made("", "a/auth/token/create", `{"policies": ["default"]}`)
+	for _, path := range []string{"cubbyhole/x", "b/auth/token/lookup-self"} {
+		if _, err := s.as(token, engine.Read, path, ""); !fault.Is(err, fault.Unauthenticated) {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+	s.made(token, "auth/token/renew-self", "")
+	s.made(token, "auth/token/revoke-self", "")
+	if s.self(token) != nil {
+		t.Error("it has not revoked itself")
+	}
+}
+
+func TestChosenToken(t *testing.T) {
+	s := setUp(t).unseal()
+	s.op(engine.Write, "sys/namespaces/a", `{}`)
+	s.policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
+	const chosen = `{"id": "my-token", "policies": ["maker"]}`
+	if s.made("", "auth/token/create", chosen) != "my-token" || s.self("my-token") == nil {
+		t.Fatal("the token is another")
+	}
+	for _, x := range [][4]string{
+		{"", "", chosen, "duplicate"},
+		{"my-token", "", `{"id": "other"}`, "sudo"},
+		{"", "a/", `{"id": "other"}`, "root namespace"},
+		{"", "", `{"id": "a.b"}`, "dots"},
+		{"", "", `{"id": "cvb_x"}`, "cvs_"},
+		{"", "", `{"id": "other", "type": "batch", "policies": ["maker"]}`, "batch"},
+	} {
+		if _, err := s.as(x[0], engine.Write, x[1]+"auth/token/create", x[2]); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), x[3]) {
+			t.Errorf("%s: %v", x[2], err)
+		}
+	}
+	child := s.made("my-token", "auth/token/create", `{"type": "batch"}`)
+	s.op(engine.Write, "auth/token/revoke", `{"token": "my-token"}`)
+	if s.self("my-token") != nil {
+		t.Error("it is not revoked")
+	}
+	s.made("", "auth/token/create", chosen)
+	if s.self("my-token") == nil || s.self(child) != nil {
+		t.Error("a new token with the same id does not work, or brings back what ended with the old one")
+	}
+}
+
+func TestTokensAreRevokedByPathSuffix(t *testing.T) {
+	s := setUp(t).unseal()
+	var tokens []string
+	for _, suffix := range []string{"rev-1", "rev-2"} {
+		s.op(engine.Write, "auth/token/roles/web", `{"allowed_policies": "web", "path_suffix": "`+suffix+`"}`)
+		tokens = append(tokens, s.made("", "auth/token/create/web", `{}`), s.made("", "auth/token/create/web", `{"type": "batch"}`))
+	}
+	if _, err := s.as("", engine.Write, "auth/token/roles/web", `{"path_suffix": "a..b"}`); !fault.Is(err, fault.Invalid) {
+		t.Errorf("a suffix with two dots: %v", err)
+	}
+	s.op(engine.Write, "sys/leases/revoke-prefix/auth/token/create/web/rev-1", "")
+	s.alive(false, tokens[:2]...)
+	if err := s.core.Sweep(t.Context(), "tokens"); err != nil {
+		t.Fatal(err)
+	}
+	s.alive(true, tokens[2:]...)
+	s.op(engine.Write, "sys/leases/revoke-prefix/auth/token/create/web", "")
+	s.alive(false, tokens...)
+}
