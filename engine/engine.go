@@ -17,6 +17,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/conclave-secrets/conclave/crypto/password"
 )
 
 // Verb is what a call does to its path. Policies grant verbs.
@@ -274,8 +276,8 @@ type Call struct {
 	Answers *Answers
 	// Caller is what people call who calls, "" without an identity.
 	Caller string
-	// Passwords returns what makes passwords by a policy of the namespace, for PasswordsBy.
-	Passwords func(policy string) (generate func() (string, error), err error)
+	// Passwords returns a password policy of the namespace, for PasswordRules.
+	Passwords func(policy string) (*password.Rules, error)
 	// Expires is for effects: when the lease ends on what they create or renew.
 	Expires time.Time
 	// Login is set by the login route of an auth method once it knows who calls. Core answers with

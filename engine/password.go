@@ -19,10 +19,19 @@ var usualPassword = password.Rules{Length: 26, Charsets: []password.Charset{
 // PasswordsBy returns what makes passwords by a password policy of the namespace, or by the usual
 // rules without one.
 func PasswordsBy(call *Call, policy string) (generate func() (string, error), err error) {
-	switch {
-	case policy == "":
+	if policy == "" {
 		return usualPassword.Generate, nil
-	case call.Passwords == nil:
+	}
+	rules, err := PasswordRules(call, policy)
+	if err != nil {
+		return nil, err
+	}
+	return rules.Generate, nil
+}
+
+// PasswordRules returns a password policy of the namespace.
+func PasswordRules(call *Call, policy string) (*password.Rules, error) {
+	if call.Passwords == nil {
 		return nil, fault.New(fault.Invalid, "there are no password policies here")
 	}
 	return call.Passwords(policy)

@@ -1,6 +1,7 @@
 package userpass
 
 import (
+	"cmp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -9,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth"
+	passwords "github.com/conclave-secrets/conclave/crypto/password"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -51,29 +53,50 @@ func rules(call *engine.Call, password string) error {
 		return err
 	}
 	name, _ := engine.UserName(call.Path)
-	return check(config, name, password)
+	policy, err := policyOf(call, config)
+	if err != nil {
+		return err
+	}
+	return check(config, policy, name, password)
 }
 
-// check refuses a new password by the rules. It says which one, and nothing of the password.
-func check(c *conclavev1.UserpassConfig, name, password string) error {
-	least := max(int(c.PasswordMinLength), 1)
-	if c.PasswordMinLength == 0 {
-		least = minLength
+// policyOf returns the password policy of a method, nil if it has none.
+func policyOf(call *engine.Call, c *conclavev1.UserpassConfig) (*passwords.Rules, error) {
+	if c.PasswordPolicy == "" {
+		return nil, nil
 	}
+	policy, err := engine.PasswordRules(call, c.PasswordPolicy)
+	if fault.Is(err, fault.NotFound) {
+		err = fault.New(fault.Invalid, "password_policy of the auth method: %s", err)
+	}
+	return policy, err
+}
+
+// check refuses a new password by the rules. It says which one, and nothing of the password. A
+// password policy takes the place of the rules that hold by default.
+func check(c *conclavev1.UserpassConfig, policy *passwords.Rules, name, password string) error {
+	least, forbidden := minLength, append([]string{name}, c.PasswordForbiddenWords...)
+	if policy != nil {
+		least, forbidden = policy.Length, c.PasswordForbiddenWords
+		if set := policy.Lacking([]rune(password)); set != nil {
+			return fault.New(fault.Invalid, "a password has at least %d of %s here", set.Least, set.Characters)
+		}
+	}
+	least = cmp.Or(int(c.PasswordMinLength), least)
 	if _, ok := opaque(password); !ok {
 		return fault.New(fault.Invalid, "a password has at most %d bytes of letters, digits, signs and spaces", maxPassword)
 	}
 	if utf8.RuneCountInString(password) < least {
-		return fault.New(fault.Invalid, "a password has at least %d characters here", least)
+		return fault.New(fault.Invalid, "a password has at least %d characters here; password_policy or password_min_length in the config of the auth method changes that", least)
 	}
 	if classes(password) < int(c.PasswordMinClasses) {
 		return fault.New(fault.Invalid, "a password has characters of at least %d kinds here: lower case, upper case, digits, others", c.PasswordMinClasses)
 	}
 	lower := strings.ToLower(password)
-	if strings.Contains(common, " "+lower+" ") {
+	if policy == nil && strings.Contains(common, " "+lower+" ") {
 		return fault.New(fault.Invalid, "this password is one of those that everybody tries first; choose another")
 	}
-	for _, word := range append([]string{name}, c.PasswordForbiddenWords...) {
+	for _, word := range forbidden {
 		if utf8.RuneCountInString(word) > 2 && strings.Contains(lower, strings.ToLower(word)) {
 			return fault.New(fault.Invalid, "a password does not contain the user's name or another word that is forbidden here")
 		}

@@ -79,7 +79,7 @@ func account(call *engine.Call, _ proto.Message) string {
 
 func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.UserpassRequest) (*conclavev1.UserpassConfig, error) {
 	c, _, err := auth.Read(call.Tx, configPath, new(conclavev1.UserpassConfig))
-	if c.PasswordMinLength == 0 {
+	if c.PasswordMinLength == 0 && c.PasswordPolicy == "" {
 		c.PasswordMinLength = minLength
 	}
 	if c.TotpIssuer == "" {
@@ -96,6 +96,9 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.UserpassCo
 	engine.Update(c, in)
 	if c.PasswordMinLength > 128 || c.PasswordMinClasses > 4 || len(c.PasswordForbiddenWords) > 1000 {
 		return nil, fault.New(fault.Invalid, "a rule asks for at most 128 characters, 4 classes and 1000 words")
+	}
+	if _, err := policyOf(call, c); err != nil {
+		return nil, err
 	}
 	if len(c.TotpIssuer) > 64 || c.TotpIssuer != auth.Display(c.TotpIssuer) {
 		return nil, fault.New(fault.Invalid, "totp_issuer is one line with at most 64 bytes")

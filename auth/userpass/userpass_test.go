@@ -171,7 +171,7 @@ func TestRules(t *testing.T) {
 		if config == nil {
 			config = new(conclavev1.UserpassConfig)
 		}
-		if err := check(config, "alice", tt.password); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+		if err := check(config, nil, "alice", tt.password); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%.20q: %v, want %q", tt.password, err, tt.want)
 		}
 	}

@@ -12,7 +12,9 @@ import (
 )
 
 // auditCommand holds the commands on audit logs.
-func auditCommand() *cobra.Command { return group("audit", "Search and check audit logs", auditSearch(), auditVerify()) }
+func auditCommand() *cobra.Command {
+	return group("audit", "Search and check audit logs", auditSearch(), auditVerify())
+}
 
 func auditVerify() *cobra.Command {
 	var v verification

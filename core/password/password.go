@@ -79,25 +79,21 @@ func deletePasswordPolicy(_ context.Context, call *engine.Call, _ *conclavev1.No
 
 // generatePassword is a read: the password is kept nowhere.
 func generatePassword(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Password, error) {
-	generate, err := In(state.Whole(call.Tx))(call.Path)
+	rules, err := In(state.Whole(call.Tx))(call.Path)
 	if err != nil {
 		return nil, err
 	}
-	made, err := generate()
+	made, err := rules.Generate()
 	return &conclavev1.Password{Password: made}, err
 }
 
 // In returns what engines ask for passwords by a policy of a namespace, see engine.Call.Passwords.
-func In(tx *state.Tx) func(name string) (generate func() (string, error), err error) {
-	return func(name string) (func() (string, error), error) {
+func In(tx *state.Tx) func(name string) (*password.Rules, error) {
+	return func(name string) (*password.Rules, error) {
 		p, err := passwordPolicy(tx, name)
 		if err != nil {
 			return nil, err
 		}
-		rules, err := policy.ParsePassword(p.Policy)
-		if err != nil {
-			return nil, err
-		}
-		return rules.Generate, nil
+		return policy.ParsePassword(p.Policy)
 	}
 }

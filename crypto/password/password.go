@@ -108,8 +108,11 @@ func draw(candidate, from []rune) {
 	}
 }
 
-func (r *Rules) follows(candidate []rune) bool {
-	for _, c := range r.Charsets {
+func (r *Rules) follows(candidate []rune) bool { return r.Lacking(candidate) == nil }
+
+// Lacking returns a charset of which a password has too few characters, nil if there is none.
+func (r *Rules) Lacking(candidate []rune) *Charset {
+	for i, c := range r.Charsets {
 		n := 0
 		for _, of := range candidate {
 			if strings.ContainsRune(c.Characters, of) {
@@ -117,8 +120,8 @@ func (r *Rules) follows(candidate []rune) bool {
 			}
 		}
 		if n < c.Least {
-			return false
+			return &r.Charsets[i]
 		}
 	}
-	return true
+	return nil
 }
