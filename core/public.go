@@ -38,22 +38,5 @@ func (c *Core) PublicStatus() PublicStatus {
 	return o
 }
 
-// CORS returns the origins of web pages that may call this node, and the headers that they may
-// send. There are none while CORS is off or the node is sealed. It is as new as the node's state,
-// because health checks must not wait for a leader.
-func (c *Core) CORS() (origins, headers []string) {
-	_, done, err := c.use()
-	if err != nil {
-		return nil, nil
-	}
-	defer done()
-	v, err := state.Unsealed(c.cfg.FSM.State())
-	if err != nil {
-		return nil, nil
-	}
-	config, err := sys.CORS(v.Begin(false))
-	if err != nil {
-		return nil, nil
-	}
-	return config.AllowedOrigins, config.AllowedHeaders
-}
+// CORS returns the origins of web pages that may call this node, and the headers they may send.
+func (c *Core) CORS() (origins, headers []string) { return sys.CORS(c.host) }

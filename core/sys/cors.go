@@ -36,15 +36,33 @@ func corsRoutes() []engine.Route {
 	)
 }
 
-// CORS returns the settings in force. They have no origins while CORS is off.
-func CORS(root *state.Tx) (*conclavev1.CorsConfig, error) {
+// CORS returns the allowed origins and headers. There are no origins while CORS is off or the node
+// is sealed. It is as new as the node's state, because health checks must not wait for a leader.
+func CORS(host domain.Host) (origins, headers []string) {
+	done, err := host.Use()
+	if err != nil {
+		return nil, nil
+	}
+	defer done()
+	v, err := host.View()
+	if err != nil {
+		return nil, nil
+	}
+	c, err := corsOf(v.Begin(false))
+	if err != nil {
+		return nil, nil
+	}
+	return c.AllowedOrigins, c.AllowedHeaders
+}
+
+func corsOf(root *state.Tx) (*conclavev1.CorsConfig, error) {
 	c, err := state.Read(root, corsPath, new(conclavev1.CorsConfig))
 	c.AllowedHeaders = slices.Concat(apiHeaders, c.AllowedHeaders)
 	return c, err
 }
 
 func readCORS(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {
-	c, err := CORS(state.Whole(call.Tx))
+	c, err := corsOf(state.Whole(call.Tx))
 	if err != nil {
 		return nil, err
 	}
