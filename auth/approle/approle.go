@@ -54,7 +54,8 @@ func Engine() engine.Engine {
 	}
 }
 
-// repeatable is for ending a secret id, which may have ended before. Vault takes DELETE for it, too.
+// repeatable is for ending a secret id, which may have ended before. Vault takes DELETE for it,
+// too.
 func repeatable(pattern string) engine.Vault {
 	return engine.Vault{Missing: engine.Empty, Also: []engine.Spelling{{Verb: engine.Delete, Pattern: pattern}}}
 }

@@ -31,7 +31,9 @@ func TestEnableVersioning(t *testing.T) {
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	nodes := []side{conclave(t, c, 0), conclave(t, c, 1), conclave(t, c, 2)}
-	leader := slices.IndexFunc(nodes, func(n side) bool { return strings.Contains(n.do(t, request{"GET", "sys/leader", ""}).text, `"is_self":true`) })
+	leader := slices.IndexFunc(nodes, func(n side) bool {
+		return strings.Contains(n.do(t, request{"GET", "sys/leader", ""}).text, `"is_self":true`)
+	})
 	if leader < 0 {
 		t.Fatal("no node leads")
 	}
