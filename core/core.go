@@ -41,6 +41,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/password"
 	"github.com/conclave-secrets/conclave/core/quota"
 	"github.com/conclave-secrets/conclave/core/readers"
+	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/restart"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/rotation"
@@ -51,6 +52,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/core/trail"
+	"github.com/conclave-secrets/conclave/core/turn"
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/core/wrapping"
 	"github.com/conclave-secrets/conclave/engine"
@@ -133,7 +135,7 @@ type Core struct {
 	dismissed atomic.Bool
 
 	inlines   state.Cache[credential, struct{}, *inline]
-	stripes   [256]chan struct{}
+	turns     *turn.Lines
 	durations trail.Durations
 	metrics   []prometheus.Collector
 	waiting   member.Waiting
@@ -142,7 +144,7 @@ type Core struct {
 
 // New returns a sealed core.
 func New(cfg Config) *Core {
-	c := &Core{cfg: cfg, sealNow: make(chan struct{}, 1), durations: trail.NewDurations()}
+	c := &Core{cfg: cfg, sealNow: make(chan struct{}, 1), durations: trail.NewDurations(), turns: turn.NewLines()}
 	c.host = host{c}
 	c.mounts = mount.NewRouter(cfg.Engines, cfg.Methods)
 	c.identities = identity.New(c.mounts, &c.access)
@@ -180,14 +182,11 @@ func New(cfg Config) *Core {
 		}).Domain(),
 		c.sharing.Domain(), auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
-		{Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusAnswers}}},
+		{Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: reply.Surplus}}},
 	}
 	c.metrics = []prometheus.Collector{c.durations, c.backups, rotations}
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.allShapes()
-	for i := range c.stripes {
-		c.stripes[i] = make(chan struct{}, 1)
-	}
 	return c
 }
 

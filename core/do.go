@@ -3,7 +3,6 @@ package core
 import (
 	"cmp"
 	"context"
-	"hash/maphash"
 	"net/netip"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/password"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
+	"github.com/conclave-secrets/conclave/core/turn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -199,8 +199,8 @@ func (c *call) read(ctx context.Context) outcome {
 // whether it still leads: the commit will tell. An answer that commits nothing is a read, though,
 // and is computed again behind the read index.
 func (c *call) write(ctx context.Context) outcome {
-	var turn turn
-	defer turn.end()
+	var turn turn.Turn
+	defer turn.End()
 	for indexed := false; ; {
 		if indexed {
 			if _, _, err := c.core.node.View(ctx); err != nil {
@@ -239,7 +239,7 @@ func (c *call) write(ctx context.Context) outcome {
 		claim.Drop()
 		if err == nil && !verdict.Committed() {
 			if contended, wait := a.tx.Contended(verdict.Failed); wait {
-				err = turn.take(ctx, c.core, contended)
+				err = turn.Take(ctx, c.core.turns, string(contended))
 			}
 			if err == nil {
 				continue
@@ -248,7 +248,7 @@ func (c *call) write(ctx context.Context) outcome {
 		if err != nil {
 			a.err = err
 		}
-		turn.end() // the next writer need not wait for the records of this call
+		turn.End() // the next writer need not wait for the records of this call
 		c.recorded.done = a.err == nil || fault.Is(a.err, fault.Unknown)
 		return c.finish(ctx, a, verdict.Revision)
 	}
@@ -348,7 +348,7 @@ func (c *call) operateAll(ctx context.Context, a *attempt) error {
 		}
 		out, err := c.operate(ctx, a, &c.request.Ops[i])
 		left -= proto.Size(out)
-		a.results[i] = Result{out, err, c.request.Ops[i].warnings}
+		a.results[i] = Result{Output: out, Err: err, Warnings: c.request.Ops[i].warnings}
 		if a.outcome != answered {
 			return nil
 		}
@@ -503,28 +503,4 @@ func (c *call) engineCall(a *attempt, t mount.Target) *engine.Call {
 		}
 	}
 	return call
-}
-
-// turn makes writers of one record that got in each other's way go one after the other.
-type turn struct{ held chan struct{} }
-
-var seed = maphash.MakeSeed()
-
-func (t *turn) take(ctx context.Context, c *Core, contended fsm.Name) error {
-	t.end()
-	stripe := c.stripes[maphash.String(seed, string(contended))%uint64(len(c.stripes))]
-	select {
-	case stripe <- struct{}{}:
-		t.held = stripe
-		return nil
-	case <-ctx.Done():
-		return fault.Wrap(ctx.Err(), fault.Unavailable, "too many callers change this at once; try again")
-	}
-}
-
-func (t *turn) end() {
-	if t.held != nil {
-		<-t.held
-		t.held = nil
-	}
 }

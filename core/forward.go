@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/keys"
 	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -42,9 +43,9 @@ func (c *call) forward(ctx context.Context) outcome {
 	}
 	c.leader = w.ApiAddress
 	if r := w.Results[0]; len(w.Results) == 1 && r.ErrorKind != "" {
-		return c.end(nil, failed(r))
+		return c.end(nil, reply.Failed(r))
 	}
-	return c.end(fromWire(w, len(c.request.Ops)))
+	return c.end(reply.FromWire(w, len(c.request.Ops)))
 }
 
 func (c *call) unknown(ctx context.Context, err error) error {
@@ -156,7 +157,7 @@ func (c *Core) exchange(message proto.Message, send func(*Request, *keys.Keys) (
 	if err != nil {
 		return nil, err
 	}
-	results, err := fromWire(w, 1)
+	results, err := reply.FromWire(w, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -209,7 +210,7 @@ func (c *Core) Forwarded(ctx context.Context, message *peerv1.ForwardRequest) (*
 }
 
 func (c *Core) respond(results []Result) *peerv1.ForwardResponse {
-	w := toWire(results)
+	w := reply.ToWire(results)
 	w.ApiAddress = c.cfg.APIAddress
 	return w
 }

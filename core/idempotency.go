@@ -2,31 +2,23 @@ package core
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/anypb"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/xaes"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// answersPrefix holds the answers of writes that carried an idempotency key.
-const (
-	answersPrefix = "core/answers/"
-	answersFor    = 10 * time.Minute
-	// answersKept bounds the answers of one identity. The oldest go first.
-	answersKept = 10_000
-)
+// answersFor is how long the answer of a write with an idempotency key is kept.
+const answersFor = 10 * time.Minute
 
 // answerPath is where the answer lies. Who logs in is nobody yet, and needs it the most: a secret
 // id or a passcode may count only once.
@@ -41,7 +33,7 @@ func (c *call) answerPath() string {
 		id = c.identity.ID
 	}
 	sum := sha256.Sum256([]byte(c.request.IdempotencyKey))
-	return answersPrefix + id + "/" + hex.EncodeToString(sum[:16])
+	return reply.Prefix + id + "/" + hex.EncodeToString(sum[:16])
 }
 
 // repeated looks for the answer that an earlier request with the same key was given, and gives it
@@ -98,7 +90,7 @@ func (c *call) openAnswer(r *peerv1.AnswerRecord) ([]Result, error) {
 	if err := proto.Unmarshal(plain, answer); err != nil {
 		return nil, err
 	}
-	return fromWire(answer, len(c.request.Ops))
+	return reply.FromWire(answer, len(c.request.Ops))
 }
 
 func (c *call) sealAnswer(results []Result) (*peerv1.AnswerRecord, error) {
@@ -106,7 +98,7 @@ func (c *call) sealAnswer(results []Result) (*peerv1.AnswerRecord, error) {
 	if err != nil {
 		return nil, err
 	}
-	plain, err := proto.Marshal(toWire(results))
+	plain, err := proto.Marshal(reply.ToWire(results))
 	if err != nil {
 		return nil, err
 	}
@@ -143,65 +135,4 @@ func (c *call) digest() []byte {
 		_, _ = h.Write(b)
 	}
 	return h.Sum(nil)
-}
-
-// surplusAnswers finds those that an identity has too many of.
-func surplusAnswers(v *state.View, now time.Time) (found []string) {
-	answers := map[string][]string{}
-	for path, index := range v.Scan(answersPrefix, "") {
-		if index.Expires > now.Unix() {
-			id, _, _ := strings.Cut(path[len(answersPrefix):], "/")
-			answers[id] = append(answers[id], path)
-		}
-	}
-	for _, paths := range answers {
-		if surplus := len(paths) - answersKept; surplus > 0 {
-			slices.SortFunc(paths, func(a, b string) int { return cmp.Compare(v.RevisionOf(a), v.RevisionOf(b)) })
-			found = append(found, paths[:surplus]...)
-		}
-	}
-	return found
-}
-
-func toWire(results []Result) *peerv1.ForwardResponse {
-	out := &peerv1.ForwardResponse{Results: make([]*peerv1.ForwardResponse_Result, len(results))}
-	for i, r := range results {
-		w := new(peerv1.ForwardResponse_Result)
-		if r.Err != nil {
-			e := fault.From(r.Err)
-			w.ErrorKind, w.ErrorMessage, w.RetryAfterMs, w.ErrorData = e.Kind.String(), e.Msg, uint32(e.After.Milliseconds()), e.Data
-		} else if r.Output != nil {
-			w.Output, _ = anypb.New(r.Output)
-		}
-		w.Warnings = r.Warnings
-		out.Results[i] = w
-	}
-	return out
-}
-
-func fromWire(w *peerv1.ForwardResponse, want int) ([]Result, error) {
-	if len(w.Results) != want {
-		return nil, fault.New(fault.Internal, "%d answers to %d operations", len(w.Results), want)
-	}
-	results := make([]Result, want)
-	for i, r := range w.Results {
-		results[i].Warnings = r.Warnings
-		if r.ErrorKind != "" {
-			results[i].Err = failed(r)
-			continue
-		}
-		m, err := r.Output.UnmarshalNew()
-		if err != nil {
-			return nil, err
-		}
-		results[i].Output = m
-	}
-	return results, nil
-}
-
-// failed is the error that another node gave.
-func failed(r *peerv1.ForwardResponse_Result) error {
-	return &fault.Error{
-		Kind: fault.ParseKind(r.ErrorKind), Msg: r.ErrorMessage, After: time.Duration(r.RetryAfterMs) * time.Millisecond, Data: r.ErrorData,
-	}
 }

@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -63,12 +64,7 @@ type Op struct {
 }
 
 // Result is the answer to one operation.
-type Result struct {
-	Output proto.Message
-	Err    error
-	// Warnings are what the caller should know although the operation has succeeded.
-	Warnings []string
-}
+type Result = reply.Result
 
 // stranger reports whether the caller shows nothing that could tell who it is.
 func (r *Request) stranger() bool { return r.Token == "" && r.Certificate == nil && r.Method == "" }

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/keys"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/share"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/tidy"
@@ -286,7 +287,7 @@ func (c *Core) unseal(ctx context.Context, r *Request) (out *conclavev1.UnsealRe
 		if err != nil {
 			return nil, false, err
 		}
-		results, err := fromWire(w, 1)
+		results, err := reply.FromWire(w, 1)
 		if err == nil {
 			err = results[0].Err
 		}

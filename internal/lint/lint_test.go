@@ -63,6 +63,8 @@ var layers = map[string]string{
 	"core/ceremony":     "core/state core/access core/domain core/keyterm core/namespace core/token engine seal crypto",
 	"core/wrapping":     "core/state core/access core/domain core/token engine",
 	"core/cutoff":       "core/state core/policy core/access core/mount core/identity core/token core/trail engine",
+	"core/reply":        "core/state",
+	"core/turn":         "",
 	"core/sharing":      "core/state core/policy core/access core/domain core/mount core/identity core/token core/cutoff engine",
 	"core/auditsearch":  "core/state core/domain core/mount core/identity core/member core/sharing engine audit",
 	"core/breakglass":   "core/state core/policy core/access core/domain core/mount core/identity core/token core/cutoff core/intent core/lease core/readers core/rotation core/authority core/member core/keyterm engine audit cluster crypto",

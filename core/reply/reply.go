@@ -1,0 +1,95 @@
+// Package reply has the results of operations as they travel between members, and as they are stored
+// for writes that are repeated.
+package reply
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+const (
+	// Prefix holds the answers of writes that carried an idempotency key.
+	Prefix = "core/answers/"
+	// kept bounds the answers of one identity. The oldest go first.
+	kept = 10_000
+)
+
+// Result is the answer to one operation.
+type Result struct {
+	Output proto.Message
+	Err    error
+	// Warnings are what the caller should know although the operation has succeeded.
+	Warnings []string
+}
+
+// Surplus finds the stored answers that an identity has too many of.
+func Surplus(v *state.View, now time.Time) (found []string) {
+	answers := map[string][]string{}
+	for path, index := range v.Scan(Prefix, "") {
+		if index.Expires > now.Unix() {
+			id, _, _ := strings.Cut(path[len(Prefix):], "/")
+			answers[id] = append(answers[id], path)
+		}
+	}
+	for _, paths := range answers {
+		if surplus := len(paths) - kept; surplus > 0 {
+			slices.SortFunc(paths, func(a, b string) int { return cmp.Compare(v.RevisionOf(a), v.RevisionOf(b)) })
+			found = append(found, paths[:surplus]...)
+		}
+	}
+	return found
+}
+
+// ToWire encodes results.
+func ToWire(results []Result) *peerv1.ForwardResponse {
+	out := &peerv1.ForwardResponse{Results: make([]*peerv1.ForwardResponse_Result, len(results))}
+	for i, r := range results {
+		w := new(peerv1.ForwardResponse_Result)
+		if r.Err != nil {
+			e := fault.From(r.Err)
+			w.ErrorKind, w.ErrorMessage, w.RetryAfterMs, w.ErrorData = e.Kind.String(), e.Msg, uint32(e.After.Milliseconds()), e.Data
+		} else if r.Output != nil {
+			w.Output, _ = anypb.New(r.Output)
+		}
+		w.Warnings = r.Warnings
+		out.Results[i] = w
+	}
+	return out
+}
+
+// FromWire decodes the results of so many operations.
+func FromWire(w *peerv1.ForwardResponse, want int) ([]Result, error) {
+	if len(w.Results) != want {
+		return nil, fault.New(fault.Internal, "%d answers to %d operations", len(w.Results), want)
+	}
+	results := make([]Result, want)
+	for i, r := range w.Results {
+		results[i].Warnings = r.Warnings
+		if r.ErrorKind != "" {
+			results[i].Err = Failed(r)
+			continue
+		}
+		m, err := r.Output.UnmarshalNew()
+		if err != nil {
+			return nil, err
+		}
+		results[i].Output = m
+	}
+	return results, nil
+}
+
+// Failed is the error that another node gave.
+func Failed(r *peerv1.ForwardResponse_Result) error {
+	return &fault.Error{
+		Kind: fault.ParseKind(r.ErrorKind), Msg: r.ErrorMessage, After: time.Duration(r.RetryAfterMs) * time.Millisecond, Data: r.ErrorData,
+	}
+}
