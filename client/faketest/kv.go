@@ -16,9 +16,11 @@ import (
 // secrets is the service KV on a store.
 type secrets struct{ store *store }
 
-func get(in *conclavev1.GetRequest) op     { return op{engine.Read, in.Mount, "data", in.Path, in} }
-func put(in *conclavev1.PutRequest) op     { return op{engine.Write, in.Mount, "data", in.Path, in} }
+func get(in *conclavev1.GetRequest) op { return op{engine.Read, in.Mount, "data", in.Path, in} }
+func put(in *conclavev1.PutRequest) op { return op{engine.Write, in.Mount, "data", in.Path, in} }
+
 func patch(in *conclavev1.PatchRequest) op { return op{engine.Patch, in.Mount, "data", in.Path, in} }
+
 func purge(in *conclavev1.PurgeRequest) op {
 	return op{engine.Delete, in.Mount, "metadata", in.Path, in}
 }

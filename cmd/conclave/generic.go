@@ -60,6 +60,11 @@ func generic(verb, use, short, example string) *cobra.Command {
 				return err
 			}
 			showWarnings(c, r)
+			if verb == "list" && len(args) == 1 {
+				if r.Output, err = cluster.AllPages(c.Context(), path, r.GetOutput()); err != nil {
+					return err
+				}
+			}
 			if verb == "list" && field == "" {
 				return showNames(c, r.GetOutput())
 			}
