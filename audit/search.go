@@ -262,7 +262,8 @@ func backwards(path string) iter.Seq2[[]byte, error] {
 				}
 				part = part[:i]
 			}
-			// The rest is the header, the end of a line that is read again, or too long for a record.
+			// The rest is the header, the end of a line that is read again, or too long for a
+			// record.
 			if end = start; start > 0 && len(part) < len(buffer) {
 				end += int64(len(part))
 			}

@@ -34,8 +34,16 @@ func (c *Client) Unshare(ctx context.Context, path, with string) (warnings []str
 
 // Shares lists the shares of a secret or folder, or all with an empty path.
 func (c *Client) Shares(ctx context.Context, path string) ([]*conclavev1.SharedSecret, error) {
-	all, err := exchange(ctx, c, "list", sharingAt(path), nil, new(conclavev1.SharedSecrets))
-	return all.GetShares(), err
+	var all []*conclavev1.SharedSecret
+	for request := new(conclavev1.SharedSecretsRequest); ; {
+		page, err := exchange(ctx, c, "list", sharingAt(path), request, new(conclavev1.SharedSecrets))
+		if err != nil {
+			return nil, err
+		}
+		if all, request.After = append(all, page.Shares...), page.NextAfter; request.After == "" {
+			return all, nil
+		}
+	}
 }
 
 func (c *Client) sharing(ctx context.Context, verb, path string, in proto.Message) (*conclavev1.CallResponse, error) {

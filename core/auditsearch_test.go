@@ -86,7 +86,8 @@ func TestAuditSearchStaysInItsNamespace(t *testing.T) {
 		t.Errorf("in the root namespace: %q", got)
 	}
 
-	// Records name a namespace by its path, and these are of a time before the present one was made.
+	// Records name a namespace by its path, and these are of a time before the present one was
+	// made.
 	s.later(time.Hour)
 	_, _ = s.as("", engine.Read, "later/sys/mounts", "")
 	s.op(engine.Write, "sys/namespaces/later", `{}`)

@@ -135,8 +135,8 @@ func (c *Core) mayReset(r *Request) error {
 	return fault.New(fault.Denied, "only an operator makes the cluster forget the shares that it was given")
 }
 
-// placeOf finds the namespace of a request. Its path may begin with more of it, and a call about the
-// caller's own token goes to the namespace of that.
+// placeOf finds the namespace of a request. Its path may begin with more of it, and a call about
+// the caller's own token goes to the namespace of that.
 func (c *Core) placeOf(root *state.View, r *Request) (at *state.Chain, err error) {
 	if len(r.Ops) != 1 {
 		return state.Within(root, r.Namespace)

@@ -116,7 +116,8 @@ func TestLogin(t *testing.T) {
 	if _, err := m.Login("login", &conclavev1.KubernetesLoginRequest{Role: "nobody", Jwt: ours}); err == nil || !strings.Contains(err.Error(), "no such role") {
 		t.Errorf("a pod that names a role that is not there hears %v", err)
 	}
-	// Kubernetes answers 401 for the reviewer, which was told to pods as the end of their own token.
+	// Kubernetes answers 401 for the reviewer, which was told to pods as the end of their own
+	// token.
 	config.TokenReviewerJwt = "ended"
 	enginetest.Call[*conclavev1.KubernetesEmpty](t, m, engine.Write, "config", config)
 	if _, err := login(good); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "reviewer's token") {

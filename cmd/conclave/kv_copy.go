@@ -18,7 +18,7 @@ func kvCopy() *cobra.Command {
 }
 
 func kvMove() *cobra.Command {
-	return copyCommand("move", "mv", "Copy a secret to a new path, and delete its versions at the old one; undelete brings them back", true)
+	return withYes(copyCommand("move", "mv", "Copy a secret to a new path, and delete it at the old one; in a versioned mount, undelete brings it back", true))
 }
 
 func copyCommand(name, alias, short string, moves bool) *cobra.Command {

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -18,7 +19,7 @@ func importEnvCommand() *cobra.Command {
 		Use: "env FILE PATH", Short: "Store the variables of a .env file as a new version of a secret", Args: positional("FILE", "PATH"),
 		Long: `Store the variables of a .env file as a new version of a secret. It replaces all fields. - is standard input.
 
-Nothing is expanded. A value that programs read in different ways, such as one with $ or # outside of single quotes, is refused.`,
+Nothing is expanded; in double quotes, \n and \r are line ends. A value that programs read in different ways, such as one with $ or # outside of single quotes, is refused.`,
 		Example: "  conclave import env .env secret/app/env\n  conclave run --path secret/app/env -- ./server",
 		RunE: func(c *cobra.Command, args []string) error {
 			source := args[0]
@@ -53,6 +54,10 @@ Nothing is expanded. A value that programs read in different ways, such as one w
 	}
 }
 
+// evaluated are variables whose values a shell runs as code, or takes its startup files from, once
+// it has sourced them.
+var evaluated = regexp.MustCompile(`^(PS\d|R?PROMPT.*|RPS\d|SPROMPT|ENV|ZDOTDIR|HOME|BASH.*|OPTIND|S?RANDOM|SECONDS|LINENO|HISTCMD|MAIL(CHECK|PATH))$`)
+
 // showEnv prints the fields of a secret as a .env file, by the names that `conclave run` gives
 // them.
 func showEnv(c *cobra.Command, name string, s *client.Secret) error {
@@ -66,7 +71,7 @@ func showEnv(c *cobra.Command, name string, s *client.Secret) error {
 		switch {
 		case taken[v.Name]:
 			return fmt.Errorf("two fields would be the variable %s; rename one", printable(v.Name))
-		case agent.Steers(v.Name):
+		case agent.Steers(v.Name) || evaluated.MatchString(v.Name):
 			return fmt.Errorf("the variable %s would change how programs run; rename the field, or print it with --field", printable(v.Name))
 		}
 		variables, taken[v.Name] = append(variables, v), true

@@ -46,6 +46,11 @@ func copyUnversioned(c *cobra.Command, from, to *chosen, moves bool) error {
 	if err != nil {
 		return err
 	}
+	if moves {
+		if err := confirm(c, "%s will be gone for good once it is copied: its mount keeps no versions.", printable(from.name)); err != nil {
+			return err
+		}
+	}
 	version, err := to.kv.Put(c.Context(), to.path, s.Value(), client.CheckAndSet(0))
 	switch {
 	case errors.Is(err, client.ErrUnversioned):

@@ -31,7 +31,7 @@ func main() { os.Exit(run(os.Args[1:])) }
 func run(args []string) int {
 	root := rootCommand()
 	root.SetArgs(args)
-	command, err := root.ExecuteC()
+	command, err := execute(root, args)
 	var failed failure
 	switch {
 	case err == nil:
@@ -48,6 +48,20 @@ func run(args []string) int {
 	}
 	fmt.Fprintf(os.Stderr, "%s %v\nSee `%s --help`.\n", red.on(os.Stderr, "conclave:"), err, command.CommandPath())
 	return exitUsage
+}
+
+// execute runs a command, unless one of its flags would be taken for -f with a value.
+func execute(root *cobra.Command, args []string) (*cobra.Command, error) {
+	if c, _, err := root.Find(args); err == nil {
+		if f := c.Flags().ShorthandLookup("f"); f != nil && f.NoOptDefVal == "" {
+			for _, arg := range args {
+				if hints := flagHints(c, []string{arg}); strings.HasPrefix(arg, "-f") && len(hints) > 0 {
+					return c, errors.New(hints[0])
+				}
+			}
+		}
+	}
+	return root.ExecuteC()
 }
 
 func rootCommand() *cobra.Command {

@@ -161,7 +161,7 @@ func tokenExplain() *cobra.Command {
 				return err
 			}
 			t, err := cluster.Auth().LookupToken(c.Context(), &conclavev1.LookupTokenRequest{Accessor: whose.accessor})
-			if config, _ := configuration(c); err != nil && whose.accessor == "" && config.Token == "" && !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrSealed) {
+			if config, _ := configuration(c); err != nil && whose.accessor == "" && config.Token == "" && config.TokenSource == nil && !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrSealed) {
 				return fmt.Errorf("%w; `conclave whoami` shows any identity", err)
 			}
 			if err != nil {

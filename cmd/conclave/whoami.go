@@ -44,7 +44,7 @@ func whoamiCommand() *cobra.Command {
 				return err
 			}
 			switch {
-			case config.Token != "":
+			case config.Token != "" || config.TokenSource != nil:
 				err = v.ofToken(c, cluster)
 			case config.Method != "":
 				v.Name, v.Kind, err = config.Role, "role of "+config.Method, nil

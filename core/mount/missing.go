@@ -59,8 +59,8 @@ var missingPaths = []missingPath{
 }
 
 // missing returns the error for a path without a route if Vault has one there, and otherwise nil.
-// The mount is nil if there is none. Its kind is NotFound, because programs that probe for a feature
-// go on after a 404 and fail at other statuses.
+// The mount is nil if there is none. Its kind is NotFound, because programs that probe for a
+// feature go on after a 404 and fail at other statuses.
 func missing(m *Mount, rest, path string) error {
 	if m == nil {
 		below, method := strings.CutPrefix(path, Auth)

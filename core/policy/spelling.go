@@ -6,8 +6,8 @@ import (
 )
 
 // Spelling returns the path by which to judge a question whose n-th part is a name that counts in
-// any letter case. Rules may spell the name as they like: the most specific of them all decides, and
-// of equally specific ones one that refuses. A spelling that is taken names something else.
+// any letter case. Rules may spell the name as they like: the most specific of them all decides,
+// and of equally specific ones one that refuses. A spelling that is taken names something else.
 func (a *ACL) Spelling(q Question, n int, taken func(name string) bool) string {
 	parts := strings.Split(q.Path, "/")
 	name, best := parts[n], q.Path

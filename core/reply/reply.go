@@ -1,5 +1,5 @@
-// Package reply has the results of operations as they travel between members, and as they are stored
-// for writes that are repeated.
+// Package reply has the results of operations as they travel between members, and as they are
+// stored for writes that are repeated.
 package reply
 
 import (

@@ -349,8 +349,9 @@ func (t *turn) nextExpiry() int64 {
 }
 
 // behind are the programs that have read the secret and do not have the new version yet. People are
-// not waited for, nor programs whose version an earlier rotation has ended. Complete says that there are no others: of too many readers the silent ones are
-// forgotten first, and without any reader nobody knows how the value has reached its users.
+// not waited for, nor programs whose version an earlier rotation has ended. Complete says that
+// there are no others: of too many readers the silent ones are forgotten first, and without any
+// reader nobody knows how the value has reached its users.
 func (t *turn) behind() (all []readers.Reader, complete bool, err error) {
 	oldest := uint32(0)
 	if t.r.Former > 1 {

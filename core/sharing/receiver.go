@@ -14,8 +14,8 @@ import (
 )
 
 // A receiver is known by the id of an entity, or by certificateID and the serial number of a
-// certificate, which its renewals keep. Names are looked up once, when the secret is shared: whoever
-// takes a name later gets nothing by it.
+// certificate, which its renewals keep. Names are looked up once, when the secret is shared:
+// whoever takes a name later gets nothing by it.
 const certificateID = "certificate-"
 
 // receiverIDs are those by which a caller can have received a secret.

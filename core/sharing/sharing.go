@@ -58,7 +58,8 @@ func (s *Store) Giver(c cutoff.Call, q policy.Question, own policy.Reason) (*acc
 		if giver == nil || !giver.May(policy.Update, share.From+Path+secret, c.Now) {
 			continue
 		}
-		// The giver's networks hold for the receiver; a binding to a certificate only proves who calls.
+		// The giver's networks hold for the receiver; a binding to a certificate only proves who
+		// calls.
 		limits := &access.Caller{Entity: giver.Entity, Bound: giver.Bound}
 		asGiver := c
 		asGiver.Caller = giver

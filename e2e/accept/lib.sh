@@ -9,6 +9,8 @@ verdict() {
   exit
 }
 
+needs_vault() { [[ $(vault version 2>&1) == 'Vault v2.0.1'* ]] || verdict 'NOT YET' 'Vault 2.0.1 is not in the path' 'conda-forge has it'; }
+
 # workspace makes a private folder, a loopback network of its own, and the binary; all is ended and gone at the end.
 workspace() {
   DIR=$(mktemp -d)
@@ -38,6 +40,10 @@ gotest() {
     verdict FAIL "there is no test $name" 'each test that the line names runs'
   done
   passed=$(grep -c '^ *--- PASS' "$report.log")
+  if ((passed == 0)); then
+    rm "$report" "$report.log"
+    verdict 'NOT YET' 'all tests of the line are skipped' 'its log says what they need'
+  fi
   [[ -s $report ]] || printf '%s tests and cases pass; target: all' "$passed" >"$report"
   case $(<"$report") in
     'NOT YET'*) printf '%s\n' "$(<"$report")" ;;

@@ -25,7 +25,7 @@ var (
 	assignment = regexp.MustCompile(`^[ \t]*(?:export[ \t]+)?([A-Za-z_][A-Za-z0-9_.-]*)[ \t]*=`)
 	blank      = regexp.MustCompile(`^[ \t]*(?:#.*)?(?:\n|$)`)
 	comment    = regexp.MustCompile(`[ \t]#.*`)
-	reference  = regexp.MustCompile(`^(\$[\w{(]|` + "`)")
+	reference  = regexp.MustCompile(`^(\$[\w{($!?@*#-]|` + "`)")
 
 	errAmbiguous = errors.New("programs read $, `, \\ and # in this value in different ways; put it in single quotes")
 	errOpen      = errors.New("a quote is not closed")
@@ -80,7 +80,7 @@ func variable(text string) (v Variable, rest string, err error) {
 	return v, rest, err
 }
 
-var escapes = map[byte]byte{'n': '\n', 'r': '\r', 't': '\t', '"': '"', '\\': '\\', '$': '$', '`': '`'}
+var escapes = map[byte]byte{'n': '\n', 'r': '\r', '"': '"', '\\': '\\', '$': '$', '`': '`'}
 
 func doubleQuoted(text string) (value, rest string, err error) {
 	var b []byte

@@ -16,8 +16,9 @@ import (
 )
 
 // Calendar writes an iCalendar file (RFC 5545) with an event on each day on which a secret is
-// rotated, is due or expires, in UTC. The source tells its events from those of other clusters and namespaces in
-// the same calendar. A later file of the same source moves events instead of adding them again.
+// rotated, is due or expires, in UTC. The source tells its events from those of other clusters and
+// namespaces in the same calendar. A later file of the same source moves events instead of adding
+// them again.
 func Calendar(w io.Writer, r *conclavev1.RotationReport, source string) error {
 	var b bytes.Buffer
 	property(&b, "BEGIN", "VCALENDAR")

@@ -1,5 +1,6 @@
-// Package generated uses a cluster through vault-client-go, the client that HashiCorp generates from
-// Vault's OpenAPI document. It encodes each slash in a name as %2F, and decodes answers into types.
+// Package generated uses a cluster through vault-client-go, the client that HashiCorp generates
+// from Vault's OpenAPI document. It encodes each slash in a name as %2F, and decodes answers into
+// types.
 package generated
 
 import (
