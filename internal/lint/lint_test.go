@@ -50,7 +50,7 @@ var layers = map[string]string{
 	"core/tidy":         "core/state core/domain core/mount core/token engine audit cluster fsm",
 	"core/keys":         "core/token seal crypto",
 	"core/quota":        "core/state core/access core/domain core/token engine",
-	"core/readers":      "core/state core/policy core/access core/domain core/mount core/token engine audit",
+	"core/readers":      "core/state core/policy core/access core/domain core/mount core/token engine audit fsm crypto",
 	"core/authority":    "core/state core/access core/domain core/tidy engine cluster fsm crypto",
 	"core/member":       "core/state core/access core/mount core/domain core/authority engine audit cluster fsm crypto",
 	"core/restart":      "core/state core/domain core/member audit cluster fsm",
