@@ -13,6 +13,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -138,4 +139,26 @@ func TestNodesOfAnEarlierFormat(t *testing.T) {
 	}
 	_, err := s.core.Handover(t.Context(), "n1", 1, &peerv1.HandoverRequest{PublicKey: make([]byte, 32)})
 	refused("a handover", err)
+}
+
+// These were written without a look at the format, although nodes of format 1 misread them.
+func TestCredentialsOfFormat2WaitForIt(t *testing.T) {
+	s := setUp(t, userpass.Engine()).unseal()
+	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
+	s.op(engine.Write, "auth/userpass/users/ann", `{"password": "violet sofa"}`)
+	s.op(engine.Write, "sys/policies/password/p", `{"policy": "length = 20\nrule \"charset\" {\ncharset = \"0123456789\"\n}"}`)
+	for path, input := range map[string]string{
+		"auth/token/create":                `{"id": "my-token"}`,
+		"auth/token/roles/web":             `{"path_suffix": "rev-1"}`,
+		"auth/userpass/users/bob":          someHash,
+		"auth/userpass/users/ann/password": someHash,
+		"auth/userpass/config":             `{"password_policy": "p"}`,
+	} {
+		s.setFormat(1)
+		if _, err := s.as("", engine.Write, path, input); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "upgraded") {
+			t.Errorf("%s: %v", path, err)
+		}
+		s.setFormat(2)
+		s.op(engine.Write, path, input)
+	}
 }

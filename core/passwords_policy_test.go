@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 func TestPasswordPolicyAllowsShortPasswords(t *testing.T) {
@@ -26,4 +27,45 @@ func TestPasswordPolicyAllowsShortPasswords(t *testing.T) {
 	s.op(engine.Write, "auth/userpass/users/ann", `{"password": "ann1"}`)
 	s.op(engine.Delete, "sys/policies/password/short", "")
 	refused("users/ann", `{"password": "ann2"}`, "no such password policy")
+}
+
+// password_min_length took the place of the policy's length, also where it was less.
+func TestGreaterLengthOfAPasswordHolds(t *testing.T) {
+	s := setUp(t, userpass.Engine()).unseal()
+	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
+	s.op(engine.Write, "sys/policies/password/long", `{"policy": "length = 20\nrule \"charset\" {\ncharset = \"0123456789\"\n}"}`)
+	for least, says := range map[string]string{"8": "at least 20", "24": "at least 24"} {
+		s.op(engine.Write, "auth/userpass/config", `{"password_policy": "long", "password_min_length": `+least+`}`)
+		if _, err := s.as("", engine.Write, "auth/userpass/users/ann", `{"password": "violet sofa"}`); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("with a minimum of %s: %v", least, err)
+		}
+	}
+}
+
+// someHash has the form of a bcrypt hash.
+var someHash = `{"password_hash": "$2a$04$` + strings.Repeat("a", 53) + `"}`
+
+// password_hash was judged by its own name alone, so it set passwords for those whom a rule on the
+// parameter password forbids that.
+func TestRulesOnPasswordsHoldForHashes(t *testing.T) {
+	s := setUp(t, userpass.Engine()).unseal()
+	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
+	s.op(engine.Write, "auth/userpass/users/ann", someHash)
+	for limit, allowed := range map[string]bool{
+		`denied_parameters = { "password" = [] }`:                            false,
+		`denied_parameters = { "password" = ["weak*"] }`:                     false,
+		`denied_parameters = { "token_policies" = [] }`:                      true,
+		`allowed_parameters = { "password" = [] }`:                           false,
+		`allowed_parameters = { "password" = ["a*"], "*" = [] }`:             false,
+		`allowed_parameters = { "password" = [], "*" = [] }`:                 true,
+		`allowed_parameters = { "password" = ["a*"], "password_hash" = [] }`: true,
+	} {
+		s.policy("p", `path "auth/userpass/users/*" { capabilities = ["update"] `+limit+` }`)
+		token := s.made("", "auth/token/create", `{"policies": ["p"]}`)
+		for _, path := range []string{"users/ann", "users/ann/password"} {
+			if _, err := s.as(token, engine.Write, "auth/userpass/"+path, someHash); (err == nil) != allowed || err != nil && !fault.Is(err, fault.Denied) {
+				t.Errorf("%s, %s: %v", limit, path, err)
+			}
+		}
+	}
 }

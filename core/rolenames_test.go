@@ -75,3 +75,19 @@ func TestNoCaseOfARoleNameEvadesARule(t *testing.T) {
 		}
 	}
 }
+
+// New names were stored in lower case also while nodes of format 1 look for them as they were
+// written.
+func TestRoleNamesStayAsWrittenInFormat1(t *testing.T) {
+	s := roleStage(t)
+	s.setFormat(1)
+	s.op(engine.Write, "auth/m/role/Billing", `{}`)
+	s.op(engine.Write, "auth/m/role/OLD", `{"token_ttl": 60}`)
+	if got := s.op(engine.List, "auth/m/role", "").list("keys"); !slices.Equal(got, []string{"Billing", "Old", "Twin", "new", "twin"}) {
+		t.Errorf("the roles are %q", got)
+	}
+	s.policy("p", `path "auth/m/role/*" { capabilities = ["create"] } path "auth/m/role/web" { capabilities = ["deny"] }`)
+	if _, err := s.as(s.made("", "auth/token/create", `{"policies": ["p"]}`), engine.Write, "auth/m/role/WEB", `{}`); !fault.Is(err, fault.Denied) {
+		t.Errorf("a new role in another case than its deny: %v", err)
+	}
+}

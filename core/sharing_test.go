@@ -1,12 +1,14 @@
 package core_test
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -87,6 +89,35 @@ func TestShareEnds(t *testing.T) {
 			c := newColleagues(t)
 			c.share()
 			if end(c); c.reads(c.bob, "app/db") {
+				t.Error("the secret is still read")
+			}
+		})
+	}
+}
+
+// The certificate that a token is bound to was looked at in the giver's own calls alone.
+func TestShareEndsWithTheCertificateOfABoundToken(t *testing.T) {
+	for name, end := range map[string]func(*colleagues, string){
+		"revoked": func(c *colleagues, serial string) { c.op(engine.Delete, "sys/certificates/"+serial, "") },
+		"expired": func(c *colleagues, _ string) { c.later(2 * time.Hour) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newColleagues(t)
+			issued := c.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
+				Name: "carol", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: request(t), Policies: []string{"default"}, TtlSeconds: 3600,
+			}).(*conclavev1.IssueCertificateResponse)
+			sum := sha256.Sum256(issued.Certificate)
+			r := c.request(engine.Write, "sys/sharing/secret/app/db", &conclavev1.ShareSecretRequest{With: "bob", TtlSeconds: 24 * 3600})
+			r.Token = c.token(&conclavev1.CreateTokenRequest{Policies: []string{"giver"}, CertificateSha256: sum[:]}).Token
+			r.Certificate = parse(t, issued.Certificate)
+			out, err := c.do(r)
+			if err != nil || !c.reads(c.bob, "app/db") {
+				t.Fatalf("it is not shared: %v", err)
+			}
+			if until := out.(*conclavev1.SharedSecret).Expires.AsTime(); until.After(r.Certificate.NotAfter) {
+				t.Errorf("it is shared until %s", until)
+			}
+			if end(c, ca.Serial(r.Certificate)); c.reads(c.bob, "app/db") {
 				t.Error("the secret is still read")
 			}
 		})

@@ -75,6 +75,34 @@ func TestTokenOfAChildNamespaceEndsWithItsParent(t *testing.T) {
 	}
 }
 
+// Such a token has no entity, and only the record and origin of its parent were looked at.
+func TestTokenOfAChildNamespaceFollowsTheEntityOfItsMaker(t *testing.T) {
+	s := people(t)
+	s.op(engine.Write, "sys/namespaces/a", `{}`)
+	s.op(engine.Write, "a/sys/namespaces/b", `{}`)
+	s.op(engine.Write, "a/sys/policies/acl/maker", `{"policy": "path \"*\" { capabilities = [\"update\", \"sudo\"] }"}`)
+	s.policy("admin", `path "a/auth/token/create" { capabilities = ["update", "sudo"] }`)
+	parent, entity := s.login("staff", `{"name": "ann", "policies": ["admin"]}`)
+	child := s.made(parent, "a/auth/token/create", `{"policies": ["maker"]}`)
+	all := []string{child, s.made(child, "a/auth/token/create", `{}`), s.made(child, "a/auth/token/create", `{"type": "batch"}`), s.made(child, "a/b/auth/token/create", `{}`)}
+	check := func(when string, as func(error) bool) {
+		t.Helper()
+		for i, token := range all {
+			if _, err := s.as(token, engine.Read, "auth/token/lookup-self", ""); !as(err) {
+				t.Errorf("token %d, %s: %v", i, when, err)
+			}
+		}
+	}
+	works := func(err error) bool { return err == nil }
+	check("at first", works)
+	s.op(engine.Write, "identity/entity/id/"+entity, `{"disabled": true}`)
+	check("disabled", func(err error) bool { return fault.Is(err, fault.Denied) })
+	s.op(engine.Write, "identity/entity/id/"+entity, `{"disabled": false}`)
+	check("enabled again", works)
+	s.op(engine.Delete, "identity/entity/id/"+entity, "")
+	check("deleted", func(err error) bool { return fault.Is(err, fault.Unauthenticated) })
+}
+
 func TestOnlyCallsAboutTheTokenFindItsNamespace(t *testing.T) {
 	s := setUp(t).unseal()
 	s.op(engine.Write, "sys/namespaces/a", `{}`)

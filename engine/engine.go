@@ -172,6 +172,9 @@ type Shape struct {
 	Example string
 	// Fields are what Decode would take for an input, where they are not those of the message.
 	Fields func(input proto.Message) map[string]any
+	// Replaces names, for a field that does the work of another in a form that no rule can read,
+	// that other one: what limits it holds for both.
+	Replaces map[string]string
 	// Encode writes the answer as a JSON object. It belongs to the type of the message: routes that
 	// answer the same type share it.
 	Encode func(answer proto.Message) ([]byte, error)

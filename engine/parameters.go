@@ -22,6 +22,8 @@ type Parameter struct {
 	// Values are the value, or those of a list. Numbers are in decimal, booleans true or false, and
 	// objects JSON.
 	Values []string
+	// Replaces is the field whose work this one does, see Shape.Replaces.
+	Replaces string
 }
 
 // Parameters returns the fields that callers have given, in the form that Decode takes, also if
@@ -30,7 +32,7 @@ func (r *Route) Parameters(in proto.Message) (all []Parameter) {
 	if free, ok := in.(*conclavev1.Json); ok {
 		fields := parse(free.Object)
 		for _, name := range slices.Sorted(maps.Keys(fields)) {
-			all = append(all, Parameter{[]string{strings.ToLower(name)}, valuesOf(fields[name])})
+			all = append(all, Parameter{Names: []string{strings.ToLower(name)}, Values: valuesOf(fields[name])})
 		}
 		return all
 	}
@@ -40,7 +42,7 @@ func (r *Route) Parameters(in proto.Message) (all []Parameter) {
 	}
 	given := fields(in)
 	for _, name := range slices.Sorted(maps.Keys(given)) {
-		all = append(all, Parameter{spellings(in, name), valuesOf(given[name])})
+		all = append(all, Parameter{spellings(in, name), valuesOf(given[name]), r.Shape.Replaces[name]})
 	}
 	return all
 }

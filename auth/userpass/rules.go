@@ -75,14 +75,13 @@ func policyOf(call *engine.Call, c *conclavev1.UserpassConfig) (*passwords.Rules
 // check refuses a new password by the rules. It says which one, and nothing of the password. A
 // password policy takes the place of the rules that hold by default.
 func check(c *conclavev1.UserpassConfig, policy *passwords.Rules, name, password string) error {
-	least, forbidden := minLength, append([]string{name}, c.PasswordForbiddenWords...)
+	least, forbidden := cmp.Or(int(c.PasswordMinLength), minLength), append([]string{name}, c.PasswordForbiddenWords...)
 	if policy != nil {
-		least, forbidden = policy.Length, c.PasswordForbiddenWords
+		least, forbidden = max(policy.Length, int(c.PasswordMinLength)), c.PasswordForbiddenWords
 		if set := policy.Lacking([]rune(password)); set != nil {
 			return fault.New(fault.Invalid, "a password has at least %d of %s here", set.Least, set.Characters)
 		}
 	}
-	least = cmp.Or(int(c.PasswordMinLength), least)
 	if _, ok := opaque(password); !ok {
 		return fault.New(fault.Invalid, "a password has at most %d bytes of letters, digits, signs and spaces", maxPassword)
 	}

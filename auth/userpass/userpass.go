@@ -39,7 +39,8 @@ func newEngine(h *hasher) engine.Engine {
 		return r
 	}
 	fold := engine.Vault{Fold: true}
-	user := engine.Handle(engine.Write, "users/+", "write or change a user", m.writeUser).InVault(fold)
+	hashed := engine.Shape{Replaces: map[string]string{"password_hash": "password"}}
+	user := engine.Handle(engine.Write, "users/+", "write or change a user", m.writeUser).Shaped(hashed).InVault(fold)
 	user.Exists = users.Exists
 	return engine.Engine{
 		Type: "userpass", Summary: "logs in people by a name, a password and a second factor", UserNames: true,
@@ -53,7 +54,7 @@ func newEngine(h *hasher) engine.Engine {
 			engine.Handle(engine.Read, "users/+", "show a user", readUser).Shaped(engine.Changed(userForm)).InVault(fold),
 			user,
 			engine.Handle(engine.Delete, "users/+", "delete a user", users.Delete).InVault(fold),
-			engine.Handle(engine.Write, "users/+/password", "give a user another password", m.writePassword).InVault(fold),
+			engine.Handle(engine.Write, "users/+/password", "give a user another password", m.writePassword).Shaped(hashed).InVault(fold),
 			engine.Handle(engine.Write, "users/+/policies", "give a user other policies", writePolicies).InVault(fold),
 			engine.Handle(engine.Delete, "users/+/totp", "take away a second factor that is lost", removeFactor).InVault(fold),
 			engine.Handle(engine.Read, "config", "show the rules for passwords", readConfig),
@@ -96,6 +97,9 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.UserpassCo
 	engine.Update(c, in)
 	if c.PasswordMinLength > 128 || c.PasswordMinClasses > 4 || len(c.PasswordForbiddenWords) > 1000 {
 		return nil, fault.New(fault.Invalid, "a rule asks for at most 128 characters, 4 classes and 1000 words")
+	}
+	if c.PasswordPolicy != "" && engine.FormatBelow(call.Tx, 2) { // an earlier version would take passwords that it forbids
+		return nil, fault.New(fault.Precondition, "password_policy is taken once all nodes are upgraded; until then set password_min_length and password_min_classes")
 	}
 	if _, err := policyOf(call, c); err != nil {
 		return nil, err

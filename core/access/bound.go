@@ -14,7 +14,7 @@ import (
 // Accepts checks what a token is bound to, and that a forwarded certificate is the one that was
 // issued.
 func (c *Caller) Accepts(remote string, certificate *x509.Certificate, now time.Time) error {
-	if c.Entity != nil && c.Entity.Disabled {
+	if c.IsDisabled() {
 		return ErrDisabled
 	}
 	if len(c.Bound) > 0 {

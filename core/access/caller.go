@@ -43,6 +43,9 @@ type Caller struct {
 	Term uint32
 	// Entity is nil without one.
 	Entity *Entity
+	// Maker is the nearest of the parents in a namespace above, nil without one. Tokens inherit no
+	// entity from there, so that of the maker ends and disables them.
+	Maker *Caller
 	// Reads are what a caller without a record of their own was worked out from.
 	Reads state.Reads
 }
@@ -74,6 +77,9 @@ func (c *Caller) Guard(tx *state.Tx) {
 		}
 	}
 	c.Entity.guard(tx)
+	for maker := c.Maker; maker != nil; maker = maker.Maker {
+		maker.Entity.guard(maker.Home(tx))
+	}
 	tx.Need(c.Reads)
 }
 
@@ -84,6 +90,11 @@ func (c *Caller) Stands(v *state.View, now time.Time) bool {
 		return false
 	}
 	return Stand(v, c.Parents, now)
+}
+
+// IsDisabled reports whether the caller's entity is disabled, or that of a maker.
+func (c *Caller) IsDisabled() bool {
+	return c != nil && (c.Entity != nil && c.Entity.Disabled || c.Maker.IsDisabled())
 }
 
 // May reports whether the caller has capabilities on a path. What rules demand of the input and the

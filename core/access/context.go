@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"crypto/x509"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/policy"
@@ -14,6 +15,10 @@ type Called struct {
 	From, Path, Token string
 	// Depth is how many namespaces the call goes through below the root.
 	Depth int
+	// Certificate is the one that the caller has shown. Bond is its record in the root namespace,
+	// if the token is bound to it and the cluster has issued it.
+	Certificate *x509.Certificate
+	Bond        string
 }
 
 type contextKey struct{}

@@ -48,6 +48,8 @@ func (s *Router) Canonical(v *state.View, path string) string {
 		}
 		if len(alike) == 1 {
 			name = alike[0]
+		} else if state.FormatOf(v) < 2 { // an earlier version would not find a new role by the name that it was given
+			return path
 		}
 	}
 	return r.Before + name + r.After

@@ -115,7 +115,8 @@ func (t terms) parameters(given []engine.Parameter, d *Decision) {
 func (t terms) deny(p engine.Parameter) bool {
 	return slices.ContainsFunc(t, func(l *limits) bool {
 		_, all := l.denied["*"]
-		return all || slices.ContainsFunc(p.Names, func(name string) bool {
+		_, replaced := l.denied[p.Replaces] // whatever the values: it could stand for any
+		return all || p.Replaces != "" && replaced || slices.ContainsFunc(p.Names, func(name string) bool {
 			want, named := l.denied[name]
 			return named && (len(want) == 0 || has(want, plainValues(name, p.Values)))
 		})
@@ -138,6 +139,9 @@ func (t terms) allow(p engine.Parameter) bool {
 	}
 	if named != "" {
 		return whatever || covers(want, plainValues(named, p.Values))
+	}
+	if p.Replaces != "" && !t.allow(engine.Parameter{Names: []string{p.Replaces}}) {
+		return false // only some values of that are allowed
 	}
 	return others || !limited
 }

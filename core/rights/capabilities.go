@@ -107,7 +107,7 @@ func (s *Store) capabilitiesAt(id *access.Caller, path string, call *engine.Call
 		}
 	}
 	words := id.ACL.Capabilities(path, call.Now, q.Environments...).Words()
-	if len(words) == 0 || id.Entity != nil && id.Entity.Disabled {
+	if len(words) == 0 || id.IsDisabled() {
 		words = []string{"deny"}
 	}
 	slices.Sort(words)

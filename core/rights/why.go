@@ -49,7 +49,7 @@ func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.Why
 		Capabilities: id.ACL.Capabilities(in.Path, call.Now, q.Environments...).Words(),
 	}
 	out.Policy, out.Line = d.Policy, uint32(d.Line)
-	if id.Entity != nil && id.Entity.Disabled {
+	if id.IsDisabled() {
 		out.Allowed, out.Explanation = false, "the entity is disabled, so nothing is allowed; otherwise: "+out.Explanation
 	}
 	return out, nil

@@ -34,7 +34,7 @@ func (s *Store) Domain() domain.Domain {
 }
 
 func (s *Store) share(ctx context.Context, call *engine.Call, in *conclavev1.ShareSecretRequest) (*conclavev1.SharedSecret, error) {
-	tx, giver, from := state.Whole(call.Tx), access.CallerOf(ctx), access.CalledBy(ctx).From
+	tx, giver, called := state.Whole(call.Tx), access.CallerOf(ctx), access.CalledBy(ctx)
 	switch {
 	case in.TtlSeconds > uint64(maxTTL/time.Second):
 		return nil, fault.New(fault.Invalid, "a secret is shared for at most %s; for longer, write a policy", span.String(maxTTL))
@@ -45,7 +45,7 @@ func (s *Store) share(ctx context.Context, call *engine.Call, in *conclavev1.Sha
 	if err := checkWith(in.With); err != nil {
 		return nil, err
 	}
-	if err := s.checkSecret(tx.View, giver, from, call); err != nil {
+	if err := s.checkSecret(tx.View, giver, called.From, call); err != nil {
 		return nil, err
 	}
 	receiver, err := s.receiver(tx, in.With, call.Now)
@@ -53,11 +53,15 @@ func (s *Store) share(ctx context.Context, call *engine.Call, in *conclavev1.Sha
 		return nil, err
 	}
 	expires := call.Now.Unix() + cmp.Or(int64(in.TtlSeconds), int64(usualTTL/time.Second))
+	if len(giver.Token.GetCertificateSha256()) > 0 && called.Certificate.NotAfter.Unix() < expires {
+		expires = called.Certificate.NotAfter.Unix()
+		call.Warn("The share ends in %s, with the certificate that your token is bound to", span.String(time.Duration(expires-call.Now.Unix())*time.Second))
+	}
 	if last := endOf(giver.Home(tx).View, giver); last != 0 && last < expires {
 		call.Warn("The share ends with your token or certificate, which expires in %s unless it is renewed",
 			span.String(time.Duration(last-call.Now.Unix())*time.Second))
 	}
-	share := &peerv1.SharingRecord{With: in.With, Giver: giver.Record, GiverNamespace: giver.Namespace, From: from}
+	share := &peerv1.SharingRecord{With: in.With, Giver: giver.Record, GiverNamespace: giver.Namespace, From: called.From, Bond: called.Bond}
 	record := prefix + receiver + "/" + call.Path
 	return describe(record, share, giver, expires), state.Write(tx, record, share, expires)
 }

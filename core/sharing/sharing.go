@@ -58,9 +58,9 @@ func (s *Store) Giver(c cutoff.Call, q policy.Question, own policy.Reason) (*acc
 		if giver == nil || !giver.May(policy.Update, share.From+Path+secret, c.Now) {
 			continue
 		}
-		// The giver's networks hold for the receiver; a binding to a certificate only proves who
-		// calls.
-		limits := &access.Caller{Entity: giver.Entity, Bound: giver.Bound}
+		// The giver's networks hold for the receiver; the certificate that the giver's token is
+		// bound to has to live, see load, but not to be shown.
+		limits := &access.Caller{Entity: giver.Entity, Maker: giver.Maker, Bound: giver.Bound}
 		asGiver := c
 		asGiver.Caller = giver
 		if limits.Accepts(c.Remote, nil, c.Now) != nil || s.cutoffs.Admit(asGiver) != nil {
@@ -93,6 +93,9 @@ func (s *Store) load(v *state.View, record string, now time.Time) (*peerv1.Shari
 	home, open := v.In(share.GetGiverNamespace())
 	if err != nil || !open {
 		return nil, nil, err
+	}
+	if root, _ := v.In(""); share.Bond != "" && !access.Lives(root.Index(share.Bond), now) {
+		return nil, nil, nil
 	}
 	giver, err := s.tokens.Caller(home, share.Giver)
 	if err != nil || giver == nil || !giver.Stands(home, now) {

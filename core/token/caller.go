@@ -3,6 +3,7 @@ package token
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -40,13 +41,20 @@ func (s *Store) Caller(v *state.View, record string) (*access.Caller, error) {
 }
 
 // isCurrent reports whether a caller who was worked out before is still the same in what the stamp
-// does not cover: the entity, and what ends parents in namespaces above.
+// does not cover: the entity, and the maker in a namespace above.
 func (s *Store) isCurrent(v *state.View, id *access.Caller) bool {
-	n := len(id.Parents)
-	if n > 0 && strings.HasPrefix(id.Parents[n-1], access.Up) && !id.Ended && s.endedAbove(v, id.Parents) {
-		return false
+	maker, err := s.makerOf(v, id.Parents)
+	return err == nil && maker == id.Maker && id.Entity.Stands(v)
+}
+
+// makerOf returns the nearest parent in a namespace above, nil if there is none or the token was
+// let go.
+func (s *Store) makerOf(v *state.View, parents []string) (*access.Caller, error) {
+	i := slices.IndexFunc(parents, func(path string) bool { return strings.HasPrefix(path, access.Up) })
+	if i < 0 || slices.ContainsFunc(parents[:i+1], func(path string) bool { return letGo(v, path) }) {
+		return nil, nil
 	}
-	return id.Entity.Stands(v)
+	return s.Caller(access.Parent(v, parents[i]))
 }
 
 func (s *Store) workOut(v *state.View, record string) (*access.Caller, error) {
@@ -85,7 +93,10 @@ func (s *Store) certified(v *state.View, record string) (*access.Caller, error) 
 func (s *Store) CallerBy(tx *state.Tx, token *peerv1.TokenRecord, parent, origin string) (id *access.Caller, err error) {
 	v := tx.View
 	id = &access.Caller{Policies: token.Policies, Token: token, Namespace: v.Namespace(), Parents: lineage(v, parent), Origin: origin}
-	id.Ended = s.endedToken(v, origin, token) || s.endedAbove(v, id.Parents)
+	if id.Maker, err = s.makerOf(v, id.Parents); err != nil {
+		return id, err
+	}
+	id.Ended = s.endedToken(v, origin, token) || s.endedAbove(v, id.Parents) || id.Maker != nil && id.Maker.Ended
 	id.Certificate, id.Certifier = token.CertificateSha256, cmp.Or(token.CertifiedBy, origin, token.Origin)
 	for _, cidr := range token.BoundCidrs {
 		if p, err := netip.ParsePrefix(cidr); err == nil {

@@ -44,6 +44,8 @@ func checkChoice(v *state.View, id string, sudo, batch bool) error {
 		return fault.New(fault.Invalid, "the id of a batch token cannot be chosen")
 	case !choosable.MatchString(id) || isGenerated(id):
 		return fault.New(fault.Invalid, "the id of a token has up to 256 ASCII characters without spaces and dots, and does not begin like cvs_")
+	case state.FormatOf(v) < 2: // an earlier version would neither accept nor revoke the token
+		return fault.New(fault.Precondition, "the id of a token can be chosen once all nodes are upgraded; until then leave it out")
 	}
 	return nil
 }

@@ -162,6 +162,9 @@ func explainEnd(v *state.View, id *access.Caller, expires int64, now time.Time) 
 	if id.Entity != nil && id.Entity.Disabled {
 		why = append(why, "It does not work while its entity is disabled.")
 	}
+	if id.Maker.IsDisabled() {
+		why = append(why, "It does not work while the entity of its maker is disabled.")
+	}
 	if len(id.Parents) > 0 && !letGo(v, id.Parents[0]) {
 		why = append(why, "It ends with "+parentName(id.Parents[0])+".")
 	}

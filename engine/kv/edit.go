@@ -80,7 +80,7 @@ const maxWriter = 128
 // writerOf names the caller, unless the cluster still has format 1: nodes of that format take a
 // record with a writer for damaged.
 func writerOf(call *engine.Call) string {
-	if tx, ok := call.Tx.(interface{ Format() uint32 }); ok && tx.Format() < 2 {
+	if engine.FormatBelow(call.Tx, 2) {
 		return ""
 	}
 	name := cmp.Or(call.Caller, "token") // only tokens may lack a name

@@ -30,7 +30,9 @@ type SharingRecord struct {
 	Giver          string `protobuf:"bytes,2,opt,name=giver,proto3" json:"giver,omitempty"`
 	GiverNamespace string `protobuf:"bytes,3,opt,name=giver_namespace,json=giverNamespace,proto3" json:"giver_namespace,omitempty"`
 	// The way from there to the namespace of the secret.
-	From          string `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
+	From string `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
+	// The record of the cluster's certificate that the giver's token is bound to, if any.
+	Bond          string `protobuf:"bytes,5,opt,name=bond,proto3" json:"bond,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -93,16 +95,24 @@ func (x *SharingRecord) GetFrom() string {
 	return ""
 }
 
+func (x *SharingRecord) GetBond() string {
+	if x != nil {
+		return x.Bond
+	}
+	return ""
+}
+
 var File_peer_v1_sharing_proto protoreflect.FileDescriptor
 
 const file_peer_v1_sharing_proto_rawDesc = "" +
 	"\n" +
-	"\x15peer/v1/sharing.proto\x12\apeer.v1\"v\n" +
+	"\x15peer/v1/sharing.proto\x12\apeer.v1\"\x8a\x01\n" +
 	"\rSharingRecord\x12\x12\n" +
 	"\x04with\x18\x01 \x01(\tR\x04with\x12\x14\n" +
 	"\x05giver\x18\x02 \x01(\tR\x05giver\x12'\n" +
 	"\x0fgiver_namespace\x18\x03 \x01(\tR\x0egiverNamespace\x12\x12\n" +
-	"\x04from\x18\x04 \x01(\tR\x04fromB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x04from\x18\x04 \x01(\tR\x04from\x12\x12\n" +
+	"\x04bond\x18\x05 \x01(\tR\x04bondB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_sharing_proto_rawDescOnce sync.Once
