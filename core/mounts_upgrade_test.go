@@ -93,6 +93,23 @@ func TestArchiveFromBeforeAnUpgrade(t *testing.T) {
 	s.hasVersion("since", 0, "new")
 }
 
+// A restore kept the present type of a mount even if that could not read the archive's records.
+func TestArchiveFromAfterAnUpgrade(t *testing.T) {
+	s := plainMount(t, "x", "y")
+	before := s.archive()
+	s.op(engine.Write, "sys/mounts/old/tune", toVersion2)
+	s.op(engine.Write, "old/data/x", `{"data": {"a": "new"}}`)
+	after := s.archive()
+	s.op(engine.Delete, "sys/mounts/old", "")
+	for _, archive := range [][]byte{before, after} {
+		if _, err := s.restore(archive, false); err != nil {
+			t.Fatal(fault.Detail(err))
+		}
+	}
+	s.hasVersion("x", 2, "new")
+	s.hasVersion("y", 0, "y")
+}
+
 // A default TTL above the maximum was stored and never given.
 func TestDefaultTTLAboveTheMaximum(t *testing.T) {
 	s := setUp(t).unseal()

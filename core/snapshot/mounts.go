@@ -91,7 +91,10 @@ func (b *bringing) remount(ctx context.Context, path string, old []*peerv1.Mount
 			case i >= 0:
 				was := proto.CloneOf(e.Mount)
 				was.Path = table.Entries[i].Mount.Path // policies of today speak of it
-				was.Type = table.Entries[i].Mount.Type // after an upgrade, which the records made since need
+				// Of the types before and after an upgrade, only the later one reads the records of both.
+				if present := b.engineOf(table.Entries[i]); present != nil && present.Reads(was.Type) {
+					was.Type = table.Entries[i].Mount.Type
+				}
 				table.Entries[i].Mount = was
 			case b.taken(tx, table, e.Mount.Path):
 				b.leave(path+e.Mount.Path, "another mount or namespace is there now; move it and restore again, or bring single secrets back with 'conclave kv restore'")
