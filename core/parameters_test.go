@@ -62,6 +62,11 @@ func TestRulesNameTheFieldsOfCallers(t *testing.T) {
 		{`allowed_parameters = { "versions" = [1] }`, "secret/destroy/a", in(`{"versions": ["2"]}`), false},
 		{`denied_parameters = { "owner" = ["me"], "delete_version_after" = ["3h"] }`, "secret/metadata/a", in(`{"owner": "me"}`), false},
 		{`denied_parameters = { "owner" = ["me"], "delete_version_after" = ["3h"] }`, "secret/metadata/a", in(`{"delete_version_after": "180m"}`), false},
+		// Rules read durations by a grammar of their own, without days and hours together.
+		{`denied_parameters = { "ttl" = ["1d12h"] }`, "auth/token/create", in(`{"ttl": "1d12h"}`), false},
+		{`denied_parameters = { "ttl" = ["1.5d"] }`, "auth/token/create", in(`{"ttl": "36h"}`), false},
+		{`allowed_parameters = { "ttl" = ["1d12h"] }`, "auth/token/create", in(`{"ttl": 129600}`), true},
+		{`min_wrapping_ttl = "1d12h"`, "plain/a", in(`{"a": "b"}`), false},
 		{`denied_parameters = { "class" = ["api-key"] }`, "secret/metadata/a", in(`{"class": "api-key"}`), false},
 		{
 			`allowed_parameters = { "custom_metadata" = [] }`, "secret/metadata/a",

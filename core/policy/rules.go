@@ -2,11 +2,14 @@ package policy
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // reader makes rules of the items of a text and gathers the mistakes.
@@ -229,8 +232,8 @@ func (r *reader) parameters(a item) map[string][]expected {
 					continue
 				}
 				found[name] = append(found[name], expected{text: plainValues(name, []string{v.text})[0]})
-				if d, err := durationOf(v.text); err == nil && v.text != "0" { // calls tell durations in seconds
-					found[name] = append(found[name], expected{text: strconv.FormatInt(int64(d/time.Second), 10)})
+				if n, ok := engine.Seconds(v.text); ok && strings.ContainsFunc(v.text, unicode.IsLetter) { // calls tell durations in seconds
+					found[name] = append(found[name], expected{text: strconv.FormatInt(n, 10)})
 				}
 				if v.kind == isObject {
 					r.mistake(v.line, "the values of %q are texts, numbers, booleans or lists of them", p.key)
@@ -246,25 +249,11 @@ func (r *reader) parameters(a item) map[string][]expected {
 
 // duration reads a number of seconds, or text such as 90s, 1h30m or 2d.
 func (r *reader) duration(a item) time.Duration {
-	text := a.value.text
-	if strings.Trim(text, "0123456789") == "" {
-		text += "s"
-	}
-	d, err := durationOf(text)
-	if err != nil || d < 0 {
+	n, ok := engine.Seconds(a.value.text)
+	if !ok || n < 0 {
 		r.mistake(a.line, "%s is a duration such as 90s or 1h", a.key)
 	}
-	return d
-}
-
-// durationOf is time.ParseDuration with days.
-func durationOf(text string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
-			return time.Duration(n) * 24 * time.Hour, nil
-		}
-	}
-	return time.ParseDuration(text)
+	return time.Duration(min(n, int64(math.MaxInt64/time.Second))) * time.Second
 }
 
 // advise warns of what beginners stumble over.
