@@ -130,7 +130,7 @@ func decodeMetadata(merge bool) func(text []byte) (proto.Message, error) {
 			if err != nil {
 				return nil, err
 			}
-			in.Metadata.CustomMetadata = &conclavev1.CustomMetadata{Fields: fields, Merge: merge && string(custom) != "null"}
+			in.Metadata.CustomMetadata = &conclavev1.CustomMetadata{Fields: fields, Merge: merge && fields != nil}
 			delete(given, "custom_metadata")
 		}
 		for name, value := range given {

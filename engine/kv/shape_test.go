@@ -61,3 +61,16 @@ func TestStagesCountAsVersionsForRules(t *testing.T) {
 		}
 	}
 }
+
+// A patch with "" for custom metadata was merged as no fields, and so took nothing back.
+func TestPatchTakesCustomMetadataBack(t *testing.T) {
+	for custom, merges := range map[string]bool{`""`: false, `null`: false, `{}`: true, `{"a": "b"}`: true, `"a=b"`: true} {
+		in, err := decodeMetadata(true)([]byte(`{"custom_metadata": ` + custom + `}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := in.(*conclavev1.WriteMetadataRequest).Metadata.CustomMetadata; got == nil || got.Merge != merges {
+			t.Errorf("%s is read as %v", custom, got)
+		}
+	}
+}
