@@ -376,11 +376,37 @@ func TestRevokePrefix(t *testing.T) {
 		if _, err := s.give("bank/creds/app/eu"); err != nil {
 			t.Error(fault.Detail(err))
 		}
-		s.settled(b, 2)
-		if err := s.hasBelow("core/revoked-leases/", 0); err != nil {
-			t.Error(err)
+		// The job removes the mark one search after the last lease has ended, so it must run until then.
+		stop := s.runJobs()
+		testwait.Eventually(s, func() error {
+			return errors.Join(b.has(2), s.hasBelow("core/intents/", 0), s.hasBelow("core/leases/", 2), s.hasBelow("core/revoked-leases/", 0))
+		})
+		stop()
+	}
+}
+
+// A lease was looked for in the called namespace alone, and "not found" is a success in Vault's API.
+func TestRevokeLeaseOfAnotherNamespace(t *testing.T) {
+	s, b := setUpBank(t)
+	s.op(engine.Write, "sys/namespaces/team", `{}`)
+	team := s.in("team")
+	team.op(engine.Write, "sys/mounts/own", `{"type": "bank"}`)
+	l, err := team.give("own/creds/app")
+	if err != nil {
+		t.Fatal(fault.Detail(err))
+	}
+	refused := func(want fault.Kind) {
+		t.Helper()
+		for _, path := range []string{"revoke/" + l.Id, "revoke-prefix/own/creds", "revoke-force/own/creds"} {
+			if _, err := s.as("", engine.Write, "sys/leases/"+path, ""); !fault.Is(err, want) {
+				t.Errorf("%s: %v, want %v", path, err, want)
+			}
 		}
 	}
+	refused(fault.Invalid)
+	team.op(engine.Write, "sys/leases/revoke/"+l.Id, "")
+	s.settled(b, 0)
+	refused(fault.NotFound)
 }
 
 // Somebody may have to give a target up, with all that it has.

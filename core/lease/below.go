@@ -41,7 +41,11 @@ func folderPath(folder string) string {
 // errNowhere is for a prefix that lies in no mount. Vault's API takes "not found" for success, so
 // that is said only if no lease can begin with the prefix.
 func (s *Store) errNowhere(v *state.View, prefix string) error {
-	if s.mounts.Covers(v, prefix) {
+	hasLeases := func(in *state.View) bool {
+		m, _ := s.mounts.Of(in, prefix)
+		return m != nil && in.Count(mount.Leases+m.Prefix) > 0
+	}
+	if s.mounts.Covers(v, prefix) || v.AnyOther(v.Namespace(), hasLeases) {
 		return fault.New(fault.Invalid, "nothing was revoked: a prefix begins with the whole path of one mount, in its own namespace; 'conclave lease list' shows what there is")
 	}
 	return fault.New(fault.NotFound, "no mount has given leases at this path; 'conclave lease list' shows what there is")

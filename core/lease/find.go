@@ -105,6 +105,15 @@ func (s *Store) locate(v *state.View, id string) (at string, err error) {
 	return "", errNone
 }
 
+// isElsewhere reports whether another namespace has a lease: an id does not name the namespace that
+// it was asked for in. Callers learn nothing of those above or beside their own.
+func (s *Store) isElsewhere(v *state.View, caller *access.Caller, id string) bool {
+	return v.AnyOther(caller.Namespace, func(in *state.View) bool {
+		at, err := s.locate(in, id)
+		return err == nil && !isRevoked(in.Begin(false), at)
+	})
+}
+
 // idOf is the id of a lease by where its mount is now.
 func (s *Store) idOf(v *state.View, at string) string {
 	return s.mounts.PathOf(v, mountOf(at)) + "/" + strings.TrimPrefix(at, mount.Leases+mountOf(at))

@@ -12,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -149,6 +150,9 @@ func (s *Store) revoke(ctx context.Context, call *engine.Call, in *conclavev1.Le
 	f, err := s.find(ctx, call, id)
 	if errors.Is(err, errOutOfReach) { // "not found" would count as revoked
 		return nil, fault.New(fault.Denied, "permission denied: the lease was not revoked: its namespace is sealed or locked, or no policy allows revoking it where it is")
+	}
+	if errors.Is(err, errNone) && s.isElsewhere(state.Whole(call.Tx).View, access.CallerOf(ctx), id) {
+		return nil, fault.New(fault.Invalid, "nothing was revoked: the lease belongs to another namespace; name its namespace")
 	}
 	if err != nil {
 		return nil, err

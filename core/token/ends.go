@@ -87,8 +87,8 @@ func originAt(v *state.View, made string) (string, error) {
 	}
 	i := strings.LastIndexByte(made, '/')
 	switch {
-	case i < 0 || v.Index(rolesPrefix+made[:i]) == nil:
-		return "", errNoRole
+	case i < 0 || v.Index(rolesPrefix+made[:i]) == nil: // "not found" would count as revoked
+		return "", fault.New(fault.Invalid, "nothing was revoked: %s", errNoRole.Msg)
 	case state.FormatOf(v) < 2: // an earlier version would go on to accept the tokens
 		return "", fault.New(fault.Precondition, "tokens are revoked by a path_suffix once all nodes are upgraded; revoke those of the whole role")
 	}
@@ -111,6 +111,8 @@ func (s *Store) revokePrefix(_ context.Context, call *engine.Call, _ *conclavev1
 		kind := fault.NotFound
 		if s.mounts.Covers(tx.View, mount.Auth+call.Path) { // such as auth/userpass/login/ann, whose tokens would go on after a success
 			kind = fault.Invalid
+		} else if s.hasMethodBelow(tx.View, mount.Auth+call.Path) {
+			return nil, fault.New(fault.Invalid, "nothing was revoked: the auth method is in a namespace below this one; name its namespace")
 		}
 		return nil, fault.New(kind, "there is no such auth method, or it has no such role or user; 'conclave read sys/auth' shows what there is")
 	}
@@ -154,9 +156,12 @@ func (s *Store) revokeSelf(ctx context.Context, call *engine.Call, _ *conclavev1
 
 // revokeToken removes a token. Those made with it are dead from then on, because they look for it
 // at each use.
-func (s *Store) revokeToken(_ context.Context, call *engine.Call, in *conclavev1.RevokeTokenRequest) (*conclavev1.RevokeTokenResponse, error) {
+func (s *Store) revokeToken(ctx context.Context, call *engine.Call, in *conclavev1.RevokeTokenRequest) (*conclavev1.RevokeTokenResponse, error) {
 	tx := state.Whole(call.Tx)
 	path, _, err := s.Find(tx, in.Token, in.Accessor)
+	if fault.Is(err, fault.NotFound) && s.isElsewhere(tx.View, access.CallerOf(ctx), in.Token, in.Accessor) {
+		return nil, errElsewhere
+	}
 	if err == nil {
 		tx.Delete(path)
 	}
