@@ -376,7 +376,8 @@ func TestRevokePrefix(t *testing.T) {
 		if _, err := s.give("bank/creds/app/eu"); err != nil {
 			t.Error(fault.Detail(err))
 		}
-		// The job removes the mark one search after the last lease has ended, so it must run until then.
+		// The job removes the mark one search after the last lease has ended, so it must run until
+		// then.
 		stop := s.runJobs()
 		testwait.Eventually(s, func() error {
 			return errors.Join(b.has(2), s.hasBelow("core/intents/", 0), s.hasBelow("core/leases/", 2), s.hasBelow("core/revoked-leases/", 0))
@@ -385,7 +386,8 @@ func TestRevokePrefix(t *testing.T) {
 	}
 }
 
-// A lease was looked for in the called namespace alone, and "not found" is a success in Vault's API.
+// A lease was looked for in the called namespace alone, and "not found" is a success in Vault's
+// API.
 func TestRevokeLeaseOfAnotherNamespace(t *testing.T) {
 	s, b := setUpBank(t)
 	s.op(engine.Write, "sys/namespaces/team", `{}`)

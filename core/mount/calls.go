@@ -231,7 +231,7 @@ func checkTTLs(before, after *conclavev1.MountConfig) error {
 	if usual == before.GetDefaultLeaseTtl() && most == before.GetMaxLeaseTtl() {
 		return nil
 	}
-	if most = cmp.Or(most, usualLease); usual > most {
+	if most = cmp.Or(most, usualLease); usual > most && usual != usualLease { // reads show that for "not set", and tools write it back
 		return fault.New(fault.Invalid, "default_lease_ttl is greater than max_lease_ttl, which is %s; lower the one or raise the other",
 			span.String(time.Duration(most)*time.Second))
 	}

@@ -91,7 +91,8 @@ func (b *bringing) remount(ctx context.Context, path string, old []*peerv1.Mount
 			case i >= 0:
 				was := proto.CloneOf(e.Mount)
 				was.Path = table.Entries[i].Mount.Path // policies of today speak of it
-				// Of the types before and after an upgrade, only the later one reads the records of both.
+				// Of the types before and after an upgrade, only the later one reads the records of
+				// both.
 				if present := b.engineOf(table.Entries[i]); present != nil && present.Reads(was.Type) {
 					was.Type = table.Entries[i].Mount.Type
 				}

@@ -24,7 +24,8 @@ func (s *Store) isElsewhere(v *state.View, caller *access.Caller, token, accesso
 	})
 }
 
-// hasMethodBelow reports whether a path lies in an auth method of a namespace below that of the view.
+// hasMethodBelow reports whether a path lies in an auth method of a namespace below that of the
+// view.
 func (s *Store) hasMethodBelow(v *state.View, path string) bool {
 	return v.AnyOther(v.Namespace(), func(in *state.View) bool {
 		m, _ := s.mounts.Of(in, path)
