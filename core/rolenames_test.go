@@ -2,6 +2,7 @@ package core_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -89,5 +90,19 @@ func TestRoleNamesStayAsWrittenInFormat1(t *testing.T) {
 	s.policy("p", `path "auth/m/role/*" { capabilities = ["create"] } path "auth/m/role/web" { capabilities = ["deny"] }`)
 	if _, err := s.as(s.made("", "auth/token/create", `{"policies": ["p"]}`), engine.Write, "auth/m/role/WEB", `{}`); !fault.Is(err, fault.Denied) {
 		t.Errorf("a new role in another case than its deny: %v", err)
+	}
+}
+
+// Policies judged the path as it was written, and the handler then took the name in any case.
+func TestNoCaseOfARoleNameEvadesADenyOfRevoking(t *testing.T) {
+	s := roleStage(t)
+	const below = "sys/leases/revoke-prefix/auth/m/role/"
+	s.policy("p", `path "`+below+`*" { capabilities = ["update", "sudo"] } path "`+below+`new" { capabilities = ["deny"] }`)
+	token := s.made("", "auth/token/create", `{"policies": ["p"]}`)
+	if _, err := s.as(token, engine.Write, below+"NEW", ""); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), "auth/m/role/new") {
+		t.Errorf("in another case: %v", err)
+	}
+	if _, err := s.as(token, engine.Write, below+"Old", ""); err != nil {
+		t.Errorf("as it is stored: %v", err)
 	}
 }

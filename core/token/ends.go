@@ -106,7 +106,8 @@ func (s *Store) revokePrefix(_ context.Context, call *engine.Call, _ *conclavev1
 		}
 		return new(conclavev1.RevokeTokenResponse), err
 	}
-	m, rest := s.mounts.Of(tx.View, s.mounts.Canonical(tx.View, mount.Auth+call.Path))
+	stored := s.mounts.Canonical(tx.View, mount.Auth+call.Path)
+	m, rest := s.mounts.Of(tx.View, stored)
 	if m == nil || rest != "" && tx.View.Index(m.Prefix+rest) == nil {
 		kind := fault.NotFound
 		if s.mounts.Covers(tx.View, mount.Auth+call.Path) { // such as auth/userpass/login/ann, whose tokens would go on after a success
@@ -115,6 +116,9 @@ func (s *Store) revokePrefix(_ context.Context, call *engine.Call, _ *conclavev1
 			return nil, fault.New(fault.Invalid, "nothing was revoked: the auth method is in a namespace below this one; name its namespace")
 		}
 		return nil, fault.New(kind, "there is no such auth method, or it has no such role or user; 'conclave read sys/auth' shows what there is")
+	}
+	if stored != mount.Auth+call.Path { // policies have judged the path as it was written
+		return nil, fault.New(fault.Invalid, "write the name of the role as it is stored: %s", stored)
 	}
 	end(tx, call.Now, m.Prefix+rest)
 	return new(conclavev1.RevokeTokenResponse), nil
