@@ -112,7 +112,8 @@ const again = `auth disable, auth enable, auth list, breakglass access, breakgla
 	operator snapshot schedule set, operator snapshot schedule show, operator snapshot verify, operator status, operator transfer,
 	operator unseal, operator upgrade-check, policy delete, policy list, policy paths, policy read, policy why, policy write, rotation approve,
 	rotation calendar, rotation except, rotation impact, rotation now, rotation pause, rotation policy, rotation report, rotation resume,
-	rotation why, run, server, status, token explain, token list, token renew, token revoke, webhook delete, webhook list, webhook test`
+	rotation why, run, server, status, token explain, token list, token renew, token revoke, webhook delete, webhook list, webhook test,
+	audit search, import env, kv generate, kv history, share, whoami`
 
 // desk is where an operator works.
 type desk struct {

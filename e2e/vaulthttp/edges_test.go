@@ -50,7 +50,7 @@ func overHTTP(t *testing.T) *side {
 		if code == http.StatusNotFound {
 			a.Errors = nil
 		}
-		out := outcome{Status: code, Message: strings.TrimPrefix(strings.Join(a.Errors, "\n"), "permission denied: "), Content: normal(reduced(x, a.Data))}
+		out := outcome{Status: code, Message: strings.Join(a.Errors, "\n"), Content: normal(reduced(x, a.Data))}
 		if code/100 != 2 { // some answers say more than that nothing is there
 			out.Content = ""
 		}

@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -196,12 +195,14 @@ func (s *secret) history() ([]version, error) {
 		}
 		versions = append(versions, v)
 	}
-	for i, b := 0, s.olderWriters; len(b) > 0; i++ {
-		name, n := protowire.ConsumeString(b)
+	names := string(s.olderWriters) // one copy for all
+	for i, at := 0, 0; at < len(names); i++ {
+		name, n := protowire.ConsumeBytes(s.olderWriters[at:])
 		if n < 0 || i >= len(versions) {
 			return nil, errDamaged
 		}
-		versions[i].writer, b = name, b[n:]
+		at += n
+		versions[i].writer = names[at-len(name) : at]
 	}
 	return versions, nil
 }
@@ -229,10 +230,15 @@ func encodeHistory(versions []version) []byte {
 }
 
 // encodeWriters returns nothing if no writer is known, which keeps the record readable in format 1.
-func encodeWriters(versions []version) (b []byte) {
-	if !slices.ContainsFunc(versions, func(v version) bool { return v.writer != "" }) {
+func encodeWriters(versions []version) []byte {
+	size := 0
+	for _, v := range versions {
+		size += len(v.writer)
+	}
+	if size == 0 {
 		return nil
 	}
+	b := make([]byte, 0, size+2*len(versions))
 	for _, v := range versions {
 		b = protowire.AppendString(b, v.writer)
 	}

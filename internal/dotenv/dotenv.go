@@ -34,6 +34,9 @@ var (
 // Parse returns the variables of a text in their order.
 func Parse(text string) ([]Variable, error) {
 	text = strings.ReplaceAll(text, "\r\n", "\n")
+	if before, _, found := strings.Cut(text, "\r"); found {
+		return nil, fmt.Errorf("line %d: a carriage return stands alone; save the file with LF or CRLF line ends", 1+strings.Count(before, "\n"))
+	}
 	var all []Variable
 	seen := map[string]bool{}
 	for rest := text; rest != ""; {
@@ -111,8 +114,8 @@ func Format(all []Variable) (string, error) {
 		switch {
 		case !name.MatchString(v.Name):
 			return "", fmt.Errorf("%q cannot be the name of a variable", v.Name)
-		case strings.Contains(v.Value, "\x00") || strings.Contains(v.Value, "\r\n"):
-			return "", fmt.Errorf("the value of %s has a zero byte or Windows line ends, which the format does not keep", v.Name)
+		case strings.ContainsAny(v.Value, "\x00\r"):
+			return "", fmt.Errorf("the value of %s has a zero byte or a carriage return, which the format does not keep", v.Name)
 		case strings.Contains(v.Value, "'"):
 			fmt.Fprintf(&b, "%s=\"%s\"\n", v.Name, escape.Replace(v.Value))
 		default:

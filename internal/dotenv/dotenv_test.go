@@ -19,7 +19,7 @@ func TestParse(t *testing.T) {
 func TestRefusalsNameTheLineAndNoValue(t *testing.T) {
 	for line, want := range map[string]string{
 		"B=hunter#2": "single quotes", "B=hunter$2": "single quotes", `B="hunter${X}"`: "single quotes", `B="hunter\2"`: "single quotes",
-		`B="hunter\temp"`: "single quotes", `B="hunter$$"`: "single quotes",
+		`B="hunter\temp"`: "single quotes", `B="hunter$$"`: "single quotes", "B=hunter\rC=2": "carriage return",
 		"B='hunter": "not closed", `B="hunter\"`: "not closed", "B='hunter'2": "follows", "hunter2": "NAME=VALUE", "A=hunter2": "twice",
 	} {
 		_, err := Parse("A=1\n" + line)
