@@ -113,10 +113,10 @@ func overGRPC(t *testing.T) *side {
 		for _, d := range status.Convert(err).Details() {
 			if e, ok := d.(*conclavev1.Error); ok {
 				if token, ok := strings.CutPrefix(x.path, "auth/token/"); ok && e.Reason == "not_found" {
-					switch token { // which Vault documents one by one
+					switch token, _, _ = strings.Cut(token, "/"); token { // which Vault documents one by one
 					case "lookup":
 						return outcome{Status: 403, Message: e.Message}
-					case "renew":
+					case "renew", "create":
 						return outcome{Status: 400, Message: e.Message}
 					case "revoke":
 						return outcome{Status: 200}

@@ -60,8 +60,10 @@ func (s *side) do(t testing.TB, i int, x step) outcome {
 	return out
 }
 
-// masked hides what two clusters never share.
-func (o outcome) masked() outcome { return outcome{o.Status, mask(o.Message), mask(o.Content)} }
+// masked hides what two clusters never share, and the words that HTTP puts before every 403.
+func (o outcome) masked() outcome {
+	return outcome{o.Status, mask(strings.TrimPrefix(o.Message, "permission denied: ")), mask(o.Content)}
+}
 
 var (
 	token      = regexp.MustCompile(`cv[a-z]_[A-Za-z0-9_-]{20,}`)
