@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -9,9 +10,10 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// What a read pays for the record of readers. Reads with and without it take turns, and so does who
-// begins: the first of two is slower, whichever it is. The figures are medians, since one stall of
-// the audit log's disk adds more to a sum than all that is to be measured.
+// What a read pays for the record of readers. Reads with and without it take turns, and chance
+// decides who begins: in a fixed order, two equal reads differ by some 200 ns. The figures are
+// medians, since one stall of the audit log's disk adds more to a sum than all that is to be
+// measured.
 func BenchmarkReaders(b *testing.B) {
 	s := setUp(b).unseal()
 	s.must(engine.Write, "secret/data/app/db", put("app/db", string(make([]byte, 256))))
@@ -21,7 +23,8 @@ func BenchmarkReaders(b *testing.B) {
 	var with, without, more []time.Duration
 	for b.Loop() {
 		var took [2]time.Duration
-		for _, i := range []int{0, 1, 1, 0} {
+		first := rand.N(2)
+		for _, i := range []int{first, 1 - first, 1 - first, first} {
 			*reveals = credentials[i]
 			began := time.Now()
 			for range turn {

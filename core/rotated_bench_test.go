@@ -28,7 +28,7 @@ func processTime(b *testing.B) time.Duration {
 }
 
 // What the leader pays to find what is due among 100,000 secrets under a policy. Its first look
-// reads all of them, and is reported apart. With -short there is one later look in place of six.
+// reads all of them, and is reported apart. With -short there is one later look in place of three.
 func BenchmarkSurvey(b *testing.B) {
 	s := setUp(b).unseal()
 	s.op(engine.Write, "sys/rotation/policies/app", `{"path": "secret/*", "max_age": "90d", "rotator": "generate"}`)
@@ -59,7 +59,7 @@ func BenchmarkSurvey(b *testing.B) {
 	}
 	first, window := used(4*time.Second), time.Minute
 	if testing.Short() {
-		window = 10 * time.Second
+		window = 20 * time.Second
 	}
 	b.ReportMetric(100*used(window).Seconds()/window.Seconds(), "percent-of-a-core")
 	b.ReportMetric(first.Seconds(), "s/first-look")

@@ -16,7 +16,7 @@ import (
 
 const (
 	// surveys is the pause between two looks at all secrets under a policy.
-	surveys = 10 * time.Second
+	surveys = 20 * time.Second
 	// atLook is how many rotations and warnings one of them begins at most in a namespace.
 	atLook = 500
 )
