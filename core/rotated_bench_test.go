@@ -5,7 +5,7 @@ package core_test
 import (
 	"context"
 	"fmt"
-	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -28,7 +28,8 @@ func processTime(b *testing.B) time.Duration {
 }
 
 // What the leader pays to find what is due among 100,000 secrets under a policy. Its first look
-// reads all of them, and is reported apart. With -short there is one later look in place of three.
+// reads all of them, and is reported apart, as is what the process takes without the jobs. With
+// -short there is one later look in place of three.
 func BenchmarkSurvey(b *testing.B) {
 	s := setUp(b).unseal()
 	s.op(engine.Write, "sys/rotation/policies/app", `{"path": "secret/*", "max_age": "90d", "rotator": "generate"}`)
@@ -42,26 +43,28 @@ func BenchmarkSurvey(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	runtime.GC()
+	debug.FreeOSMemory() // or the runtime would do so while idle time is measured
 	ctx, cancel := context.WithCancel(b.Context())
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
 	defer cancel()
-	for _, job := range s.core.Jobs() {
-		if strings.HasPrefix(job.Name, "rotation") {
-			jobs.Go(func() { _ = job.Run(ctx, 1) })
-		}
-	}
 	used := func(during time.Duration) time.Duration {
 		before := processTime(b)
 		sleep.For(ctx, during)
 		return processTime(b) - before
 	}
+	idle := 100 * used(10*time.Second).Seconds() / 10
+	for _, job := range s.core.Jobs() {
+		if strings.HasPrefix(job.Name, "rotation") {
+			jobs.Go(func() { _ = job.Run(ctx, 1) })
+		}
+	}
 	first, window := used(4*time.Second), time.Minute
 	if testing.Short() {
 		window = 20 * time.Second
 	}
-	b.ReportMetric(100*used(window).Seconds()/window.Seconds(), "percent-of-a-core")
+	b.ReportMetric(100*used(window).Seconds()/window.Seconds()-idle, "percent-of-a-core")
+	b.ReportMetric(idle, "percent-idle")
 	b.ReportMetric(first.Seconds(), "s/first-look")
 }
 
