@@ -1,8 +1,10 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -48,6 +50,9 @@ type Config struct {
 	// Context is the name of the context that the config was read from. If the cluster proves that
 	// it has another authority, the client keeps that there.
 	Context string `json:"-"`
+	// Dial, if set, opens the TCP connections to nodes, such as through a tunnel or from another
+	// network namespace. TLS runs on top of them as always.
+	Dial func(ctx context.Context, address string) (net.Conn, error) `json:"-"`
 	// Timeout bounds the repetitions of calls whose context has no deadline; 0 means a minute.
 	Timeout time.Duration `json:"-"`
 	// Expired takes nodes whose certificates have expired. Nodes cannot renew theirs while the

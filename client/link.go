@@ -40,7 +40,9 @@ func newNode(n *nodes, address string) (*node, error) {
 	m := &node{address: address}
 	conn, err := grpc.NewClient(
 		"passthrough:///"+address, // the dialer looks the name up at each connection: addresses change
-		grpc.WithContextDialer(m.link.dial),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			return m.link.keep(n.config.dial(ctx, address))
+		}),
 		grpc.WithTransportCredentials(hearing{credentials.NewTLS(n.tls(&m.link)), &m.link}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.3, MaxDelay: time.Second},
@@ -58,9 +60,16 @@ func newNode(n *nodes, address string) (*node, error) {
 	return m, err
 }
 
-// dial takes the direct way, never a proxy.
-func (l *link) dial(ctx context.Context, address string) (net.Conn, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+// dial takes the direct way unless Dial is set, never a proxy of the environment.
+func (c *Config) dial(ctx context.Context, address string) (net.Conn, error) {
+	if c.Dial != nil {
+		return c.Dial(ctx, address)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
+
+// keep makes a new connection the current one.
+func (l *link) keep(conn net.Conn, err error) (net.Conn, error) {
 	if err == nil {
 		l.mu.Lock()
 		l.conn = conn

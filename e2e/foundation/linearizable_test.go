@@ -4,8 +4,6 @@ package foundation
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -18,90 +16,28 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// traffic makes random calls through one client for each node and records them. Few keys at a time
-// are in use, so that calls meet, and new ones come all the while, so that calls with unknown
-// outcome do not pile up.
-type traffic struct {
-	nodes    []*harness.Node
-	stores   []*client.KV
-	recorder *history.Recorder
-}
-
-func newTraffic(c *harness.Cluster) *traffic {
-	f := &traffic{nodes: c.Nodes, recorder: history.NewRecorder()}
-	for _, n := range c.Nodes {
-		f.stores = append(f.stores, c.Client(n).KV(""))
-	}
-	return f
-}
-
-func (f *traffic) do(ctx context.Context, worker, i int) error {
-	at := worker % len(f.nodes)
-	call := history.Call{
-		Kind: []history.Kind{history.Get, history.Get, history.Get, history.Put, history.CAS, history.Delete}[rand.IntN(6)],
-		Key:  fmt.Sprintf("k%d-%d", f.recorder.Len()/1000, rand.IntN(10)), Value: fmt.Sprintf("%d-%d", worker, i), Expect: uint32(rand.IntN(6)),
-	}
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	var err error
-	f.recorder.Do(worker, f.nodes[at].ID, call, func() (answer history.Answer, told bool) {
-		answer, told, err = ask(ctx, f.stores[at], call)
-		return answer, told
-	})
-	return err
-}
-
-func ask(ctx context.Context, kv *client.KV, c history.Call) (history.Answer, bool, error) {
-	var a history.Answer
-	var v client.Version
-	var err error
-	switch c.Kind {
-	case history.Get:
-		var s *client.Secret
-		if s, err = kv.Get(ctx, c.Key); err == nil {
-			return history.Answer{Version: s.Version, Value: string(s.Bytes())}, true, nil
-		}
-	case history.Put:
-		v, err = kv.Put(ctx, c.Key, client.Bytes([]byte(c.Value)))
-	case history.CAS:
-		v, err = kv.Put(ctx, c.Key, client.Bytes([]byte(c.Value)), client.CheckAndSet(c.Expect))
-	case history.Delete:
-		err = kv.Delete(ctx, c.Key)
-	}
-	a.Version = v.Number
-	switch {
-	case err == nil:
-	case errors.Is(err, client.ErrNotFound):
-		a.Result = history.Missing
-	case errors.Is(err, client.ErrCheckAndSet):
-		a.Result = history.Refused
-	case errors.Is(err, client.ErrUnknown):
-		a.Result = history.Unknown
-	default:
-		return a, false, err // certainly without effect
-	}
-	return a, true, nil
-}
-
 func TestLinearizability(t *testing.T) {
 	calls := harness.Rounds(50_000, 2_000)
 	c := harness.Start(t, harness.Options{})
-	f := newTraffic(c)
-	l := load.Start(12, f.do)
+	f := history.NewTraffic()
+	for _, n := range c.Nodes {
+		f.Add(n.ID, c.Client(n).KV(""))
+	}
+	l := load.Start(12, f.Do)
 	defer l.Stop()
 	faults := []func(*harness.Node){killAndRestart, pause, pause, transfer(t, c)}
 	hurt := 0
-	for ; f.recorder.Len() < calls || hurt < len(faults); hurt++ {
+	for ; f.Recorder.Len() < calls || hurt < len(faults); hurt++ {
 		awaitProgress(t, l, calls/50)
 		faults[hurt%len(faults)](c.Leader())
 	}
 	c.AwaitReady()
 	l.Stop()
-	if err := f.recorder.Check(5 * time.Minute); err != nil {
+	if err := f.Recorder.Check(5 * time.Minute); err != nil {
 		t.Error(err)
 	}
 	harness.Report(t, "no violation in 50000", "%d calls at all nodes over %d kills, pauses and transfers of leaders are linearizable",
-		f.recorder.Len(), hurt)
+		f.Recorder.Len(), hurt)
 }
 
 func killAndRestart(n *harness.Node) {

@@ -9,11 +9,13 @@
 //
 // Each cluster has addresses of its own in 127.0.0.0/8, so clusters do not disturb each other.
 // Everything ends with the test, however it ends. Folders below hold what judges a cluster
-// (history, canary), what loads it (load) and what breaks it (lossyfs).
+// (history, canary), what loads it (load), what breaks it (lossyfs) and what lies between its sites
+// (wan).
 package harness
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +25,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -31,6 +34,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness/lossyfs"
+	"github.com/conclave-secrets/conclave/e2e/harness/wan"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -43,6 +47,15 @@ type Options struct {
 	Lossy bool
 	// Env is added to the environment of each node.
 	Env []string
+	// Places has an entry for each node of a cluster that spans sites; Nodes is then left out.
+	Places []Place
+}
+
+// Place is where a node runs. The name of the site is its datacenter.
+type Place struct {
+	Site *wan.Site
+	// Replica makes it a node that never votes.
+	Replica bool
 }
 
 // Cluster is a set of nodes and the operator's own folder.
@@ -78,9 +91,7 @@ func Start(t testing.TB, o Options) *Cluster {
 // New returns a cluster whose nodes run and wait for their operator.
 func New(t testing.TB, o Options) *Cluster {
 	t.Helper()
-	if o.Nodes == 0 {
-		o.Nodes = 3
-	}
+	o.Nodes = cmp.Or(len(o.Places), o.Nodes, 3)
 	if o.Shares == 0 {
 		o.Shares, o.Threshold = 5, 3
 	}
@@ -126,7 +137,17 @@ func (c *Cluster) addNode(id, address string) {
 		ID: id, Address: address, balancer: c.balancer, Dir: filepath.Join(c.Dir, id), Log: filepath.Join(c.Dir, id+".log"),
 		Env: c.options.Env, t: c.t, binary: c.binary,
 	}
+	if i := len(c.Nodes); i < len(c.options.Places) {
+		n.Place = c.options.Places[i]
+		n.Address = n.Site.Address(i + 1)
+	}
 	err := errors.Join(os.Mkdir(n.Dir, 0o700), n.configure())
+	if err == nil && n.Site != nil {
+		n.Configure(fmt.Sprintf("datacenter = %q", n.Site.Name))
+	}
+	if err == nil && n.Replica {
+		n.Configure("replica = true")
+	}
 	if err == nil && c.options.Build.Clock {
 		n.clock = filepath.Join(c.Dir, id+".clock")
 		err = os.WriteFile(n.clock, make([]byte, 8), 0o600)
@@ -212,7 +233,7 @@ func (c *Cluster) Unseal() {
 func (c *Cluster) TryUnseal() error {
 	c.t.Helper()
 	c.Nodes[0].await(func() error { // commands do not wait for a node that is not there
-		conn, err := net.Dial("tcp", c.Nodes[0].API())
+		conn, err := c.Nodes[0].Site.Dial(context.Background(), c.Nodes[0].API())
 		if err == nil {
 			err = conn.Close()
 		}
@@ -260,8 +281,8 @@ func (c *Cluster) AwaitVoters() {
 				voters++
 			}
 		}
-		if voters < len(c.Nodes) {
-			return fmt.Errorf("%d of %d nodes vote", voters, len(c.Nodes))
+		if want := len(slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return n.Replica })); voters < want {
+			return fmt.Errorf("%d of %d nodes vote", voters, want)
 		}
 		return nil
 	})
@@ -276,8 +297,13 @@ func (c *Cluster) Environment() []string {
 }
 
 // Try runs a command of the binary as the operator and returns its standard output. The error has
-// its standard error.
+// its standard error. The operator is in the site of the first node.
 func (c *Cluster) Try(stdin string, args ...string) (string, error) {
+	return c.TryIn(c.Nodes[0].Site, stdin, args...)
+}
+
+// TryIn is Try in another site.
+func (c *Cluster) TryIn(site *wan.Site, stdin string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
@@ -285,7 +311,7 @@ func (c *Cluster) Try(stdin string, args ...string) (string, error) {
 	x.Stdin, x.Stdout, x.Stderr = strings.NewReader(stdin), &stdout, &stderr
 	x.Env = c.Environment()
 	x.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	err := x.Run()
+	err := site.Do(x.Run)
 	c.Output.Write(stderr.Bytes())
 	if err != nil {
 		err = fmt.Errorf("conclave %s: %w\n%s", strings.Join(args, " "), err, stderr.Bytes())
@@ -303,7 +329,8 @@ func (c *Cluster) Run(stdin string, args ...string) string {
 	return out
 }
 
-// Config is the operator's way to the cluster: to the given nodes, or to all.
+// Config is the operator's way to the cluster: to the given nodes, or to all. It begins in the site
+// of the first of them.
 func (c *Cluster) Config(nodes ...*Node) client.Config {
 	c.t.Helper()
 	b, err := os.ReadFile(filepath.Join(c.Home(), ".config", "conclave", "default.json"))
@@ -316,6 +343,9 @@ func (c *Cluster) Config(nodes ...*Node) client.Config {
 	}
 	if len(nodes) == 0 {
 		nodes = c.Nodes
+	}
+	if site := nodes[0].Site; site != nil {
+		config.Dial, config.InOrder = site.Dial, true
 	}
 	config.Addresses = nil
 	for _, n := range nodes {

@@ -3,9 +3,11 @@
 package harness
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -24,6 +26,8 @@ type Node struct {
 	ID string
 	// Address is its IP address; the ports are the usual ones.
 	Address string
+	// Place is where it runs; without a site, in the machine's own network.
+	Place
 	// Dir is its data directory.
 	Dir string
 	// Disk is the disk under Dir if Options.Lossy is set.
@@ -104,7 +108,7 @@ func (n *Node) Start() {
 	}
 	// However this process ends, its nodes end with it.
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := c.Start(); err != nil {
+	if err := n.Site.Do(c.Start); err != nil {
 		n.t.Fatal(err)
 	}
 	ended := make(chan struct{})
@@ -213,9 +217,14 @@ func (n *Node) SetClock(offset time.Duration) {
 // Clock is the variable that gives a command the clock of the node.
 func (n *Node) Clock() string { return clockVariable + "=" + n.clock }
 
+// Dial opens a TCP connection from where the node is. It fits http.Transport.
+func (n *Node) Dial(ctx context.Context, _, address string) (net.Conn, error) {
+	return n.Site.Dial(ctx, address)
+}
+
 // Get reads a page of the telemetry listener, such as "/readyz".
 func (n *Node) Get(path string) (status int, body string, err error) {
-	c := http.Client{Timeout: 5 * time.Second}
+	c := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}
 	r, err := c.Get(n.Telemetry() + path)
 	if err != nil {
 		return 0, "", err
