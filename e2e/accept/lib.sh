@@ -25,7 +25,7 @@ workspace() {
 # gotest PATTERN [PACKAGE...] runs tests, of e2e/foundation unless others are named, and ends the script with their verdict. One of them may
 # report the figure and the target; without it, the tests that passed are counted.
 gotest() {
-  local pattern=$1 report passed name
+  local pattern=$1 report result passed name
   report=$(mktemp)
   shift
   (($#)) || set -- ./e2e/foundation
@@ -45,12 +45,14 @@ gotest() {
     verdict 'NOT YET' 'all tests of the line are skipped' 'its log says what they need'
   fi
   [[ -s $report ]] || printf '%s tests and cases pass; target: all' "$passed" >"$report"
-  case $(<"$report") in
-    'NOT YET'*) printf '%s\n' "$(<"$report")" ;;
-    *) printf 'PASS\t%s\n' "$(<"$report")" ;;
-  esac
+  result=$(<"$report")
   rm "$report" "$report.log"
-  exit 0
+  case $result in
+    'NOT YET'* | FAIL*) printf '%s\n' "$result" ;;
+    *) printf 'PASS\t%s\n' "$result" ;;
+  esac
+  [[ $result != FAIL* ]]
+  exit
 }
 
 # holders TABLE prints the packages outside of e2e that have the tests which a table names.

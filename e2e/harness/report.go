@@ -33,6 +33,19 @@ func Report(t testing.TB, target, figure string, args ...any) {
 	}
 }
 
+// Judge is Report for timings: a full run that has missed its target is reported as FAIL. A slice
+// runs on slow machines, so its timings are not judged.
+func Judge(t testing.TB, met bool, target, figure string, args ...any) {
+	t.Helper()
+	switch {
+	case Short():
+		figure = "a slice, whose timings are not judged: " + figure
+	case !met:
+		figure = "FAIL\t" + figure
+	}
+	Report(t, target, figure, args...)
+}
+
 // NeedsCI skips a test that lacks something here. In CI nothing may be lacking.
 func NeedsCI(t testing.TB, missing string) {
 	t.Helper()

@@ -7,7 +7,7 @@
 // processes see, and what was synced last. LosePower goes back to the second. A new file survives
 // only if its directory was synced too.
 //
-// The disk can also fail a sync, fill up and hang.
+// The disk can also fail a sync, be slow, fill up and hang.
 //
 // A process must not map files of a disk that it serves itself: a page fault stops the thread that
 // should answer it.
@@ -42,6 +42,7 @@ type Disk struct {
 
 	syncError atomic.Int32 // a syscall.Errno
 	syncs     atomic.Int64
+	syncDelay atomic.Int64 // a time.Duration
 	hung      atomic.Pointer[chan struct{}]
 }
 
@@ -155,6 +156,9 @@ func (d *Disk) Close() error {
 // failed sync was to save counts as saved afterwards: a later sync succeeds without it.
 func (d *Disk) FailSync(errno syscall.Errno) { d.syncError.Store(int32(errno)) }
 
+// DelaySync makes every sync take so much longer.
+func (d *Disk) DelaySync(by time.Duration) { d.syncDelay.Store(int64(by)) }
+
 // Syncs counts the syncs of files and directories.
 func (d *Disk) Syncs() int64 { return d.syncs.Load() }
 
@@ -202,6 +206,12 @@ func (d *Disk) newInode(mode uint32) *inode {
 func (d *Disk) sync(n *inode) syscall.Errno {
 	d.wait()
 	d.syncs.Add(1)
+	// The timers of Go are up to a millisecond late.
+	for left := syscall.NsecToTimespec(d.syncDelay.Load()); left.Nano() > 0; {
+		if syscall.Nanosleep(&left, &left) != syscall.EINTR {
+			break
+		}
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if errno := syscall.Errno(d.syncError.Load()); errno != 0 {
