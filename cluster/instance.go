@@ -82,17 +82,19 @@ func (n *Node) begin() (*instance, error) {
 		state: &applier{
 			FSM: n.cfg.FSM, installed: make(chan struct{}, 1), volume: volume{step: cmp.Or(n.cfg.logBytes, logBytes) / volumeMarks},
 		},
-		wire: &sender{sent: map[raft.ServerID][]time.Time{}, Transport: wire.New(wire.Options{
-			ID: n.cfg.ID, Network: n.cfg.Network, Dir: n.cfg.Dir, Prepare: n.cfg.FSM.Prepare, Term: n.store.Term, Logger: log,
-		})},
 	}
+	logs := sendingLog{keptLog{n.store, n.snapshots}, n, inst}
+	inst.wire = &sender{sent: map[raft.ServerID][]time.Time{}, Transport: wire.New(wire.Options{
+		ID: n.cfg.ID, Network: n.cfg.Network, Dir: n.cfg.Dir, Prepare: n.cfg.FSM.Prepare, Term: n.store.Term, Logger: log,
+		Log: logs,
+	})}
 	conf := n.raftConfig()
 	conf.Logger = log
 	if snapshots, err := n.snapshots.List(); err == nil && len(snapshots) > 0 {
 		// The state of an earlier instance is as good as the snapshot, or newer.
 		conf.NoSnapshotRestoreOnStart = n.cfg.FSM.State().Index() >= snapshots[0].Index
 	}
-	if err := inst.start(conf, n); err != nil {
+	if err := inst.start(conf, logs, n); err != nil {
 		_ = inst.wire.Close()
 		return nil, err
 	}
@@ -106,7 +108,7 @@ func (n *Node) begin() (*instance, error) {
 
 // start turns the panic with which Raft meets a gap between its newest snapshot and its log into an
 // error.
-func (inst *instance) start(conf *raft.Config, n *Node) (err error) {
+func (inst *instance) start(conf *raft.Config, logs raft.LogStore, n *Node) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("%v", r)
@@ -116,7 +118,7 @@ func (inst *instance) start(conf *raft.Config, n *Node) (err error) {
 				"the log and the snapshots in %s do not fit together; remove this node and let it join anew", n.cfg.Dir)
 		}
 	}()
-	inst.Raft, err = raft.NewRaft(conf, inst.state, keptLog{n.store, n.snapshots}, n.store, n.snapshots, inst.wire)
+	inst.Raft, err = raft.NewRaft(conf, inst.state, logs, n.store, n.snapshots, inst.wire)
 	return err
 }
 

@@ -22,14 +22,25 @@ func (t *Transport) AppendEntries(
 	if err != nil {
 		return err
 	}
+	if p.feed.Load().await(req, resp) {
+		return nil
+	}
 	trim(req)
-	return p.inner.AppendEntries(p.id, target, req, resp)
+	err = p.inner.AppendEntries(p.id, target, req, resp)
+	switch {
+	case t.options.Log == nil || end(req).index == 0: // a heartbeat tells nothing of the member's log
+	case err == nil && resp.Success:
+		t.feedAfter(p, req)
+	default:
+		p.stopFeed(req.Term)
+	}
+	return err
 }
 
 // AppendEntriesPipeline refuses, and Raft goes on with one request at a time. In its pipeline a
 // follower's refusal can leave the sender waiting for ever behind an answer that nobody takes: the
-// follower then gets heartbeats and no entries (hashicorp/raft#612). One entry is in flight anyway,
-// since proposals gather behind it.
+// follower then gets heartbeats and no entries (hashicorp/raft#612). A feed keeps several
+// requests under way instead.
 func (t *Transport) AppendEntriesPipeline(_ raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
 	if !inject.Off("pipeline-wedge") {
 		return nil, raft.ErrPipelineReplicationNotSupported

@@ -25,4 +25,6 @@ type Stream struct {
 const (
 	Messages  = "raft"
 	Snapshots = "raft-snapshot"
+	// compressed ends the name of either where the requests are compressed.
+	compressed = "+zstd"
 )

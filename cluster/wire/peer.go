@@ -1,9 +1,12 @@
 package wire
 
 import (
+	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/hashicorp/raft"
 )
 
@@ -17,13 +20,18 @@ type peer struct {
 	id      raft.ServerID
 	streams *streams
 	inner   *raft.NetworkTransport
+	feed    atomic.Pointer[feed]
 	asked   time.Time // last; Transport.mu guards it
 }
 
 func newPeer(t *Transport, id string) *peer {
 	p := &peer{id: raft.ServerID(id), streams: newStreams(t, id)}
+	inFlight := maxWindow + 2 // two less are buffered, and a feed must never wait for room
+	if inject.Off("pipeline-wedge") {
+		inFlight = raft.DefaultMaxRPCsInFlight
+	}
 	p.inner = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: p.streams, MaxPool: maxPool, Timeout: t.options.Timeout,
+		Stream: p.streams, MaxPool: maxPool, MaxRPCsInFlight: inFlight, Timeout: t.options.Timeout,
 		Logger: t.options.Logger, MsgpackUseNewTimeFormat: true,
 	})
 	p.inner.SetHeartbeatHandler(t.heartbeat)
@@ -31,7 +39,15 @@ func newPeer(t *Transport, id string) *peer {
 	return p
 }
 
+// stopFeed ends the feed, unless it is of a later term.
+func (p *peer) stopFeed(term uint64) {
+	if f := p.feed.Load(); f != nil && f.term <= term {
+		f.stop()
+	}
+}
+
 func (p *peer) close() {
+	p.stopFeed(math.MaxUint64)
 	_ = p.inner.Close()
 	p.streams.serving.Wait()
 }

@@ -40,7 +40,16 @@ func (t *Transport) InstallSnapshot(
 ) error {
 	ctx, cancel := context.WithTimeout(t.ctx, t.options.Timeout)
 	defer cancel()
-	raw, err := t.options.Network.Dial(ctx, string(target), Snapshots)
+	p, err := t.peer(string(target))
+	if err != nil {
+		return err
+	}
+	p.stopFeed(req.Term)
+	distant := t.options.Distant(string(target))
+	if distant {
+		data = paced{data, t, req.Term}
+	}
+	raw, err := t.dial(ctx, string(target), Snapshots, distant)
 	if err != nil {
 		return err
 	}

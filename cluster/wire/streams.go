@@ -121,10 +121,11 @@ func (l *streams) Accept() (net.Conn, error) {
 	}
 }
 
-func (l *streams) Dial(_ raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+// Dial opens a stream. The member is known, so a feed names its protocol in place of an address.
+func (l *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(l.t.ctx, timeout)
 	defer cancel()
-	c, err := l.t.options.Network.Dial(ctx, l.peer, Messages)
+	c, err := l.t.dial(ctx, l.peer, Messages, address == Messages+compressed)
 	if err != nil {
 		return nil, err
 	}

@@ -9,11 +9,13 @@ import (
 	"context"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"golang.org/x/time/rate"
 )
 
 // Options configures a Transport.
@@ -31,6 +33,14 @@ type Options struct {
 	// Term is the newest term this member knows, as store.Store has it. Optional: without it no
 	// term is too high.
 	Term func() uint64
+	// Log lets the transport send entries ahead of Raft, see Offer. Optional.
+	Log Log
+	// Distant reports whether a member is in another datacenter, and knows compressed streams.
+	// Default: none is.
+	Distant func(member string) bool
+	// CatchUpRate bounds the bytes a second of the snapshots and old entries that go to all distant
+	// members together. Default: no bound.
+	CatchUpRate int
 	// Timeout bounds a dial, a request with its answer, and any pause in a snapshot. Default: 10 s.
 	Timeout time.Duration
 	Logger  hclog.Logger
@@ -44,6 +54,8 @@ type Transport struct {
 	stop    context.CancelFunc
 	tasks   sync.WaitGroup
 	install sync.Mutex // one incoming snapshot at a time
+	offered atomic.Pointer[[]*raft.Log]
+	limit   *rate.Limiter // nil without CatchUpRate
 
 	mu        sync.Mutex
 	peers     map[string]*peer
@@ -64,8 +76,14 @@ func New(o Options) *Transport {
 	if o.Logger == nil {
 		o.Logger = hclog.NewNullLogger()
 	}
+	if o.Distant == nil {
+		o.Distant = func(string) bool { return false }
+	}
 	t := &Transport{options: o, rpcs: make(chan raft.RPC), peers: map[string]*peer{}}
 	t.ctx, t.stop = context.WithCancel(context.Background())
+	if o.CatchUpRate > 0 {
+		t.limit = rate.NewLimiter(rate.Limit(o.CatchUpRate), piece)
+	}
 	t.tasks.Go(func() { t.accept(Messages, t.serve) })
 	t.tasks.Go(func() { t.accept(Snapshots, func(s Stream) { t.tasks.Go(func() { t.receive(s) }) }) })
 	return t
@@ -86,14 +104,19 @@ func (t *Transport) Close() error {
 }
 
 func (t *Transport) accept(protocol string, serve func(Stream)) {
-	streams := t.options.Network.Accept(protocol)
+	plain, packed := t.options.Network.Accept(protocol), t.options.Network.Accept(protocol+compressed)
 	for {
 		select {
-		case s, ok := <-streams:
+		case s, ok := <-plain:
 			if !ok {
 				return
 			}
 			serve(s)
+		case s, ok := <-packed:
+			if !ok {
+				return
+			}
+			serve(Stream{Conn: decompress(s.Conn), Peer: s.Peer})
 		case <-t.ctx.Done():
 			return
 		}
