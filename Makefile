@@ -54,8 +54,12 @@ accept: ## show what each promise measures: make accept [T=topic] [N=line] [SHOR
 compat: ## hold the data, programs and nodes of the release against this version
 	$(GO) test -tags accept -count=1 ./e2e/compat
 
-bench: ## measure throughput, latency and CPU against an empty call
-	e2e/accept/foundation/12-speed
+bench: ## measure throughput, latency and CPU beside empty calls, or beside Vault: make bench [PEER=vault]
+	@case '$(PEER)' in \
+	  '') e2e/accept/foundation/12-speed; grpc=$$?; e2e/accept/http/05-speed && exit $$grpc ;; \
+	  vault) e2e/accept/speed/02-against-vault ;; \
+	  *) echo 'PEER must be vault or empty' >&2; exit 1 ;; \
+	esac
 
 cover: ## show how much of the code the tests reach
 	$(GO) test -coverprofile=bin/cover.out ./... && $(GO) tool cover -func=bin/cover.out | tail -n 1

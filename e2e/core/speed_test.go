@@ -6,9 +6,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,54 +24,28 @@ const undivided = "b80e6fc"
 // machine, so the slices of CI compare it alone.
 var allocated = map[string]float64{"Do/read": 26, "Do/write": 123, "Judge/batch": 5, "Judge/certificate": 5, "Judge/token": 5}
 
-var result = regexp.MustCompile(`(?m)^Benchmark(\S+?)(?:-\d+)?\s+\d+\s+([\d.]+) ns/op.*\s(\d+) allocs/op`)
-
-// bench runs benchmarks of a program, and returns what an operation of each takes and allocates.
-func bench(t *testing.T, program, which, time string) (ns, allocs map[string]float64) {
-	t.Helper()
-	run := exec.Command(program, "-test.run=^$", "-test.bench=^("+which+")$", "-test.benchmem", "-test.benchtime="+time)
-	run.Dir = filepath.Join(harness.Root(), "core")
-	out, err := run.Output()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	ns, allocs = map[string]float64{}, map[string]float64{}
-	for _, line := range result.FindAllStringSubmatch(string(out), -1) {
-		ns[line[1]], _ = strconv.ParseFloat(line[2], 64)
-		allocs[line[1]], _ = strconv.ParseFloat(line[3], 64)
-	}
-	return ns, allocs
-}
-
 // TestCost compares what calls cost with what they did before core was divided, old and new in
 // turns.
 func TestCost(t *testing.T) {
-	now := filepath.Join(t.TempDir(), "core.test")
-	build := exec.Command("go", "test", "-c", "-o", now, "./core")
-	build.Dir = harness.Root()
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	now := harness.Benchmarks(t, "", "core")
 	if harness.Short() {
-		_, allocs := bench(t, now, "BenchmarkDo", "3000x")
-		_, judged := bench(t, now, "BenchmarkJudge", "30000x") // or what is made once would count
-		maps.Copy(allocs, judged)
+		costs := now.Run("BenchmarkDo", "3000x")
+		maps.Copy(costs, now.Run("BenchmarkJudge", "30000x")) // or what is made once would count
 		for name, before := range allocated {
-			if after, ok := allocs[name]; !ok || after > before*1.1+1 {
-				t.Errorf("%s allocates %v times, and did %v times", name, after, before)
+			if after, ok := costs[name]; !ok || after.Allocations > before*1.1+1 {
+				t.Errorf("%s allocates %v times, and did %v times", name, after.Allocations, before)
 			}
 		}
-		harness.Report(t, "as often as undivided core, and a tenth more at most", "a read allocates %v times, a write %v times, a judgement %v times", allocs["Do/read"], allocs["Do/write"], allocs["Judge/token"])
+		harness.Report(t, "as often as undivided core, and a tenth more at most", "a read allocates %v times, a write %v times, a judgement %v times", costs["Do/read"].Allocations, costs["Do/write"].Allocations, costs["Judge/token"].Allocations)
 		return
 	}
-	programs := [2]string{harness.Tests(t, undivided, "core"), now}
+	programs := [2]harness.Bench{harness.Benchmarks(t, undivided, "core"), now}
 	costs := [2]map[string][]float64{{}, {}}
 	// Calls as a whole write to disk, and vary most.
 	for _, which := range slices.Concat(slices.Repeat([]string{"BenchmarkJudge"}, 11), slices.Repeat([]string{"BenchmarkDo"}, 41)) {
 		for i, program := range programs {
-			ns, _ := bench(t, program, which, "200ms")
-			for name, took := range ns {
-				costs[i][name] = append(costs[i][name], took)
+			for name, cost := range program.Run(which, "200ms") {
+				costs[i][name] = append(costs[i][name], cost.Nanoseconds)
 			}
 		}
 	}
@@ -86,7 +57,7 @@ func TestCost(t *testing.T) {
 		for i, before := range costs[0][name] {
 			ratios[i] = now[i] / before
 		}
-		ratio := median(ratios)
+		ratio := load.Median(ratios)
 		worst = max(worst, ratio)
 		figures = append(figures, fmt.Sprintf("%s %.2f", name, ratio))
 	}
@@ -120,9 +91,4 @@ func serve(t *testing.T, costs [2]map[string][]float64) {
 			costs[i]["server-read"] = append(costs[i]["server-read"], read.CPU)
 		}
 	}
-}
-
-func median(all []float64) float64 {
-	slices.Sort(all)
-	return all[len(all)/2]
 }

@@ -123,7 +123,7 @@ func neighbours(t *testing.T, c *harness.Cluster, k *client.Client, window time.
 			return err
 		},
 	} {
-		group.Go(func() { half[i] = load.Measure(t, []int{c.Nodes[0].PID()}, 2, window, call).P50 })
+		group.Go(func() { half[i] = load.Measure(t, nil, 2, window, call).P50 })
 	}
 	group.Wait()
 	return half

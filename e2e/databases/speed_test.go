@@ -99,7 +99,7 @@ func plainAccounts(t *testing.T, pg *dbtest.Server, clients int, duration time.D
 }
 
 func vaultAccounts(t *testing.T, clients int, duration time.Duration, settings, role map[string]any) *load.Measurement {
-	v := harness.StartVault(t)
+	v := harness.StartVault(t, 1)
 	if v == nil {
 		return nil
 	}
@@ -111,7 +111,7 @@ func vaultAccounts(t *testing.T, clients int, duration time.Duration, settings, 
 			t.Fatal(err)
 		}
 	}
-	m := load.Measure(t, []int{v.PID}, clients, duration, func(context.Context, int) error {
+	m := load.Measure(t, v.PIDs, clients, duration, func(context.Context, int) error {
 		var lease struct {
 			ID string `json:"lease_id"`
 		}

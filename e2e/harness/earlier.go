@@ -28,12 +28,6 @@ func Program(t testing.TB, commit, file string) string {
 	})
 }
 
-// Tests builds the tests of a package as they were at an earlier commit.
-func Tests(t testing.TB, commit, folder string) string {
-	t.Helper()
-	return earlier(t, commit, strings.ReplaceAll(folder, "/", "-")+".test", func(source string) (string, error) { return filepath.Join(source, folder), nil })
-}
-
 // earlier returns a program that is built from the history of the repository, unless bin/ has it
 // already. Prepare names the folder of its package.
 func earlier(t testing.TB, commit, name string, prepare func(source string) (string, error)) string {

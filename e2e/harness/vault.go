@@ -5,84 +5,135 @@ package harness
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// Vault is a server to measure beside: one node with Raft storage.
+// Vault is a cluster to measure beside, with Raft storage and TLS.
 type Vault struct {
-	t             testing.TB
-	program       string
-	address, root string
-	client        *http.Client
+	t       testing.TB
+	program string
+	client  *http.Client
+	// Address is the URL of the active node, CA its authority as PEM, and Token the root token.
+	Address, CA, Token string
 	// Dir is a folder that the test may use, too.
-	Dir string
-	PID int
+	Dir  string
+	PIDs []int
 }
 
-// StartVault returns nil when there is no Vault in the path.
-func StartVault(t testing.TB) *Vault {
+// StartVault starts so many nodes, with a KV mount of version 2 at secret/. It returns nil when
+// there is no Vault in the path.
+func StartVault(t testing.TB, nodes int) *Vault {
 	program, err := exec.LookPath("vault")
 	if err != nil {
 		return nil
 	}
-	v := &Vault{
-		t: t, program: program, Dir: t.TempDir(), address: "http://" + freePort(t),
-		client: &http.Client{Timeout: time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
-	}
-	config := fmt.Sprintf(`storage "raft" { path = %q
-  node_id = "v1" }
-listener "tcp" { address = %q
-  tls_disable = true }
-api_addr = %q
-cluster_addr = "http://%s"
-disable_mlock = true`, v.Dir, strings.TrimPrefix(v.address, "http://"), v.address, freePort(t))
-	if err := os.WriteFile(filepath.Join(v.Dir, "vault.hcl"), []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	x := exec.Command(program, "server", "-config", filepath.Join(v.Dir, "vault.hcl"))
-	x.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := x.Start(); err != nil {
-		t.Fatal(err)
-	}
-	v.PID = x.Process.Pid
-	t.Cleanup(func() { _ = x.Process.Kill(); _ = x.Wait() })
+	authority, network := testca.New(t, "vault"), FreeNetwork(t)
+	v := &Vault{t: t, program: program, Dir: t.TempDir(), CA: authority.PEM()}
+	v.client = HTTPS(t, v.CA)
+	first := v.startNode(authority, network+".1")
+	v.Address = first
 	var made struct {
 		Keys []string `json:"keys"`
 		Root string   `json:"root_token"`
 	}
-	testwait.Within(t, time.Minute, func() error {
-		return v.Call("PUT", "sys/init", map[string]int{"secret_shares": 1, "secret_threshold": 1}, &made)
-	})
-	v.root = made.Root
-	testwait.Within(t, time.Minute, func() error { return v.Call("PUT", "sys/unseal", map[string]string{"key": made.Keys[0]}, nil) })
-	testwait.Within(t, time.Minute, func() error {
-		return v.Call("POST", "sys/mounts/secret", map[string]any{"type": "kv", "options": map[string]string{"version": "2"}}, nil)
-	})
-	testwait.Within(t, time.Minute, func() error { // the mount is upgraded in the background
-		return v.Call("POST", "secret/data/first", map[string]any{"data": map[string]string{"a": "b"}}, nil)
+	v.await("PUT", "sys/init", map[string]int{"secret_shares": 1, "secret_threshold": 1}, &made)
+	v.Token = made.Root
+	unseal := map[string]string{"key": made.Keys[0]}
+	v.await("PUT", "sys/unseal", unseal, nil)
+	v.await("POST", "sys/mounts/secret", map[string]any{"type": "kv", "options": map[string]string{"version": "2"}}, nil)
+	v.await("POST", "secret/data/first", map[string]any{"data": map[string]string{"a": "b"}}, nil) // the mount is upgraded in the background
+	for i := 2; i <= nodes; i++ {
+		v.Address = v.startNode(authority, fmt.Sprintf("%s.%d", network, i))
+		v.await("PUT", "sys/storage/raft/join", map[string]string{"leader_api_addr": first, "leader_ca_cert": v.CA}, nil)
+		v.await("PUT", "sys/unseal", unseal, nil)
+	}
+	v.Address = first
+	testwait.Within(t, 2*time.Minute, func() error {
+		var r struct {
+			Data struct {
+				Config struct{ Servers []struct{ Voter bool } }
+			}
+		}
+		if err := v.Call("GET", "sys/storage/raft/configuration", nil, &r); err != nil {
+			return err
+		}
+		servers := r.Data.Config.Servers
+		if len(servers) < nodes || slices.Contains(servers, struct{ Voter bool }{false}) {
+			return fmt.Errorf("not all of Vault's %d nodes vote: %v", nodes, servers)
+		}
+		return nil
 	})
 	return v
 }
 
-func freePort(t testing.TB) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+// startNode returns the URL of a new node.
+func (v *Vault) startNode(authority *testca.Pair, host string) string {
+	dir := filepath.Join(v.Dir, host)
+	leaf := authority.Issue(x509.Certificate{IPAddresses: []net.IP{net.ParseIP(host)}})
+	config := fmt.Sprintf(`storage "raft" {
+  path    = %[1]q
+  node_id = %[2]q
+}
+listener "tcp" {
+  address       = "%[2]s:8200"
+  tls_cert_file = "%[1]s/node.pem"
+  tls_key_file  = "%[1]s/node.pem"
+}
+api_addr      = "https://%[2]s:8200"
+cluster_addr  = "https://%[2]s:8201"
+disable_mlock = true`, dir, host)
+	err := errors.Join(os.Mkdir(dir, 0o700),
+		os.WriteFile(filepath.Join(v.Dir, "ca.pem"), []byte(v.CA), 0o600),
+		os.WriteFile(filepath.Join(dir, "node.pem"), []byte(leaf.PEM()+leaf.KeyPEM()), 0o600),
+		os.WriteFile(filepath.Join(dir, "vault.hcl"), []byte(config), 0o600))
 	if err != nil {
-		t.Fatal(err)
+		v.t.Fatal(err)
 	}
-	defer func() { _ = l.Close() }()
-	return l.Addr().String()
+	x := exec.Command(v.program, "server", "-config", filepath.Join(dir, "vault.hcl"))
+	x.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := x.Start(); err != nil {
+		v.t.Fatal(err)
+	}
+	v.PIDs = append(v.PIDs, x.Process.Pid)
+	v.t.Cleanup(func() { _ = x.Process.Kill(); _ = x.Wait() })
+	return "https://" + host + ":8200"
+}
+
+func (v *Vault) await(method, path string, input, output any) {
+	v.t.Helper()
+	testwait.Within(v.t, 2*time.Minute, func() error { return v.Call(method, path, input, output) })
+}
+
+// HTTPS returns a client of HTTP/1.1 that trusts an authority, given as PEM, and keeps the
+// connections of 64 workers.
+func HTTPS(t testing.TB, authority string) *http.Client {
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(authority)) {
+		t.Fatal("the authority's certificate does not parse")
+	}
+	transport := &http.Transport{
+		TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS13}, MaxIdleConnsPerHost: 64, DisableCompression: true,
+	}
+	t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport, Timeout: time.Minute}
 }
 
 // Call makes a request as root. Output may be nil.
@@ -91,11 +142,11 @@ func (v *Vault) Call(method, path string, input, output any) error {
 	if err != nil {
 		return err
 	}
-	r, err := http.NewRequestWithContext(context.Background(), method, v.address+"/v1/"+path, bytes.NewReader(text))
+	r, err := http.NewRequestWithContext(context.Background(), method, v.Address+"/v1/"+path, bytes.NewReader(text))
 	if err != nil {
 		return err
 	}
-	r.Header.Set("X-Vault-Token", v.root)
+	r.Header.Set("X-Vault-Token", v.Token)
 	answer, err := v.client.Do(r)
 	if err != nil {
 		return err
@@ -105,7 +156,8 @@ func (v *Vault) Call(method, path string, input, output any) error {
 		return fmt.Errorf("%s %s: %s", method, path, answer.Status)
 	}
 	if output == nil {
-		return nil
+		_, err := io.Copy(io.Discard, answer.Body) // or the connection is closed
+		return err
 	}
 	return json.NewDecoder(answer.Body).Decode(output)
 }
@@ -114,7 +166,7 @@ func (v *Vault) Call(method, path string, input, output any) error {
 func (v *Vault) Run(args ...string) {
 	v.t.Helper()
 	x := exec.CommandContext(v.t.Context(), v.program, args...)
-	x.Env = append(os.Environ(), "HOME="+v.Dir, "VAULT_ADDR="+v.address, "VAULT_TOKEN="+v.root)
+	x.Env = append(os.Environ(), "HOME="+v.Dir, "VAULT_ADDR="+v.Address, "VAULT_TOKEN="+v.Token, "VAULT_CACERT="+filepath.Join(v.Dir, "ca.pem"))
 	if out, err := x.CombinedOutput(); err != nil {
 		v.t.Fatalf("vault %s: %v\n%s", strings.Join(args, " "), err, out)
 	}

@@ -50,7 +50,7 @@ func StartDevVault(t testing.TB) *DevVault {
 		_ = x.Wait()
 		_ = log.Close()
 	})
-	v := &Vault{root: "root", client: &http.Client{Timeout: time.Minute}}
+	v := &Vault{Token: "root", client: &http.Client{Timeout: time.Minute}}
 	testwait.Within(t, time.Minute, func() error {
 		text, err := os.ReadFile(log.Name())
 		if err != nil {
@@ -61,8 +61,8 @@ func StartDevVault(t testing.TB) *DevVault {
 			return fmt.Errorf("the server does not listen yet:\n%s", text)
 		}
 		port, _ := strconv.Atoi(string(found[1])) // digits
-		v.address = fmt.Sprintf("http://127.0.0.1:%d", port-1)
+		v.Address = fmt.Sprintf("http://127.0.0.1:%d", port-1)
 		return v.Call("GET", "secret/config", nil, nil) // the last that it makes at its start
 	})
-	return &DevVault{v.address, v.root, append(env, "VAULT_ADDR="+v.address, "VAULT_TOKEN="+v.root)}
+	return &DevVault{v.Address, v.Token, append(env, "VAULT_ADDR="+v.Address, "VAULT_TOKEN="+v.Token)}
 }

@@ -25,7 +25,7 @@ var methods = map[string]string{"read": "GET", "list": "LIST", "write": "POST", 
 
 func overHTTP(t *testing.T) *side {
 	c := harness.Start(t, harness.Options{})
-	web := browser(t, c.Config().CA)
+	web := harness.HTTPS(t, string(c.Config().CA))
 	return &side{Cluster: c, kept: map[string]string{"root": c.RootToken}, ask: func(t testing.TB, node int, token string, x step) outcome {
 		method := methods[x.verb]
 		if method == "POST" && len(x.path)%2 == 0 {

@@ -7,30 +7,13 @@ package vaulthttp
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"io"
 	"net/http"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 )
-
-// browser returns a client that keeps connections for as many workers as tests have. It trusts the
-// authority of a cluster.
-func browser(t testing.TB, authority []byte) *http.Client {
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(authority) {
-		t.Fatal("the authority's certificate does not parse")
-	}
-	transport := &http.Transport{
-		TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS13}, MaxIdleConnsPerHost: 64, DisableCompression: true,
-	}
-	t.Cleanup(transport.CloseIdleConnections)
-	return &http.Client{Transport: transport, Timeout: time.Minute}
-}
 
 type fields = map[string]any
 

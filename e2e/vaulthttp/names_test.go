@@ -56,7 +56,7 @@ func spellings(t *testing.T) (all []spelling) {
 type way func(verb string, s spelling, input string) (verdict, answer string)
 
 func byHTTP(t *testing.T, c *harness.Cluster, token string) way {
-	web, turn := browser(t, c.Config().CA), 0
+	web, turn := harness.HTTPS(t, string(c.Config().CA)), 0
 	return func(verb string, s spelling, input string) (string, string) {
 		turn++
 		r, err := http.NewRequestWithContext(t.Context(), methods[verb], c.Nodes[turn%len(c.Nodes)].HTTP(), strings.NewReader(input))
@@ -108,7 +108,7 @@ func plainly(path string) spelling {
 
 func TestNames(t *testing.T) {
 	c := harness.Start(t, harness.Options{Nodes: harness.Rounds(3, 1)})
-	web, root := browser(t, c.Config().CA), byHTTP(t, c, c.RootToken)
+	web, root := harness.HTTPS(t, string(c.Config().CA)), byHTTP(t, c, c.RootToken)
 	must(t, web, c.Nodes[0], c.RootToken, "POST", "sys/mounts/plain", fields{"type": "kv"})
 	rules := ""
 	for _, mount := range []string{"secret/data/", "plain/"} {

@@ -3,9 +3,11 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,7 +28,7 @@ func (m Measurement) String() string {
 }
 
 // Measure lets workers repeat a call for a while, each with its number, and reads what the
-// processes of the servers have used.
+// processes of the servers have used, with the work that they do after the last answer.
 func Measure(t testing.TB, pids []int, workers int, duration time.Duration, call func(ctx context.Context, worker int) error) Measurement {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), duration)
@@ -47,7 +49,7 @@ func Measure(t testing.TB, pids []int, workers int, duration time.Duration, call
 		})
 	}
 	group.Wait()
-	elapsed, spent := time.Since(began), used(t, pids)-before
+	elapsed, spent := time.Since(began), settled(t, pids)-before
 	var all []time.Duration
 	for _, one := range took {
 		all = append(all, one...)
@@ -59,6 +61,60 @@ func Measure(t testing.TB, pids []int, workers int, duration time.Duration, call
 		PerSecond: float64(len(all)) / elapsed.Seconds(), P50: Quantile(all, .5), P99: Quantile(all, .99),
 		CPU: float64(spent.Microseconds()) / float64(len(all)),
 	}
+}
+
+// Way is one way to call servers.
+type Way struct {
+	PIDs    []int
+	Workers int
+	Call    func(ctx context.Context, worker int) error
+}
+
+// InTurns measures ways one after the other, several times, and returns the medians of each. The
+// speed of a machine drifts, so only what is measured in turns can be compared.
+func InTurns(t testing.TB, rounds int, duration time.Duration, ways ...Way) []Measurement {
+	t.Helper()
+	for _, w := range ways { // makes connections and fills caches
+		Measure(t, nil, w.Workers, duration/8, w.Call)
+	}
+	all := make([][]Measurement, len(ways))
+	for range rounds {
+		for i, w := range ways {
+			all[i] = append(all[i], Measure(t, w.PIDs, w.Workers, duration, w.Call))
+		}
+	}
+	medians := make([]Measurement, len(ways))
+	for i, turns := range all {
+		var perSecond, cpu []float64
+		var p50, p99 []time.Duration
+		for _, m := range turns {
+			perSecond, cpu, p50, p99 = append(perSecond, m.PerSecond), append(cpu, m.CPU), append(p50, m.P50), append(p99, m.P99)
+		}
+		medians[i] = Measurement{PerSecond: Median(perSecond), P50: Median(p50), P99: Median(p99), CPU: Median(cpu)}
+	}
+	return medians
+}
+
+// Median returns the value in the middle.
+func Median[T cmp.Ordered](all []T) T { return slices.Sorted(slices.Values(all))[len(all)/2] }
+
+// settled is used, once the processes have been nearly idle for a moment, or after a second.
+func settled(t testing.TB, pids []int) time.Duration {
+	t.Helper()
+	if len(pids) == 0 {
+		return 0
+	}
+	ticker := time.NewTicker(100 * time.Millisecond)
+	defer ticker.Stop()
+	sum := used(t, pids)
+	for range 10 {
+		<-ticker.C
+		before := sum
+		if sum = used(t, pids); sum-before <= 10*time.Millisecond {
+			break
+		}
+	}
+	return sum
 }
 
 // used is the CPU time that processes have had so far, in user and kernel mode.

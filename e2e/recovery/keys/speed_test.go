@@ -30,7 +30,7 @@ func TestArchiveSpeed(t *testing.T) {
 	secrets := harness.Rounds(100_000, 1000)
 	ours := archiveOurs(t, secrets)
 	vaults := "not measured, as it is not in the path"
-	if v := harness.StartVault(t); v != nil {
+	if v := harness.StartVault(t, 1); v != nil {
 		vaults = archiveVaults(t, v, secrets).String()
 	}
 	missed := ""

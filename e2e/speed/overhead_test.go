@@ -1,0 +1,68 @@
+//go:build accept && linux
+
+package speed
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/load"
+)
+
+// overhead is a call beside an empty one of the same sizes, over the same kind of connections.
+type overhead struct {
+	name        string
+	empty, full load.Way
+	// most is what the call may cost beyond the empty one, in microseconds of the servers' CPU.
+	most float64
+}
+
+func judgeOverheads(t *testing.T, c *harness.Cluster, edge string, calls ...overhead) {
+	var figures, targets []string
+	met := true
+	for _, x := range calls {
+		m := inTurns(t, 5, 2*time.Second, x.empty, x.full)
+		empty, full := m[0], m[1]
+		t.Logf("%-5s empty %v", x.name, empty)
+		t.Logf("%-5s full  %v", x.name, full)
+		profile(t, c, edge+"-"+x.name, x.full)
+		met = met && full.CPU <= empty.CPU+x.most
+		figures = append(figures, fmt.Sprintf("%s %.0f us = empty %.0f + %.0f, %.0f/s", x.name, full.CPU, empty.CPU, full.CPU-empty.CPU, full.PerSecond))
+		targets = append(targets, fmt.Sprintf("%s <= empty + %.0f us", x.name, x.most))
+	}
+	harness.Judge(t, met, strings.Join(targets, ", "), "server CPU over %s with %d clients: %s", edge, mostClients, strings.Join(figures, "; "))
+}
+
+// TestOverheadOfGRPC has the SDK call all nodes with a client certificate.
+func TestOverheadOfGRPC(t *testing.T) {
+	c := startCluster(t, harness.Options{})
+	full, pids := c.Client().KV(""), pidsOf(c)
+	empty, emptyPIDs := startEmpty(t, len(c.Nodes))
+	for worker := range mostClients {
+		if _, err := full.Put(t.Context(), secretOf(worker), value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	judgeOverheads(t, c, "gRPC",
+		overhead{"read", gets(empty, emptyPIDs, mostClients), gets(full, pids, mostClients), 30},
+		overhead{"write", puts(empty, emptyPIDs, mostClients), puts(full, pids, mostClients), 300})
+}
+
+// TestOverheadOfHTTP spreads clients with a token over all nodes.
+func TestOverheadOfHTTP(t *testing.T) {
+	c := startCluster(t, harness.Options{})
+	s, echo := conclave(t, c, c.Nodes...), startEcho(t)
+	echo.token = s.token
+	beside := func(name string, x request, most float64) overhead {
+		sample, err := s.send(t.Context(), x, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return overhead{name, echo.way(request{x.method, strconv.Itoa(len(sample)), x.body}, mostClients), s.way(x, mostClients), most}
+	}
+	judgeOverheads(t, c, "HTTP", beside("read", s.read, 40), beside("write", s.write, 320), beside("login", s.login, 500))
+}

@@ -1,0 +1,73 @@
+//go:build accept && linux
+
+package speed
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/load"
+)
+
+// startVault starts Vault with an audit log in a file. Its nodes need a quarter of a minute until
+// they vote, so a slice has only one.
+func startVault(t *testing.T) *system {
+	v := harness.StartVault(t, harness.Rounds(3, 1))
+	if v == nil {
+		t.Skip("this needs Vault 2.0.1 in the path; conda-forge has it: micromamba create -y -p DIR -c conda-forge vault=2.0.1")
+	}
+	s := &system{t: t, pids: v.PIDs, web: harness.HTTPS(t, v.CA), urls: []string{v.Address}, token: v.Token}
+	s.must("PUT", "sys/audit/file", `{"type": "file", "options": {"file_path": %q}}`, filepath.Join(v.Dir, "audit.log"))
+	s.prepare()
+	return s
+}
+
+// TestAgainstVault sends the same requests to the leaders of both, and prints the table of
+// docs/performance.md.
+func TestAgainstVault(t *testing.T) {
+	vault := startVault(t)
+	c := startCluster(t, harness.Options{})
+	leader := c.Leader()
+	ours := conclave(t, c, leader)
+	config := c.Config(leader)
+	config.Certificate, config.Key, config.Token = nil, nil, ours.token
+	sdk := clienttest.Connect(t, config).KV("")
+
+	table := []string{
+		"| operation | clients | CPU, Conclave | CPU, Vault | ratio | per second, Conclave | Vault | p50, Conclave | Vault | p99, Conclave | Vault |",
+		"|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|",
+	}
+	var figures, targets []string
+	met := true
+	for _, x := range []struct {
+		name         string
+		ours, vaults load.Way
+		least        float64
+	}{
+		{"HTTP read", ours.way(ours.read, 64), vault.way(vault.read, 64), 6.5},
+		{"gRPC read", gets(sdk, ours.pids, 64), vault.way(vault.read, 64), 8},
+		{"write", ours.way(ours.write, 64), vault.way(vault.write, 64), 6},
+		{"write", ours.way(ours.write, 16), vault.way(vault.write, 16), 4.5},
+		{"write", ours.way(ours.write, 1), vault.way(vault.write, 1), 4.5},
+		{"login", ours.way(ours.login, 16), vault.way(vault.login, 16), 8},
+		{"new token", ours.way(ours.newToken, 16), vault.way(vault.newToken, 16), 8},
+	} {
+		m := inTurns(t, 5, 1500*time.Millisecond, x.ours, x.vaults)
+		our, their := m[0], m[1]
+		name, ratio := fmt.Sprintf("%s at %d", x.name, x.ours.Workers), their.CPU/our.CPU
+		t.Logf("%-15s Conclave %v; Vault %v", name, our, their)
+		profile(t, c, strings.ReplaceAll(name, " ", "-"), x.ours)
+		met = met && ratio >= x.least
+		figures, targets = append(figures, fmt.Sprintf("%s %.1fx", name, ratio)), append(targets, fmt.Sprintf("%gx", x.least))
+		table = append(table, fmt.Sprintf("| %s | %d | %.0f µs | %.0f µs | %.1f | %.0f | %.0f | %s | %s | %s | %s |", x.name, x.ours.Workers,
+			our.CPU, their.CPU, ratio, our.PerSecond, their.PerSecond,
+			milliseconds(our.P50), milliseconds(their.P50), milliseconds(our.P99), milliseconds(their.P99)))
+	}
+	fmt.Printf("\n%s\n\n", strings.Join(table, "\n"))
+	harness.Judge(t, met, "at least "+strings.Join(targets, ", "), "operations per second of server CPU against Vault, by clients: %s", strings.Join(figures, ", "))
+}
