@@ -158,6 +158,10 @@ func TestSnapshotGivesItsRoomBackOnAFullDisk(t *testing.T) {
 	for i := range 8 {
 		c.Write(put(fmt.Sprint("x", i), strings.Repeat("x", 1<<20)))
 	}
+	// The limit must not meet entries on their way from the journal into bolt. A stop moves them.
+	c.Stop(n)
+	c.Start(n)
+	c.Write(put("x", "1"))
 	// No file may become larger: writing fails in the same places as on a full disk.
 	signal.Ignore(syscall.SIGXFSZ)
 	defer signal.Reset(syscall.SIGXFSZ)

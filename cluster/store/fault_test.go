@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
@@ -35,6 +36,52 @@ func (f *faulty) DeleteRange(from, to uint64) error {
 	return f.disk.DeleteRange(from, to)
 }
 
+func (f *faulty) Set(key, value []byte) error {
+	if err := f.before("set", 0, 0); err != nil {
+		return err
+	}
+	return f.disk.Set(key, value)
+}
+
+// faultyFile is the journal on that disk.
+type faultyFile struct {
+	*os.File
+	on *faulty
+}
+
+func (f faultyFile) WriteAt(b []byte, at int64) (int, error) {
+	if err := f.on.before("write", 0, 0); err != nil {
+		return 0, err
+	}
+	return f.File.WriteAt(b, at)
+}
+
+func (f faultyFile) Sync() error { return f.on.before("sync", 0, 0) }
+
+// changes are those that new entries cause: the mark in bolt, the journal, and the move into bolt.
+var changes = []string{"set", "write", "sync", "store"}
+
+// at makes one kind of change call do first.
+func (f *faulty) at(kind string, do func() error) {
+	f.before = func(change string, _, _ uint64) error {
+		if change != kind {
+			return nil
+		}
+		return do()
+	}
+}
+
+// storePiece stores enough for a move into bolt, and waits for that.
+func storePiece(s *Store) error {
+	last, _ := s.LastIndex()
+	err := s.StoreLog(&raft.Log{Index: last + 1, Data: make([]byte, pieceSectors*sectorSize)})
+	s.journal.mover.Wait()
+	if err != nil {
+		return err
+	}
+	return s.failed()
+}
+
 // overFaulty returns a store on a disk that behaves well until before is replaced, and the fatal
 // errors.
 func overFaulty(t *testing.T) (*Store, *faulty, *[]error) {
@@ -46,8 +93,12 @@ func overFaulty(t *testing.T) (*Store, *faulty, *[]error) {
 		t.Fatal(err)
 	}
 	d := &faulty{inner, func(string, uint64, uint64) error { return nil }}
+	f, err := os.Create(filepath.Join(t.TempDir(), "raft.journal"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	fatal := new([]error)
-	s, err := open(d, Options{Fatal: func(err error) { *fatal = append(*fatal, err) }})
+	s, err := open(d, ring{file: faultyFile{f, d}, sectors: ringSectors}, Options{Fatal: func(err error) { *fatal = append(*fatal, err) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,20 +109,27 @@ func overFaulty(t *testing.T) (*Store, *faulty, *[]error) {
 // After a failed fsync the kernel may drop what it could not write and report success the next time
 // (by G2).
 func TestNothingIsAcknowledgedAfterAWriteError(t *testing.T) {
-	s, d, fatal := overFaulty(t)
-	d.before = func(string, uint64, uint64) error { return syscall.EIO }
-	if err := s.StoreLog(entry(1)); !errors.Is(err, syscall.EIO) {
-		t.Errorf("a failing disk gave %v", err)
-	}
-	d.before = func(string, uint64, uint64) error { return nil }
-	if err := s.StoreLog(entry(1)); err == nil {
-		t.Error("a write was acknowledged after one had failed")
-	}
-	if err := s.SetUint64([]byte(currentTerm), 2); err == nil {
-		t.Error("a term was acknowledged after a write had failed")
-	}
-	if len(*fatal) != 1 {
-		t.Errorf("fatal errors: %v", *fatal)
+	for _, change := range changes {
+		t.Run(change, func(t *testing.T) {
+			s, d, fatal := overFaulty(t)
+			d.at(change, func() error { return syscall.EIO })
+			if err := storePiece(s); !errors.Is(err, syscall.EIO) {
+				t.Errorf("a failing disk gave %v", err)
+			}
+			d.before = func(change string, _, _ uint64) error {
+				t.Errorf("%s after a write had failed", change)
+				return nil
+			}
+			if err := s.StoreLog(entry(2)); err == nil {
+				t.Error("a write was acknowledged after one had failed")
+			}
+			if err := s.SetUint64([]byte(currentTerm), 2); err == nil {
+				t.Error("a term was acknowledged after a write had failed")
+			}
+			if _ = s.Close(); len(*fatal) != 1 {
+				t.Errorf("fatal errors: %v", *fatal)
+			}
+		})
 	}
 }
 
@@ -91,33 +149,38 @@ func TestFailedEntriesAreNotCached(t *testing.T) {
 // A leader whose disk hangs goes on sending heartbeats, and nobody takes over. It has to end
 // (hashicorp/raft#503).
 func TestHungDiskEndsTheNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, d, _ := overFaulty(t)
-		var ended atomic.Int64
-		start := time.Now()
-		s.fatal = func(error) { ended.Store(int64(time.Since(start))) }
-		d.before = func(string, uint64, uint64) error {
-			<-time.After(time.Minute)
-			return nil
-		}
-		if err := s.StoreLog(entry(1)); !errors.Is(err, errHung) {
-			t.Errorf("a write that took a minute gave %v", err)
-		}
-		if d := time.Duration(ended.Load()); d < 10*time.Second || d > 12*time.Second {
-			t.Errorf("the node ended after %v", d)
-		}
-	})
+	for _, change := range changes {
+		synctest.Test(t, func(t *testing.T) {
+			s, d, _ := overFaulty(t)
+			var ended atomic.Int64
+			start := time.Now()
+			s.fatal = func(error) { ended.Store(int64(time.Since(start))) }
+			d.at(change, func() error {
+				<-time.After(time.Until(start.Add(time.Minute)))
+				return nil
+			})
+			if err := storePiece(s); !errors.Is(err, errHung) {
+				t.Errorf("a %s that took a minute gave %v", change, err)
+			}
+			if d := time.Duration(ended.Load()); d < 10*time.Second || d > 12*time.Second {
+				t.Errorf("%s: the node ended after %v", change, d)
+			}
+		})
+	}
 }
 
 func TestSlowDiskIsNoHungDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, d, fatal := overFaulty(t)
-		d.before = func(string, uint64, uint64) error {
-			<-time.After(9 * time.Second)
+		must(t, s.StoreLog(entry(1)))
+		d.before = func(change string, _, _ uint64) error {
+			if change != "write" {
+				<-time.After(9 * time.Second)
+			}
 			return nil
 		}
-		for i := range uint64(10) {
-			if err := s.StoreLog(entry(i + 1)); err != nil {
+		for range 10 {
+			if err := storePiece(s); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -132,9 +195,12 @@ func TestDeleteRangeInSteps(t *testing.T) {
 	if err := s.StoreLogs(entries(1, 5000)); err != nil {
 		t.Fatal(err)
 	}
+	s.journal.mover.Wait()
 	var steps [][2]uint64
-	d.before = func(_ string, from, to uint64) error {
-		steps = append(steps, [2]uint64{from, to})
+	d.before = func(change string, from, to uint64) error {
+		if change == "delete" {
+			steps = append(steps, [2]uint64{from, to})
+		}
 		return nil
 	}
 	if err := s.DeleteRange(0, 2500); err != nil {
@@ -158,11 +224,12 @@ func TestDeleteRangeInSteps(t *testing.T) {
 // crash, the log has none.
 func TestCrashWhileDeletingLeavesNoHole(t *testing.T) {
 	for _, del := range [][2]uint64{{1, 3000}, {2001, 5000}, {1, 5000}} {
-		for crash := range 5 {
+		for crash := range 6 {
 			s, d, _ := overFaulty(t)
 			if err := s.StoreLogs(entries(1, 5000)); err != nil {
 				t.Fatal(err)
 			}
+			s.journal.mover.Wait()
 			d.before = func(string, uint64, uint64) error {
 				if crash--; crash < 0 {
 					return errors.New("crash")
@@ -184,25 +251,53 @@ func TestCrashWhileDeletingLeavesNoHole(t *testing.T) {
 // A full disk has taken nothing, so a write may be tried again when there is room. After a failed
 // fsync it may not.
 func TestFullDisk(t *testing.T) {
-	s, d, fatal := overFaulty(t)
-	full, made := true, 0
-	s.room = func() bool {
-		made++
-		full = made < 3
-		return true
+	for _, change := range changes {
+		t.Run(change, func(t *testing.T) {
+			s, d, fatal := overFaulty(t)
+			var full bool
+			var made int
+			s.room = func() bool {
+				made++
+				full = made < 3
+				return true
+			}
+			d.at(change, func() error {
+				if full {
+					return &fs.PathError{Op: change, Path: "raft", Err: syscall.ENOSPC}
+				}
+				return nil
+			})
+			for round := range 2 { // while the journal is made, and in use
+				full, made = true, 0
+				err := storePiece(s)
+				switch {
+				case change == "sync" && (err == nil || made != 0 || len(*fatal) != 1):
+					t.Errorf("after a failed fsync the store goes on: %v", err)
+				case change != "sync" && (err != nil || made != 3 && (change != "set" || round == 0)):
+					t.Errorf("room was made %d times, then: %v", made, err)
+				}
+			}
+		})
 	}
-	op := "write"
-	d.before = func(string, uint64, uint64) error {
+}
+
+// A start after a crash moves the journal into bolt, which needs room.
+func TestFullDiskAtTheStart(t *testing.T) {
+	m := newMachine()
+	s, err := m.open()
+	must(t, err, s.StoreLog(entry(1)))
+	m = m.killed()
+	d, full := &faulty{disk: m}, true
+	d.at("store", func() error {
 		if full {
-			return &fs.PathError{Op: op, Path: "raft.db", Err: syscall.ENOSPC}
+			return &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC}
 		}
 		return nil
-	}
-	if err := s.StoreLog(entry(1)); err != nil || made != 3 {
-		t.Errorf("room was made %d times, then: %v", made, err)
-	}
-	full, op = true, "sync"
-	if err := s.StoreLog(entry(2)); err == nil || made != 3 || len(*fatal) != 1 {
-		t.Errorf("after a failed fsync the store goes on: %v", err)
-	}
+	})
+	s, err = open(d, ring{file: m, sectors: smallRing}, Options{MakeRoom: func() bool {
+		full = false
+		return true
+	}})
+	must(t, err)
+	must(t, s.GetLog(1, new(raft.Log)))
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -54,15 +55,19 @@ func unguard(l *raft.Log, index uint64) error {
 
 // FirstIndex returns the index of the oldest entry, 0 without any.
 func (s *Store) FirstIndex() (index uint64, err error) {
+	pending, _ := s.journal.pending.bounds() // before bolt, into which it may move meanwhile
 	err = s.read(func() (err error) {
 		index, err = s.disk.FirstIndex()
 		return err
 	})
-	return index, err
+	return cmp.Or(index, pending), err
 }
 
 // LastIndex returns the index of the newest entry, 0 without any.
 func (s *Store) LastIndex() (index uint64, err error) {
+	if _, index = s.journal.pending.bounds(); index != 0 {
+		return index, s.failed()
+	}
 	err = s.read(func() (err error) {
 		index, err = s.disk.LastIndex()
 		return err
@@ -76,6 +81,9 @@ func (s *Store) GetLog(index uint64, l *raft.Log) error {
 		return s.failed()
 	}
 	return s.read(func() error {
+		if s.journal.pending.get(index, l) {
+			return unguard(l, index)
+		}
 		switch err := s.disk.GetLog(index, l); {
 		case errors.Is(err, raft.ErrLogNotFound):
 			return err
@@ -91,6 +99,9 @@ func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l})
 
 // StoreLogs stores entries: all of them or none.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
+	if len(logs) == 0 {
+		return s.failed()
+	}
 	stored := make([]*raft.Log, len(logs))
 	for i, l := range logs {
 		stored[i] = guard(l)
@@ -98,15 +109,15 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if inject.Off("cache-after-store") {
 		s.recent.add(logs)
 	}
-	if err := s.write(func() error { return s.disk.StoreLogs(stored) }); err != nil {
+	if err := s.append(stored); err != nil {
 		return err
 	}
 	s.recent.add(logs) // not before: an entry that was never stored must not be found
 	return nil
 }
 
-// deleteStep is how many entries go in one transaction. More would keep StoreLogs, and with it
-// heartbeats, waiting: 90,000 took 235 ms.
+// deleteStep is how many entries go in one transaction. More would keep a vote waiting, and new
+// entries once the journal is full: 90,000 took 235 ms.
 const deleteStep = 1000
 
 // DeleteRange deletes the entries from lo to hi, both included, in steps. A crash between two steps
@@ -128,7 +139,7 @@ func (s *Store) DeleteRange(lo, hi uint64) error {
 			return nil
 		}
 		from, to := step(lo, hi, hi == last)
-		if err := s.write(func() error { return s.disk.DeleteRange(from, to) }); err != nil {
+		if err := s.delete(from, to); err != nil {
 			return err
 		}
 		if to == hi {
@@ -137,6 +148,25 @@ func (s *Store) DeleteRange(lo, hi uint64) error {
 			lo = to + 1
 		}
 	}
+}
+
+// delete deletes entries in one transaction. As long as the newest entry in bolt stays, a start
+// reads none of them from the journal, and new entries need not wait.
+func (s *Store) delete(from, to uint64) error {
+	var done bool
+	err := s.write(func() error {
+		stored, err := s.disk.LastIndex()
+		if done = err == nil && to < stored; done {
+			return s.disk.DeleteRange(from, to)
+		}
+		return err
+	})
+	if err != nil || done {
+		return err
+	}
+	s.journal.appending.lock()
+	defer s.journal.appending.unlock()
+	return s.bypass(func() error { return s.disk.DeleteRange(from, to) })
 }
 
 // step returns what to delete next of the range.

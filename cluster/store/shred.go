@@ -8,14 +8,17 @@ import (
 	"io"
 	"os"
 	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
 // shreddedKey has the index that Shred has reached, and the CRC-32C of the key and the index.
 const shreddedKey = "forgotten"
 
-// Shred deletes all entries before an index and overwrites what they have left in the file: bolt
-// frees their pages, and writes to those only when it needs them. It changes nothing that bolt
-// reads, so a crash at any moment costs no more than to begin anew.
+// Shred deletes all entries before an index and overwrites what they have left in both files: the
+// journal keeps them until it comes round, and bolt frees their pages and writes to those only when
+// it needs them. It changes nothing that is read again, so a crash at any moment costs no more than
+// to begin anew.
 func (s *Store) Shred(index uint64) error {
 	first, err := s.FirstIndex()
 	if err != nil || first >= index && s.shredded() >= index {
@@ -24,10 +27,22 @@ func (s *Store) Shred(index uint64) error {
 	if err := s.DeleteRange(0, index-1); err != nil {
 		return err
 	}
+	if err := s.overwriteJournal(); err != nil {
+		return err
+	}
 	if err := s.overwriteFree(); err != nil {
 		return err
 	}
 	return s.write(func() error { return s.disk.Set([]byte(shreddedKey), encodeShredded(index)) })
+}
+
+func (s *Store) overwriteJournal() error {
+	if inject.Off("journal-shred") {
+		return nil
+	}
+	s.journal.appending.lock()
+	defer s.journal.appending.unlock()
+	return s.emptyJournal()
 }
 
 func encodeShredded(index uint64) []byte {

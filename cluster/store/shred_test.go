@@ -66,6 +66,9 @@ func TestForgottenEntriesLeaveTheFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	if err := s.overwriteJournal(); err != nil { // which moves all into bolt
+		t.Fatal(err)
+	}
 	info, err := os.Stat(path)
 	if err != nil {
 		t.Fatal(err)

@@ -12,8 +12,11 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// format is the version of everything in the store. A newer one is refused.
-const format = 1
+// The versions of everything in the store. A newer one is refused.
+const (
+	formatBolt    = 1 // bolt has the whole log
+	formatJournal = 2 // the newest entries may be in the journal alone
+)
 
 // The names that Raft gives to what it keeps.
 const (
@@ -28,6 +31,8 @@ const (
 //	01                        format
 //	00 00 00 00 00 00 00 07   current term
 //	00 00 00 00 00 00 00 07   term of the last vote
+//	5c 0f 91 e3               in format 2 only: id of the journal,
+//	00 00 00 00 00 00 20 00   and position of its first record that counts
 //	6e 31 2e 31 37            candidate it went to: "n1.17"
 //	xx xx xx xx               CRC-32C of the key "stable" and all of the above
 type stable struct {
@@ -35,18 +40,31 @@ type stable struct {
 	term      uint64
 	voteTerm  uint64
 	candidate []byte
+	mark      mark
 	// voting is the term of a vote whose candidate Raft is about to name.
 	voting uint64
+}
+
+// mark says that the log goes on in a journal, and in which. Without one it is zero.
+type mark struct {
+	id    uint32
+	first uint64
 }
 
 const (
 	stableKey  = "stable"
 	stableHead = 1 + 8 + 8
+	markSize   = 4 + 8
 )
 
 func (v *stable) encode() []byte {
-	b := binary.BigEndian.AppendUint64([]byte{format}, v.term)
+	b := binary.BigEndian.AppendUint64([]byte{formatBolt}, v.term)
 	b = binary.BigEndian.AppendUint64(b, v.voteTerm)
+	if v.mark != (mark{}) {
+		b[0] = formatJournal
+		b = binary.BigEndian.AppendUint32(b, v.mark.id)
+		b = binary.BigEndian.AppendUint64(b, v.mark.first)
+	}
 	b = append(b, v.candidate...)
 	return binary.BigEndian.AppendUint32(b, stableSum(b))
 }
@@ -60,16 +78,23 @@ func (v *stable) decode(b []byte) error {
 	if n < 1 || stableSum(b[:n]) != binary.BigEndian.Uint32(b[n:]) {
 		return fmt.Errorf("%w: term and vote fail their checksum", ErrCorrupt)
 	}
-	if b[0] > format {
+	if b[0] > formatJournal {
 		return fault.New(fault.Precondition,
-			"the Raft log has format %d, this program knows up to %d; start a newer version", b[0], format)
+			"the Raft log has format %d, this program knows up to %d; start a newer version", b[0], formatJournal)
 	}
-	if n < stableHead {
+	head := stableHead
+	if b[0] == formatJournal {
+		head += markSize
+	}
+	if n < head {
 		return fmt.Errorf("%w: term and vote are too short", ErrCorrupt)
 	}
 	v.term, v.voteTerm = binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:])
-	if n > stableHead {
-		v.candidate = append([]byte(nil), b[stableHead:n]...)
+	if b[0] == formatJournal {
+		v.mark = mark{binary.BigEndian.Uint32(b[stableHead:]), binary.BigEndian.Uint64(b[stableHead+4:])}
+	}
+	if n > head {
+		v.candidate = append([]byte(nil), b[head:n]...)
 	}
 	return nil
 }
@@ -86,11 +111,18 @@ func (s *Store) load() error {
 	if last, err := s.disk.LastIndex(); err != nil || last > 0 {
 		return errors.Join(err, fmt.Errorf("%w: a log without term and vote", ErrCorrupt))
 	}
-	return s.disk.Set([]byte(stableKey), s.stable.encode())
+	return s.putStable()
 }
 
-func (s *Store) save() error {
-	return s.write(func() error { return s.disk.Set([]byte(stableKey), s.stable.encode()) })
+func (s *Store) putStable() error { return s.disk.Set([]byte(stableKey), s.stable.encode()) }
+
+func (s *Store) save() error { return s.write(s.putStable) }
+
+func (s *Store) setMark(m mark) error {
+	s.stable.mu.Lock()
+	defer s.stable.mu.Unlock()
+	s.stable.mark = m
+	return s.save()
 }
 
 // Term returns the newest term that this node knows.

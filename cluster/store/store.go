@@ -1,4 +1,5 @@
-// Package store keeps the Raft log, the term and the vote of a node on disk.
+// Package store keeps the Raft log, the term and the vote of a node on disk: in bolt, and the
+// newest entries in a journal before it. See DESIGN.md.
 //
 // Raft is safe only if a node never forgets what it has acknowledged. So a value that is not what
 // was written, a write that fails and a disk that hangs are all the same here: the node stops, and
@@ -11,12 +12,14 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/awake"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/fsync"
 	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -35,6 +38,7 @@ var (
 
 // Options configures a Store.
 type Options struct {
+	// Path is the file of bolt, NAME.db. The journal is NAME.journal.
 	Path string
 	// Fatal is told, once, of the error after which this process must neither write nor acknowledge
 	// anything. It should not return: a hung write may still land while another process uses the
@@ -55,13 +59,21 @@ type Store struct {
 	room  func() bool
 	err   atomic.Pointer[error] // why nothing works any more
 
-	writing sync.Mutex
+	writing lock         // of bolt
 	reading sync.RWMutex // held by readers, and by who must have none
 	timeout time.Duration
 
-	recent cache
-	stable stable
+	recent  cache
+	stable  stable
+	journal journal
 }
+
+// lock is a mutex that is taken in the order of arrival, so that no loop of writes keeps another
+// writer out. In testing/synctest time goes on while it is waited for.
+type lock chan struct{}
+
+func (l lock) lock()   { l <- struct{}{} }
+func (l lock) unlock() { <-l }
 
 var (
 	_ raft.LogStore    = (*Store)(nil)
@@ -99,44 +111,55 @@ func Open(o Options) (*Store, error) {
 	case err != nil:
 		return nil, fmt.Errorf("open the Raft log: %w", err)
 	}
-	s, err := open(d, o)
+	// Bolt's lock guards the journal too. And bolt has just committed, so what a killed process
+	// left unsynced in its file is on the disk before the journal is judged by it.
+	f, err := os.OpenFile(journalPath(o.Path), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		_ = d.Close()
+		return nil, fmt.Errorf("open the Raft log: %w", err)
+	}
+	s, err := open(d, ring{file: dataFile{f}, sectors: ringSectors}, o)
+	if err != nil {
+		_, _ = f.Close(), d.Close()
 		return nil, err
 	}
-	return s, syncFolder(o.Path)
+	return s, fsync.Dir(filepath.Dir(o.Path))
 }
 
-func open(d disk, o Options) (*Store, error) {
+func journalPath(path string) string { return strings.TrimSuffix(path, ".db") + ".journal" }
+
+func open(d disk, r ring, o Options) (*Store, error) {
 	if o.Timeout == 0 {
 		o.Timeout = 10 * time.Second
 	}
-	s := &Store{disk: d, path: o.Path, fatal: o.Fatal, room: o.MakeRoom, timeout: o.Timeout}
+	s := &Store{disk: d, path: o.Path, fatal: o.Fatal, room: o.MakeRoom, timeout: o.Timeout, writing: make(lock, 1)}
+	s.journal = journal{appending: make(lock, 1), ring: r, piece: pieceSectors}
 	if err := protect(s.load); err != nil {
+		return nil, err
+	}
+	if err := protect(s.replay); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// syncFolder makes sure that a new file is still there after a power cut.
-func syncFolder(path string) error {
-	folder, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
+// Close closes the store once a write under way has ended. Unless the store has failed, it empties
+// the journal first, so that versions without one can open the log.
+func (s *Store) Close() (err error) {
+	s.journal.appending.lock()
+	defer s.journal.appending.unlock()
+	if s.failed() == nil && s.journal.ring.used() {
+		err = s.emptyJournal()
 	}
-	defer folder.Close()
-	return folder.Sync()
-}
-
-// Close closes the store once a write under way has ended.
-func (s *Store) Close() error {
 	s.err.CompareAndSwap(nil, &errClosed)
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	return s.disk.Close()
+	s.journal.mover.Wait()
+	s.writing.lock()
+	defer s.writing.unlock()
+	_ = s.journal.ring.file.Close() // all of it is synced
+	return errors.Join(err, s.disk.Close())
 }
 
-// Stats is what the log costs on disk.
+// Stats is what the log costs on disk, besides the journal, whose size is fixed.
 type Stats struct {
 	FileBytes int64
 	FreePages int // pages that the file holds for later use
@@ -182,12 +205,17 @@ func (s *Store) read(look func() error) error {
 	return s.fail(err)
 }
 
-// write runs a change of the disk, one at a time. After the first that failed or hung there is no
-// other, and none is acknowledged: what a failed fsync has lost stays lost, though the next one may
-// report success.
+// write runs a change of bolt, one at a time.
 func (s *Store) write(change func() error) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writing.lock()
+	defer s.writing.unlock()
+	return s.watch(change)
+}
+
+// watch runs a change of either file. After the first that failed or hung there is no other, and
+// none is acknowledged: what a failed fsync has lost stays lost, though the next one may report
+// success.
+func (s *Store) watch(change func() error) error {
 	if inject.Off("sticky-write-error") {
 		return protect(change)
 	}
@@ -197,14 +225,19 @@ func (s *Store) write(change func() error) error {
 	if !inject.Off("hung-disk") {
 		defer awake.AfterFunc(s.timeout, func() { _ = s.fail(errHung) })()
 	}
+	if err := s.attempt(change); err != nil {
+		return s.fail(fmt.Errorf("write the Raft log: %w", err))
+	}
+	return s.failed()
+}
+
+// attempt runs a change, and again for as long as the disk is full and room can be made.
+func (s *Store) attempt(change func() error) error {
 	err := protect(change)
 	for fault.NoSpace(err) && s.room != nil && s.room() {
 		err = protect(change)
 	}
-	if err != nil {
-		return s.fail(fmt.Errorf("write the Raft log: %w", err))
-	}
-	return s.failed()
+	return err
 }
 
 // protect turns what happens to bolt on a damaged file, a panic or a fault in its mapped memory,

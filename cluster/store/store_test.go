@@ -127,7 +127,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "raft.db")
 	s := start(t, path)
 	b := s.stable.encode()[:stableHead]
-	b[0] = format + 1
+	b[0] = formatJournal + 1
 	b = append(b, 0, 0, 0, 0)
 	sum := stableSum(b[:stableHead])
 	b = append(b[:stableHead], byte(sum>>24), byte(sum>>16), byte(sum>>8), byte(sum))
@@ -148,7 +148,7 @@ func TestOneProcessAtATime(t *testing.T) {
 	}
 }
 
-// Whatever byte of the file goes bad: what is read is what was written, or the node stops. It also
+// Whatever byte of bolt's file goes bad: what is read is what was written, or the node stops. It also
 // does not start when an entry cannot be found any more, since Raft reads all that are newer than
 // its snapshot. Bolt has two root pages and is content with the older one, so both are checked.
 func TestDamageIsNoticed(t *testing.T) {
@@ -160,15 +160,19 @@ func TestDamageIsNoticed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := errors.Join(s.SetUint64([]byte(currentTerm), 8), s.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Close())
+	s = start(t, path) // so that the term is the last commit
+	must(t, s.SetUint64([]byte(currentTerm), 8), s.Close())
 	good, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	noticed := 0
+	places := []int{os.Getpagesize() + 24} // in the second root page
 	for at := 24; at < len(good); at += 509 {
+		places = append(places, at)
+	}
+	for _, at := range places {
 		bad := append([]byte(nil), good...)
 		bad[at] ^= 0x5a
 		copied := filepath.Join(dir, fmt.Sprint(at))
@@ -198,6 +202,9 @@ func TestFileCutUnderARunningNode(t *testing.T) {
 	}
 	defer s.Close()
 	if err := s.StoreLogs(entries(1, 2000)); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.move(); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Truncate(path, 8192); err != nil {
