@@ -33,6 +33,7 @@ func (k *KV) batchGet(ctx context.Context, paths []string) ([]Result, error) {
 	for i, path := range paths {
 		request.Reads[i] = &conclavev1.GetRequest{Mount: k.mount, Path: path}
 	}
+	ctx, age := notingAge(ctx)
 	r, err := k.rpc.BatchGet(ctx, request)
 	if err != nil {
 		return nil, err
@@ -50,6 +51,7 @@ func (k *KV) batchGet(ctx context.Context, paths []string) ([]Result, error) {
 			continue
 		}
 		results[i].Secret = newSecret(paths[i], result.GetSecret())
+		results[i].Secret.Age = age()
 	}
 	return results, nil
 }

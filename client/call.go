@@ -92,6 +92,7 @@ type trace struct {
 func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
 	w := ways[method]
 	ctx = n.outgoing(ctx, w)
+	ctx, stale, options := askStale(ctx, w, in, options)
 	var t *trace
 	if w != read {
 		t = new(trace)
@@ -108,8 +109,11 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 		}
 		r.token = token
 		node := n.choose(w)
+		if stale != nil {
+			node = n.choose(read)
+		}
 		err = node.attempt(attempt, r.patience(), method, in, out, options)
-		if err == nil {
+		if stale.report(ctx); err == nil {
 			if t != nil && len(t.header[leaderHeader]) > 0 {
 				n.lead(t.header[leaderHeader][0])
 			}

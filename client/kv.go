@@ -78,11 +78,18 @@ func (k *KV) Get(ctx context.Context, path string) (*Secret, error) {
 
 // GetVersion returns one version; 0 means the newest.
 func (k *KV) GetVersion(ctx context.Context, path string, version uint32) (*Secret, error) {
-	r, err := k.rpc.Get(ctx, &conclavev1.GetRequest{Mount: k.mount, Path: path, Version: version})
+	return k.get(ctx, &conclavev1.GetRequest{Mount: k.mount, Path: path, Version: version})
+}
+
+func (k *KV) get(ctx context.Context, request *conclavev1.GetRequest) (*Secret, error) {
+	ctx, age := notingAge(ctx)
+	r, err := k.rpc.Get(ctx, request)
 	if err != nil {
 		return nil, err
 	}
-	return newSecret(path, r), nil
+	s := newSecret(request.Path, r)
+	s.Age = age()
+	return s, nil
 }
 
 // Stage is a value of a secret that is rotated.
@@ -98,11 +105,7 @@ const (
 
 // GetStage returns the version at a stage.
 func (k *KV) GetStage(ctx context.Context, path string, stage Stage) (*Secret, error) {
-	r, err := k.rpc.Get(ctx, &conclavev1.GetRequest{Mount: k.mount, Path: path, Stage: string(stage)})
-	if err != nil {
-		return nil, err
-	}
-	return newSecret(path, r), nil
+	return k.get(ctx, &conclavev1.GetRequest{Mount: k.mount, Path: path, Stage: string(stage)})
 }
 
 // Delete hides the newest version. Undelete brings it back.

@@ -51,6 +51,8 @@ type Secret struct {
 	// CreatedBy names the identity that wrote the version, if that is known.
 	CreatedBy string
 	Metadata  Metadata
+	// Age is how old the answer was at most, if it was stale; 0 if it was not. See WithStale.
+	Age time.Duration
 
 	data   []byte
 	object bool

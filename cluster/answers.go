@@ -34,6 +34,7 @@ func (n *Node) converse(ctx context.Context, s Stream) {
 	defer s.Close()
 	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
 	var buf [frameSize]byte
+	var beats answeredBeats
 	for {
 		var q frame
 		if _, err := io.ReadFull(s, buf[:]); err != nil {
@@ -43,6 +44,9 @@ func (n *Node) converse(ctx context.Context, s Stream) {
 		a, ok := n.answer(ctx, raft.ServerID(s.Peer), &q)
 		if !ok {
 			return
+		}
+		if q.kind == askBeat {
+			n.noteBeat(&beats, &q)
 		}
 		a.put(&buf)
 		if _, err := s.Write(buf[:]); err != nil {

@@ -57,6 +57,8 @@ type Config struct {
 	Full func() bool
 	// Wall is the clock of this machine. Default: time.Now.
 	Wall func() time.Time
+	// Uptime is a clock that never jumps and counts suspensions. Default: awake.Uptime.
+	Uptime func() time.Duration
 	Timing
 
 	tune     func(*raft.Config) // by tests, as the following

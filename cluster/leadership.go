@@ -28,6 +28,7 @@ type leadership struct {
 	peers     atomic.Pointer[map[raft.ServerID]*peer]
 	links     sync.WaitGroup
 	transfers chan transfer
+	ageRound  *ageRound // under way
 	offered   time.Time // when leadership was last offered to another
 	timed     bool      // the time of the cluster is known
 	whole     bool      // the state has all that was committed before the term

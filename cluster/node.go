@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/store"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/awake"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
 )
@@ -29,6 +30,8 @@ type Node struct {
 
 	queue queue
 	reads reads
+	// confirmed tells how old the state is.
+	confirmed confirmations
 	// recoveries are orders to go on without the other members.
 	recoveries chan recovery
 
@@ -92,6 +95,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Wall == nil {
 		c.Wall = time.Now
+	}
+	if c.Uptime == nil {
+		c.Uptime = awake.Uptime
 	}
 	for _, d := range []struct {
 		field *time.Duration

@@ -23,6 +23,10 @@ type peer struct {
 
 	clockOff atomic.Bool
 
+	beats       atomic.Uint64            // heartbeats that it has answered
+	formerBeats uint64                   // those on streams that have ended
+	proof       atomic.Pointer[ageProof] // for the next heartbeat
+
 	mu   sync.Mutex
 	said report
 }
@@ -72,8 +76,9 @@ func (p *peer) wakeUp() {
 
 // inquire asks all members how they are, and starts to talk to those who are new.
 func (t *leadership) inquire() {
-	known, now := *t.peers.Load(), map[raft.ServerID]*peer{}
-	for _, s := range t.instance.servers() {
+	known, now, servers := *t.peers.Load(), map[raft.ServerID]*peer{}, t.instance.servers()
+	t.confirmAge(servers, known)
+	for _, s := range servers {
 		if s.ID == t.instance.id {
 			continue
 		}
@@ -124,13 +129,16 @@ func (t *leadership) ask(p *peer) error {
 	if p.due.Swap(false) {
 		q.kind, q.flags = askBeat, uint8(p.orders.Load())
 		q.time, q.check, q.trip = t.node.clock.unix(), t.check.index.Load(), uint32(t.node.distance()/time.Microsecond)
+		p.tellAge(&q)
 	}
 	a, err := p.line.ask(p.ctx, &q)
 	if err != nil {
+		p.formerBeats = p.beats.Load()
 		p.miss(err)
 		return err
 	}
 	if q.kind == askBeat {
+		p.beats.Add(1)
 		p.note(&t.node.clock, &a, p.line.sent)
 	}
 	if a.term == t.term {

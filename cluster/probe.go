@@ -43,9 +43,9 @@ type frame struct {
 	kind, flags uint8
 	seq         uint64 // the answer repeats it
 	term        uint64
-	index       uint64 // askRead: the barrier; askBeat: the newest entry
+	index       uint64 // askRead: the barrier; askBeat: the newest entry, and in questions see tellAge
 	time        int64  // cluster time in Unix nanoseconds; 0 when not known
-	wall        int64  // clock of the machine
+	wall        int64  // clock of the machine; in questions of askBeat see tellAge
 	check       uint64 // a checkpoint of the state, and its digest
 	digest      [32]byte
 	trip        uint32 // questions of askBeat: the longest round trip between voters, in microseconds

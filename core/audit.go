@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/lease"
 	"github.com/conclave-secrets/conclave/core/sharing"
+	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -85,6 +86,7 @@ func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
 			response.Revision = strconv.FormatUint(revision, 10)
 		}
 		response.Fields = trail.Fields(lease.Told(response.Fields[:0], out), lease.Answer(out), false, c.hash())
+		response.Fields = stale.Mark(response.Fields, c.request.Age)
 		if response.Decision == "denied" || response.Decision == "limited" {
 			response.Fields = append(response.Fields, audit.Field{Name: "reason", Value: trail.ReasonOf(err)})
 		}

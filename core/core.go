@@ -186,7 +186,7 @@ func New(cfg Config) *Core {
 	}
 	c.metrics = []prometheus.Collector{c.durations, c.backups, rotations}
 	c.mounts.BuiltIn = c.builtInMounts()
-	c.shapes = c.allShapes()
+	c.shapes = c.mounts.Encoders()
 	return c
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/lockout"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/password"
+	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/core/turn"
@@ -71,7 +72,7 @@ func (c *Core) Do(ctx context.Context, r *Request) (results []Result, leader str
 // succeeded reports whether a call has had no effect because the leader handed over or was lost,
 // and another one leads now. Then the call is made again: clients need not notice.
 func (c *call) succeeded(ctx context.Context, former string) bool {
-	if !fault.Is(c.err, fault.Unavailable) || c.request.forwarded {
+	if !fault.Is(c.err, fault.Unavailable) || c.request.forwarded || c.stale.Refused() {
 		return false
 	}
 	_, _, err := c.core.node.View(ctx)
@@ -135,6 +136,7 @@ type call struct {
 	// shut is why the namespace of the request does not serve the caller.
 	shut     error
 	recorded recorded
+	stale    stale.Attempt
 	// answers are what was learned outside of the cluster of the caller (those of an operation are
 	// with it), and pending is what the call wants to know next.
 	answers engine.Answers
@@ -158,8 +160,9 @@ type call struct {
 // attempt is one computation of a request on one state. Reads of a batch fail each for itself,
 // writes together.
 type attempt struct {
-	call *call
-	tx   *state.Tx
+	call  *call
+	index uint64 // of the state
+	tx    *state.Tx
 	// from is the way from the caller's namespace to that of the request, which lies depth below
 	// the root.
 	from    string
@@ -181,18 +184,24 @@ type attempt struct {
 }
 
 func (c *call) read(ctx context.Context) outcome {
-	s, now, err := c.core.node.View(ctx) // 3
-	if err != nil {
-		return c.end(nil, c.refuse(ctx, err))
+	var a *attempt
+	if c.request.MaxStale > 0 {
+		a = c.readStale(ctx)
 	}
-	a := c.compute(ctx, s, now, false)
+	if a == nil {
+		s, now, err := c.core.node.View(ctx) // 3
+		if err != nil {
+			return c.end(nil, c.refuse(ctx, c.stale.Explain(err)))
+		}
+		a = c.compute(ctx, s, now, false)
+	}
 	if a.outcome != answered {
 		return a.outcome
 	}
 	if a.err == nil && len(a.results) == 1 {
 		a.err = a.results[0].Err
 	}
-	return c.finish(ctx, a, s.Index())
+	return c.finish(ctx, a, a.index)
 }
 
 // write computes the request on the newest state that this leader has applied, without asking
@@ -279,7 +288,7 @@ func (c *call) unanswered(a *attempt) bool {
 
 // compute authenticates, authorises and runs every operation on one state.
 func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, writes bool) *attempt {
-	a := &attempt{call: c, now: now, results: make([]Result, len(c.request.Ops)), writes: writes}
+	a := &attempt{call: c, index: s.Index(), now: now, results: make([]Result, len(c.request.Ops)), writes: writes}
 	v, err := state.Unsealed(s)
 	if err != nil {
 		a.err = err
@@ -413,7 +422,7 @@ func (c *call) authorise(a *attempt, op *Op) (t mount.Target, found bool, err er
 func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, error) {
 	op.decoded, op.warnings, op.Mount, op.target = nil, nil, "", mount.Target{}
 	target, found, err := c.authorise(a, op)
-	if err != nil {
+	if err = c.stale.Admit(err, found && target.Route.Leader); err != nil {
 		return nil, err
 	}
 	if !found {

@@ -73,6 +73,7 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 	}
 	d := c.identity.ACL.Decide(&q)
 	if d.Allowed {
+		c.stale.Permit(c.identity.ACL, &q)
 		if pages {
 			op.names(t.Route, d.Limit)
 		}

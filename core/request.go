@@ -2,14 +2,13 @@ package core
 
 import (
 	"crypto/x509"
-	"strconv"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -39,6 +38,9 @@ type Request struct {
 	WrapTTL time.Duration
 	// IdempotencyKey makes a repeated write answer what the first one did.
 	IdempotencyKey string
+	// MaxStale is the greatest age that the caller of a read accepts. Do sets Age if the answer is
+	// stale; it is 0 for a linearizable one.
+	MaxStale, Age time.Duration
 	// forwarded says that a member passed the call on to us as the leader, and register that only
 	// its caller is to be made known.
 	forwarded, register bool
@@ -163,27 +165,13 @@ func (op *Op) message() proto.Message {
 	return op.Input
 }
 
-// names returns how many names a list is asked for, 0 when the caller does not say: then it gives
-// at most so many, unless that is 0. Lists that are never long come whole.
+// names is access.LimitPage for the input of a list.
 func (op *Op) names(r *engine.Route, most int) int {
 	in, err := op.decode(r)
 	if err != nil {
 		return 0
 	}
-	m := in.ProtoReflect()
-	f := m.Descriptor().Fields().ByName("limit")
-	if f == nil {
-		return 0
-	}
-	asked, _ := strconv.Atoi(m.Get(f).String())
-	switch {
-	case asked > 0 || most == 0:
-	case f.Kind() == protoreflect.Int64Kind:
-		m.Set(f, protoreflect.ValueOfInt64(int64(most)))
-	default:
-		m.Set(f, protoreflect.ValueOfUint32(uint32(most)))
-	}
-	return asked
+	return access.LimitPage(in, most)
 }
 
 // parameters are the fields of an input that rules may limit. An input that does not decode has

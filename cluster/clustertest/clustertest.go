@@ -25,6 +25,7 @@ type Cluster struct {
 	Nodes []*Node
 
 	t         testing.TB
+	began     time.Time
 	configure []func(*cluster.Config)
 }
 
@@ -44,7 +45,7 @@ type Node struct {
 // The options change the configuration of every node each time it starts.
 func New(t testing.TB, n int, options ...func(*cluster.Config)) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, Net: wiretest.New(), configure: options}
+	c := &Cluster{t: t, began: time.Now(), Net: wiretest.New(), configure: options}
 	t.TempDir() // registers the removal of all of them, which has to come after close
 	t.Cleanup(c.close)
 	for i := range n {
@@ -184,6 +185,7 @@ func (c *Cluster) start(n *Node, found bool) {
 	n.FSM = fsm.New(fsm.Options{Fatal: c.fatal(n)})
 	cfg := cluster.Config{
 		ID: n.ID, Dir: n.dir, FSM: n.FSM, Network: c.Net.Join(n.ID), Roster: roster, Fatal: c.fatal(n), Logger: logger(n),
+		Uptime: func() time.Duration { return time.Since(c.began) }, // follows virtual time
 	}
 	for _, f := range c.configure {
 		f(&cfg)

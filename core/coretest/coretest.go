@@ -52,6 +52,10 @@ func (n *Node) Propose(_ context.Context, txn fsm.Txn) (fsm.Verdict, error) {
 func (n *Node) View(context.Context) (*fsm.State, time.Time, error) {
 	return n.FSM.State(), n.Now(), nil
 }
+
+func (n *Node) StaleView() (*fsm.State, time.Time, time.Duration, error) {
+	return n.FSM.State(), n.Now(), 0, nil
+}
 func (n *Node) Transfer(context.Context, string) (string, error) { return n.Leader(), nil }
 func (n *Node) Now() time.Time                                   { return n.Clock }
 func (n *Node) Ahead() time.Duration                             { return 0 }

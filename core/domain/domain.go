@@ -69,6 +69,7 @@ type Host interface {
 // Node is the part of cluster.Node that core and its domains use.
 type Node interface {
 	View(ctx context.Context) (*fsm.State, time.Time, error)
+	StaleView() (s *fsm.State, now time.Time, age time.Duration, err error)
 	Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error)
 	Transfer(ctx context.Context, to string) (string, error)
 	Now() time.Time

@@ -20,10 +20,12 @@ const (
 	// Subscribe and Recover are understood because Vault has them; no call asks for them.
 	Subscribe
 	Recover
+	// Stale lets reads and lists be answered from an old state, see ACL.Staleness.
+	Stale
 	Deny
 )
 
-var words = [...]string{"create", "read", "update", "patch", "delete", "list", "scan", "sudo", "subscribe", "recover", "deny"}
+var words = [...]string{"create", "read", "update", "patch", "delete", "list", "scan", "sudo", "subscribe", "recover", "stale", "deny"}
 
 // Words returns the capabilities as policies write them.
 func (c Capability) Words() []string {

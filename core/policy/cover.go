@@ -171,7 +171,7 @@ func (a *ACL) rules(now time.Time) iter.Seq[*Rule] {
 func (c *comparison) undecided(all func() *index, p *place, in area, until time.Time) Capability {
 	of := ^Deny
 	if in.folder {
-		of = lists
+		of = lists | Stale
 	}
 	for r := range all().meeting(in) {
 		if c.left--; c.left < 0 || of == 0 {
@@ -205,7 +205,9 @@ func (p *place) allows(q *place, of Capability, now time.Time) bool {
 			return false
 		}
 		for ; granted != 0; granted &= granted - 1 {
-			if one := granted & -granted; !p.has(r, end, now, func(o *Rule) bool { return o.Capabilities&one != 0 }) {
+			one := granted & -granted
+			gives := func(o *Rule) bool { return o.Capabilities&one != 0 && (one != Stale || o.MaxStale >= r.MaxStale) }
+			if !p.has(r, end, now, gives) {
 				return false
 			}
 		}

@@ -70,6 +70,9 @@ func (a *ACL) Reason(q *Question) string {
 
 func (a *ACL) explain(q *Question, rules int) string {
 	d := a.Decide(q)
+	if d.Allowed && q.Capability&Stale != 0 {
+		return a.explainStale(q)
+	}
 	if d.Reason == IsRoot {
 		return "the root token may do everything"
 	}

@@ -40,6 +40,8 @@ type Rule struct {
 	Path   string
 	// Capabilities is what the rule allows. With Deny it allows nothing.
 	Capabilities Capability
+	// MaxStale is how old a stale read may be; 0 without the capability Stale.
+	MaxStale time.Duration
 	// Expires is when the rule stops to count; zero means never.
 	Expires time.Time
 	// Environments pin the rule: of secrets, it allows only those of one of these environments. Nil

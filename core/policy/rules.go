@@ -115,8 +115,9 @@ func (r *reader) rule(path item, attributes []item) {
 	if limits.maxWrap > 0 && limits.maxWrap < limits.minWrap {
 		r.mistake(path.line, "max_wrapping_ttl is less than min_wrapping_ttl")
 	}
+	r.stale(rule, lines["max_stale"])
 	if rule.Capabilities&Deny != 0 {
-		rule.Capabilities = Deny
+		rule.Capabilities, rule.MaxStale = Deny, 0
 	} else if limits.any() {
 		rule.limits = &limits
 	}
@@ -172,6 +173,8 @@ func (r *reader) attribute(rule *Rule, l *limits, a item) {
 		l.minWrap = r.duration(a)
 	case "max_wrapping_ttl":
 		l.maxWrap = r.duration(a)
+	case "max_stale":
+		rule.MaxStale = r.duration(a)
 	case "pagination_limit":
 		n, err := strconv.Atoi(a.value.text)
 		if err != nil || n < 0 {
@@ -269,7 +272,7 @@ func (r *reader) advise(rule *Rule) {
 		warn("no path has empty parts, . or .., so the rule fits nothing")
 	case strings.HasSuffix(inner, "}}") && inner != path:
 		warn("for the name al this fits al, alice and albert; write /* if you mean what lies below")
-	case strings.HasSuffix(path, "/") && rule.Capabilities&^(List|Scan|Deny) != 0:
+	case strings.HasSuffix(path, "/") && rule.Capabilities&^(List|Scan|Stale|Deny) != 0:
 		warn("only lists look at a path that ends in a slash; for what lies below write * behind it")
 	}
 }

@@ -1,6 +1,7 @@
 // Package awake measures how long others take. It does not count the time for which this process
 // was itself stopped, as by a frozen container or a stunned virtual machine: its timers are all
-// overdue then, and whatever they watch had no chance to end.
+// overdue then, and whatever they watch had no chance to end. Uptime is the opposite, a
+// clock that counts every pause.
 package awake
 
 import (

@@ -64,6 +64,7 @@ var layers = map[string]string{
 	"core/wrapping":     "core/state core/access core/domain core/token engine",
 	"core/cutoff":       "core/state core/policy core/access core/mount core/identity core/token core/trail engine",
 	"core/reply":        "core/state",
+	"core/stale":        "core/policy audit",
 	"core/turn":         "",
 	"core/sharing":      "core/state core/policy core/access core/domain core/mount core/identity core/token core/cutoff engine",
 	"core/auditsearch":  "core/state core/domain core/mount core/identity core/member core/sharing engine audit",

@@ -21,6 +21,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -157,6 +158,7 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 			}
 		}
 	}
+	var maxStale string
 	for _, h := range []struct {
 		name string
 		into *string
@@ -166,6 +168,7 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 		{"conclave-idempotency-key", &r.IdempotencyKey},
 		{"conclave-auth", &r.Method},
 		{"conclave-role", &r.Role},
+		{"conclave-max-stale", &maxStale},
 	} {
 		switch v := metadata.ValueFromIncomingContext(ctx, h.name); len(v) {
 		case 0:
@@ -182,7 +185,9 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 		}
 		r.Token = token
 	}
-	return r, nil
+	var err error
+	r.MaxStale, err = stale.ParseBound("the header conclave-max-stale", maxStale)
+	return r, err
 }
 
 // do runs operations and tells the client which node leads, when this one had to ask it.
@@ -198,6 +203,9 @@ func (s *Server) answer(ctx context.Context, r *core.Request) ([]core.Result, er
 	results, leader, err := s.Core.Do(ctx, r)
 	if leader != "" {
 		_ = grpc.SetHeader(ctx, metadata.Pairs("conclave-leader", leader))
+	}
+	if r.Age > 0 {
+		_ = grpc.SetHeader(ctx, metadata.Pairs("conclave-stale-age", stale.Seconds(r.Age)))
 	}
 	return results, err
 }

@@ -14,6 +14,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -89,7 +90,7 @@ var errPatch = fault.New(fault.Invalid, "PATCH requires Content-Type of applicat
 
 var errMethod = fault.New(fault.Unimplemented, "this method is not for this path")
 
-// headers reads what Vault's headers say; others are ignored.
+// headers reads what Vault's headers and our own say; others are ignored.
 func (x *exchange) headers(r *core.Request) (err error) {
 	if r.Token, err = x.token(); err != nil {
 		return err
@@ -99,6 +100,13 @@ func (x *exchange) headers(r *core.Request) (err error) {
 	}
 	if r.Namespace = strings.Trim(r.Namespace, "/"); r.Namespace == "root" {
 		r.Namespace = ""
+	}
+	maxStale, err := x.header("X-Conclave-Max-Stale")
+	if err != nil {
+		return err
+	}
+	if r.MaxStale, err = stale.ParseBound("the header X-Conclave-Max-Stale", maxStale); err != nil {
+		return err
 	}
 	if format := x.r.Header.Get("X-Vault-Wrap-Format"); format != "" {
 		return fault.New(fault.Invalid, "wrapping tokens have one format; leave out the header X-Vault-Wrap-Format")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/lease"
+	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -36,6 +37,9 @@ func (x *exchange) do(ctx context.Context, r *core.Request) ([]core.Result, erro
 	}
 	if err == errUnsettled && r.WrapTTL == 0 && !r.Ops[0].Verb.Changes() {
 		err = errUnread
+	}
+	if r.Age > 0 {
+		x.w.Header().Set("X-Conclave-Stale-Age", stale.Seconds(r.Age))
 	}
 	if err == nil {
 		lease.Name(results[0].Output, asked, r.Ops[0].Path)
