@@ -27,6 +27,7 @@ const (
 	OpenRecovered = "recovered"    // the node that has gone on alone, until it has the keys
 	OpenFormat    = "format"       // 8 bytes, big endian; see FormatOf
 	OpenRestart   = "restart"      // peerv1.RestartGrant
+	OpenPreferred = "preferred"    // the datacenter in which the leader should be
 )
 
 // FormatOf returns the format of the cluster in a view. Whoever writes what an earlier version

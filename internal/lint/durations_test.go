@@ -25,7 +25,7 @@ var otherDurations = map[string]string{
 	"lease.proto":           "increment ttl",
 	"options.proto":         "retry_after_ms",
 	"quota.proto":           "block_interval interval",
-	"sys.proto":             "default_lease_ttl max_lease_ttl",
+	"sys.proto":             "default_lease_ttl max_lease_ttl round_trip_ms write_ms",
 	"wrapping.proto":        "ttl",
 }
 

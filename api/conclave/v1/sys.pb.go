@@ -958,7 +958,9 @@ type Member struct {
 	// Where its peers gossip, host:port.
 	GossipAddress string `protobuf:"bytes,11,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
 	// Where clients of Vault's API reach it, host:port.
-	HttpAddress   string `protobuf:"bytes,12,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
+	HttpAddress string `protobuf:"bytes,12,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
+	// How long its answers take to the leader; 0 for the leader, and when it does not answer.
+	RoundTripMs   float64 `protobuf:"fixed64,20,opt,name=round_trip_ms,json=roundTripMs,proto3" json:"round_trip_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1077,6 +1079,174 @@ func (x *Member) GetHttpAddress() string {
 	return ""
 }
 
+func (x *Member) GetRoundTripMs() float64 {
+	if x != nil {
+		return x.RoundTripMs
+	}
+	return 0
+}
+
+// Site is a datacenter, or a zone of a cluster that is all in one datacenter.
+type Site struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Datacenter string                 `protobuf:"bytes,1,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
+	// Empty unless the sites are zones.
+	Zone   string `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	Nodes  uint32 `protobuf:"varint,3,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	Voters uint32 `protobuf:"varint,4,opt,name=voters,proto3" json:"voters,omitempty"`
+	// How many of its nodes answer.
+	Reachable uint32 `protobuf:"varint,5,opt,name=reachable,proto3" json:"reachable,omitempty"`
+	// The leader is here.
+	Leader bool `protobuf:"varint,6,opt,name=leader,proto3" json:"leader,omitempty"`
+	// How long a write that enters here spends between nodes; syncs of disks come on top. 0 when no node answers.
+	WriteMs float64 `protobuf:"fixed64,7,opt,name=write_ms,json=writeMs,proto3" json:"write_ms,omitempty"`
+	// Without it a majority of the voters would still answer.
+	MayBeLost bool `protobuf:"varint,8,opt,name=may_be_lost,json=mayBeLost,proto3" json:"may_be_lost,omitempty"`
+	// How many more voters could fail then.
+	SpareVoters   uint32 `protobuf:"varint,9,opt,name=spare_voters,json=spareVoters,proto3" json:"spare_voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Site) Reset() {
+	*x = Site{}
+	mi := &file_conclave_v1_sys_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Site) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Site) ProtoMessage() {}
+
+func (x *Site) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_sys_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Site.ProtoReflect.Descriptor instead.
+func (*Site) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Site) GetDatacenter() string {
+	if x != nil {
+		return x.Datacenter
+	}
+	return ""
+}
+
+func (x *Site) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *Site) GetNodes() uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
+func (x *Site) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
+func (x *Site) GetReachable() uint32 {
+	if x != nil {
+		return x.Reachable
+	}
+	return 0
+}
+
+func (x *Site) GetLeader() bool {
+	if x != nil {
+		return x.Leader
+	}
+	return false
+}
+
+func (x *Site) GetWriteMs() float64 {
+	if x != nil {
+		return x.WriteMs
+	}
+	return 0
+}
+
+func (x *Site) GetMayBeLost() bool {
+	if x != nil {
+		return x.MayBeLost
+	}
+	return false
+}
+
+func (x *Site) GetSpareVoters() uint32 {
+	if x != nil {
+		return x.SpareVoters
+	}
+	return 0
+}
+
+// LeaderPreference says where the leader should be.
+type LeaderPreference struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty means anywhere.
+	Datacenter    string `protobuf:"bytes,1,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaderPreference) Reset() {
+	*x = LeaderPreference{}
+	mi := &file_conclave_v1_sys_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaderPreference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaderPreference) ProtoMessage() {}
+
+func (x *LeaderPreference) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_sys_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaderPreference.ProtoReflect.Descriptor instead.
+func (*LeaderPreference) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *LeaderPreference) GetDatacenter() string {
+	if x != nil {
+		return x.Datacenter
+	}
+	return ""
+}
+
 type ListMembersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Continue after this: the next_after of the page before.
@@ -1089,7 +1259,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[14]
+	mi := &file_conclave_v1_sys_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1101,7 +1271,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[14]
+	mi := &file_conclave_v1_sys_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1114,7 +1284,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{14}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListMembersRequest) GetAfter() string {
@@ -1135,14 +1305,18 @@ type ListMembersResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Members []*Member              `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
 	// Absent on the last page.
-	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NextAfter *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
+	// All of them, on every page. None if the cluster is in one place.
+	Sites []*Site `protobuf:"bytes,3,rep,name=sites,proto3" json:"sites,omitempty"`
+	// Where the leader should be; empty means anywhere.
+	PreferredDatacenter string `protobuf:"bytes,4,opt,name=preferred_datacenter,json=preferredDatacenter,proto3" json:"preferred_datacenter,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[15]
+	mi := &file_conclave_v1_sys_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1328,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[15]
+	mi := &file_conclave_v1_sys_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1341,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{15}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -1184,6 +1358,20 @@ func (x *ListMembersResponse) GetNextAfter() string {
 	return ""
 }
 
+func (x *ListMembersResponse) GetSites() []*Site {
+	if x != nil {
+		return x.Sites
+	}
+	return nil
+}
+
+func (x *ListMembersResponse) GetPreferredDatacenter() string {
+	if x != nil {
+		return x.PreferredDatacenter
+	}
+	return ""
+}
+
 type CreateJoinTokenRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -1195,7 +1383,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[16]
+	mi := &file_conclave_v1_sys_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1395,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[16]
+	mi := &file_conclave_v1_sys_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1408,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{16}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CreateJoinTokenRequest) GetNodeId() string {
@@ -1247,7 +1435,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[17]
+	mi := &file_conclave_v1_sys_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1447,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[17]
+	mi := &file_conclave_v1_sys_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1460,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{17}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -1309,7 +1497,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[18]
+	mi := &file_conclave_v1_sys_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1509,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[18]
+	mi := &file_conclave_v1_sys_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1522,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{18}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *JoinRequest) GetSecret() string {
@@ -1426,7 +1614,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[19]
+	mi := &file_conclave_v1_sys_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1626,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[19]
+	mi := &file_conclave_v1_sys_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1639,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{19}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -1526,7 +1714,7 @@ type FormerAuthority struct {
 
 func (x *FormerAuthority) Reset() {
 	*x = FormerAuthority{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[20]
+	mi := &file_conclave_v1_sys_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1538,7 +1726,7 @@ func (x *FormerAuthority) String() string {
 func (*FormerAuthority) ProtoMessage() {}
 
 func (x *FormerAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[20]
+	mi := &file_conclave_v1_sys_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1551,7 +1739,7 @@ func (x *FormerAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerAuthority.ProtoReflect.Descriptor instead.
 func (*FormerAuthority) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{20}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FormerAuthority) GetCertificate() []byte {
@@ -1592,7 +1780,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[21]
+	mi := &file_conclave_v1_sys_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1792,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[21]
+	mi := &file_conclave_v1_sys_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +1805,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{21}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RotateAuthorityRequest) GetOverlapSeconds() uint64 {
@@ -1636,7 +1824,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[22]
+	mi := &file_conclave_v1_sys_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1836,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[22]
+	mi := &file_conclave_v1_sys_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1849,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{22}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RemoveMemberRequest) GetNodeId() string {
@@ -1679,7 +1867,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[23]
+	mi := &file_conclave_v1_sys_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1879,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[23]
+	mi := &file_conclave_v1_sys_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1892,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{23}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{25}
 }
 
 type TransferLeadershipRequest struct {
@@ -1716,7 +1904,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[24]
+	mi := &file_conclave_v1_sys_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +1916,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[24]
+	mi := &file_conclave_v1_sys_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +1929,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{24}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TransferLeadershipRequest) GetNodeId() string {
@@ -1760,7 +1948,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[25]
+	mi := &file_conclave_v1_sys_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1772,7 +1960,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[25]
+	mi := &file_conclave_v1_sys_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1785,7 +1973,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{25}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1808,7 +1996,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[26]
+	mi := &file_conclave_v1_sys_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +2008,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[26]
+	mi := &file_conclave_v1_sys_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +2021,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{26}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Grant) GetPath() string {
@@ -1869,7 +2057,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[27]
+	mi := &file_conclave_v1_sys_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1881,7 +2069,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[27]
+	mi := &file_conclave_v1_sys_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1894,7 +2082,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{27}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *IssueCertificateRequest) GetName() string {
@@ -1952,7 +2140,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[28]
+	mi := &file_conclave_v1_sys_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2152,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[28]
+	mi := &file_conclave_v1_sys_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2165,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{28}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() []byte {
@@ -2027,7 +2215,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[29]
+	mi := &file_conclave_v1_sys_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2227,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[29]
+	mi := &file_conclave_v1_sys_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2240,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{29}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Certificate) GetSerial() string {
@@ -2130,7 +2318,7 @@ type ListCertificatesRequest struct {
 
 func (x *ListCertificatesRequest) Reset() {
 	*x = ListCertificatesRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[30]
+	mi := &file_conclave_v1_sys_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2330,7 @@ func (x *ListCertificatesRequest) String() string {
 func (*ListCertificatesRequest) ProtoMessage() {}
 
 func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[30]
+	mi := &file_conclave_v1_sys_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2343,7 @@ func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{30}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListCertificatesRequest) GetAfter() string {
@@ -2183,7 +2371,7 @@ type ListCertificatesResponse struct {
 
 func (x *ListCertificatesResponse) Reset() {
 	*x = ListCertificatesResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[31]
+	mi := &file_conclave_v1_sys_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +2383,7 @@ func (x *ListCertificatesResponse) String() string {
 func (*ListCertificatesResponse) ProtoMessage() {}
 
 func (x *ListCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[31]
+	mi := &file_conclave_v1_sys_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +2396,7 @@ func (x *ListCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*ListCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{31}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListCertificatesResponse) GetCertificates() []*Certificate {
@@ -2234,7 +2422,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[32]
+	mi := &file_conclave_v1_sys_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2434,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[32]
+	mi := &file_conclave_v1_sys_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2447,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{32}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -2277,7 +2465,7 @@ type RevokeCertificateResponse struct {
 
 func (x *RevokeCertificateResponse) Reset() {
 	*x = RevokeCertificateResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[33]
+	mi := &file_conclave_v1_sys_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2477,7 @@ func (x *RevokeCertificateResponse) String() string {
 func (*RevokeCertificateResponse) ProtoMessage() {}
 
 func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[33]
+	mi := &file_conclave_v1_sys_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2490,7 @@ func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{33}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{35}
 }
 
 type Mount struct {
@@ -2324,7 +2512,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[34]
+	mi := &file_conclave_v1_sys_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2336,7 +2524,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[34]
+	mi := &file_conclave_v1_sys_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2349,7 +2537,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{34}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Mount) GetPath() string {
@@ -2427,7 +2615,7 @@ type MountConfig struct {
 
 func (x *MountConfig) Reset() {
 	*x = MountConfig{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[35]
+	mi := &file_conclave_v1_sys_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2627,7 @@ func (x *MountConfig) String() string {
 func (*MountConfig) ProtoMessage() {}
 
 func (x *MountConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[35]
+	mi := &file_conclave_v1_sys_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2640,7 @@ func (x *MountConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MountConfig.ProtoReflect.Descriptor instead.
 func (*MountConfig) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{35}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MountConfig) GetDescription() string {
@@ -2554,7 +2742,7 @@ type ReadMountRequest struct {
 
 func (x *ReadMountRequest) Reset() {
 	*x = ReadMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[36]
+	mi := &file_conclave_v1_sys_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2754,7 @@ func (x *ReadMountRequest) String() string {
 func (*ReadMountRequest) ProtoMessage() {}
 
 func (x *ReadMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[36]
+	mi := &file_conclave_v1_sys_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2767,7 @@ func (x *ReadMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMountRequest.ProtoReflect.Descriptor instead.
 func (*ReadMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{36}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{38}
 }
 
 type TuneMountRequest struct {
@@ -2593,7 +2781,7 @@ type TuneMountRequest struct {
 
 func (x *TuneMountRequest) Reset() {
 	*x = TuneMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[37]
+	mi := &file_conclave_v1_sys_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2605,7 +2793,7 @@ func (x *TuneMountRequest) String() string {
 func (*TuneMountRequest) ProtoMessage() {}
 
 func (x *TuneMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[37]
+	mi := &file_conclave_v1_sys_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2618,7 +2806,7 @@ func (x *TuneMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TuneMountRequest.ProtoReflect.Descriptor instead.
 func (*TuneMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{37}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TuneMountRequest) GetConfig() *MountConfig {
@@ -2645,7 +2833,7 @@ type MoveMountRequest struct {
 
 func (x *MoveMountRequest) Reset() {
 	*x = MoveMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[38]
+	mi := &file_conclave_v1_sys_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +2845,7 @@ func (x *MoveMountRequest) String() string {
 func (*MoveMountRequest) ProtoMessage() {}
 
 func (x *MoveMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[38]
+	mi := &file_conclave_v1_sys_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +2858,7 @@ func (x *MoveMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveMountRequest.ProtoReflect.Descriptor instead.
 func (*MoveMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{38}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MoveMountRequest) GetFrom() string {
@@ -2697,7 +2885,7 @@ type MoveMountResponse struct {
 
 func (x *MoveMountResponse) Reset() {
 	*x = MoveMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[39]
+	mi := &file_conclave_v1_sys_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2709,7 +2897,7 @@ func (x *MoveMountResponse) String() string {
 func (*MoveMountResponse) ProtoMessage() {}
 
 func (x *MoveMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[39]
+	mi := &file_conclave_v1_sys_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2722,7 +2910,7 @@ func (x *MoveMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveMountResponse.ProtoReflect.Descriptor instead.
 func (*MoveMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{39}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MoveMountResponse) GetMigrationId() string {
@@ -2741,7 +2929,7 @@ type EnableMountRequest struct {
 
 func (x *EnableMountRequest) Reset() {
 	*x = EnableMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[40]
+	mi := &file_conclave_v1_sys_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2753,7 +2941,7 @@ func (x *EnableMountRequest) String() string {
 func (*EnableMountRequest) ProtoMessage() {}
 
 func (x *EnableMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[40]
+	mi := &file_conclave_v1_sys_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2766,7 +2954,7 @@ func (x *EnableMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableMountRequest.ProtoReflect.Descriptor instead.
 func (*EnableMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{40}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *EnableMountRequest) GetMount() *Mount {
@@ -2784,7 +2972,7 @@ type EnableMountResponse struct {
 
 func (x *EnableMountResponse) Reset() {
 	*x = EnableMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[41]
+	mi := &file_conclave_v1_sys_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2796,7 +2984,7 @@ func (x *EnableMountResponse) String() string {
 func (*EnableMountResponse) ProtoMessage() {}
 
 func (x *EnableMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[41]
+	mi := &file_conclave_v1_sys_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2809,7 +2997,7 @@ func (x *EnableMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableMountResponse.ProtoReflect.Descriptor instead.
 func (*EnableMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{41}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{43}
 }
 
 type DisableMountRequest struct {
@@ -2821,7 +3009,7 @@ type DisableMountRequest struct {
 
 func (x *DisableMountRequest) Reset() {
 	*x = DisableMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[42]
+	mi := &file_conclave_v1_sys_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2833,7 +3021,7 @@ func (x *DisableMountRequest) String() string {
 func (*DisableMountRequest) ProtoMessage() {}
 
 func (x *DisableMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[42]
+	mi := &file_conclave_v1_sys_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2846,7 +3034,7 @@ func (x *DisableMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableMountRequest.ProtoReflect.Descriptor instead.
 func (*DisableMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{42}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DisableMountRequest) GetPath() string {
@@ -2864,7 +3052,7 @@ type DisableMountResponse struct {
 
 func (x *DisableMountResponse) Reset() {
 	*x = DisableMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[43]
+	mi := &file_conclave_v1_sys_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2876,7 +3064,7 @@ func (x *DisableMountResponse) String() string {
 func (*DisableMountResponse) ProtoMessage() {}
 
 func (x *DisableMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[43]
+	mi := &file_conclave_v1_sys_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2889,7 +3077,7 @@ func (x *DisableMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableMountResponse.ProtoReflect.Descriptor instead.
 func (*DisableMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{43}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{45}
 }
 
 type ListMountsRequest struct {
@@ -2904,7 +3092,7 @@ type ListMountsRequest struct {
 
 func (x *ListMountsRequest) Reset() {
 	*x = ListMountsRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[44]
+	mi := &file_conclave_v1_sys_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +3104,7 @@ func (x *ListMountsRequest) String() string {
 func (*ListMountsRequest) ProtoMessage() {}
 
 func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[44]
+	mi := &file_conclave_v1_sys_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +3117,7 @@ func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsRequest.ProtoReflect.Descriptor instead.
 func (*ListMountsRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{44}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListMountsRequest) GetAfter() string {
@@ -2957,7 +3145,7 @@ type ListMountsResponse struct {
 
 func (x *ListMountsResponse) Reset() {
 	*x = ListMountsResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[45]
+	mi := &file_conclave_v1_sys_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2969,7 +3157,7 @@ func (x *ListMountsResponse) String() string {
 func (*ListMountsResponse) ProtoMessage() {}
 
 func (x *ListMountsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[45]
+	mi := &file_conclave_v1_sys_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2982,7 +3170,7 @@ func (x *ListMountsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsResponse.ProtoReflect.Descriptor instead.
 func (*ListMountsResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{45}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListMountsResponse) GetMounts() []*Mount {
@@ -3014,7 +3202,7 @@ type InitRequest struct {
 
 func (x *InitRequest) Reset() {
 	*x = InitRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[46]
+	mi := &file_conclave_v1_sys_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3026,7 +3214,7 @@ func (x *InitRequest) String() string {
 func (*InitRequest) ProtoMessage() {}
 
 func (x *InitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[46]
+	mi := &file_conclave_v1_sys_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3039,7 +3227,7 @@ func (x *InitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitRequest.ProtoReflect.Descriptor instead.
 func (*InitRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{46}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *InitRequest) GetShares() uint32 {
@@ -3086,7 +3274,7 @@ type InitResponse struct {
 
 func (x *InitResponse) Reset() {
 	*x = InitResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[47]
+	mi := &file_conclave_v1_sys_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3098,7 +3286,7 @@ func (x *InitResponse) String() string {
 func (*InitResponse) ProtoMessage() {}
 
 func (x *InitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[47]
+	mi := &file_conclave_v1_sys_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3111,7 +3299,7 @@ func (x *InitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitResponse.ProtoReflect.Descriptor instead.
 func (*InitResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{47}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *InitResponse) GetClusterId() string {
@@ -3165,7 +3353,7 @@ type ConfirmInitRequest struct {
 
 func (x *ConfirmInitRequest) Reset() {
 	*x = ConfirmInitRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[48]
+	mi := &file_conclave_v1_sys_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3177,7 +3365,7 @@ func (x *ConfirmInitRequest) String() string {
 func (*ConfirmInitRequest) ProtoMessage() {}
 
 func (x *ConfirmInitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[48]
+	mi := &file_conclave_v1_sys_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3190,7 +3378,7 @@ func (x *ConfirmInitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmInitRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmInitRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{48}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ConfirmInitRequest) GetClusterId() string {
@@ -3208,7 +3396,7 @@ type ConfirmInitResponse struct {
 
 func (x *ConfirmInitResponse) Reset() {
 	*x = ConfirmInitResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[49]
+	mi := &file_conclave_v1_sys_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3220,7 +3408,7 @@ func (x *ConfirmInitResponse) String() string {
 func (*ConfirmInitResponse) ProtoMessage() {}
 
 func (x *ConfirmInitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[49]
+	mi := &file_conclave_v1_sys_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3233,7 +3421,7 @@ func (x *ConfirmInitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmInitResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmInitResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{49}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{51}
 }
 
 type UseJoinTokenRequest struct {
@@ -3245,7 +3433,7 @@ type UseJoinTokenRequest struct {
 
 func (x *UseJoinTokenRequest) Reset() {
 	*x = UseJoinTokenRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[50]
+	mi := &file_conclave_v1_sys_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3257,7 +3445,7 @@ func (x *UseJoinTokenRequest) String() string {
 func (*UseJoinTokenRequest) ProtoMessage() {}
 
 func (x *UseJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[50]
+	mi := &file_conclave_v1_sys_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3270,7 +3458,7 @@ func (x *UseJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*UseJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{50}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UseJoinTokenRequest) GetToken() string {
@@ -3290,7 +3478,7 @@ type UseJoinTokenResponse struct {
 
 func (x *UseJoinTokenResponse) Reset() {
 	*x = UseJoinTokenResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[51]
+	mi := &file_conclave_v1_sys_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3302,7 +3490,7 @@ func (x *UseJoinTokenResponse) String() string {
 func (*UseJoinTokenResponse) ProtoMessage() {}
 
 func (x *UseJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[51]
+	mi := &file_conclave_v1_sys_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3315,7 +3503,7 @@ func (x *UseJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*UseJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{51}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UseJoinTokenResponse) GetClusterId() string {
@@ -3403,7 +3591,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	" \x01(\bR\x03own\x12\x18\n" +
 	"\amissing\x18\v \x01(\x04R\amissing\x12\x1c\n" +
 	"\tdifferent\x18\f \x01(\x04R\tdifferent\x12\x14\n" +
-	"\x05notes\x18\r \x03(\tR\x05notes\"\xe0\x02\n" +
+	"\x05notes\x18\r \x03(\tR\x05notes\"\x84\x03\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12!\n" +
@@ -3420,14 +3608,33 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06sealed\x18\n" +
 	" \x01(\bR\x06sealed\x12%\n" +
 	"\x0egossip_address\x18\v \x01(\tR\rgossipAddress\x12!\n" +
-	"\fhttp_address\x18\f \x01(\tR\vhttpAddress\"@\n" +
+	"\fhttp_address\x18\f \x01(\tR\vhttpAddress\x12\"\n" +
+	"\rround_trip_ms\x18\x14 \x01(\x01R\vroundTripMs\"\xfc\x01\n" +
+	"\x04Site\x12\x1e\n" +
+	"\n" +
+	"datacenter\x18\x01 \x01(\tR\n" +
+	"datacenter\x12\x12\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x14\n" +
+	"\x05nodes\x18\x03 \x01(\rR\x05nodes\x12\x16\n" +
+	"\x06voters\x18\x04 \x01(\rR\x06voters\x12\x1c\n" +
+	"\treachable\x18\x05 \x01(\rR\treachable\x12\x16\n" +
+	"\x06leader\x18\x06 \x01(\bR\x06leader\x12\x19\n" +
+	"\bwrite_ms\x18\a \x01(\x01R\awriteMs\x12\x1e\n" +
+	"\vmay_be_lost\x18\b \x01(\bR\tmayBeLost\x12!\n" +
+	"\fspare_voters\x18\t \x01(\rR\vspareVoters\"2\n" +
+	"\x10LeaderPreference\x12\x1e\n" +
+	"\n" +
+	"datacenter\x18\x01 \x01(\tR\n" +
+	"datacenter\"@\n" +
 	"\x12ListMembersRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"w\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xd3\x01\n" +
 	"\x13ListMembersResponse\x12-\n" +
 	"\amembers\x18\x01 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12\"\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01\x12'\n" +
+	"\x05sites\x18\x03 \x03(\v2\x11.conclave.v1.SiteR\x05sites\x121\n" +
+	"\x14preferred_datacenter\x18\x04 \x01(\tR\x13preferredDatacenterB\r\n" +
 	"\v_next_after\"R\n" +
 	"\x16CreateJoinTokenRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1f\n" +
@@ -3629,7 +3836,7 @@ func file_conclave_v1_sys_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_sys_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_conclave_v1_sys_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_conclave_v1_sys_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_conclave_v1_sys_proto_goTypes = []any{
 	(Role)(0),                          // 0: conclave.v1.Role
 	(*StatusRequest)(nil),              // 1: conclave.v1.StatusRequest
@@ -3646,114 +3853,117 @@ var file_conclave_v1_sys_proto_goTypes = []any{
 	(*RestoreSnapshotRequest)(nil),     // 12: conclave.v1.RestoreSnapshotRequest
 	(*RestoreSnapshotResponse)(nil),    // 13: conclave.v1.RestoreSnapshotResponse
 	(*Member)(nil),                     // 14: conclave.v1.Member
-	(*ListMembersRequest)(nil),         // 15: conclave.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 16: conclave.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 17: conclave.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 18: conclave.v1.CreateJoinTokenResponse
-	(*JoinRequest)(nil),                // 19: conclave.v1.JoinRequest
-	(*JoinResponse)(nil),               // 20: conclave.v1.JoinResponse
-	(*FormerAuthority)(nil),            // 21: conclave.v1.FormerAuthority
-	(*RotateAuthorityRequest)(nil),     // 22: conclave.v1.RotateAuthorityRequest
-	(*RemoveMemberRequest)(nil),        // 23: conclave.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 24: conclave.v1.RemoveMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 25: conclave.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 26: conclave.v1.TransferLeadershipResponse
-	(*Grant)(nil),                      // 27: conclave.v1.Grant
-	(*IssueCertificateRequest)(nil),    // 28: conclave.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 29: conclave.v1.IssueCertificateResponse
-	(*Certificate)(nil),                // 30: conclave.v1.Certificate
-	(*ListCertificatesRequest)(nil),    // 31: conclave.v1.ListCertificatesRequest
-	(*ListCertificatesResponse)(nil),   // 32: conclave.v1.ListCertificatesResponse
-	(*RevokeCertificateRequest)(nil),   // 33: conclave.v1.RevokeCertificateRequest
-	(*RevokeCertificateResponse)(nil),  // 34: conclave.v1.RevokeCertificateResponse
-	(*Mount)(nil),                      // 35: conclave.v1.Mount
-	(*MountConfig)(nil),                // 36: conclave.v1.MountConfig
-	(*ReadMountRequest)(nil),           // 37: conclave.v1.ReadMountRequest
-	(*TuneMountRequest)(nil),           // 38: conclave.v1.TuneMountRequest
-	(*MoveMountRequest)(nil),           // 39: conclave.v1.MoveMountRequest
-	(*MoveMountResponse)(nil),          // 40: conclave.v1.MoveMountResponse
-	(*EnableMountRequest)(nil),         // 41: conclave.v1.EnableMountRequest
-	(*EnableMountResponse)(nil),        // 42: conclave.v1.EnableMountResponse
-	(*DisableMountRequest)(nil),        // 43: conclave.v1.DisableMountRequest
-	(*DisableMountResponse)(nil),       // 44: conclave.v1.DisableMountResponse
-	(*ListMountsRequest)(nil),          // 45: conclave.v1.ListMountsRequest
-	(*ListMountsResponse)(nil),         // 46: conclave.v1.ListMountsResponse
-	(*InitRequest)(nil),                // 47: conclave.v1.InitRequest
-	(*InitResponse)(nil),               // 48: conclave.v1.InitResponse
-	(*ConfirmInitRequest)(nil),         // 49: conclave.v1.ConfirmInitRequest
-	(*ConfirmInitResponse)(nil),        // 50: conclave.v1.ConfirmInitResponse
-	(*UseJoinTokenRequest)(nil),        // 51: conclave.v1.UseJoinTokenRequest
-	(*UseJoinTokenResponse)(nil),       // 52: conclave.v1.UseJoinTokenResponse
-	(*Revision)(nil),                   // 53: conclave.v1.Revision
-	(*timestamppb.Timestamp)(nil),      // 54: google.protobuf.Timestamp
-	(*SnapshotChange)(nil),             // 55: conclave.v1.SnapshotChange
+	(*Site)(nil),                       // 15: conclave.v1.Site
+	(*LeaderPreference)(nil),           // 16: conclave.v1.LeaderPreference
+	(*ListMembersRequest)(nil),         // 17: conclave.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 18: conclave.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 19: conclave.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 20: conclave.v1.CreateJoinTokenResponse
+	(*JoinRequest)(nil),                // 21: conclave.v1.JoinRequest
+	(*JoinResponse)(nil),               // 22: conclave.v1.JoinResponse
+	(*FormerAuthority)(nil),            // 23: conclave.v1.FormerAuthority
+	(*RotateAuthorityRequest)(nil),     // 24: conclave.v1.RotateAuthorityRequest
+	(*RemoveMemberRequest)(nil),        // 25: conclave.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 26: conclave.v1.RemoveMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 27: conclave.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 28: conclave.v1.TransferLeadershipResponse
+	(*Grant)(nil),                      // 29: conclave.v1.Grant
+	(*IssueCertificateRequest)(nil),    // 30: conclave.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 31: conclave.v1.IssueCertificateResponse
+	(*Certificate)(nil),                // 32: conclave.v1.Certificate
+	(*ListCertificatesRequest)(nil),    // 33: conclave.v1.ListCertificatesRequest
+	(*ListCertificatesResponse)(nil),   // 34: conclave.v1.ListCertificatesResponse
+	(*RevokeCertificateRequest)(nil),   // 35: conclave.v1.RevokeCertificateRequest
+	(*RevokeCertificateResponse)(nil),  // 36: conclave.v1.RevokeCertificateResponse
+	(*Mount)(nil),                      // 37: conclave.v1.Mount
+	(*MountConfig)(nil),                // 38: conclave.v1.MountConfig
+	(*ReadMountRequest)(nil),           // 39: conclave.v1.ReadMountRequest
+	(*TuneMountRequest)(nil),           // 40: conclave.v1.TuneMountRequest
+	(*MoveMountRequest)(nil),           // 41: conclave.v1.MoveMountRequest
+	(*MoveMountResponse)(nil),          // 42: conclave.v1.MoveMountResponse
+	(*EnableMountRequest)(nil),         // 43: conclave.v1.EnableMountRequest
+	(*EnableMountResponse)(nil),        // 44: conclave.v1.EnableMountResponse
+	(*DisableMountRequest)(nil),        // 45: conclave.v1.DisableMountRequest
+	(*DisableMountResponse)(nil),       // 46: conclave.v1.DisableMountResponse
+	(*ListMountsRequest)(nil),          // 47: conclave.v1.ListMountsRequest
+	(*ListMountsResponse)(nil),         // 48: conclave.v1.ListMountsResponse
+	(*InitRequest)(nil),                // 49: conclave.v1.InitRequest
+	(*InitResponse)(nil),               // 50: conclave.v1.InitResponse
+	(*ConfirmInitRequest)(nil),         // 51: conclave.v1.ConfirmInitRequest
+	(*ConfirmInitResponse)(nil),        // 52: conclave.v1.ConfirmInitResponse
+	(*UseJoinTokenRequest)(nil),        // 53: conclave.v1.UseJoinTokenRequest
+	(*UseJoinTokenResponse)(nil),       // 54: conclave.v1.UseJoinTokenResponse
+	(*Revision)(nil),                   // 55: conclave.v1.Revision
+	(*timestamppb.Timestamp)(nil),      // 56: google.protobuf.Timestamp
+	(*SnapshotChange)(nil),             // 57: conclave.v1.SnapshotChange
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
-	53, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
+	55, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
 	3,  // 1: conclave.v1.StatusResponse.share_checks:type_name -> conclave.v1.ShareCheck
-	54, // 2: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
-	55, // 3: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
-	54, // 4: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
+	56, // 2: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
+	57, // 3: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
+	56, // 4: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
 	14, // 5: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
-	54, // 6: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	14, // 7: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	21, // 8: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
-	54, // 9: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
-	0,  // 10: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
-	27, // 11: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
-	54, // 12: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
-	0,  // 13: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
-	54, // 14: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
-	54, // 15: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	27, // 16: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
-	30, // 17: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
-	36, // 18: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	36, // 19: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	35, // 20: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	35, // 21: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
-	1,  // 22: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
-	6,  // 23: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
-	8,  // 24: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
-	10, // 25: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
-	12, // 26: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
-	15, // 27: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	17, // 28: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	19, // 29: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	23, // 30: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	25, // 31: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	28, // 32: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	31, // 33: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	33, // 34: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	41, // 35: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	43, // 36: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	45, // 37: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	47, // 38: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	49, // 39: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	51, // 40: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
-	2,  // 41: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
-	7,  // 42: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
-	9,  // 43: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
-	11, // 44: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
-	13, // 45: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
-	16, // 46: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	18, // 47: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	20, // 48: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	24, // 49: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	26, // 50: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	29, // 51: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	32, // 52: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	34, // 53: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	42, // 54: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	44, // 55: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	46, // 56: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	48, // 57: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	50, // 58: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	52, // 59: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
-	41, // [41:60] is the sub-list for method output_type
-	22, // [22:41] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	15, // 6: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
+	56, // 7: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	14, // 8: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
+	23, // 9: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
+	56, // 10: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
+	0,  // 11: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
+	29, // 12: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
+	56, // 13: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
+	0,  // 14: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
+	56, // 15: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
+	56, // 16: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	29, // 17: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
+	32, // 18: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
+	38, // 19: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
+	38, // 20: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	37, // 21: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	37, // 22: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	1,  // 23: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
+	6,  // 24: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
+	8,  // 25: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
+	10, // 26: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
+	12, // 27: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
+	17, // 28: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
+	19, // 29: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	21, // 30: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	25, // 31: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	27, // 32: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	30, // 33: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	33, // 34: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	35, // 35: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	43, // 36: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	45, // 37: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	47, // 38: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	49, // 39: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	51, // 40: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	53, // 41: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	2,  // 42: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
+	7,  // 43: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
+	9,  // 44: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
+	11, // 45: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
+	13, // 46: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
+	18, // 47: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
+	20, // 48: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	22, // 49: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	26, // 50: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	28, // 51: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	31, // 52: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	34, // 53: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	36, // 54: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	44, // 55: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	46, // 56: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	48, // 57: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	50, // 58: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	52, // 59: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	54, // 60: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	42, // [42:61] is the sub-list for method output_type
+	23, // [23:42] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_sys_proto_init() }
@@ -3763,9 +3973,9 @@ func file_conclave_v1_sys_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_snapshot_proto_init()
-	file_conclave_v1_sys_proto_msgTypes[15].OneofWrappers = []any{}
-	file_conclave_v1_sys_proto_msgTypes[31].OneofWrappers = []any{}
-	file_conclave_v1_sys_proto_msgTypes[45].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[17].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[33].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[47].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -3773,7 +3983,7 @@ func file_conclave_v1_sys_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_sys_proto_rawDesc), len(file_conclave_v1_sys_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   52,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
