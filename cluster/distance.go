@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -65,6 +66,8 @@ func (n *Node) turn() time.Duration { return perRank + 5*n.distance() }
 // it is this node's turn. Nobody is elected before a majority misses the leader, so the voters that
 // come before need no turn of their own.
 func (n *Node) awaitSilence(ctx context.Context) {
+	var asked *candidates
+	defer func() { asked.stop() }()
 	for pause := beat; ctx.Err() == nil; sleep.For(ctx, pause) {
 		pause = beat
 		n.missLeader()
@@ -72,10 +75,20 @@ func (n *Node) awaitSilence(ctx context.Context) {
 		if inst == nil {
 			continue
 		}
-		wait := time.Duration(max(0, n.rank(inst, n.Leader())+1-len(voters(inst.servers()))/2)) * n.turn()
-		limit := n.silence() + wait
+		heard, all := inst.LastContact(), voters(inst.servers())
+		if asked != nil && !asked.since.Equal(heard) {
+			asked.stop()
+			asked = nil
+		}
+		if asked == nil && !heard.IsZero() && time.Since(heard) > n.cfg.Election/2 && inst.State() == raft.Follower && slices.Contains(all, inst.id) {
+			asked = n.askCandidates(ctx, inst, heard)
+		}
+		rank, known := asked.rank(inst.id, len(all))
+		if !known {
+			rank = n.rank(inst, n.Leader())
+		}
+		limit := n.silence() + time.Duration(max(0, rank+1-len(all)/2))*n.turn()
 		inst.setTimeouts(limit, max(limit, n.election()))
-		heard := inst.LastContact()
 		if heard.IsZero() { // there may be no leader, and who stands without need is refused
 			heard, limit = inst.began, limit-n.silence()/2
 		}

@@ -164,3 +164,28 @@ func TestOneSlowMemberIsNoDistance(t *testing.T) {
 		}
 	})
 }
+
+// Voters stood for election in the order of their names. When a site fell silent, those in it had
+// turns for nothing, and the one whose turn it was could lack the last entry and be refused: then
+// nobody stood again for an election timeout or two.
+func TestDistantSitesOutliveASilentSite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const trip = 80 * time.Millisecond
+		c := clustertest.New(t, 5, func(cfg *cluster.Config) { cfg.Network = distant{cfg.Network, trip} })
+		c.Net.Delay(wiretest.Lane{}, trip/2)
+		<-time.After(20 * time.Second)
+		old, rest := c.Leader(), c.Followers()
+		neighbour, rest := rest[0], rest[1:]
+		defer c.Net.Hold(wiretest.Lane{From: old.ID, To: rest[2].ID})()
+		c.Write(put("last", "entry"))
+		for _, n := range []*clustertest.Node{old, neighbour} {
+			defer c.Net.Hold(wiretest.Lane{From: n.ID})()
+			defer c.Net.Hold(wiretest.Lane{To: n.ID})()
+		}
+		took := recovery(t, rest)
+		t.Logf("no service for %v", took)
+		if took > 4500*time.Millisecond {
+			t.Errorf("no service for %v", took)
+		}
+	})
+}
