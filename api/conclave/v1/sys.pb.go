@@ -959,6 +959,8 @@ type Member struct {
 	GossipAddress string `protobuf:"bytes,11,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
 	// Where clients of Vault's API reach it, host:port.
 	HttpAddress string `protobuf:"bytes,12,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
+	// It is never to vote. A voter that was made a replica has both for a moment.
+	Replica bool `protobuf:"varint,13,opt,name=replica,proto3" json:"replica,omitempty"`
 	// How long its answers take to the leader; 0 for the leader, and when it does not answer.
 	RoundTripMs   float64 `protobuf:"fixed64,20,opt,name=round_trip_ms,json=roundTripMs,proto3" json:"round_trip_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1077,6 +1079,13 @@ func (x *Member) GetHttpAddress() string {
 		return x.HttpAddress
 	}
 	return ""
+}
+
+func (x *Member) GetReplica() bool {
+	if x != nil {
+		return x.Replica
+	}
+	return false
 }
 
 func (x *Member) GetRoundTripMs() float64 {
@@ -1372,6 +1381,52 @@ func (x *ListMembersResponse) GetPreferredDatacenter() string {
 	return ""
 }
 
+// MemberRole says whether a member may vote.
+type MemberRole struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "replica" never votes; "voter" votes when the cluster needs it, and stands by otherwise.
+	Role          string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberRole) Reset() {
+	*x = MemberRole{}
+	mi := &file_conclave_v1_sys_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberRole) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberRole) ProtoMessage() {}
+
+func (x *MemberRole) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_sys_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberRole.ProtoReflect.Descriptor instead.
+func (*MemberRole) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *MemberRole) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
 type CreateJoinTokenRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -1383,7 +1438,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[18]
+	mi := &file_conclave_v1_sys_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1395,7 +1450,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[18]
+	mi := &file_conclave_v1_sys_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1408,7 +1463,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{18}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateJoinTokenRequest) GetNodeId() string {
@@ -1435,7 +1490,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[19]
+	mi := &file_conclave_v1_sys_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1447,7 +1502,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[19]
+	mi := &file_conclave_v1_sys_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1460,7 +1515,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{19}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -1490,14 +1545,16 @@ type JoinRequest struct {
 	GossipAddress      string `protobuf:"bytes,8,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
 	HttpAddress        string `protobuf:"bytes,9,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	// The newest format of stored records that the node knows. Versions that know the first one only leave it out.
-	Format        uint32 `protobuf:"varint,10,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,10,opt,name=format,proto3" json:"format,omitempty"`
+	// It joins as a replica, which never votes.
+	Replica       bool `protobuf:"varint,11,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[20]
+	mi := &file_conclave_v1_sys_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1509,7 +1566,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[20]
+	mi := &file_conclave_v1_sys_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1522,7 +1579,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{20}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JoinRequest) GetSecret() string {
@@ -1595,6 +1652,13 @@ func (x *JoinRequest) GetFormat() uint32 {
 	return 0
 }
 
+func (x *JoinRequest) GetReplica() bool {
+	if x != nil {
+		return x.Replica
+	}
+	return false
+}
+
 type JoinResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1614,7 +1678,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[21]
+	mi := &file_conclave_v1_sys_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +1690,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[21]
+	mi := &file_conclave_v1_sys_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +1703,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{21}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -1714,7 +1778,7 @@ type FormerAuthority struct {
 
 func (x *FormerAuthority) Reset() {
 	*x = FormerAuthority{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[22]
+	mi := &file_conclave_v1_sys_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1790,7 @@ func (x *FormerAuthority) String() string {
 func (*FormerAuthority) ProtoMessage() {}
 
 func (x *FormerAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[22]
+	mi := &file_conclave_v1_sys_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1803,7 @@ func (x *FormerAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerAuthority.ProtoReflect.Descriptor instead.
 func (*FormerAuthority) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{22}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FormerAuthority) GetCertificate() []byte {
@@ -1780,7 +1844,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[23]
+	mi := &file_conclave_v1_sys_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1856,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[23]
+	mi := &file_conclave_v1_sys_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1869,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{23}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RotateAuthorityRequest) GetOverlapSeconds() uint64 {
@@ -1824,7 +1888,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[24]
+	mi := &file_conclave_v1_sys_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1836,7 +1900,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[24]
+	mi := &file_conclave_v1_sys_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1849,7 +1913,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{24}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RemoveMemberRequest) GetNodeId() string {
@@ -1867,7 +1931,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[25]
+	mi := &file_conclave_v1_sys_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1879,7 +1943,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[25]
+	mi := &file_conclave_v1_sys_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1892,7 +1956,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{25}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{26}
 }
 
 type TransferLeadershipRequest struct {
@@ -1904,7 +1968,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[26]
+	mi := &file_conclave_v1_sys_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1916,7 +1980,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[26]
+	mi := &file_conclave_v1_sys_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1929,7 +1993,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{26}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TransferLeadershipRequest) GetNodeId() string {
@@ -1948,7 +2012,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[27]
+	mi := &file_conclave_v1_sys_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2024,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[27]
+	mi := &file_conclave_v1_sys_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1973,7 +2037,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{27}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1996,7 +2060,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[28]
+	mi := &file_conclave_v1_sys_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2072,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[28]
+	mi := &file_conclave_v1_sys_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2085,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{28}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Grant) GetPath() string {
@@ -2057,7 +2121,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[29]
+	mi := &file_conclave_v1_sys_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2069,7 +2133,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[29]
+	mi := &file_conclave_v1_sys_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2082,7 +2146,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{29}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *IssueCertificateRequest) GetName() string {
@@ -2140,7 +2204,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[30]
+	mi := &file_conclave_v1_sys_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2152,7 +2216,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[30]
+	mi := &file_conclave_v1_sys_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2165,7 +2229,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{30}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() []byte {
@@ -2215,7 +2279,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[31]
+	mi := &file_conclave_v1_sys_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2227,7 +2291,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[31]
+	mi := &file_conclave_v1_sys_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2240,7 +2304,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{31}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Certificate) GetSerial() string {
@@ -2318,7 +2382,7 @@ type ListCertificatesRequest struct {
 
 func (x *ListCertificatesRequest) Reset() {
 	*x = ListCertificatesRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[32]
+	mi := &file_conclave_v1_sys_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2394,7 @@ func (x *ListCertificatesRequest) String() string {
 func (*ListCertificatesRequest) ProtoMessage() {}
 
 func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[32]
+	mi := &file_conclave_v1_sys_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2407,7 @@ func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{32}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListCertificatesRequest) GetAfter() string {
@@ -2371,7 +2435,7 @@ type ListCertificatesResponse struct {
 
 func (x *ListCertificatesResponse) Reset() {
 	*x = ListCertificatesResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[33]
+	mi := &file_conclave_v1_sys_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2383,7 +2447,7 @@ func (x *ListCertificatesResponse) String() string {
 func (*ListCertificatesResponse) ProtoMessage() {}
 
 func (x *ListCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[33]
+	mi := &file_conclave_v1_sys_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2396,7 +2460,7 @@ func (x *ListCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*ListCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{33}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListCertificatesResponse) GetCertificates() []*Certificate {
@@ -2422,7 +2486,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[34]
+	mi := &file_conclave_v1_sys_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2498,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[34]
+	mi := &file_conclave_v1_sys_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2511,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{34}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -2465,7 +2529,7 @@ type RevokeCertificateResponse struct {
 
 func (x *RevokeCertificateResponse) Reset() {
 	*x = RevokeCertificateResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[35]
+	mi := &file_conclave_v1_sys_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2477,7 +2541,7 @@ func (x *RevokeCertificateResponse) String() string {
 func (*RevokeCertificateResponse) ProtoMessage() {}
 
 func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[35]
+	mi := &file_conclave_v1_sys_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2490,7 +2554,7 @@ func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{35}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{36}
 }
 
 type Mount struct {
@@ -2512,7 +2576,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[36]
+	mi := &file_conclave_v1_sys_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2588,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[36]
+	mi := &file_conclave_v1_sys_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2601,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{36}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Mount) GetPath() string {
@@ -2615,7 +2679,7 @@ type MountConfig struct {
 
 func (x *MountConfig) Reset() {
 	*x = MountConfig{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[37]
+	mi := &file_conclave_v1_sys_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2627,7 +2691,7 @@ func (x *MountConfig) String() string {
 func (*MountConfig) ProtoMessage() {}
 
 func (x *MountConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[37]
+	mi := &file_conclave_v1_sys_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2640,7 +2704,7 @@ func (x *MountConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MountConfig.ProtoReflect.Descriptor instead.
 func (*MountConfig) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{37}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MountConfig) GetDescription() string {
@@ -2742,7 +2806,7 @@ type ReadMountRequest struct {
 
 func (x *ReadMountRequest) Reset() {
 	*x = ReadMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[38]
+	mi := &file_conclave_v1_sys_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2818,7 @@ func (x *ReadMountRequest) String() string {
 func (*ReadMountRequest) ProtoMessage() {}
 
 func (x *ReadMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[38]
+	mi := &file_conclave_v1_sys_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2831,7 @@ func (x *ReadMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMountRequest.ProtoReflect.Descriptor instead.
 func (*ReadMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{38}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{39}
 }
 
 type TuneMountRequest struct {
@@ -2781,7 +2845,7 @@ type TuneMountRequest struct {
 
 func (x *TuneMountRequest) Reset() {
 	*x = TuneMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[39]
+	mi := &file_conclave_v1_sys_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +2857,7 @@ func (x *TuneMountRequest) String() string {
 func (*TuneMountRequest) ProtoMessage() {}
 
 func (x *TuneMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[39]
+	mi := &file_conclave_v1_sys_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +2870,7 @@ func (x *TuneMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TuneMountRequest.ProtoReflect.Descriptor instead.
 func (*TuneMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{39}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TuneMountRequest) GetConfig() *MountConfig {
@@ -2833,7 +2897,7 @@ type MoveMountRequest struct {
 
 func (x *MoveMountRequest) Reset() {
 	*x = MoveMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[40]
+	mi := &file_conclave_v1_sys_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +2909,7 @@ func (x *MoveMountRequest) String() string {
 func (*MoveMountRequest) ProtoMessage() {}
 
 func (x *MoveMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[40]
+	mi := &file_conclave_v1_sys_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +2922,7 @@ func (x *MoveMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveMountRequest.ProtoReflect.Descriptor instead.
 func (*MoveMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{40}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MoveMountRequest) GetFrom() string {
@@ -2885,7 +2949,7 @@ type MoveMountResponse struct {
 
 func (x *MoveMountResponse) Reset() {
 	*x = MoveMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[41]
+	mi := &file_conclave_v1_sys_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2897,7 +2961,7 @@ func (x *MoveMountResponse) String() string {
 func (*MoveMountResponse) ProtoMessage() {}
 
 func (x *MoveMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[41]
+	mi := &file_conclave_v1_sys_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2910,7 +2974,7 @@ func (x *MoveMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveMountResponse.ProtoReflect.Descriptor instead.
 func (*MoveMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{41}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MoveMountResponse) GetMigrationId() string {
@@ -2929,7 +2993,7 @@ type EnableMountRequest struct {
 
 func (x *EnableMountRequest) Reset() {
 	*x = EnableMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[42]
+	mi := &file_conclave_v1_sys_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3005,7 @@ func (x *EnableMountRequest) String() string {
 func (*EnableMountRequest) ProtoMessage() {}
 
 func (x *EnableMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[42]
+	mi := &file_conclave_v1_sys_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3018,7 @@ func (x *EnableMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableMountRequest.ProtoReflect.Descriptor instead.
 func (*EnableMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{42}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *EnableMountRequest) GetMount() *Mount {
@@ -2972,7 +3036,7 @@ type EnableMountResponse struct {
 
 func (x *EnableMountResponse) Reset() {
 	*x = EnableMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[43]
+	mi := &file_conclave_v1_sys_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2984,7 +3048,7 @@ func (x *EnableMountResponse) String() string {
 func (*EnableMountResponse) ProtoMessage() {}
 
 func (x *EnableMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[43]
+	mi := &file_conclave_v1_sys_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2997,7 +3061,7 @@ func (x *EnableMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableMountResponse.ProtoReflect.Descriptor instead.
 func (*EnableMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{43}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{44}
 }
 
 type DisableMountRequest struct {
@@ -3009,7 +3073,7 @@ type DisableMountRequest struct {
 
 func (x *DisableMountRequest) Reset() {
 	*x = DisableMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[44]
+	mi := &file_conclave_v1_sys_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3021,7 +3085,7 @@ func (x *DisableMountRequest) String() string {
 func (*DisableMountRequest) ProtoMessage() {}
 
 func (x *DisableMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[44]
+	mi := &file_conclave_v1_sys_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3034,7 +3098,7 @@ func (x *DisableMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableMountRequest.ProtoReflect.Descriptor instead.
 func (*DisableMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{44}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DisableMountRequest) GetPath() string {
@@ -3052,7 +3116,7 @@ type DisableMountResponse struct {
 
 func (x *DisableMountResponse) Reset() {
 	*x = DisableMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[45]
+	mi := &file_conclave_v1_sys_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3064,7 +3128,7 @@ func (x *DisableMountResponse) String() string {
 func (*DisableMountResponse) ProtoMessage() {}
 
 func (x *DisableMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[45]
+	mi := &file_conclave_v1_sys_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3077,7 +3141,7 @@ func (x *DisableMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableMountResponse.ProtoReflect.Descriptor instead.
 func (*DisableMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{45}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{46}
 }
 
 type ListMountsRequest struct {
@@ -3092,7 +3156,7 @@ type ListMountsRequest struct {
 
 func (x *ListMountsRequest) Reset() {
 	*x = ListMountsRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[46]
+	mi := &file_conclave_v1_sys_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3104,7 +3168,7 @@ func (x *ListMountsRequest) String() string {
 func (*ListMountsRequest) ProtoMessage() {}
 
 func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[46]
+	mi := &file_conclave_v1_sys_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3117,7 +3181,7 @@ func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsRequest.ProtoReflect.Descriptor instead.
 func (*ListMountsRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{46}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListMountsRequest) GetAfter() string {
@@ -3145,7 +3209,7 @@ type ListMountsResponse struct {
 
 func (x *ListMountsResponse) Reset() {
 	*x = ListMountsResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[47]
+	mi := &file_conclave_v1_sys_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3221,7 @@ func (x *ListMountsResponse) String() string {
 func (*ListMountsResponse) ProtoMessage() {}
 
 func (x *ListMountsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[47]
+	mi := &file_conclave_v1_sys_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3234,7 @@ func (x *ListMountsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsResponse.ProtoReflect.Descriptor instead.
 func (*ListMountsResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{47}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListMountsResponse) GetMounts() []*Mount {
@@ -3202,7 +3266,7 @@ type InitRequest struct {
 
 func (x *InitRequest) Reset() {
 	*x = InitRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[48]
+	mi := &file_conclave_v1_sys_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3278,7 @@ func (x *InitRequest) String() string {
 func (*InitRequest) ProtoMessage() {}
 
 func (x *InitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[48]
+	mi := &file_conclave_v1_sys_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3291,7 @@ func (x *InitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitRequest.ProtoReflect.Descriptor instead.
 func (*InitRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{48}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *InitRequest) GetShares() uint32 {
@@ -3274,7 +3338,7 @@ type InitResponse struct {
 
 func (x *InitResponse) Reset() {
 	*x = InitResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[49]
+	mi := &file_conclave_v1_sys_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3350,7 @@ func (x *InitResponse) String() string {
 func (*InitResponse) ProtoMessage() {}
 
 func (x *InitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[49]
+	mi := &file_conclave_v1_sys_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3363,7 @@ func (x *InitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitResponse.ProtoReflect.Descriptor instead.
 func (*InitResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{49}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *InitResponse) GetClusterId() string {
@@ -3353,7 +3417,7 @@ type ConfirmInitRequest struct {
 
 func (x *ConfirmInitRequest) Reset() {
 	*x = ConfirmInitRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[50]
+	mi := &file_conclave_v1_sys_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3365,7 +3429,7 @@ func (x *ConfirmInitRequest) String() string {
 func (*ConfirmInitRequest) ProtoMessage() {}
 
 func (x *ConfirmInitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[50]
+	mi := &file_conclave_v1_sys_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3378,7 +3442,7 @@ func (x *ConfirmInitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmInitRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmInitRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{50}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ConfirmInitRequest) GetClusterId() string {
@@ -3396,7 +3460,7 @@ type ConfirmInitResponse struct {
 
 func (x *ConfirmInitResponse) Reset() {
 	*x = ConfirmInitResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[51]
+	mi := &file_conclave_v1_sys_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3472,7 @@ func (x *ConfirmInitResponse) String() string {
 func (*ConfirmInitResponse) ProtoMessage() {}
 
 func (x *ConfirmInitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[51]
+	mi := &file_conclave_v1_sys_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3485,7 @@ func (x *ConfirmInitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmInitResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmInitResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{51}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{52}
 }
 
 type UseJoinTokenRequest struct {
@@ -3433,7 +3497,7 @@ type UseJoinTokenRequest struct {
 
 func (x *UseJoinTokenRequest) Reset() {
 	*x = UseJoinTokenRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[52]
+	mi := &file_conclave_v1_sys_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3445,7 +3509,7 @@ func (x *UseJoinTokenRequest) String() string {
 func (*UseJoinTokenRequest) ProtoMessage() {}
 
 func (x *UseJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[52]
+	mi := &file_conclave_v1_sys_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3458,7 +3522,7 @@ func (x *UseJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*UseJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{52}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UseJoinTokenRequest) GetToken() string {
@@ -3478,7 +3542,7 @@ type UseJoinTokenResponse struct {
 
 func (x *UseJoinTokenResponse) Reset() {
 	*x = UseJoinTokenResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[53]
+	mi := &file_conclave_v1_sys_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3490,7 +3554,7 @@ func (x *UseJoinTokenResponse) String() string {
 func (*UseJoinTokenResponse) ProtoMessage() {}
 
 func (x *UseJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[53]
+	mi := &file_conclave_v1_sys_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3503,7 +3567,7 @@ func (x *UseJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*UseJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{53}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *UseJoinTokenResponse) GetClusterId() string {
@@ -3591,7 +3655,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	" \x01(\bR\x03own\x12\x18\n" +
 	"\amissing\x18\v \x01(\x04R\amissing\x12\x1c\n" +
 	"\tdifferent\x18\f \x01(\x04R\tdifferent\x12\x14\n" +
-	"\x05notes\x18\r \x03(\tR\x05notes\"\x84\x03\n" +
+	"\x05notes\x18\r \x03(\tR\x05notes\"\x9e\x03\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12!\n" +
@@ -3608,7 +3672,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06sealed\x18\n" +
 	" \x01(\bR\x06sealed\x12%\n" +
 	"\x0egossip_address\x18\v \x01(\tR\rgossipAddress\x12!\n" +
-	"\fhttp_address\x18\f \x01(\tR\vhttpAddress\x12\"\n" +
+	"\fhttp_address\x18\f \x01(\tR\vhttpAddress\x12\x18\n" +
+	"\areplica\x18\r \x01(\bR\areplica\x12\"\n" +
 	"\rround_trip_ms\x18\x14 \x01(\x01R\vroundTripMs\"\xfc\x01\n" +
 	"\x04Site\x12\x1e\n" +
 	"\n" +
@@ -3635,14 +3700,17 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01\x12'\n" +
 	"\x05sites\x18\x03 \x03(\v2\x11.conclave.v1.SiteR\x05sites\x121\n" +
 	"\x14preferred_datacenter\x18\x04 \x01(\tR\x13preferredDatacenterB\r\n" +
-	"\v_next_after\"R\n" +
+	"\v_next_after\" \n" +
+	"\n" +
+	"MemberRole\x12\x12\n" +
+	"\x04role\x18\x01 \x01(\tR\x04role\"R\n" +
 	"\x16CreateJoinTokenRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1f\n" +
 	"\vttl_seconds\x18\x02 \x01(\x04R\n" +
 	"ttlSeconds\"k\n" +
 	"\x17CreateJoinTokenResponse\x12\x1a\n" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x124\n" +
-	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xcf\x02\n" +
+	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xe9\x02\n" +
 	"\vJoinRequest\x12\x1c\n" +
 	"\x06secret\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x06secret\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12/\n" +
@@ -3657,7 +3725,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x0egossip_address\x18\b \x01(\tR\rgossipAddress\x12!\n" +
 	"\fhttp_address\x18\t \x01(\tR\vhttpAddress\x12\x16\n" +
 	"\x06format\x18\n" +
-	" \x01(\rR\x06format\"\xa3\x02\n" +
+	" \x01(\rR\x06format\x12\x18\n" +
+	"\areplica\x18\v \x01(\bR\areplica\"\xa3\x02\n" +
 	"\fJoinResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12 \n" +
@@ -3836,7 +3905,7 @@ func file_conclave_v1_sys_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_sys_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_conclave_v1_sys_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_conclave_v1_sys_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_conclave_v1_sys_proto_goTypes = []any{
 	(Role)(0),                          // 0: conclave.v1.Role
 	(*StatusRequest)(nil),              // 1: conclave.v1.StatusRequest
@@ -3857,108 +3926,109 @@ var file_conclave_v1_sys_proto_goTypes = []any{
 	(*LeaderPreference)(nil),           // 16: conclave.v1.LeaderPreference
 	(*ListMembersRequest)(nil),         // 17: conclave.v1.ListMembersRequest
 	(*ListMembersResponse)(nil),        // 18: conclave.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 19: conclave.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 20: conclave.v1.CreateJoinTokenResponse
-	(*JoinRequest)(nil),                // 21: conclave.v1.JoinRequest
-	(*JoinResponse)(nil),               // 22: conclave.v1.JoinResponse
-	(*FormerAuthority)(nil),            // 23: conclave.v1.FormerAuthority
-	(*RotateAuthorityRequest)(nil),     // 24: conclave.v1.RotateAuthorityRequest
-	(*RemoveMemberRequest)(nil),        // 25: conclave.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 26: conclave.v1.RemoveMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 27: conclave.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 28: conclave.v1.TransferLeadershipResponse
-	(*Grant)(nil),                      // 29: conclave.v1.Grant
-	(*IssueCertificateRequest)(nil),    // 30: conclave.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 31: conclave.v1.IssueCertificateResponse
-	(*Certificate)(nil),                // 32: conclave.v1.Certificate
-	(*ListCertificatesRequest)(nil),    // 33: conclave.v1.ListCertificatesRequest
-	(*ListCertificatesResponse)(nil),   // 34: conclave.v1.ListCertificatesResponse
-	(*RevokeCertificateRequest)(nil),   // 35: conclave.v1.RevokeCertificateRequest
-	(*RevokeCertificateResponse)(nil),  // 36: conclave.v1.RevokeCertificateResponse
-	(*Mount)(nil),                      // 37: conclave.v1.Mount
-	(*MountConfig)(nil),                // 38: conclave.v1.MountConfig
-	(*ReadMountRequest)(nil),           // 39: conclave.v1.ReadMountRequest
-	(*TuneMountRequest)(nil),           // 40: conclave.v1.TuneMountRequest
-	(*MoveMountRequest)(nil),           // 41: conclave.v1.MoveMountRequest
-	(*MoveMountResponse)(nil),          // 42: conclave.v1.MoveMountResponse
-	(*EnableMountRequest)(nil),         // 43: conclave.v1.EnableMountRequest
-	(*EnableMountResponse)(nil),        // 44: conclave.v1.EnableMountResponse
-	(*DisableMountRequest)(nil),        // 45: conclave.v1.DisableMountRequest
-	(*DisableMountResponse)(nil),       // 46: conclave.v1.DisableMountResponse
-	(*ListMountsRequest)(nil),          // 47: conclave.v1.ListMountsRequest
-	(*ListMountsResponse)(nil),         // 48: conclave.v1.ListMountsResponse
-	(*InitRequest)(nil),                // 49: conclave.v1.InitRequest
-	(*InitResponse)(nil),               // 50: conclave.v1.InitResponse
-	(*ConfirmInitRequest)(nil),         // 51: conclave.v1.ConfirmInitRequest
-	(*ConfirmInitResponse)(nil),        // 52: conclave.v1.ConfirmInitResponse
-	(*UseJoinTokenRequest)(nil),        // 53: conclave.v1.UseJoinTokenRequest
-	(*UseJoinTokenResponse)(nil),       // 54: conclave.v1.UseJoinTokenResponse
-	(*Revision)(nil),                   // 55: conclave.v1.Revision
-	(*timestamppb.Timestamp)(nil),      // 56: google.protobuf.Timestamp
-	(*SnapshotChange)(nil),             // 57: conclave.v1.SnapshotChange
+	(*MemberRole)(nil),                 // 19: conclave.v1.MemberRole
+	(*CreateJoinTokenRequest)(nil),     // 20: conclave.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 21: conclave.v1.CreateJoinTokenResponse
+	(*JoinRequest)(nil),                // 22: conclave.v1.JoinRequest
+	(*JoinResponse)(nil),               // 23: conclave.v1.JoinResponse
+	(*FormerAuthority)(nil),            // 24: conclave.v1.FormerAuthority
+	(*RotateAuthorityRequest)(nil),     // 25: conclave.v1.RotateAuthorityRequest
+	(*RemoveMemberRequest)(nil),        // 26: conclave.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 27: conclave.v1.RemoveMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 28: conclave.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 29: conclave.v1.TransferLeadershipResponse
+	(*Grant)(nil),                      // 30: conclave.v1.Grant
+	(*IssueCertificateRequest)(nil),    // 31: conclave.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 32: conclave.v1.IssueCertificateResponse
+	(*Certificate)(nil),                // 33: conclave.v1.Certificate
+	(*ListCertificatesRequest)(nil),    // 34: conclave.v1.ListCertificatesRequest
+	(*ListCertificatesResponse)(nil),   // 35: conclave.v1.ListCertificatesResponse
+	(*RevokeCertificateRequest)(nil),   // 36: conclave.v1.RevokeCertificateRequest
+	(*RevokeCertificateResponse)(nil),  // 37: conclave.v1.RevokeCertificateResponse
+	(*Mount)(nil),                      // 38: conclave.v1.Mount
+	(*MountConfig)(nil),                // 39: conclave.v1.MountConfig
+	(*ReadMountRequest)(nil),           // 40: conclave.v1.ReadMountRequest
+	(*TuneMountRequest)(nil),           // 41: conclave.v1.TuneMountRequest
+	(*MoveMountRequest)(nil),           // 42: conclave.v1.MoveMountRequest
+	(*MoveMountResponse)(nil),          // 43: conclave.v1.MoveMountResponse
+	(*EnableMountRequest)(nil),         // 44: conclave.v1.EnableMountRequest
+	(*EnableMountResponse)(nil),        // 45: conclave.v1.EnableMountResponse
+	(*DisableMountRequest)(nil),        // 46: conclave.v1.DisableMountRequest
+	(*DisableMountResponse)(nil),       // 47: conclave.v1.DisableMountResponse
+	(*ListMountsRequest)(nil),          // 48: conclave.v1.ListMountsRequest
+	(*ListMountsResponse)(nil),         // 49: conclave.v1.ListMountsResponse
+	(*InitRequest)(nil),                // 50: conclave.v1.InitRequest
+	(*InitResponse)(nil),               // 51: conclave.v1.InitResponse
+	(*ConfirmInitRequest)(nil),         // 52: conclave.v1.ConfirmInitRequest
+	(*ConfirmInitResponse)(nil),        // 53: conclave.v1.ConfirmInitResponse
+	(*UseJoinTokenRequest)(nil),        // 54: conclave.v1.UseJoinTokenRequest
+	(*UseJoinTokenResponse)(nil),       // 55: conclave.v1.UseJoinTokenResponse
+	(*Revision)(nil),                   // 56: conclave.v1.Revision
+	(*timestamppb.Timestamp)(nil),      // 57: google.protobuf.Timestamp
+	(*SnapshotChange)(nil),             // 58: conclave.v1.SnapshotChange
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
-	55, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
+	56, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
 	3,  // 1: conclave.v1.StatusResponse.share_checks:type_name -> conclave.v1.ShareCheck
-	56, // 2: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
-	57, // 3: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
-	56, // 4: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
+	57, // 2: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
+	58, // 3: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
+	57, // 4: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
 	14, // 5: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
 	15, // 6: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
-	56, // 7: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	57, // 7: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
 	14, // 8: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	23, // 9: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
-	56, // 10: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
+	24, // 9: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
+	57, // 10: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
 	0,  // 11: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
-	29, // 12: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
-	56, // 13: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
+	30, // 12: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
+	57, // 13: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
 	0,  // 14: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
-	56, // 15: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
-	56, // 16: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	29, // 17: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
-	32, // 18: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
-	38, // 19: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	38, // 20: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	37, // 21: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	37, // 22: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	57, // 15: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
+	57, // 16: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	30, // 17: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
+	33, // 18: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
+	39, // 19: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
+	39, // 20: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	38, // 21: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	38, // 22: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
 	1,  // 23: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
 	6,  // 24: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
 	8,  // 25: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
 	10, // 26: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
 	12, // 27: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
 	17, // 28: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	19, // 29: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	21, // 30: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	25, // 31: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	27, // 32: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	30, // 33: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	33, // 34: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	35, // 35: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	43, // 36: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	45, // 37: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	47, // 38: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	49, // 39: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	51, // 40: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	53, // 41: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	20, // 29: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	22, // 30: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	26, // 31: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	28, // 32: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	31, // 33: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	34, // 34: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	36, // 35: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	44, // 36: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	46, // 37: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	48, // 38: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	50, // 39: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	52, // 40: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	54, // 41: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
 	2,  // 42: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
 	7,  // 43: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
 	9,  // 44: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
 	11, // 45: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
 	13, // 46: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
 	18, // 47: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	20, // 48: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	22, // 49: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	26, // 50: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	28, // 51: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	31, // 52: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	34, // 53: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	36, // 54: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	44, // 55: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	46, // 56: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	48, // 57: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	50, // 58: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	52, // 59: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	54, // 60: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	21, // 48: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	23, // 49: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	27, // 50: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	29, // 51: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	32, // 52: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	35, // 53: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	37, // 54: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	45, // 55: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	47, // 56: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	49, // 57: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	51, // 58: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	53, // 59: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	55, // 60: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
 	42, // [42:61] is the sub-list for method output_type
 	23, // [23:42] is the sub-list for method input_type
 	23, // [23:23] is the sub-list for extension type_name
@@ -3974,8 +4044,8 @@ func file_conclave_v1_sys_proto_init() {
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_snapshot_proto_init()
 	file_conclave_v1_sys_proto_msgTypes[17].OneofWrappers = []any{}
-	file_conclave_v1_sys_proto_msgTypes[33].OneofWrappers = []any{}
-	file_conclave_v1_sys_proto_msgTypes[47].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[34].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[48].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -3983,7 +4053,7 @@ func file_conclave_v1_sys_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_sys_proto_rawDesc), len(file_conclave_v1_sys_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   54,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -40,7 +40,9 @@ type MemberRecord struct {
 	// Where clients of Vault's API reach it.
 	HttpAddress string `protobuf:"bytes,9,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	// The serial number of the authority that signed its newest certificate; empty is the cluster's first.
-	Authority     string `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"`
+	Authority string `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"`
+	// It never votes. From format 2 on.
+	Replica       bool `protobuf:"varint,11,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,6 +145,13 @@ func (x *MemberRecord) GetAuthority() string {
 		return x.Authority
 	}
 	return ""
+}
+
+func (x *MemberRecord) GetReplica() bool {
+	if x != nil {
+		return x.Replica
+	}
+	return false
 }
 
 // FormerAuthorities are open: a sealed node must find the others, whatever certificates they have.
@@ -1612,7 +1621,7 @@ var File_peer_v1_records_proto protoreflect.FileDescriptor
 
 const file_peer_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x15peer/v1/records.proto\x12\apeer.v1\x1a\x1dconclave/v1/auth_method.proto\x1a\x17conclave/v1/quota.proto\x1a\x15conclave/v1/sys.proto\x1a\x19google/protobuf/any.proto\x1a\x16peer/v1/identity.proto\"\xbf\x02\n" +
+	"\x15peer/v1/records.proto\x12\apeer.v1\x1a\x1dconclave/v1/auth_method.proto\x1a\x17conclave/v1/quota.proto\x1a\x15conclave/v1/sys.proto\x1a\x19google/protobuf/any.proto\x1a\x16peer/v1/identity.proto\"\xd9\x02\n" +
 	"\fMemberRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1d\n" +
@@ -1628,7 +1637,8 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x0egossip_address\x18\b \x01(\tR\rgossipAddress\x12!\n" +
 	"\fhttp_address\x18\t \x01(\tR\vhttpAddress\x12\x1c\n" +
 	"\tauthority\x18\n" +
-	" \x01(\tR\tauthority\"S\n" +
+	" \x01(\tR\tauthority\x12\x18\n" +
+	"\areplica\x18\v \x01(\bR\areplica\"S\n" +
 	"\x11FormerAuthorities\x12>\n" +
 	"\vauthorities\x18\x01 \x03(\v2\x1c.conclave.v1.FormerAuthorityR\vauthorities\"1\n" +
 	"\rRemovedRecord\x12 \n" +
