@@ -2,7 +2,6 @@ package keyring
 
 import (
 	"crypto/hmac"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"hash"
@@ -33,7 +32,7 @@ const NameSize = sha256.Size
 // Namespace seals and opens the records of one namespace. Making one costs an HKDF for each key
 // term, so callers keep it; it is safe for many goroutines.
 type Namespace struct {
-	terms   []*xaes.AEAD // of key term i+1
+	terms   []*xaes.Shared // of key term i+1
 	context []byte       // cluster and namespace, as they stand in associated data
 	macs    sync.Pool    // of *mac
 	scratch sync.Pool    // of *[]byte, for associated data
@@ -57,7 +56,7 @@ func (k *Keyring) Tenant(id string, own *secret.Bytes) *Namespace {
 	}
 	for i := range int(k.Term()) {
 		key := mixed(k.exposed()[(i+1)*keySize:][:keySize], "value")
-		aead, err := xaes.New(key)
+		aead, err := xaes.NewShared(key)
 		if err != nil {
 			panic(err) // the key has the right size
 		}
@@ -108,16 +107,15 @@ func (n *Namespace) Name(path string) [NameSize]byte {
 // Seal encrypts the value stored under a sealed name. Opening it takes the same cluster, namespace
 // and name.
 func (n *Namespace) Seal(name, plaintext []byte) []byte {
-	out := make([]byte, headerSize+xaes.NonceSize, headerSize+xaes.NonceSize+len(plaintext)+xaes.Overhead)
+	out := make([]byte, headerSize, headerSize+xaes.NonceSize+len(plaintext)+xaes.Overhead)
 	out[0] = formatSealed
 	binary.BigEndian.PutUint32(out[1:], uint32(len(n.terms)))
 	if inject.Off("sealing") {
 		out[0] = formatClear
-		return append(out[:headerSize], plaintext...)
+		return append(out, plaintext...)
 	}
-	_, _ = rand.Read(out[headerSize:])
-	ad := n.associated(out[:headerSize], name)
-	out = n.terms[len(n.terms)-1].Seal(out, out[headerSize:], plaintext, *ad)
+	ad := n.associated(out, name)
+	out = n.terms[len(n.terms)-1].Seal(out, plaintext, *ad)
 	n.scratch.Put(ad)
 	return out
 }
@@ -125,19 +123,24 @@ func (n *Namespace) Seal(name, plaintext []byte) []byte {
 // Open decrypts what Seal returned. It fails with fault.Internal: a record that does not open is
 // damage or forgery, and nothing the caller asked for.
 func (n *Namespace) Open(name, sealed []byte) ([]byte, error) {
+	return n.AppendOpen(make([]byte, 0, max(0, len(sealed)-headerSize-xaes.NonceSize-xaes.Overhead)), name, sealed)
+}
+
+// AppendOpen is Open that appends the plaintext to dst.
+func (n *Namespace) AppendOpen(dst, name, sealed []byte) ([]byte, error) {
 	if inject.Off("sealing") && len(sealed) >= headerSize && sealed[0] == formatClear {
-		return append([]byte{}, sealed[headerSize:]...), nil
+		return append(dst, sealed[headerSize:]...), nil
 	}
 	if len(sealed) < headerSize+xaes.NonceSize+xaes.Overhead || sealed[0] != formatSealed {
 		return nil, fault.New(fault.Internal, "a stored record is damaged or was written by a newer version")
 	}
-	header, nonce, ciphertext := sealed[:headerSize], sealed[headerSize:][:xaes.NonceSize], sealed[headerSize+xaes.NonceSize:]
+	header := sealed[:headerSize]
 	term := binary.BigEndian.Uint32(header[1:])
 	if term == 0 || uint64(term) > uint64(len(n.terms)) {
 		return nil, fault.New(fault.Internal, "a stored record names key term %d, but the newest here is %d", term, len(n.terms))
 	}
 	ad := n.associated(header, name)
-	plaintext, err := n.terms[term-1].Open(make([]byte, 0, len(ciphertext)-xaes.Overhead), nonce, ciphertext, *ad)
+	plaintext, err := n.terms[term-1].Open(dst, sealed[headerSize:], *ad)
 	n.scratch.Put(ad)
 	if err != nil {
 		return nil, fault.Wrap(err, fault.Internal, "a stored record fails its check: it is damaged or stands under a wrong name")

@@ -67,14 +67,11 @@ func double(b *[aes.BlockSize]byte) {
 
 // derive returns AES-256-GCM under the key that belongs to the first half of the nonce: two blocks
 // of CMAC over (counter, "X", 0, nonce), each of which is exactly one block long.
-func (a *AEAD) derive(nonce []byte) cipher.AEAD {
-	if len(nonce) != NonceSize {
-		panic("xaes: a nonce has 24 bytes")
-	}
+func (a *AEAD) derive(first []byte) cipher.AEAD {
 	d := a.scratch.Get().(*derivation)
 	for counter := range byte(2) {
 		d.input = [aes.BlockSize]byte{0, counter + 1, 'X', 0}
-		copy(d.input[4:], nonce[:half])
+		copy(d.input[4:], first)
 		for i := range d.input {
 			d.input[i] ^= a.k1[i]
 		}
@@ -93,6 +90,13 @@ func (a *AEAD) derive(nonce []byte) cipher.AEAD {
 	return gcm
 }
 
+func firstHalf(nonce []byte) []byte {
+	if len(nonce) != NonceSize {
+		panic("xaes: a nonce has 24 bytes")
+	}
+	return nonce[:half]
+}
+
 // NonceSize is 24.
 func (*AEAD) NonceSize() int { return NonceSize }
 
@@ -101,12 +105,12 @@ func (*AEAD) Overhead() int { return Overhead }
 
 // Seal appends the encrypted and authenticated plaintext to dst, as cipher.AEAD does.
 func (a *AEAD) Seal(dst, nonce, plaintext, additionalData []byte) []byte {
-	return a.derive(nonce).Seal(dst, nonce[half:], plaintext, additionalData)
+	return a.derive(firstHalf(nonce)).Seal(dst, nonce[half:], plaintext, additionalData)
 }
 
 // Open appends the verified plaintext to dst, as cipher.AEAD does.
 func (a *AEAD) Open(dst, nonce, ciphertext, additionalData []byte) ([]byte, error) {
-	out, err := a.derive(nonce).Open(dst, nonce[half:], ciphertext, additionalData)
+	out, err := a.derive(firstHalf(nonce)).Open(dst, nonce[half:], ciphertext, additionalData)
 	if err != nil {
 		return nil, errOpen
 	}
