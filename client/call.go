@@ -90,6 +90,9 @@ type trace struct {
 
 // Invoke makes a call, as often as it takes.
 func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
+	if err := n.prepare(ctx); err != nil {
+		return err
+	}
 	w := ways[method]
 	ctx = n.outgoing(ctx, w)
 	ctx, stale, options := askStale(ctx, w, in, options)
@@ -136,7 +139,7 @@ func (m *node) attempt(ctx context.Context, limit time.Duration, method string, 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer m.link.afterSilence(limit, cancel).stop()
+	defer m.afterSilence(limit, cancel).stop()
 	return m.conn.Invoke(ctx, method, in, out, options...)
 }
 

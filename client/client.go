@@ -1,9 +1,9 @@
 // Package client talks to a Conclave cluster.
 //
-// A Client knows several nodes and hides which of them answers: what fails without effect goes to
-// the next node at once, and a write whose outcome is unknown is repeated under the same
-// idempotency key, so it takes effect once. Reads are linearizable on every node; whoever has
-// written reads its own writes.
+// A Client knows several nodes, prefers the nearest, and hides which of them answers: what fails
+// without effect goes to the next node at once, and a write whose outcome is unknown is repeated
+// under the same idempotency key, so it takes effect once. Reads are linearizable on every node;
+// whoever has written reads its own writes.
 //
 //	config, err := client.FromEnvironment()
 //	...

@@ -317,9 +317,12 @@ func TestCallsReturnHome(t *testing.T) {
 		t.Errorf("calls do not stay away: %d at home, %d elsewhere", len(home.seen()), len(other.seen()))
 	}
 	c.LetTimePass()
-	if get(); len(home.seen()) != 2 {
-		t.Error("calls do not come back")
-	}
+	testwait.Eventually(t, func() error {
+		if get(); len(home.seen()) != 2 {
+			return errors.New("calls do not come back")
+		}
+		return nil
+	})
 }
 
 func TestOnlyNodesOfTheClusterAreTrusted(t *testing.T) {

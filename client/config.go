@@ -15,10 +15,11 @@ import (
 // Config says where a cluster is and who asks.
 type Config struct {
 	// Addresses are the nodes to talk to, host:port each. One is enough; more keep calls going when
-	// a node is lost.
+	// a node is lost. A name of SRV records, such as _conclave._tcp.example.com, stands for the
+	// nodes that DNS lists there.
 	Addresses []string `json:"addresses"`
 	// InOrder prefers the first address, for lists that begin with the nearest node. Otherwise each
-	// client prefers a random one, so that many clients spread over the nodes.
+	// client prefers a random one of the nearest, so that many clients spread over them.
 	InOrder bool `json:"in_order,omitempty"`
 	// Cluster is the id that nodes must prove, besides having a certificate of the CA. Empty leaves
 	// it to the CA.
@@ -79,7 +80,7 @@ func (p *PEM) UnmarshalText(text []byte) error {
 // FromEnvironment reads the config of the process: the context named by CONCLAVE_CONTEXT (or
 // "default"; see Contexts) and on top of it
 //
-//	CONCLAVE_ADDR         nodes as host:port, separated by commas
+//	CONCLAVE_ADDR         nodes as host:port, or names of SRV records, separated by commas
 //	CONCLAVE_CACERT       file with the cluster's CA
 //	CONCLAVE_CLIENT_CERT  file with the caller's certificate
 //	CONCLAVE_CLIENT_KEY   file with its key

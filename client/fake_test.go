@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/health"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -24,6 +26,7 @@ import (
 type fakeCluster struct {
 	t         testing.TB
 	authority *ca.Authority
+	listen    func() (net.Listener, error)
 }
 
 func newFakeCluster(t testing.TB) *fakeCluster {
@@ -31,7 +34,7 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &fakeCluster{t, authority}
+	return &fakeCluster{t, authority, func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") }}
 }
 
 func (f *fakeCluster) pem() []byte { return ca.EncodeCertificates(f.authority.Certificate()) }
@@ -89,6 +92,7 @@ type fakeNode struct {
 	conclavev1.UnimplementedGenericServer
 	address string
 	server  *grpc.Server
+	health  *health.Server
 	handle  func(ctx context.Context, c call) (any, error)
 	watch   func(*conclavev1.WatchRequest, grpc.ServerStreamingServer[conclavev1.WatchEvent]) error
 
@@ -103,7 +107,7 @@ func (f *fakeCluster) node(handle func(ctx context.Context, c call) (any, error)
 
 func (f *fakeCluster) nodeAs(subject ca.Subject, handle func(ctx context.Context, c call) (any, error)) *fakeNode {
 	f.t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := f.listen()
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -113,7 +117,7 @@ func (f *fakeCluster) nodeAs(subject ca.Subject, handle func(ctx context.Context
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(f.pem())
-	n := &fakeNode{address: listener.Addr().String(), handle: handle}
+	n := &fakeNode{address: listener.Addr().String(), handle: handle, health: health.NewServer()}
 	n.server = grpc.NewServer(
 		grpc.Creds(credentials.NewTLS(&tls.Config{
 			Certificates: []tls.Certificate{pair}, ClientCAs: roots, ClientAuth: tls.VerifyClientCertIfGiven, MinVersion: tls.VersionTLS13,
@@ -123,6 +127,7 @@ func (f *fakeCluster) nodeAs(subject ca.Subject, handle func(ctx context.Context
 	conclavev1.RegisterKVServer(n.server, n)
 	conclavev1.RegisterSysServer(n.server, n)
 	conclavev1.RegisterGenericServer(n.server, n)
+	healthv1.RegisterHealthServer(n.server, n.health)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -135,7 +140,10 @@ func (f *fakeCluster) nodeAs(subject ca.Subject, handle func(ctx context.Context
 	return n
 }
 
-func (n *fakeNode) intercept(ctx context.Context, in any, info *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+func (n *fakeNode) intercept(ctx context.Context, in any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	if info.FullMethod == healthv1.Health_Check_FullMethodName {
+		return next(ctx, in)
+	}
 	c := call{Method: info.FullMethod, Input: in}
 	c.Header, _ = metadata.FromIncomingContext(ctx)
 	if !n.forget {

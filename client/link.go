@@ -25,6 +25,7 @@ type link struct {
 	shown []byte
 	// heard is when the node has sent something last, in nanoseconds since start.
 	heard atomic.Int64
+	start time.Time
 }
 
 const (
@@ -36,8 +37,10 @@ const (
 	window = 2 << 20
 )
 
+var keepAlive = keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}
+
 func newNode(n *nodes, address string) (*node, error) {
-	m := &node{address: address}
+	m := &node{address: address, nodes: n, link: link{start: n.start}}
 	conn, err := grpc.NewClient(
 		"passthrough:///"+address, // the dialer looks the name up at each connection: addresses change
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
@@ -48,7 +51,7 @@ func newNode(n *nodes, address string) (*node, error) {
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.3, MaxDelay: time.Second},
 			MinConnectTimeout: 5 * time.Second,
 		}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+		grpc.WithKeepaliveParams(keepAlive),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswer)),
 		grpc.WithInitialWindowSize(window),
 		grpc.WithInitialConnWindowSize(4*window),

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"math/rand/v2"
 	"net"
@@ -17,36 +18,43 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/ca"
 )
 
-// nodes decides which node gets a call. Calls stay with the home node and leave it when it fails;
-// writes prefer the leader as soon as a node has told where it is.
+// nodes decides which node gets a call. Calls stay with the current node and leave it when it
+// fails; nearest.go says for which. Writes prefer the leader as soon as a node has told where it
+// is.
 type nodes struct {
 	config  *Config
 	trust   atomic.Pointer[ca.Trust]
 	headers []string // key, value, ... of every call
 	token   atomic.Pointer[string]
 
-	list    []*node
-	home    int32
-	current atomic.Int32 // in list
-	left    atomic.Int64 // when home was left or last looked after, in Unix nanoseconds
+	names   []string             // of the SRV records among the addresses
+	current atomic.Pointer[node] // in list; nil until the first call has chosen
+	leader  atomic.Pointer[node]
+	due     atomic.Int64 // when the next call starts a survey, in nanoseconds since start
+	start   time.Time
 
-	leader atomic.Pointer[node]
-	mu     sync.Mutex
-	extra  []*node // leaders that are not in list, the latest last
-	closed atomic.Bool
+	mu       sync.Mutex
+	list     []*node // replaced, never changed
+	extra    []*node // leaders that are not in list, the latest last
+	first    *firstChoice
+	lookedUp time.Time
+	closed   atomic.Bool
+
+	ctx   context.Context // of the work beside the calls
+	end   context.CancelFunc
+	tasks sync.WaitGroup
 }
 
 const (
 	defaultPort = "8210"
-	// homeAfter is how long calls stay away from a home node that failed.
-	homeAfter = 15 * time.Second
 	// maxExtra bounds the connections to leaders whose addresses are not in the config. Addresses
 	// may change for ever.
 	maxExtra = 8
 )
 
 func newNodes(config *Config) (*nodes, error) {
-	n := &nodes{config: config}
+	n := &nodes{config: config, start: time.Now()}
+	n.ctx, n.end = context.WithCancel(context.Background())
 	var problems []error
 	if certificates, err := ca.ParseCertificates(config.CA); err != nil || len(certificates) == 0 {
 		problems = append(problems, invalid("the cluster's CA (CONCLAVE_CACERT) is no certificate in PEM"))
@@ -62,21 +70,27 @@ func newNodes(config *Config) (*nodes, error) {
 	if config.Token != "" && (config.Method != "" || config.Proof != nil) || config.Proof != nil && config.Method == "" {
 		problems = append(problems, invalid("a call has one identity: a token, or an auth method (CONCLAVE_AUTH) with what it wants to see"))
 	}
-	for _, address := range config.Addresses {
+	for i, address := range config.Addresses {
+		if isService(address) {
+			n.names = append(n.names, address)
+			continue
+		}
 		member, err := n.connect(address)
 		if err != nil {
 			problems = append(problems, err)
 			continue
+		}
+		if member.lot = rand.Int(); config.InOrder {
+			member.priority = i
 		}
 		n.list = append(n.list, member)
 	}
 	if err := errors.Join(problems...); err != nil {
 		return nil, errors.Join(err, n.close())
 	}
-	if !config.InOrder {
-		n.home = rand.Int32N(int32(len(n.list)))
+	if n.names == nil && (config.InOrder || len(n.list) == 1) {
+		n.settle(n.list[0])
 	}
-	n.current.Store(n.home)
 	if config.Token != "" {
 		n.token.Store(&config.Token)
 	}
@@ -106,45 +120,47 @@ func (n *nodes) connect(address string) (*node, error) {
 	return newNode(n, net.JoinHostPort(host, port))
 }
 
-// choose returns the node for the next attempt.
+// choose returns the node for the next attempt. Call prepare before.
 func (n *nodes) choose(w way) *node {
+	if due := n.due.Load(); n.after(0) > due && n.due.CompareAndSwap(due, n.after(surveyEvery)) {
+		n.survey(nil)
+	}
 	if w != read {
 		if leader := n.leader.Load(); leader != nil && leader.ready() {
 			return leader
 		}
 	}
-	current := n.current.Load()
-	if current != n.home {
-		current = n.returnHome(current)
-	}
-	return n.list[current]
-}
-
-func (n *nodes) returnHome(current int32) int32 {
-	left, now := n.left.Load(), time.Now().UnixNano()
-	if now-left < int64(homeAfter) || !n.left.CompareAndSwap(left, now) {
-		return current
-	}
-	home := n.list[n.home]
-	if !home.ready() {
-		home.conn.Connect()
-		return current
-	}
-	n.current.CompareAndSwap(current, n.home)
-	return n.home
+	return n.current.Load()
 }
 
 // leave moves calls away from a node that has failed. Of many goroutines that saw it fail, one
 // moves them all.
 func (n *nodes) leave(failed *node) {
 	n.leader.CompareAndSwap(failed, nil)
-	current := n.current.Load()
-	if n.list[current] != failed || len(n.list) == 1 {
-		return
+	n.mu.Lock()
+	failed.failed = time.Now()
+	if n.current.Load() == failed {
+		n.current.Store(n.best())
+		n.due.Store(n.after(homeAfter))
 	}
-	if n.current.CompareAndSwap(current, (current+1)%int32(len(n.list))) {
-		n.left.Store(time.Now().UnixNano())
+	n.mu.Unlock()
+	n.survey(nil)
+}
+
+// all returns the nodes of the config.
+func (n *nodes) all() []*node {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.list
+}
+
+// spawn runs a task beside the calls, unless the client is closed. The caller holds mu.
+func (n *nodes) spawn(task func()) bool {
+	if n.closed.Load() {
+		return false
 	}
+	n.tasks.Go(task)
+	return true
 }
 
 // lead notes what a follower said about the leader. Writes go there once the connection stands, so
@@ -183,6 +199,8 @@ func (n *nodes) find(address string) *node {
 }
 
 func (n *nodes) close() error {
+	n.end()
+	defer n.tasks.Wait()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed.Swap(true) {
@@ -201,6 +219,8 @@ type node struct {
 	conn    *grpc.ClientConn
 	link    link
 	extra   bool // not in the config
+	nodes   *nodes
+	standing
 }
 
 func (m *node) ready() bool { return m.conn.GetState() == connectivity.Ready }

@@ -42,7 +42,12 @@ func (r *retry) patience() time.Duration {
 	return patience << min(r.rounds(), 5)
 }
 
-func (r *retry) rounds() int { return r.failures / len(r.nodes.list) }
+func (r *retry) rounds() int {
+	if r.failures == 0 {
+		return 0 // without the lock of the list
+	}
+	return r.failures / len(r.nodes.all())
+}
 
 // judge returns nil when the call is to be tried again, at once or after a pause that it makes, and
 // else the error of the call. Sent says that the failed attempt reached the network and might
@@ -53,16 +58,17 @@ func (r *retry) judge(ctx context.Context, at *node, e *Error, sent bool) error 
 		return r.final(ctx, at, e)
 	}
 	r.note(at, e, uncertain)
-	if e.down && r.down < len(r.nodes.list) && r.answer != nil {
+	count := len(r.nodes.all())
+	if e.down && r.down < count && r.answer != nil {
 		e = r.answer // tells more than that another node is down
 	}
 	r.nodes.leave(at)
 	switch {
 	case r.nodes.closed.Load():
-		return ended(ctx, &Error{Reason: ErrCanceled, Message: "the client is closed"}, r.unknown)
-	case ctx.Err() != nil, !e.passing(), uncertain && r.way == once, r.outOfTime(ctx), r.nodes.config.FailFast && r.down >= len(r.nodes.list):
+		return ended(ctx, errClosed, r.unknown)
+	case ctx.Err() != nil, !e.passing(), uncertain && r.way == once, r.outOfTime(ctx), r.nodes.config.FailFast && r.down >= count:
 		return ended(ctx, e, r.unknown)
-	case !at.extra && r.failures%len(r.nodes.list) == 0 && !pause(ctx, r.rounds()-1):
+	case !at.extra && r.failures%count == 0 && !pause(ctx, r.rounds()-1):
 		return ended(ctx, e, r.unknown)
 	}
 	return nil
@@ -86,7 +92,7 @@ func (r *retry) note(at *node, e *Error, uncertain bool) {
 func (r *retry) final(ctx context.Context, at *node, e *Error) error {
 	switch e.Reason {
 	case ErrUnauthenticated:
-		if r.renewals < 2*len(r.nodes.list) && (r.nodes.renew(&at.link) || r.way != login && r.nodes.replaced(r.token)) { // each node has a connection of its own
+		if r.renewals < 2*len(r.nodes.all()) && (r.nodes.renew(&at.link) || r.way != login && r.nodes.replaced(r.token)) { // each node has a connection of its own
 			r.renewals++
 			return nil
 		}

@@ -10,22 +10,23 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-var start = time.Now()
-
 // silenceTimer fires when the node has sent nothing for a while, on the connection that a call
-// uses. The call itself may take longer: on a slow link a large value does.
+// uses. The call itself may take longer: on a slow link a large value does. Before it fires,
+// it has the other nodes probed, so that the call does not go on to one that is silent too.
 type silenceTimer struct {
-	link  *link
+	node  *node
 	limit time.Duration
 	fire  func()
 	timer *time.Timer
 	over  atomic.Bool
+	early atomic.Bool // the timer is set for the probes
 }
 
-func (l *link) afterSilence(limit time.Duration, fire func()) *silenceTimer {
-	t := &silenceTimer{link: l, limit: limit, fire: fire}
+func (m *node) afterSilence(limit time.Duration, fire func()) *silenceTimer {
+	t := &silenceTimer{node: m, limit: limit, fire: fire}
+	t.early.Store(true)
 	t.timer = time.AfterFunc(math.MaxInt64, t.check)
-	t.timer.Reset(limit)
+	t.timer.Reset(doubtAfter)
 	return t
 }
 
@@ -33,12 +34,20 @@ func (t *silenceTimer) check() {
 	if t.over.Load() {
 		return
 	}
-	if left := t.limit - time.Since(start) + time.Duration(t.link.heard.Load()); left > 0 {
+	silence := t.node.link.silence()
+	if t.early.Swap(false) {
+		t.node.nodes.survey(t.node)
+		silence = min(silence, doubtAfter) // what was before the call does not count
+	}
+	if left := t.limit - silence; left > 0 {
 		t.timer.Reset(left)
 		return
 	}
 	t.fire()
 }
+
+// silence returns how long ago the node has sent something.
+func (l *link) silence() time.Duration { return time.Since(l.start) - time.Duration(l.heard.Load()) }
 
 func (t *silenceTimer) stop() {
 	t.over.Store(true)
@@ -68,7 +77,7 @@ type heard struct {
 func (h heard) Read(b []byte) (int, error) {
 	n, err := h.Conn.Read(b)
 	if n > 0 {
-		h.link.heard.Store(int64(time.Since(start)))
+		h.link.heard.Store(int64(time.Since(h.link.start)))
 	}
 	return n, err
 }

@@ -13,8 +13,9 @@ import (
 func (n *nodes) serving(ctx context.Context, sealed *node, in any, status *conclavev1.StatusResponse) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers := make(chan *conclavev1.StatusResponse, len(n.list))
-	for _, other := range n.list {
+	list := n.all()
+	answers := make(chan *conclavev1.StatusResponse, len(list))
+	for _, other := range list {
 		go func() {
 			s := &conclavev1.StatusResponse{Sealed: true}
 			if other != sealed {
@@ -23,7 +24,7 @@ func (n *nodes) serving(ctx context.Context, sealed *node, in any, status *concl
 			answers <- s
 		}()
 	}
-	for range n.list {
+	for range list {
 		if s := <-answers; s.GetInitialized() && !s.GetSealed() {
 			n.leave(sealed)
 			proto.Reset(status)

@@ -21,6 +21,9 @@ type stream struct {
 
 // NewStream opens a stream at one node. It is not opened again by itself: KV.Watch does that.
 func (n *nodes) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	if err := n.prepare(ctx); err != nil {
+		return nil, err
+	}
 	inner, token, err := n.withToken(n.outgoing(ctx, read))
 	if err != nil {
 		return nil, err
@@ -29,7 +32,7 @@ func (n *nodes) NewStream(ctx context.Context, desc *grpc.StreamDesc, method str
 	inner, cancel := context.WithCancel(inner)
 	s.cancel = cancel
 	if !desc.ClientStreams { // else the first word is the last: the answer to all that was sent
-		s.first = s.node.link.afterSilence(firstWord, cancel)
+		s.first = s.node.afterSilence(firstWord, cancel)
 	}
 	if s.ClientStream, err = s.node.conn.NewStream(inner, desc, method, options...); err != nil {
 		return nil, s.fail(err)

@@ -1,0 +1,97 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// maxListed bounds the nodes that are taken from one name.
+	maxListed = 64
+	// forgetAfter is how many answers in a row must lack a node before its connection is closed.
+	// Some servers answer with a part of their records.
+	forgetAfter  = 3
+	lookUpWithin = 10 * time.Second
+)
+
+// isService reports whether an address is a name of SRV records (RFC 2782): _SERVICE._tcp.DOMAIN.
+func isService(address string) bool {
+	_, rest, _ := strings.Cut(address, ".")
+	return strings.HasPrefix(address, "_") && strings.HasPrefix(rest, "_tcp.") && !strings.Contains(address, ":")
+}
+
+// lookUp takes over the nodes that DNS lists now. DNS is not trusted: each node has to prove that
+// it is of the cluster.
+func (n *nodes) lookUp() (problem *Error) {
+	ctx, cancel := context.WithTimeout(n.ctx, lookUpWithin)
+	defer cancel()
+	var all []*net.SRV
+	for _, name := range n.names {
+		_, records, err := net.DefaultResolver.LookupSRV(ctx, "", "", name)
+		records = slices.DeleteFunc(records, func(r *net.SRV) bool { return r.Target == "." || r.Port == 0 })
+		if len(records) == 0 {
+			problem = unresolved(name, err)
+		}
+		all = append(all, records[:min(len(records), maxListed)]...)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.lookedUp = time.Now()
+	if n.closed.Load() {
+		return errClosed
+	}
+	if err := n.relist(all, problem == nil); err != nil {
+		return invalid("an SRV record of %s: %v", strings.Join(n.names, ", "), err)
+	}
+	return problem
+}
+
+func unresolved(name string, err error) *Error {
+	cause := "it has no SRV record of a node"
+	if dns, ok := errors.AsType[*net.DNSError](err); ok && !dns.IsNotFound {
+		cause = dns.Err
+	}
+	return &Error{Reason: ErrUnavailable, Message: fmt.Sprintf("DNS names no node for %s: %s; check the records, or CONCLAVE_ADDR", name, cause)}
+}
+
+// relist adds the nodes of the records, which come shuffled by their weights. If these are all
+// records, it forgets the nodes that have been missing for a while. The caller holds mu.
+func (n *nodes) relist(records []*net.SRV, complete bool) error {
+	list := slices.Clone(n.list)
+	for _, m := range list {
+		if m.service && complete {
+			m.unlisted++
+		}
+	}
+	for place, r := range records {
+		address := net.JoinHostPort(r.Target, strconv.Itoa(int(r.Port)))
+		i := slices.IndexFunc(list, func(m *node) bool { return m.address == address })
+		if i < 0 {
+			m, err := n.connect(address)
+			if err != nil {
+				n.list = list
+				return err
+			}
+			m.service, m.lot = true, place
+			i, list = len(list), append(list, m)
+		}
+		list[i].unlisted, list[i].priority = 0, int(r.Priority)
+	}
+	n.list = slices.DeleteFunc(list, func(m *node) bool {
+		if m.unlisted < forgetAfter {
+			return false
+		}
+		_ = m.conn.Close()
+		return true
+	})
+	if current := n.current.Load(); current != nil && !slices.Contains(n.list, current) {
+		n.current.Store(n.best())
+	}
+	return nil
+}
