@@ -14,7 +14,7 @@ import (
 func TestWriteTakesOneRoundTrip(t *testing.T) {
 	atDistances(t, func(t *testing.T, c *clustertest.Cluster, trip time.Duration) {
 		leader := c.Leader()
-		for writers, allowed := range map[int]time.Duration{1: trip} {
+		for writers, allowed := range map[int]time.Duration{1: trip, 8: trip + trip/4} {
 			var group sync.WaitGroup
 			for w := range writers {
 				group.Go(func() {

@@ -55,6 +55,12 @@ type Config struct {
 	// Full reports whether the disk of this node has no room for writes. A leader without room
 	// hands over to a member that has some. Default: never.
 	Full func() bool
+	// Distant reports whether a member is in another datacenter and takes compressed streams.
+	// Default: none is.
+	Distant func(member string) bool
+	// CatchUpRate bounds the bytes a second that all distant members together get while they catch
+	// up. Default: no bound.
+	CatchUpRate int
 	// Wall is the clock of this machine. Default: time.Now.
 	Wall func() time.Time
 	// Uptime is a clock that never jumps and counts suspensions. Default: awake.Uptime.

@@ -59,7 +59,7 @@ func Open(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, clock: clock{start: time.Now(), wall: cfg.Wall}, alarms: alarms{log: cfg.Logger},
 		recoveries: make(chan recovery),
-		queue:      queue{wake: make(chan struct{}, proposers), under: make(chan struct{}, proposers)}, reads: reads{wake: make(chan struct{}, 1)},
+		queue:      newQueue(), reads: reads{wake: make(chan struct{}, 1)},
 	}
 	var err error
 	// The log comes first: another process that uses it may be writing a snapshot.
@@ -132,6 +132,7 @@ func (n *Node) Run(ctx context.Context) error {
 	for range proposers {
 		group.Go(func() { n.propose(work) })
 	}
+	group.Go(func() { n.proposeBetween(work) })
 	group.Go(func() { n.serveReads(work) })
 	group.Go(func() { n.catchUp(work) })
 	group.Go(func() { n.answerProbes(work) })

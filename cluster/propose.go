@@ -11,12 +11,16 @@ import (
 
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 const (
-	// proposers is how many entries are under way at most. Transactions that come meanwhile share
-	// the next one.
+	// proposers is how many entries are under way between near members. Transactions that come
+	// meanwhile share the next one.
 	proposers = 2
+	// perTrip is how many more begin within a round trip to distant members.
+	perTrip  = 8
+	maxUnder = proposers + perTrip
 	// Followers answer no heartbeat while they write an entry, so entries stay short.
 	maxBytes = 1 << 20
 	maxTxns  = 1024
@@ -36,14 +40,19 @@ type queue struct {
 	open    bool
 	waiting []*proposal
 	wake    chan struct{} // proposers: something waits
-	under   chan struct{} // proposers: one for each entry under way
+	distant chan struct{} // 1: something waits, and entries take long
+	under   chan struct{} // maxUnder: one for each entry under way
+}
+
+func newQueue() queue {
+	return queue{wake: make(chan struct{}, proposers), distant: make(chan struct{}, 1), under: make(chan struct{}, maxUnder)}
 }
 
 // hold lets the entries under way end and no other begin until release is called. After the
 // deadline it lets them be.
 func (q *queue) hold(within time.Duration) (release func()) {
 	held, late := 0, time.After(within)
-	for ; held < proposers; held++ {
+	for ; held < maxUnder; held++ {
 		select {
 		case q.under <- struct{}{}:
 			continue
@@ -127,6 +136,12 @@ func (n *Node) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error) {
 	if !n.queue.put(p) {
 		return fsm.Verdict{}, errStopped
 	}
+	if n.distance() > 0 {
+		select {
+		case n.queue.distant <- struct{}{}:
+		default:
+		}
+	}
 	select {
 	case <-p.done:
 		return p.verdict, p.err
@@ -157,6 +172,27 @@ func (n *Node) propose(ctx context.Context) {
 		case <-n.queue.wake:
 		case <-ctx.Done():
 			ended = true
+		}
+	}
+}
+
+// proposeBetween begins further entries at even intervals while the proposers wait for distant
+// members. Otherwise a write would wait for most of a round trip before its own begins.
+func (n *Node) proposeBetween(ctx context.Context) {
+	var group sync.WaitGroup
+	defer group.Wait()
+	for {
+		select {
+		case <-n.queue.distant:
+		case <-ctx.Done():
+			return
+		}
+		sleep.For(ctx, n.distance()/perTrip)
+		if len(n.queue.under) == maxUnder { // what waits in the queue can still be withdrawn
+			continue
+		}
+		if batch := n.queue.take(); len(batch) > 0 {
+			group.Go(func() { n.commit(batch) })
 		}
 	}
 }

@@ -52,8 +52,11 @@ type Config struct {
 	CertificateTTL string `hcl:"certificate_ttl,optional"`
 	// ElectionTimeout is how long a leader may be silent before the others elect a new one.
 	// Default: 2s. A third of it outlasts a round trip between any two nodes.
-	ElectionTimeout string  `hcl:"election_timeout,optional"`
-	Listen          *Listen `hcl:"listen,block"`
+	ElectionTimeout string `hcl:"election_timeout,optional"`
+	// CatchUpMbps bounds what this node, as the leader, sends to members in other datacenters while
+	// they catch up, in megabits a second. Default: no bound.
+	CatchUpMbps int     `hcl:"catch_up_mbps,optional"`
+	Listen      *Listen `hcl:"listen,block"`
 
 	certificateTTL, electionTimeout time.Duration
 }
@@ -137,6 +140,9 @@ func (c *Config) Check() error {
 			add("election_timeout is a duration from 1s to 1m, such as 5s")
 		}
 		c.electionTimeout = d
+	}
+	if c.CatchUpMbps < 0 || c.CatchUpMbps > 10_000 {
+		add("catch_up_mbps is a number of megabits a second from 1 to 10000, or 0 for no limit")
 	}
 	if c.Listen == nil {
 		c.Listen = new(Listen)

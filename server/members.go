@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // addresses finds a member: by gossip, which knows the newest address but may be wrong, by the
@@ -28,6 +30,15 @@ func (n *node) addresses(server string) (found []string) {
 		}
 	}
 	return slices.Compact(found)
+}
+
+// distant reports whether a member is in another datacenter. Nodes of format 1 know no compressed
+// streams, so all count as near while one of them may be a member.
+func (n *node) distant(server string) bool {
+	s := n.state.State()
+	format, _ := s.Get(fsm.Open(state.OpenFormat))
+	m := member.All(s)[server]
+	return m != nil && m.Datacenter != n.cfg.Datacenter && state.FormatIn(format.Value) >= 2
 }
 
 // seeds are where the other members gossip.

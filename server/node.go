@@ -133,6 +133,7 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 		ID: server, Dir: dir, FSM: n.state, Network: n.net, Roster: member.Roster, SetBack: state.SetBack,
 		Ready: func() bool { return !n.core.Sealed() }, Stay: n.core.Ordered, Jobs: n.core.Jobs(), Logger: logger, Fatal: fatal,
 		MakeRoom: n.reserve.release, Full: n.reserve.full.Load, Timing: cluster.Timing{Election: cfg.electionTimeout},
+		Distant: n.distant, CatchUpRate: cfg.CatchUpMbps * 1e6 / 8,
 	})
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())

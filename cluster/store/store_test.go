@@ -148,9 +148,10 @@ func TestOneProcessAtATime(t *testing.T) {
 	}
 }
 
-// Whatever byte of bolt's file goes bad: what is read is what was written, or the node stops. It also
-// does not start when an entry cannot be found any more, since Raft reads all that are newer than
-// its snapshot. Bolt has two root pages and is content with the older one, so both are checked.
+// Whatever byte of bolt's file goes bad: what is read is what was written, or the node stops. It
+// also does not start when an entry cannot be found any more, since Raft reads all that are newer
+// than its snapshot. Bolt has two root pages and is content with the older one, so both are
+// checked.
 func TestDamageIsNoticed(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "raft.db")

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"syscall"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/hashicorp/raft"
@@ -26,7 +27,10 @@ func (t *Transport) AppendEntries(
 		return nil
 	}
 	trim(req)
-	err = p.inner.AppendEntries(p.id, target, req, resp)
+	began := time.Now()
+	if err = p.inner.AppendEntries(p.id, target, req, resp); err == nil && len(req.Entries) == 0 {
+		p.trip.Store(int64(time.Since(began)))
+	}
 	switch {
 	case t.options.Log == nil || end(req).index == 0: // a heartbeat tells nothing of the member's log
 	case err == nil && resp.Success:

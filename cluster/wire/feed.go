@@ -177,9 +177,9 @@ func (f *feed) run() error {
 	defer idle.Stop()
 	var sent position
 	begin := f.begin
-	for under, fastest := 0, time.Duration(-1); ; {
+	for under := 0; ; {
 		// Answers go first: one that lay about would count as younger than it is.
-		for begin == nil && under < window(fastest) && len(pipe.Consumer()) == 0 {
+		for begin == nil && under < f.peer.window() && len(pipe.Consumer()) == 0 {
 			req, err := f.next(sent)
 			if err != nil {
 				return err
@@ -206,9 +206,6 @@ func (f *feed) run() error {
 			if err := f.take(done); err != nil {
 				return err
 			}
-			if took := time.Since(done.Start()); fastest < 0 || took < fastest {
-				fastest = took
-			}
 			under--
 		case <-idle.C:
 			if _, ok := f.t.options.Log.Replicates(f.term, f.peer.id); !ok {
@@ -220,7 +217,9 @@ func (f *feed) run() error {
 	}
 }
 
-func window(trip time.Duration) int { return min(minWindow+int(trip/perRequest), maxWindow) }
+func (p *peer) window() int {
+	return min(minWindow+int(time.Duration(p.trip.Load())/perRequest), maxWindow)
+}
 
 // offer returns the newest entries of the leader if they are of the term.
 func (t *Transport) offer(term uint64) []*raft.Log {

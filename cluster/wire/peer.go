@@ -21,7 +21,8 @@ type peer struct {
 	streams *streams
 	inner   *raft.NetworkTransport
 	feed    atomic.Pointer[feed]
-	asked   time.Time // last; Transport.mu guards it
+	trip    atomic.Int64 // how long the last request without entries took
+	asked   time.Time    // last; Transport.mu guards it
 }
 
 func newPeer(t *Transport, id string) *peer {

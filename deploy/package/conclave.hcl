@@ -25,6 +25,9 @@ data_dir = "/var/lib/conclave"
 # How long a leader may be silent before the others elect a new one. Three times the longest round trip between nodes, at least.
 # election_timeout = "2s"
 
+# How many megabits a second this node, as the leader, sends to members in other datacenters while they catch up. 0 is no limit.
+# catch_up_mbps = 0
+
 # listen {
 #   http      = ":8200"           # clients of Vault's API
 #   http_certificate = true       # only those who have a certificate of the cluster may connect to it
