@@ -91,3 +91,10 @@ type Checkpoint struct {
 // Checkpoints returns the newest checkpoints, the oldest first. A node has none of before its last
 // restore.
 func (s *State) Checkpoints() []Checkpoint { return s.checkpoints }
+
+// After yields the records whose names come after the given one, in the order of their names.
+func (s *State) After(name Name) iter.Seq2[Name, Record] {
+	return func(yield func(Name, Record) bool) {
+		s.records.Ascend(newItem(name, nil), func(i item) bool { return i.name == name || yield(i.name, *i.record) })
+	}
+}

@@ -50,7 +50,10 @@ func (s *Store) Holder(cert *x509.Certificate, now time.Time) (string, error) {
 	if !known {
 		var err error
 		if subject, err = s.Verify(cert, now); err != nil || subject.Cluster != state.Cluster(s.host.State()) {
-			return "", fault.Wrap(err, fault.Unauthenticated, "the certificate was not issued by this cluster")
+			var ofPartner bool
+			if subject, ofPartner = s.verifyPartner(cert, now); !ofPartner {
+				return "", fault.Wrap(err, fault.Unauthenticated, "the certificate was not issued by this cluster")
+			}
 		}
 		s.issued.Put(fingerprint, trusted.Revision, subject)
 	}

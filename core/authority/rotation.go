@@ -198,7 +198,7 @@ func (s *Store) signedByFormer(v *state.View, now time.Time) ([]*conclavev1.Cert
 	if err != nil {
 		return nil, err
 	}
-	certificates, err := s.certificates(v, now)
+	certificates, err := s.ownCertificates(v, now)
 	return slices.DeleteFunc(certificates, func(cert *conclavev1.Certificate) bool { return cert.Authority == serial }), err
 }
 
@@ -316,7 +316,7 @@ func (s *Store) hanging(v *state.View, now time.Time) ([]hangingCertificate, err
 	if err != nil {
 		return nil, err
 	}
-	certificates, err := s.certificates(v, now)
+	certificates, err := s.ownCertificates(v, now)
 	type holder struct {
 		name string
 		role conclavev1.Role

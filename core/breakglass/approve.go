@@ -169,7 +169,7 @@ func (s *Store) activate(e *entry, table *cutoff.Table) (err error) {
 
 func (e *entry) cutoff() *peerv1.Cutoff {
 	c := &peerv1.Cutoff{Order: e.said.Id, Incident: e.said.Incident, Selector: e.said.Selector, Scope: e.Scope, Unsorted: e.Proposed}
-	c.Epoch, c.Index = e.tx.View.Revision().Epoch, e.tx.View.Revision().Index
+	c.Epoch, c.Index = e.tx.View.Revision().Epoch, e.tx.View.Position()
 	c.Actions = slices.DeleteFunc(slices.Clone(e.said.Actions), func(a string) bool { return a != order.Revoke && !lasts(a) })
 	return c
 }

@@ -105,7 +105,7 @@ func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string
 // stampOf changes with the value of a secret.
 func stampOf(v *state.View, m *mount.Mount, name string) (string, error) {
 	if m.Engine.Rotation == nil {
-		return fmt.Sprint(v.RevisionOf(m.Prefix + name)), nil
+		return fmt.Sprint(v.PositionOf(m.Prefix + name)), nil
 	}
 	written, err := m.Engine.Rotation.Written(v.Begin(false).Below(m.Prefix), name)
 	return fmt.Sprint(v.Index(m.Prefix+name).Version, written.UnixMilli()), err

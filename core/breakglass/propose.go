@@ -45,7 +45,7 @@ func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.O
 	said := proto.CloneOf(in)
 	said.Id, said.Cluster, said.Proposer = state.NewID(), state.Cluster(s.Host.State()), fmt.Sprintf("%s (%s %s)", by.Name, by.Kind, by.ID)
 	said.Actions = access.Sorted(said.Actions)
-	e := &entry{&peerv1.OrderRecord{Order: &conclavev1.Order{Statement: said, State: order.Pending}, Step: stepApprove, Proposer: personOf(by), Proposed: tx.View.Revision().Index}, said, tx, call.Now}
+	e := &entry{&peerv1.OrderRecord{Order: &conclavev1.Order{Statement: said, State: order.Pending}, Step: stepApprove, Proposer: personOf(by), Proposed: tx.View.Position()}, said, tx, call.Now}
 	switch {
 	case e.has(order.Access):
 		said.Policies, err = policiesOf(tx, said)

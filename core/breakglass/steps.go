@@ -168,7 +168,7 @@ func (e *entry) release(c *peerv1.Cutoff) {
 	e.noteLeftovers(c)
 	c.Actions = slices.DeleteFunc(c.Actions, func(action string) bool { return action == order.Revoke })
 	if scope, at := cutoff.NewScope(c.Scope), e.tx.View.Revision(); scope.NamesCallers() || scope.Whole() {
-		c.Epoch, c.Index, c.BatchUntil = at.Epoch, at.Index, e.now.Add(token.MaxTTL+day).Unix()
+		c.Epoch, c.Index, c.BatchUntil = at.Epoch, e.tx.View.Position(), e.now.Add(token.MaxTTL+day).Unix()
 	}
 }
 

@@ -261,7 +261,7 @@ func (g *Gate) AdmitUnwrap(v *state.View, record string) error {
 		case len(c.Actions) == 0:
 		case root.RevisionOf(Mark(c.Order, record)) != 0:
 			return refusal(c)
-		case c.Unsorted != 0 && v.RevisionOf(record) > c.Unsorted && c.Scope.Canary == "":
+		case c.Unsorted != 0 && v.PositionOf(record) > c.Unsorted && c.Scope.Canary == "":
 			return fault.New(fault.Unavailable, "a break-glass order is finding its targets; unwrap again in a moment")
 		}
 	}

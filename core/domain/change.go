@@ -33,6 +33,9 @@ func Change(ctx context.Context, host Host, do func(tx *state.Tx) error) (commit
 		err := Read(host, func(root *state.View) error {
 			tx := root.Begin(true)
 			err := do(tx)
+			if err == nil {
+				err = tx.Refused()
+			}
 			if err == nil && tx.Changed() {
 				txn = tx.Txn()
 			}

@@ -184,13 +184,7 @@ func confirm(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conc
 		return nil, cmp.Or(err, error(errRestoring))
 	}
 	if _, recovered := tx.Open(state.OpenHeld); recovered {
-		mounts, there, err := tx.Get(mount.TablePath)
-		if err != nil {
-			return nil, err
-		}
-		if there {
-			tx.Put(mount.TablePath, mounts) // which marks that calls have to look again
-		}
+		tx.Put(mount.TablePath+"-confirmed", new(engine.Record)) // which marks that calls have to look again
 		tx.PutOpen(state.OpenHeld, nil)
 	}
 	if _, there, err := tx.Get(path); err != nil || !there {

@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"hash"
 	"sync"
+	"sync/atomic"
 
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
@@ -24,9 +25,7 @@ type Keys struct {
 	next     *secret.Bytes
 	receiver *seal.Receiver
 
-	hashes  sync.Pool // of hash.Hash, for audit
-	tokens  sync.Pool // of *tokenMAC
-	forward *secret.Bytes
+	purposes atomic.Pointer[purposes]
 	// using is held for reading by each call, so that keys are wiped after the last of them. Those
 	// that wait for others are ended with life.
 	using sync.RWMutex
@@ -36,8 +35,22 @@ type Keys struct {
 
 // New returns keys that wipe the root key and the keyring at their end.
 func New(root *secret.Bytes, ring *keyring.Keyring) *Keys {
-	k := &Keys{root: root, ring: ring, forward: ring.Derive("forward")}
+	k := &Keys{root: root, ring: ring}
 	k.life, k.end = context.WithCancel(context.Background())
+	k.purposes.Store(purposesOf(ring))
+	return k
+}
+
+// purposes are derived from the permanent part of the keyring. They change only when the cluster
+// takes over the keyring of a primary.
+type purposes struct {
+	hashes  sync.Pool // of hash.Hash, for audit
+	tokens  sync.Pool // of *tokenMAC
+	forward *secret.Bytes
+}
+
+func purposesOf(ring *keyring.Keyring) *purposes {
+	k := &purposes{forward: ring.Derive("forward")}
 	auditKey := ring.Derive("audit")
 	k.hashes.New = func() any { return hmac.New(sha256.New, auditKey.Expose()) }
 	tokenKey := ring.Derive("tokens")
@@ -47,8 +60,9 @@ func New(root *secret.Bytes, ring *keyring.Keyring) *Keys {
 
 // Hash is the keyed hash that stands for a secret value in audit records.
 func (k *Keys) Hash(value []byte) []byte {
-	h := k.hashes.Get().(hash.Hash)
-	defer k.hashes.Put(h)
+	p := k.purposes.Load()
+	h := p.hashes.Get().(hash.Hash)
+	defer p.hashes.Put(h)
 	h.Reset()
 	_, _ = h.Write(value)
 	return h.Sum(nil)[:16]
@@ -100,7 +114,7 @@ func (k *Keys) Close(forget func()) {
 	k.root.Wipe()
 	k.next.Wipe()
 	k.receiver = nil
-	k.forward.Wipe()
+	k.purposes.Load().forward.Wipe()
 	k.ring.Wipe()
 }
 
@@ -126,8 +140,9 @@ type tokenMAC struct {
 
 // TokenPath is where a token is kept.
 func (k *Keys) TokenPath(of string) string {
-	m := k.tokens.Get().(*tokenMAC)
-	defer k.tokens.Put(m)
+	p := k.purposes.Load()
+	m := p.tokens.Get().(*tokenMAC)
+	defer p.tokens.Put(m)
 	m.hash.Reset()
 	m.sum = append(m.sum[:0], of...)
 	_, _ = m.hash.Write(m.sum)
@@ -141,7 +156,7 @@ func (k *Keys) TokenPath(of string) string {
 // Proof shows that the sender is unsealed: whoever has stolen a node's certificate cannot speak for
 // clients.
 func (k *Keys) Proof(call []byte) []byte {
-	h := hmac.New(sha256.New, k.forward.Expose())
+	h := hmac.New(sha256.New, k.purposes.Load().forward.Expose())
 	_, _ = h.Write(call)
 	return h.Sum(nil)
 }

@@ -48,6 +48,9 @@ func (k *Keys) Follow(wrapped []byte) *keyring.Keyring {
 	if err != nil {
 		return nil
 	}
+	if k.ring.Shared(ring) == 0 {
+		k.purposes.Store(purposesOf(ring))
+	}
 	k.ring.Wipe()
 	k.ring = ring
 	return ring

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/authority"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -35,6 +36,8 @@ type Ring interface {
 	// Rotated returns the keyring with one more key term, wrapped by a root key, or by the present
 	// one when that is nil.
 	Rotated(root *secret.Bytes) ([]byte, error)
+	// Wrap returns a keyring wrapped by a root key. Nil stands for the present one of either.
+	Wrap(ring *keyring.Keyring, root *secret.Bytes) ([]byte, error)
 }
 
 // Store begins key terms. Make it with New.
@@ -66,6 +69,15 @@ func (s *Store) Begin(tx *state.Tx, now time.Time, root *secret.Bytes) error {
 		return fault.New(fault.Precondition, "nodes of an earlier version cannot follow a new key term; upgrade all nodes first")
 	}
 	tx.Open(state.OpenKeyring) // the new one comes from it
+	if passive := tx.View.Passive(); passive != nil {
+		if root == nil {
+			return passive
+		}
+		// The key terms are the primary's. Only the shares that open them here change.
+		wrapped, err := s.ring().Wrap(nil, root)
+		tx.PutOpen(state.OpenKeyring, wrapped)
+		return err
+	}
 	wrapped, err := s.ring().Rotated(root)
 	if err != nil {
 		return err

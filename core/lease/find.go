@@ -126,7 +126,7 @@ func (s *Store) holds(v *state.View, at state.Key, now time.Time) bool {
 		return true
 	}
 	x := in.Index(at.Path)
-	return x == nil || s.tokens.Holds(in, token.Holder{Name: x.Owner, Origin: x.Environment}, in.RevisionOf(at.Path), now)
+	return x == nil || s.tokens.Holds(in, token.Holder{Name: x.Owner, Origin: x.Environment}, in.PositionOf(at.Path), now)
 }
 
 // lasts reports whether a lease can be renewed. Right after an election it can be although it has

@@ -16,11 +16,11 @@ const ofHolder = "~holder/"
 // isRevoked reports whether a mark revokes a lease. The transaction commits only if none does so
 // meanwhile.
 func isRevoked(tx *state.Tx, at string) bool {
-	given := tx.View.RevisionOf(at)
+	given := tx.View.PositionOf(at)
 	revokes := func(tx *state.Tx, mark string) bool {
 		mark = state.RevokedPrefix + mark
 		tx.Guard(mark)
-		return tx.View.RevisionOf(mark) > given
+		return tx.View.PositionOf(mark) > given
 	}
 	inside := strings.TrimPrefix(at, mount.Leases)
 	for i := range inside {
@@ -47,11 +47,11 @@ func isRevoked(tx *state.Tx, at string) bool {
 // eachMarked visits the leases that a mark revokes. If visit returns false, it is shown no more of
 // the same mount.
 func eachMarked(v *state.View, mark string, visit func(at state.Key) bool) {
-	revision, of := v.RevisionOf(mark), strings.TrimPrefix(mark, state.RevokedPrefix)
+	position, of := v.PositionOf(mark), strings.TrimPrefix(mark, state.RevokedPrefix)
 	if holder, ok := strings.CutPrefix(of, ofHolder); ok {
 		eachHeld(v, holder, func(at state.Key) bool {
 			in, _ := v.In(at.Namespace)
-			return in.RevisionOf(at.Path) >= revision || visit(at)
+			return in.PositionOf(at.Path) >= position || visit(at)
 		})
 		return
 	}
@@ -63,7 +63,7 @@ func eachMarked(v *state.View, mark string, visit func(at state.Key) bool) {
 		for after, more := "", true; more; {
 			more = false
 			for at := range in.Scan(mount.Leases+of, after) {
-				if in.RevisionOf(at) < revision && !visit(in.Key(at)) {
+				if in.PositionOf(at) < position && !visit(in.Key(at)) {
 					after, more = mount.Leases+mountOf(at)+"\xff", true // the next mount
 					break
 				}

@@ -71,7 +71,7 @@ func (s *Store) recollect(r *audit.Record, version uint32) {
 	var made uint64
 	if seen, err := strconv.ParseUint(r.Revision, 10, 64); err == nil && seen >= changed {
 		if t.Route.Reveals.Version == nil {
-			made = changed
+			made = v.PositionOf(secret)
 		} else if version == 0 {
 			version = x.Version
 		}

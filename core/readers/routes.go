@@ -72,7 +72,7 @@ func (s *Store) confirm(ctx context.Context, call *engine.Call, in *conclavev1.C
 	case t.Route.Reveals.Version == nil && in.Version != 0:
 		return nil, fault.New(fault.Invalid, "this secret has no versions: confirm it without one")
 	case t.Route.Reveals.Version == nil:
-		seen.Made = tx.View.RevisionOf(secret)
+		seen.Made = tx.View.PositionOf(secret)
 	case in.Version == 0 || int64(in.Version) > newest:
 		return nil, fault.New(fault.Invalid, "version is the one that you use: 1 to %d", newest)
 	}

@@ -74,7 +74,7 @@ func (s *Store) Saw(tx *state.Tx, now time.Time, who *access.Caller, remote stri
 	if versionIn := t.Route.Reveals.Version; versionIn != nil {
 		version, made = versionIn(answer)
 	} else {
-		made = tx.View.RevisionOf(t.Mount.Prefix + t.Route.Reveals.Record + t.Rest)
+		made = tx.View.PositionOf(t.Mount.Prefix + t.Route.Reveals.Record + t.Rest)
 	}
 	at := s.seen.of(k.id)
 	if at.knows(&k, version, made, now.Unix()) {

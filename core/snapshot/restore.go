@@ -166,6 +166,9 @@ func (s *Store) change(ctx context.Context, namespace string, do func(*state.Tx)
 		if err := do(tx); err != nil || !tx.Changed() {
 			return err
 		}
+		if err := tx.Refused(); err != nil {
+			return err
+		}
 		verdict, err := s.host.Node().Propose(ctx, tx.Txn())
 		if err != nil || verdict.Committed() {
 			return err
@@ -205,7 +208,7 @@ func (s *Store) begin(ctx context.Context, sum []byte, why string) error {
 		case there:
 			return fault.New(fault.Precondition, "the restore of another archive was broken off; finish that one, or begin with a new cluster")
 		}
-		if what := s.holds(tx.View); what != "" {
+		if what := s.Holds(tx.View); what != "" {
 			return fault.New(fault.Precondition, "this cluster has %s already, and the archive is of another one; it is restored into a new cluster, see 'conclave operator init'", what)
 		}
 		tx.Put(hold.Restoring, &engine.Record{Value: sum})
@@ -213,8 +216,8 @@ func (s *Store) begin(ctx context.Context, sum []byte, why string) error {
 	})
 }
 
-// holds names what a cluster has that a restore would mix with the archive's, "" for none.
-func (s *Store) holds(v *state.View) string {
+// Holds names what a cluster has that a restore would mix with the archive's, "" for none.
+func (s *Store) Holds(v *state.View) string {
 	for path := range v.Scan("", "") {
 		id, _, _ := strings.Cut(path, "/")
 		m := s.mounts.ByPrefix(v, id+"/")

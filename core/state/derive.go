@@ -35,6 +35,7 @@ type Deriver struct {
 	held      held
 	expiry    expiry
 	orders    []setBack
+	promoted  promotions
 	lost      *lost
 	terms     []int
 	feed      *Feed
@@ -72,13 +73,15 @@ func (d *Deriver) Derive(s *fsm.State) (any, error) {
 	d.homes = map[string]*home{"": newHome("", nil, d.ring.Namespace(""))}
 	d.lost, d.spellings, d.held = newLost(), new(btree.Map[string, string]), held{new(btree.Map[string, int64])}
 	d.marks, d.expiry, d.orders = newMarks(s.Index()), newExpiry(s.Index()), ordersOf(s)
+	d.promoted = promotionsOf(s)
 	// The keys of a namespace are in another one, so some records have to wait for theirs.
 	waiting := map[string][]fsm.Name{}
 	for name, r := range s.Scan("") {
 		if isOpen(name) {
 			continue
 		}
-		if id := homeOf(r.Value); id != "" {
+		_, sealed := d.promoted.split(r.Value, r.Revision)
+		if id := homeOf(sealed); id != "" {
 			waiting[id] = append(waiting[id], name)
 			continue
 		}
@@ -120,15 +123,17 @@ func (d *Deriver) Update(last any, s *fsm.State, changes []fsm.Applied) (any, er
 	}
 	d.lost.mu.Lock()
 	defer d.lost.mu.Unlock()
+	d.promoted = promotionsOf(s)
 	events, again, setBack := make([]Event, 0, len(changes)), false, false
 	for _, c := range changes {
 		switch {
 		case isOpen(c.Name):
 			path := strings.TrimPrefix(string(c.Name), string(fsm.Open("")))
-			if path == openTime || path == OpenEpoch {
+			times := path == openTime || path == OpenCopiedTime
+			if times || path == OpenEpoch {
 				d.marks = newMarks(c.Revision) // nothing that was worked out from times, or of another history, counts any more
 			}
-			again, setBack = again || path == OpenEpoch, setBack || path == openTime
+			again, setBack = again || path == OpenEpoch, setBack || times
 			d.opened(path, c.Value)
 			if path == OpenKeyring {
 				if err := d.turn(c.Value); err != nil || d.blind {
@@ -189,6 +194,7 @@ func (d *Deriver) publish() *derived {
 // put opens a record of a state for its path and index. A record whose namespace is gone or sealed
 // has neither.
 func (d *Deriver) put(s *fsm.State, name fsm.Name, value []byte, revision uint64) (at place, x *engine.Index, err error) {
+	position, value := d.promoted.split(value, revision)
 	h := cmp.Or(d.homes[homeOf(value)], d.opening[homeOf(value)])
 	if h == nil {
 		d.lost.add(homeOf(value), name)
@@ -205,7 +211,7 @@ func (d *Deriver) put(s *fsm.State, name fsm.Name, value []byte, revision uint64
 		return at, nil, fmt.Errorf("decode a record at revision %d: %w", revision, err)
 	}
 	d.mark(h, path, revision)
-	it := &item{name: name, revision: revision, sealed: value, home: h, index: r.Index}
+	it := &item{name: name, revision: revision, position: position, sealed: value, home: h, index: r.Index}
 	whole := h.prefix + path
 	at = place{h, whole[len(h.prefix):]} // one copy of the path for all
 	d.paths[name] = whole

@@ -91,6 +91,9 @@ const (
 // than the newest, from a place on, and the place after them: "" at the end. Nobody takes these
 // records for changed.
 func (v *View) Reseal(newest uint32, from string) (txn fsm.Txn, next string, err error) {
+	if v.Passive() != nil { // the primary does it
+		return txn, "", nil
+	}
 	size, seen := 0, 0
 	v.items.Ascend(from, func(whole string, it *item) bool {
 		h := v.homes[it.home.id] // that of the record may have the keys of before it was sealed
@@ -105,8 +108,12 @@ func (v *View) Reseal(newest uint32, from string) (txn fsm.Txn, next string, err
 		if plain, err = h.open(it.name, it.sealed); err != nil {
 			return false
 		}
+		value := h.seal(it.name, plain)
+		if r, _ := v.state.Get(it.name); IsCopy(r.Value) {
+			value = asCopy(it.position, value)
+		}
 		txn.Guards = append(txn.Guards, fsm.Guard{Name: it.name, Revision: it.revision})
-		txn.Changes = append(txn.Changes, fsm.Change{Name: it.name, Value: h.seal(it.name, plain), Resealed: true})
+		txn.Changes = append(txn.Changes, fsm.Change{Name: it.name, Value: value, Resealed: true})
 		secret.Wipe(plain)
 		size += len(it.sealed)
 		return true

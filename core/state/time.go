@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"encoding/binary"
 	"strings"
 	"time"
@@ -17,28 +18,56 @@ import (
 // much, so that nothing lives longer by an order, and nothing comes back to life.
 const openTime = "time"
 
-var timeName = fsm.Open(openTime)
+// OpenCopiedTime holds the orders that count for the records of a primary, with positions in place
+// of revisions. They replace this cluster's earlier orders, and do not move its clock.
+const OpenCopiedTime = "time/copied"
+
+var timeName, copiedTimeName = fsm.Open(openTime), fsm.Open(OpenCopiedTime)
 
 type setBack struct {
-	revision uint64
-	seconds  int64
+	at      uint64
+	seconds int64
 }
 
-func ordersOf(s *fsm.State) (orders []setBack) {
-	r, _ := s.Get(timeName)
+func decodeOrders(r fsm.Record) (orders []setBack) {
 	for b := r.Value; len(b) >= 16; b = b[16:] {
-		o := setBack{binary.BigEndian.Uint64(b), int64(binary.BigEndian.Uint64(b[8:]))}
-		if o.revision == 0 {
-			o.revision = r.Revision
-		}
-		orders = append(orders, o)
+		orders = append(orders, setBack{cmp.Or(binary.BigEndian.Uint64(b), r.Revision), int64(binary.BigEndian.Uint64(b[8:]))})
 	}
 	return orders
 }
 
+func encodeOrders(orders []setBack) (b []byte) {
+	for _, o := range orders {
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, o.at), uint64(o.seconds))
+	}
+	return b
+}
+
+// ownOrders are those of this cluster's operators, by revision.
+func ownOrders(s *fsm.State) []setBack {
+	r, _ := s.Get(timeName)
+	return decodeOrders(r)
+}
+
+// ordersOf returns the orders that count for records, by position.
+func ordersOf(s *fsm.State) []setBack {
+	copied, _ := s.Get(copiedTimeName)
+	orders := decodeOrders(copied)
+	for _, o := range ownOrders(s) {
+		if o.at > copied.Revision {
+			orders = append(orders, setBack{promotionsOf(s).position(o.at), o.seconds})
+		}
+	}
+	return orders
+}
+
+// TimeOrders returns what a follower cluster stores as OpenCopiedTime. Its last byte keeps it from
+// being empty.
+func (v *View) TimeOrders() []byte { return append(encodeOrders(v.orders), 0) }
+
 // SetBack is how far operators have set the time back altogether.
 func SetBack(s *fsm.State) (sum time.Duration) {
-	for _, o := range ordersOf(s) {
+	for _, o := range ownOrders(s) {
 		sum += time.Duration(o.seconds) * time.Second
 	}
 	return sum
@@ -48,20 +77,16 @@ func SetBack(s *fsm.State) (sum time.Duration) {
 // before do not commit after it.
 func (t *Tx) SetBack(by time.Duration) {
 	t.Open(openTime)
-	var b []byte
-	for _, o := range append(ordersOf(t.View.state), setBack{0, int64(by / time.Second)}) {
-		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, o.revision), uint64(o.seconds))
-	}
-	t.PutOpen(openTime, b)
+	t.PutOpen(openTime, encodeOrders(append(ownOrders(t.View.state), setBack{0, int64(by / time.Second)})))
 	t.EndComputed()
 }
 
-// Older is by how many seconds the times count as earlier that were written at a revision.
-func (v *View) Older(revision uint64) int64 { return olderBy(v.orders, revision) }
+// Older is by how many seconds the times count as earlier that were written at a position.
+func (v *View) Older(position uint64) int64 { return olderBy(v.orders, position) }
 
-func olderBy(orders []setBack, revision uint64) (seconds int64) {
+func olderBy(orders []setBack, position uint64) (seconds int64) {
 	for _, o := range orders {
-		if revision <= o.revision {
+		if position <= o.at {
 			seconds += o.seconds
 		}
 	}
@@ -74,7 +99,7 @@ func (t *Tx) Older(path string) int64 {
 	if _, written := t.writes[t.View.home.prefix+path]; written {
 		return 0
 	}
-	return t.View.Older(t.View.RevisionOf(path))
+	return t.View.Older(t.View.PositionOf(path))
 }
 
 // indexOf returns the index of a record of the view.
@@ -94,5 +119,5 @@ func expiresOf(orders []setBack, path string, it *item) int64 {
 	if orders == nil || it.index.Expires == 0 || !strings.HasPrefix(path, corePrefix) || strings.HasPrefix(path, "core/certificates/") {
 		return it.index.Expires
 	}
-	return it.index.Expires - olderBy(orders, it.revision)
+	return it.index.Expires - olderBy(orders, it.position)
 }

@@ -153,6 +153,9 @@ func (t *Tx) Txn() fsm.Txn {
 		txn.Guards = append(txn.Guards, fsm.Guard{Name: name, Revision: revision})
 	}
 	txn.Guards = append(append(txn.Guards, t.checks...), t.View.state.SameTerm())
+	if t.Refused() != nil { // whoever has not asked is stopped by a guard that cannot hold
+		txn.Guards = append(txn.Guards, fsm.Guard{Name: passiveName})
+	}
 	for _, path := range t.order {
 		name, h, rest := t.locate(path)
 		change := fsm.Change{Name: name}

@@ -68,6 +68,7 @@ type Marks [Spellings + 1]uint64
 type item struct {
 	name     fsm.Name
 	revision uint64
+	position uint64
 	sealed   []byte
 	home     *home
 	index    engine.Index
@@ -137,8 +138,9 @@ func (v *View) Revision() engine.Revision {
 	return engine.Revision{Epoch: v.state.Epoch(), Index: v.state.Index()}
 }
 
-// Term grows with each leader, and when a state is restored.
-func (v *View) Term() uint64 { return v.state.SameTerm().Revision }
+// Term grows with each leader, when a state is restored, and from a primary to its successor. It is
+// a position.
+func (v *View) Term() uint64 { return promotionsOf(v.state).position(v.state.SameTerm().Revision) }
 
 // Open returns a record of the open area.
 func (v *View) Open(path string) ([]byte, bool) {

@@ -49,7 +49,7 @@ func (s *Store) EndDeleted(tx *state.Tx, now time.Time, path string) {
 }
 
 // ended reports whether tokens of an origin that were made from a given state have ended. Epoch 0
-// is any: revisions alone count, which go on in the next epoch.
+// is any: positions alone count, which go on in the next epoch.
 func (s *Store) ended(v *state.View, origin string, epoch, issued uint64) bool {
 	mount, record, _ := strings.Cut(origin, "/")
 	if mount == "" {
@@ -67,7 +67,7 @@ func (s *Store) ended(v *state.View, origin string, epoch, issued uint64) bool {
 func marked(v *state.View, mark string, epoch, issued uint64) bool {
 	x := v.Index(mark)
 	return x != nil && !inject.Off("ended-marks") &&
-		(epoch != 0 && epoch < uint64(x.GoneAt) || (epoch == 0 || epoch == uint64(x.GoneAt)) && issued < v.RevisionOf(mark))
+		(epoch != 0 && epoch < uint64(x.GoneAt) || (epoch == 0 || epoch == uint64(x.GoneAt)) && issued < v.PositionOf(mark))
 }
 
 // suffixSign stands between a token role and a path_suffix in the mark that ends only the tokens

@@ -38,9 +38,9 @@ func (s *Store) Holder(v *state.View, c *access.Caller) (h Holder, until int64) 
 	return h, c.Token.GetExpires()
 }
 
-// Holds reports whether the holder of what was given or renewed at a revision still stands. That of
+// Holds reports whether the holder of what was given or renewed at a position still stands. That of
 // a sealed namespace does, as nobody can tell.
-func (s *Store) Holds(v *state.View, h Holder, revision uint64, now time.Time) bool {
+func (s *Store) Holds(v *state.View, h Holder, position uint64, now time.Time) bool {
 	at, mark := state.RecordOf(h.Name)
 	if mark == 0 {
 		return false
@@ -58,7 +58,7 @@ func (s *Store) Holds(v *state.View, h Holder, revision uint64, now time.Time) b
 	case mark == state.HolderEntity && !identity.Exists(home, strings.TrimPrefix(at.Path, identity.EntitiesPrefix)):
 		return false
 	}
-	return h.Origin == "" || !s.ended(home, h.Origin, 0, revision)
+	return h.Origin == "" || !s.ended(home, h.Origin, 0, position)
 }
 
 // GuardHolder makes a write depend on the record of a holder, on the role that they came by, and on

@@ -297,7 +297,7 @@ func prepare(tx *state.Tx, now time.Time, r *peerv1.TokenRecord) error {
 	slices.Sort(r.Policies)
 	r.Policies = slices.Compact(r.Policies)
 	r.Created = now.Unix()
-	r.Epoch, r.Issued = tx.View.Revision().Epoch, tx.View.Revision().Index
+	r.Epoch, r.Issued = tx.View.Revision().Epoch, tx.View.Position()
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/crypto/xaes"
@@ -24,23 +25,32 @@ const keySize = 32
 // wrapFormat is the first byte of a wrapped keyring:
 //
 //	1 | nonce, 24 bytes | XAES-256-GCM of the permanent bytes and the terms, oldest first | tag, 16 bytes
-const wrapFormat = 1
+//
+// The keyring of a follower cluster is that of its primary, and names the cluster that created it:
+//
+//	2 | length, 1 byte | id of that cluster | nonce, and the rest as above
+const (
+	wrapFormat    = 1
+	foreignFormat = 2
+)
 
 // Keyring is immutable until Wipe and safe for many goroutines.
 type Keyring struct {
 	cluster string
 	keys    *secret.Bytes // permanent bytes, then each term's
+	// foreign says that the cluster which holds the keyring may not be the one that created it.
+	foreign bool
 }
 
 // New returns a fresh keyring with key term 1.
 func New(cluster string) *Keyring {
-	return &Keyring{cluster, extended(nil)}
+	return &Keyring{cluster: cluster, keys: extended(nil)}
 }
 
 // Rotate returns a keyring with one more key term, under which everything is sealed from then on.
 // The old keyring stays valid and is wiped on its own.
 func (k *Keyring) Rotate() *Keyring {
-	return &Keyring{k.cluster, extended(k.exposed())}
+	return &Keyring{k.cluster, extended(k.exposed()), k.foreign}
 }
 
 // extended copies keys and adds a random one; an empty keyring gets its permanent bytes too.
@@ -87,32 +97,40 @@ func (k *Keyring) Wrap(root *secret.Bytes) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := make([]byte, 1+xaes.NonceSize, 1+xaes.NonceSize+k.keys.Len()+xaes.Overhead)
-	out[0] = wrapFormat
-	_, _ = rand.Read(out[1:])
-	return aead.Seal(out, out[1:], k.exposed(), out[:1]), nil
+	header := []byte{wrapFormat}
+	if k.foreign {
+		header = append([]byte{foreignFormat, byte(len(k.cluster))}, k.cluster...)
+	}
+	nonce := make([]byte, xaes.NonceSize)
+	_, _ = rand.Read(nonce)
+	return aead.Seal(slices.Concat(header, nonce), nonce, k.exposed(), header), nil
 }
 
 // Unwrap opens what Wrap returned. A wrong root key, another cluster or an altered byte is
 // fault.Invalid.
 func Unwrap(root *secret.Bytes, cluster string, wrapped []byte) (*Keyring, error) {
+	header, foreign := 1, len(wrapped) > 1 && wrapped[0] == foreignFormat
+	if foreign {
+		header = min(2+int(wrapped[1]), len(wrapped))
+		cluster = string(wrapped[2:header])
+	}
 	aead, err := wrapper(root, cluster)
 	if err != nil {
 		return nil, err
 	}
-	if len(wrapped) > 0 && wrapped[0] > wrapFormat {
+	if len(wrapped) > 0 && wrapped[0] > foreignFormat {
 		return nil, fault.New(fault.Precondition, "the keyring was written by a newer version; upgrade this node")
 	}
-	if len(wrapped) < 1+xaes.NonceSize || wrapped[0] != wrapFormat {
+	if len(wrapped) < header+xaes.NonceSize || wrapped[0] < wrapFormat {
 		return nil, fault.New(fault.Invalid, "this is not a wrapped keyring")
 	}
-	nonce, sealed := wrapped[1:1+xaes.NonceSize], wrapped[1+xaes.NonceSize:]
-	keys, err := aead.Open(nil, nonce, sealed, wrapped[:1])
+	nonce, sealed := wrapped[header:header+xaes.NonceSize], wrapped[header+xaes.NonceSize:]
+	keys, err := aead.Open(nil, nonce, sealed, wrapped[:header])
 	if err != nil || len(keys) < 2*keySize || len(keys)%keySize != 0 {
 		return nil, fault.Wrap(err, fault.Invalid,
 			"the root key does not open the keyring: it is of another cluster or generation, or the keyring is damaged")
 	}
-	return &Keyring{cluster, secret.Own(keys)}, nil
+	return &Keyring{cluster, secret.Own(keys), foreign}, nil
 }
 
 func wrapper(root *secret.Bytes, cluster string) (*xaes.AEAD, error) {

@@ -18,7 +18,7 @@ func fixed(terms int) *Keyring {
 	for i := range terms + 1 {
 		keys = append(keys, bytes.Repeat([]byte{byte(i + 1)}, keySize)...)
 	}
-	return &Keyring{"c1", secret.Own(keys)}
+	return &Keyring{"c1", secret.Own(keys), false}
 }
 
 func mustOpen(t *testing.T, n *Namespace, name, sealed []byte, want string) {
@@ -66,7 +66,7 @@ func TestSealBindsItsPlace(t *testing.T) {
 	mustRefuse(t, "other name", n, []byte("nama"), sealed)
 	mustRefuse(t, "other namespace", k.Namespace("b"), []byte("name"), sealed)
 	mustRefuse(t, "root namespace", k.Namespace(""), []byte("name"), sealed)
-	other := &Keyring{"c2", secret.Copy(k.keys.Expose())}
+	other := &Keyring{"c2", secret.Copy(k.keys.Expose()), false}
 	mustRefuse(t, "other cluster with the same keys", other.Namespace("a"), []byte("name"), sealed)
 	mustRefuse(t, "other keyring", New("c1").Namespace("a"), []byte("name"), sealed)
 	mustRefuse(t, "part of the name moved to the namespace", k.Namespace("an"), []byte("ame"), sealed)
@@ -161,7 +161,7 @@ func TestWrap(t *testing.T) {
 	refuse("other cluster", root(1), "c2", wrapped, fault.Invalid)
 	refuse("empty", root(1), "c1", nil, fault.Invalid)
 	refuse("cut short", root(1), "c1", wrapped[:20], fault.Invalid)
-	refuse("newer format", root(1), "c1", append([]byte{2}, wrapped[1:]...), fault.Precondition)
+	refuse("newer format", root(1), "c1", append([]byte{3}, wrapped[1:]...), fault.Precondition)
 	for i := 1; i < len(wrapped); i++ {
 		altered := bytes.Clone(wrapped)
 		altered[i] ^= 1

@@ -159,8 +159,10 @@ type CeremonyRecord struct {
 	// The new shares count only once their holders have confirmed them.
 	Confirm bool `protobuf:"varint,6,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	// Of a root token: for whom it is, and the secret that it is hidden by if it has no recipient.
-	Operator      string `protobuf:"bytes,7,opt,name=operator,proto3" json:"operator,omitempty"`
-	Pad           []byte `protobuf:"bytes,8,opt,name=pad,proto3" json:"pad,omitempty"`
+	Operator string `protobuf:"bytes,7,opt,name=operator,proto3" json:"operator,omitempty"`
+	Pad      []byte `protobuf:"bytes,8,opt,name=pad,proto3" json:"pad,omitempty"`
+	// Of a promotion: it does not wait for the primary.
+	Force         bool `protobuf:"varint,9,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +253,13 @@ func (x *CeremonyRecord) GetPad() []byte {
 	return nil
 }
 
+func (x *CeremonyRecord) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 var File_peer_v1_ceremony_proto protoreflect.FileDescriptor
 
 const file_peer_v1_ceremony_proto_rawDesc = "" +
@@ -263,7 +272,7 @@ const file_peer_v1_ceremony_proto_rawDesc = "" +
 	"\x0fKeyTermSettings\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\bR\x03off\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x04R\aseconds\x12\x16\n" +
-	"\x06writes\x18\x03 \x01(\x04R\x06writes\"\xd8\x01\n" +
+	"\x06writes\x18\x03 \x01(\x04R\x06writes\"\xee\x01\n" +
 	"\x0eCeremonyRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\astarter\x18\x02 \x01(\tR\astarter\x12\x16\n" +
@@ -274,7 +283,8 @@ const file_peer_v1_ceremony_proto_rawDesc = "" +
 	"recipients\x12\x18\n" +
 	"\aconfirm\x18\x06 \x01(\bR\aconfirm\x12\x1a\n" +
 	"\boperator\x18\a \x01(\tR\boperator\x12\x10\n" +
-	"\x03pad\x18\b \x01(\fR\x03padB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x03pad\x18\b \x01(\fR\x03pad\x12\x14\n" +
+	"\x05force\x18\t \x01(\bR\x05forceB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_ceremony_proto_rawDescOnce sync.Once

@@ -1,0 +1,101 @@
+package state
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/fsm"
+)
+
+// A revision is an index of this cluster's log, and means nothing in the log of another. What is
+// stored about the order of events, such as whether a token was issued before a mark that ends it,
+// has to hold in a follower cluster too. It therefore uses positions:
+//
+//	epoch of the last promotion before the write << 40 + revision
+//
+// In a cluster that was never promoted a position is a revision. A follower stores each record
+// with the position that it has at the primary:
+//
+//	3 | position, 8 bytes | value
+const (
+	formatCopied = 3
+	copiedSize   = 1 + 8
+	indexBits    = 40
+)
+
+// openPromotions lists the promotions of this cluster: for each its revision, which is 0 for the
+// newest because that is the record's own, and its epoch. Each has 8 bytes, big endian.
+const openPromotions = "promotions"
+
+var promotionsName = fsm.Open(openPromotions)
+
+type promotions fsm.Record
+
+func promotionsOf(s *fsm.State) promotions {
+	r, _ := s.Get(promotionsName)
+	return promotions(r)
+}
+
+func (p promotions) position(revision uint64) uint64 {
+	epoch := uint64(0)
+	for b := p.Value; len(b) >= 16; b = b[16:] {
+		if from := binary.BigEndian.Uint64(b); from != 0 && from <= revision || p.Revision <= revision {
+			epoch = binary.BigEndian.Uint64(b[8:])
+		}
+	}
+	return epoch<<indexBits + revision
+}
+
+// PromotedIn returns the epoch of the last promotion before a position, 0 if there was none.
+func PromotedIn(position uint64) uint64 { return position >> indexBits }
+
+// Promote begins an epoch in which this cluster serves as the primary.
+func (t *Tx) Promote(epoch uint64) {
+	p := promotionsOf(t.View.state)
+	b := slices.Clone(p.Value)
+	if len(b) >= 16 {
+		binary.BigEndian.PutUint64(b[len(b)-16:], p.Revision)
+	}
+	t.Open(openPromotions)
+	t.PutOpen(openPromotions, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, 0), epoch))
+	t.PutOpen(OpenEpoch, binary.BigEndian.AppendUint64(nil, epoch))
+}
+
+// Position is that of the state: later than all records in it, and earlier than all to come.
+func (v *View) Position() uint64 { return promotionsOf(v.state).position(v.state.Index()) }
+
+// PositionOf returns the position of a record's last change, 0 when there is no record.
+func (v *View) PositionOf(path string) uint64 {
+	if it, ok := v.items.Get(v.home.prefix + path); ok {
+		return it.position
+	}
+	return 0
+}
+
+// split returns the position of a stored record and its sealed value.
+func (p promotions) split(value []byte, revision uint64) (position uint64, sealed []byte) {
+	if IsCopy(value) {
+		return binary.BigEndian.Uint64(value[1:]), value[copiedSize:]
+	}
+	return p.position(revision), value
+}
+
+// IsCopy reports whether a stored value was written by another cluster.
+func IsCopy(value []byte) bool { return len(value) > copiedSize && value[0] == formatCopied }
+
+func asCopy(position uint64, sealed []byte) []byte {
+	b := append(make([]byte, 0, copiedSize+len(sealed)), formatCopied)
+	return append(binary.BigEndian.AppendUint64(b, position), sealed...)
+}
+
+// Copy returns the value of a sealed record as a follower cluster stores it, and its position.
+func (v *View) Copy(r fsm.Record) (value []byte, position uint64) {
+	position, sealed := promotionsOf(v.state).split(r.Value, r.Revision)
+	if IsCopy(r.Value) {
+		return r.Value, position
+	}
+	return asCopy(position, sealed), position
+}
+
+// PositionIn returns the position of a value that Copy has returned.
+func PositionIn(copied []byte) uint64 { return binary.BigEndian.Uint64(copied[1:]) }
