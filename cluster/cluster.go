@@ -87,6 +87,10 @@ type Member struct {
 	ID string
 	// Replica members serve reads and never vote.
 	Replica bool
+	// Datacenter and Zone decide who votes, see package placement.
+	Datacenter, Zone string
+	// Preferred members are in the datacenter that should lead.
+	Preferred bool
 }
 
 // Job is work for the leader: started when a term's first entry has been applied, cancelled and

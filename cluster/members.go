@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/placement"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -15,18 +16,23 @@ import (
 // keepMembers is the leader's job that changes Raft's configuration, one server at a time, until it
 // is what the roster says.
 func (n *Node) keepMembers(ctx context.Context, _ uint64) error {
+	past, troubles := history{}, troubles{}
 	for ; ctx.Err() == nil; sleep.For(ctx, beat/2) {
 		t := n.leadership.Load()
 		if t == nil {
 			continue
 		}
-		c := nextChange(t.survey(), n.cfg.Roster(n.cfg.FSM.State()), t.instance.CommitIndex())
+		members, wanted := t.survey(), n.roster()
+		nodes := past.observe(members, wanted, t.instance.CommitIndex())
+		troubles.check(&t.alarms, nodes)
+		c := nextChange(members, wanted, nodes)
 		if c.hindered != "" {
 			t.alarms.raise("members", "%s cannot leave the cluster: %s", nameOf(c.id), c.hindered)
 		} else {
 			t.alarms.clear("members")
 		}
 		if c.what == "" {
+			t.leadWherePreferred(ctx, nodes)
 			continue
 		}
 		n.log.Info("changing the members", "change", c.what, "member", c.id)
@@ -52,17 +58,17 @@ const (
 	resign  = "resign"
 )
 
-// caughtUp is how many entries a member may lack when it gets its vote.
-const caughtUp = 1024
+// roster returns the members that the state asks for.
+func (n *Node) roster() []Member {
+	if n.cfg.Roster == nil {
+		return nil
+	}
+	return n.cfg.Roster(n.cfg.FSM.State())
+}
 
 // nextChange returns the next step. Who should go goes first, then who is new comes in without a
-// vote, then votes are given.
-//
-// The number of voters stays odd from three on: a fourth would make the majority bigger and nothing
-// safer. It waits until a fifth has caught up or another voter has gone. Two are better than one
-// all the same, for what is written is then on two disks. Nobody loses a vote for the sake of a
-// number.
-func nextChange(members []member, wanted []Member, commit uint64) change {
+// vote, then the votes are placed.
+func nextChange(members []member, wanted []Member, nodes []placement.Node) change {
 	if len(wanted) == 0 {
 		return change{}
 	}
@@ -71,20 +77,16 @@ func nextChange(members []member, wanted []Member, commit uint64) change {
 			return c
 		}
 	}
-	voters, candidates := 0, []raft.ServerID{}
 	for _, w := range wanted {
-		i := slices.IndexFunc(members, func(m member) bool { return string(m.ID) == w.ID })
-		switch {
-		case i < 0:
+		if !slices.ContainsFunc(members, func(m member) bool { return string(m.ID) == w.ID }) {
 			return change{what: add, id: raft.ServerID(w.ID)}
-		case members[i].votes():
-			voters++
-		case !w.Replica && members[i].fresh() && members[i].index+caughtUp >= commit:
-			candidates = append(candidates, members[i].ID)
 		}
 	}
-	if len(candidates) > 1 || len(candidates) == 1 && (voters < 2 || voters%2 == 0) {
-		return change{what: promote, id: candidates[0]}
+	switch step := placement.Next(nodes); {
+	case step.Vote:
+		return change{what: promote, id: raft.ServerID(step.ID)}
+	case step.ID != "":
+		return change{what: demote, id: raft.ServerID(step.ID)}
 	}
 	return change{}
 }

@@ -38,6 +38,8 @@ type Node struct {
 	toLeader line // these two belong to serveReads
 	asked    uint64
 
+	preference preference // belongs to keepMembers
+
 	clock    clock
 	clockOff atomic.Bool
 	cramped  atomic.Bool                 // see keepRoom

@@ -60,7 +60,7 @@ func (n *Node) notLeading() error {
 
 // serveTransfer carries out a transfer that somebody has asked for.
 func (t *leadership) serveTransfer(ctx context.Context, req transfer) error {
-	to, err := successor(t.survey(), req.to)
+	to, err := t.node.successor(t.survey(), req.to)
 	if err != nil {
 		req.result <- err
 		return nil
@@ -83,7 +83,7 @@ func (t *leadership) transferIfUnfit(ctx context.Context, members []member) erro
 	if n.cfg.Stay() || time.Since(t.offered) < 3*t.node.election() {
 		return nil
 	}
-	to, err := successor(members, "")
+	to, err := n.successor(members, "")
 	if err != nil {
 		return nil
 	}
@@ -95,7 +95,7 @@ func (t *leadership) transferIfUnfit(ctx context.Context, members []member) erro
 // answers.
 func (t *leadership) transferBeforeStop() {
 	members := t.survey()
-	to, err := successor(members, "")
+	to, err := t.node.successor(members, "")
 	for _, m := range members {
 		if err != nil && !m.self && m.votes() && m.fresh() {
 			to, err = m.Server, nil
@@ -129,6 +129,18 @@ func (t *leadership) resume(ctx context.Context, failed error) error {
 
 // named reports whether a member is meant by its server id or by its name.
 func named(id, name string) bool { return id == name || strings.HasPrefix(id, name+".") }
+
+// successor looks in the preferred datacenter first, so that leadership need not move twice.
+func (n *Node) successor(members []member, name string) (raft.Server, error) {
+	wanted := n.roster()
+	preferred := slices.DeleteFunc(slices.Clone(members), func(m member) bool {
+		return m.full || !slices.ContainsFunc(wanted, func(w Member) bool { return w.Preferred && w.ID == string(m.ID) })
+	})
+	if to, err := successor(preferred, name); err == nil {
+		return to, nil
+	}
+	return successor(members, name)
+}
 
 // successor picks the member that may lead, if possible one with room on its disk, and has most of
 // the log; or the one that is named.
