@@ -21,8 +21,9 @@ func (n *Node) answerProbes(ctx context.Context) {
 				return
 			}
 			streams.Go(func() {
-				n.converse(ctx, s)
-				n.miss(ctx, s.Peer)
+				if used := n.converse(ctx, s); used { // spares break along with it
+					n.miss(ctx, s.Peer)
+				}
 			})
 		case <-ctx.Done():
 			return
@@ -30,27 +31,28 @@ func (n *Node) answerProbes(ctx context.Context) {
 	}
 }
 
-func (n *Node) converse(ctx context.Context, s Stream) {
+// converse answers on a stream until it breaks, and reports whether anything was asked.
+func (n *Node) converse(ctx context.Context, s Stream) (used bool) {
 	defer s.Close()
 	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
 	var buf [frameSize]byte
 	var beats answeredBeats
-	for {
+	for ; ; used = true {
 		var q frame
 		if _, err := io.ReadFull(s, buf[:]); err != nil {
-			return
+			return used
 		}
 		q.get(&buf)
 		a, ok := n.answer(ctx, raft.ServerID(s.Peer), &q)
 		if !ok {
-			return
+			return true
 		}
 		if q.kind == askBeat {
 			n.noteBeat(&beats, &q)
 		}
 		a.put(&buf)
 		if _, err := s.Write(buf[:]); err != nil {
-			return
+			return true
 		}
 	}
 }

@@ -71,6 +71,7 @@ func (n *Node) awaitSilence(ctx context.Context) {
 	for pause := beat; ctx.Err() == nil; sleep.For(ctx, pause) {
 		pause = beat
 		n.missLeader()
+		n.reads.follow(n.Leader())
 		inst := n.instance.Load()
 		if inst == nil {
 			continue

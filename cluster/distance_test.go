@@ -111,16 +111,21 @@ func TestShortStallsCostNoElection(t *testing.T) {
 	})
 }
 
+// Each step of a hand-over opened a new stream, which made it twice as long.
 func TestDistantSitesHandOver(t *testing.T) {
 	atDistances(t, func(t *testing.T, c *clustertest.Cluster, trip time.Duration) {
 		for range 3 {
-			old := c.Leader()
+			old, began := c.Leader(), time.Now()
 			if to, err := old.Transfer(t.Context(), ""); err != nil || to == old.ID {
 				t.Errorf("%s hands over to %q: %v", old.ID, to, err)
 			}
-			if took := recovery(t, c.Nodes); took > 3*time.Second+10*trip {
-				t.Errorf("no service for %v after %s has handed over", took, old.ID)
+			recovery(t, c.Nodes)
+			took := time.Since(began)
+			t.Logf("no service for %v", took)
+			if took > 500*time.Millisecond+8*trip {
+				t.Errorf("no service for %v when %s has handed over", took, old.ID)
 			}
+			<-time.After(5 * time.Second)
 		}
 	})
 }
@@ -186,6 +191,25 @@ func TestDistantSitesOutliveASilentSite(t *testing.T) {
 		t.Logf("no service for %v", took)
 		if took > 4500*time.Millisecond {
 			t.Errorf("no service for %v", took)
+		}
+	})
+}
+
+// A follower waited for the answer of a silent leader until its question timed out, although it
+// knew the successor by then.
+func TestReadsMoveToTheNewLeaderAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 3)
+		old, next, reader := c.Leader(), c.Followers()[0], c.Followers()[1]
+		recovery(t, c.Nodes)
+		<-time.After(5 * time.Second)
+		defer c.Net.Hold(wiretest.Lane{From: old.ID, To: reader.ID})()
+		began := time.Now()
+		var handOver sync.WaitGroup
+		defer handOver.Wait()
+		handOver.Go(func() { _, _ = old.Transfer(t.Context(), next.ID) })
+		if _, err := get(t, reader, "x"); err != nil || time.Since(began) > 750*time.Millisecond {
+			t.Errorf("a read takes %v: %v", time.Since(began), err)
 		}
 	})
 }

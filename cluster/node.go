@@ -24,6 +24,7 @@ type Node struct {
 	log       *slog.Logger
 	store     *store.Store
 	snapshots *snapshots
+	spares    *spares // also cfg.Network
 
 	instance   atomic.Pointer[instance]   // nil while Raft does not run
 	leadership atomic.Pointer[leadership] // nil unless this node leads and answers as the leader
@@ -58,10 +59,12 @@ func Open(cfg Config) (*Node, error) {
 		return nil, fault.New(fault.Invalid, "a cluster node needs an ID, a directory, a state machine and a network")
 	}
 	cfg.setDefaults()
+	spares := newSpares(cfg.Network)
+	cfg.Network = spares
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, clock: clock{start: time.Now(), wall: cfg.Wall}, alarms: alarms{log: cfg.Logger},
-		recoveries: make(chan recovery),
-		queue:      newQueue(), reads: reads{wake: make(chan struct{}, 1)},
+		recoveries: make(chan recovery), spares: spares,
+		queue: newQueue(), reads: reads{wake: make(chan struct{}, 1)},
 	}
 	var err error
 	// The log comes first: another process that uses it may be writing a snapshot.
@@ -140,6 +143,7 @@ func (n *Node) Run(ctx context.Context) error {
 	group.Go(func() { n.answerProbes(work) })
 	group.Go(func() { n.boundLog(work) })
 	group.Go(func() { n.awaitSilence(work) })
+	group.Go(func() { n.keepSpares(work) })
 	for _, job := range n.jobs() {
 		group.Go(func() { n.serveJob(work, job) })
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,6 +20,23 @@ type reads struct {
 	ended bool
 	next  *batch
 	wake  chan struct{} // 1: next is not nil
+
+	source atomic.Pointer[source]
+}
+
+// source is the leader that a follower asks for read indexes. Its questions end with ctx.
+type source struct {
+	leader string
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+// follow ends the questions to a former leader: one that is silent must not keep reads from its
+// successor.
+func (r *reads) follow(leader string) {
+	if s := r.source.Load(); s != nil && leader != "" && leader != s.leader {
+		s.cancel()
+	}
 }
 
 // batch is the reads that one question answers.
@@ -136,19 +154,22 @@ func (n *Node) barrier(ctx context.Context) (Barrier, error) {
 }
 
 func (n *Node) askLeader(ctx context.Context, leader string) (Barrier, error) {
-	if n.toLeader.peer != leader {
+	s := n.reads.source.Load()
+	if s == nil || s.leader != leader || s.ctx.Err() != nil {
 		n.toLeader.hangUp()
-		n.toLeader = line{network: n.cfg.Network, peer: leader}
+		n.reads.follow(leader)
+		n.toLeader, s = line{network: n.cfg.Network, peer: leader}, &source{leader: leader}
+		s.ctx, s.cancel = context.WithCancel(ctx)
+		n.reads.source.Store(s)
 	}
 	term, ok := n.currentTerm()
 	if !ok {
 		return Barrier{}, errNoLeader
 	}
-	// A leader that is gone must not keep reads from its successor for as long as a stream may
-	// take.
+	// Reads fail in time although a leader that is gone has no successor.
 	n.toLeader.within = time.Second + 4*n.distance()
 	n.asked++
-	a, err := n.toLeader.ask(ctx, &frame{kind: askRead, seq: n.asked, term: term})
+	a, err := n.toLeader.ask(s.ctx, &frame{kind: askRead, seq: n.asked, term: term})
 	if err != nil {
 		return Barrier{}, fault.Wrap(err, errNoLeader.Kind, "%s", errNoLeader.Msg)
 	}
