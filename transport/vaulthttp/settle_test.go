@@ -13,6 +13,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/auth/approle"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -59,13 +60,13 @@ func lender() engine.Engine {
 
 // edge is an HTTP edge over such a node.
 type edge struct {
-	*testing.T
+	testing.TB
 	*vaulthttp.Server
 	node  *losing
 	token string
 }
 
-func newEdge(t *testing.T) *edge {
+func newEdge(t testing.TB) *edge {
 	quiet := slog.New(slog.DiscardHandler)
 	log, err := audit.Open(audit.Options{Dir: t.TempDir(), Node: "n1"})
 	if err != nil {
@@ -74,7 +75,7 @@ func newEdge(t *testing.T) *edge {
 	t.Cleanup(func() { _ = log.Close() })
 	f := fsm.New(fsm.Options{Logger: quiet})
 	n := &losing{Node: &coretest.Node{FSM: f, Clock: time.Now()}}
-	c := core.New(core.Config{ID: "n1", Incarnation: 1, FSM: f, Audit: log, Engines: []engine.Engine{kv.Engine(), lender()}, Logger: quiet})
+	c := core.New(core.Config{ID: "n1", Incarnation: 1, FSM: f, Audit: log, Engines: []engine.Engine{kv.Engine(), lender()}, Methods: []engine.Engine{approle.Engine()}, Logger: quiet})
 	c.Join(n)
 	authority, err := ca.New("testcluster", time.Now())
 	if err != nil {
