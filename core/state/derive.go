@@ -39,6 +39,7 @@ type Deriver struct {
 	lost      *lost
 	terms     []int
 	feed      *Feed
+	opener    opener
 	// opened is told of each change in the open area; a nil value is a removal. It must not wait.
 	opened func(path string, value []byte)
 	// Keyring returns what the keyring is now, from its wrapped form, or nil if this node has not
@@ -48,6 +49,10 @@ type Deriver struct {
 	// blind says that this node lacks the keys.
 	blind bool
 }
+
+// degree gives the large trees nodes of up to 31 items, half the default. Each entry of the log copies the nodes on
+// the way to what it changes, and that is most of what applying it allocates.
+const degree = 16
 
 // place is where the item of a sealed name is.
 type place struct {
@@ -63,7 +68,7 @@ func NewDeriver(ring *keyring.Keyring, feed *Feed, opened func(path string, valu
 
 // Derive builds the views from nothing.
 func (d *Deriver) Derive(s *fsm.State) (any, error) {
-	d.items, d.paths, d.terms = new(btree.Map[string, *item]), make(map[fsm.Name]string, s.Len()), nil
+	d.items, d.paths, d.terms = btree.NewMap[string, *item](degree), make(map[fsm.Name]string, s.Len()), nil
 	d.homes, d.opening, d.closing, d.unheard = nil, nil, map[string]*home{}, false
 	if wrapped, ok := s.Get(fsm.Open(OpenKeyring)); ok {
 		if err := d.turn(wrapped.Value); err != nil || d.blind {
@@ -74,40 +79,20 @@ func (d *Deriver) Derive(s *fsm.State) (any, error) {
 	d.lost, d.spellings, d.held = newLost(), new(btree.Map[string, string]), held{new(btree.Map[string, int64])}
 	d.marks, d.expiry, d.orders = newMarks(s.Index()), newExpiry(s.Index()), ordersOf(s)
 	d.promoted = promotionsOf(s)
-	// The keys of a namespace are in another one, so some records have to wait for theirs.
-	waiting := map[string][]fsm.Name{}
+	waiting := map[string][]found{"": make([]found, 0, s.Len())}
 	for name, r := range s.Scan("") {
-		if isOpen(name) {
-			continue
-		}
-		_, sealed := d.promoted.split(r.Value, r.Revision)
-		if id := homeOf(sealed); id != "" {
-			waiting[id] = append(waiting[id], name)
-			continue
-		}
-		if _, _, err := d.put(s, name, r.Value, r.Revision); err != nil {
-			return nil, err
+		if !isOpen(name) {
+			it := d.newItem(name, r.Value, r.Revision)
+			id := homeOf(it.sealed)
+			waiting[id] = append(waiting[id], found{item: it})
 		}
 	}
-	for progress := true; progress; {
-		progress = false
-		for id, names := range waiting {
-			if d.homes[id] == nil {
-				continue
-			}
-			for _, name := range names {
-				r, _ := s.Get(name)
-				if _, _, err := d.put(s, name, r.Value, r.Revision); err != nil {
-					return nil, err
-				}
-			}
-			delete(waiting, id)
-			progress = true
-		}
+	if err := d.takeIn(waiting); err != nil {
+		return nil, err
 	}
-	for id, names := range waiting {
-		for _, name := range names {
-			d.lost.add(id, name)
+	for id, records := range waiting {
+		for _, r := range records {
+			d.lost.add(id, r.name)
 		}
 	}
 	d.feed.reset(s.Epoch(), s.Index())
@@ -148,7 +133,7 @@ func (d *Deriver) Update(last any, s *fsm.State, changes []fsm.Applied) (any, er
 				d.unheard = d.unheard || len(d.opening) > 0
 			}
 		default:
-			at, x, err := d.put(s, c.Name, c.Value, c.Revision)
+			at, x, err := d.put(c.Name, c.Value, c.Revision)
 			if err != nil {
 				return nil, err
 			}
@@ -191,30 +176,58 @@ func (d *Deriver) publish() *derived {
 	return &derived{items: d.items.Copy(), homes: d.homes, opening: d.opening, complete: d.complete(), marks: d.marks.copy(), spellings: d.spellings.Copy(), held: held{d.held.Copy()}, expiry: d.expiry.copy(), lost: d.lost, terms: slices.Clone(d.terms)}
 }
 
-// put opens a record of a state for its path and index. A record whose namespace is gone or sealed
-// has neither.
-func (d *Deriver) put(s *fsm.State, name fsm.Name, value []byte, revision uint64) (at place, x *engine.Index, err error) {
-	position, value := d.promoted.split(value, revision)
-	h := cmp.Or(d.homes[homeOf(value)], d.opening[homeOf(value)])
-	if h == nil {
-		d.lost.add(homeOf(value), name)
+// newItem returns the item of a record that is not opened yet.
+func (d *Deriver) newItem(name fsm.Name, value []byte, revision uint64) *item {
+	position, sealed := d.promoted.split(value, revision)
+	return &item{name: name, revision: revision, position: position, sealed: sealed}
+}
+
+// put opens a record for its path and index. A record whose namespace is gone or sealed has
+// neither.
+func (d *Deriver) put(name fsm.Name, value []byte, revision uint64) (at place, x *engine.Index, err error) {
+	it := d.newItem(name, value, revision)
+	id := homeOf(it.sealed)
+	if it.home = cmp.Or(d.homes[id], d.opening[id]); it.home == nil {
+		d.lost.add(id, name)
 		d.unheard = d.unheard || len(d.opening) > 0
 		return at, nil, nil
 	}
-	plain, err := h.open(name, value)
+	whole, err := d.opener.describe(it)
+	if err == nil {
+		at, err = d.take(whole, it)
+	}
+	return at, &it.index, err
+}
+
+// opener reads what the views need of records. Their plaintexts pass through one buffer, which is
+// wiped after each.
+type opener struct{ room []byte }
+
+// describe gives an item its index, and returns its whole path.
+func (o *opener) describe(it *item) (whole string, err error) {
+	if o.room == nil {
+		o.room = make([]byte, 0, 16<<10)
+	}
+	plain, err := it.home.appendOpen(o.room, it.name, it.sealed)
 	if err != nil {
-		return at, nil, fmt.Errorf("open a record at revision %d: %w", revision, err)
+		return "", fmt.Errorf("open a record at revision %d: %w", it.revision, err)
 	}
 	defer secret.Wipe(plain)
 	path, r, err := decode(plain)
 	if err != nil {
-		return at, nil, fmt.Errorf("decode a record at revision %d: %w", revision, err)
+		return "", fmt.Errorf("decode a record at revision %d: %w", it.revision, err)
 	}
+	it.index = r.Index
+	return it.home.prefix + path, nil
+}
+
+// take puts an opened record into the views.
+func (d *Deriver) take(whole string, it *item) (at place, err error) {
+	h, revision := it.home, it.revision
+	path := whole[len(h.prefix):] // one copy of the path for all
+	at = place{h, path}
 	d.mark(h, path, revision)
-	it := &item{name: name, revision: revision, position: position, sealed: value, home: h, index: r.Index}
-	whole := h.prefix + path
-	at = place{h, whole[len(h.prefix):]} // one copy of the path for all
-	d.paths[name] = whole
+	d.paths[it.name] = whole
 	before, known := d.items.Set(whole, it)
 	d.expires(h, whole, before, it, revision)
 	if known {
@@ -226,17 +239,22 @@ func (d *Deriver) put(s *fsm.State, name fsm.Name, value []byte, revision uint64
 	d.held.count(h, path, it, 1)
 	d.countTerm(it, 1)
 	if known && before.revision == revision {
-		return at, &it.index, nil // it is only sealed anew
+		return at, nil // it is only sealed anew
 	}
 	if id, ok := strings.CutPrefix(path, KeysPrefix); ok {
 		if len(id) != 2*idSize {
-			return at, nil, errID
+			return at, errID
+		}
+		r, err := it.open(path)
+		if err != nil {
+			return at, err
 		}
 		d.enter(newHome(id, h, d.tenant(id, r.Value)), h)
+		secret.Wipe(r.Value)
 	} else if id, ok := strings.CutPrefix(path, SealsPrefix); ok {
 		d.lost.note(id, &it.index)
 	}
-	return at, &it.index, nil
+	return at, nil
 }
 
 // enter takes in a namespace that has its keys. It is not shown while records wait for them, nor
@@ -305,7 +323,7 @@ func (d *Deriver) proceed(s *fsm.State) (done bool, err error) {
 			if !ok {
 				continue
 			}
-			at, _, err := d.put(s, name, r.Value, r.Revision)
+			at, _, err := d.put(name, r.Value, r.Revision)
 			if err != nil {
 				return false, err
 			}

@@ -123,6 +123,48 @@ func (r *replicas) fill() map[string]string {
 	return want
 }
 
+// Unsealing opens the records in parts, and takes them in by their paths and not as they were
+// written. The views are the same, also of namespaces in namespaces.
+func TestUnsealingGivesTheViewsOfTheLog(t *testing.T) {
+	r := newReplicas(t, 2)
+	want := r.fill()
+	r.commit(func(tx *Tx) {
+		for i := range 3 * piece {
+			token := fmt.Sprintf("core/tokens/%d", i)
+			if i%2 == 0 {
+				tx.Put(token, &engine.Record{Index: engine.Index{Expires: int64(i), Gone: i%4 == 0}})
+			}
+			tx.Put(fmt.Sprintf("%smount/%d", LeasesPrefix, i), lease(tx.View.Holder(token, HolderSelf), int64(i)))
+		}
+	})
+	r.unseal(r.nodes[1])
+	r.nodes[1].check(t, large, want)
+	r.nodes[1].check(t, inner, want)
+	followed, built := r.nodes[0].view(""), r.nodes[1].view("")
+	if !slices.Equal(followed.items.Keys(), built.items.Keys()) || !slices.Equal(followed.expiry.due.Items(), built.expiry.due.Items()) {
+		t.Error("the paths or their expirations differ")
+	}
+	for _, v := range []*View{followed, built} {
+		if ended := slices.Collect(v.Ended("")); len(ended) != 3*piece*3/4 {
+			t.Errorf("%d of %d holders have ended, not three in four", len(ended), 3*piece)
+		}
+	}
+}
+
+func TestUnsealingFailsOnADamagedRecord(t *testing.T) {
+	r := newReplicas(t, 1)
+	r.fill()
+	_ = r.nodes[0].SetDeriver(nil)
+	data, err := fsm.Encode([]fsm.Txn{{Changes: []fsm.Change{{Name: fsm.Sealed([32]byte{0xff}), Value: make([]byte, 100)}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.nodes[0].Apply(&raft.Log{Index: r.index + 1, Type: raft.LogCommand, Data: data})
+	if err := r.nodes[0].SetDeriver(NewDeriver(r.ring, new(Feed), nil)); !fault.Is(err, fault.Internal) {
+		t.Errorf("unsealing gives %v", err)
+	}
+}
+
 // seal takes the keys of the large namespace out of the state, and returns what brings them back.
 func (r *replicas) seal() (unseal func(*Tx)) {
 	var own *engine.Record

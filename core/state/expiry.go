@@ -37,7 +37,7 @@ func soonest(a, b expiring) bool {
 }
 
 func newExpiry(stirred uint64) expiry {
-	unlocked := btree.Options{NoLocks: true}
+	unlocked := btree.Options{NoLocks: true, Degree: degree}
 	return expiry{btree.NewBTreeGOptions(soonest, unlocked), btree.NewBTreeGOptions(Holding.less, unlocked), new(btree.Map[string, struct{}]), stirred}
 }
 
@@ -67,13 +67,18 @@ func (d *Deriver) expires(h *home, whole string, before, now *item, revision uin
 		return
 	}
 	group := len(h.prefix) + groupOf(path)
+	var was, at int64
 	if before != nil {
-		d.expiry.due.Delete(expiring{whole, group, d.dueAt(path, before)})
+		was = d.dueAt(path, before)
 	}
 	if now != nil {
-		if at := d.dueAt(path, now); at != 0 {
-			d.expiry.due.Set(expiring{whole, group, at})
-		}
+		at = d.dueAt(path, now)
+	}
+	if was != at && was != 0 {
+		d.expiry.due.Delete(expiring{whole, group, was})
+	}
+	if was != at && at != 0 {
+		d.expiry.due.Set(expiring{whole, group, at})
 	}
 	if strings.HasPrefix(path, LeasesPrefix) {
 		d.hold(whole, before, now)
@@ -84,9 +89,13 @@ func (d *Deriver) expires(h *home, whole string, before, now *item, revision uin
 			d.expiry.stirred = revision
 		}
 	}
+	stands := now != nil && !now.index.Gone
+	if stands && d.expiry.ended.Len() == 0 || !stands && !d.mayHold(whole) {
+		return
+	}
 	for _, mark := range holderMarks {
 		switch holder := whole + string(mark); {
-		case now != nil && !now.index.Gone:
+		case stands:
 			d.expiry.ended.Delete(holder)
 		case d.holds(holder):
 			d.expiry.ended.Set(holder, struct{}{})

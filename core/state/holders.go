@@ -107,7 +107,14 @@ func (d *Deriver) holds(holder string) bool {
 	return found
 }
 
-// holder returns the index's own copy of the name of somebody who has a lease.
+// mayHold reports whether the name of somebody who has a lease begins with a whole path.
+func (d *Deriver) mayHold(whole string) bool {
+	next, _ := d.holder(whole)
+	return strings.HasPrefix(next, whole)
+}
+
+// holder returns the index's own copy of the name of somebody who has a lease. If they have none,
+// it is the next name.
 func (d *Deriver) holder(name string) (known string, found bool) {
 	d.expiry.held.Ascend(Holding{Holder: name}, func(x Holding) bool {
 		known, found = x.Holder, x.Holder == name

@@ -69,13 +69,17 @@ func (h *home) seal(name fsm.Name, plain []byte) []byte {
 }
 
 func (h *home) open(name fsm.Name, value []byte) ([]byte, error) {
+	return h.appendOpen(nil, name, value)
+}
+
+func (h *home) appendOpen(dst []byte, name fsm.Name, value []byte) ([]byte, error) {
 	if h.id != "" {
 		if len(value) < 1+idSize {
 			return nil, errRecord
 		}
 		value = value[1+idSize:]
 	}
-	return h.keys.Load().Open([]byte(name), value)
+	return h.keys.Load().AppendOpen(dst, []byte(name), value)
 }
 
 // homeOf reads whose keys open a value.

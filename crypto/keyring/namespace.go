@@ -122,9 +122,7 @@ func (n *Namespace) Seal(name, plaintext []byte) []byte {
 
 // Open decrypts what Seal returned. It fails with fault.Internal: a record that does not open is
 // damage or forgery, and nothing the caller asked for.
-func (n *Namespace) Open(name, sealed []byte) ([]byte, error) {
-	return n.AppendOpen(make([]byte, 0, max(0, len(sealed)-headerSize-xaes.NonceSize-xaes.Overhead)), name, sealed)
-}
+func (n *Namespace) Open(name, sealed []byte) ([]byte, error) { return n.AppendOpen(nil, name, sealed) }
 
 // AppendOpen is Open that appends the plaintext to dst.
 func (n *Namespace) AppendOpen(dst, name, sealed []byte) ([]byte, error) {
