@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/cert"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/placement"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/member"
@@ -107,6 +108,8 @@ func (n *alone) Now() time.Time            { return n.clock.Add(-state.SetBack(n
 func (n *alone) Ahead() time.Duration      { return n.ahead - state.SetBack(n.fsm.State()) }
 func (n *alone) IsLeader() bool            { return n.hung == nil && !n.elected }
 func (n *alone) Servers() []cluster.Server { return n.servers }
+
+func (n *alone) Placement() []placement.Node { return nil }
 
 func (n *alone) Leader() string {
 	if n.hung != nil {

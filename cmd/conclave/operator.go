@@ -15,7 +15,7 @@ import (
 func operatorCommand() *cobra.Command {
 	return group("operator", "Set up and run a cluster",
 		operatorInit(), operatorUnseal(), operatorStatus(), operatorMembers(), operatorJoinToken(), operatorJoin(),
-		operatorRemove(), operatorTransfer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorSeal(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshotCommand(), certCommand(), caCommand())
+		operatorRemove(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorSeal(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshotCommand(), certCommand(), caCommand())
 }
 
 type memberView struct {
@@ -27,12 +27,14 @@ type memberView struct {
 	APIAddress  string `json:"api_address"`
 	PeerAddress string `json:"peer_address"`
 	Incarnation uint64 `json:"incarnation"`
+	// RoundTrip is to the leader, in milliseconds.
+	RoundTrip float64 `json:"round_trip_ms,omitempty"`
 }
 
 func memberOf(m *conclavev1.Member) memberView {
 	v := memberView{
 		ID: m.GetId(), State: "serving", Role: "standby", Datacenter: m.GetDatacenter(), Zone: m.GetZone(),
-		APIAddress: m.GetApiAddress(), PeerAddress: m.GetPeerAddress(), Incarnation: m.GetIncarnation(),
+		APIAddress: m.GetApiAddress(), PeerAddress: m.GetPeerAddress(), Incarnation: m.GetIncarnation(), RoundTrip: m.GetRoundTripMs(),
 	}
 	switch {
 	case !m.GetReachable():
@@ -61,30 +63,23 @@ func memberTable(members []memberView) fmt.Stringer {
 }
 
 func listMembers(c *cobra.Command, cluster *client.Client) ([]memberView, error) {
-	r, err := cluster.Sys().ListMembers(c.Context(), new(conclavev1.ListMembersRequest))
-	if err != nil {
-		return nil, err
-	}
-	members := []memberView{}
-	for _, m := range r.GetMembers() {
-		members = append(members, memberOf(m))
-	}
-	return members, nil
+	layout, err := readLayout(c, cluster)
+	return layout.Members, err
 }
 
 func operatorMembers() *cobra.Command {
 	return &cobra.Command{
-		Use: "members", Short: "List the nodes", Args: positional(),
+		Use: "members", Short: "List the nodes and their sites", Args: positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
 				return err
 			}
-			members, err := listMembers(c, cluster)
+			layout, err := readLayout(c, cluster)
 			if err != nil {
 				return err
 			}
-			return show(c, members, memberTable(members))
+			return show(c, layout.Members, layout.text())
 		},
 	}
 }
@@ -190,6 +185,7 @@ func operatorTransfer() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			warnOfPreference(c, cluster, r.GetLeaderId())
 			return show(c, map[string]string{"leader": r.GetLeaderId()}, linef("%s leads now.", r.GetLeaderId()))
 		},
 	}

@@ -45,19 +45,19 @@ func operatorStatus() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var members []memberView
+			var layout layoutView
 			if !leaderless(status) {
-				members, err = listMembers(c, cluster)
+				layout, err = readLayout(c, cluster)
 			}
 			if err != nil && !errors.Is(err, client.ErrSealed) {
 				return err
 			}
-			if err := addAlarms(c, status, members); err != nil {
+			if err := addAlarms(c, status, layout.Members); err != nil {
 				return err
 			}
 			view := statusOf(status)
-			view.Members = members
-			return notServing(status, show(c, view, sections{statusFacts(status), memberTable(members)}))
+			view.layoutView = layout
+			return notServing(status, show(c, view, sections{statusFacts(status), layout.text()}))
 		},
 	}
 }
@@ -92,21 +92,21 @@ func addAlarms(c *cobra.Command, status *conclavev1.StatusResponse, members []me
 }
 
 type statusView struct {
-	Version     string       `json:"version"`
-	Initialized bool         `json:"initialized"`
-	Sealed      bool         `json:"sealed"`
-	Threshold   uint32       `json:"threshold,omitempty"`
-	Progress    uint32       `json:"progress,omitempty"`
-	Shares      uint32       `json:"shares,omitempty"`
-	Checked     []shareView  `json:"share_checks,omitempty"`
-	Cluster     string       `json:"cluster,omitempty"`
-	Node        string       `json:"node,omitempty"`
-	Leader      string       `json:"leader,omitempty"`
-	Revision    string       `json:"revision,omitempty"`
-	Format      uint32       `json:"format,omitempty"`
-	RootToken   string       `json:"first_root_token,omitempty"`
-	Alarms      []string     `json:"alarms,omitempty"`
-	Members     []memberView `json:"members,omitempty"`
+	Version     string      `json:"version"`
+	Initialized bool        `json:"initialized"`
+	Sealed      bool        `json:"sealed"`
+	Threshold   uint32      `json:"threshold,omitempty"`
+	Progress    uint32      `json:"progress,omitempty"`
+	Shares      uint32      `json:"shares,omitempty"`
+	Checked     []shareView `json:"share_checks,omitempty"`
+	Cluster     string      `json:"cluster,omitempty"`
+	Node        string      `json:"node,omitempty"`
+	Leader      string      `json:"leader,omitempty"`
+	Revision    string      `json:"revision,omitempty"`
+	Format      uint32      `json:"format,omitempty"`
+	RootToken   string      `json:"first_root_token,omitempty"`
+	Alarms      []string    `json:"alarms,omitempty"`
+	layoutView
 }
 
 func statusOf(s *conclavev1.StatusResponse) statusView {

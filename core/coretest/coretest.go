@@ -13,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/placement"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -63,6 +64,7 @@ func (n *Node) Leader() string                                   { return "n1.1"
 func (n *Node) IsLeader() bool                                   { return true }
 func (n *Node) Serving() error                                   { return nil }
 func (n *Node) Servers() []cluster.Server                        { return nil }
+func (n *Node) Placement() []placement.Node                      { return nil }
 func (n *Node) Alarm(string, string)                             {}
 func (n *Node) Alarms() []string                                 { return nil }
 func (n *Node) Shred(uint64) error                               { return nil }

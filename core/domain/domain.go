@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/placement"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -78,6 +79,7 @@ type Node interface {
 	IsLeader() bool
 	Serving() error
 	Servers() []cluster.Server
+	Placement() []placement.Node
 	Alarms() []string
 	Alarm(key, text string)
 	Shred(index uint64) error

@@ -89,8 +89,12 @@ func NodeID(server string) string {
 // Roster names the members that the state asks for.
 func Roster(s *fsm.State) []cluster.Member {
 	var out []cluster.Member
-	for server := range All(s) {
-		out = append(out, cluster.Member{ID: server})
+	preferred, set := s.Get(fsm.Open(state.OpenPreferred))
+	for server, m := range All(s) {
+		out = append(out, cluster.Member{
+			ID: server, Datacenter: m.Datacenter, Zone: m.Zone,
+			Preferred: set && m.Datacenter == string(preferred.Value),
+		})
 	}
 	return out
 }
@@ -107,7 +111,9 @@ func Find(tx *state.Tx, id string) (*peerv1.MemberRecord, error) {
 
 func (s *Store) listMembers(_ context.Context, call *engine.Call, in *conclavev1.ListMembersRequest) (*conclavev1.ListMembersResponse, error) {
 	members, next := engine.Page(s.list(state.Whole(call.Tx).View), in.After, in.Limit, (*conclavev1.Member).GetId)
-	return &conclavev1.ListMembersResponse{Members: members, NextAfter: next}, nil
+	out := &conclavev1.ListMembersResponse{Members: members, NextAfter: next}
+	s.addSites(state.Whole(call.Tx).View, out)
+	return out, nil
 }
 
 // peer is a member with what Raft knows of it.
