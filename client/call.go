@@ -111,12 +111,9 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 			return r.abandon(ctx, FromError(err))
 		}
 		r.token = token
-		node := n.choose(w)
-		if stale != nil {
-			node = n.choose(read)
-		}
+		node := stale.choose(n, w)
 		err = node.attempt(attempt, r.patience(), method, in, out, options)
-		if stale.report(ctx); err == nil {
+		if stale.answered(ctx, node, err); err == nil {
 			if t != nil && len(t.header[leaderHeader]) > 0 {
 				n.lead(t.header[leaderHeader][0])
 			}

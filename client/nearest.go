@@ -151,6 +151,7 @@ func (n *nodes) reconsider() {
 	now := time.Now()
 	if best := n.best(); best.condition(now) == well && best.trip != 0 {
 		n.current.Store(best)
+		n.stale.Store(nil)
 	}
 	if slices.ContainsFunc(n.list, func(m *node) bool { return m.condition(now) != well }) {
 		n.due.Store(min(n.due.Load(), n.after(homeAfter)))

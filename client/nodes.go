@@ -30,7 +30,8 @@ type nodes struct {
 	names   []string             // of the SRV records among the addresses
 	current atomic.Pointer[node] // in list; nil until the first call has chosen
 	leader  atomic.Pointer[node]
-	due     atomic.Int64 // when the next call starts a survey, in nanoseconds since start
+	stale   atomic.Pointer[node] // has answered the last call that may be stale; see staleRead.choose
+	due     atomic.Int64         // when the next call starts a survey, in nanoseconds since start
 	start   time.Time
 
 	mu       sync.Mutex

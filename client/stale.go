@@ -58,7 +58,11 @@ func notingAge(ctx context.Context) (context.Context, func() time.Duration) {
 }
 
 // staleRead is a call that may be answered from an old state. Nil is any other.
-type staleRead struct{ header metadata.MD }
+type staleRead struct {
+	header metadata.MD
+	tried  bool
+	stayed bool // the attempt has gone to the node of the last such call
+}
 
 // askStale adds to a read that it may be stale, if its context says so.
 func askStale(ctx context.Context, w way, in any, options []grpc.CallOption) (context.Context, *staleRead, []grpc.CallOption) {
@@ -75,13 +79,31 @@ func askStale(ctx context.Context, w way, in any, options []grpc.CallOption) (co
 	return ctx, s, append(options[:len(options):len(options)], grpc.Header(&s.header))
 }
 
-// report passes on the age of the answer to an attempt, if it has one.
-func (s *staleRead) report(ctx context.Context) {
+// choose returns the node for the next attempt. Other calls leave a node that is cut off from its
+// cluster, which may be the only one that this client reaches. Stale reads stay until they fail
+// there, or a survey has found a node that is well.
+func (s *staleRead) choose(n *nodes, w way) *node {
+	if s == nil {
+		return n.choose(w)
+	}
+	current, last := n.choose(read), n.stale.Load()
+	s.tried, s.stayed = true, !s.tried && last != nil && last.ready()
+	if s.stayed {
+		return last
+	}
+	return current
+}
+
+// answered notes how an attempt has ended, and passes on the age of its answer, if it has one.
+func (s *staleRead) answered(ctx context.Context, at *node, err error) {
 	if s == nil {
 		return
 	}
 	marks := s.header[ageHeader]
 	s.header = nil
+	if !s.stayed && (err == nil || len(marks) > 0) {
+		at.nodes.stale.Store(at)
+	}
 	if report, ok := ctx.Value(staleReportKey{}).(func(time.Duration)); ok && len(marks) > 0 {
 		age, err := time.ParseDuration(marks[0] + "s")
 		if err != nil {

@@ -1,11 +1,188 @@
 package core_test
 
 import (
+	"context"
+	"strings"
+	"testing"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-func (n *alone) StaleView() (*fsm.State, time.Time, time.Duration, error) {
-	return n.fsm.State(), n.Now(), 0, nil
+// lagging is a node whose own state has stood still. It is cut off, or can still ask the leader.
+type lagging struct {
+	*alone
+	old   *fsm.State
+	since time.Time
+	cut   bool
+	asked int
+}
+
+func (n *lagging) StaleView() (*fsm.State, time.Time, time.Duration, error) {
+	return n.old, n.Now(), n.clock.Sub(n.since), nil
+}
+
+func (n *lagging) View(ctx context.Context) (*fsm.State, time.Time, error) {
+	if n.asked++; n.cut {
+		return nil, time.Time{}, fault.New(fault.Unavailable, "no leader")
+	}
+	return n.alone.View(ctx)
+}
+
+func (s *stage) lag() *lagging {
+	n := &lagging{alone: s.node, old: s.node.fsm.State(), since: s.node.clock}
+	s.core.Join(n)
+	return n
+}
+
+// staleToken has the right for 5 s on secret/a, for 10 minutes on secret/long and the bank, and not
+// on secret/never.
+func (s *stage) staleToken(fields string) string {
+	s.Helper()
+	s.must(engine.Write, "sys/policies/acl/near", &conclavev1.WritePolicyRequest{Policy: `
+		path "secret/data/*"     { capabilities = ["read", "stale"] }
+		path "secret/data/never" { capabilities = ["read"] }
+		path "secret/data/long"  { capabilities = ["read", "update", "stale"]  max_stale = "10m" }
+		path "secret/metadata/"  { capabilities = ["list", "stale"] }
+		path "bank/*"            { capabilities = ["read", "stale"]  max_stale = "10m" }`})
+	out := s.must(engine.Write, "auth/token/create", &conclavev1.CallRequest{Input: []byte(`{"policies": ["near"]` + fields + `}`)})
+	return out.(*conclavev1.LoginResponse).GetToken()
+}
+
+func (s *stage) staleRequest(token string, maxAge time.Duration, paths ...string) *core.Request {
+	r := s.request(engine.Read, "", nil)
+	r.Token, r.Certificate, r.MaxStale, r.Ops = token, nil, maxAge, nil
+	for _, path := range paths {
+		r.Ops = append(r.Ops, core.Op{Verb: engine.Read, Path: path, Input: new(conclavev1.CallRequest)})
+	}
+	return r
+}
+
+func TestStaleReadsKeepTheirBounds(t *testing.T) {
+	s := setUp(t).unseal()
+	for _, name := range []string{"a", "long", "never"} {
+		s.must(engine.Write, "secret/data/"+name, put(name, "old"))
+	}
+	token, brief := s.staleToken(""), s.staleToken(`, "ttl": "1m"`)
+	n := s.lag()
+	n.cut = true
+	for _, c := range []struct {
+		token       string
+		age, maxAge time.Duration
+		secrets     string
+		refusal     string
+	}{
+		{token, 4 * time.Second, time.Hour, "a", ""},
+		{token, 4 * time.Second, time.Hour, "a long missing", ""},
+		{token, 4 * time.Second, 0, "a", "no leader"},
+		{token, 4 * time.Second, 3 * time.Second, "a", "up to 4.001s old, and the caller accepts 3s"},
+		{token, 6 * time.Second, time.Hour, "a", "the policies allow 5s"},
+		{token, 6 * time.Second, time.Hour, "long a", "the policies allow 5s"},
+		{token, 9 * time.Minute, time.Hour, "long", ""},
+		{token, 11 * time.Minute, time.Hour, "long", "the policies allow 10m"},
+		{token, time.Second, time.Hour, "never", `no policy gives the capability "stale"`},
+		{token, time.Second, time.Hour, "a never", `no policy gives the capability "stale"`},
+		{brief, 58 * time.Second, time.Hour, "long", ""},
+		{brief, 61 * time.Second, time.Hour, "long", "no stale read: the token"},
+		{s.init.RootToken, 4 * time.Second, time.Hour, "never", ""},
+		{s.init.RootToken, 6 * time.Second, time.Hour, "long", "the policies allow 5s"},
+	} {
+		s.node.clock, n.asked = n.since.Add(c.age), 0
+		r := s.staleRequest(c.token, c.maxAge, strings.Fields("secret/data/"+strings.ReplaceAll(c.secrets, " ", " secret/data/"))...)
+		_, _, err := s.core.Do(t.Context(), r)
+		switch {
+		case c.refusal == "" && (err != nil || r.Age != c.age+time.Millisecond || n.asked > 0):
+			t.Errorf("%s at %v: age %v, the leader was asked %d times: %v", c.secrets, c.age, r.Age, n.asked, err)
+		case c.refusal != "" && (!fault.Is(err, fault.Unavailable) || !strings.Contains(err.Error(), c.refusal) || r.Age != 0):
+			t.Errorf("%s at %v: age %v and %v, not %q", c.secrets, c.age, r.Age, err, c.refusal)
+		}
+	}
+	if !strings.Contains(s.journal(), `"stale_age_seconds":"540.001"`) {
+		t.Error("the age is not on record")
+	}
+}
+
+func TestStaleListsAndAbsence(t *testing.T) {
+	s := setUp(t).unseal()
+	token := s.staleToken("")
+	s.lag().cut = true
+	r := s.staleRequest(token, time.Second, "secret/data/missing")
+	if _, err := s.do(r); !fault.Is(err, fault.NotFound) || r.Age == 0 {
+		t.Errorf("age %v: %v", r.Age, err)
+	}
+	r = s.staleRequest(token, time.Second, "secret/metadata")
+	r.Ops[0].Verb = engine.List
+	if _, err := s.do(r); err != nil || r.Age == 0 {
+		t.Errorf("age %v: %v", r.Age, err)
+	}
+}
+
+// An old state may lack a token or a secret's new version. What it cannot answer, the new one does.
+func TestStaleReadFallsBack(t *testing.T) {
+	s := setUp(t).unseal()
+	s.must(engine.Write, "secret/data/a", put("a", "old"))
+	token := s.staleToken("")
+	s.lag()
+	s.must(engine.Write, "secret/data/a", put("a", "new"))
+	expect := func(token, want string) {
+		t.Helper()
+		r := s.staleRequest(token, time.Hour, "secret/data/a")
+		out, err := s.do(r)
+		got, _ := out.(*conclavev1.GetResponse)
+		if err != nil || string(got.GetValue().GetBinary()) != want || (r.Age > 0) != (want == "old") {
+			t.Errorf("not the %s value, at an age of %v: %v", want, r.Age, err)
+		}
+	}
+	expect(token, "old")
+	expect(s.staleToken(""), "new")
+	s.later(6 * time.Second)
+	expect(token, "new")
+}
+
+func TestWhatChangesTheStateIsNeverStale(t *testing.T) {
+	s, _ := setUpBank(t)
+	s.must(engine.Write, "secret/data/long", put("long", "old"))
+	token, once := s.staleToken(""), s.staleToken(`, "num_uses": 1`)
+	wrapped, write := s.staleRequest(token, time.Hour, "secret/data/long"), s.staleRequest(token, time.Hour, "secret/data/long")
+	wrapped.WrapTTL, write.Ops[0].Verb, write.Ops[0].Input = time.Minute, engine.Write, put("long", "new")
+	s.lag()
+	for name, r := range map[string]*core.Request{
+		"limited uses": s.staleRequest(once, time.Hour, "secret/data/long"),
+		"credentials":  s.staleRequest(token, time.Hour, "bank/creds/app"),
+		"wrapping":     wrapped,
+		"write":        write,
+	} {
+		before := s.node.fsm.State().Index()
+		if _, err := s.do(r); err != nil || r.Age != 0 || s.node.fsm.State().Index() == before {
+			t.Errorf("%s: age %v, or nothing was committed: %v", name, r.Age, err)
+		}
+	}
+	if _, err := s.do(s.staleRequest(once, time.Hour, "secret/data/long")); !fault.Is(err, fault.Unauthenticated) {
+		t.Errorf("a second use of a token that the old state still has: %v", err)
+	}
+}
+
+func TestWhyTellsOfStaleReads(t *testing.T) {
+	s := setUp(t).unseal()
+	token := s.staleToken("")
+	for path, want := range map[string]string{"long": "line 4) allows stale reads that are up to 10m old", "a": "up to 5s old", "never": "allows read, not stale"} {
+		out, err := s.as(token, engine.Read, "sys/policies/why-self", `{"capability": "stale", "path": "secret/data/`+path+`"}`)
+		if text, _ := out["explanation"].(string); err != nil || !strings.Contains(text, want) {
+			t.Errorf("%s: %q, %v", path, text, err)
+		}
+	}
+}
+
+// Nodes of the first release could not read the policy, and would refuse all who have it.
+func TestStaleNeedsFormat2(t *testing.T) {
+	s := setUp(t).unseal()
+	s.setFormat(1)
+	in := &conclavev1.WritePolicyRequest{Policy: `path "a" { capabilities = ["stale"] }`}
+	if _, err := s.do(s.request(engine.Write, "sys/policies/acl/near", in)); !fault.Is(err, fault.Precondition) {
+		t.Error(err)
+	}
 }

@@ -28,6 +28,7 @@ import (
 //	peers     = ["10.0.0.2"]          # optional, where other nodes are if all have moved while the cluster was down
 //	datacenter = "dc1"                # optional labels
 //	zone       = "a"
+//	replica    = true                 # optional, it joins as a node that never votes
 //	listen {                          # optional, these are the defaults
 //	  http      = ":8200"             # with http_certificate = true only for those who have a certificate of the cluster
 //	  api       = ":8210"
@@ -47,6 +48,9 @@ type Config struct {
 	Peers      []string `hcl:"peers,optional"`
 	Datacenter string   `hcl:"datacenter,optional"`
 	Zone       string   `hcl:"zone,optional"`
+	// Replica makes the node join as one that never votes. After the join its role is a record of
+	// the cluster, which 'conclave operator role' changes.
+	Replica bool `hcl:"replica,optional"`
 	// CertificateTTL is how long the certificates of nodes are valid; they renew themselves.
 	// Default: 720h.
 	CertificateTTL string `hcl:"certificate_ttl,optional"`

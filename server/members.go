@@ -102,3 +102,12 @@ func (n *node) moved() bool {
 	m := member.All(n.state.State())[member.ServerID(n.identity.ID, n.identity.Incarnation)]
 	return m != nil && member.Move(m, n.cfg.place())
 }
+
+// checkRole warns of a config that promises a replica in vain: it was changed after the join, or
+// the leader of that time knew no replicas.
+func (n *node) checkRole() {
+	m := member.All(n.state.State())[member.ServerID(n.identity.ID, n.identity.Incarnation)]
+	if m != nil && n.cfg.Replica && !m.Replica {
+		n.logger.Warn("this node may vote: replica in its config counts only at the join", "next", "conclave operator role "+m.Id+" replica")
+	}
+}

@@ -157,6 +157,7 @@ func (n *node) catchUp(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if _, _, err := n.cluster.View(ctx); err == nil {
 			n.current.Store(true)
+			n.checkRole()
 			return nil
 		}
 		select {

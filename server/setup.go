@@ -129,6 +129,9 @@ func (s *setup) decide(how func() (*birth, error)) (*birth, error) {
 
 // found makes the identities of a new cluster and of its first node.
 func (s *setup) found(in *conclavev1.InitRequest) (*birth, error) {
+	if s.cfg.Replica {
+		return nil, fault.New(fault.Precondition, "the first node of a cluster has to vote; take replica out of its config, or begin on another node")
+	}
 	now := time.Now()
 	name := make([]byte, 10)
 	_, _ = rand.Read(name)
@@ -211,7 +214,7 @@ func (s *setup) join(ctx context.Context, text string) (*birth, error) {
 	out, err := s.ask(ctx, token, &conclavev1.JoinRequest{
 		Secret: token.Secret, NodeId: s.cfg.NodeID, CertificateRequest: request, Format: member.NewestFormat,
 		PeerAddress: p.PeerAddress, ApiAddress: p.ApiAddress, GossipAddress: p.GossipAddress, HttpAddress: p.HttpAddress,
-		Datacenter: p.Datacenter, Zone: p.Zone,
+		Datacenter: p.Datacenter, Zone: p.Zone, Replica: s.cfg.Replica,
 	})
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/stale"
 )
 
 func newRegistry(current *atomic.Pointer[node]) *prometheus.Registry {
@@ -20,8 +21,8 @@ func newRegistry(current *atomic.Pointer[node]) *prometheus.Registry {
 	return registry
 }
 
-// serveTelemetry answers /healthz (the process lives), /readyz (the node answers requests) and
-// /metrics.
+// serveTelemetry answers /healthz (the process lives), /readyz (the node answers requests; with
+// ?stale=10m, or at least stale reads of that age) and /metrics.
 func serveTelemetry(address string, registry prometheus.Gatherer, current *atomic.Pointer[node]) (stop func(), err error) {
 	l, err := openPort(address)
 	if err != nil {
@@ -31,13 +32,16 @@ func serveTelemetry(address string, registry prometheus.Gatherer, current *atomi
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		maxAge, err := stale.ParseBound("stale", r.URL.Query().Get("stale"))
 		switch n := current.Load(); {
+		case err != nil:
+			http.Error(w, err.Error(), http.StatusBadRequest)
 		case n == nil:
 			http.Error(w, "this node belongs to no cluster yet", http.StatusServiceUnavailable)
 		case n.core.Sealed():
 			http.Error(w, "sealed", http.StatusServiceUnavailable)
-		case !n.ready():
+		case !n.ready() && !n.readyStale(maxAge):
 			http.Error(w, "no leader", http.StatusServiceUnavailable)
 		default:
 			_, _ = fmt.Fprintln(w, "ok")
@@ -59,6 +63,12 @@ func serveTelemetry(address string, registry prometheus.Gatherer, current *atomi
 	}, nil
 }
 
+// readyStale reports whether this node answers stale reads that may be so old.
+func (n *node) readyStale(maxAge time.Duration) bool {
+	_, _, age, err := n.cluster.StaleView()
+	return err == nil && age < maxAge && !n.leaving.Load()
+}
+
 // metrics reads the state of the node when it is asked.
 type metrics struct{ current *atomic.Pointer[node] }
 
@@ -69,6 +79,7 @@ var (
 	votersMetric  = prometheus.NewDesc("conclave_voters", "nodes that vote, as the leader knows", nil, nil)
 	healthyMetric = prometheus.NewDesc("conclave_unsealed_voters", "nodes that vote, answer the leader and are unsealed", nil, nil)
 	lagMetric     = prometheus.NewDesc("conclave_member_lag_entries", "changes that a node has not received from the leader yet", []string{"member"}, nil)
+	ageMetric     = prometheus.NewDesc("conclave_state_age_seconds", "how old the state of the node is at most; absent until it is known", nil, nil)
 	indexMetric   = prometheus.NewDesc("conclave_applied_index", "newest change that the node has applied", nil, nil)
 	recordsMetric = prometheus.NewDesc("conclave_records", "records in the replicated state", nil, nil)
 	alarmsMetric  = prometheus.NewDesc("conclave_alarms", "conditions that an operator should look at", nil, nil)
@@ -102,6 +113,9 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	gauge(readyMetric, one(n.ready()))
 	gauge(leaderMetric, one(n.cluster.IsLeader()))
 	gauge(indexMetric, float64(n.state.State().Index()))
+	if _, _, age, err := n.cluster.StaleView(); err == nil {
+		gauge(ageMetric, age.Seconds())
+	}
 	gauge(recordsMetric, float64(n.state.State().Len()))
 	gauge(alarmsMetric, float64(len(n.cluster.Alarms())))
 	log := n.cluster.LogStats()

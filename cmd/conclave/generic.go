@@ -24,7 +24,7 @@ func genericCommands() []*cobra.Command {
   conclave write auth/userpass/users/alice password           # asks for the password`)
 	write.Long += "\n\n" + valuesHelp + "\nLists are written as a,b and maps as k=v,k=v. If values hold commas, give the key again for each: metadata=a=1,2 metadata=b=3."
 	remove := generic("delete", "PATH", "Delete what is at a path", "  conclave delete auth/approle/role/billing --yes")
-	return []*cobra.Command{read, list, givenOnce(write), givenOnce(withYes(remove))}
+	return []*cobra.Command{withStale(read), withStale(list), givenOnce(write), givenOnce(withYes(remove))}
 }
 
 func generic(verb, use, short, example string) *cobra.Command {

@@ -18,7 +18,7 @@ import (
 
 func kvCommand() *cobra.Command {
 	c := group("kv", "Read and write versioned secrets",
-		kvPut(), kvPatch(), kvGenerate(), kvGet(), kvEdit(), kvHistory(), kvDiff(), kvRollback(), kvCopy(), kvMove(), kvDelete(), kvUndelete(), kvDestroy(), kvRestore(), kvList(), kvSearch(), kvReaders(), kvWatch(), kvMetadata())
+		kvPut(), kvPatch(), kvGenerate(), withStale(kvGet()), kvEdit(), kvHistory(), kvDiff(), kvRollback(), kvCopy(), kvMove(), kvDelete(), kvUndelete(), kvDestroy(), kvRestore(), withStale(kvList()), withStale(kvSearch()), kvReaders(), kvWatch(), kvMetadata())
 	c.Long = `Read and write versioned secrets.
 
 A path begins with the mount that holds the secret: secret/app/db is app/db in the mount secret. Mounts with a slash in
@@ -258,6 +258,8 @@ type view struct {
 	Metadata client.Metadata `json:"metadata,omitzero"`
 	Data     json.RawMessage `json:"data,omitempty"`
 	Bytes    []byte          `json:"bytes,omitempty"`
+	// StaleAge is there if the answer is stale.
+	StaleAge float64 `json:"stale_age_seconds,omitempty"`
 }
 
 // isEnvelope reports whether the fields are those of a view.
@@ -274,7 +276,7 @@ func versionOf(s *client.Secret) client.Version {
 }
 
 func viewOf(path string, s *client.Secret) view {
-	v := view{Path: path, Version: versionOf(s), Metadata: s.Metadata}
+	v := view{Path: path, Version: versionOf(s), Metadata: s.Metadata, StaleAge: float64(s.Age.Milliseconds()) / 1000}
 	if s.IsObject() {
 		v.Data = s.Bytes()
 	} else {

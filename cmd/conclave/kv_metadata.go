@@ -15,7 +15,7 @@ import (
 )
 
 func kvMetadata() *cobra.Command {
-	return group("metadata", "Read and change what is known of a secret besides its value", metadataGet(), metadataPut(), metadataPurge())
+	return group("metadata", "Read and change what is known of a secret besides its value", withStale(metadataGet()), metadataPut(), metadataPurge())
 }
 
 // descriptionView has "version" and "metadata" as get and list have them, beside the fields that

@@ -134,7 +134,7 @@ func (s *someone) register(c *cobra.Command) {
 	c.MarkFlagsMutuallyExclusive("self", "accessor", "identity")
 }
 
-var capabilities = []string{"create", "read", "update", "patch", "delete", "list", "scan", "sudo"}
+var capabilities = []string{"create", "read", "update", "patch", "delete", "list", "scan", "sudo", "stale"}
 
 func policyWhy() *cobra.Command {
 	var whose someone

@@ -26,6 +26,12 @@ func Alone(s *fsm.State, self string) (changes []fsm.Change, removed []string, e
 	}
 	for _, m := range All(s) {
 		if m.Id == self {
+			m.Replica = false // it is the only voter now
+			b, err := proto.Marshal(m)
+			if err != nil {
+				return nil, nil, err
+			}
+			put(state.OpenMembers+m.Id, b)
 			continue
 		}
 		b, err := proto.Marshal(&peerv1.RemovedRecord{Incarnation: m.Incarnation})

@@ -29,7 +29,7 @@ func (s *Store) writePolicy(_ context.Context, call *engine.Call, in *conclavev1
 	}
 	for _, r := range p.Rules {
 		if r.Capabilities&policy.Stale != 0 && state.FormatOf(state.Whole(call.Tx).View) < 2 { // an earlier version could not read the policy
-			return nil, fault.New(fault.Precondition, `line %d: the capability "stale" needs all nodes upgraded; 'conclave operator members' shows their versions`, r.Line)
+			return nil, fault.New(fault.Precondition, `line %d: the capability "stale" needs all nodes upgraded; 'conclave operator status' shows the format of the cluster, which must be 2`, r.Line)
 		}
 		if at := s.mounts.Misplaced(state.Whole(call.Tx).View, r.Path); at != "" {
 			call.Warn("line %d: the secrets that this seems to mean are at %s, and lists of their names at metadata/ in place of data/", r.Line, at)

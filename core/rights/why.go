@@ -38,8 +38,12 @@ func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.Why
 	q := &policy.Question{Path: in.Path, Capability: capability, Now: call.Now}
 	if id.ACL.Pinned(q) {
 		v, _ := state.Whole(call.Tx).View.In(id.Namespace)
+		verb := access.VerbOf(capability)
+		if capability == policy.Stale {
+			verb = engine.Read
+		}
 		var err error
-		if q.Environments, err = s.environmentsAt(v, access.VerbOf(capability), in.Path, call.Now); err != nil {
+		if q.Environments, err = s.environmentsAt(v, verb, in.Path, call.Now); err != nil {
 			return nil, err
 		}
 	}

@@ -19,6 +19,9 @@ data_dir = "/var/lib/conclave"
 # datacenter = "dc1"
 # zone       = "a"
 
+# Join as a node that answers reads and never votes. After the join, `conclave operator role` changes that.
+# replica = true
+
 # How long the certificates of nodes are valid, 30s at least. A node renews its own when a third of that time is left.
 # certificate_ttl = "720h"
 

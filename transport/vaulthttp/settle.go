@@ -41,6 +41,9 @@ func (x *exchange) do(ctx context.Context, r *core.Request) ([]core.Result, erro
 	if r.Age > 0 {
 		x.w.Header().Set("X-Conclave-Stale-Age", stale.Seconds(r.Age))
 	}
+	if err == nil && r.Age > 0 { // Vault's clients show no headers
+		results[0].Warnings = append(results[0].Warnings, "stale read: the answer is up to "+r.Age.String()+" old")
+	}
 	if err == nil {
 		lease.Name(results[0].Output, asked, r.Ops[0].Path)
 	}
