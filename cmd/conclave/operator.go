@@ -15,7 +15,7 @@ import (
 func operatorCommand() *cobra.Command {
 	return group("operator", "Set up and run a cluster",
 		operatorInit(), operatorUnseal(), operatorStatus(), operatorMembers(), operatorJoinToken(), operatorJoin(),
-		operatorRemove(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorSeal(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshotCommand(), certCommand(), caCommand())
+		operatorRemove(), operatorRole(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorSeal(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshotCommand(), certCommand(), caCommand())
 }
 
 type memberView struct {
@@ -47,6 +47,8 @@ func memberOf(m *conclavev1.Member) memberView {
 		v.Role = "leader"
 	case m.GetVoter():
 		v.Role = "voter"
+	case m.GetReplica():
+		v.Role = "replica"
 	}
 	return v
 }
@@ -131,7 +133,7 @@ directory. Wipe its disk.`,
 			for _, m := range members {
 				if m.ID == args[0] {
 					node = fmt.Sprintf("%s (%s, %s, %s)", m.ID, m.State, m.Role, m.PeerAddress)
-				} else if m.Role != "standby" {
+				} else if m.Role == "leader" || m.Role == "voter" {
 					rest++
 				}
 			}

@@ -92,7 +92,7 @@ func Roster(s *fsm.State) []cluster.Member {
 	preferred, set := s.Get(fsm.Open(state.OpenPreferred))
 	for server, m := range All(s) {
 		out = append(out, cluster.Member{
-			ID: server, Datacenter: m.Datacenter, Zone: m.Zone,
+			ID: server, Replica: m.Replica, Datacenter: m.Datacenter, Zone: m.Zone,
 			Preferred: set && m.Datacenter == string(preferred.Value),
 		})
 	}
@@ -143,7 +143,7 @@ func (s *Store) list(v *state.View) []*conclavev1.Member {
 		m, s := p.record, p.server
 		out = append(out, &conclavev1.Member{
 			Id: m.Id, Incarnation: m.Incarnation, PeerAddress: m.PeerAddress, ApiAddress: m.ApiAddress, GossipAddress: m.GossipAddress, HttpAddress: m.HttpAddress,
-			Datacenter: m.Datacenter, Zone: m.Zone, Leader: s.Leader, Voter: s.Voter,
+			Datacenter: m.Datacenter, Zone: m.Zone, Leader: s.Leader, Voter: s.Voter, Replica: m.Replica,
 			Reachable: reachable(s), Sealed: !s.Ready,
 		})
 	}
@@ -241,7 +241,7 @@ func (s *Store) join(_ context.Context, call *engine.Call, in *conclavev1.JoinRe
 	}
 	m := &peerv1.MemberRecord{
 		Id: in.NodeId, Incarnation: tx.View.Revision().Index + 1, PeerAddress: in.PeerAddress, ApiAddress: in.ApiAddress,
-		GossipAddress: in.GossipAddress, HttpAddress: in.HttpAddress, Datacenter: in.Datacenter, Zone: in.Zone,
+		GossipAddress: in.GossipAddress, HttpAddress: in.HttpAddress, Datacenter: in.Datacenter, Zone: in.Zone, Replica: in.Replica,
 	}
 	der, authority, err := s.admit(tx, m, in.CertificateRequest, call.Now)
 	if err != nil {
@@ -272,11 +272,9 @@ func (s *Store) admit(tx *state.Tx, m *peerv1.MemberRecord, request []byte, now 
 		return nil, nil, err
 	}
 	m.PublicKey, m.Authority = leaf.RawSubjectPublicKeyInfo, a.Serial()
-	b, err := proto.Marshal(m)
-	if err != nil {
+	if err := put(tx, m); err != nil {
 		return nil, nil, err
 	}
-	tx.PutOpen(state.OpenMembers+m.Id, b)
 	format, _ := tx.Open(state.OpenFormat)
 	// Whoever is raising it has not asked this member.
 	tx.PutOpen(state.OpenFormat, state.EncodeFormat(state.FormatIn(format)))
@@ -326,8 +324,8 @@ func (s *Store) Remove(tx *state.Tx, id string) error {
 	return nil
 }
 
-// survives refuses to remove a member without whom the other voters could not go on. Those that are
-// leaving vote until it is their turn to go, but somebody has to stay.
+// survives refuses to remove a member, or its vote, if the other voters could not go on without it.
+// Those that are leaving vote until it is their turn to go, but somebody has to stay.
 func survives(tx *state.Tx, servers []cluster.Server, without *peerv1.MemberRecord) error {
 	voters, answer, stay := 0, 0, 0
 	for _, s := range servers {
@@ -341,7 +339,7 @@ func survives(tx *state.Tx, servers []cluster.Server, without *peerv1.MemberReco
 		answer++
 		b, _ := tx.Open(state.OpenMembers + NodeID(s.ID)) // so that of two removals at the same time the second counts the first
 		m := new(peerv1.MemberRecord)
-		if proto.Unmarshal(b, m) == nil && ServerOf(m) == s.ID {
+		if proto.Unmarshal(b, m) == nil && ServerOf(m) == s.ID && !m.Replica {
 			stay++
 		}
 	}
@@ -445,11 +443,9 @@ func (s *Store) Renew(ctx context.Context, id string, incarnation uint64, in *pe
 		return out, err
 	}
 	m.Authority = a.Serial()
-	b, err := proto.Marshal(m)
-	if err != nil {
+	if err := put(tx, m); err != nil {
 		return nil, err
 	}
-	tx.PutOpen(state.OpenMembers+id, b)
 	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
 	if err == nil && !verdict.Committed() {
 		err = fault.New(fault.Unavailable, "the members have changed meanwhile; try again")

@@ -152,6 +152,7 @@ func (s *Store) Domain() domain.Domain {
 		Sys: append(s.raftRoutes(), domain.ForOperators(
 			join,
 			engine.Handle(engine.Read, "members", "list the nodes", s.listMembers).ByLeader(),
+			engine.Handle(engine.Write, "members/*", "make a node a replica, or let it vote", s.setRole).Freeing(),
 			engine.Handle(engine.Delete, "members/*", "remove a node", s.removeMember),
 			engine.Handle(engine.Read, "leader-preference", "read in which datacenter the leader should be", readPreference),
 			engine.Handle(engine.Write, "leader-preference", "keep the leader in a datacenter", s.setPreference).Freeing(),
