@@ -22,11 +22,21 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 )
 
 // The parts of documents are these functions; a test compares them.
+
+func dial(config client.Config, own ...grpc.DialOption) (*grpc.ClientConn, error) {
+	options, err := client.DialOptions(config)
+	if err != nil {
+		return nil, err
+	}
+	return grpc.NewClient(client.Target, append(options, own...)...)
+}
 
 func verify(key string, header http.Header, body []byte) bool {
 	secret, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(key, "whsec_"))
