@@ -57,6 +57,15 @@ func New(names ...string) (*Network, error) {
 	return n, nil
 }
 
+// Available returns nil if this process can make networks, and otherwise what it needs.
+func Available() error {
+	n, err := New("trial")
+	if err != nil {
+		return err
+	}
+	return n.Close()
+}
+
 // Close ends the links. Processes in the sites are the caller's to end.
 func (n *Network) Close() (err error) {
 	n.cancel()
