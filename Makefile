@@ -7,10 +7,10 @@ BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/internal/tool
 RELEASE := 197258b
 OURS  := $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
 
-.PHONY: help build test race lint fmt contract generate fuzz accept compat bench cover package
+.PHONY: help build test race lint fmt contract generate fuzz accept compat bench cover package demo-datacenters
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## /{printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/conclave
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/conclave ./cmd/conclave
@@ -60,6 +60,9 @@ bench: ## measure throughput, latency and CPU beside empty calls, or beside Vaul
 	  vault) e2e/accept/speed/02-against-vault ;; \
 	  *) echo 'PEER must be vault or empty' >&2; exit 1 ;; \
 	esac
+
+demo-datacenters: ## run three sites with real delays on this machine, and lose one (Linux, root)
+	@cd e2e/sites && $(GO) test -tags accept -count=1 -run '^TestDemo$$'
 
 cover: ## show how much of the code the tests reach
 	$(GO) test -coverprofile=bin/cover.out ./... && $(GO) tool cover -func=bin/cover.out | tail -n 1

@@ -25,6 +25,7 @@ contents:
   - {src: "docs/adr/*.md", dst: /usr/share/doc/conclave/docs/adr/, file_info: {mode: 0644}}
   - {src: "api/conclave/v1/*.proto", dst: /usr/share/doc/conclave/api/conclave/v1/, file_info: {mode: 0644}}
   - {src: deploy/package/conclave.hcl, dst: /usr/share/doc/conclave/deploy/package/conclave.hcl, file_info: {mode: 0644}}
+  - {src: "deploy/three-sites/*.hcl", dst: /usr/share/doc/conclave/deploy/three-sites/, file_info: {mode: 0644}}
   - {src: "deploy/prometheus/*.yml", dst: /usr/share/doc/conclave/deploy/prometheus/, file_info: {mode: 0644}}
   - {src: deploy/grafana/conclave.json, dst: /usr/share/doc/conclave/deploy/grafana/conclave.json, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/conclave/copyright, file_info: {mode: 0644}}

@@ -1,0 +1,7 @@
+# /etc/conclave/conclave.hcl of the voter east-1. See docs/datacenters.md.
+node_id    = "east-1"
+data_dir   = "/var/lib/conclave"
+advertise  = "10.1.0.11"
+names      = ["conclave.east.example.com"]
+datacenter = "east"
+zone       = "a"

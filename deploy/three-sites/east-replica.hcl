@@ -1,0 +1,8 @@
+# /etc/conclave/conclave.hcl of the replica east-replica. See docs/datacenters.md.
+node_id    = "east-replica"
+data_dir   = "/var/lib/conclave"
+advertise  = "10.1.0.13"
+names      = ["conclave.east.example.com"]
+datacenter = "east"
+zone       = "c"
+replica    = true
