@@ -23,8 +23,14 @@ func (t *Transport) AppendEntries(
 	if err != nil {
 		return err
 	}
-	if p.feed.Load().await(req, resp) {
+	f := p.feed.Load()
+	acked, fresh := f.await(req, resp)
+	if fresh {
 		return nil
+	}
+	if acked { // only a sign of life is missing
+		last := end(req)
+		req = &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term, PrevLogEntry: last.index, PrevLogTerm: last.term}
 	}
 	trim(req)
 	began := time.Now()
@@ -33,6 +39,8 @@ func (t *Transport) AppendEntries(
 	}
 	switch {
 	case t.options.Log == nil || end(req).index == 0: // a heartbeat tells nothing of the member's log
+	case err == nil && resp.Success && acked:
+		f.alive()
 	case err == nil && resp.Success:
 		t.feedAfter(p, req)
 	default:

@@ -64,6 +64,9 @@ type feed struct {
 	begin  chan position // taken once the stream is open
 	wake   chan struct{} // 1: there may be more to send
 	heard  chan struct{} // 1: acked has moved
+	// credit is how many bytes may go without waiting, and credited what Transport.written was when
+	// it last grew. Both belong to run.
+	credit, credited int64
 
 	mu       sync.Mutex
 	begun    bool
@@ -76,6 +79,9 @@ type feed struct {
 // Offer has the newest entries of the leader sent. They need not be in its log yet; all before
 // them are.
 func (t *Transport) Offer(entries []*raft.Log) {
+	for _, entry := range entries {
+		t.written.Add(int64(len(entry.Data)))
+	}
 	t.offered.Store(&entries)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -116,7 +122,7 @@ func (t *Transport) feedAfter(p *peer, req *raft.AppendEntriesRequest) {
 		return
 	}
 	f = &feed{
-		t: t, peer: p, term: req.Term, header: req.RPCHeader,
+		t: t, peer: p, term: req.Term, header: req.RPCHeader, credited: t.written.Load(),
 		begin: make(chan position), wake: make(chan struct{}, 1), heard: make(chan struct{}, 1),
 	}
 	f.ctx, f.stop = context.WithCancel(t.ctx)
@@ -132,15 +138,16 @@ func (t *Transport) feedAfter(p *peer, req *raft.AppendEntriesRequest) {
 }
 
 // await waits until the member has acknowledged the first entries of a request, and shortens the
-// request to these. If it reports false, the request has to be sent.
-func (f *feed) await(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
+// request to these. Unless they are acked, the request has to be sent; unless the answer is fresh,
+// it is no sign of life.
+func (f *feed) await(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (acked, fresh bool) {
 	if f == nil || f.term != req.Term || len(req.Entries) == 0 {
-		return false
+		return false, false
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.begun {
-		return false
+		return false, false
 	}
 	if f.wanted = end(req).index; f.wanted > newest(f.t.offer(f.term)) {
 		signal(f.wake)
@@ -153,12 +160,19 @@ func (f *feed) await(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesRes
 		}
 		f.mu.Lock()
 	}
-	if f.acked <= req.PrevLogEntry || time.Since(f.answered) > recent && !inject.Off("feed-old-answer") {
-		return false
+	if f.acked <= req.PrevLogEntry {
+		return false, false
 	}
 	req.Entries = req.Entries[:min(uint64(len(req.Entries)), f.acked-req.PrevLogEntry)]
 	*resp = f.answer
-	return true
+	return true, time.Since(f.answered) <= recent || inject.Off("feed-old-answer")
+}
+
+// alive notes that the member has just answered another request.
+func (f *feed) alive() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.answered = time.Now()
 }
 
 func (f *feed) run() error {
@@ -176,10 +190,11 @@ func (f *feed) run() error {
 	idle := time.NewTicker(time.Minute)
 	defer idle.Stop()
 	var sent position
+	var looked time.Time // for answers, before the last request was sent
 	begin := f.begin
 	for under := 0; ; {
-		// Answers go first: one that lay about would count as younger than it is.
 		for begin == nil && under < f.peer.window() && len(pipe.Consumer()) == 0 {
+			looked = time.Now()
 			req, err := f.next(sent)
 			if err != nil {
 				return err
@@ -198,12 +213,16 @@ func (f *feed) run() error {
 			sent = end(req)
 			under++
 		}
+		waiting := len(pipe.Consumer()) > 0
 		select {
 		case sent = <-begin:
 			begin = nil
 		case <-f.wake:
 		case done := <-pipe.Consumer():
-			if err := f.take(done); err != nil {
+			if !waiting { // otherwise it came while this goroutine was sending, which can take long
+				looked = time.Now()
+			}
+			if err := f.take(done, looked); err != nil {
 				return err
 			}
 			under--
@@ -270,8 +289,8 @@ func (f *feed) next(after position) (*raft.AppendEntriesRequest, error) {
 	return req, nil
 }
 
-// take notes an answer.
-func (f *feed) take(done raft.AppendFuture) error {
+// take notes an answer that came at a time or later.
+func (f *feed) take(done raft.AppendFuture, at time.Time) error {
 	if err := done.Error(); err != nil {
 		return err
 	}
@@ -279,7 +298,7 @@ func (f *feed) take(done raft.AppendFuture) error {
 		return errRefused
 	}
 	f.mu.Lock()
-	f.acked, f.answer, f.answered = end(done.Request()).index, *done.Response(), time.Now()
+	f.acked, f.answer, f.answered = end(done.Request()).index, *done.Response(), at
 	f.mu.Unlock()
 	signal(f.heard)
 	return nil

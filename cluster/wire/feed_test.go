@@ -168,6 +168,24 @@ func TestOldAnswerIsNoSignOfLife(t *testing.T) {
 	})
 }
 
+// An answer that came while the feed was held back counted as new when the feed went on.
+func TestAnswerAgesWhileTheFeedWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := feeding(t, distant(100_000))
+		l.commit.Store(1000)
+		l.store(l.offer(nil))
+		synctest.Wait()
+		l.last++
+		l.store(&raft.Log{Index: l.last, Term: 2, Data: make([]byte, 500_000)})
+		l.store(l.offer(nil))
+		<-time.After(5 * trip)
+		l.net.Hold(wiretest.Lane{})
+		if l.ask(2, 2) != 0 {
+			t.Error("a member that is cut off has answered")
+		}
+	})
+}
+
 // The log of a deposed leader may hold its successor's entries, and a removed member is to get
 // none.
 func TestFeedEndsWithTheTerm(t *testing.T) {
@@ -211,7 +229,23 @@ func TestCatchUpRate(t *testing.T) {
 			about(t, l.backlog(30, data), 30*time.Second)
 		},
 		"not while nothing commits without them": func(t *testing.T, l *leader) {
-			about(t, l.backlog(30, data), 1500*time.Millisecond)
+			l.commit.Store(1)
+			about(t, l.backlog(30, data), trip)
+		},
+		// All entries became old behind a backlog, and waited too.
+		"a member catches up with writes that are faster": func(t *testing.T, l *leader) {
+			l.commit.Store(1000)
+			for range 30 {
+				l.last++
+				l.store(&raft.Log{Index: l.last, Term: 2, Data: data})
+			}
+			for range 40 * 4 {
+				l.store(l.offer(data))
+				<-time.After(time.Second / 4)
+			}
+			if got := l.member(); got != l.last {
+				t.Errorf("the member has %d of %d entries", got, l.last)
+			}
 		},
 		"new entries never": func(t *testing.T, l *leader) {
 			began := time.Now()

@@ -27,24 +27,30 @@ func (t *Transport) pace(ctx context.Context, term uint64, size int) error {
 	return nil
 }
 
+// stalled reports whether an entry has waited long for its commit.
 func (t *Transport) stalled(term uint64) bool {
-	offered := t.offer(term)
-	if len(offered) == 0 || time.Since(offered[0].AppendedAt) < late {
+	if t.options.Log == nil {
 		return false
 	}
 	commit, _ := t.options.Log.Replicates(term, raft.ServerID(t.options.ID))
-	return commit < offered[0].Index
+	var oldest raft.Log
+	return t.options.Log.GetLog(commit+1, &oldest) == nil && time.Since(oldest.AppendedAt) >= late
 }
 
-// pace holds a request back for its old entries.
+// pace holds a request back for its old entries. As much as is being written goes without waiting:
+// otherwise a member would never catch up with a leader that writes faster than the limit.
 func (f *feed) pace(req *raft.AppendEntriesRequest) error {
-	size := 0
+	written := f.t.written.Load()
+	f.credit, f.credited = f.credit+written-f.credited, written
+	var all, old int64
 	for _, entry := range req.Entries {
-		if time.Since(entry.AppendedAt) >= late {
-			size += len(entry.Data)
+		if all += int64(len(entry.Data)); time.Since(entry.AppendedAt) >= late {
+			old = all
 		}
 	}
-	return f.t.pace(f.ctx, f.term, size)
+	wait := old - f.credit
+	f.credit = max(0, f.credit-all)
+	return f.t.pace(f.ctx, f.term, int(wait))
 }
 
 // paced is a snapshot on its way to a distant member.

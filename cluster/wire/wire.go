@@ -39,7 +39,7 @@ type Options struct {
 	// Default: none is.
 	Distant func(member string) bool
 	// CatchUpRate bounds the bytes a second of the snapshots and old entries that go to all distant
-	// members together. Default: no bound.
+	// members together, beyond what is being written. Default: no bound.
 	CatchUpRate int
 	// Timeout bounds a dial, a request with its answer, and any pause in a snapshot. Default: 10 s.
 	Timeout time.Duration
@@ -55,6 +55,7 @@ type Transport struct {
 	tasks   sync.WaitGroup
 	install sync.Mutex // one incoming snapshot at a time
 	offered atomic.Pointer[[]*raft.Log]
+	written atomic.Int64  // bytes of all entries that were offered
 	limit   *rate.Limiter // nil without CatchUpRate
 
 	mu        sync.Mutex

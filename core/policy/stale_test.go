@@ -16,7 +16,8 @@ func staleRules(t *testing.T, text string) *Policy {
 }
 
 func TestStaleness(t *testing.T) {
-	acl := New([]*Policy{staleRules(t, `
+	acl := New([]*Policy{
+		staleRules(t, `
 		path "*"       { capabilities = ["read", "stale"] }
 		path "two"     { capabilities = ["read", "stale"]  max_stale = "1m" }
 		path "two"     { capabilities = ["stale"]          max_stale = "2m" }

@@ -50,8 +50,8 @@ type Deriver struct {
 	blind bool
 }
 
-// degree gives the large trees nodes of up to 31 items, half the default. Each entry of the log copies the nodes on
-// the way to what it changes, and that is most of what applying it allocates.
+// degree gives the large trees nodes of up to 31 items, half the default. Each entry of the log
+// copies the nodes on the way to what it changes, and that is most of what applying it allocates.
 const degree = 16
 
 // place is where the item of a sealed name is.

@@ -33,9 +33,9 @@ const NameSize = sha256.Size
 // term, so callers keep it; it is safe for many goroutines.
 type Namespace struct {
 	terms   []*xaes.Shared // of key term i+1
-	context []byte       // cluster and namespace, as they stand in associated data
-	macs    sync.Pool    // of *mac
-	scratch sync.Pool    // of *[]byte, for associated data
+	context []byte         // cluster and namespace, as they stand in associated data
+	macs    sync.Pool      // of *mac
+	scratch sync.Pool      // of *[]byte, for associated data
 }
 
 // Namespace returns the sealer of the root namespace, "", or of another one that is opened by the
