@@ -75,6 +75,9 @@ func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 	if err != nil {
 		return b.fail(err)
 	}
+	if b.init == nil { // a new cluster has no earlier version to go back to, nor an identity on disk
+		defer b.identity.raiseFormat(cfg.DataDir, logger)()
+	}
 	logger.Info("the node runs", "api", cfg.reach(cfg.Listen.API))
 	return n.run(ctx, api, web, func(ctx context.Context) error {
 		defer stopSetup()

@@ -3,27 +3,41 @@
 package foundation
 
 import (
+	"context"
 	"math/rand/v2"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
 )
 
 // losePower runs rounds in which all nodes lose power at once under writes, and returns how many
-// acknowledged writes are lost after the first round that loses any.
-func losePower(t *testing.T, rounds int, o harness.Options) (writes, lost int) {
+// acknowledged writes are lost after the first round that loses any. In each round, up to ballast
+// values of 64 KiB are written besides.
+func losePower(t *testing.T, rounds, ballast int, o harness.Options) (writes, lost int) {
 	o.Lossy = true
 	c := harness.Start(t, o)
 	w := load.NewWrites(c.Client().KV(""))
 	dice := rand.New(rand.NewPCG(1, 1))
 	for round := range rounds {
 		l := load.Start(8, w.Do)
+		stop := func() {}
+		if ballast > 0 {
+			kv, value := c.Client().KV(""), client.Bytes(make([]byte, 64<<10))
+			large := load.Start(1, func(ctx context.Context, _, _ int) error {
+				_, err := kv.Put(ctx, "ballast", value)
+				return err
+			})
+			stop = large.Stop
+			awaitProgress(t, large, ballast-round*37%ballast)
+		}
 		awaitProgress(t, l, 200)
 		for _, n := range c.Nodes {
 			n.Kill()
 		}
 		l.Stop()
+		stop()
 		// In every other round some of what was not synced has reached the disk all the same.
 		var survives func() bool
 		if round%2 == 1 {
@@ -56,7 +70,7 @@ func losePower(t *testing.T, rounds int, o harness.Options) (writes, lost int) {
 // the state is empty until a leader reports how far the log counts, which is no missing cluster.
 func TestLossOfPower(t *testing.T) {
 	rounds := harness.Rounds(20, 2)
-	writes, lost := losePower(t, rounds, harness.Options{})
+	writes, lost := losePower(t, rounds, 0, harness.Options{})
 	if lost > 0 {
 		t.Errorf("%d of %d acknowledged writes are lost", lost, writes)
 	}
@@ -66,7 +80,26 @@ func TestLossOfPower(t *testing.T) {
 // The test above can fail: without fsync it does.
 func TestLossOfPowerWithoutSync(t *testing.T) {
 	o := harness.Options{Build: harness.Build{Tags: []string{"faults"}}, Env: []string{"CONCLAVE_OFF=fsync"}}
-	if writes, lost := losePower(t, 3, o); lost == 0 {
+	if writes, lost := losePower(t, 3, 0, o); lost == 0 {
 		t.Errorf("all %d writes are there although nothing was synced", writes)
+	}
+}
+
+// Large values keep entries moving from the journal into bolt, and take the journal round, so that
+// the power fails in the midst of that.
+func TestLossOfPowerWhileTheJournalMoves(t *testing.T) {
+	rounds := harness.Rounds(20, 2)
+	writes, lost := losePower(t, rounds, 80, harness.Options{})
+	if lost > 0 {
+		t.Errorf("%d of %d acknowledged writes are lost", lost, writes)
+	}
+	harness.Report(t, "none lost in 20 rounds", "%d writes over %d losses of power of all nodes with the journal, %d lost", writes, rounds, lost)
+}
+
+// The newest writes rest on the journal: without its syncs they are lost, although bolt syncs.
+func TestLossOfPowerWithoutJournalSync(t *testing.T) {
+	o := harness.Options{Build: harness.Build{Tags: []string{"faults"}}, Env: []string{"CONCLAVE_OFF=journal-sync"}}
+	if writes, lost := losePower(t, 3, 0, o); lost == 0 {
+		t.Errorf("all %d writes are there although the journal was never synced", writes)
 	}
 }
