@@ -78,6 +78,10 @@ type Log struct {
 	spare   *batch
 	head    tree          // of what is written
 	syncing chan struct{} // closed after the next fsync; nil when nobody waits
+	// due fires syncEvery after the first record that no such sync has covered; unsynced says that
+	// it runs.
+	due      *time.Timer
+	unsynced bool
 
 	written, synced, wanted atomic.Uint64
 
@@ -132,6 +136,10 @@ func (l *Log) ready() error {
 
 // add seals a line, which begins after a zero byte, and gathers it. It is called with mu held.
 func (l *Log) add(line []byte) []byte {
+	if !l.unsynced {
+		l.unsynced = true
+		l.due.Reset(syncEvery)
+	}
 	line = l.chain.seal(line)
 	l.batch.lines = append(l.batch.lines, line[1:]...)
 	l.size += int64(len(line) - 1)

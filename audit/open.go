@@ -59,6 +59,7 @@ func newLog(o Options) (*Log, error) {
 		return nil, fault.New(fault.Invalid, "the id of the node must be made of letters, digits, dot, dash and underscore")
 	}
 	l := &Log{
+		due: time.NewTimer(syncEvery), unsynced: true,
 		dir: filepath.Clean(o.Dir), limit: o.SegmentBytes, logger: o.Logger, create: o.create, stalled: cmp.Or(o.stalled, stalled), cluster: o.Cluster, room: o.MakeRoom,
 		chain: chain{node: o.Node, last: linkTo([32]byte{})}, batch: newBatch(), spare: newBatch(),
 		failed: make(chan struct{}), kick: make(chan struct{}, 1), quit: make(chan struct{}), finished: make(chan struct{}),

@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/awake"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // Synced waits until all records before p are on the disk. It asks for an fsync at once; all who
@@ -58,9 +59,7 @@ func (l *Log) wantSync(p uint64) (<-chan struct{}, error) {
 func (l *Log) run() {
 	defer close(l.finished)
 	defer l.release()
-	tick := time.NewTicker(syncEvery)
-	defer tick.Stop()
-	checked := time.Now()
+	check := time.NewTimer(sleep.Rounded(checkEvery))
 	for {
 		select {
 		case <-l.quit:
@@ -70,12 +69,14 @@ func (l *Log) run() {
 			if l.wanted.Load() > l.synced.Load() {
 				l.sync()
 			}
-		case now := <-tick.C:
+		case <-l.due.C:
+			l.mu.Lock()
+			l.unsynced = false
+			l.mu.Unlock()
 			l.sync()
-			if now.Sub(checked) >= checkEvery {
-				checked = now
-				l.check()
-			}
+		case <-check.C:
+			check.Reset(sleep.Rounded(checkEvery))
+			l.check()
 		}
 	}
 }

@@ -28,6 +28,7 @@ func (l sendingLog) StoreLogs(entries []*raft.Log) error {
 	if !l.running() || l.inst.State() != raft.Leader || inject.Off("send-while-writing") {
 		return l.keptLog.StoreLogs(entries)
 	}
+	l.inst.wire.repeats.newest.set(entries[len(entries)-1].Index)
 	// A configuration counts from the moment that a member has it, so the leader has it first.
 	if !slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type == raft.LogConfiguration }) {
 		l.inst.wire.Offer(entries)

@@ -94,7 +94,7 @@ func (n *Node) awaitSilence(ctx context.Context) {
 			heard, limit = inst.began, limit-n.silence()/2
 		}
 		if left := limit - time.Since(heard); left > 0 {
-			pause = min(left, beat)
+			pause = min(left, sleep.Rounded(beat))
 		} else if inst.State() == raft.Follower {
 			inst.judgeSilence()
 		}

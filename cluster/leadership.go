@@ -87,7 +87,7 @@ func (t *leadership) govern(ctx context.Context) (err error) {
 		}
 		select {
 		case <-answers:
-		case <-time.After(wait):
+		case <-time.After(sleep.Rounded(wait)):
 			t.inquire()
 		case <-t.instance.LeaderCh():
 		case req := <-t.transfers:

@@ -17,7 +17,8 @@ import (
 // is what the roster says.
 func (n *Node) keepMembers(ctx context.Context, _ uint64) error {
 	past, troubles := history{}, troubles{}
-	for ; ctx.Err() == nil; sleep.For(ctx, beat/2) {
+	for pause := beat; ctx.Err() == nil; sleep.About(ctx, pause) {
+		pause = beat
 		t := n.leadership.Load()
 		if t == nil {
 			continue
@@ -35,6 +36,7 @@ func (n *Node) keepMembers(ctx context.Context, _ uint64) error {
 			t.leadWherePreferred(ctx, nodes)
 			continue
 		}
+		pause = beat / 2 // more changes may follow
 		n.log.Info("changing the members", "change", c.what, "member", c.id)
 		if err := n.change(ctx, c); err != nil && ctx.Err() == nil {
 			n.log.Warn("the members are as before; trying again", "change", c.what, "member", c.id, "error", fault.Detail(err))

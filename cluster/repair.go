@@ -50,6 +50,8 @@ type sender struct {
 	*wire.Transport
 	mu   sync.Mutex
 	sent map[raft.ServerID][]time.Time
+
+	repeats repeats
 }
 
 const (

@@ -63,7 +63,7 @@ func (n *Node) keepSpares(ctx context.Context) {
 	var holders sync.WaitGroup
 	defer holders.Wait()
 	kept := map[raft.ServerID]context.CancelFunc{}
-	for ; ctx.Err() == nil; sleep.For(ctx, beat) {
+	for ; ctx.Err() == nil; sleep.About(ctx, beat) {
 		inst := n.instance.Load()
 		if inst == nil {
 			continue

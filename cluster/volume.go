@@ -80,7 +80,7 @@ func (v *volume) tail(most, size uint64) uint64 {
 // stays behind it.
 func (n *Node) boundLog(ctx context.Context) {
 	limit, index, size := cmp.Or(n.cfg.logBytes, logBytes), uint64(0), uint64(0)
-	for pause := beat; ctx.Err() == nil; sleep.For(ctx, pause) {
+	for pause := beat; ctx.Err() == nil; sleep.About(ctx, pause) {
 		inst := n.instance.Load()
 		if inst == nil || inject.Off("log-bytes") {
 			continue

@@ -45,8 +45,7 @@ func (c *Core) Run(ctx context.Context) error {
 	others.Go(func() { c.openNamespaces(ctx) })
 	others.Go(func() { c.backups.Run(ctx) })
 	defer others.Wait()
-	retry, tell := time.NewTicker(250*time.Millisecond), time.NewTicker(trail.TellEvery)
-	defer retry.Stop()
+	retry, tell := time.NewTimer(sleep.Rounded(250*time.Millisecond)), time.NewTicker(trail.TellEvery)
 	defer tell.Stop()
 	defer c.anonymous.Tell(c.cfg.Audit)
 	closed := uint64(0)
@@ -61,6 +60,7 @@ func (c *Core) Run(ctx context.Context) error {
 			c.anonymous.Tell(c.cfg.Audit)
 			c.forgetClosed() // what calls that were under way have kept since
 		case <-retry.C:
+			retry.Reset(sleep.Rounded(250 * time.Millisecond))
 			c.waiting.Check(c.node.Leader())
 			if !c.node.IsLeader() {
 				c.namespaces.ForgetShares()
@@ -471,7 +471,7 @@ func (c *Core) offer(ctx context.Context, root *secret.Bytes) error {
 // openNamespaces reads the records of namespaces that have their keys again, piece by piece, while
 // the log goes on.
 func (c *Core) openNamespaces(ctx context.Context) {
-	for sleep.For(ctx, 100*time.Millisecond) {
+	for sleep.About(ctx, 250*time.Millisecond) {
 		for ctx.Err() == nil {
 			if v, ok := state.From(c.cfg.FSM.State()); !ok || v.Complete() {
 				break

@@ -6,21 +6,18 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/authority"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // keepAuthorities follows the certificate authorities that the state names: whom this node trusts,
 // and what it shows to prove the newest to those who know an earlier one alone.
 func (n *node) keepAuthorities(ctx context.Context) error {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for seen := uint64(0); ; {
 		if err := n.followAuthorities(&seen); err != nil {
 			n.logger.Error("the cluster's certificate authorities cannot be followed", "reason", fault.Detail(err))
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.About(ctx, time.Second) {
 			return nil
-		case <-tick.C:
 		}
 	}
 }

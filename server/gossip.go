@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // runGossip takes part in the gossip until ctx ends. It only helps to find members that have moved,
@@ -37,13 +38,9 @@ func (n *node) runGossip(ctx context.Context) error {
 // keepGossipKey goes over to the key of the gossip that the state names. It changes when a member
 // is removed, perhaps while this one is down.
 func (n *node) keepGossipKey(ctx context.Context) error {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for {
-		select {
-		case <-ctx.Done():
+		if !sleep.About(ctx, time.Second) {
 			return nil
-		case <-tick.C:
 		}
 		g, key := n.gossip.Load(), n.core.GossipKey()
 		if g == nil || key == nil || bytes.Equal(key, n.identity.GossipKey) {

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // addresses finds a member: by gossip, which knows the newest address but may be wrong, by the
@@ -59,14 +60,10 @@ func (n *node) seeds() (seeds []string) {
 
 // keepMembers remembers where the others are, for a start at which nobody else can say.
 func (n *node) keepMembers(ctx context.Context) error {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	written := n.identity.members()
 	for {
-		select {
-		case <-ctx.Done():
+		if !sleep.About(ctx, time.Second) {
 			return nil
-		case <-tick.C:
 		}
 		if !n.current.Load() { // the state may be older than what this node remembers
 			continue

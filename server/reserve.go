@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // reserve is disk space that a node has set aside: DIR/reserve, a file without content. When the
@@ -123,14 +125,7 @@ func (r *reserve) look() (alarm string) {
 
 // watch tells of the disk until ctx ends.
 func (r *reserve) watch(ctx context.Context, alarm func(key, text string)) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
+	for ; ctx.Err() == nil; sleep.About(ctx, time.Second) {
 		alarm("disk", r.look())
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
 	}
 }

@@ -95,6 +95,7 @@ func New(o Options) (*Gossip, error) {
 	}
 	conf.EnableCompression, conf.MsgpackUseNewTimeFormat = false, true
 	conf.TCPTimeout = 3 * time.Second
+	conf.GossipInterval = 500 * time.Millisecond // each one wakes an idle node
 	if o.probe > 0 {
 		conf.ProbeInterval, conf.ProbeTimeout = o.probe, o.probe/2
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // lockMemory keeps the process out of the swap, where its keys and secrets would outlive it.
@@ -29,14 +31,7 @@ func lockMemory() error {
 // releaseFiles lets go of mapped files until ctx ends. They are on a disk anyway, and what is read
 // of the Raft log would never leave the memory.
 func releaseFiles(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for releaseMapped() == nil {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for releaseMapped() == nil && sleep.About(ctx, time.Second) {
 	}
 }
 
@@ -49,6 +44,9 @@ func releaseMapped() error {
 		return err
 	}
 	for line := range bytes.Lines(maps) {
+		if !bytes.Contains(line, []byte("s ")) { // most lines; scanning is slow
+			continue
+		}
 		var from, to uintptr
 		var mode, offset, device string
 		var inode uint64

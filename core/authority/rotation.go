@@ -341,7 +341,7 @@ const endAlarm = "authority"
 // endInTime ends the former authority when its date has come.
 func (s *Store) endInTime(ctx context.Context, _ uint64) error {
 	defer s.host.Node().Alarm(endAlarm, "")
-	for sleep.For(ctx, 2*time.Second) {
+	for sleep.About(ctx, 2*time.Second) {
 		if err := s.EndIfDue(ctx); err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ import (
 // retry is how long a failure lasts before the next attempt, at most.
 const retry = time.Minute
 
-func pause(ctx context.Context) bool { return sleep.For(ctx, time.Second) }
+func pause(ctx context.Context) bool { return sleep.About(ctx, time.Second) }
 
 // follow makes the archives of the schedule while this node leads.
 func (s *Store) follow(ctx context.Context, term uint64) error {

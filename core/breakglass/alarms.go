@@ -38,7 +38,7 @@ func (s *Store) watch(ctx context.Context, _ uint64) error {
 		raised = now
 	}
 	defer raise(nil)
-	for pause := time.Duration(0); sleep.For(ctx, pause); {
+	for pause := time.Duration(0); sleep.About(ctx, pause); {
 		began := time.Now()
 		err := domain.Read(s.Host, func(root *state.View) error {
 			all, err := alarms(root.Begin(false), s.Host.Node().Now())

@@ -38,7 +38,7 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	var busy sync.Map
-	tick := time.NewTicker(looks)
+	tick := time.NewTimer(sleep.Rounded(looks))
 	defer tick.Stop()
 	for {
 		if root, err := s.Host.View(); err == nil {
@@ -56,6 +56,7 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 			return nil
 		case <-s.wake:
 		case <-tick.C:
+			tick.Reset(sleep.Rounded(looks))
 		}
 	}
 }

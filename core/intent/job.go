@@ -40,7 +40,7 @@ func (s *Store) settleAll(ctx context.Context, _ uint64) error {
 	s.begin()
 	defer s.host.Node().Alarm(alarm, "")
 	var group sync.WaitGroup
-	tick := time.NewTicker(looks)
+	tick := time.NewTimer(sleep.Rounded(looks))
 	defer tick.Stop()
 	var settled atomic.Int64
 	made := make(chan *done, atOnce*perWorker)
@@ -74,6 +74,7 @@ func (s *Store) settleAll(ctx context.Context, _ uint64) error {
 			return nil
 		case <-s.wake:
 		case <-tick.C:
+			tick.Reset(sleep.Rounded(looks))
 			s.watch()
 		}
 	}

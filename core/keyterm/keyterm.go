@@ -179,7 +179,7 @@ func (s *Store) configure(_ context.Context, call *engine.Call, in *conclavev1.R
 
 // keep begins key terms in time, and seals anew what lags behind.
 func (s *Store) keep(ctx context.Context, _ uint64) error {
-	for sleep.For(ctx, time.Second) {
+	for sleep.About(ctx, time.Second) {
 		if err := s.beginIfDue(ctx); err != nil {
 			return err
 		}

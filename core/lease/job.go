@@ -43,7 +43,8 @@ func (s *Store) Domain() domain.Domain {
 func (s *Store) endDue(ctx context.Context, _ uint64) error {
 	s.leads.Store(s.host.Node().Now().UnixMilli())
 	var next state.Holding
-	for pause := grace; sleep.For(ctx, pause); {
+	sleep.For(ctx, grace)
+	for pause := time.Duration(0); ctx.Err() == nil; sleep.About(ctx, pause) {
 		f, done := s.search()
 		if f == nil {
 			pause = idle
@@ -304,7 +305,7 @@ func (s *Store) unmark(ctx context.Context, marks []state.Key) error {
 // such as the removal of an auth method. Each search takes a fiftieth of the time at most.
 func (s *Store) endStirred(ctx context.Context, _ uint64) error {
 	seen := uint64(0)
-	for pause := stirPause; sleep.For(ctx, pause); {
+	for pause := stirPause; sleep.About(ctx, pause); {
 		v, err := s.host.View()
 		if err != nil || v.Stirred() == seen {
 			continue

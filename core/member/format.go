@@ -43,7 +43,7 @@ const formatPause = time.Second
 // First each of them makes sure that no version without that knowledge starts on its data any more.
 // A member that does not answer may have gone back to such a version, so it is waited for.
 func (s *Store) raiseFormat(ctx context.Context, _ uint64) error {
-	for sleep.For(ctx, formatPause) {
+	for sleep.About(ctx, formatPause) {
 		newest := s.host.State()
 		now, _ := newest.Get(fsm.Open(state.OpenFormat))
 		if state.FormatIn(now.Value) >= NewestFormat {

@@ -120,7 +120,7 @@ func guardPromises(tx *state.Tx, v *state.View) {
 // finish ends the namespaces that wait for nothing any more, those included that a former leader
 // has closed.
 func (s *Store) finish(ctx context.Context, _ uint64) error {
-	for sleep.For(ctx, finishPause) {
+	for sleep.About(ctx, finishPause) {
 		root, err := s.host.View()
 		if err != nil {
 			continue

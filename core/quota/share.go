@@ -16,6 +16,8 @@ import (
 const (
 	// reportPause is how often a node tells the leader what it has let pass.
 	reportPause = 200 * time.Millisecond
+	// idlePause is that after nothing has passed.
+	idlePause = 250 * time.Millisecond
 	// topListed are the callers that are shown, and topReported those that each node tells of.
 	topListed   = 50
 	topReported = 100
@@ -23,7 +25,7 @@ const (
 
 // Run keeps this node's budgets in step with those of the others, until ctx ends.
 func (s *Store) Run(ctx context.Context) {
-	for n := 0; sleep.For(ctx, reportPause); n++ {
+	for n, pause := 0, idlePause; sleep.About(ctx, pause); n++ {
 		now := time.Now()
 		report := &peerv1.QuotaReport{Node: s.node, Budgets: toBudgets(s.meter.Report(now))}
 		if n%5 == 0 {
@@ -32,7 +34,8 @@ func (s *Store) Run(ctx context.Context) {
 			}
 			s.pool.Tidy(now)
 		}
-		if len(report.Budgets)+len(report.Talkers) > 0 {
+		if pause = idlePause; len(report.Budgets)+len(report.Talkers) > 0 {
+			pause = reportPause
 			if answer := s.report(ctx, report); answer != nil {
 				s.meter.Learn(toUses(answer.Budgets), time.Now())
 			}

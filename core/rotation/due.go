@@ -50,7 +50,7 @@ func (t *task) key() string { return t.mount.Prefix + t.what }
 func (s *Store) run(ctx context.Context, _ uint64) error {
 	defer s.disconnect()
 	failed := map[string]time.Time{}
-	for sleep.For(ctx, time.Second) {
+	for sleep.About(ctx, time.Second) {
 		maps.DeleteFunc(failed, func(_ string, until time.Time) bool { return !time.Now().Before(until) })
 		done := 0
 		for _, t := range s.due(failed) {

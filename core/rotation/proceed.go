@@ -47,7 +47,7 @@ func (s *Store) proceed(ctx context.Context, _ uint64) error {
 	}
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	for pause := steps; sleep.For(ctx, pause); {
+	for pause := steps; sleep.About(ctx, pause); {
 		due := s.planned(free)
 		if pause = steps; len(due) >= maxSteps { // more are waiting
 			pause = steps / 20

@@ -19,7 +19,7 @@ import (
 const maxNoted = 1 << 20
 
 func noteDeletions(ctx context.Context, host domain.Host, full func() bool) error {
-	for rest := time.Second; sleep.For(ctx, rest); {
+	for rest := time.Second; sleep.About(ctx, rest); {
 		if full != nil && full() {
 			continue
 		}

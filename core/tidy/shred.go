@@ -14,7 +14,7 @@ import (
 // Shred rids this node's disk of keys that were destroyed, whether or not the node is sealed,
 // until ctx ends.
 func Shred(ctx context.Context, host domain.Host) {
-	for done := uint64(0); sleep.For(ctx, time.Second); {
+	for done := uint64(0); sleep.About(ctx, time.Second); {
 		if r, ok := host.State().Get(fsm.Open(state.OpenShred)); ok && r.Revision != done {
 			if err := host.Node().Shred(r.Revision); err != nil {
 				host.Logger().Warn("the disk still has keys that were destroyed; trying again", "cause", fault.Detail(err))

@@ -36,7 +36,7 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 		end()
 		workers.Wait()
 	}()
-	for sleep.For(ctx, looks) {
+	for sleep.About(ctx, looks) {
 		if n := s.delivered.Swap(0); n > 0 {
 			if err := s.host.Note("jobs/webhooks", audit.Field{Name: "delivered", Value: strconv.FormatInt(n, 10)}); err != nil {
 				return err

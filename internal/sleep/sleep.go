@@ -17,3 +17,19 @@ func For(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// About is For with a Rounded time, for loops that look for work.
+func About(ctx context.Context, d time.Duration) bool { return For(ctx, Rounded(d)) }
+
+// grid is the distance between the moments at which rounded waits end.
+const grid = 250 * time.Millisecond
+
+// Rounded changes a wait by up to 125 ms, so that it ends together with others: waking the process
+// costs more than most looks for work. Waits below 250 ms stay as they are.
+func Rounded(d time.Duration) time.Duration {
+	if d < grid {
+		return d
+	}
+	end := time.Now().Round(0).Add(d)
+	return d + end.Round(grid).Sub(end)
+}

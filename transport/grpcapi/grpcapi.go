@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/transport/limit"
 	"github.com/conclave-secrets/conclave/transport/mtls"
 	"github.com/conclave-secrets/conclave/transport/status"
@@ -100,19 +101,15 @@ func NewServer(identity *mtls.Identity, logger *slog.Logger) *grpc.Server {
 }
 
 func (s *Server) watchHealth(ctx context.Context, h *health.Server) {
-	tick := time.NewTicker(250 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		state := healthv1.HealthCheckResponse_NOT_SERVING
 		if s.Ready() {
 			state = healthv1.HealthCheckResponse_SERVING
 		}
 		h.SetServingStatus("", state)
-		select {
-		case <-ctx.Done():
+		if !sleep.About(ctx, 250*time.Millisecond) {
 			h.Shutdown()
 			return
-		case <-tick.C:
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/transport/mtls"
 )
 
@@ -119,14 +120,7 @@ func (n *Net) close() {
 
 // dismiss closes the connections of nodes that are members no more.
 func (n *Net) dismiss(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for sleep.About(ctx, time.Second) {
 		n.mu.Lock()
 		for s := range n.open {
 			if err := n.Allowed(s.node, s.cert); err != nil {

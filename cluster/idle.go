@@ -1,0 +1,71 @@
+package cluster
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Besides its heartbeats, Raft repeats the commit index to each member 13 times a second, even if
+// nothing has changed. A longer CommitTimeout would make members learn of every last commit late.
+// So a request that repeats the one before is held back instead, until there is news. To Raft that
+// is a slow network: nothing is answered in a member's name.
+
+// maxHold is how long a request is held back at most.
+const maxHold = time.Second
+
+// repeats knows which requests tell a member nothing new.
+type repeats struct {
+	newest latest[uint64] // entry that this node has begun to write as the leader; 0 when it stops
+	told   sync.Map       // by raft.ServerID: *latest[mark], the commit that the member has confirmed
+}
+
+// AppendEntries implements raft.Transport.
+func (s *sender) AppendEntries(
+	id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	told := s.repeats.toldTo(id)
+	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	var says mark // zero unless all that it says is that the whole log is committed
+	if !heartbeat && len(req.Entries) == 0 && req.LeaderCommitIndex == req.PrevLogEntry {
+		says = mark{index: req.LeaderCommitIndex, term: req.Term}
+		s.repeats.hold(says, told)
+	}
+	err := s.Transport.AppendEntries(id, target, req, resp)
+	if err != nil || !resp.Success { // a member that restarts has forgotten the commit index
+		told.set(mark{})
+	} else if !heartbeat {
+		told.set(says)
+	}
+	return err
+}
+
+// Close ends the transport, and with it the requests that are held back.
+func (s *sender) Close() error {
+	defer s.repeats.newest.set(0)
+	return s.Transport.Close()
+}
+
+func (r *repeats) toldTo(id raft.ServerID) *latest[mark] {
+	told, ok := r.told.Load(id)
+	if !ok {
+		told, _ = r.told.LoadOrStore(id, new(latest[mark]))
+	}
+	return told.(*latest[mark])
+}
+
+func (r *repeats) hold(says mark, told *latest[mark]) {
+	known, forgotten := told.get()
+	newest, appended := r.newest.get()
+	if known != says || newest != says.index {
+		return
+	}
+	timer := time.NewTimer(maxHold)
+	defer timer.Stop()
+	select {
+	case <-appended:
+	case <-forgotten:
+	case <-timer.C:
+	}
+}

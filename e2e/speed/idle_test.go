@@ -1,0 +1,54 @@
+//go:build accept && linux
+
+package speed
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/load"
+)
+
+// scheduled returns for how long and how often the threads of all nodes have had a processor. The
+// times in /proc/PID/stat are too coarse for processes that run for microseconds.
+func scheduled(t *testing.T, c *harness.Cluster) (cpu time.Duration, runs int64) {
+	for _, n := range c.Nodes {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", n.PID()))
+		for _, path := range threads {
+			var ran, waited, count int64
+			if b, err := os.ReadFile(path); err == nil { // unless the thread has ended
+				_, _ = fmt.Sscan(string(b), &ran, &waited, &count)
+			}
+			cpu, runs = cpu+time.Duration(ran), runs+count
+		}
+	}
+	if cpu == 0 {
+		t.Skip("needs a kernel that has /proc/PID/schedstat")
+	}
+	return cpu, runs
+}
+
+// Three unsealed nodes that nobody calls.
+func TestIdle(t *testing.T) {
+	c := harness.Start(t, harness.Options{})
+	c.AwaitVoters()
+	tick := time.NewTicker(time.Duration(harness.Rounds(10, 1)) * time.Second)
+	defer tick.Stop()
+	<-tick.C // what follows a start is over
+	var shares, switches []float64
+	for range harness.Rounds(3, 1) {
+		began := time.Now()
+		cpu, runs := scheduled(t, c)
+		<-tick.C
+		cpuAfter, runsAfter := scheduled(t, c)
+		seconds := time.Since(began).Seconds()
+		shares, switches = append(shares, 100*(cpuAfter-cpu).Seconds()/seconds), append(switches, float64(runsAfter-runs)/seconds)
+		t.Logf("%.2f%% of a core", shares[len(shares)-1])
+	}
+	share := load.Median(shares)
+	harness.Judge(t, share <= 1, "<= 1% of a core", "three idle nodes take %.2f%% of a core together, in %.0f context switches a second", share, load.Median(switches))
+}
