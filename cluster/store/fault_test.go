@@ -169,6 +169,28 @@ func TestHungDiskEndsTheNode(t *testing.T) {
 	}
 }
 
+// A start after a crash waited for a hung disk without a word.
+func TestHungDiskAtTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMachine()
+		s, err := m.open()
+		must(t, err, s.StoreLog(entry(1)))
+		for hung := range 5 { // sync, entries, mark, and the first writes of the new journal
+			m, steps := m.killed(), 0
+			m.step = func() {
+				if steps++; steps == hung+1 {
+					<-time.After(time.Minute)
+				}
+			}
+			var ended atomic.Bool
+			_, err := open(m, ring{file: m, sectors: smallRing}, Options{Fatal: func(error) { ended.Store(true) }})
+			if !errors.Is(err, errHung) || !ended.Load() {
+				t.Errorf("step %d took a minute: %v", hung, err)
+			}
+		}
+	})
+}
+
 func TestSlowDiskIsNoHungDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, d, fatal := overFaulty(t)

@@ -16,10 +16,10 @@ const pieceSectors = 256 << 10 / sectorSize
 // journal takes new entries with one synced write, where a commit of bolt needs two syncs and six
 // pages. They move into bolt in the background. DESIGN.md has the rules.
 type journal struct {
-	// appending guards ring and active. It is taken before all other locks of the store.
+	// appending guards ring and first. It is taken before all other locks of the store.
 	appending lock
 	ring      ring
-	active    bool // bolt has the mark
+	first     uint64 // of the mark in bolt, 0 without one
 
 	pending pending
 	piece   uint64 // sectors
@@ -113,7 +113,7 @@ func (s *Store) append(logs []*raft.Log) error {
 	if err != nil {
 		return err
 	}
-	r := record{last, logs}
+	r := record{after: last, term: s.Term(), logs: logs}
 	size := r.sectors()
 	// A record of at most half the ring never overwrites the one before it, which a start needs if
 	// this one is torn.
@@ -123,6 +123,7 @@ func (s *Store) append(logs []*raft.Log) error {
 	if err := s.activate(last); err != nil {
 		return err
 	}
+	r.first = j.first
 	for j.pending.size()+size > j.ring.sectors && !inject.Off("journal-full") {
 		if err := s.move(); err != nil {
 			return err
@@ -159,7 +160,7 @@ func (s *Store) move() error {
 // entries, so that a file from before is found out. The caller holds appending.
 func (s *Store) activate(last uint64) error {
 	j := &s.journal
-	if j.active {
+	if j.first != 0 {
 		return nil
 	}
 	if j.ring.id == 0 {
@@ -168,19 +169,18 @@ func (s *Store) activate(last uint64) error {
 		}
 	}
 	m := mark{j.ring.id, j.ring.end}
-	if err := s.watch(func() error { return j.ring.append(record{after: last}) }); err != nil {
+	if err := s.watch(func() error { return j.ring.append(record{after: last, first: m.first}) }); err != nil {
 		return err
 	}
-	err := s.setMark(m)
-	j.active = err == nil
-	return err
+	j.first = m.first
+	return s.setMark(m)
 }
 
 // deactivate moves all entries into bolt and removes the mark: nothing in the journal is ever read
 // again. The caller holds appending.
 func (s *Store) deactivate() error {
 	j := &s.journal
-	if !j.active {
+	if j.first == 0 {
 		return s.failed()
 	}
 	for j.pending.size() > 0 {
@@ -188,9 +188,8 @@ func (s *Store) deactivate() error {
 			return err
 		}
 	}
-	err := s.setMark(mark{})
-	j.active = err != nil
-	return err
+	j.first = 0
+	return s.setMark(mark{})
 }
 
 // bypass changes the end of the log in bolt itself. The caller holds appending.
@@ -214,17 +213,20 @@ func (s *Store) replay() error {
 	if s.stable.mark == (mark{}) {
 		return nil
 	}
-	stored, err := s.disk.LastIndex()
-	if err != nil {
+	var logs []*raft.Log
+	err := s.attempt(func() error {
+		stored, err := s.disk.LastIndex()
+		if err == nil {
+			logs, err = s.journal.ring.read(s.stable.mark, s.stable.term, stored)
+		}
 		return err
-	}
-	logs, err := s.journal.ring.read(s.stable.mark, stored)
+	})
 	if err != nil {
 		return err
 	}
 	if len(logs) > 0 {
 		// A killed process may not have synced the newest record, and bolt must not get ahead.
-		if err := s.journal.ring.sync(); err != nil {
+		if err := s.attempt(s.journal.ring.sync); err != nil {
 			return err
 		}
 		if err := s.attempt(func() error { return s.disk.StoreLogs(logs) }); err != nil {

@@ -167,6 +167,25 @@ func TestWrongJournalIsRefused(t *testing.T) {
 	}
 }
 
+// An older raft.db joined the journal wherever the indexes fitted, and brought back deleted entries
+// or an old term.
+func TestOlderBoltIsRefused(t *testing.T) {
+	for name, change := range map[string]func(*Store) error{
+		"deletion": func(s *Store) error { return errors.Join(s.DeleteRange(8, 10), s.StoreLogs(entries(8, 10))) },
+		"term":     func(s *Store) error { return s.SetUint64([]byte(currentTerm), 4) },
+	} {
+		m := newMachine()
+		s, err := m.open()
+		must(t, err, s.StoreLogs(entries(1, 10)), s.move())
+		older := m.killed()
+		must(t, change(s), s.StoreLogs(entries(11, 15)))
+		older.seen = m.seen
+		if _, err := older.open(); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "newer") {
+			t.Errorf("from before a %s: %v", name, err)
+		}
+	}
+}
+
 func TestShreddedEntriesLeaveTheJournal(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "raft.db")
 	s := start(t, path)
@@ -260,7 +279,7 @@ func FuzzJournal(f *testing.F) {
 	must(f, err, s.StoreLogs(entries(1, 3)), s.StoreLogs(secrets(4, 4)), s.StoreLogs(entries(5, 6)))
 	f.Add(m.seen, s.stable.mark.first, uint64(0))
 	f.Add(m.seen, s.stable.mark.first, uint64(3))
-	f.Add(record{2, entries(3, 4)}.encode(nil), uint64(1), uint64(2))
+	f.Add(record{after: 2, logs: entries(3, 4)}.encode(nil), uint64(1), uint64(2))
 	f.Fuzz(func(t *testing.T, b []byte, first, stored uint64) {
 		if r, ok := decodeRecord(b); ok && len(r.encode(nil)) > len(b) {
 			t.Error("a record is longer than its bytes")
@@ -273,8 +292,8 @@ func FuzzJournal(f *testing.F) {
 		if len(im) == 0 {
 			return
 		}
-		logs, err := decodeRing(im, mark{1, first}, stored)
-		if err != nil && !errors.Is(err, ErrCorrupt) || !(record{stored, logs}).ascends() {
+		logs, err := decodeRing(im, mark{1, first}, 0, stored)
+		if err != nil && !errors.Is(err, ErrCorrupt) || !(record{after: stored, logs: logs}).ascends() {
 			t.Errorf("%d entries after %d: %v", len(logs), stored, err)
 		}
 	})

@@ -21,7 +21,7 @@ const (
 	sectorHead  = 8 + 2 + 2
 	sectorBytes = sectorSize - sectorHead - sumSize // of a record
 
-	recordHead = 8 + 4
+	recordHead = 8 + 8 + 8 + 4
 	entryHead  = 8 + 8 + 1 + 8 + 4 + 4 + 4
 )
 
@@ -54,12 +54,14 @@ type ring struct {
 // record is a batch of entries in the journal. Zeros fill its last sector.
 //
 //	00 00 00 00 00 00 00 29   index of the newest entry of the log before this record
+//	00 00 00 00 00 00 20 00   first position of the mark, and
+//	00 00 00 00 00 00 00 07   term that bolt had when the record was written
 //	00 00 00 01               number of entries; then for each:
 //	index (8), term (8), type (1), seconds (8), nanoseconds (4), length of the extensions (4),
 //	length of the data (4), extensions, data
 type record struct {
-	after uint64
-	logs  []*raft.Log
+	after, first, term uint64
+	logs               []*raft.Log
 }
 
 // last returns the index of the newest entry of the log after the record.
@@ -92,6 +94,8 @@ func (r record) ascends() bool {
 
 func (r record) encode(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, r.after)
+	b = binary.BigEndian.AppendUint64(b, r.first)
+	b = binary.BigEndian.AppendUint64(b, r.term)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(r.logs)))
 	for _, l := range r.logs {
 		b = binary.BigEndian.AppendUint64(b, l.Index)
@@ -111,8 +115,8 @@ func decodeRecord(b []byte) (r record, ok bool) {
 	if len(b) < recordHead {
 		return r, false
 	}
-	r.after = binary.BigEndian.Uint64(b)
-	count, b := binary.BigEndian.Uint32(b[8:]), b[recordHead:]
+	r.after, r.first, r.term = binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])
+	count, b := binary.BigEndian.Uint32(b[24:]), b[recordHead:]
 	for range count {
 		if len(b) < entryHead {
 			return r, false
@@ -199,12 +203,13 @@ func (r *ring) sync() error {
 	return r.file.Sync()
 }
 
-// read returns the entries that come after the newest one in bolt, whose index is stored.
-func (r *ring) read(m mark, stored uint64) ([]*raft.Log, error) {
+// read returns the entries that come after the newest one in bolt, whose index is stored. Mark
+// and term are bolt's, too.
+func (r *ring) read(m mark, term, stored uint64) ([]*raft.Log, error) {
 	b := make([]byte, r.sectors*sectorSize)
 	switch n, err := r.file.ReadAt(b, 0); {
 	case n == len(b):
-		return decodeRing(b, m, stored)
+		return decodeRing(b, m, term, stored)
 	case err != io.EOF:
 		return nil, fmt.Errorf("read the journal: %w", err)
 	case n == 0:
@@ -263,7 +268,7 @@ func (im image) before(end uint64) (b []byte, start uint64) {
 
 // decodeRing walks from the newest record back to the one that continues bolt. Only the newest may
 // be incomplete, since each was synced before the next began.
-func decodeRing(im image, m mark, stored uint64) ([]*raft.Log, error) {
+func decodeRing(im image, m mark, term, stored uint64) ([]*raft.Log, error) {
 	newest, err := im.newest(m.id)
 	if err != nil {
 		return nil, err
@@ -280,6 +285,8 @@ func decodeRing(im image, m mark, stored uint64) ([]*raft.Log, error) {
 		switch first := len(records) == 0; {
 		case first && (end <= m.first || ok && r.last() < stored):
 			return nil, fmt.Errorf("%w: the journal is older than the rest of the log", ErrCorrupt)
+		case ok && (r.first > m.first || r.term > term):
+			return nil, fmt.Errorf("%w: the journal is newer than the rest of the log", ErrCorrupt)
 		case first && ok && r.last() == stored:
 			return nil, nil
 		case !ok || start < m.first || r.after < stored || !first && r.last() != next:

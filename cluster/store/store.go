@@ -7,6 +7,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -134,10 +135,10 @@ func open(d disk, r ring, o Options) (*Store, error) {
 	}
 	s := &Store{disk: d, path: o.Path, fatal: o.Fatal, room: o.MakeRoom, timeout: o.Timeout, writing: make(lock, 1)}
 	s.journal = journal{appending: make(lock, 1), ring: r, piece: pieceSectors}
-	if err := protect(s.load); err != nil {
+	if err := s.attempt(s.load); err != nil {
 		return nil, err
 	}
-	if err := protect(s.replay); err != nil {
+	if err := s.replay(); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -222,22 +223,23 @@ func (s *Store) watch(change func() error) error {
 	if err := s.failed(); err != nil {
 		return err
 	}
-	if !inject.Off("hung-disk") {
-		defer awake.AfterFunc(s.timeout, func() { _ = s.fail(errHung) })()
-	}
 	if err := s.attempt(change); err != nil {
 		return s.fail(fmt.Errorf("write the Raft log: %w", err))
 	}
-	return s.failed()
+	return nil
 }
 
-// attempt runs a change, and again for as long as the disk is full and room can be made.
+// attempt runs a change, and again for as long as the disk is full and room can be made. If it
+// hangs, the store fails.
 func (s *Store) attempt(change func() error) error {
+	if !inject.Off("hung-disk") {
+		defer awake.AfterFunc(s.timeout, func() { _ = s.fail(errHung) })()
+	}
 	err := protect(change)
 	for fault.NoSpace(err) && s.room != nil && s.room() {
 		err = protect(change)
 	}
-	return err
+	return cmp.Or(err, s.failed())
 }
 
 // protect turns what happens to bolt on a damaged file, a panic or a fault in its mapped memory,
