@@ -17,15 +17,31 @@ import (
 // distance returns the longest round trip between the voters, as far as this node knows.
 func (n *Node) distance() time.Duration { return time.Duration(n.trip.Load()) }
 
+// trips are the last round trips to a member.
+type trips struct {
+	last  [4]time.Duration
+	count int
+}
+
+// add notes a round trip and returns the shortest. An answer that has waited for a link to come
+// back says nothing of the distance.
+func (t *trips) add(trip time.Duration) time.Duration {
+	t.last[t.count%len(t.last)] = trip
+	t.count++
+	return slices.Min(t.last[:min(t.count, len(t.last))])
+}
+
 // measure takes over the longest round trip to a voter.
 func (t *leadership) measure(members []member) {
-	var longest time.Duration
+	longest, all := time.Duration(0), true
 	for _, m := range members {
 		if m.votes() && m.fresh() {
 			longest = max(longest, m.trip)
+		} else if m.votes() {
+			all = false
 		}
 	}
-	if longest < t.node.distance() && time.Since(t.began) < longSilence {
+	if !all && longest < t.node.distance() && time.Since(t.began) < longSilence {
 		return // the most distant ones may not have answered yet
 	}
 	t.node.keepDistance(longest)

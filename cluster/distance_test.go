@@ -213,3 +213,32 @@ func TestReadsMoveToTheNewLeaderAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// One answer that had waited out a stall counted as distance, and a new leader kept that figure for
+// 15 s. When it fell silent meanwhile, the turns of the candidates took seconds.
+func TestStallIsNoDistance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const trip = 80 * time.Millisecond
+		c := clustertest.New(t, 3, func(cfg *cluster.Config) { cfg.Network = distant{cfg.Network, trip} })
+		c.Net.Delay(wiretest.Lane{}, trip/2)
+		<-time.After(20 * time.Second)
+		if _, err := c.Leader().Transfer(t.Context(), ""); err != nil {
+			t.Fatal(err)
+		}
+		recovery(t, c.Nodes)
+		old, rest := c.Leader(), c.Followers()
+		for range 3 {
+			release := c.Net.Hold(wiretest.Lane{From: rest[0].ID})
+			<-time.After(time.Second)
+			release()
+			<-time.After(500 * time.Millisecond)
+		}
+		defer c.Net.Hold(wiretest.Lane{From: old.ID})()
+		defer c.Net.Hold(wiretest.Lane{To: old.ID})()
+		took := recovery(t, rest)
+		t.Logf("no service for %v", took)
+		if took > 4*time.Second {
+			t.Errorf("no service for %v", took)
+		}
+	})
+}

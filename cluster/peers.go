@@ -27,8 +27,9 @@ type peer struct {
 	formerBeats uint64                   // those on streams that have ended
 	proof       atomic.Pointer[ageProof] // for the next heartbeat
 
-	mu   sync.Mutex
-	said report
+	mu    sync.Mutex
+	said  report
+	trips trips
 }
 
 // longSilence is how long a member may take to start again.
@@ -47,7 +48,7 @@ type report struct {
 	// counts.
 	wall, time time.Duration
 	slack      time.Duration // wall may be wrong by so much
-	trip       time.Duration // how long an answer takes, smoothed
+	trip       time.Duration // how long an answer takes, see trips
 	timeKnown  bool
 	checkpoint uint64
 	digest     [32]byte
@@ -164,9 +165,7 @@ func (p *peer) note(c *clock, a *frame, sent time.Time) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if r.trip = now.Sub(sent); p.said.trip != 0 {
-		r.trip = p.said.trip + (r.trip-p.said.trip)/8
-	}
+	r.trip = p.trips.add(now.Sub(sent))
 	p.said = r
 }
 
