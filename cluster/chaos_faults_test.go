@@ -134,5 +134,6 @@ func (x *chaos) spread(*clustertest.Node) {
 func (x *chaos) stallLog(victim *clustertest.Node) {
 	for _, id := range []string{victim.ID, "r1.1"} {
 		x.Net.Hold(wiretest.Lane{To: id, Protocol: wire.Messages})
+		x.Net.Hold(wiretest.Lane{To: id, Protocol: wire.Messages + "+zstd"})
 	}
 }

@@ -53,7 +53,7 @@ const chaosKeys = 3
 
 func chaosRound(t *testing.T, seed uint64, voters int, h *history) {
 	x := &chaos{random: rand.New(rand.NewPCG(seed, 0)), walls: walls{}}
-	x.Cluster = clustertest.New(t, voters, shortLog, replicasByName, x.walls.option)
+	x.Cluster = clustertest.New(t, voters, shortLog, replicasByName, someDistant, x.walls.option)
 	x.heal()
 	x.Join("r1.1")
 	x.Join("r2.1")
@@ -99,6 +99,11 @@ type chaos struct {
 // shortLog makes snapshots a daily affair.
 func shortLog(cfg *cluster.Config) {
 	cfg.Tune(func(r *raft.Config) { r.SnapshotThreshold, r.SnapshotInterval, r.TrailingLogs = 50, time.Second, 20 })
+}
+
+// someDistant has a part of the streams compressed.
+func someDistant(cfg *cluster.Config) {
+	cfg.Distant = func(member string) bool { return member[1]%2 != cfg.ID[1]%2 }
 }
 
 func isReplica(id string) bool { return strings.HasPrefix(id, "r") }
