@@ -22,7 +22,7 @@ import (
 //	2  names of certificates without a common name; orders that set the time back; clusters that
 //	   are held for operators; leases, and changes outside of the cluster; tokens with a chosen id, a
 //	   path suffix or a parent in a namespace above; bcrypt hashes and password policies of userpass;
-//	   names of roles in lower case
+//	   names of roles in lower case; replicas, and the capability stale
 const NewestFormat = 2
 
 // CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not
