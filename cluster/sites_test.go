@@ -181,7 +181,7 @@ func TestLeadershipDoesNotPingPong(t *testing.T) {
 				s.Start(weak)
 			}
 		}
-		if moves < 2 || moves > 8 { // without growing pauses there are 25
+		if moves < 2 || moves > 8 { // without growing pauses it moves every steadyAfter or so
 			t.Errorf("the lead has moved to b %d times in 5 minutes", moves)
 		}
 	})
