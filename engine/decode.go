@@ -70,12 +70,8 @@ func Object(text []byte) (map[string]json.RawMessage, error) {
 // members yields the fields of a valid JSON object, also those whose name has come before.
 func members(text []byte) iter.Seq2[string, json.RawMessage] {
 	return func(yield func(string, json.RawMessage) bool) {
-		d := json.NewDecoder(bytes.NewReader(text))
-		_, _ = d.Token() // the brace
-		for d.More() {
-			var value json.RawMessage
-			name, err := d.Token()
-			if err != nil || d.Decode(&value) != nil || !yield(name.(string), value) {
+		for f := range object.Fields(text) {
+			if !yield(f.Name(), slices.Clip(f.Value)) {
 				return
 			}
 		}

@@ -19,7 +19,7 @@ func (f Field) Name() string {
 	return string(name)
 }
 
-// Fields yields the fields of a checked object in their order.
+// Fields yields the fields of an object in their order. Check or json.Valid must have accepted it.
 func Fields(doc []byte) iter.Seq[Field] {
 	return func(yield func(Field) bool) {
 		pos := skipSpace(doc, 0) + 1

@@ -15,6 +15,9 @@ func appendText(dst, s []byte) []byte {
 		}
 		dst = append(dst, s[:plain]...)
 		r, size := unescape(s[plain:])
+		if size == 0 { // half of a surrogate pair, which Check refuses and json.Valid does not
+			r, size = utf8.RuneError, len(`\uD800`)
+		}
 		dst = utf8.AppendRune(dst, r)
 		s = s[plain+size:]
 	}
