@@ -24,6 +24,10 @@ func limitMemory(container memlimit.Provider) error {
 // in a small cluster are a few MiB: under load it would go over them many times a second.
 const garbage = 64 << 20
 
+// A heap of largeHeap or more may grow by half and not to twice its size. All records are in memory,
+// so that is what limits a node with a million of them.
+const largeHeap = 512 << 20
+
 // paceCollector keeps to that until ctx ends, unless the environment says otherwise. It looks at
 // the heap after each collection, so that one that has grown meanwhile does not grow by the old
 // measure.
@@ -63,6 +67,9 @@ func notice(ctx context.Context, collected chan<- struct{}) {
 // collectAt returns by how many percent a heap may grow, in steps, because each change stops the
 // process for a moment.
 func collectAt(live uint64) int {
+	if live >= largeHeap {
+		return 50
+	}
 	percent := 100
 	for percent < 1600 && live*uint64(percent)*2 <= garbage*100 {
 		percent *= 2
