@@ -6,7 +6,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -18,7 +17,7 @@ func (c *Core) Route(ctx context.Context, r *Request) mount.Endpoint {
 	_, done, err := c.use()
 	if err != nil {
 		op.Path = mount.Trim(op.Verb, op.Path)
-		return mount.Endpoint{Route: new(engine.Route)}
+		return mount.NoEndpoint(op.Verb, op.Path)
 	}
 	defer done()
 	e, mounted := c.endpoint(c.cfg.FSM.State(), r)
@@ -34,7 +33,7 @@ func (c *Core) Route(ctx context.Context, r *Request) mount.Endpoint {
 // endpoint leaves the path of the endpoint in the namespace that the request's path may begin with.
 func (c *Core) endpoint(s *fsm.State, r *Request) (e mount.Endpoint, mounted bool) {
 	placed := Request{Namespace: r.Namespace, Ops: []Op{r.Ops[0]}}
-	op, e := &placed.Ops[0], mount.Endpoint{Route: new(engine.Route), Verb: r.Ops[0].Verb, Path: r.Ops[0].Path}
+	op, e := &placed.Ops[0], mount.NoEndpoint(r.Ops[0].Verb, r.Ops[0].Path)
 	v, err := state.Unsealed(s)
 	if err != nil {
 		return e, false

@@ -20,10 +20,17 @@ type Endpoint struct {
 	Namespace string
 }
 
+// NoEndpoint is the endpoint at which nothing answers.
+func NoEndpoint(verb engine.Verb, path string) Endpoint {
+	return Endpoint{Route: &noRoute, Verb: verb, Path: path}
+}
+
+var noRoute engine.Route
+
 // Endpoint finds what answers at a verb and path of Vault's API. It reports false when no mount has
 // the path.
 func (s *Router) Endpoint(v *state.View, verb engine.Verb, path string) (e Endpoint, mounted bool) {
-	e = Endpoint{Route: new(engine.Route), Verb: verb, Path: Trim(verb, path)}
+	e = NoEndpoint(verb, Trim(verb, path))
 	m, rest := s.Of(v, e.Path)
 	if m == nil {
 		return e, false

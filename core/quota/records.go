@@ -184,7 +184,7 @@ func CheckTokenCount(tx *state.Tx) error {
 	if err != nil {
 		return err
 	}
-	if uint64(tx.View.Count(token.Prefix)) >= most.MaxTokens {
+	if tx.View.Reaches(token.Prefix, most.MaxTokens) {
 		return fault.New(fault.Exhausted, "the namespace holds as many tokens as it may; revoke some, let them live shorter, or raise max_tokens at sys/quotas/config")
 	}
 	return nil

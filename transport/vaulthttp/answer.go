@@ -45,7 +45,10 @@ var around = []string{"request_id", "lease_id", "renewable", "lease_duration", "
 // read again.
 func (e *envelope) append(b []byte) []byte {
 	b = append(append(b, `{"request_id":"`...), e.RequestID...)
-	lease, _ := json.Marshal(e.LeaseID) // text always encodes
+	lease := []byte(`""`)
+	if e.LeaseID != "" {
+		lease, _ = json.Marshal(e.LeaseID) // text always encodes
+	}
 	b = append(append(append(b, `","lease_id":`...), lease...), `,"renewable":`...)
 	b = strconv.AppendUint(append(strconv.AppendBool(b, e.Renewable), `,"lease_duration":`...), e.LeaseDuration, 10)
 	b = orNull(append(b, `,"data":`...), e.Data)
@@ -148,10 +151,11 @@ func mountType(op *core.Op) string {
 
 // shape gives the data the form that it has at the path that was asked for.
 func (x *exchange) shape(e *envelope) {
-	var fields map[string]json.RawMessage
-	if form := x.endpoint.Spelling.Form; form != nil && json.Unmarshal(e.Data, &fields) == nil {
-		form(fields)
-		e.Data, _ = json.Marshal(fields) // what was JSON is JSON
+	if form := x.endpoint.Spelling.Form; form != nil {
+		if fields := map[string]json.RawMessage(nil); json.Unmarshal(e.Data, &fields) == nil {
+			form(fields)
+			e.Data, _ = json.Marshal(fields) // what was JSON is JSON
+		}
 	}
 	e.Twice = e.Data != nil && (x.endpoint.Route.Vault.Beside || x.endpoint.Spelling.Beside)
 }

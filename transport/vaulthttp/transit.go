@@ -139,8 +139,8 @@ func (x *exchange) receive() ([]byte, error) {
 	p := x.transit.begin(x.r.RemoteAddr, func() { _ = control.SetReadDeadline(past) })
 	defer p.done()
 	body, err := io.ReadAll(weighed{http.MaxBytesReader(x.w, x.r.Body, maxBody), p})
-	switch tooLong := new(http.MaxBytesError); {
-	case errors.As(err, &tooLong):
+	switch _, tooLong := errors.AsType[*http.MaxBytesError](err); {
+	case tooLong:
 		return nil, errTooLarge
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, fault.Wrap(err, fault.Exhausted, "the body of the request takes too long to arrive; send it again")
@@ -150,9 +150,17 @@ func (x *exchange) receive() ([]byte, error) {
 	return body, nil
 }
 
+// buffered is how much of an answer net/http takes into the buffer that a connection of HTTP/1.1
+// has anyway, without waiting for the client.
+const buffered = 2048
+
 // send writes the body of an answer. Over HTTP/2 it returns when the client has room for it,
 // because nobody could end it afterwards.
 func (x *exchange) send(text []byte) {
+	if len(text) <= buffered && x.r.ProtoMajor == 1 {
+		_, _ = x.w.Write(text) // the client is gone
+		return
+	}
 	control := http.NewResponseController(x.w)
 	p := x.transit.begin(x.r.RemoteAddr, func() { _ = control.SetWriteDeadline(past) })
 	defer p.done()

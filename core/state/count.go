@@ -1,0 +1,7 @@
+package state
+
+// Reaches reports whether Count of a prefix is at least a limit. It does not count while all
+// records together are fewer.
+func (v *View) Reaches(prefix string, limit uint64) bool {
+	return uint64(v.items.Len()) >= limit && uint64(v.Count(prefix)) >= limit
+}
