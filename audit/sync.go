@@ -3,6 +3,7 @@ package audit
 import (
 	"context"
 	"errors"
+	"runtime"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/awake"
@@ -67,6 +68,8 @@ func (l *Log) run() {
 			return
 		case <-l.kick:
 			if l.wanted.Load() > l.synced.Load() {
+				// One commit wakes many calls. Let them append, or the first has an fsync of its own.
+				runtime.Gosched()
 				l.sync()
 			}
 		case <-l.due.C:
