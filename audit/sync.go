@@ -68,7 +68,8 @@ func (l *Log) run() {
 			return
 		case <-l.kick:
 			if l.wanted.Load() > l.synced.Load() {
-				// One commit wakes many calls. Let them append, or the first has an fsync of its own.
+				// One commit wakes many calls. Let them append, or the first has an fsync of its
+				// own.
 				runtime.Gosched()
 				l.sync()
 			}

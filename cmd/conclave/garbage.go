@@ -24,8 +24,8 @@ func limitMemory(container memlimit.Provider) error {
 // in a small cluster are a few MiB: under load it would go over them many times a second.
 const garbage = 64 << 20
 
-// A heap of largeHeap or more may grow by half and not to twice its size. All records are in memory,
-// so that is what limits a node with a million of them.
+// A heap of largeHeap or more may grow by half and not to twice its size. All records are in
+// memory, so that is what limits a node with a million of them.
 const largeHeap = 512 << 20
 
 // paceCollector keeps to that until ctx ends, unless the environment says otherwise. It looks at
