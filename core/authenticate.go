@@ -62,10 +62,10 @@ func (c *Core) bondOf(id *access.Caller, root *state.View, r *Request, now time.
 	if len(id.Token.GetCertificateSha256()) == 0 || !ca.Claims(r.Certificate) {
 		return "", nil
 	}
-	if who, err := ca.Identify(r.Certificate); err != nil || who.Cluster != c.cluster() {
+	record, err := c.authority.Holder(r.Certificate, now)
+	if who, unclear := ca.Identify(r.Certificate); unclear != nil || err != nil && who.Cluster != c.cluster() {
 		return "", nil
 	}
-	record, err := c.authority.Holder(r.Certificate, now)
 	if err == nil && !access.Lives(root.Index(record), now) {
 		err = fault.New(fault.Unauthenticated, "the token's client certificate is revoked; log in again with a new one")
 	}

@@ -41,6 +41,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/password"
 	"github.com/conclave-secrets/conclave/core/quota"
 	"github.com/conclave-secrets/conclave/core/readers"
+	"github.com/conclave-secrets/conclave/core/replication"
 	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/restart"
 	"github.com/conclave-secrets/conclave/core/rights"
@@ -100,6 +101,8 @@ type Peers interface {
 type Core struct {
 	// Restarts lets the nodes restart one at a time.
 	Restarts *restart.Store
+	// Replication is the cluster's side of a pair for disaster recovery.
+	Replication *replication.Store
 
 	cfg        Config
 	node       domain.Node
@@ -169,6 +172,7 @@ func New(cfg Config) *Core {
 	c.namespaces = namespace.New(c.host, c.mounts, c.authority, c.leases, c.backups.Holding)
 	terms := keyterm.New(c.host, c.authority, func() keyterm.Ring { return c.keys.Load() })
 	c.ceremonies = ceremony.New(c.host, terms, c.namespaces, c.tokens, c.offer)
+	c.Replication = replication.New(c.host, c.mounts, c.ceremonies, func() replication.Keys { return c.keys.Load() }, c.snapshots.Holds)
 	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash}
 	webhooks := webhook.New(c.host)
 	rotations := rotation.New(c.host, c.mounts, c.intents, webhooks, c.readers)
@@ -180,11 +184,11 @@ func New(cfg Config) *Core {
 			Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
 			Readers: c.readers, Intents: c.intents, Rotations: rotations, Members: c.members, Authority: c.authority, Terms: terms,
 		}).Domain(),
-		c.sharing.Domain(), auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask).Domain(),
+		c.sharing.Domain(), c.Replication.Domain(), auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: reply.Surplus}}},
 	}
-	c.metrics = []prometheus.Collector{c.durations, c.backups, rotations}
+	c.metrics = []prometheus.Collector{c.durations, c.backups, rotations, c.Replication}
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()
 	return c

@@ -16,6 +16,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/lockout"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/password"
+	"github.com/conclave-secrets/conclave/core/quota"
+	"github.com/conclave-secrets/conclave/core/replication"
 	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
@@ -224,6 +226,9 @@ func (c *call) write(ctx context.Context) outcome {
 		if c.unanswered(a) {
 			return waits
 		}
+		if err := a.tx.Refused(); err != nil && (a.err == nil || a.counted) {
+			a.err, a.counted = err, false
+		}
 		if a.err != nil && !a.counted || !a.tx.Changed() {
 			if !indexed {
 				indexed = true
@@ -382,6 +387,9 @@ func (c *call) identify(ctx context.Context, a *attempt, at *state.Chain) (err e
 	c.identity, c.bond, c.shut = nil, "", nil
 	first := &c.request.Ops[0]
 	t, found := c.core.mounts.Resolve(a.tx.View, first.Verb, first.Path, first.fits)
+	if err := replication.Admit(a.tx.View, &t, found, len(c.request.Ops)); err != nil {
+		return err
+	}
 	if found && t.Route.Leader && !a.writes && !c.core.node.IsLeader() {
 		a.outcome = leaders
 		return nil
@@ -459,7 +467,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 	}
 	follows := call.Lease != nil || call.Intent != nil
 	if err == nil && (a.tx.Changed() || follows) {
-		err = c.core.checkSpace(target.Route, call)
+		err = quota.CheckSpace(c.core.cfg.Full, target.Route, call)
 	}
 	if err == nil && follows {
 		return c.follow(a, target, call, op, out)

@@ -45,5 +45,5 @@ func (c *Core) Jobs() []cluster.Job {
 	for _, d := range c.domains {
 		jobs = append(jobs, d.Jobs...)
 	}
-	return jobs
+	return c.Replication.Pausing(jobs)
 }

@@ -109,7 +109,7 @@ func (c *Core) open(root *secret.Bytes, ring *keyring.Keyring) error {
 		}
 		return now
 	}
-	if err := c.cfg.FSM.SetDeriver(deriver); err != nil {
+	if err := c.cfg.FSM.SetDeriver(c.Replication.Watching(deriver)); err != nil {
 		k.Close(func() {})
 		return err
 	}

@@ -162,7 +162,7 @@ func (c *call) judgeOnce(ctx context.Context) (at engine.Revision, t *mount.Targ
 		return at, nil, err
 	}
 	in, err := state.Within(v, c.request.Namespace)
-	if err != nil {
+	if err = cmp.Or(v.Passive(), err); err != nil {
 		return at, nil, err
 	}
 	a := &attempt{call: c, tx: in.View().Begin(false), now: now}

@@ -143,6 +143,7 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 		return nil, err
 	}
 	n.core.Join(n.cluster)
+	n.net.Guest = n.core.Replication
 	return n, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,7 +18,7 @@ func rekeyCommand() *cobra.Command {
 	return group("rekey", "Put new key shares in the place of the present ones", rekeyStart(), rekeyStatus(), rekeyShare(), rekeyVerify(), rekeyCancel())
 }
 
-// ceremonyView is a rekey, or a root token that is asked for.
+// ceremonyView is a rekey, a promotion, or a root token that is asked for.
 type ceremonyView struct {
 	ID         string   `json:"nonce"`
 	Started    bool     `json:"started"`
@@ -32,6 +33,10 @@ type ceremonyView struct {
 	Keys       []string `json:"keys,omitempty"`
 	Operator   string   `json:"operator,omitempty"`
 	Token      string   `json:"encoded_token,omitempty"`
+
+	// Of a promotion.
+	Force bool       `json:"force,omitempty"`
+	AsOf  *time.Time `json:"current_as_of,omitempty"`
 }
 
 func callCeremony(c *cobra.Command, cluster *client.Client, verb, path string, input any) (v ceremonyView, err error) {

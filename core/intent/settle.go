@@ -166,7 +166,11 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 	if err != nil {
 		return nil, fence, err
 	}
-	fence = engine.Fence{Epoch: v.Revision().Epoch, Index: v.RevisionOf(at.Path), Term: v.Term()}
+	fence = engine.Fence{Epoch: v.Revision().Epoch, Index: v.RevisionOf(at.Path), Term: v.Term(), Promoted: state.PromotedIn(v.Position())}
+	_, fence.Paired = v.Open(state.OpenPaired)
+	if err := v.Passive(); err != nil {
+		return nil, fence, err
+	}
 	tx, now := v.Begin(true), s.host.Node().Now()
 	r, err = state.Read(tx, at.Path, new(peerv1.IntentRecord))
 	if err == nil && r.Intent == nil {

@@ -39,7 +39,8 @@ func (s *Store) namespaceSealRoutes() []engine.Route {
 
 // shareScope is what the shares of a namespace are bound to, where those of the cluster name the
 // cluster alone.
-func (s *Store) shareScope(id string) string { return state.Cluster(s.host.State()) + "/" + id }
+// It names the cluster that created the keyring, so that they count in a follower cluster too.
+func (s *Store) shareScope(id string) string { return state.Origin(s.host.State()) + "/" + id }
 
 func (s *Store) shareNamespace(_ context.Context, call *engine.Call, in *conclavev1.ShareNamespaceRequest) (*conclavev1.NamespaceShares, error) {
 	tx := state.Whole(call.Tx)

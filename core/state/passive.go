@@ -10,8 +10,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// The open records of a cluster that follows another, or was replaced by it.
+// The open records of a cluster that is one of a pair.
 const (
+	// OpenPaired exists while the cluster has a follower or a primary.
+	OpenPaired = "paired"
 	// OpenPassive exists while the cluster does not serve. It holds what callers are told.
 	OpenPassive = "passive"
 	// OpenFrozen exists for the moment in which a passive cluster replaces its keyring. A record
@@ -132,4 +134,11 @@ func (v *View) Move(name fsm.Name, to *keyring.Namespace) ([]fsm.Change, error) 
 		changes = append(changes, fsm.Change{Name: name})
 	}
 	return changes, nil
+}
+
+// Origin returns the id of the cluster that created the keyring: this one, unless it has followed
+// another.
+func Origin(s *fsm.State) string {
+	wrapped, _ := s.Get(fsm.Open(OpenKeyring))
+	return keyring.Origin(Cluster(s), wrapped.Value)
 }

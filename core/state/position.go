@@ -62,7 +62,10 @@ func (t *Tx) Promote(epoch uint64) {
 }
 
 // Position is that of the state: later than all records in it, and earlier than all to come.
-func (v *View) Position() uint64 { return promotionsOf(v.state).position(v.state.Index()) }
+func (v *View) Position() uint64 { return v.PositionAt(v.state.Index()) }
+
+// PositionAt returns the position of a revision of this cluster.
+func (v *View) PositionAt(revision uint64) uint64 { return promotionsOf(v.state).position(revision) }
 
 // PositionOf returns the position of a record's last change, 0 when there is no record.
 func (v *View) PositionOf(path string) uint64 {

@@ -140,7 +140,7 @@ func (v *View) Revision() engine.Revision {
 
 // Term grows with each leader, when a state is restored, and from a primary to its successor. It is
 // a position.
-func (v *View) Term() uint64 { return promotionsOf(v.state).position(v.state.SameTerm().Revision) }
+func (v *View) Term() uint64 { return v.PositionAt(v.state.SameTerm().Revision) }
 
 // Open returns a record of the open area.
 func (v *View) Open(path string) ([]byte, bool) {

@@ -106,14 +106,24 @@ func (k *Keyring) Wrap(root *secret.Bytes) ([]byte, error) {
 	return aead.Seal(slices.Concat(header, nonce), nonce, k.exposed(), header), nil
 }
 
+// Origin returns the cluster that created a wrapped keyring, given the one that holds it.
+func Origin(holder string, wrapped []byte) string {
+	cluster, _ := origin(holder, wrapped)
+	return cluster
+}
+
+func origin(holder string, wrapped []byte) (cluster string, header int) {
+	if len(wrapped) < 2 || wrapped[0] != foreignFormat {
+		return holder, 1
+	}
+	header = min(2+int(wrapped[1]), len(wrapped))
+	return string(wrapped[2:header]), header
+}
+
 // Unwrap opens what Wrap returned. A wrong root key, another cluster or an altered byte is
 // fault.Invalid.
 func Unwrap(root *secret.Bytes, cluster string, wrapped []byte) (*Keyring, error) {
-	header, foreign := 1, len(wrapped) > 1 && wrapped[0] == foreignFormat
-	if foreign {
-		header = min(2+int(wrapped[1]), len(wrapped))
-		cluster = string(wrapped[2:header])
-	}
+	cluster, header := origin(cluster, wrapped)
 	aead, err := wrapper(root, cluster)
 	if err != nil {
 		return nil, err
@@ -130,7 +140,7 @@ func Unwrap(root *secret.Bytes, cluster string, wrapped []byte) (*Keyring, error
 		return nil, fault.Wrap(err, fault.Invalid,
 			"the root key does not open the keyring: it is of another cluster or generation, or the keyring is damaged")
 	}
-	return &Keyring{cluster, secret.Own(keys), foreign}, nil
+	return &Keyring{cluster, secret.Own(keys), wrapped[0] == foreignFormat}, nil
 }
 
 func wrapper(root *secret.Bytes, cluster string) (*xaes.AEAD, error) {

@@ -127,7 +127,12 @@ func (d *databases) effect(call *engine.Call, data []byte, do change) (func(cont
 	}
 	expires := call.Expires
 	return func(ctx context.Context, f engine.Fence) error {
-		return d.pools.use(ctx, t, f.Term, func(server driver.Server) error { return do(ctx, server, t, c, expires) })
+		return d.pools.use(ctx, t, f.Term, func(server driver.Server) error {
+			if err := claim(ctx, server, t.id, f); err != nil {
+				return err
+			}
+			return do(ctx, server, t, c, expires)
+		})
 	}, nil
 }
 

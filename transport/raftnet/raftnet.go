@@ -55,6 +55,8 @@ type Options struct {
 	// Counts is the epoch of this node's state, which whoever was a member once may know.
 	Counts func() uint64
 	Logger *slog.Logger
+	// Guest may be nil. It is set before Run.
+	Guest Guest
 }
 
 // Net implements cluster.Network.
@@ -155,12 +157,21 @@ func (n *Net) receive(ctx context.Context, c net.Conn, done func()) {
 		if len(hello.SupportedProtos) != 1 {
 			return nil, errors.New("a peer connection names one protocol")
 		}
-		if protocol = hello.SupportedProtos[0]; protocol == prefix+epoch {
+		if protocol = hello.SupportedProtos[0]; n.isGuest(protocol) {
+			return n.Guest.TLS()
+		}
+		if protocol == prefix+epoch {
 			allowed = func(ca.Subject, *x509.Certificate) error { return nil }
 		}
 		return n.Identity.Peer([]string{protocol}, allowed), nil
 	}
-	s, err := n.greet(ctx, tls.Server(c, config))
+	conn := tls.Server(c, config)
+	if handshake(ctx, conn) && n.isGuest(protocol) {
+		done()
+		n.Guest.Serve(ctx, conn)
+		return
+	}
+	s, err := n.greet(ctx, conn)
 	done()
 	if err != nil {
 		n.Logger.Warn("a peer connection is refused", "remote", c.RemoteAddr().String(), "reason", fault.Detail(err))

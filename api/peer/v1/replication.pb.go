@@ -123,7 +123,13 @@ type PairRecord struct {
 	Shred      uint64 `protobuf:"varint,22,opt,name=shred,proto3" json:"shred,omitempty"`
 	StoppedFor uint64 `protobuf:"varint,23,opt,name=stopped_for,json=stoppedFor,proto3" json:"stopped_for,omitempty"`
 	// Of the keys and settings that were last taken from the primary.
-	KeysSum       []byte `protobuf:"bytes,24,opt,name=keys_sum,json=keysSum,proto3" json:"keys_sum,omitempty"`
+	KeysSum []byte `protobuf:"bytes,24,opt,name=keys_sum,json=keysSum,proto3" json:"keys_sum,omitempty"`
+	// The id of the cluster that the copy is of.
+	CopyOf string `protobuf:"bytes,25,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"`
+	// Numbers the records of the inbox.
+	Inboxed uint64 `protobuf:"varint,26,opt,name=inboxed,proto3" json:"inboxed,omitempty"`
+	// The highest epoch that the partner has told of.
+	PartnerEpoch  uint64 `protobuf:"varint,27,opt,name=partner_epoch,json=partnerEpoch,proto3" json:"partner_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -324,6 +330,27 @@ func (x *PairRecord) GetKeysSum() []byte {
 		return x.KeysSum
 	}
 	return nil
+}
+
+func (x *PairRecord) GetCopyOf() string {
+	if x != nil {
+		return x.CopyOf
+	}
+	return ""
+}
+
+func (x *PairRecord) GetInboxed() uint64 {
+	if x != nil {
+		return x.Inboxed
+	}
+	return 0
+}
+
+func (x *PairRecord) GetPartnerEpoch() uint64 {
+	if x != nil {
+		return x.PartnerEpoch
+	}
+	return 0
 }
 
 // PullCursor is how far a follower has pulled.
@@ -1261,7 +1288,7 @@ var File_peer_v1_replication_proto protoreflect.FileDescriptor
 
 const file_peer_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xf6\x05\n" +
+	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xce\x06\n" +
 	"\n" +
 	"PairRecord\x12%\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1291,7 +1318,10 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\x05shred\x18\x16 \x01(\x04R\x05shred\x12\x1f\n" +
 	"\vstopped_for\x18\x17 \x01(\x04R\n" +
 	"stoppedFor\x12\x19\n" +
-	"\bkeys_sum\x18\x18 \x01(\fR\akeysSum\"h\n" +
+	"\bkeys_sum\x18\x18 \x01(\fR\akeysSum\x12\x17\n" +
+	"\acopy_of\x18\x19 \x01(\tR\x06copyOf\x12\x18\n" +
+	"\ainboxed\x18\x1a \x01(\x04R\ainboxed\x12#\n" +
+	"\rpartner_epoch\x18\x1b \x01(\x04R\fpartnerEpoch\"h\n" +
 	"\n" +
 	"PullCursor\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +

@@ -96,3 +96,11 @@ type Server interface {
 	Login(ctx context.Context, a *Account) error
 	Close()
 }
+
+// Markers is a Server that can remember a name for good, as an account that cannot log in.
+type Markers interface {
+	// Markers returns the names of the accounts that begin with a prefix.
+	Markers(ctx context.Context, prefix string) ([]string, error)
+	// Mark creates such an account. It succeeds when there is one.
+	Mark(ctx context.Context, name string) error
+}

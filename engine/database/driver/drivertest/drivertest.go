@@ -104,6 +104,7 @@ func Run(t *testing.T, k *Kind) {
 	}
 	t.Run("somebody's account", k.somebodysAccount)
 	t.Run("role", k.role)
+	t.Run("markers", k.markers)
 	t.Run("messages", k.messages)
 	if k.Slow != nil {
 		t.Run("terms", k.laterTerms)
@@ -250,5 +251,20 @@ func (k *Kind) laterTerms(t *testing.T) {
 	}
 	if all, err := now.Accounts(t.Context()); err != nil || slices.Contains(all, "late") {
 		t.Errorf("%q, %v", all, err)
+	}
+}
+
+func (k *Kind) markers(t *testing.T) {
+	db := k.Open(t, k.Settings()).(driver.Markers)
+	const name = "conclave_0a0b0c0d_e00000011"
+	for _, one := range []string{name, name, "conclave_0a0b0c0e_e00000021"} {
+		must(t, db.Mark(t.Context(), one))
+	}
+	found, err := db.Markers(t.Context(), "conclave_0a0b0c0d_e")
+	if must(t, err); len(found) != 1 || found[0] != name {
+		t.Errorf("the markers of one connection are %v", found)
+	}
+	if _, err := k.Server.Query(name, "", k.Hello); err == nil {
+		t.Error("a marker logs in")
 	}
 }

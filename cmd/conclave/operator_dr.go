@@ -1,0 +1,296 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/span"
+)
+
+func drCommand() *cobra.Command {
+	return group("dr", "Keep a follower cluster for disaster recovery, and promote it",
+		drToken(), drFollow(), drStatus(), drLimit(), drPromoteCommand(), drUnreplicated(), drUnpair())
+}
+
+// drView is the role of a cluster in its pair.
+type drView struct {
+	Role      string     `json:"role"`
+	Epoch     uint64     `json:"epoch"`
+	Partner   string     `json:"partner,omitempty"`
+	Addresses []string   `json:"partner_addresses,omitempty"`
+	AsOf      *time.Time `json:"current_as_of,omitempty"`
+	Lag       *float64   `json:"lag_seconds,omitempty"`
+	Behind    *uint64    `json:"entries_behind,omitempty"`
+	Copying   bool       `json:"copying"`
+	Connected bool       `json:"connected"`
+	Problem   string     `json:"problem,omitempty"`
+	Promotion string     `json:"promotion,omitempty"`
+	Unfenced  bool       `json:"former_primary_unfenced"`
+	MaxRate   uint64     `json:"max_rate"`
+	Received  uint64     `json:"received_bytes"`
+}
+
+func readDR(c *cobra.Command, cluster *client.Client) (v drView, err error) {
+	output, err := cluster.Call(c.Context(), "read", "sys/dr/status", nil)
+	if err == nil {
+		err = json.Unmarshal(output, &v)
+	}
+	return v, err
+}
+
+func toTheSecond(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
+
+func (v drView) text() fmt.Stringer {
+	if v.Role == "none" {
+		return line("The cluster is not paired. 'conclave operator dr token' lets another one follow it.")
+	}
+	f := facts{{"Role", v.Role}, {"Epoch", fmt.Sprint(v.Epoch)}}
+	add := func(name, format string, args ...any) { f = append(f, [2]string{name, fmt.Sprintf(format, args...)}) }
+	if v.Partner == "" {
+		add("Partner", "none")
+	} else {
+		add("Partner", "%s at %s", v.Partner, strings.Join(v.Addresses, ", "))
+		add("Link", "%s", v.link())
+	}
+	switch {
+	case v.Lag != nil && *v.Lag < 60:
+		add("Lag", "%.1fs: the follower has all writes until %s", *v.Lag, toTheSecond(*v.AsOf))
+	case v.Lag != nil:
+		add("Lag", "%s: the follower has all writes until %s", span.String(time.Duration(*v.Lag+1)*time.Second), toTheSecond(*v.AsOf))
+	case v.Role == "follower" || v.Role == "primary" && v.Partner != "":
+		add("Lag", "the follower has no complete copy")
+	}
+	if v.Behind != nil {
+		add("Entries behind", "%d", *v.Behind)
+	}
+	if v.Copying {
+		add("Full copy", "under way")
+	}
+	if v.MaxRate != 0 {
+		add("Rate limit", "%d KiB/s", v.MaxRate>>10)
+	}
+	if v.Promotion != "" {
+		add("Promotion", "%s, agreed and not done yet", v.Promotion)
+	}
+	switch {
+	case v.Unfenced:
+		return sections{f, line("The former primary has not been reached since the promotion. It may still serve whoever reaches it.")}
+	case v.Role == "fenced":
+		return sections{f, line("This cluster serves no requests. 'conclave operator dr unreplicated' lists what its successor lacks.")}
+	}
+	return f
+}
+
+func (v drView) link() string {
+	switch {
+	case v.Connected:
+		return "connected"
+	case v.Problem != "":
+		return "down: " + v.Problem
+	}
+	return "connecting"
+}
+
+func drStatus() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show the role of the cluster in its pair, and the lag of the follower", Args: positional(),
+		Long: `Show the role of the cluster in its pair, and the lag of the follower.
+
+The follower has every write that was acknowledged before the time shown. The lag is the time since then, and grows while the
+link is down. A forced promotion loses at most the writes of that period.`,
+		Example: "  conclave operator dr status",
+		RunE: func(c *cobra.Command, _ []string) error {
+			return changeDR(c, "", "", nil)
+		},
+	}
+}
+
+// changeDR makes a call, unless the path is empty, and shows the status after it.
+func changeDR(c *cobra.Command, verb, path string, input any) error {
+	cluster, err := connect(c)
+	if err != nil {
+		return err
+	}
+	if path != "" {
+		if _, err := cluster.Call(c.Context(), verb, path, input); err != nil {
+			return err
+		}
+	}
+	v, err := readDR(c, cluster)
+	if err != nil {
+		return err
+	}
+	return show(c, v, v.text())
+}
+
+func addressFlag(c *cobra.Command, addresses *[]string) {
+	c.Flags().StringSliceVar(addresses, "advertise", nil, "`HOST:PORT` at which the other cluster reaches the peer ports of this one (default: the addresses of its nodes)")
+}
+
+func drToken() *cobra.Command {
+	var ttl period
+	var addresses []string
+	c := &cobra.Command{
+		Use: "token", Short: "Create a token that lets another cluster follow this one", Args: positional(),
+		Long: `Create a token that lets another cluster follow this one. It works once, and replaces a token that was not used.
+
+Whoever uses it gets all data of this cluster and the keys to it. Hand it over like a root token.`,
+		Example: `  conclave operator dr token
+  conclave operator dr token --context east | conclave operator dr follow --context west`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := connect(c)
+			if err != nil {
+				return err
+			}
+			output, err := cluster.Call(c.Context(), "write", "sys/dr/token", map[string]any{"ttl_seconds": uint64(time.Duration(ttl) / time.Second), "addresses": addresses})
+			if err != nil {
+				return err
+			}
+			var v struct {
+				Token   string    `json:"token"`
+				Expires time.Time `json:"expires"`
+			}
+			if err := json.Unmarshal(output, &v); err != nil {
+				return err
+			}
+			return show(c, v, line(v.Token))
+		},
+	}
+	c.Flags().Var(&ttl, "ttl", "how long it is valid, a day at most (default 1h)")
+	addressFlag(c, &addresses)
+	return c
+}
+
+func drFollow() *cobra.Command {
+	var discard bool
+	var addresses []string
+	c := &cobra.Command{
+		Use: "follow", Short: "Make this cluster the follower of another", Args: positional(),
+		Long: `Make this cluster the follower of another. It must be new and empty; its key shares and its operators' certificates stay.
+The token comes from "conclave operator dr token" at the primary; it is asked for, or read from standard input.
+
+A fenced cluster follows its successor with --discard, and needs no token while the two are paired.`,
+		Example: `  conclave operator dr follow < token
+  conclave operator dr follow --discard`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := connect(c)
+			if err != nil {
+				return err
+			}
+			v, err := readDR(c, cluster)
+			if err != nil {
+				return err
+			}
+			var token []byte
+			if v.Partner == "" {
+				if token, err = hiddenOrLine(c, "Pairing token"); err != nil {
+					return err
+				}
+			}
+			busy.start("pairing")
+			if _, err := cluster.Call(c.Context(), "write", "sys/dr/follow", map[string]any{"token": string(token), "addresses": addresses, "discard": discard}); err != nil {
+				return err
+			}
+			return show(c, map[string]string{"role": "follower"}, line("The cluster follows now. 'conclave operator dr status' shows when its copy is complete."))
+		},
+	}
+	c.Flags().BoolVar(&discard, "discard", false, "give up what a fenced cluster, or the follower of another primary, holds")
+	addressFlag(c, &addresses)
+	return c
+}
+
+func drLimit() *cobra.Command {
+	return &cobra.Command{
+		Use: "limit KIB_PER_SECOND", Short: "Limit the rate at which this cluster pulls while it follows", Args: positional("KIB_PER_SECOND"),
+		Long:    "Limit the rate at which this cluster pulls while it follows. 0 lifts the limit. Below the rate of the writes the lag grows for ever.",
+		Example: "  conclave operator dr limit 2048",
+		RunE: func(c *cobra.Command, args []string) error {
+			rate, err := strconv.ParseUint(args[0], 10, 32)
+			if err != nil {
+				return usage("the limit is a whole number of KiB a second, such as 2048")
+			}
+			return changeDR(c, "write", "sys/dr/config", map[string]uint64{"max_rate": rate << 10})
+		},
+	}
+}
+
+func drUnpair() *cobra.Command {
+	return withYes(&cobra.Command{
+		Use: "unpair", Short: "Revoke the pairing, or a pairing token", Args: positional(),
+		Long: `Revoke the pairing, or a pairing token. Both clusters keep their roles, and the follower keeps its copy and the keys to it.
+After a revocation at the primary, "conclave operator rotate" gives new records a key that the follower lacks.`,
+		Example: "  conclave operator dr unpair",
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := confirm(c, "The follower gets no more changes, and neither cluster can fence the other."); err != nil {
+				return err
+			}
+			return changeDR(c, "delete", "sys/dr/partner", nil)
+		},
+	})
+}
+
+func drUnreplicated() *cobra.Command {
+	return &cobra.Command{
+		Use: "unreplicated", Short: "List what a fenced cluster has changed and its successor lacks", Args: positional(),
+		Long: `List what a fenced cluster has changed and its successor lacks. Paths below core/ are tokens, leases, policies and the like.
+The audit log of this cluster tells who made each change.`,
+		Example: "  conclave operator dr unreplicated",
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := connect(c)
+			if err != nil {
+				return err
+			}
+			v, err := readUnreplicated(c, cluster)
+			if err != nil {
+				return err
+			}
+			if !v.DeletionsKnown {
+				warn(c, "deletions are missing from the list until the new primary has answered; see 'conclave operator dr status'")
+			}
+			if v.Sealed > 0 {
+				warn(c, fmt.Sprintf("%d more records are in sealed or deleted namespaces", v.Sealed))
+			}
+			if len(v.Changes) == 0 {
+				return show(c, v, line("No change was found that the new primary lacks."))
+			}
+			t := newTable("PATH", "CHANGE")
+			for _, change := range v.Changes {
+				t.add(change.Path, map[bool]string{false: "written", true: "deleted"}[change.Deleted])
+			}
+			return show(c, v, t)
+		},
+	}
+}
+
+type unreplicatedView struct {
+	Changes []struct {
+		Path    string `json:"path"`
+		Deleted bool   `json:"deleted"`
+	} `json:"changes"`
+	DeletionsKnown bool   `json:"deletions_known"`
+	Sealed         uint64 `json:"sealed_records"`
+	Next           string `json:"next_after,omitempty"`
+}
+
+func readUnreplicated(c *cobra.Command, cluster *client.Client) (all unreplicatedView, err error) {
+	all.DeletionsKnown = true
+	for more := true; more; more = all.Next != "" {
+		output, err := cluster.Call(c.Context(), "read", "sys/dr/unreplicated", map[string]any{"after": all.Next, "limit": 10_000})
+		if err != nil {
+			return all, err
+		}
+		var page unreplicatedView
+		if err := json.Unmarshal(output, &page); err != nil {
+			return all, err
+		}
+		page.Changes, page.DeletionsKnown = append(all.Changes, page.Changes...), page.DeletionsKnown && all.DeletionsKnown
+		all = page
+	}
+	return all, nil
+}

@@ -1,0 +1,18 @@
+package quota
+
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+var errDisksFull = fault.New(fault.Exhausted, "the disks of too many nodes are full: the cluster takes deletions, and writes only once an operator has made room; 'conclave operator status' names the disks")
+
+// CheckSpace refuses changes that need more space than the disks have. What the nodes have set
+// aside is for reads, which are on record, for logins, without which nobody could read, and for
+// deletions. A nil full means that there is always room.
+func CheckSpace(full func() bool, route *engine.Route, call *engine.Call) error {
+	if full == nil || !route.Verb.Changes() && call.Lease == nil || route.Verb == engine.Delete || route.Frees || route.Anonymous || !full() {
+		return nil
+	}
+	return errDisksFull
+}

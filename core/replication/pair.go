@@ -1,0 +1,260 @@
+package replication
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/base64"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/hold"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// A pairing token is this prefix and a peerv1.PairingToken in unpadded base64 for URLs.
+const tokenPrefix = "cvp_"
+
+const (
+	secretSize   = 32
+	maxAddresses = 32
+	leastRate    = 16 << 10
+)
+
+func random(n int) []byte {
+	b := make([]byte, n)
+	_, _ = rand.Read(b)
+	return b
+}
+
+func publicOf(seed []byte) ed25519.PublicKey {
+	return ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey)
+}
+
+func parseToken(text string) (*peerv1.PairingToken, error) {
+	encoded, ok := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)
+	b, err := base64.RawURLEncoding.DecodeString(encoded)
+	t := new(peerv1.PairingToken)
+	if !ok || err != nil || proto.Unmarshal(b, t) != nil || len(t.Key) != ed25519.PublicKeySize || len(t.Secret) != secretSize ||
+		len(t.Addresses) == 0 || checkAddresses(t.Addresses) != nil {
+		return nil, fault.New(fault.Invalid, "this is no pairing token, or a part of it is missing; 'conclave operator dr token' creates one at the primary")
+	}
+	return t, nil
+}
+
+func checkAddresses(addresses []string) error {
+	if len(addresses) > maxAddresses {
+		return fault.New(fault.Invalid, "name at most %d addresses", maxAddresses)
+	}
+	for _, address := range addresses {
+		host, port, err := net.SplitHostPort(address)
+		if n, wrong := strconv.ParseUint(port, 10, 16); err != nil || wrong != nil || n == 0 || host == "" || len(host) > 253 || strings.ContainsAny(host, "/ \t\r\n") {
+			return fault.New(fault.Invalid, "an address is HOST:PORT of a peer port, such as dc1.example.com:8211")
+		}
+	}
+	return nil
+}
+
+func checkPairable(v *state.View, addresses []string) error {
+	if state.FormatOf(v) < 2 {
+		return fault.New(fault.Precondition, "nodes of an earlier version cannot be part of a pair; upgrade all nodes first")
+	}
+	if hold.Of(v) != nil && v.Passive() == nil {
+		return hold.ErrHeld
+	}
+	return checkAddresses(addresses)
+}
+
+func (s *Store) createToken(ctx context.Context, call *engine.Call, in *conclavev1.CreatePairingTokenRequest) (*conclavev1.PairingTokenResponse, error) {
+	tx := state.Whole(call.Tx)
+	life, err := engine.TTL(in.TtlSeconds, time.Hour, 24*time.Hour)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkPairable(tx.View, in.Addresses); err != nil {
+		return nil, err
+	}
+	r, err := load(tx)
+	switch {
+	case err != nil:
+		return nil, err
+	case !serves(r.Role):
+		return nil, tx.View.Passive()
+	case len(r.PartnerKey) > 0:
+		return nil, fault.New(fault.Precondition, "the cluster is paired with %s already; 'conclave operator dr unpair' revokes that", r.Partner)
+	}
+	fresh, err := engine.Ask(ctx, call, "keys", func(context.Context) ([]byte, error) { return random(ed25519.SeedSize + secretSize), nil })
+	if err != nil {
+		return nil, err
+	}
+	t := &peerv1.PairingToken{Key: publicOf(fresh[:ed25519.SeedSize]), Secret: fresh[ed25519.SeedSize:]}
+	sum, expires := sha256.Sum256(t.Secret), call.Now.Add(life).Truncate(time.Second)
+	r.Key, r.Addresses, r.TokenSum, r.TokenExpires = fresh[:ed25519.SeedSize], in.Addresses, sum[:], expires.Unix()
+	t.Addresses = s.standing(tx.View, r).Addresses
+	t.Addresses = t.Addresses[:min(len(t.Addresses), maxAddresses)]
+	b, err := proto.Marshal(t)
+	if err != nil {
+		return nil, err
+	}
+	return &conclavev1.PairingTokenResponse{Token: tokenPrefix + base64.RawURLEncoding.EncodeToString(b), Expires: timestamppb.New(expires)}, save(tx, r)
+}
+
+// invites reports whether a pairing token may still be used.
+func invites(r *peerv1.PairRecord, now time.Time) bool {
+	return len(r.TokenSum) > 0 && now.Unix() < r.TokenExpires
+}
+
+// accept pairs the primary with the cluster that has shown the secret of its token.
+func (s *Store) accept(ctx context.Context, key ed25519.PublicKey, in *peerv1.LinkRequest) error {
+	sum := sha256.Sum256(in.Secret)
+	err := s.change(ctx, func(tx *state.Tx, r *peerv1.PairRecord) error {
+		switch {
+		case !invites(r, s.host.Node().Now()) || subtle.ConstantTimeCompare(sum[:], r.TokenSum) != 1:
+			return fault.New(fault.Denied, "the pairing token is used, expired or replaced; create another one at the primary")
+		case in.Standing.GetCluster() == "" || in.Standing.Cluster == state.Cluster(tx.View.State()):
+			return fault.New(fault.Invalid, "a cluster cannot follow itself; give the token to another one")
+		}
+		r.Role, r.TokenSum, r.TokenExpires, r.Switches, r.CurrentAsOf, r.PartnerEpoch = primary, nil, 0, 0, 0, in.Standing.Epoch
+		r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = in.Standing.Cluster, key, in.Standing.Addresses, in.Standing.Api
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	_ = s.wake(ctx)
+	return s.host.Note("dr/paired", audit.Field{Name: "partner", Value: in.Standing.Cluster})
+}
+
+func (s *Store) follow(ctx context.Context, call *engine.Call, in *conclavev1.FollowRequest) (*conclavev1.Nothing, error) {
+	tx := state.Whole(call.Tx)
+	if err := checkPairable(tx.View, in.Addresses); err != nil {
+		return nil, err
+	}
+	r, err := load(tx)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.mayFollow(tx.View, r, in); err != nil {
+		return nil, err
+	}
+	if len(in.Addresses) > 0 || in.Token != "" {
+		r.Addresses = in.Addresses
+	}
+	if in.Token != "" {
+		if err := s.pair(ctx, call, r, in); err != nil {
+			return nil, err
+		}
+	}
+	if r.Role != follower {
+		r.CurrentAsOf = 0
+	}
+	if serves(r.Role) { // all certificates are its own
+		r.PassiveSince = 0
+	}
+	r.Role, r.Cursor, r.KeysSum, r.Switches, r.StoppedFor, r.Promote, r.Force = follower, nil, nil, 0, 0, false, false
+	tx.After(s.wake)
+	return new(conclavev1.Nothing), save(tx, r)
+}
+
+// mayFollow refuses a cluster that would lose something that nobody has given up.
+func (s *Store) mayFollow(v *state.View, r *peerv1.PairRecord, in *conclavev1.FollowRequest) error {
+	paired := len(r.PartnerKey) > 0
+	switch {
+	case r.Role == fenced && !in.Discard:
+		return fault.New(fault.Precondition, "following discards what 'conclave operator dr unreplicated' lists; save what you need, and repeat this with --discard")
+	case r.Role == fenced && paired:
+		return nil
+	case paired:
+		return fault.New(fault.Precondition, "the cluster is paired with %s already; 'conclave operator dr unpair' revokes that", r.Partner)
+	case in.Token == "":
+		return fault.New(fault.Invalid, "this takes a pairing token; 'conclave operator dr token' creates one at the primary")
+	case r.Role == switching || r.Arriving != nil:
+		return fault.New(fault.Precondition, "the cluster is in the middle of a switch or of a change; see 'conclave operator dr status'")
+	}
+	if what := s.holds(v); serves(r.Role) && what != "" {
+		return fault.New(fault.Precondition, "this cluster has %s, which following would replace; only a new cluster can follow, see 'conclave operator init'", what)
+	}
+	return nil
+}
+
+// pair uses a token at the primary, and notes who that is.
+func (s *Store) pair(ctx context.Context, call *engine.Call, r *peerv1.PairRecord, in *conclavev1.FollowRequest) error {
+	t, err := parseToken(in.Token)
+	if err != nil {
+		return err
+	}
+	type pairing struct {
+		key    []byte
+		theirs *peerv1.PairStanding
+	}
+	mine, former := s.standing(state.Whole(call.Tx).View, r), r.CopyOf
+	replaces := r.Role == follower && r.CurrentAsOf != 0
+	p, err := engine.Ask(ctx, call, "pair", func(ctx context.Context) (p pairing, err error) {
+		p.key = random(ed25519.SeedSize)
+		c, first, err := dial(ctx, p.key, t.Key, t.Addresses, &peerv1.LinkRequest{Standing: mine})
+		if err != nil {
+			return p, fault.Wrap(err, fault.Precondition, "the primary was not reached with this token: %s", explain(err))
+		}
+		defer c.close()
+		if replaces && !in.Discard && first.Standing.GetCluster() != former {
+			return p, fault.New(fault.Precondition, "this cluster holds a copy of %s, and the token is of another cluster; repeat this with --discard to replace the copy", former)
+		}
+		out, err := c.ask(ctx, &peerv1.LinkRequest{Standing: mine, Secret: t.Secret})
+		if err != nil {
+			return p, fault.Wrap(err, fault.Precondition, "the primary has not taken the token: %s", explain(err))
+		}
+		p.theirs = out.Standing
+		return p, nil
+	})
+	if err != nil {
+		return err
+	}
+	if p.theirs.GetCluster() != former {
+		r.CurrentAsOf = 0
+	}
+	r.Key, r.TokenSum, r.TokenExpires, r.Promoted, r.PartnerEpoch = p.key, nil, 0, p.theirs.GetPromoted(), p.theirs.GetEpoch()
+	r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = p.theirs.GetCluster(), t.Key, t.Addresses, p.theirs.GetApi()
+	return nil
+}
+
+// unpair forgets the partner and any token. The role stays: only a promotion makes a cluster serve.
+func (s *Store) unpair(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+	tx := state.Whole(call.Tx)
+	r, err := load(tx)
+	if err != nil || len(r.Key) == 0 {
+		return new(conclavev1.Nothing), err
+	}
+	if r.Role == primary {
+		r.CurrentAsOf = 0
+	}
+	r.Key, r.TokenSum, r.TokenExpires, r.Untold = nil, nil, 0, false
+	r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = "", nil, nil, nil
+	r.Promote = r.Promote && r.Force
+	tx.After(s.wake)
+	return new(conclavev1.Nothing), save(tx, r)
+}
+
+func (s *Store) configure(_ context.Context, call *engine.Call, in *conclavev1.ReplicationSettings) (*conclavev1.Nothing, error) {
+	tx := state.Whole(call.Tx)
+	r, err := load(tx)
+	if err != nil || in.MaxRate == nil {
+		return new(conclavev1.Nothing), err
+	}
+	if r.MaxRate = *in.MaxRate; r.MaxRate != 0 && r.MaxRate < leastRate {
+		return nil, fault.New(fault.Invalid, "max_rate is at least %d bytes a second, or 0 for no limit", leastRate)
+	}
+	tx.After(s.wake)
+	return new(conclavev1.Nothing), save(tx, r)
+}

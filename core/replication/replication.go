@@ -1,0 +1,106 @@
+// Package replication keeps a follower cluster up to date for disaster recovery, and promotes it.
+//
+// The two clusters of a pair have their own members, authority and key shares. The follower takes
+// over the keyring of the primary and pulls its sealed records, so it stores the same ciphertext
+// under the same names. It serves nobody but its operators. A promotion begins a new epoch, and a
+// primary that hears of a later promotion than its own stops serving for good. ADR 18 has the
+// reasons.
+package replication
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/ceremony"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/crypto/keyring"
+	"github.com/conclave-secrets/conclave/crypto/secret"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Keys are those of an unsealed node.
+type Keys interface {
+	// Ring returns a copy of the keyring, which the caller wipes.
+	Ring() *keyring.Keyring
+	// Wrap returns a keyring wrapped by a root key, the present one when that is nil.
+	Wrap(ring *keyring.Keyring, root *secret.Bytes) ([]byte, error)
+}
+
+// Store is a cluster's side of a pair. Make it with New.
+type Store struct {
+	host      domain.Host
+	mounts    *mount.Router
+	promotion ceremony.Consent
+	keys      func() Keys
+	// holds names the data that a cluster has, "" for an empty one.
+	holds   func(*state.View) string
+	changes window
+
+	mu   sync.Mutex
+	link linkState
+	// interrupt ends the round of the job that is under way.
+	interrupt context.CancelFunc
+}
+
+// linkState is what the leader knows of the link besides the record.
+type linkState struct {
+	heard    time.Time
+	problem  string
+	received uint64
+	// asOf and position are those of the follower's copy, as the primary has last heard.
+	asOf     int64
+	position uint64
+	// deleted is what a fenced cluster has deleted and its successor still has.
+	deleted  []state.Key
+	compared bool
+}
+
+// New returns a store. Keys are asked for while they are in use.
+func New(host domain.Host, mounts *mount.Router, c *ceremony.Store, keys func() Keys, holds func(*state.View) string) *Store {
+	return &Store{host: host, mounts: mounts, promotion: c.Consent("promotion", "a promotion"), keys: keys, holds: holds}
+}
+
+// Domain has the routes and the leader's job.
+func (s *Store) Domain() domain.Domain {
+	agree := engine.Handle(engine.Write, "dr/promote/update", "agree to a promotion by a key share", s.agree)
+	agree.Anonymous = true
+	return domain.Domain{
+		Sys: domain.ForOperators(
+			engine.Handle(engine.Read, "dr/status", "tell the role of the cluster in its pair, and the lag of the follower", s.status).ByLeader(),
+			engine.Handle(engine.Write, "dr/token", "let another cluster follow this one", s.createToken),
+			engine.Handle(engine.Write, "dr/follow", "follow the cluster of a pairing token", s.follow),
+			engine.Handle(engine.Write, "dr/config", "limit the rate at which a follower pulls", s.configure),
+			engine.Handle(engine.Delete, "dr/partner", "revoke the pairing", s.unpair).Freeing(),
+			engine.Handle(engine.Write, "dr/promote/attempt", "ask the key holders to agree to a promotion", s.startPromotion),
+			engine.Handle(engine.Read, "dr/promote/attempt", "tell how far a promotion is", s.promotionStatus).ByLeader(),
+			engine.Handle(engine.Delete, "dr/promote/attempt", "cancel a promotion", s.cancelPromotion),
+			agree,
+			engine.Handle(engine.Read, "dr/unreplicated", "list what a fenced cluster has changed and its successor lacks", s.unreplicated).ByLeader(),
+		),
+		Jobs: []cluster.Job{{Name: jobName, Run: s.run}},
+	}
+}
+
+// update changes what the leader knows of the link, and returns the result.
+func (s *Store) update(do func(*linkState)) linkState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if do != nil {
+		do(&s.link)
+	}
+	return s.link
+}
+
+// wake has the job look at the record at once, whatever it waits for.
+func (s *Store) wake(context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.interrupt != nil {
+		s.interrupt()
+	}
+	return nil
+}
