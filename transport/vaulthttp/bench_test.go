@@ -28,15 +28,10 @@ func BenchmarkServe(b *testing.B) {
 	e.write(time.Minute, "secret/data/app/db", secret)
 	e.write(time.Minute, "sys/policies/acl/app", fmt.Sprintf(`{"policy":%q}`, `path "secret/data/app/*" { capabilities = ["read", "update"] }
 path "auth/token/create" { capabilities = ["update"] }`))
-	e.write(time.Minute, "sys/auth/approle", `{"type":"approle"}`)
-	e.write(time.Minute, "auth/approle/role/app", `{"token_ttl":"1h","token_policies":["app"]}`)
-	_, role := e.call("GET", time.Minute, "auth/approle/role/app/role-id", "")
-	_, id := e.write(time.Minute, "auth/approle/role/app/secret-id", "")
 	_, token := e.write(time.Minute, "auth/token/create", `{"policies":["app"],"ttl":"2h"}`)
 	for _, x := range []struct{ name, method, path, body string }{
 		{"read", "GET", "secret/data/app/db", ""},
 		{"write", "POST", "secret/data/app/db", secret},
-		{"login", "POST", "auth/approle/login", fmt.Sprintf(`{"role_id":%q,"secret_id":%q}`, at(role, "data.role_id"), at(id, "data.secret_id"))},
 		{"token", "POST", "auth/token/create", `{"ttl":"30m"}`},
 	} {
 		b.Run(x.name, func(b *testing.B) {

@@ -13,7 +13,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
-	"github.com/conclave-secrets/conclave/auth/approle"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -75,7 +74,7 @@ func newEdge(t testing.TB) *edge {
 	t.Cleanup(func() { _ = log.Close() })
 	f := fsm.New(fsm.Options{Logger: quiet})
 	n := &losing{Node: &coretest.Node{FSM: f, Clock: time.Now()}}
-	c := core.New(core.Config{ID: "n1", Incarnation: 1, FSM: f, Audit: log, Engines: []engine.Engine{kv.Engine(), lender()}, Methods: []engine.Engine{approle.Engine()}, Logger: quiet})
+	c := core.New(core.Config{ID: "n1", Incarnation: 1, FSM: f, Audit: log, Engines: []engine.Engine{kv.Engine(), lender()}, Logger: quiet})
 	c.Join(n)
 	authority, err := ca.New("testcluster", time.Now())
 	if err != nil {
