@@ -134,3 +134,16 @@ func TestSuspensionCountsForAgeAndTime(t *testing.T) {
 		}
 	})
 }
+
+// The time to open a stream for the read index followed the distance between the voters, so a
+// replica that was much farther away never had one.
+func TestDistantReplicaOfNearVotersReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, replica := withReplica(t)
+		c.Write(put("x", "near"))
+		// A stream here opens in one round trip, a real one in three.
+		c.Net.Delay(wiretest.Lane{From: replica.ID}, 550*time.Millisecond)
+		c.Net.Delay(wiretest.Lane{To: replica.ID}, 550*time.Millisecond)
+		expect(t, replica, "x", "near")
+	})
+}

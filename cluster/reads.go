@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -167,7 +168,10 @@ func (n *Node) askLeader(ctx context.Context, leader string) (Barrier, error) {
 		return Barrier{}, errNoLeader
 	}
 	// Reads fail in time although a leader that is gone has no successor.
-	n.toLeader.within = time.Second + 4*n.distance()
+	// The distance is that of the voters, though; another member may be much farther away.
+	if n.toLeader.within = time.Second + 4*n.distance(); n.toLeader.conn == nil && !n.votes() {
+		n.toLeader.within = dialWithin
+	}
 	n.asked++
 	a, err := n.toLeader.ask(s.ctx, &frame{kind: askRead, seq: n.asked, term: term})
 	if err != nil {
@@ -179,6 +183,12 @@ func (n *Node) askLeader(ctx context.Context, leader string) (Barrier, error) {
 	n.clock.follow(a.time)
 	n.behind.set(mark{a.index, a.term, raft.ServerID(leader)})
 	return Barrier{Index: a.index, Now: n.Now(), Leader: leader}, nil
+}
+
+// votes reports whether this node is a voter, as far as it knows.
+func (n *Node) votes() bool {
+	inst := n.instance.Load()
+	return inst != nil && slices.ContainsFunc(inst.servers(), func(s raft.Server) bool { return s.ID == inst.id && s.Suffrage == raft.Voter })
 }
 
 // currentTerm returns the term that this node is in now. A vote is granted only after its term has

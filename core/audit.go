@@ -88,7 +88,7 @@ func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
 		response.Fields = trail.Fields(lease.Told(response.Fields[:0], out), lease.Answer(out), false, c.hash())
 		response.Fields = stale.Mark(response.Fields, c.request.Age)
 		if response.Decision == "denied" || response.Decision == "limited" {
-			response.Fields = append(response.Fields, audit.Field{Name: "reason", Value: trail.ReasonOf(err)})
+			response.Fields = append(response.Fields, audit.Field{Name: "reason", Value: trail.ReasonOf(c.stale.Cause(err))})
 		}
 		both := []*audit.Record{request, response}
 		if c.recorded.requested {
@@ -151,7 +151,7 @@ func (c *call) refuse(ctx context.Context, err error) error {
 // decision is what was decided about the caller, or nothing when the request failed before anybody
 // had asked who it is.
 func (c *call) decision(err error) string {
-	switch {
+	switch err = c.stale.Cause(err); {
 	case fault.Is(err, fault.Denied), fault.Is(err, fault.Unauthenticated):
 		return "denied"
 	case fault.Is(err, fault.Exhausted):

@@ -9,6 +9,9 @@ import (
 // readStale computes a read on the state that this node has. It returns nil unless that is the
 // answer, see package stale.
 func (c *call) readStale(ctx context.Context) *attempt {
+	if c.request.standing { // the events of a watch have no place for an age
+		return nil
+	}
 	s, now, age, err := c.core.node.StaleView()
 	if !c.stale.Begin(c.request.MaxStale, age, err) {
 		return nil
@@ -16,7 +19,7 @@ func (c *call) readStale(ctx context.Context) *attempt {
 	a := c.compute(ctx, s, now, false)
 	age = c.stale.End(a.err, a.outcome != answered || a.tx != nil && a.tx.Changed())
 	if _, asks := a.err.(*engine.Pending); age == 0 && !asks && c.limited == nil {
-		c.identity, c.recorded.givers = nil, nil
+		c.recorded.givers = nil
 		return nil
 	}
 	if !c.unanswered(a) {

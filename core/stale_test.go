@@ -2,6 +2,7 @@ package core_test
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -70,6 +71,7 @@ func TestStaleReadsKeepTheirBounds(t *testing.T) {
 	token, brief := s.staleToken(""), s.staleToken(`, "ttl": "1m"`)
 	n := s.lag()
 	n.cut = true
+	const noRight = "no stale read: it needs a valid identity" // the same words, or they would tell of tokens and rules
 	for _, c := range []struct {
 		token       string
 		age, maxAge time.Duration
@@ -84,10 +86,11 @@ func TestStaleReadsKeepTheirBounds(t *testing.T) {
 		{token, 6 * time.Second, time.Hour, "long a", "the policies allow 5s"},
 		{token, 9 * time.Minute, time.Hour, "long", ""},
 		{token, 11 * time.Minute, time.Hour, "long", "the policies allow 10m"},
-		{token, time.Second, time.Hour, "never", `no policy gives the capability "stale"`},
-		{token, time.Second, time.Hour, "a never", `no policy gives the capability "stale"`},
+		{token, time.Second, time.Hour, "never", noRight},
+		{token, time.Second, time.Hour, "a never", noRight},
+		{"no-token", time.Second, time.Hour, "a", noRight},
 		{brief, 58 * time.Second, time.Hour, "long", ""},
-		{brief, 61 * time.Second, time.Hour, "long", "no stale read: the token"},
+		{brief, 61 * time.Second, time.Hour, "long", noRight},
 		{s.init.RootToken, 4 * time.Second, time.Hour, "never", ""},
 		{s.init.RootToken, 6 * time.Second, time.Hour, "long", "the policies allow 5s"},
 	} {
@@ -103,6 +106,9 @@ func TestStaleReadsKeepTheirBounds(t *testing.T) {
 	}
 	if !strings.Contains(s.journal(), `"stale_age_seconds":"540.001"`) {
 		t.Error("the age is not on record")
+	}
+	if !strings.Contains(s.journal(), `"reason":"no policy gives the capability`) {
+		t.Error("the denial of a stale read is not on record")
 	}
 }
 
@@ -163,6 +169,34 @@ func TestWhatChangesTheStateIsNeverStale(t *testing.T) {
 	}
 	if _, err := s.do(s.staleRequest(once, time.Hour, "secret/data/long")); !fault.Is(err, fault.Unauthenticated) {
 		t.Errorf("a second use of a token that the old state still has: %v", err)
+	}
+}
+
+// A watch passed the caller's bound on to the reads of its values, whose events show no age.
+func TestWatchIsNeverStale(t *testing.T) {
+	s := setUp(t).unseal()
+	s.must(engine.Write, "secret/data/a", put("a", "old"))
+	r := s.staleRequest(s.staleToken(""), time.Hour, "secret/data/a")
+	r.Ops[0].Input = &conclavev1.WatchRequest{Path: "a", Values: true}
+	old := s.lag().old
+	s.must(engine.Write, "secret/data/a", put("a", "new"))
+	seen := errors.New("seen")
+	err := s.core.Watch(t.Context(), &core.Watch{
+		Request: r, After: &engine.Revision{Epoch: old.Epoch(), Index: old.Index()},
+		Read: func(path string) core.Op {
+			return core.Op{Verb: engine.Read, Path: "secret/data/" + path, Input: &conclavev1.GetRequest{Path: path}}
+		},
+	}, func(c *core.Change) error {
+		if c.Output == nil {
+			return nil
+		}
+		if got := string(c.Output.(*conclavev1.GetResponse).GetValue().GetBinary()); got != "new" {
+			t.Errorf("the event has the %s value", got)
+		}
+		return seen
+	})
+	if !errors.Is(err, seen) {
+		t.Error(err)
 	}
 }
 

@@ -53,6 +53,11 @@ type Attempt struct {
 	// admitted says that an operation was, and refusal why the answer does not count.
 	admitted bool
 	refusal  error
+	// told is the refusal if the caller may hear it. Who has not shown the right must not learn
+	// from an old state whether a token is valid, or what it may read.
+	told error
+	// failed says that the linearizable read has failed, too.
+	failed bool
 }
 
 // Begin reports whether a state of an age, or one whose age is not known, is worth a computation.
@@ -65,7 +70,8 @@ func (a *Attempt) Begin(asked, age time.Duration, unknown error) bool {
 	default:
 		a.age = age
 	}
-	return a.refusal == nil
+	a.told = a.refusal
+	return a.told == nil
 }
 
 func tooOld(age time.Duration, who string, bound time.Duration) error {
@@ -106,6 +112,7 @@ func (a *Attempt) Admit(denial error, leaders bool) error {
 		a.refusal = errNoRight
 	case a.age > bound:
 		a.refusal = tooOld(a.age, "the policies allow", bound)
+		a.told = a.refusal
 	case leaders:
 		a.refusal = errLeaders
 	default:
@@ -139,5 +146,19 @@ func (a *Attempt) Explain(err error) error {
 	if a.refusal == nil || !fault.Is(err, fault.Unavailable) {
 		return err
 	}
-	return fault.Wrap(err, fault.Unavailable, "no stale read: %s; no linearizable read: %s", fault.From(a.refusal).Msg, fault.From(err).Msg)
+	a.failed = true
+	why := `it needs a valid identity with the capability "stale" on the path, and a call that changes nothing`
+	if a.told != nil {
+		why = fault.From(a.told).Msg
+	}
+	return fault.Wrap(err, fault.Unavailable, "no stale read: %s; no linearizable read: %s", why, fault.From(err).Msg)
+}
+
+// Cause returns the error by which audit records judge a call that has ended with err: what the old
+// state said of the caller, if no newer one was to be had.
+func (a *Attempt) Cause(err error) error {
+	if a.failed {
+		return a.refusal
+	}
+	return err
 }
