@@ -51,7 +51,7 @@ func (n *nodes) search() *firstChoice {
 	first := &firstChoice{done: make(chan struct{})}
 	started := n.spawn(func() {
 		defer close(first.done)
-		if err := n.lookUp(); len(n.all()) == 0 {
+		if err := n.awaitDNS(); len(n.all()) == 0 {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			first.err, n.first = err, nil
@@ -65,6 +65,22 @@ func (n *nodes) search() *firstChoice {
 	}
 	n.first = first
 	return first
+}
+
+// awaitDNS looks the nodes up. If the config has addresses too, it waits only a moment, and the
+// answer counts whenever it comes.
+func (n *nodes) awaitDNS() *Error {
+	if len(n.all()) == 0 {
+		return n.lookUp()
+	}
+	answer := make(chan *Error, 1)
+	n.tasks.Go(func() { answer <- n.lookUp() }) // within a task, so close waits for it
+	select {
+	case err := <-answer:
+		return err
+	case <-time.After(doubtAfter):
+		return nil
+	}
 }
 
 var errClosed = &Error{Reason: ErrCanceled, Message: "the client is closed"}

@@ -3,15 +3,19 @@ package client_test
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/peer"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/crypto/ca"
 )
 
 // reader reads once and returns the number of the node that has answered, 0 for none.
@@ -185,6 +189,42 @@ func TestResolverKeepsAConnectionAtTheNearestNode(t *testing.T) {
 		killed := read()
 		w.nodes[addressOf(killed)].server.Stop()
 		read.reaches(t, 2*time.Second, others(sealed, killed)...)
+	})
+}
+
+// The connection kept the certificate that it began with, until that had expired.
+func TestResolverTakesUpARenewedCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, &site{})
+		var issued atomic.Pointer[[2][]byte]
+		issue := func() {
+			certificate, key := w.identity(ca.Subject{Role: ca.Operator, Name: "app"})
+			issued.Store(&[2][]byte{certificate, key})
+		}
+		issue()
+		w.config.Identity = func() ([]byte, []byte, error) { pair := issued.Load(); return pair[0], pair[1], nil }
+		w.nodes[addressOf(1)].handle = func(ctx context.Context, _ call) (any, error) {
+			p, _ := peer.FromContext(ctx)
+			shown := p.AuthInfo.(credentials.TLSInfo).State.PeerCertificates[0]
+			return object(1, string(ca.EncodeCertificates(shown.Raw))), nil
+		}
+		options, err := client.DialOptions(w.config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn, err := grpc.NewClient(client.Target, options...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		for round := range 3 {
+			r, err := conclavev1.NewKVClient(conn).Get(t.Context(), new(conclavev1.GetRequest))
+			if err != nil || !slices.Equal(r.GetValue().GetObject(), issued.Load()[0]) {
+				t.Fatalf("after %d renewals the newest certificate is not shown: %v", round, err)
+			}
+			issue()
+			<-time.After(3 * time.Second)
+		}
 	})
 }
 

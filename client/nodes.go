@@ -27,7 +27,7 @@ type nodes struct {
 	headers []string // key, value, ... of every call
 	token   atomic.Pointer[string]
 
-	names   []string             // of the SRV records among the addresses
+	names   []srvName            // of the SRV records among the addresses
 	current atomic.Pointer[node] // in list; nil until the first call has chosen
 	leader  atomic.Pointer[node]
 	stale   atomic.Pointer[node] // has answered the last call that may be stale; see staleRead.choose
@@ -72,8 +72,12 @@ func newNodes(config *Config) (*nodes, error) {
 		problems = append(problems, invalid("a call has one identity: a token, or an auth method (CONCLAVE_AUTH) with what it wants to see"))
 	}
 	for i, address := range config.Addresses {
+		priority := 0
+		if config.InOrder {
+			priority = i << 16 // above the priorities of SRV records
+		}
 		if isService(address) {
-			n.names = append(n.names, address)
+			n.names = append(n.names, srvName{address, priority})
 			continue
 		}
 		member, err := n.connect(address)
@@ -81,9 +85,7 @@ func newNodes(config *Config) (*nodes, error) {
 			problems = append(problems, err)
 			continue
 		}
-		if member.lot = rand.Int(); config.InOrder {
-			member.priority = i
-		}
+		member.priority, member.lot = priority, rand.Int()
 		n.list = append(n.list, member)
 	}
 	if err := errors.Join(problems...); err != nil {

@@ -2,10 +2,12 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/attributes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/resolver"
 
@@ -86,6 +88,7 @@ type nodeResolver struct {
 	conn  resolver.ClientConn
 	wake  chan struct{} // 1: gRPC has lost its connection
 	named *node
+	shown string // the certificate that the caller had then
 }
 
 func (r *nodeResolver) run() {
@@ -126,13 +129,22 @@ func (r *nodeResolver) follow(ctx context.Context) {
 	r.name(n.current.Load())
 }
 
+// name tells gRPC the node. A connection keeps the certificate that it began with, so a renewed one
+// makes it another address: gRPC then connects anew, and lets the calls under way end.
 func (r *nodeResolver) name(m *node) {
-	if m != r.named {
-		r.named = m
-		// gRPC calls ResolveNow if it cannot connect.
-		_ = r.conn.UpdateState(resolver.State{Addresses: []resolver.Address{{Addr: m.address, ServerName: m.address}}})
+	shown := r.shown
+	if identity, err := r.nodes.identity(); err == nil && len(identity.Certificate) > 0 {
+		shown = string(identity.Certificate[0])
 	}
+	if m == r.named && shown == r.shown {
+		return
+	}
+	r.named, r.shown = m, shown
+	address := resolver.Address{Addr: m.address, ServerName: m.address, Attributes: attributes.New(certificateOf{}, sha256.Sum256([]byte(shown)))}
+	_ = r.conn.UpdateState(resolver.State{Addresses: []resolver.Address{address}}) // gRPC calls ResolveNow if it cannot connect
 }
+
+type certificateOf struct{}
 
 func (r *nodeResolver) ResolveNow(resolver.ResolveNowOptions) {
 	select {

@@ -20,6 +20,19 @@ const (
 	lookUpWithin = 10 * time.Second
 )
 
+// srvName is a name of SRV records in the config. Its first records have the priority of an address
+// in its place.
+type srvName struct {
+	name     string
+	priority int
+}
+
+// listing is a node that DNS lists.
+type listing struct {
+	address  string
+	priority int
+}
+
 // isService reports whether an address is a name of SRV records (RFC 2782): _SERVICE._tcp.DOMAIN.
 func isService(address string) bool {
 	_, rest, _ := strings.Cut(address, ".")
@@ -31,14 +44,16 @@ func isService(address string) bool {
 func (n *nodes) lookUp() (problem *Error) {
 	ctx, cancel := context.WithTimeout(n.ctx, lookUpWithin)
 	defer cancel()
-	var all []*net.SRV
-	for _, name := range n.names {
-		_, records, err := net.DefaultResolver.LookupSRV(ctx, "", "", name)
+	var all []listing
+	for _, s := range n.names {
+		_, records, err := net.DefaultResolver.LookupSRV(ctx, "", "", s.name)
 		records = slices.DeleteFunc(records, func(r *net.SRV) bool { return r.Target == "." || r.Port == 0 })
 		if len(records) == 0 {
-			problem = unresolved(name, err)
+			problem = unresolved(s.name, err)
 		}
-		all = append(all, records[:min(len(records), maxListed)]...)
+		for _, r := range records[:min(len(records), maxListed)] { // sorted by priority
+			all = append(all, listing{net.JoinHostPort(r.Target, strconv.Itoa(int(r.Port))), s.priority + int(r.Priority-records[0].Priority)})
+		}
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -47,7 +62,7 @@ func (n *nodes) lookUp() (problem *Error) {
 		return errClosed
 	}
 	if err := n.relist(all, problem == nil); err != nil {
-		return invalid("an SRV record of %s: %v", strings.Join(n.names, ", "), err)
+		return invalid("an SRV record: %v", err)
 	}
 	return problem
 }
@@ -62,7 +77,7 @@ func unresolved(name string, err error) *Error {
 
 // relist adds the nodes of the records, which come shuffled by their weights. If these are all
 // records, it forgets the nodes that have been missing for a while. The caller holds mu.
-func (n *nodes) relist(records []*net.SRV, complete bool) error {
+func (n *nodes) relist(records []listing, complete bool) error {
 	list := slices.Clone(n.list)
 	for _, m := range list {
 		if m.service && complete {
@@ -70,10 +85,9 @@ func (n *nodes) relist(records []*net.SRV, complete bool) error {
 		}
 	}
 	for place, r := range records {
-		address := net.JoinHostPort(r.Target, strconv.Itoa(int(r.Port)))
-		i := slices.IndexFunc(list, func(m *node) bool { return m.address == address })
+		i := slices.IndexFunc(list, func(m *node) bool { return m.address == r.address })
 		if i < 0 {
-			m, err := n.connect(address)
+			m, err := n.connect(r.address)
 			if err != nil {
 				n.list = list
 				return err
@@ -81,7 +95,7 @@ func (n *nodes) relist(records []*net.SRV, complete bool) error {
 			m.service, m.lot = true, place
 			i, list = len(list), append(list, m)
 		}
-		list[i].unlisted, list[i].priority = 0, int(r.Priority)
+		list[i].unlisted, list[i].priority = 0, r.priority
 	}
 	n.list = slices.DeleteFunc(list, func(m *node) bool {
 		if m.unlisted < forgetAfter {

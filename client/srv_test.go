@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
 
@@ -23,6 +24,7 @@ const service = "_conclave._tcp.cluster.test."
 type nameServer struct {
 	nodes   atomic.Pointer[[]*fakeNode]
 	failing atomic.Bool
+	mute    atomic.Bool
 	asked   atomic.Int32 // for service
 }
 
@@ -51,7 +53,7 @@ func startNameServer(t *testing.T, nodes ...*fakeNode) *nameServer {
 				return
 			}
 			var m dnsmessage.Message
-			if m.Unpack(buf[:n]) == nil && len(m.Questions) == 1 {
+			if m.Unpack(buf[:n]) == nil && len(m.Questions) == 1 && !s.mute.Load() {
 				s.answer(&m)
 				packed, _ := m.Pack()
 				_, _ = conn.WriteTo(packed, from)
@@ -81,7 +83,7 @@ func (s *nameServer) answer(m *dnsmessage.Message) {
 	default:
 		s.asked.Add(1)
 		for i, n := range *s.nodes.Load() {
-			add(&dnsmessage.SRVResource{Priority: uint16(i), Port: netip.MustParseAddrPort(n.address).Port(), Target: dnsmessage.MustNewName("node.cluster.test.")})
+			add(&dnsmessage.SRVResource{Priority: uint16(10 + i), Port: netip.MustParseAddrPort(n.address).Port(), Target: dnsmessage.MustNewName("node.cluster.test.")})
 		}
 	}
 }
@@ -130,6 +132,29 @@ func TestNodesAreFoundBySRVRecords(t *testing.T) {
 	dns.failing.Store(false)
 	dns.list(nodes[2])
 	await(3, 1)
+}
+
+// An address beside the name went before all records with a priority above 0, and yet was not tried
+// while DNS was silent.
+func TestAddressBesideAServiceIsTheFallback(t *testing.T) {
+	cluster := newFakeCluster(t)
+	listed := cluster.node(func(context.Context, call) (any, error) { return object(1, `{}`), nil })
+	fallback := cluster.node(func(context.Context, call) (any, error) { return object(2, `{}`), nil })
+	dns := startNameServer(t, listed)
+	config := client.Config{Addresses: []string{service}}
+	c := cluster.client(config, fallback)
+	testwait.Eventually(t, func() error {
+		if c.LetTimePass(); sdkReader(t, c)() != 1 {
+			return errors.New("the node of the records is not used")
+		}
+		return nil
+	})
+	dns.mute.Store(true)
+	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second) // ends before the look-up does
+	defer cancel()
+	if _, err := cluster.client(config, fallback).KV("").Get(ctx, "a"); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestMissingSRVRecordsAreNamedOrAwaited(t *testing.T) {

@@ -34,6 +34,7 @@ type history map[string]health
 
 type health struct {
 	answered time.Time // or was first asked
+	well     time.Time // the same
 	// probation begins when the member has been well or silent once. Before, it is new, and to be
 	// sealed or behind is no failure.
 	probation bool
@@ -73,6 +74,10 @@ func (h history) observe(members []member, wanted []Member, commit uint64) (node
 		if past.probation = past.probation || well || silence > dialWithin; past.probation && !well {
 			past.failed = now
 		}
+		if well || !known {
+			past.well = now
+		}
+		n.Unfit = n.Health == placement.Up && now.Sub(past.well) >= lostAfter
 		n.Steady = well && now.Sub(past.failed) >= steadyAfter
 		h[w.ID] = past
 		nodes = append(nodes, n)

@@ -112,6 +112,17 @@ func TestVotersAreSpreadAndReplaced(t *testing.T) {
 	})
 }
 
+// A sealed voter answers, and so counted as healthy for ever.
+func TestSealedVoterIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSpread(t, "b1", "c1")
+		await(t, s.Cluster, "b1.1", "c1.1", "n1.1")
+		s.Join("d1.1")
+		s.sealed.Store("c")
+		await(t, s.Cluster, "b1.1", "d1.1", "n1.1")
+	})
+}
+
 func TestStandbyThatKeepsFailingGetsNoVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSpread(t, "b1", "c1")

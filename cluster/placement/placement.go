@@ -24,6 +24,8 @@ type Node struct {
 	CaughtUp bool
 	// Steady members are caught up, could lead, and have not failed lately.
 	Steady bool
+	// Unfit members answer, but have long been sealed, behind or otherwise unable to lead.
+	Unfit bool
 	// RoundTrip is how long its answers take to the leader.
 	RoundTrip time.Duration
 }
@@ -86,8 +88,8 @@ func (l layout) approach(voters, target []Node) Step {
 	coming := filter(target, func(n Node) bool { return !n.Voter })
 	going := filter(voters, func(n Node) bool { return !slices.Contains(target, n) })
 	surplus := len(voters) > len(target)
-	// Voters beyond what the labels ask for are known by their number alone, which must not drop.
-	if i := slices.IndexFunc(going, down); i >= 0 && (surplus || len(target) <= l.size) {
+	// Where the number of voters is kept, nothing else remembers it, so it must not drop.
+	if i := slices.IndexFunc(going, down); i >= 0 && (surplus || !l.keeps || len(target) <= 3) {
 		return Step{ID: going[i].ID}
 	}
 	byCrowd := func(a, b Node) int { return l.inSite(voters, a) - l.inSite(voters, b) }

@@ -12,7 +12,8 @@ import (
 )
 
 // parse reads members such as "A/x:Vl": datacenter A, zone x, then L leader, V voter or n neither,
-// and s silent, l lost, g gone, u not steady, r replica, p preferred. They are numbered from 1.
+// and s silent, l lost, g gone, u not steady, f unfit, r replica, p preferred. They are numbered
+// from 1.
 func parse(text string) (nodes []Node) {
 	for i, field := range strings.Fields(text) {
 		place, state, _ := strings.Cut(field, ":")
@@ -20,7 +21,8 @@ func parse(text string) (nodes []Node) {
 		n := Node{ID: fmt.Sprint(i + 1), Leader: has("L"), Voter: has("LV"), Replica: has("r"), Preferred: has("p")}
 		n.Datacenter, n.Zone, _ = strings.Cut(place, "/")
 		n.Health = Health(one(has("s")) + 2*one(has("l")) + 3*one(has("g")))
-		n.CaughtUp, n.Steady = !down(n), !down(n) && !has("u")
+		n.CaughtUp, n.Steady = !down(n), !down(n) && !has("uf")
+		n.Unfit = has("f")
 		nodes = append(nodes, n)
 	}
 	return nodes
@@ -104,6 +106,11 @@ func TestSteps(t *testing.T) {
 		{"a lost site leaves one vote to another", "A:Vl A:Vl B:L B:V C:V C:n", "-2 +6"},
 		{"three survive where five with one gone do not", "A:L A:V B:V B:Vg C:V", "-4 -2"},
 		{"no spreading during an outage", "A:L A:V A:V B:Vl C:V", ""},
+		{"sealed voters are the first to go", "A/x:L A/x:V B/x:Vu B/x:V C/x:Vu", "-2 -3"},
+		{"a voter that is sealed for a moment stays", "A:L B:V C:Vu C:n", ""},
+		{"one that stays sealed is replaced", "A:L B:V C:Vf C:n", "+4 -3"},
+		{"half-labelled clusters keep their voters", "A:L B:V :V :V :V", ""},
+		{"also when they replace one", "A:L B:V :V :V :Vl :n", "+6 -5"},
 		{"the preferred site has two votes", "A:L A:V B:V B:V C:Vp C:np", "+6 -4"},
 		{"and the majority of two sites", "A:L A:V B:Vp B:np", "+4 -2"},
 	} {
@@ -139,6 +146,7 @@ func disturb(r *rand.Rand, nodes []Node) {
 		n.Health = Health(max(0, r.IntN(6)-2))
 		n.CaughtUp = n.Health == Up && r.IntN(8) > 0
 		n.Steady = n.CaughtUp && r.IntN(8) > 0
+		n.Unfit = n.Health == Up && !n.Steady && r.IntN(2) == 0
 		if !quorate(nodes) {
 			*n = before
 		}
@@ -170,7 +178,7 @@ func TestRandomHistories(t *testing.T) {
 			}
 		}
 		for i := range nodes {
-			nodes[i].Health, nodes[i].CaughtUp, nodes[i].Steady = Up, true, true
+			nodes[i].Health, nodes[i].CaughtUp, nodes[i].Steady, nodes[i].Unfit = Up, true, true, false
 		}
 		settle(t, nodes)
 		if problem := judge(nodes); problem != "" {

@@ -10,6 +10,7 @@ type layout struct {
 	sites  int  // that have members which may vote; 0: the cluster has no sites
 	byZone bool // the sites are the zones of one datacenter
 	size   int  // how many voters there should be: 3 or 5
+	keeps  bool // the number of voters is not reduced, except to make it odd
 }
 
 func layoutOf(nodes []Node) layout {
@@ -22,6 +23,8 @@ func layoutOf(nodes []Node) layout {
 	default:
 		return layout{}
 	}
+	// While labels are still being added, the sites are not known.
+	l.keeps = l.byZone || slices.ContainsFunc(nodes, func(n Node) bool { return n.Datacenter == "" })
 	zones := map[string]int{}
 	for i, n := range nodes {
 		if inZone(nodes[:i], n) == 0 {
@@ -81,12 +84,11 @@ func inZone(nodes []Node, n Node) (count int) {
 	return count
 }
 
-// target returns who should vote: five, or three if only three survive the loss of any site. In one
-// datacenter the number of voters is never reduced, except to make it odd.
+// target returns who should vote: five, or three if only three survive the loss of any site.
 func (l layout) target(nodes []Node, voters int) []Node {
 	pool := filter(nodes, func(n Node) bool { return n.Voter || n.Steady && !n.Replica })
 	least := 3
-	if l.byZone {
+	if l.keeps {
 		least = max(least, voters-1+voters%2)
 	}
 	few := l.choose(pool, min(least, len(pool)))
@@ -110,10 +112,12 @@ func (l layout) choose(pool []Node, size int) (chosen []Node) {
 			one(n.Health == Gone),
 			one(crowd >= l.limit(size)),
 			one(down(n)),
+			one(n.Unfit),
 			inZone(chosen, n),
 			one(!n.Preferred || l.byZone || crowd >= majority(size)),
 			crowd,
 			one(!n.Voter),
+			one(!n.Steady),
 		}
 	}
 	for range size {

@@ -41,7 +41,6 @@ func readPreference(_ context.Context, call *engine.Call, _ *conclavev1.Nothing)
 	return &conclavev1.LeaderPreference{Datacenter: string(preferred)}, nil
 }
 
-// setPreference needs no format: a leader of the first release ignores the record, and stays.
 func (s *Store) setPreference(_ context.Context, call *engine.Call, in *conclavev1.LeaderPreference) (*conclavev1.LeaderPreference, error) {
 	var known []string
 	for _, m := range Roster(s.host.State()) {
@@ -51,6 +50,8 @@ func (s *Store) setPreference(_ context.Context, call *engine.Call, in *conclave
 	}
 	slices.Sort(known)
 	switch {
+	case state.FormatOf(state.Whole(call.Tx).View) < 2:
+		return nil, fault.New(fault.Precondition, "a node of an earlier version would not take part; upgrade all nodes first")
 	case known == nil:
 		return nil, fault.New(fault.Precondition, "no node has a datacenter; set 'datacenter' in the config of each node and restart it")
 	case !slices.Contains(known, in.Datacenter):
