@@ -109,11 +109,11 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
+	defer func(opened *audit.Log) { // n is nil by then
 		if err != nil {
-			_ = n.audit.Close()
+			_ = opened.Close()
 		}
-	}()
+	}(n.audit)
 	listener, err := openPort(cfg.Listen.Peer)
 	if err != nil {
 		return nil, err

@@ -195,3 +195,16 @@ func TestInitAfterAnInterruptedOne(t *testing.T) {
 		t.Errorf("of the old audit log %v is left", kept)
 	}
 }
+
+// When anything after the audit log could not be opened, the node panicked instead of saying why.
+func TestNodeWithADamagedLog(t *testing.T) {
+	dir := t.TempDir()
+	c := start(t, dir, 1)
+	c.StopNode(0)
+	if err := os.WriteFile(filepath.Join(dir, "n1", "raft", "raft.db"), []byte("not a log"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.RunNode(t.Context(), 0); err == nil || !strings.Contains(err.Error(), "the Raft log of this node is damaged") {
+		t.Errorf("a node with a damaged log: %v", err)
+	}
+}
