@@ -56,6 +56,9 @@ type Fence struct {
 	// that has seen a later one is left alone. Paired says that there can be a later one.
 	Promoted uint64
 	Paired   bool
+	// Origin is the same in clusters that follow one another, and differs in one that was restored.
+	// Promotions of different origins do not compare.
+	Origin string
 }
 
 // Before reports whether a fence is older than another.

@@ -221,7 +221,8 @@ func drLimit() *cobra.Command {
 }
 
 func drUnpair() *cobra.Command {
-	return withYes(&cobra.Command{
+	var force bool
+	c := withYes(&cobra.Command{
 		Use: "unpair", Short: "Revoke the pairing, or a pairing token", Args: positional(),
 		Long: `Revoke the pairing, or a pairing token. Both clusters keep their roles, and the follower keeps its copy and the keys to it.
 After a revocation at the primary, "conclave operator rotate" gives new records a key that the follower lacks.`,
@@ -230,9 +231,11 @@ After a revocation at the primary, "conclave operator rotate" gives new records 
 			if err := confirm(c, "The follower gets no more changes, and neither cluster can fence the other."); err != nil {
 				return err
 			}
-			return changeDR(c, "delete", "sys/dr/partner", nil)
+			return changeDR(c, "delete", "sys/dr/partner", map[string]bool{"force": force})
 		},
 	})
+	c.Flags().BoolVar(&force, "force", false, "also while a former primary is not fenced yet; nothing fences it afterwards")
+	return c
 }
 
 func drUnreplicated() *cobra.Command {

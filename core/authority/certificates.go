@@ -141,6 +141,9 @@ func (s *Store) revokeCertificate(_ context.Context, call *engine.Call, _ *concl
 	tx := state.Whole(call.Tx)
 	found := false
 	for path := range tx.View.Scan(access.CertificatesPrefix+call.Path+"/", "") {
+		if err := tx.View.CheckRemovable(path); err != nil {
+			return nil, err
+		}
 		found = true
 		tx.Guard(path)
 		tx.Delete(path)

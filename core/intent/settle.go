@@ -167,7 +167,9 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 		return nil, fence, err
 	}
 	fence = engine.Fence{Epoch: v.Revision().Epoch, Index: v.RevisionOf(at.Path), Term: v.Term(), Promoted: state.PromotedIn(v.Position())}
-	_, fence.Paired = v.Open(state.OpenPaired)
+	if _, fence.Paired = v.Open(state.OpenPaired); fence.Paired || fence.Promoted != 0 {
+		fence.Origin = state.Origin(v.State())
+	}
 	if err := v.Passive(); err != nil {
 		return nil, fence, err
 	}

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -42,7 +43,7 @@ func (s *Store) emptyInbox(ctx context.Context) error {
 				n++
 			}
 			if more = n > 0; more {
-				r.Cursor = nil
+				r.Cursor, r.Waiting = nil, 0
 				tx.PutOpen(state.OpenShred, []byte(inboxPrefix)) // it may have held keys that are destroyed by now
 			}
 			return nil
@@ -59,7 +60,7 @@ func (s *Store) emptyInbox(ctx context.Context) error {
 func differences(v *state.View, r *peerv1.PairRecord, page *peerv1.PullPage) ([][]*peerv1.SealedChange, error) {
 	pieces, size := make([][]*peerv1.SealedChange, 1), 0
 	add := func(c *peerv1.SealedChange) {
-		if last := pieces[len(pieces)-1]; len(last) == pageRecords || len(last) > 0 && size+len(c.Value) > 2*pageBytes {
+		if last := pieces[len(pieces)-1]; len(last) == state.MaxChanged || len(last) > 0 && size+len(c.Value) > 2*pageBytes {
 			pieces, size = append(pieces, nil), 0
 		}
 		pieces[len(pieces)-1], size = append(pieces[len(pieces)-1], c), size+len(c.Name)+len(c.Value)
@@ -81,7 +82,7 @@ func differences(v *state.View, r *peerv1.PairRecord, page *peerv1.PullPage) ([]
 	if !page.Covers {
 		return pieces, nil
 	}
-	from, keep := sealedNames, kept(v, r)
+	from, keep := sealedNames, kept(v)
 	if !page.Restart {
 		from = max(from, fsm.Name(r.Cursor.GetAfter()))
 	}
@@ -96,6 +97,14 @@ func differences(v *state.View, r *peerv1.PairRecord, page *peerv1.PullPage) ([]
 	return pieces, nil
 }
 
+// overflows reports whether an inbox has more changes than a full copy needs, twice over. A link
+// that is slower than the writes would fill it for ever.
+func overflows(waiting, theirs uint64, ours int) bool {
+	return waiting > 2*(theirs+uint64(ours))+10*pageRecords
+}
+
+var errTooSlow = fault.New(fault.Exhausted, "the primary writes faster than the link or 'conclave operator dr limit' lets this cluster pull; the copy begins anew")
+
 var errOvertaken = fault.New(fault.Unavailable, "the role or the partner of the cluster has changed meanwhile")
 
 // store commits a page that was asked for with a record. The cursor moves with its last piece.
@@ -104,6 +113,9 @@ func (s *Store) store(ctx context.Context, asked *peerv1.PairRecord, page *peerv
 		if err := s.emptyInbox(ctx); err != nil {
 			return err
 		}
+	}
+	if !page.Restart && overflows(asked.Waiting, page.Records, s.host.State().Len()) {
+		return cmp.Or(s.emptyInbox(ctx), error(errTooSlow))
 	}
 	var pieces [][]*peerv1.SealedChange
 	err := domain.Read(s.host, func(v *state.View) (err error) {
@@ -117,7 +129,9 @@ func (s *Store) store(ctx context.Context, asked *peerv1.PairRecord, page *peerv
 			}
 			waiting, _ := firstInInbox(tx.View)
 			last := i == len(pieces)-1
-			if last {
+			// A page that is broken off leaves no cursor, and so the inbox is dropped: the primary would
+			// not know what it holds, and could leave out a later deletion.
+			if r.Cursor = nil; last {
 				r.Cursor = page.Cursor
 			}
 			if last && page.Mark != nil && waiting == "" {
@@ -130,7 +144,7 @@ func (s *Store) store(ctx context.Context, asked *peerv1.PairRecord, page *peerv
 			if len(pieces[i]) == 0 {
 				return nil, nil
 			}
-			r.Inboxed++
+			r.Inboxed, r.Waiting = r.Inboxed+1, r.Waiting+uint64(len(pieces[i]))
 			b, err := proto.Marshal(&peerv1.InboxRecord{Changes: pieces[i]})
 			tx.PutOpen(fmt.Sprintf("%s%016x", inboxPrefix, r.Inboxed), b)
 			return nil, err
@@ -185,7 +199,7 @@ func reach(tx *state.Tx, r *peerv1.PairRecord, mark *peerv1.PullMark) {
 		tx.PutOpen(state.OpenShred, []byte(r.Partner))
 	}
 	r.Arriving, r.CopyOf, r.Shred, r.StoppedFor = nil, r.Partner, mark.Shred, mark.StoppedFor
-	r.Position, r.CurrentAsOf = mark.Position, mark.AsOf
+	r.Position, r.CurrentAsOf, r.Waiting = mark.Position, mark.AsOf, 0
 	// The primary is asked to stop only now, when little is left to wait for.
 	if r.Promote && !r.Force && !asksToSwitch(r.Switches) {
 		r.Switches++

@@ -88,6 +88,8 @@ func (s *Store) step(ctx context.Context, l *session) (pause time.Duration, err 
 	case len(r.PartnerKey) == 0:
 		l.hangUp()
 		return sleep.Rounded(unpairedPause), nil
+	case leads(r.Role) && !link.stamped:
+		return 0, s.stamp(ctx)
 	case r.Role == follower:
 		return s.pull(ctx, l, r)
 	case r.Role == fenced && !link.compared:

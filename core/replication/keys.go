@@ -108,7 +108,7 @@ func (s *Store) adopt(ctx context.Context, ring *keyring.Keyring) error {
 			} else if done {
 				return nil, s.putKeyring(tx, ring)
 			}
-			keep, drop := unreadable(tx.View, r, shared)
+			keep, drop := unreadable(tx.View, shared)
 			if _, frozen := tx.View.Open(state.OpenFrozen); frozen && len(drop) < pageRecords {
 				done = true
 				return s.replaceKeyring(tx, ring, shared, keep, drop)
@@ -134,8 +134,8 @@ func (s *Store) putKeyring(tx *state.Tx, ring *keyring.Keyring) error {
 
 // unreadable returns records that are sealed under later key terms than the shared ones: those that
 // the cluster keeps, and the removal of some of the others.
-func unreadable(v *state.View, r *peerv1.PairRecord, shared uint32) (keep []fsm.Name, drop []fsm.Change) {
-	own := kept(v, r)
+func unreadable(v *state.View, shared uint32) (keep []fsm.Name, drop []fsm.Change) {
+	own := kept(v)
 	for name, record := range v.State().After(sealedNames) {
 		switch {
 		case state.KeyTermOf(record.Value) <= shared:

@@ -18,6 +18,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -67,7 +68,10 @@ func checkAddresses(addresses []string) error {
 	return nil
 }
 
-func checkPairable(v *state.View, addresses []string) error {
+func checkPairable(ctx context.Context, v *state.View, addresses []string) error {
+	if !access.CallerOf(ctx).IsRoot() {
+		return fault.New(fault.Denied, "only who may do everything pairs clusters: a follower gets all data and keys, and can replace its primary")
+	}
 	if state.FormatOf(v) < 2 {
 		return fault.New(fault.Precondition, "nodes of an earlier version cannot be part of a pair; upgrade all nodes first")
 	}
@@ -83,7 +87,7 @@ func (s *Store) createToken(ctx context.Context, call *engine.Call, in *conclave
 	if err != nil {
 		return nil, err
 	}
-	if err := checkPairable(tx.View, in.Addresses); err != nil {
+	if err := checkPairable(ctx, tx.View, in.Addresses); err != nil {
 		return nil, err
 	}
 	r, err := load(tx)
@@ -103,7 +107,6 @@ func (s *Store) createToken(ctx context.Context, call *engine.Call, in *conclave
 	sum, expires := sha256.Sum256(t.Secret), call.Now.Add(life).Truncate(time.Second)
 	r.Key, r.Addresses, r.TokenSum, r.TokenExpires = fresh[:ed25519.SeedSize], in.Addresses, sum[:], expires.Unix()
 	t.Addresses = s.standing(tx.View, r).Addresses
-	t.Addresses = t.Addresses[:min(len(t.Addresses), maxAddresses)]
 	b, err := proto.Marshal(t)
 	if err != nil {
 		return nil, err
@@ -126,6 +129,9 @@ func (s *Store) accept(ctx context.Context, key ed25519.PublicKey, in *peerv1.Li
 		case in.Standing.GetCluster() == "" || in.Standing.Cluster == state.Cluster(tx.View.State()):
 			return fault.New(fault.Invalid, "a cluster cannot follow itself; give the token to another one")
 		}
+		if err := checkStanding(in.Standing); err != nil {
+			return err
+		}
 		r.Role, r.TokenSum, r.TokenExpires, r.Switches, r.CurrentAsOf, r.PartnerEpoch = primary, nil, 0, 0, 0, in.Standing.Epoch
 		r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = in.Standing.Cluster, key, in.Standing.Addresses, in.Standing.Api
 		return nil
@@ -139,7 +145,7 @@ func (s *Store) accept(ctx context.Context, key ed25519.PublicKey, in *peerv1.Li
 
 func (s *Store) follow(ctx context.Context, call *engine.Call, in *conclavev1.FollowRequest) (*conclavev1.Nothing, error) {
 	tx := state.Whole(call.Tx)
-	if err := checkPairable(tx.View, in.Addresses); err != nil {
+	if err := checkPairable(ctx, tx.View, in.Addresses); err != nil {
 		return nil, err
 	}
 	r, err := load(tx)
@@ -161,7 +167,7 @@ func (s *Store) follow(ctx context.Context, call *engine.Call, in *conclavev1.Fo
 		r.CurrentAsOf = 0
 	}
 	if serves(r.Role) { // all certificates are its own
-		r.PassiveSince = 0
+		tx.PutOpen(state.OpenDemoted, nil)
 	}
 	r.Role, r.Cursor, r.KeysSum, r.Switches, r.StoppedFor, r.Promote, r.Force = follower, nil, nil, 0, 0, false, false
 	tx.After(s.wake)
@@ -216,7 +222,7 @@ func (s *Store) pair(ctx context.Context, call *engine.Call, r *peerv1.PairRecor
 			return p, fault.Wrap(err, fault.Precondition, "the primary has not taken the token: %s", explain(err))
 		}
 		p.theirs = out.Standing
-		return p, nil
+		return p, checkStanding(p.theirs)
 	})
 	if err != nil {
 		return err
@@ -230,11 +236,14 @@ func (s *Store) pair(ctx context.Context, call *engine.Call, r *peerv1.PairRecor
 }
 
 // unpair forgets the partner and any token. The role stays: only a promotion makes a cluster serve.
-func (s *Store) unpair(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+func (s *Store) unpair(_ context.Context, call *engine.Call, in *conclavev1.UnpairRequest) (*conclavev1.Nothing, error) {
 	tx := state.Whole(call.Tx)
 	r, err := load(tx)
 	if err != nil || len(r.Key) == 0 {
 		return new(conclavev1.Nothing), err
+	}
+	if r.Untold && !in.Force {
+		return nil, fault.New(fault.Precondition, "the former primary is not fenced yet, and nothing fences it after this; make sure that it never starts again, and repeat this with --force")
 	}
 	if r.Role == primary {
 		r.CurrentAsOf = 0

@@ -74,14 +74,20 @@ func save(tx *state.Tx, r *peerv1.PairRecord) error {
 		tx.EndComputed() // no write that was judged in the former role commits after this
 	}
 	if !passive && (r.Role == switching || r.Role == fenced) {
-		r.PassiveSince = tx.View.Revision().Index + 1
+		tx.PutOpen(state.OpenDemoted, []byte{1})
 	}
-	if _, paired := tx.View.Open(state.OpenPaired); paired && len(r.PartnerKey) == 0 {
-		tx.PutOpen(state.OpenPaired, nil)
-	} else if !paired && len(r.PartnerKey) > 0 {
-		tx.PutOpen(state.OpenPaired, []byte{1})
-	}
+	flag(tx, state.OpenPaired, len(r.PartnerKey) > 0)
+	flag(tx, state.OpenPartial, r.Role == follower && (r.Arriving != nil || r.CurrentAsOf == 0))
 	return state.Write(tx, recordPath, r, 0)
+}
+
+// flag makes an open record exist, or not.
+func flag(tx *state.Tx, path string, wanted bool) {
+	if _, there := tx.View.Open(path); there && !wanted {
+		tx.PutOpen(path, nil)
+	} else if !there && wanted {
+		tx.PutOpen(path, random(stampSize))
+	}
 }
 
 // refusal is what callers of a passive cluster are told.
@@ -168,6 +174,7 @@ func (s *Store) standing(v *state.View, r *peerv1.PairRecord) *peerv1.PairStandi
 	}
 	slices.Sort(out.Addresses)
 	slices.Sort(out.Api)
+	out.Addresses, out.Api = out.Addresses[:min(len(out.Addresses), maxAddresses)], out.Api[:min(len(out.Api), maxAddresses)]
 	if len(r.Addresses) > 0 {
 		out.Addresses = r.Addresses
 	}

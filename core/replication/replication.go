@@ -10,6 +10,7 @@ package replication
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
@@ -39,6 +40,8 @@ type Store struct {
 	// holds names the data that a cluster has, "" for an empty one.
 	holds   func(*state.View) string
 	changes window
+	// guests counts the connections of keys that are not the partner's.
+	guests atomic.Int32
 
 	mu   sync.Mutex
 	link linkState
@@ -57,6 +60,8 @@ type linkState struct {
 	// deleted is what a fenced cluster has deleted and its successor still has.
 	deleted  []state.Key
 	compared bool
+	// stamped says that this leader has committed its stamp.
+	stamped bool
 }
 
 // New returns a store. Keys are asked for while they are in use.

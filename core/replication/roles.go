@@ -35,8 +35,8 @@ func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.
 		if !key.Equal(ed25519.PublicKey(r.PartnerKey)) {
 			return errUnpaired
 		}
-		if len(theirs.GetAddresses()) == 0 {
-			return fault.New(fault.Invalid, "the other cluster does not say where it is")
+		if err := checkStanding(theirs); err != nil {
+			return err
 		}
 		r.PartnerAddresses, r.PartnerApi = theirs.Addresses, theirs.Api
 		r.PartnerEpoch = max(r.PartnerEpoch, theirs.Epoch)
@@ -49,6 +49,13 @@ func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.
 		})
 	}
 	return err
+}
+
+func checkStanding(theirs *peerv1.PairStanding) error {
+	if len(theirs.GetAddresses()) == 0 || checkAddresses(theirs.Addresses) != nil || checkAddresses(theirs.Api) != nil {
+		return fault.New(fault.Invalid, "the other cluster names no addresses, too many, or one that is not HOST:PORT")
+	}
+	return nil
 }
 
 // asOf returns up to when a follower has all writes, by the time here. It is 0 without a copy.
@@ -113,10 +120,10 @@ func promotable(r *peerv1.PairRecord) bool {
 
 // kept returns the names of the records that the primary has no say in: this cluster's own, and
 // the certificates that it has issued while it did not serve, by which its operators reach it.
-func kept(v *state.View, r *peerv1.PairRecord) map[fsm.Name]bool {
+func kept(v *state.View) map[fsm.Name]bool {
 	names := v.Own()
 	for name := range v.Names(access.CertificatesPrefix) {
-		if c, _ := v.State().Get(name); !state.IsCopy(c.Value) && c.Revision >= r.PassiveSince {
+		if c, _ := v.State().Get(name); v.WrittenPassive(c) {
 			names[name] = true
 		}
 	}

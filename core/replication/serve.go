@@ -31,11 +31,21 @@ func (s *Store) TLS() (*tls.Config, error) {
 	})
 }
 
+// maxGuests bounds the connections of whoever may have a pairing token.
+const maxGuests = 16
+
 // Serve answers the requests of a connection until one fails, and closes it.
 func (s *Store) Serve(ctx context.Context, t *tls.Conn) {
 	c, key := &conn{Conn: t}, keyOf(t.ConnectionState())
 	defer c.close()
 	defer context.AfterFunc(ctx, c.close)()
+	if r, _, err := s.record(); err != nil || !key.Equal(ed25519.PublicKey(r.PartnerKey)) {
+		defer s.guests.Add(-1)
+		if s.guests.Add(1) > maxGuests {
+			return
+		}
+		defer time.AfterFunc(2*silence, c.close).Stop()
+	}
 	// Who is not the partner yet greets, and then shows the secret of its token.
 	for greetings := 0; greetings < 2; {
 		r, _, err := s.record()
@@ -86,6 +96,11 @@ func (s *Store) answer(ctx context.Context, key ed25519.PublicKey, known bool, i
 	if err != nil {
 		return nil, err
 	}
+	if in.Pull != nil && !s.update(nil).stamped {
+		if err := s.stamp(ctx); err != nil {
+			return nil, err
+		}
+	}
 	// The answer is of a state with all that was acknowledged before the request was sent.
 	if _, _, err := s.host.Node().View(ctx); err != nil {
 		return nil, err
@@ -95,6 +110,18 @@ func (s *Store) answer(ctx context.Context, key ed25519.PublicKey, known bool, i
 		return s.give(v, r, key, in, out)
 	})
 	return out, err
+}
+
+// stamp commits the stamp of this leader.
+func (s *Store) stamp(ctx context.Context) error {
+	err := s.change(ctx, func(tx *state.Tx, _ *peerv1.PairRecord) error {
+		if _, paired := tx.Open(state.OpenPaired); paired {
+			tx.PutOpen(state.OpenPaired, random(stampSize))
+		}
+		return nil
+	})
+	s.update(func(l *linkState) { l.stamped = err == nil })
+	return err
 }
 
 // give adds to an answer what the request asks of a primary.

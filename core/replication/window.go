@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sort"
@@ -18,6 +19,8 @@ const windowSize = 1 << 19
 // have other names.
 const openOrigin = "seal/origin"
 
+var pairedName = fsm.Open(state.OpenPaired)
+
 // window holds which sealed records have changed lately. Every unsealed node keeps one, so a
 // follower goes on with whichever leads. The zero value is ready.
 type window struct {
@@ -26,6 +29,8 @@ type window struct {
 	floor uint64
 	// changes ascend by index. They are never altered, only appended to or replaced.
 	changes []changed
+	// stamps are those of the leaders since the floor, and the one before.
+	stamps []stamp
 	// active ends when the cluster becomes passive.
 	active context.Context
 	end    context.CancelFunc
@@ -45,16 +50,49 @@ func (w *window) since(index uint64) ([]changed, bool) {
 	return w.changes[from:], index >= w.floor
 }
 
-func (w *window) reset(index uint64) {
+// A stamp is a random value that a leader commits before it sends anything to a follower. A log
+// that was set back reaches the same indexes again, but with other stamps.
+type stamp struct {
+	index uint64
+	value []byte
+}
+
+const stampSize = 16
+
+// stampAt returns the stamp that was the newest at an index, nil if that is not known.
+func (w *window) stampAt(index uint64) []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.floor, w.changes = index, nil
+	for _, s := range slices.Backward(w.stamps) {
+		if s.index <= index {
+			return s.value
+		}
+	}
+	return nil
+}
+
+// contradicts reports whether a stamp is known to be of another history.
+func (w *window) contradicts(index uint64, value []byte) bool {
+	known := w.stampAt(index)
+	return known != nil && value != nil && !bytes.Equal(known, value)
+}
+
+// reset begins anew at an index, where the record of the stamp is as given.
+func (w *window) reset(index uint64, stamped fsm.Record) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.floor, w.changes, w.stamps = index, nil, append(w.stamps[:0], stamp{stamped.Revision, stamped.Value})
 }
 
 // add takes the changes that lead to an index.
 func (w *window) add(index uint64, changes []fsm.Applied) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	for _, c := range changes {
+		if c.Name == pairedName {
+			w.stamps = append(w.stamps, stamp{c.Revision, c.Value})
+		}
+	}
 	first := len(w.changes)
 	for _, c := range slices.Backward(changes) {
 		if !c.Resealed { // which keeps its old revision, and counts as late as the next change
@@ -107,7 +145,8 @@ type watcher struct {
 }
 
 func (w *watcher) Derive(s *fsm.State) (any, error) {
-	w.window.reset(s.Index())
+	stamped, _ := s.Get(pairedName)
+	w.window.reset(s.Index(), stamped)
 	w.window.setPassive(isPassive(s))
 	return w.Deriver.Derive(s)
 }
@@ -121,10 +160,10 @@ func (w *watcher) Update(last any, s *fsm.State, changes []fsm.Applied) (any, er
 			w.window.setPassive(c.Value != nil)
 		}
 	}
-	if _, paired := s.Get(fsm.Open(state.OpenPaired)); paired {
+	if _, paired := s.Get(pairedName); paired {
 		w.window.add(s.Index(), changes)
 	} else {
-		w.window.reset(s.Index())
+		w.window.reset(s.Index(), fsm.Record{})
 	}
 	return w.Deriver.Update(last, s, changes)
 }

@@ -9,8 +9,11 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // The paths at which callers are judged, before an archive leaves or reaches the cluster.
@@ -50,5 +53,8 @@ func (s *Store) Domain() domain.Domain {
 
 // Save writes an archive of the state of this node.
 func (s *Store) Save(w io.Writer, key *secret.Bytes) error {
+	if _, partial := s.host.State().Get(fsm.Open(state.OpenPartial)); partial {
+		return fault.New(fault.Precondition, "this follower cluster has no complete copy at the moment; try again when 'conclave operator dr status' shows its lag")
+	}
 	return write(w, s.save, s.host.Node().Now(), key)
 }

@@ -12,10 +12,15 @@ import (
 
 // The open records of a cluster that is one of a pair.
 const (
-	// OpenPaired exists while the cluster has a follower or a primary.
+	// OpenPaired exists while the cluster has a follower or a primary. Each leader of a primary
+	// gives it a random value, its stamp.
 	OpenPaired = "paired"
 	// OpenPassive exists while the cluster does not serve. It holds what callers are told.
 	OpenPassive = "passive"
+	// OpenDemoted is written when a primary stops serving.
+	OpenDemoted = "passive/since"
+	// OpenPartial exists while the records of a follower are no state that its primary has had.
+	OpenPartial = "passive/partial"
 	// OpenFrozen exists for the moment in which a passive cluster replaces its keyring. A record
 	// that was written then would be sealed by keys that are about to go.
 	OpenFrozen = "passive/frozen"
@@ -141,4 +146,22 @@ func (v *View) Move(name fsm.Name, to *keyring.Namespace) ([]fsm.Change, error) 
 func Origin(s *fsm.State) string {
 	wrapped, _ := s.Get(fsm.Open(OpenKeyring))
 	return keyring.Origin(Cluster(s), wrapped.Value)
+}
+
+// WrittenPassive reports whether a passive cluster has written a stored record itself, and not as
+// a primary. Its primary does not have the record then.
+func (v *View) WrittenPassive(r fsm.Record) bool {
+	demoted, _ := v.state.Get(fsm.Open(OpenDemoted))
+	return !IsCopy(r.Value) && r.Revision > demoted.Revision
+}
+
+// CheckRemovable refuses, in a passive cluster, the removal of a record that the primary has too:
+// the next full copy would bring it back.
+func (v *View) CheckRemovable(path string) error {
+	if it, ok := v.items.Get(v.home.prefix + path); ok {
+		if r, _ := v.state.Get(it.name); !v.WrittenPassive(r) {
+			return v.Passive()
+		}
+	}
+	return nil
 }

@@ -88,7 +88,7 @@ func write(s remote, folder string) *traffic {
 				v, err := s.KV("secret").Put(s.t.Context(), folder+"/"+path, client.Object(fields{"v": fmt.Sprint(i)}))
 				if err == nil {
 					w.mu.Lock()
-					w.writes = append(w.writes, acknowledged{path, v.Version, began, time.Now()})
+					w.writes = append(w.writes, acknowledged{path, v.Number, began, time.Now()})
 					w.mu.Unlock()
 				}
 			}

@@ -119,6 +119,8 @@ func TestSwitchAndFailback(t *testing.T) {
 	b.refuses(where, "read", "secret/data/first", nil)
 	b.refuses(where, "write", "sys/rotate", nil)
 	a.put("second", "2")
+	serial := answer(a.must("read", "sys/certificates", nil)["certificates"].([]any)[0].(fields)).text("serial")
+	b.refuses(where, "delete", "sys/certificates/"+serial, nil) // it would come back with the next full copy
 
 	first := b.promote(false)
 	b.has("first", "1")
@@ -189,6 +191,7 @@ func TestForcedPromotionFences(t *testing.T) {
 	if !b.promote(true).Unfenced {
 		t.Error("the new primary does not say that the former one may serve")
 	}
+	b.refuses("not fenced yet", "delete", "sys/dr/partner", nil)
 	// Both begin a second key term, each with keys of its own.
 	a.must("write", "sys/rotate", nil)
 	b.must("write", "sys/rotate", nil)
@@ -218,6 +221,11 @@ func TestForcedPromotionFences(t *testing.T) {
 	a.refuses("--discard", "write", "sys/dr/follow", nil)
 	a.must("write", "sys/dr/follow", fields{"discard": true})
 	a.refuses("no complete copy", "write", "sys/dr/promote/attempt", fields{"force": true})
+	if parts, err := a.Sys().SaveSnapshot(t.Context(), new(conclavev1.SaveSnapshotRequest)); err == nil {
+		if _, err = parts.Recv(); err == nil {
+			t.Error("a follower without a complete copy saves an archive")
+		}
+	}
 	l.heal()
 	a.catchesUp()
 	a.restart() // which opens every record
@@ -349,6 +357,8 @@ func TestPairing(t *testing.T) {
 	c := start(t, l)
 	token := func(in fields) fields { return fields{"token": a.must("write", "sys/dr/token", in).text("token")} }
 	a.refuses("HOST:PORT", "write", "sys/dr/token", fields{"addresses": []string{"nowhere"}})
+	a.must("write", "sys/policies/acl/dr", fields{"policy": `path "sys/dr/*" { capabilities = ["create", "update", "sudo"] }`})
+	a.as(a.token("create", fields{"policies": []string{"dr"}})).refuses("may do everything", "write", "sys/dr/token", nil)
 	a.refuses("serves already", "write", "sys/dr/promote/attempt", nil)
 	b.refuses("no pairing token", "write", "sys/dr/follow", fields{"token": "cvp_AAAA"})
 	b.refuses("at least", "write", "sys/dr/config", fields{"max_rate": 1})

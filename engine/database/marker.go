@@ -26,7 +26,7 @@ func claim(ctx context.Context, server driver.Server, connection string, f engin
 	if !ok || !f.Paired && f.Promoted == 0 {
 		return nil
 	}
-	sum := sha256.Sum256([]byte(connection))
+	sum := sha256.Sum256([]byte(f.Origin + "/" + connection))
 	prefix := fmt.Sprintf("conclave_%x_e", sum[:4])
 	mine := fmt.Sprintf("%s%08d", prefix, f.Promoted)
 	all, err := markers.Markers(ctx, prefix)

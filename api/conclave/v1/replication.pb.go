@@ -193,6 +193,51 @@ func (x *FollowRequest) GetDiscard() bool {
 	return false
 }
 
+type UnpairRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Also while a former primary is not fenced yet. Nothing fences it afterwards.
+	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnpairRequest) Reset() {
+	*x = UnpairRequest{}
+	mi := &file_conclave_v1_replication_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnpairRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnpairRequest) ProtoMessage() {}
+
+func (x *UnpairRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_replication_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnpairRequest.ProtoReflect.Descriptor instead.
+func (*UnpairRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *UnpairRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 type ReplicationSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Bytes a second that this cluster pulls at most while it follows. 0 is no limit.
@@ -203,7 +248,7 @@ type ReplicationSettings struct {
 
 func (x *ReplicationSettings) Reset() {
 	*x = ReplicationSettings{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[3]
+	mi := &file_conclave_v1_replication_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -215,7 +260,7 @@ func (x *ReplicationSettings) String() string {
 func (*ReplicationSettings) ProtoMessage() {}
 
 func (x *ReplicationSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[3]
+	mi := &file_conclave_v1_replication_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -228,7 +273,7 @@ func (x *ReplicationSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicationSettings.ProtoReflect.Descriptor instead.
 func (*ReplicationSettings) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{3}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReplicationSettings) GetMaxRate() uint64 {
@@ -270,7 +315,7 @@ type ReplicationStatus struct {
 
 func (x *ReplicationStatus) Reset() {
 	*x = ReplicationStatus{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[4]
+	mi := &file_conclave_v1_replication_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -282,7 +327,7 @@ func (x *ReplicationStatus) String() string {
 func (*ReplicationStatus) ProtoMessage() {}
 
 func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[4]
+	mi := &file_conclave_v1_replication_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -295,7 +340,7 @@ func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicationStatus.ProtoReflect.Descriptor instead.
 func (*ReplicationStatus) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{4}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReplicationStatus) GetRole() string {
@@ -406,7 +451,7 @@ type StartPromotionRequest struct {
 
 func (x *StartPromotionRequest) Reset() {
 	*x = StartPromotionRequest{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[5]
+	mi := &file_conclave_v1_replication_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -418,7 +463,7 @@ func (x *StartPromotionRequest) String() string {
 func (*StartPromotionRequest) ProtoMessage() {}
 
 func (x *StartPromotionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[5]
+	mi := &file_conclave_v1_replication_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -431,7 +476,7 @@ func (x *StartPromotionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPromotionRequest.ProtoReflect.Descriptor instead.
 func (*StartPromotionRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StartPromotionRequest) GetForce() bool {
@@ -460,7 +505,7 @@ type PromotionStatus struct {
 
 func (x *PromotionStatus) Reset() {
 	*x = PromotionStatus{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[6]
+	mi := &file_conclave_v1_replication_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -472,7 +517,7 @@ func (x *PromotionStatus) String() string {
 func (*PromotionStatus) ProtoMessage() {}
 
 func (x *PromotionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[6]
+	mi := &file_conclave_v1_replication_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -485,7 +530,7 @@ func (x *PromotionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromotionStatus.ProtoReflect.Descriptor instead.
 func (*PromotionStatus) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PromotionStatus) GetNonce() string {
@@ -554,7 +599,7 @@ type ListUnreplicatedRequest struct {
 
 func (x *ListUnreplicatedRequest) Reset() {
 	*x = ListUnreplicatedRequest{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[7]
+	mi := &file_conclave_v1_replication_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +611,7 @@ func (x *ListUnreplicatedRequest) String() string {
 func (*ListUnreplicatedRequest) ProtoMessage() {}
 
 func (x *ListUnreplicatedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[7]
+	mi := &file_conclave_v1_replication_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +624,7 @@ func (x *ListUnreplicatedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUnreplicatedRequest.ProtoReflect.Descriptor instead.
 func (*ListUnreplicatedRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListUnreplicatedRequest) GetAfter() string {
@@ -611,7 +656,7 @@ type ListUnreplicatedResponse struct {
 
 func (x *ListUnreplicatedResponse) Reset() {
 	*x = ListUnreplicatedResponse{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[8]
+	mi := &file_conclave_v1_replication_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +668,7 @@ func (x *ListUnreplicatedResponse) String() string {
 func (*ListUnreplicatedResponse) ProtoMessage() {}
 
 func (x *ListUnreplicatedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[8]
+	mi := &file_conclave_v1_replication_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +681,7 @@ func (x *ListUnreplicatedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUnreplicatedResponse.ProtoReflect.Descriptor instead.
 func (*ListUnreplicatedResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListUnreplicatedResponse) GetChanges() []*ListUnreplicatedResponse_Change {
@@ -678,7 +723,7 @@ type ListUnreplicatedResponse_Change struct {
 
 func (x *ListUnreplicatedResponse_Change) Reset() {
 	*x = ListUnreplicatedResponse_Change{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[9]
+	mi := &file_conclave_v1_replication_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -690,7 +735,7 @@ func (x *ListUnreplicatedResponse_Change) String() string {
 func (*ListUnreplicatedResponse_Change) ProtoMessage() {}
 
 func (x *ListUnreplicatedResponse_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[9]
+	mi := &file_conclave_v1_replication_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -703,7 +748,7 @@ func (x *ListUnreplicatedResponse_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUnreplicatedResponse_Change.ProtoReflect.Descriptor instead.
 func (*ListUnreplicatedResponse_Change) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{8, 0}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{9, 0}
 }
 
 func (x *ListUnreplicatedResponse_Change) GetPath() string {
@@ -735,7 +780,9 @@ const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\rFollowRequest\x12\x1a\n" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x18\n" +
-	"\adiscard\x18\x03 \x01(\bR\adiscard\"B\n" +
+	"\adiscard\x18\x03 \x01(\bR\adiscard\"%\n" +
+	"\rUnpairRequest\x12\x14\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"B\n" +
 	"\x13ReplicationSettings\x12\x1e\n" +
 	"\bmax_rate\x18\x01 \x01(\x04H\x00R\amaxRate\x88\x01\x01B\v\n" +
 	"\t_max_rate\"\xa3\x04\n" +
@@ -795,25 +842,26 @@ func file_conclave_v1_replication_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_replication_proto_rawDescData
 }
 
-var file_conclave_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_conclave_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_conclave_v1_replication_proto_goTypes = []any{
 	(*CreatePairingTokenRequest)(nil),       // 0: conclave.v1.CreatePairingTokenRequest
 	(*PairingTokenResponse)(nil),            // 1: conclave.v1.PairingTokenResponse
 	(*FollowRequest)(nil),                   // 2: conclave.v1.FollowRequest
-	(*ReplicationSettings)(nil),             // 3: conclave.v1.ReplicationSettings
-	(*ReplicationStatus)(nil),               // 4: conclave.v1.ReplicationStatus
-	(*StartPromotionRequest)(nil),           // 5: conclave.v1.StartPromotionRequest
-	(*PromotionStatus)(nil),                 // 6: conclave.v1.PromotionStatus
-	(*ListUnreplicatedRequest)(nil),         // 7: conclave.v1.ListUnreplicatedRequest
-	(*ListUnreplicatedResponse)(nil),        // 8: conclave.v1.ListUnreplicatedResponse
-	(*ListUnreplicatedResponse_Change)(nil), // 9: conclave.v1.ListUnreplicatedResponse.Change
-	(*timestamppb.Timestamp)(nil),           // 10: google.protobuf.Timestamp
+	(*UnpairRequest)(nil),                   // 3: conclave.v1.UnpairRequest
+	(*ReplicationSettings)(nil),             // 4: conclave.v1.ReplicationSettings
+	(*ReplicationStatus)(nil),               // 5: conclave.v1.ReplicationStatus
+	(*StartPromotionRequest)(nil),           // 6: conclave.v1.StartPromotionRequest
+	(*PromotionStatus)(nil),                 // 7: conclave.v1.PromotionStatus
+	(*ListUnreplicatedRequest)(nil),         // 8: conclave.v1.ListUnreplicatedRequest
+	(*ListUnreplicatedResponse)(nil),        // 9: conclave.v1.ListUnreplicatedResponse
+	(*ListUnreplicatedResponse_Change)(nil), // 10: conclave.v1.ListUnreplicatedResponse.Change
+	(*timestamppb.Timestamp)(nil),           // 11: google.protobuf.Timestamp
 }
 var file_conclave_v1_replication_proto_depIdxs = []int32{
-	10, // 0: conclave.v1.PairingTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	10, // 1: conclave.v1.ReplicationStatus.current_as_of:type_name -> google.protobuf.Timestamp
-	10, // 2: conclave.v1.PromotionStatus.current_as_of:type_name -> google.protobuf.Timestamp
-	9,  // 3: conclave.v1.ListUnreplicatedResponse.changes:type_name -> conclave.v1.ListUnreplicatedResponse.Change
+	11, // 0: conclave.v1.PairingTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	11, // 1: conclave.v1.ReplicationStatus.current_as_of:type_name -> google.protobuf.Timestamp
+	11, // 2: conclave.v1.PromotionStatus.current_as_of:type_name -> google.protobuf.Timestamp
+	10, // 3: conclave.v1.ListUnreplicatedResponse.changes:type_name -> conclave.v1.ListUnreplicatedResponse.Change
 	4,  // [4:4] is the sub-list for method output_type
 	4,  // [4:4] is the sub-list for method input_type
 	4,  // [4:4] is the sub-list for extension type_name
@@ -827,9 +875,9 @@ func file_conclave_v1_replication_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
-	file_conclave_v1_replication_proto_msgTypes[3].OneofWrappers = []any{}
 	file_conclave_v1_replication_proto_msgTypes[4].OneofWrappers = []any{}
-	file_conclave_v1_replication_proto_msgTypes[8].OneofWrappers = []any{}
+	file_conclave_v1_replication_proto_msgTypes[5].OneofWrappers = []any{}
+	file_conclave_v1_replication_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -837,7 +885,7 @@ func file_conclave_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_replication_proto_rawDesc), len(file_conclave_v1_replication_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -114,9 +114,9 @@ type PairRecord struct {
 	// What the key holders have agreed to.
 	Promote bool `protobuf:"varint,17,opt,name=promote,proto3" json:"promote,omitempty"`
 	Force   bool `protobuf:"varint,18,opt,name=force,proto3" json:"force,omitempty"`
-	// The revision from which this cluster does not serve. Certificates that it has issued since are not the primary's to remove.
-	PassiveSince uint64      `protobuf:"varint,19,opt,name=passive_since,json=passiveSince,proto3" json:"passive_since,omitempty"`
-	Cursor       *PullCursor `protobuf:"bytes,20,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// How many changes have gone into the inbox since it was last empty.
+	Waiting uint64      `protobuf:"varint,19,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Cursor  *PullCursor `protobuf:"bytes,20,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// Changes wait in the inbox until they lead to a consistent state. Then this describes that state, until all are applied.
 	Arriving *PullMark `protobuf:"bytes,21,opt,name=arriving,proto3" json:"arriving,omitempty"`
 	// The mark of the copy: which destruction of keys, and which planned switch, it includes.
@@ -290,9 +290,9 @@ func (x *PairRecord) GetForce() bool {
 	return false
 }
 
-func (x *PairRecord) GetPassiveSince() uint64 {
+func (x *PairRecord) GetWaiting() uint64 {
 	if x != nil {
-		return x.PassiveSince
+		return x.Waiting
 	}
 	return 0
 }
@@ -360,8 +360,10 @@ type PullCursor struct {
 	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// A full copy is under way, and has come to this sealed name.
-	Copying       bool   `protobuf:"varint,3,opt,name=copying,proto3" json:"copying,omitempty"`
-	After         []byte `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	Copying bool   `protobuf:"varint,3,opt,name=copying,proto3" json:"copying,omitempty"`
+	After   []byte `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	// The stamp of the primary's leader at that index. It differs after the disks of the primary were set back.
+	Stamp         []byte `protobuf:"bytes,5,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -420,6 +422,13 @@ func (x *PullCursor) GetCopying() bool {
 func (x *PullCursor) GetAfter() []byte {
 	if x != nil {
 		return x.After
+	}
+	return nil
+}
+
+func (x *PullCursor) GetStamp() []byte {
+	if x != nil {
+		return x.Stamp
 	}
 	return nil
 }
@@ -855,7 +864,9 @@ type PullPage struct {
 	// The changes name every record after the name of the request's cursor, up to that of the page's cursor or the end.
 	Covers bool `protobuf:"varint,5,opt,name=covers,proto3" json:"covers,omitempty"`
 	// Set if the pages up to this one lead to a consistent state.
-	Mark          *PullMark `protobuf:"bytes,6,opt,name=mark,proto3" json:"mark,omitempty"`
+	Mark *PullMark `protobuf:"bytes,6,opt,name=mark,proto3" json:"mark,omitempty"`
+	// How many records the primary has.
+	Records       uint64 `protobuf:"varint,7,opt,name=records,proto3" json:"records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -930,6 +941,13 @@ func (x *PullPage) GetMark() *PullMark {
 		return x.Mark
 	}
 	return nil
+}
+
+func (x *PullPage) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
 }
 
 type SealedChange struct {
@@ -1288,7 +1306,7 @@ var File_peer_v1_replication_proto protoreflect.FileDescriptor
 
 const file_peer_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xce\x06\n" +
+	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xc3\x06\n" +
 	"\n" +
 	"PairRecord\x12%\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1311,8 +1329,8 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\aplanned\x18\x0f \x01(\bR\aplanned\x12\x16\n" +
 	"\x06untold\x18\x10 \x01(\bR\x06untold\x12\x18\n" +
 	"\apromote\x18\x11 \x01(\bR\apromote\x12\x14\n" +
-	"\x05force\x18\x12 \x01(\bR\x05force\x12#\n" +
-	"\rpassive_since\x18\x13 \x01(\x04R\fpassiveSince\x12+\n" +
+	"\x05force\x18\x12 \x01(\bR\x05force\x12\x18\n" +
+	"\awaiting\x18\x13 \x01(\x04R\awaiting\x12+\n" +
 	"\x06cursor\x18\x14 \x01(\v2\x13.peer.v1.PullCursorR\x06cursor\x12-\n" +
 	"\barriving\x18\x15 \x01(\v2\x11.peer.v1.PullMarkR\barriving\x12\x14\n" +
 	"\x05shred\x18\x16 \x01(\x04R\x05shred\x12\x1f\n" +
@@ -1321,13 +1339,14 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\bkeys_sum\x18\x18 \x01(\fR\akeysSum\x12\x17\n" +
 	"\acopy_of\x18\x19 \x01(\tR\x06copyOf\x12\x18\n" +
 	"\ainboxed\x18\x1a \x01(\x04R\ainboxed\x12#\n" +
-	"\rpartner_epoch\x18\x1b \x01(\x04R\fpartnerEpoch\"h\n" +
+	"\rpartner_epoch\x18\x1b \x01(\x04R\fpartnerEpoch\"~\n" +
 	"\n" +
 	"PullCursor\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
 	"\acopying\x18\x03 \x01(\bR\acopying\x12\x14\n" +
-	"\x05after\x18\x04 \x01(\fR\x05after\"r\n" +
+	"\x05after\x18\x04 \x01(\fR\x05after\x12\x14\n" +
+	"\x05stamp\x18\x05 \x01(\fR\x05stamp\"r\n" +
 	"\bPullMark\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x14\n" +
 	"\x05shred\x18\x02 \x01(\x04R\x05shred\x12\x1f\n" +
@@ -1365,14 +1384,15 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\vPullRequest\x12+\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x13.peer.v1.PullCursorR\x06cursor\x12\x1b\n" +
 	"\tmax_bytes\x18\x02 \x01(\rR\bmaxBytes\x12\x19\n" +
-	"\bkeys_sum\x18\x03 \x01(\fR\akeysSum\"\xdc\x01\n" +
+	"\bkeys_sum\x18\x03 \x01(\fR\akeysSum\"\xf6\x01\n" +
 	"\bPullPage\x12\x19\n" +
 	"\bnew_keys\x18\x01 \x01(\bR\anewKeys\x12\x18\n" +
 	"\arestart\x18\x02 \x01(\bR\arestart\x12/\n" +
 	"\achanges\x18\x03 \x03(\v2\x15.peer.v1.SealedChangeR\achanges\x12+\n" +
 	"\x06cursor\x18\x04 \x01(\v2\x13.peer.v1.PullCursorR\x06cursor\x12\x16\n" +
 	"\x06covers\x18\x05 \x01(\bR\x06covers\x12%\n" +
-	"\x04mark\x18\x06 \x01(\v2\x11.peer.v1.PullMarkR\x04mark\"8\n" +
+	"\x04mark\x18\x06 \x01(\v2\x11.peer.v1.PullMarkR\x04mark\x12\x18\n" +
+	"\arecords\x18\a \x01(\x04R\arecords\"8\n" +
 	"\fSealedChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\">\n" +
