@@ -59,7 +59,9 @@ func TestDemo(t *testing.T) {
 
 // show runs a command as an operator in a site, and prints it with its output.
 func (b *bed) show(s *wan.Site, args ...string) {
-	b.Run("", "login", "--addr", b.nodesIn(s)[0].API())
+	if _, err := b.TryIn(s, "", "login", "--addr", b.nodesIn(s)[0].API()); err != nil {
+		b.t.Fatal(err)
+	}
 	out, err := b.TryIn(s, "", args...)
 	if err != nil {
 		b.t.Fatal(err)

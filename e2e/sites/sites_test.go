@@ -66,7 +66,7 @@ func TestThreeSites(t *testing.T) {
 		all.add(one)
 	})
 	all.equal = max(all.equal, longest(equal))
-	harness.Judge(t, longest(gaps) <= resumeWithin && stale <= staleWithin && all.equal <= equalWithin,
+	harness.Judge(t, longest(gaps) <= resumeWithin && stale <= staleWithin && all.equal <= equalWithin && len(gaps) > 0 && all.faults >= 200,
 		fmt.Sprintf("<= %v, <= %v, <= %v, none in 200", resumeWithin, staleWithin, equalWithin),
 		"after %d losses of the leader's site writes resume within %v; stale reads in a site that is cut off p99 %v; all equal %v after healing; %v",
 		len(gaps), ms(longest(gaps)), stale.Round(10*time.Microsecond), ms(all.equal), all)
