@@ -33,7 +33,9 @@ type layout struct {
 var threeSites = layout{voters: [3]int{2, 2, 1}, replicas: [3]int{1, 1, 1}, near: 40 * time.Millisecond, far: 80 * time.Millisecond}
 
 // triangle has one voter in each site, and the same round trip between any two.
-func triangle(trip time.Duration) layout { return layout{voters: [3]int{1, 1, 1}, near: trip, far: trip} }
+func triangle(trip time.Duration) layout {
+	return layout{voters: [3]int{1, 1, 1}, near: trip, far: trip}
+}
 
 // bed is a cluster in a network of its own.
 type bed struct {

@@ -16,8 +16,7 @@ import (
 
 type record struct{ Kind, ID, Path, Error string }
 
-// judgeAudit holds G5: the logs verify, and over all nodes each answer has one request and one
-// response record.
+// judgeAudit holds G5: the logs verify, and over all nodes each answer has its records.
 func (u *users) judgeAudit() (answers int) {
 	records := map[string][]record{}
 	for _, n := range u.Nodes {
@@ -25,17 +24,36 @@ func (u *users) judgeAudit() (answers int) {
 			u.violated("G5: the log of %s does not verify: %v %v", n.ID, report.Bad, err)
 		}
 		for _, r := range u.records(n) {
-			if r.Kind == "request" || r.Kind == "response" {
-				records[r.ID] = append(records[r.ID], r)
-			}
+			records[r.ID] = append(records[r.ID], r)
 		}
 	}
 	for _, a := range u.http.answers {
-		if want := []record{{"request", a.id, a.path, ""}, {"response", a.id, a.path, ""}}; !slices.Equal(records[a.id], want) {
+		if !explains(records[a.id], a) {
 			u.violated("G5: the answer of %s at %s to a call of %s has the records %v", a.node.ID, a.until.Format("15:04:05.000"), a.path, records[a.id])
 		}
 	}
 	return len(u.http.answers)
+}
+
+// explains reports whether records are those of an answer: one request and one response. A node
+// that loses the leader repeats the call under its id, so each attempt that is on record as failed
+// or unknown allows one more.
+func explains(records []record, a answer) bool {
+	var requests, successes, failures, unknown int
+	for _, r := range records {
+		switch {
+		case r.Kind == "relay-unknown":
+			unknown++
+		case r.Path != a.path:
+		case r.Kind == "request":
+			requests++
+		case r.Kind == "response" && r.Error == "":
+			successes++
+		case r.Kind == "response":
+			failures++
+		}
+	}
+	return successes > 0 && successes+failures <= requests && requests <= 1+failures+unknown
 }
 
 func auditDir(n *harness.Node) string { return filepath.Join(n.Dir, "audit") }

@@ -78,7 +78,9 @@ func (u *users) note(change func()) {
 }
 
 func (u *users) violated(format string, args ...any) {
-	u.note(func() { u.violations = append(u.violations, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...)) })
+	u.note(func() {
+		u.violations = append(u.violations, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
+	})
 }
 
 // canary returns a text that exists nowhere else, and adds it to a list.
