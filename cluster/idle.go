@@ -30,7 +30,9 @@ func (s *sender) AppendEntries(
 	var says mark // zero unless all that it says is that the whole log is committed
 	if !heartbeat && len(req.Entries) == 0 && req.LeaderCommitIndex == req.PrevLogEntry {
 		says = mark{index: req.LeaderCommitIndex, term: req.Term}
-		s.repeats.hold(says, told)
+		if !s.repeats.hold(says, told) {
+			return errNoLeader // the member would take the request as a sign of a leader
+		}
 	}
 	err := s.Transport.AppendEntries(id, target, req, resp)
 	if err != nil || !resp.Success { // a member that restarts has forgotten the commit index
@@ -55,11 +57,12 @@ func (r *repeats) toldTo(id raft.ServerID) *latest[mark] {
 	return told.(*latest[mark])
 }
 
-func (r *repeats) hold(says mark, told *latest[mark]) {
+// hold waits for news, and reports whether this node still leads.
+func (r *repeats) hold(says mark, told *latest[mark]) (leads bool) {
 	known, forgotten := told.get()
 	newest, appended := r.newest.get()
 	if known != says || newest != says.index {
-		return
+		return true
 	}
 	timer := time.NewTimer(maxHold)
 	defer timer.Stop()
@@ -68,4 +71,6 @@ func (r *repeats) hold(says mark, told *latest[mark]) {
 	case <-forgotten:
 	case <-timer.C:
 	}
+	newest, _ = r.newest.get()
+	return newest != 0
 }

@@ -65,6 +65,7 @@ func (n *Node) lead(ctx context.Context, inst *instance, term uint64) (stuck boo
 	defer n.alarms.clear("time") // raised on the node, because a leader that does not know the time is not known as one
 	defer n.duty.set(duty{})
 	defer n.leadership.Store(nil)
+	defer inst.wire.repeats.newest.set(0)
 	n.log.Info("elected", "term", term)
 	t.inquire()
 	err := t.govern(ctx)
