@@ -70,8 +70,10 @@ type Way struct {
 	Call    func(ctx context.Context, worker int) error
 }
 
-// InTurns measures ways one after the other, several times, and returns the medians of each. The
-// speed of a machine drifts, so only what is measured in turns can be compared.
+// InTurns measures ways one after the other, several times, and returns the medians of each. CPU is
+// the mean over all calls, since a median would leave out what only some turns pay for, such as a
+// garbage collection. The speed of a machine drifts, so only what is measured in turns can be
+// compared.
 func InTurns(t testing.TB, rounds int, duration time.Duration, ways ...Way) []Measurement {
 	t.Helper()
 	for _, w := range ways { // makes connections and fills caches
@@ -85,12 +87,14 @@ func InTurns(t testing.TB, rounds int, duration time.Duration, ways ...Way) []Me
 	}
 	medians := make([]Measurement, len(ways))
 	for i, turns := range all {
-		var perSecond, cpu []float64
+		var perSecond []float64
+		var cpu, weight float64
 		var p50, p99 []time.Duration
 		for _, m := range turns {
-			perSecond, cpu, p50, p99 = append(perSecond, m.PerSecond), append(cpu, m.CPU), append(p50, m.P50), append(p99, m.P99)
+			perSecond, p50, p99 = append(perSecond, m.PerSecond), append(p50, m.P50), append(p99, m.P99)
+			cpu, weight = cpu+m.CPU*m.PerSecond, weight+m.PerSecond
 		}
-		medians[i] = Measurement{PerSecond: Median(perSecond), P50: Median(p50), P99: Median(p99), CPU: Median(cpu)}
+		medians[i] = Measurement{PerSecond: Median(perSecond), P50: Median(p50), P99: Median(p99), CPU: cpu / weight}
 	}
 	return medians
 }
