@@ -12,8 +12,13 @@ import (
 // So a request that repeats the one before is held back instead, until there is news. To Raft that
 // is a slow network: nothing is answered in a member's name.
 
-// maxHold is how long a request is held back at most.
-const maxHold = time.Second
+const (
+	// maxHold is how long a request is held back at most.
+	maxHold = time.Second
+	// holdWithin is the distance up to which requests are held back. Beyond it heartbeats are rarer
+	// and slower, and the leader needs these answers too, to keep its lease through a stall.
+	holdWithin = 20 * time.Millisecond
+)
 
 // repeats knows which requests tell a member nothing new.
 type repeats struct {
@@ -30,7 +35,7 @@ func (s *sender) AppendEntries(
 	var says mark // zero unless all that it says is that the whole log is committed
 	if !heartbeat && len(req.Entries) == 0 && req.LeaderCommitIndex == req.PrevLogEntry {
 		says = mark{index: req.LeaderCommitIndex, term: req.Term}
-		if !s.repeats.hold(says, told) {
+		if s.distance() <= holdWithin && !s.repeats.hold(says, told) {
 			return errNoLeader // the member would take the request as a sign of a leader
 		}
 	}

@@ -84,7 +84,7 @@ func (n *Node) begin() (*instance, error) {
 		},
 	}
 	logs := sendingLog{keptLog{n.store, n.snapshots}, n, inst}
-	inst.wire = &sender{sent: map[raft.ServerID][]time.Time{}, Transport: wire.New(wire.Options{
+	inst.wire = &sender{distance: n.distance, sent: map[raft.ServerID][]time.Time{}, Transport: wire.New(wire.Options{
 		ID: n.cfg.ID, Network: n.cfg.Network, Dir: n.cfg.Dir, Prepare: n.cfg.FSM.Prepare, Term: n.store.Term, Logger: log,
 		Log: logs, Distant: n.cfg.Distant, CatchUpRate: n.cfg.CatchUpRate,
 	})}

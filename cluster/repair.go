@@ -48,8 +48,9 @@ func (n *Node) dropLog() error {
 // sender is the transport, and remembers who needed a snapshot.
 type sender struct {
 	*wire.Transport
-	mu   sync.Mutex
-	sent map[raft.ServerID][]time.Time
+	distance func() time.Duration
+	mu       sync.Mutex
+	sent     map[raft.ServerID][]time.Time
 
 	repeats repeats
 }
