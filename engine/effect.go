@@ -52,8 +52,8 @@ type Fence struct {
 	Epoch, Index uint64
 	// Term grows with each leader. Sessions of an older one at the target can be ended.
 	Term uint64
-	// Promoted is the epoch in which the cluster has replaced its primary, 0 if it never has. A target
-	// that has seen a later one is left alone. Paired says that there can be a later one.
+	// Promoted is the epoch in which the cluster has replaced its primary, 0 if it never has. A
+	// target that has seen a later one is left alone. Paired says that there can be a later one.
 	Promoted uint64
 	Paired   bool
 	// Origin is the same in clusters that follow one another, and differs in one that was restored.

@@ -25,7 +25,7 @@ type drView struct {
 	Partner   string     `json:"partner,omitempty"`
 	Addresses []string   `json:"partner_addresses,omitempty"`
 	AsOf      *time.Time `json:"current_as_of,omitempty"`
-	Lag       *float64   `json:"lag_seconds,omitempty"`
+	Lag       *uint64    `json:"lag_seconds,omitempty"`
 	Behind    *uint64    `json:"entries_behind,omitempty"`
 	Copying   bool       `json:"copying"`
 	Connected bool       `json:"connected"`
@@ -59,10 +59,8 @@ func (v drView) text() fmt.Stringer {
 		add("Link", "%s", v.link())
 	}
 	switch {
-	case v.Lag != nil && *v.Lag < 60:
-		add("Lag", "%.1fs: the follower has all writes until %s", *v.Lag, toTheSecond(*v.AsOf))
 	case v.Lag != nil:
-		add("Lag", "%s: the follower has all writes until %s", span.String(time.Duration(*v.Lag+1)*time.Second), toTheSecond(*v.AsOf))
+		add("Lag", "%s at most: the follower has all writes until %s", span.String(time.Duration(*v.Lag)*time.Second), toTheSecond(*v.AsOf))
 	case v.Role == "follower" || v.Role == "primary" && v.Partner != "":
 		add("Lag", "the follower has no complete copy")
 	}

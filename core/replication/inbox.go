@@ -129,8 +129,8 @@ func (s *Store) store(ctx context.Context, asked *peerv1.PairRecord, page *peerv
 			}
 			waiting, _ := firstInInbox(tx.View)
 			last := i == len(pieces)-1
-			// A page that is broken off leaves no cursor, and so the inbox is dropped: the primary would
-			// not know what it holds, and could leave out a later deletion.
+			// A page that is broken off leaves no cursor, and so the inbox is dropped: the primary
+			// would not know what it holds, and could leave out a later deletion.
 			if r.Cursor = nil; last {
 				r.Cursor = page.Cursor
 			}

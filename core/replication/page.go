@@ -97,7 +97,8 @@ func (p *pager) addChanged(changes []changed) bool {
 	return true
 }
 
-// addNext adds the next records of a full copy, at least one, and reports whether they were the last.
+// addNext adds the next records of a full copy, at least one, and reports whether they were the
+// last.
 func (p *pager) addNext() bool {
 	p.Covers = true
 	began := false

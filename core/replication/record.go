@@ -151,7 +151,9 @@ func (s *Store) noteRole(before, after *peerv1.PairRecord) error {
 	s.update(func(l *linkState) { *l = linkState{heard: l.heard} })
 	s.host.Logger().Warn("the cluster has another role in its pair", "role", roleNames[after.Role], "before", roleNames[before.Role])
 	fields := []audit.Field{
-		{Name: "role", Value: roleNames[after.Role]}, {Name: "before", Value: roleNames[before.Role]}, {Name: "partner", Value: after.Partner},
+		{Name: "role", Value: roleNames[after.Role]},
+		{Name: "before", Value: roleNames[before.Role]},
+		{Name: "partner", Value: after.Partner},
 		{Name: "promoted_in_epoch", Value: strconv.FormatUint(after.Promoted, 10)},
 	}
 	if after.Promoted != before.Promoted {

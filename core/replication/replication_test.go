@@ -84,7 +84,8 @@ func FuzzParseToken(f *testing.F) {
 	})
 }
 
-// A primary whose disks were set back was refused only until its log had the follower's index again.
+// A primary whose disks were set back was refused only until its log had the follower's index
+// again.
 func TestAnotherHistoryIsNoticed(t *testing.T) {
 	var w window
 	w.reset(10, fsm.Record{Revision: 5, Value: []byte("old")})

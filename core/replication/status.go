@@ -54,7 +54,7 @@ func (s *Store) describe(v *state.View, r *peerv1.PairRecord, now time.Time) *co
 		}
 	}
 	if asOf != 0 && r.Role != switching {
-		out.CurrentAsOf, out.LagSeconds = timestampOf(asOf), new(max(0, now.Sub(time.UnixMilli(asOf)).Seconds()))
+		out.CurrentAsOf, out.LagSeconds = timestampOf(asOf), new(uint64(max(0, math.Ceil(now.Sub(time.UnixMilli(asOf)).Seconds()))))
 	}
 	if r.Promote {
 		out.Promotion = map[bool]string{false: "planned", true: "forced"}[r.Force]
@@ -113,7 +113,7 @@ func (s *Store) Collect(out chan<- prometheus.Metric) {
 	}
 	out <- prometheus.MustNewConstMetric(roleMetric, prometheus.GaugeValue, 1, now.Role)
 	if now.LagSeconds != nil {
-		out <- prometheus.MustNewConstMetric(lagMetric, prometheus.GaugeValue, *now.LagSeconds)
+		out <- prometheus.MustNewConstMetric(lagMetric, prometheus.GaugeValue, float64(*now.LagSeconds))
 	} else if now.Partner != "" && now.Role != roleNames[switching] {
 		out <- prometheus.MustNewConstMetric(lagMetric, prometheus.GaugeValue, math.Inf(1))
 	}

@@ -108,7 +108,8 @@ func (s *Store) unreplicated(_ context.Context, call *engine.Call, in *conclavev
 	return out, nil
 }
 
-// nameOf returns the path by which operators know a record, "" for one that only accompanies others.
+// nameOf returns the path by which operators know a record, "" for one that only accompanies
+// others.
 func (s *Store) nameOf(root *state.View, at state.Key) string {
 	id, rest, _ := strings.Cut(at.Path, "/")
 	if strings.HasPrefix(rest, engine.Private) || id == "core" && (strings.HasPrefix(rest, "answers/") || strings.HasPrefix(rest, "readers/") || strings.HasSuffix(rest, "-fence")) {

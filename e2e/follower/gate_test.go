@@ -264,7 +264,8 @@ func force(a, b remote, l *link, d *accounts) (lost int, lag float64) {
 	b.promoteByCommands("--force")
 	d.goOn(b)
 
-	// The old primary does not know yet, but the database does: also without sessions of the new one.
+	// The old primary does not know yet, but the database does: also without sessions of the new
+	// one.
 	d.pg.Exec("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE 'conclave %'")
 	testwait.Eventually(t, func() error {
 		_, err := d.lease(a.site)

@@ -236,7 +236,8 @@ func TestForcedPromotionFences(t *testing.T) {
 	a.has("kept", "b")
 }
 
-// A follower that is promoted in the middle of a copy has the former state, and nothing of the next.
+// A follower that is promoted in the middle of a copy has the former state, and nothing of the
+// next.
 func TestCopiesAreWholeAndResume(t *testing.T) {
 	a, b, l := paired(t)
 	big := func(version string) (values []string) {

@@ -293,8 +293,8 @@ type ReplicationStatus struct {
 	PartnerAddresses []string `protobuf:"bytes,4,rep,name=partner_addresses,json=partnerAddresses,proto3" json:"partner_addresses,omitempty"`
 	// The follower has every write that was acknowledged before this time. Absent until its first copy is complete.
 	CurrentAsOf *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=current_as_of,json=currentAsOf,proto3" json:"current_as_of,omitempty"`
-	// The time since then: a forced promotion loses at most the writes of this period.
-	LagSeconds *float64 `protobuf:"fixed64,6,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"`
+	// The time since then, rounded up: a forced promotion loses at most the writes of this period.
+	LagSeconds *uint64 `protobuf:"varint,6,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"`
 	// At the primary: how many entries of its log the follower may lack.
 	EntriesBehind *uint64 `protobuf:"varint,7,opt,name=entries_behind,json=entriesBehind,proto3,oneof" json:"entries_behind,omitempty"`
 	// A full copy is under way.
@@ -378,7 +378,7 @@ func (x *ReplicationStatus) GetCurrentAsOf() *timestamppb.Timestamp {
 	return nil
 }
 
-func (x *ReplicationStatus) GetLagSeconds() float64 {
+func (x *ReplicationStatus) GetLagSeconds() uint64 {
 	if x != nil && x.LagSeconds != nil {
 		return *x.LagSeconds
 	}
@@ -792,7 +792,7 @@ const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\apartner\x18\x03 \x01(\tR\apartner\x12+\n" +
 	"\x11partner_addresses\x18\x04 \x03(\tR\x10partnerAddresses\x12>\n" +
 	"\rcurrent_as_of\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vcurrentAsOf\x12$\n" +
-	"\vlag_seconds\x18\x06 \x01(\x01H\x00R\n" +
+	"\vlag_seconds\x18\x06 \x01(\x04H\x00R\n" +
 	"lagSeconds\x88\x01\x01\x12*\n" +
 	"\x0eentries_behind\x18\a \x01(\x04H\x01R\rentriesBehind\x88\x01\x01\x12\x18\n" +
 	"\acopying\x18\b \x01(\bR\acopying\x12\x1c\n" +
