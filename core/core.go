@@ -101,8 +101,6 @@ type Peers interface {
 type Core struct {
 	// Restarts lets the nodes restart one at a time.
 	Restarts *restart.Store
-	// Replication is the cluster's side of a pair for disaster recovery.
-	Replication *replication.Store
 
 	cfg        Config
 	node       domain.Node
@@ -143,6 +141,9 @@ type Core struct {
 	metrics   []prometheus.Collector
 	waiting   member.Waiting
 	anonymous trail.Anonymous
+
+	// Replication is the cluster's side of a pair for disaster recovery.
+	Replication *replication.Store
 }
 
 // New returns a sealed core.

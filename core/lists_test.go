@@ -162,6 +162,8 @@ func TestEveryListHasPages(t *testing.T) {
 				s, input := r.by(r.bearer), map[string]any{}
 				s.TB = t
 				switch name {
+				case "sys/dr/unreplicated": // takes a fenced cluster: e2e/follower reads its pages
+					return
 				case "sys/policies/paths":
 					input["accessor"] = stars["accessor"]
 				case "sys/policies/paths-self":

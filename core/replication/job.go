@@ -28,6 +28,7 @@ const (
 // run does the cluster's part in its pair, until the term ends.
 func (s *Store) run(ctx context.Context, _ uint64) error {
 	s.update(func(l *linkState) { *l = linkState{} })
+	defer s.update(func(l *linkState) { *l = linkState{} }) // a sealed node keeps no paths
 	defer s.host.Node().Alarm(jobName, "")
 	l := &session{store: s}
 	defer l.hangUp()

@@ -211,6 +211,13 @@ func TestForcedPromotionFences(t *testing.T) {
 	if _, extra := listed["secret/first"]; !there || lost || !listed["secret/doomed"] || !tokens || extra {
 		t.Errorf("listed, and whether as deleted: %v", listed)
 	}
+	pages := 0
+	for after := ""; pages == 0 || after != ""; pages++ {
+		after = a.must("read", "sys/dr/unreplicated", fields{"after": after, "limit": 1}).text("next_after")
+	}
+	if pages != len(listed) {
+		t.Errorf("%d pages of one for %d paths", pages, len(listed))
+	}
 
 	l.cut(false)
 	a.restart()
