@@ -54,6 +54,19 @@ func (s *Store) whileServing(ctx context.Context, job cluster.Job, term uint64) 
 	return nil
 }
 
+// Mode is the part of the cluster in Vault's words: "secondary" in each role that does not serve,
+// "primary" while it has a follower, and otherwise "disabled". A sealed node knows it too.
+func (s *Store) Mode() string {
+	now := s.host.State()
+	if isPassive(now) {
+		return "secondary"
+	}
+	if _, paired := now.Get(fsm.Open(state.OpenPaired)); paired {
+		return "primary"
+	}
+	return "disabled"
+}
+
 func isPassive(s *fsm.State) bool {
 	_, passive := s.Get(fsm.Open(state.OpenPassive))
 	return passive

@@ -19,7 +19,7 @@ import (
 // open are the endpoints that answer whoever asks, also while the node is sealed. Some monitors
 // read their fields, so they are all there.
 var open = map[string]opened{
-	"/v1/sys/health":      {[]string{"GET", "HEAD"}, "answer 200 if this node serves requests, and 503 if not", health},
+	"/v1/sys/health":      {[]string{"GET", "HEAD"}, "answer 200 if this node serves requests, 472 in a follower or fenced cluster, and otherwise 503", health},
 	"/v1/sys/seal-status": {[]string{"GET"}, "report whether this node is sealed", sealStatus},
 	"/v1/sys/leader":      {[]string{"GET"}, "report which node leads", leader},
 	"/v1/sys/init":        {[]string{"GET", "PUT", "POST"}, "report that the cluster is initialized", initialized},
@@ -49,17 +49,22 @@ func (x *exchange) respond(status int, body any, err error) {
 	x.write(status, body)
 }
 
+// statusSecondary is what Vault answers on a secondary for disaster recovery.
+const statusSecondary = 472
+
 // health tells load balancers by its status whether to send requests here. Every unsealed node
-// serves, so none is a standby. A node has no certificate before its cluster is made, so whoever
-// reaches it finds it initialized.
+// of a cluster that serves does, so none is a standby. A node has no certificate before its cluster
+// is made, so whoever reaches it finds it initialized.
 func health(_ context.Context, x *exchange) (int, any, error) {
-	o := x.Core.PublicStatus()
+	o, mode := x.Core.PublicStatus(), x.Core.Replication.Mode()
 	name, status := "activecode", http.StatusOK
 	switch {
 	case o.Sealed:
 		name, status = "sealedcode", http.StatusServiceUnavailable
 	case !x.Ready():
 		name, status = "haunhealthycode", http.StatusServiceUnavailable
+	case mode == "secondary":
+		name, status = "drsecondarycode", statusSecondary
 	}
 	if wanted := x.r.URL.Query().Get(name); wanted != "" {
 		code, err := strconv.Atoi(wanted)
@@ -81,7 +86,7 @@ func health(_ context.Context, x *exchange) (int, any, error) {
 		ClusterName        string `json:"cluster_name,omitempty"`
 		ClusterID          string `json:"cluster_id,omitempty"`
 	}{
-		Initialized: true, Sealed: o.Sealed, PerformanceMode: "disabled", RecoveryMode: "disabled", Time: time.Now().Unix(), Version: engine.VaultVersion,
+		Initialized: true, Sealed: o.Sealed, PerformanceMode: "disabled", RecoveryMode: mode, Time: time.Now().Unix(), Version: engine.VaultVersion,
 		ClusterName: state.ClusterName(o.Cluster), ClusterID: o.Cluster,
 	}, nil
 }
