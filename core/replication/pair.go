@@ -189,8 +189,12 @@ func (s *Store) mayFollow(v *state.View, r *peerv1.PairRecord, in *conclavev1.Fo
 	case r.Role == switching || r.Arriving != nil:
 		return fault.New(fault.Precondition, "the cluster is in the middle of a switch or of a change; see 'conclave operator dr status'")
 	}
+	if t, err := parseToken(in.Token); err == nil && len(r.Key) > 0 && publicOf(r.Key).Equal(ed25519.PublicKey(t.Key)) {
+		return fault.New(fault.Invalid, "the token is this cluster's own, and a cluster cannot follow itself; give it to the other cluster, with that one's --context")
+	}
 	if what := s.holds(v); serves(r.Role) && what != "" {
-		return fault.New(fault.Precondition, "this cluster has %s, which following would replace; only a new cluster can follow, see 'conclave operator init'", what)
+		return fault.New(fault.Precondition, "this cluster has %s, which following would replace; if it is the right cluster, remove them "+
+			"(a deleted secret counts until 'conclave kv metadata purge'), or set up a new cluster on empty data directories", what)
 	}
 	return nil
 }

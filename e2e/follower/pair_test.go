@@ -384,7 +384,8 @@ func TestPairing(t *testing.T) {
 	b.refuses("key of the pairing", "write", "sys/dr/follow", token(fields{"addresses": c.peers}))
 	valid := token(nil)
 	b.refuses("key of the pairing", "write", "sys/dr/follow", replaced)
-	a.refuses("cannot follow itself", "write", "sys/dr/follow", valid)
+	a.put("first", "0") // its secrets were named as the cause
+	a.refuses("this cluster's own", "write", "sys/dr/follow", valid)
 	c.put("own", "1")
 	c.refuses("has secrets", "write", "sys/dr/follow", valid)
 	if err := c.KV("secret").Purge(t.Context(), "own"); err != nil {
