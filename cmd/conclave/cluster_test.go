@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -22,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
@@ -111,7 +113,8 @@ func revoke(c *client.Client, name string) error {
 }
 
 // TestSetup runs the scripts that start nodes themselves. HOST1 and HOST2 are addresses for them,
-// RECIPIENT is that of a holder of shares, and "expand FILE" fills in variables.
+// RECIPIENT is that of a holder of shares, and "expand FILE" fills in variables. "await PATTERN
+// ARGUMENT..." repeats a command of conclave until its output matches.
 func TestSetup(t *testing.T) {
 	holder, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -127,6 +130,15 @@ func TestSetup(t *testing.T) {
 			return home(e)
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
+			"await": func(s *testscript.TestScript, _ bool, args []string) {
+				testwait.Eventually(t, func() error {
+					err := s.Exec("conclave", args[1:]...)
+					if out := s.ReadFile("stdout"); err == nil && !regexp.MustCompile(args[0]).MatchString(out) {
+						err = fmt.Errorf("no %q in: %s", args[0], out)
+					}
+					return err
+				})
+			},
 			"expand": func(s *testscript.TestScript, _ bool, args []string) {
 				text := os.Expand(s.ReadFile(args[0]), s.Getenv)
 				s.Check(os.WriteFile(s.MkAbs(args[0]), []byte(text), 0o600))

@@ -44,6 +44,14 @@ func connect(c *cobra.Command) (*client.Client, error) {
 	return client.New(config)
 }
 
+// hint is a command line to recommend. It keeps the context, so that it reaches the same cluster.
+func hint(c *cobra.Command, command string) string {
+	if name := contextName(c); name != "" {
+		command += " --context " + name
+	}
+	return "conclave " + command
+}
+
 // trustedAuthority is the one in a file, or else that of the context, if there is one.
 func trustedAuthority(c *cobra.Command, file string) (client.PEM, error) {
 	if file != "" {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -36,19 +38,34 @@ type drView struct {
 	Received  uint64     `json:"received_bytes"`
 }
 
-func readDR(c *cobra.Command, cluster *client.Client) (v drView, err error) {
-	output, err := cluster.Call(c.Context(), "read", "sys/dr/status", nil)
+func readDR(ctx context.Context, cluster *client.Client) (v drView, err error) {
+	output, err := cluster.Call(ctx, "read", "sys/dr/status", nil)
 	if err == nil {
 		err = json.Unmarshal(output, &v)
 	}
 	return v, err
 }
 
+// passiveRole is the role of a cluster that serves no requests because of its part in a pair. It is
+// empty for any other, and when the cluster does not tell.
+func passiveRole(c *cobra.Command, cluster *client.Client, s *conclavev1.StatusResponse) string {
+	if s.GetSealed() || s.GetLeaderId() == "" {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), 5*time.Second) // the leader may just have been lost
+	defer cancel()
+	v, err := readDR(ctx, cluster)
+	if err != nil || v.Role == "none" || v.Role == "primary" {
+		return ""
+	}
+	return v.Role
+}
+
 func toTheSecond(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
-func (v drView) text() fmt.Stringer {
+func (v drView) text(c *cobra.Command) fmt.Stringer {
 	if v.Role == "none" {
-		return line("The cluster is not paired. 'conclave operator dr token' lets another one follow it.")
+		return linef("The cluster is not paired. '%s' lets another one follow it.", hint(c, "operator dr token"))
 	}
 	f := facts{{"Role", v.Role}, {"Epoch", fmt.Sprint(v.Epoch)}}
 	add := func(name, format string, args ...any) { f = append(f, [2]string{name, fmt.Sprintf(format, args...)}) }
@@ -80,7 +97,7 @@ func (v drView) text() fmt.Stringer {
 	case v.Unfenced:
 		return sections{f, line("The former primary has not been reached since the promotion. It may still serve whoever reaches it.")}
 	case v.Role == "fenced":
-		return sections{f, line("This cluster serves no requests. 'conclave operator dr unreplicated' lists what its successor lacks.")}
+		return sections{f, linef("This cluster serves no requests. '%s' lists what its successor lacks.", hint(c, "operator dr unreplicated"))}
 	}
 	return f
 }
@@ -120,11 +137,11 @@ func changeDR(c *cobra.Command, verb, path string, input any) error {
 			return err
 		}
 	}
-	v, err := readDR(c, cluster)
+	v, err := readDR(c.Context(), cluster)
 	if err != nil {
 		return err
 	}
-	return show(c, v, v.text())
+	return show(c, v, v.text(c))
 }
 
 func addressFlag(c *cobra.Command, addresses *[]string) {
@@ -181,7 +198,7 @@ A fenced cluster follows its successor with --discard, and needs no token while 
 			if err != nil {
 				return err
 			}
-			v, err := readDR(c, cluster)
+			v, err := readDR(c.Context(), cluster)
 			if err != nil {
 				return err
 			}
@@ -195,7 +212,7 @@ A fenced cluster follows its successor with --discard, and needs no token while 
 			if _, err := cluster.Call(c.Context(), "write", "sys/dr/follow", map[string]any{"token": string(token), "addresses": addresses, "discard": discard}); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"role": "follower"}, line("The cluster follows now. 'conclave operator dr status' shows when its copy is complete."))
+			return show(c, map[string]string{"role": "follower"}, linef("The cluster follows now. '%s' shows when its copy is complete.", hint(c, "operator dr status")))
 		},
 	}
 	c.Flags().BoolVar(&discard, "discard", false, "give up what a fenced cluster, or the follower of another primary, holds")
@@ -252,7 +269,7 @@ The audit log of this cluster tells who made each change.`,
 				return err
 			}
 			if !v.DeletionsKnown {
-				warn(c, "deletions are missing from the list until the new primary has answered; see 'conclave operator dr status'")
+				warn(c, "deletions are missing from the list until the new primary has answered; see '"+hint(c, "operator dr status")+"'")
 			}
 			if v.Sealed > 0 {
 				warn(c, fmt.Sprintf("%d more records are in sealed or deleted namespaces", v.Sealed))

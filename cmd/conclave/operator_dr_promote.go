@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 const promotionPath = "sys/dr/promote/attempt"
@@ -17,9 +18,9 @@ func drPromoteCommand() *cobra.Command {
 	return group("promote", "Make the follower the primary, once its key holders have agreed", promoteStart(), promoteStatus(), promoteShare(), promoteCancel())
 }
 
-func (v ceremonyView) promotionFacts() fmt.Stringer {
+func (v ceremonyView) promotionFacts(c *cobra.Command) fmt.Stringer {
 	if !v.Started {
-		return line("No key share is asked for. 'conclave operator dr status' shows a promotion that is agreed.")
+		return linef("No key share is asked for. '%s' shows a promotion that is agreed.", hint(c, "operator dr status"))
 	}
 	kind := "planned: the primary hands over, and nothing is lost"
 	if v.Force && v.AsOf != nil {
@@ -47,7 +48,10 @@ with what it has, and the former primary is fenced as soon as the two reach each
 			if err != nil {
 				return err
 			}
-			return show(c, v, sections{v.promotionFacts(), linef("%d holders now run:\n  conclave operator dr promote share --id %s", v.Required, v.ID)})
+			if !force {
+				warnOfLink(c, cluster)
+			}
+			return show(c, v, sections{v.promotionFacts(c), linef("%d holders now run:\n  %s", v.Required, hint(c, "operator dr promote share --id "+v.ID))})
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "promote without the primary; writes that have not arrived are lost")
@@ -66,7 +70,7 @@ func promoteStatus() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return show(c, v, v.promotionFacts())
+			return show(c, v, v.promotionFacts(c))
 		},
 	}
 }
@@ -81,14 +85,11 @@ func promoteCancel() *cobra.Command {
 }
 
 func promoteShare() *cobra.Command {
-	g := giving{
-		status: promotionPath, update: "sys/dr/promote/update", of: "holders",
-		needed: func(v ceremonyView) (string, fmt.Stringer) { return v.ID, v.promotionFacts() },
-	}
+	g := giving{status: promotionPath, update: "sys/dr/promote/update", of: "holders"}
 	c := &cobra.Command{
 		Use: "share", Short: "Agree to the promotion with your key share of the follower", Args: positional(),
 		Long: `Agree to the promotion with your key share of the follower. It asks for the share; in scripts they are lines of standard input.
-End it with Ctrl-C after yours. After the last share it waits until the cluster is the primary.`,
+End it with Ctrl-C after yours. After the last share it waits until the cluster is the primary, at most for --timeout.`,
 		Example: `  conclave operator dr promote share
   cat share-1 share-2 share-3 | conclave operator dr promote share`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -99,32 +100,71 @@ End it with Ctrl-C after yours. After the last share it waits until the cluster 
 			return awaitPromotion(c)
 		},
 	}
+	g.needed = func(v ceremonyView) (string, fmt.Stringer) { return v.ID, v.promotionFacts(c) }
 	g.flag(c)
 	return c
 }
 
-// promotionTime is how long the command waits. The promotion goes on without it.
-const promotionTime = time.Minute
-
+// awaitPromotion waits as long as --timeout says. The promotion goes on without the command.
 func awaitPromotion(c *cobra.Command) error {
 	cluster, err := connect(c)
 	if err != nil {
 		return err
 	}
+	limit, _ := c.Flags().GetDuration("timeout")
 	busy.start("promoting")
-	for end := time.Now().Add(promotionTime); ; {
-		v, err := readDR(c, cluster)
+	for began, told := time.Now(), false; ; {
+		v, err := readDR(c.Context(), cluster)
 		switch {
 		case errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrUnauthenticated):
-			return show(c, map[string]bool{"complete": true}, line("The holders have agreed. An operator sees the outcome with 'conclave operator dr status'."))
+			return show(c, map[string]bool{"complete": true}, linef("The holders have agreed. An operator sees the outcome with '%s'.", hint(c, "operator dr status")))
 		case err != nil:
 			return err
 		case v.Role == "primary":
 			return show(c, v, linef("The cluster is the primary, in epoch %d. Point the clients at it.", v.Epoch))
 		case v.Promotion == "":
-			return errors.New("the promotion was cancelled; see 'conclave operator dr status'")
-		case time.Now().After(end) || !sleep.For(c.Context(), 100*time.Millisecond):
-			return fmt.Errorf("the promotion is agreed and still waits (link: %s); let it go on, or end it with 'conclave operator dr promote cancel'", v.link())
+			return fmt.Errorf("the promotion was cancelled; see '%s'", hint(c, "operator dr status"))
+		case time.Since(began) > limit || !sleep.For(c.Context(), 100*time.Millisecond):
+			return v.stillWaits(c)
+		case !told && (v.Promotion == "planned" && !v.Connected || time.Since(began) > 2*time.Second):
+			told = true
+			c.PrintErrf("The holders have agreed. Waiting up to %s for %s.\n", limit, v.awaited())
+			busy.start("promoting")
 		}
+	}
+}
+
+// awaited is what an agreed promotion waits for.
+func (v drView) awaited() string {
+	if v.Promotion == "forced" {
+		return "this cluster to apply the changes that it has received"
+	}
+	return "the primary to hand over (link " + printable(v.link()) + ")"
+}
+
+func (v drView) stillWaits(c *cobra.Command) error {
+	text := fmt.Sprintf("the promotion still waits for %s. It goes on without this command, until '%s' ends it",
+		v.awaited(), hint(c, "operator dr promote cancel"))
+	if v.Promotion == "planned" {
+		text += ". " + ifPrimaryIsLost(c)
+	}
+	return errors.New(text)
+}
+
+func ifPrimaryIsLost(c *cobra.Command) string {
+	return "If the primary is lost, run '" + hint(c, "operator dr promote start --force") + "'"
+}
+
+// usualLag is the most that a follower shows while its link works, with a margin.
+const usualLag = 5 * time.Second
+
+// warnOfLink tells that a planned switch would wait, before the holders are called for it.
+func warnOfLink(c *cobra.Command, cluster *client.Client) {
+	v, err := readDR(c.Context(), cluster)
+	if err != nil || v.Lag == nil {
+		return
+	}
+	if lag := time.Duration(*v.Lag) * time.Second; !v.Connected || lag > usualLag {
+		warn(c, fmt.Sprintf("the primary may be unreachable (lag %s, link %s), and a planned switch waits for it. %s", span.String(lag), v.link(), ifPrimaryIsLost(c)))
 	}
 }

@@ -251,7 +251,7 @@ func (i *initialisation) show(c *cobra.Command, r *conclavev1.InitResponse, file
 	if context != "" {
 		text = append(text, linef("You are its operator, by the context %s.", context))
 	}
-	return show(c, v, append(text, line("Next, with the shares:  conclave operator unseal")))
+	return show(c, v, append(text, linef("Next, with the shares:  %s", hint(c, "operator unseal"))))
 }
 
 // shown are the shares themselves, for a terminal or encrypted. The root token is never encrypted,

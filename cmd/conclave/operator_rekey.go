@@ -73,7 +73,7 @@ With --namespace this is about the shares of a namespace.`,
 			if err != nil {
 				return err
 			}
-			return show(c, v, sections{v.rekeyFacts(), linef("%d holders of present shares now run:\n  conclave operator rekey share --id %s", v.Required, v.ID)})
+			return show(c, v, sections{v.rekeyFacts(), linef("%d holders of present shares now run:\n  %s", v.Required, hint(c, "operator rekey share --id "+v.ID))})
 		},
 	}
 	h.countFlags(c, "the cluster")
@@ -214,7 +214,7 @@ Whoever gives the last share that it takes gets the new ones, in files with --ou
 
 // handOut gives the new shares to whoever has given the last of the present ones.
 func (v ceremonyView) handOut(c *cobra.Command, out string) error {
-	next := linef("Give each to its new holder. The present shares count until %d of these are confirmed:\n  conclave operator rekey verify --id %s", v.Threshold, v.Confirm)
+	next := linef("Give each to its new holder. The present shares count until %d of these are confirmed:\n  %s", v.Threshold, hint(c, "operator rekey verify --id "+v.Confirm))
 	h := handout{out: out, shares: v.Shares, threshold: v.Threshold, recipients: v.Recipients}
 	files, err := h.prepare()
 	if err == nil && len(files) > 0 {

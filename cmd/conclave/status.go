@@ -27,7 +27,9 @@ func statusCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return notServing(status, show(c, statusOf(status), statusFacts(status)))
+			view := statusOf(status)
+			view.Role = passiveRole(c, cluster, status)
+			return notServing(status, show(c, view, statusFacts(c, status, view.Role)))
 		},
 	}
 }
@@ -56,8 +58,8 @@ func operatorStatus() *cobra.Command {
 				return err
 			}
 			view := statusOf(status)
-			view.layoutView = layout
-			return notServing(status, show(c, view, sections{statusFacts(status), layout.text()}))
+			view.layoutView, view.Role = layout, passiveRole(c, cluster, status)
+			return notServing(status, show(c, view, sections{statusFacts(c, status, view.Role), layout.text()}))
 		},
 	}
 }
@@ -105,6 +107,7 @@ type statusView struct {
 	Revision    string      `json:"revision,omitempty"`
 	Format      uint32      `json:"format,omitempty"`
 	RootToken   string      `json:"first_root_token,omitempty"`
+	Role        string      `json:"dr_role,omitempty"`
 	Alarms      []string    `json:"alarms,omitempty"`
 	layoutView
 }
@@ -124,18 +127,20 @@ func statusOf(s *conclavev1.StatusResponse) statusView {
 	return v
 }
 
-func statusFacts(s *conclavev1.StatusResponse) facts {
+func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole string) facts {
 	v := statusOf(s)
 	state := "serving"
 	switch {
 	case !v.Initialized:
 		state = "not initialised: run `conclave operator init` beside a node"
 	case v.Sealed && v.Progress == 0: // only the leader knows of shares
-		state = fmt.Sprintf("sealed, %d shares open it: run `conclave operator unseal`", v.Threshold)
+		state = fmt.Sprintf("sealed, %d shares open it: run `%s`", v.Threshold, hint(c, "operator unseal"))
 	case v.Sealed:
-		state = fmt.Sprintf("sealed, %d of %d shares given: run `conclave operator unseal`", v.Progress, v.Threshold)
+		state = fmt.Sprintf("sealed, %d of %d shares given: run `%s`", v.Progress, v.Threshold, hint(c, "operator unseal"))
 	case leaderless(s):
 		state = "no leader: a majority of the nodes must run and reach each other; if they are lost for good, see `conclave operator recover`"
+	case passiveRole != "":
+		state = fmt.Sprintf("%s, serves no requests: see `%s`", passiveRole, hint(c, "operator dr status"))
 	}
 	f := facts{{"State", state}, {"Cluster", v.Cluster}, {"Answered by", v.Node}, {"Leader", v.Leader}}
 	if v.Shares > 0 {
@@ -145,7 +150,7 @@ func statusFacts(s *conclavev1.StatusResponse) facts {
 	if v.Format > 0 {
 		f = append(f, [2]string{"Format", fmt.Sprint(v.Format)})
 	}
-	if v.RootToken != "" {
+	if v.RootToken != "" && passiveRole == "" { // only the primary revokes it
 		f = append(f, [2]string{"Root token", "that of the first day still counts; once every operator has a login, end it: conclave token revoke " + v.RootToken})
 	}
 	for _, alarm := range v.Alarms {
