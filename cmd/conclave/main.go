@@ -149,7 +149,7 @@ func markFailures(c *cobra.Command) {
 // next are steps for errors whose message names none.
 var next = map[client.Reason]string{
 	client.ErrSealed:        "Give key shares with `conclave operator unseal`.",
-	client.ErrUnavailable:   "Check that the nodes run, and the addresses in CONCLAVE_ADDR or the context; `conclave status` asks them, and `conclave logout` forgets a context whose cluster is gone.",
+	client.ErrUnavailable:   "Check that the nodes run, and the addresses in CONCLAVE_ADDR or the context; `conclave status` asks them.",
 	client.ErrUnimplemented: "The cluster may be older than this command: compare `conclave status` and `conclave --version`.",
 }
 

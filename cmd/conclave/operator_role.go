@@ -1,14 +1,26 @@
 package main
 
-import "github.com/spf13/cobra"
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+)
 
 func operatorRole() *cobra.Command {
-	return &cobra.Command{
+	return withYes(&cobra.Command{
 		Use: "role NODE ROLE", Short: "Make a node a replica, or let it vote again", Args: positional("NODE", "ROLE"),
 		Long: `Make a node a replica, or let it vote again.
 
 ROLE is replica or voter. A replica has a full copy and answers reads, but never votes or leads. A voter gets a vote when the
-cluster needs one there, and is a standby otherwise. A new node joins as a replica if its config has replica = true.`,
+cluster needs one there, and is a standby otherwise. A new node joins as a replica if its config has replica = true.
+
+It asks before it leaves fewer than three nodes that may vote.`,
 		Example: "  conclave operator role n4 replica\n  conclave operator role n4 voter",
 		ValidArgsFunction: func(c *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
 			if len(args) == 1 {
@@ -25,14 +37,59 @@ cluster needs one there, and is a standby otherwise. A new node joins as a repli
 			if err != nil {
 				return err
 			}
+			if role == "replica" {
+				if err := confirmFewVoters(c, cluster, node); err != nil {
+					return err
+				}
+			}
 			if _, err := cluster.Call(c.Context(), "write", "sys/members/"+node, map[string]string{"role": role}); err != nil {
 				return err
 			}
 			text := linef("%s is a replica.", node)
 			if role == "voter" {
 				text = linef("%s may vote; `conclave operator members` shows whether it does.", node)
+			} else if err := awaitReplica(c, cluster, node); err != nil {
+				return err
 			}
 			return show(c, map[string]string{"id": node, "role": role}, text)
 		},
+	})
+}
+
+// confirmFewVoters asks if the cluster would not survive the loss of a voter without this node.
+// Standbys count, as they get its vote. The last vote is for the cluster to refuse.
+func confirmFewVoters(c *cobra.Command, cluster *client.Client, node string) error {
+	r, err := cluster.Sys().ListMembers(c.Context(), new(conclavev1.ListMembersRequest))
+	if err != nil {
+		return err
+	}
+	var mayVote []string
+	for _, m := range r.GetMembers() {
+		if !m.GetReplica() {
+			mayVote = append(mayVote, m.GetId())
+		}
+	}
+	i := slices.Index(mayVote, node)
+	if i < 0 || len(mayVote) == 1 || len(mayVote) > 3 {
+		return nil
+	}
+	rest := strings.Join(slices.Delete(mayVote, i, i+1), " and ")
+	return confirm(c, "With %s as a replica only %s may vote: the loss of one voter then stops the cluster.", node, rest)
+}
+
+// awaitReplica waits until the leader has taken the vote, which it does after it has stored the role.
+func awaitReplica(c *cobra.Command, cluster *client.Client, node string) error {
+	busy.start("waiting for " + node + " to give up its vote")
+	limit, _ := c.Flags().GetDuration("timeout")
+	for end := time.Now().Add(limit); ; time.Sleep(100 * time.Millisecond) {
+		members, err := listMembers(c, cluster)
+		switch {
+		case err != nil:
+			return fmt.Errorf("the role of %s is stored, but whether it still votes is unknown: %w", node, err)
+		case slices.ContainsFunc(members, func(m memberView) bool { return m.ID == node && m.Role == "replica" }):
+			return nil
+		case time.Now().After(end):
+			return fmt.Errorf("the role of %s is stored, but it is no replica yet; `conclave operator status` shows when it is", node)
+		}
 	}
 }

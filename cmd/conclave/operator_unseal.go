@@ -90,10 +90,12 @@ func (u *unsealing) run(c *cobra.Command) error {
 		}
 		u.given = r.GetProgress()
 	}
-	for sealed := status.GetSealed(); sealed; {
-		if sealed, err = u.next(c); err != nil {
-			return err
-		}
+	sealed, err := u.sealed(c, status)
+	for sealed && err == nil {
+		sealed, err = u.next(c)
+	}
+	if err != nil {
+		return err
 	}
 	if u.expired {
 		if err := awaitCertificates(c, config); err != nil {
@@ -101,6 +103,25 @@ func (u *unsealing) run(c *cobra.Command) error {
 		}
 	}
 	return u.await(c)
+}
+
+// sealed reports whether shares are needed. A node that has the keys proves nothing: a replica or a
+// standby keeps them while all voters restart. So the leader is asked, by the one call that reaches
+// it without an identity: it ignores an empty share if it is unsealed, and else refuses it.
+func (u *unsealing) sealed(c *cobra.Command, status *conclavev1.StatusResponse) (bool, error) {
+	if status.GetSealed() || answeredByLeader(status) {
+		return status.GetSealed(), nil
+	}
+	r, err := u.cluster.Sys().Unseal(c.Context(), new(conclavev1.UnsealRequest))
+	if errors.Is(err, client.ErrInvalid) {
+		return true, nil
+	}
+	return r.GetSealed(), err
+}
+
+// answeredByLeader is known to operators only.
+func answeredByLeader(s *conclavev1.StatusResponse) bool {
+	return s.GetLeaderId() != "" && s.GetLeaderId() == s.GetNodeId()
 }
 
 // awaitCertificates waits until a node has renewed its certificate, so that the next command trusts
@@ -130,7 +151,10 @@ func (u *unsealing) next(c *cobra.Command) (sealed bool, err error) {
 	}
 	if share == nil {
 		status, err := u.cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
-		return status.GetSealed(), err
+		if err != nil {
+			return true, err
+		}
+		return u.sealed(c, status)
 	}
 	defer share.Wipe()
 	busy.start("waiting for the cluster")

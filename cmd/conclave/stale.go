@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -8,14 +9,22 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
+const errStaleFlag = usageError("--stale takes the greatest age that you accept, a duration of at most 1h: conclave kv get --stale 10m secret/app")
+
 // withStale gives a command that only reads the flag --stale. The age of a stale answer goes to
 // standard error, whatever the format of the output.
 func withStale(c *cobra.Command) *cobra.Command {
 	maxAge := c.Flags().Duration("stale", 0, "accept an answer that is up to this `age` old, such as 5s, from a node that does not ask the leader")
+	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		if text := err.Error(); strings.Contains(text, `"--stale" flag`) || strings.HasSuffix(text, "argument: --stale") {
+			return errStaleFlag
+		}
+		return flagError(c, err)
+	})
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *maxAge < 0 || *maxAge > time.Hour {
-			return usage("--stale is a duration of at most 1h, such as 5s or 10m")
+			return errStaleFlag
 		}
 		var oldest time.Duration
 		c.SetContext(client.WithStaleReport(client.WithStale(c.Context(), *maxAge), func(age time.Duration) { oldest = max(oldest, age) }))

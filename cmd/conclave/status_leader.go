@@ -1,0 +1,33 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// askLeader finds out whether the leader is sealed, if another node has told an operator the status.
+func askLeader(c *cobra.Command, cluster *client.Client, s *conclavev1.StatusResponse) {
+	if s.GetLeaderId() == "" || answeredByLeader(s) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), 5*time.Second)
+	defer cancel()
+	_, err := cluster.Sys().ListMembers(ctx, new(conclavev1.ListMembersRequest))
+	noteSealedLeader(s, err)
+}
+
+// noteSealedLeader corrects the status from a node that has the keys, if a call for the leader has
+// failed because that is sealed.
+func noteSealedLeader(s *conclavev1.StatusResponse, fromLeader error) {
+	if errors.Is(fromLeader, client.ErrSealed) && !s.GetSealed() && s.GetLeaderId() != "" && !answeredByLeader(s) {
+		s.Sealed = true
+		s.Alarms = append(s.Alarms, fmt.Sprintf("the leader %s is sealed; %s still has the keys, but only a leader hands them over", s.GetLeaderId(), s.GetNodeId()))
+	}
+}
