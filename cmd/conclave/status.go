@@ -27,6 +27,7 @@ func statusCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			askLeader(c, cluster, status)
 			view := statusOf(status)
 			view.Role = passiveRole(c, cluster, status)
 			return notServing(status, show(c, view, statusFacts(c, status, view.Role)))
@@ -54,6 +55,7 @@ func operatorStatus() *cobra.Command {
 			if err != nil && !errors.Is(err, client.ErrSealed) {
 				return err
 			}
+			noteSealedLeader(status, err)
 			if err := addAlarms(c, status, layout.Members); err != nil {
 				return err
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,7 +27,8 @@ func askLeader(c *cobra.Command, cluster *client.Client, s *conclavev1.StatusRes
 // noteSealedLeader corrects the status from a node that has the keys, if a call for the leader has
 // failed because that is sealed.
 func noteSealedLeader(s *conclavev1.StatusResponse, fromLeader error) {
-	if errors.Is(fromLeader, client.ErrSealed) && !s.GetSealed() && s.GetLeaderId() != "" && !answeredByLeader(s) {
+	sealed := errors.Is(fromLeader, client.ErrSealed) && !strings.Contains(fromLeader.Error(), "namespace") // a sealed one has the same reason
+	if sealed && !s.GetSealed() && s.GetLeaderId() != "" && !answeredByLeader(s) {
 		s.Sealed = true
 		s.Alarms = append(s.Alarms, fmt.Sprintf("the leader %s is sealed; %s still has the keys, but only a leader hands them over", s.GetLeaderId(), s.GetNodeId()))
 	}
