@@ -77,7 +77,8 @@ func confirmFewVoters(c *cobra.Command, cluster *client.Client, node string) err
 	return confirm(c, "With %s as a replica only %s may vote: the loss of one voter then stops the cluster.", node, rest)
 }
 
-// awaitReplica waits until the leader has taken the vote, which it does after it has stored the role.
+// awaitReplica waits until the leader has taken the vote, which it does after it has stored the
+// role.
 func awaitReplica(c *cobra.Command, cluster *client.Client, node string) error {
 	busy.start("waiting for " + node + " to give up its vote")
 	limit, _ := c.Flags().GetDuration("timeout")

@@ -13,7 +13,8 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
-// askLeader finds out whether the leader is sealed, if another node has told an operator the status.
+// askLeader finds out whether the leader is sealed, if another node has told an operator the
+// status.
 func askLeader(c *cobra.Command, cluster *client.Client, s *conclavev1.StatusResponse) {
 	if s.GetLeaderId() == "" || answeredByLeader(s) {
 		return
