@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 // TestLinearizable lets clients read and write at all nodes, replicas among them, while the faults
@@ -77,8 +78,16 @@ func chaosRound(t *testing.T, seed uint64, voters int, h *history) {
 	x.Write(put("x", "healed"))
 	for _, n := range x.Nodes {
 		expect(t, n, "x", "healed")
-		if n.FSM.State().Digest() != x.Nodes[0].FSM.State().Digest() {
-			t.Errorf("the states of %s and %s differ", n.ID, x.Nodes[0].ID)
+		// A write that was given up, or a new term, may still commit: only equal indexes compare.
+		var own, first *fsm.State
+		testwait.Eventually(t, func() error {
+			if own, first = n.FSM.State(), x.Nodes[0].FSM.State(); own.Index() != first.Index() {
+				return fmt.Errorf("%s is at %d, and %s at %d", n.ID, own.Index(), x.Nodes[0].ID, first.Index())
+			}
+			return nil
+		})
+		if own.Digest() != first.Digest() {
+			t.Errorf("the states of %s and %s differ at %d", n.ID, x.Nodes[0].ID, own.Index())
 		}
 		for key := range chaosKeys { // or the loss of the last writes would go unseen
 			h.read(t.Context(), n.Node, key, isReplica(n.ID))
