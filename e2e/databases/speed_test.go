@@ -62,16 +62,13 @@ func TestCredentialSpeed(t *testing.T) {
 
 	plain := plainAccounts(t, pg, clients, duration)
 	vault := vaultAccounts(t, clients, duration, settings, role)
-	share, missed := conclave.PerSecond/plain.PerSecond, ""
+	share := conclave.PerSecond / plain.PerSecond
 	beside := fmt.Sprintf("server CPU %.0f us; Vault 2.0.1 is not in the path", conclave.CPU)
 	if vault != nil {
 		beside = fmt.Sprintf("Vault 2.0.1 %.0f/s; server CPU %.0f us, %.2f of Vault's", vault.PerSecond, conclave.CPU, conclave.CPU/vault.CPU)
 	}
-	if share < .6 || vault != nil && conclave.CPU > vault.CPU/3 {
-		missed = "NOT YET\t"
-	}
-	harness.Report(t, ">= 60 % of plain, and a third of the server CPU of Vault",
-		"%s%.0f accounts/s opened and removed by %d clients, %.0f %% of plain statements (%.0f/s); %s", missed, conclave.PerSecond, clients, share*100, plain.PerSecond, beside)
+	harness.Judge(t, share >= .6 && vault != nil && conclave.CPU <= vault.CPU/3, ">= 60 % of plain, and a third of the server CPU of Vault",
+		"%.0f accounts/s opened and removed by %d clients, %.0f %% of plain statements (%.0f/s); %s", conclave.PerSecond, clients, share*100, plain.PerSecond, beside)
 }
 
 func plainAccounts(t *testing.T, pg *dbtest.Server, clients int, duration time.Duration) load.Measurement {
