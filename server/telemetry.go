@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -79,7 +80,7 @@ var (
 	votersMetric  = prometheus.NewDesc("conclave_voters", "nodes that vote, as the leader knows", nil, nil)
 	healthyMetric = prometheus.NewDesc("conclave_unsealed_voters", "nodes that vote, answer the leader and are unsealed", nil, nil)
 	lagMetric     = prometheus.NewDesc("conclave_member_lag_entries", "changes that a node has not received from the leader yet", []string{"member"}, nil)
-	ageMetric     = prometheus.NewDesc("conclave_state_age_seconds", "how old the state of the node is at most; absent until it is known", nil, nil)
+	ageMetric     = prometheus.NewDesc("conclave_state_age_seconds", "how old the state of the node is at most; infinite while that is not known", nil, nil)
 	indexMetric   = prometheus.NewDesc("conclave_applied_index", "newest change that the node has applied", nil, nil)
 	recordsMetric = prometheus.NewDesc("conclave_records", "records in the replicated state", nil, nil)
 	alarmsMetric  = prometheus.NewDesc("conclave_alarms", "conditions that an operator should look at", nil, nil)
@@ -115,6 +116,8 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	gauge(indexMetric, float64(n.state.State().Index()))
 	if _, _, age, err := n.cluster.StaleView(); err == nil {
 		gauge(ageMetric, age.Seconds())
+	} else {
+		gauge(ageMetric, math.Inf(1))
 	}
 	gauge(recordsMetric, float64(n.state.State().Len()))
 	gauge(alarmsMetric, float64(len(n.cluster.Alarms())))
