@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/store"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/fsync"
 )
 
 // snapshots is Raft's store of snapshots without what Raft leaves there: the unfinished ones, after
@@ -97,8 +99,17 @@ type snapshotSink struct {
 	store *snapshots
 }
 
+// Close syncs the snapshot's own folder, which Raft does not: it would delete the log while a loss
+// of power can still take the names of the snapshot's files.
 func (k *snapshotSink) Close() error {
-	if err := k.store.replace(); err != nil {
+	err := fsync.Dir(filepath.Join(k.store.dir, k.ID()+unfinished))
+	if errors.Is(err, fs.ErrNotExist) { // Raft closes twice
+		return k.end(k.SnapshotSink.Close())
+	}
+	if err == nil {
+		err = k.store.replace()
+	}
+	if err != nil {
 		return errors.Join(err, k.Cancel())
 	}
 	return k.end(k.SnapshotSink.Close())
