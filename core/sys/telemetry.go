@@ -3,6 +3,7 @@ package sys
 import (
 	"bytes"
 	"context"
+	"math"
 	"os"
 	"strings"
 	"time"
@@ -59,22 +60,30 @@ func summary(families []*dto.MetricFamily, now time.Time) (*conclavev1.Document,
 			}
 			switch {
 			case m.Gauge != nil:
-				one.Value = m.Gauge.Value
+				one.Value = new(finite(m.Gauge.GetValue()))
 				out.Gauges = append(out.Gauges, one)
 			case m.Counter != nil:
-				one.Count, one.Sum = 1, m.Counter.GetValue()
+				one.Count, one.Sum = 1, finite(m.Counter.GetValue())
 				out.Counters = append(out.Counters, one)
 			case m.Histogram != nil:
-				one.Count, one.Sum = m.Histogram.GetSampleCount(), m.Histogram.GetSampleSum()
+				one.Count, one.Sum = m.Histogram.GetSampleCount(), finite(m.Histogram.GetSampleSum())
 				out.Samples = append(out.Samples, one)
 			case m.Summary != nil:
-				one.Count, one.Sum = m.Summary.GetSampleCount(), m.Summary.GetSampleSum()
+				one.Count, one.Sum = m.Summary.GetSampleCount(), finite(m.Summary.GetSampleSum())
 				out.Samples = append(out.Samples, one)
 			}
 		}
 	}
 	text, err := engine.JSON(out)
 	return &conclavev1.Document{ContentType: "application/json", Text: string(text.Object)}, err
+}
+
+// finite returns the nearest number that JSON has, and 0 for NaN.
+func finite(v float64) float64 {
+	if math.IsNaN(v) {
+		return 0
+	}
+	return max(-math.MaxFloat64, min(v, math.MaxFloat64))
 }
 
 // hostInfo tells what /proc tells. What cannot be read is left out.
