@@ -66,6 +66,7 @@ type message struct {
 	Timestamp time.Time      `json:"timestamp"`
 	ID        string         `json:"id"`
 	Cluster   string         `json:"cluster"`
+	Epoch     uint64         `json:"epoch"`
 	Namespace string         `json:"namespace"`
 	Data      map[string]any `json:"data"`
 }
@@ -79,7 +80,7 @@ func (s *Store) encode(in *state.View, now time.Time, id, kind string, data map[
 	if data == nil {
 		data = map[string]any{}
 	}
-	return json.Marshal(message{kind, now.UTC().Truncate(time.Second), id, state.Cluster(s.host.State()), path, data})
+	return json.Marshal(message{kind, now.UTC().Truncate(time.Second), id, state.Cluster(s.host.State()), in.Revision().Epoch, path, data})
 }
 
 // Raise buffers an event for each webhook of the namespace of tx that wants it. It is delivered
