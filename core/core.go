@@ -174,7 +174,7 @@ func New(cfg Config) *Core {
 	terms := keyterm.New(c.host, c.authority, func() keyterm.Ring { return c.keys.Load() })
 	c.ceremonies = ceremony.New(c.host, terms, c.namespaces, c.tokens, c.offer)
 	c.Replication = replication.New(c.host, c.mounts, c.ceremonies, func() replication.Keys { return c.keys.Load() }, c.snapshots.Holds)
-	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash}
+	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash, DRMode: c.Replication.Mode}
 	webhooks := webhook.New(c.host)
 	rotations := rotation.New(c.host, c.mounts, c.intents, webhooks, c.readers)
 	c.domains = []domain.Domain{

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -16,10 +17,14 @@ import (
 // Admit refuses, in a passive cluster, all requests but single ones that operate the cluster
 // itself. Reads are refused too: its copy may lack a revocation.
 func Admit(v *state.View, t *mount.Target, found bool, operations int) error {
-	if found && operations == 1 && t.Mount.BuiltIn && v.Namespace() == "" && (t.Route.RootNamespace || strings.HasPrefix(t.Route.Pattern, "rekey/")) {
+	if found && operations == 1 && t.Mount.BuiltIn && v.Namespace() == "" && operates(t.Route) {
 		return nil
 	}
 	return v.Passive()
+}
+
+func operates(r *engine.Route) bool {
+	return r.RootNamespace || strings.HasPrefix(r.Pattern, "rekey/") || r.Pattern == "replication/status"
 }
 
 // ownJobs look after the cluster itself, and go on while it is passive.

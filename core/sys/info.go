@@ -44,6 +44,8 @@ type Config struct {
 	Metrics prometheus.Gatherer
 	// Hash stands for a value in audit records.
 	Hash func(value []byte) []byte
+	// DRMode is the role of the cluster in a pair, in Vault's words.
+	DRMode func() string
 }
 
 // What Vault's tools ask a server about itself. It takes rights to hear it.
@@ -64,7 +66,7 @@ func (s *Store) aboutRoutes() []engine.Route {
 		routes[i].Sudo = routes[i].Pattern == "audit"
 	}
 	api := engine.Handle(engine.Read, "internal/specs/openapi", "describe the API in OpenAPI, as far as the caller may use it", s.openAPI)
-	replicas := engine.Handle(engine.Read, "replication/status", "tell that this is no copy of another cluster", s.replication)
+	replicas := engine.Handle(engine.Read, "replication/status", "tell whether the cluster has a follower or is one", s.replication)
 	version := engine.Handle(engine.Read, "internal/ui/version", "tell whose API this is", s.version)
 	api.Open, replicas.Open, version.Open = true, true, true
 	return append(routes, api, replicas, version, s.helpRoute(),
@@ -125,8 +127,7 @@ func (s *Store) sanitizedConfig(_ context.Context, call *engine.Call, _ *conclav
 }
 
 func (s *Store) replication(context.Context, *engine.Call, *conclavev1.Nothing) (*conclavev1.Json, error) {
-	off := map[string]string{"mode": "disabled"}
-	return engine.JSON(map[string]any{"dr": off, "performance": off})
+	return engine.JSON(map[string]map[string]string{"dr": {"mode": s.cfg.DRMode()}, "performance": {"mode": "disabled"}})
 }
 
 func (s *Store) version(context.Context, *engine.Call, *conclavev1.Nothing) (*conclavev1.Json, error) {

@@ -26,12 +26,18 @@ func (s local) answersChecks(query string, code int, mode string) {
 	if got, body := get(s.cluster.Vault[0] + "/v1/sys/health" + query); got != code || body.text("replication_dr_mode") != mode {
 		s.t.Errorf("sys/health%s: %d, %v; want %d, %s", query, got, body, code, mode)
 	}
+	got, body := get(s.cluster.Vault[0] + "/v1/sys/replication/status")
+	data, _ := body["data"].(fields)
+	if dr, _ := data["dr"].(fields); got != http.StatusOK || dr["mode"] != mode {
+		s.t.Errorf("sys/replication/status: %d, %v; want the mode %s", got, body, mode)
+	}
 	if got, _ := get("http://" + s.cluster.Telemetry(0) + "/readyz"); got != http.StatusOK {
 		s.t.Errorf("/readyz: %d", got)
 	}
 }
 
-// Load balancers sent clients to a follower and to a fenced cluster, which answered 200.
+// Load balancers sent clients to a follower and to a fenced cluster, which answered 200. And
+// sys/replication/status had a fixed answer.
 func TestHealthTellsTheRole(t *testing.T) {
 	a, b, _ := paired(t)
 	a.answersChecks("", http.StatusOK, "primary")
