@@ -23,8 +23,8 @@ var allocated = map[string]float64{"Do/read": 28, "Do/write": 132, "Judge/batch"
 func TestBenchmarks(t *testing.T) {
 	const target = "no more allocations than at " + baseline
 	run := func(b harness.Bench) map[string]harness.Cost {
-		costs := b.Run("BenchmarkDo", fmt.Sprintf("%dx", harness.Rounds(10_000, 3000)))
-		maps.Copy(costs, b.Run("BenchmarkJudge", fmt.Sprintf("%dx", harness.Rounds(300_000, 30_000))))
+		costs := b.Run("BenchmarkDo", "10000x")
+		maps.Copy(costs, b.Run("BenchmarkJudge", "300000x"))
 		if len(costs) != len(allocated) {
 			t.Fatalf("the benchmarks give %v", costs)
 		}
@@ -32,9 +32,9 @@ func TestBenchmarks(t *testing.T) {
 	}
 	now := harness.Benchmarks(t, "", "core")
 	if harness.Short() {
-		costs := run(now)
-		for name, before := range allocated {
-			if after := costs[name].Allocations; after > before {
+		costs := now.Run("BenchmarkDo", "3000x") // BenchmarkJudge takes long to write its policies
+		for _, name := range []string{"Do/read", "Do/write"} {
+			if before, after := allocated[name], costs[name].Allocations; after == 0 || after > before {
 				t.Errorf("%s allocates %v times, and did %v times", name, after, before)
 			}
 		}
