@@ -19,7 +19,8 @@ type Process struct {
 }
 
 // Start runs a program with an environment. The keeper, if there is one, ends the whole group when
-// this process is killed.
+// this process is killed after Start has returned. It cannot be told the group before the program
+// runs.
 func Start(program string, args, environment []string, k *Keeper) (*Process, error) {
 	p := &Process{command: exec.Command(program, args...), done: make(chan struct{})}
 	p.command.Env = environment

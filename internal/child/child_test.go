@@ -33,6 +33,7 @@ func TestMain(m *testing.M) {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
+		fmt.Println(os.Getpid())
 		<-p.Done()
 		k.Close()
 		os.Exit(p.Code())
@@ -60,8 +61,9 @@ func TestCodes(t *testing.T) {
 	}
 }
 
-// play starts this test as a process of its own session that runs a script, and returns the ids
-// that the script prints.
+// play starts this test as a process of its own session that runs a script, and returns its id and
+// those that the script prints. The script may print them before the keeper knows its group, so the
+// process prints its own once Start has returned.
 func play(t *testing.T, script, file string, count int) (parent *exec.Cmd, ids []int) {
 	parent = exec.Command(os.Args[0])
 	parent.Env = append(os.Environ(), "CHILD_SCRIPT="+script, "CHILD_FILE="+file)
@@ -75,7 +77,7 @@ func play(t *testing.T, script, file string, count int) (parent *exec.Cmd, ids [
 	}
 	t.Cleanup(func() { _ = parent.Process.Kill(); _ = parent.Wait() })
 	lines := bufio.NewReader(out)
-	for range count {
+	for range count + 1 {
 		line, err := lines.ReadString('\n')
 		if err != nil {
 			t.Fatal(err)
