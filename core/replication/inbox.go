@@ -134,6 +134,9 @@ func (s *Store) store(ctx context.Context, asked *peerv1.PairRecord, page *peerv
 			if r.Cursor = nil; last {
 				r.Cursor = page.Cursor
 			}
+			if last && page.Mark != nil {
+				r.Reached = page.Cursor
+			}
 			if last && page.Mark != nil && waiting == "" {
 				reach(tx, r, page.Mark)
 				return stored(tx.View, pieces[i]), nil

@@ -104,7 +104,7 @@ func (s *Store) step(ctx context.Context, l *session) (pause time.Duration, err 
 
 // pull gets a page from the primary and stores it.
 func (s *Store) pull(ctx context.Context, l *session, r *peerv1.PairRecord) (pause time.Duration, err error) {
-	in := &peerv1.PullRequest{Cursor: r.Cursor, KeysSum: r.KeysSum, MaxBytes: pageBytes}
+	in := &peerv1.PullRequest{Cursor: r.Cursor, Reached: r.Reached, KeysSum: r.KeysSum, MaxBytes: pageBytes}
 	if r.MaxRate != 0 {
 		in.MaxBytes = uint32(min(r.MaxRate, pageBytes))
 	}

@@ -45,21 +45,22 @@ func (p *pager) add(name fsm.Name) {
 }
 
 func (s *Store) page(v *state.View, r *peerv1.PairRecord, in *peerv1.PullRequest) (*peerv1.PullPage, error) {
+	now, from := v.Revision(), in.Cursor
+	// This comes before the keys: for an older keyring a follower drops what that cannot open.
+	if foreign(v.State(), from) || foreign(v.State(), in.Reached) {
+		return nil, fault.New(fault.Precondition, "the follower has newer records than the primary, whose disks may have been set back; promote the follower by force, or pair anew to discard them")
+	}
 	if !bytes.Equal(in.KeysSum, keysSum(v)) {
 		return &peerv1.PullPage{NewKeys: true}, nil
 	}
-	now, from := v.Revision(), in.Cursor
-	if from.GetEpoch() == now.Epoch && (from.Index > now.Index || s.changes.contradicts(from.Index, from.Stamp)) {
-		return nil, fault.New(fault.Precondition, "the follower has newer records than the primary, whose disks may have been set back; promote the follower by force, or pair anew to discard them")
-	}
 	p := &pager{PullPage: &peerv1.PullPage{Records: uint64(v.State().Len())}, view: v, skip: v.Own(), most: min(max(int(in.MaxBytes), 1), pageBytes)}
 	changes, held := s.changes.since(from.GetIndex())
-	if !held || from.GetEpoch() != now.Epoch {
+	if !held || from == nil || from.Epoch != now.Epoch {
 		p.Restart, from, changes = true, &peerv1.PullCursor{Copying: true}, nil
 	}
 	p.Cursor = &peerv1.PullCursor{Epoch: now.Epoch, Index: now.Index, Copying: from.Copying, After: from.After}
 	all := p.addChanged(changes)
-	p.Cursor.Stamp = s.changes.stampAt(p.Cursor.Index)
+	p.Cursor.Stamp = stampAt(v.State(), p.Cursor.Index)
 	if !all {
 		if p.size > maxMessage/2 { // the records of one entry have grown that much since
 			return s.page(v, r, &peerv1.PullRequest{MaxBytes: in.MaxBytes, KeysSum: in.KeysSum})

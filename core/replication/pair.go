@@ -169,7 +169,7 @@ func (s *Store) follow(ctx context.Context, call *engine.Call, in *conclavev1.Fo
 	if serves(r.Role) { // all certificates are its own
 		tx.PutOpen(state.OpenDemoted, nil)
 	}
-	r.Role, r.Cursor, r.KeysSum, r.Switches, r.StoppedFor, r.Promote, r.Force = follower, nil, nil, 0, 0, false, false
+	r.Role, r.Cursor, r.Reached, r.KeysSum, r.Switches, r.StoppedFor, r.Promote, r.Force = follower, nil, nil, nil, 0, 0, false, false
 	tx.After(s.wake)
 	return new(conclavev1.Nothing), save(tx, r)
 }

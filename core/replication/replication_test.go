@@ -40,7 +40,7 @@ func TestLateMessagesChangeNoRole(t *testing.T) {
 func TestWindow(t *testing.T) {
 	name := func(b byte) fsm.Name { return fsm.Sealed([32]byte{b}) }
 	var w window
-	w.reset(10, fsm.Record{})
+	w.reset(10)
 	// A record that is sealed anew has its old revision, and must not be taken for sent.
 	w.add(13, []fsm.Applied{{Name: name(1), Revision: 11}, {Name: fsm.Open("x"), Revision: 12}, {Name: name(2), Revision: 3, Resealed: true}})
 	if got, held := w.since(11); !held || !slices.Equal(got, []changed{{13, name(2)}}) {
@@ -86,15 +86,6 @@ func FuzzParseToken(f *testing.F) {
 
 // A primary whose disks were set back was refused only until its log had the follower's index
 // again.
-func TestAnotherHistoryIsNoticed(t *testing.T) {
-	var w window
-	w.reset(10, fsm.Record{Revision: 5, Value: []byte("old")})
-	w.add(200, []fsm.Applied{{Name: pairedName, Revision: 12, Value: []byte("new")}})
-	if !w.contradicts(100, []byte("old")) || w.contradicts(11, []byte("old")) || w.contradicts(100, []byte("new")) {
-		t.Error("a cursor is to be refused exactly if another stamp was the newest at its index")
-	}
-}
-
 func TestInboxIsBounded(t *testing.T) {
 	if overflows(1_000_000, 1_000_000, 10) || overflows(2_000_000, 1_000_000, 1_000_000) || !overflows(100_000, 1000, 1000) {
 		t.Error("a full copy is to fit, and changes without end are not")

@@ -112,18 +112,6 @@ func (s *Store) answer(ctx context.Context, key ed25519.PublicKey, known bool, i
 	return out, err
 }
 
-// stamp commits the stamp of this leader.
-func (s *Store) stamp(ctx context.Context) error {
-	err := s.change(ctx, func(tx *state.Tx, _ *peerv1.PairRecord) error {
-		if _, paired := tx.Open(state.OpenPaired); paired {
-			tx.PutOpen(state.OpenPaired, random(stampSize))
-		}
-		return nil
-	})
-	s.update(func(l *linkState) { l.stamped = err == nil })
-	return err
-}
-
 // give adds to an answer what the request asks of a primary.
 func (s *Store) give(v *state.View, r *peerv1.PairRecord, key ed25519.PublicKey, in *peerv1.LinkRequest, out *peerv1.LinkResponse) (err error) {
 	switch {

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"bytes"
 	"context"
 	"slices"
 	"sort"
@@ -29,8 +28,6 @@ type window struct {
 	floor uint64
 	// changes ascend by index. They are never altered, only appended to or replaced.
 	changes []changed
-	// stamps are those of the leaders since the floor, and the one before.
-	stamps []stamp
 	// active ends when the cluster becomes passive.
 	active context.Context
 	end    context.CancelFunc
@@ -50,49 +47,17 @@ func (w *window) since(index uint64) ([]changed, bool) {
 	return w.changes[from:], index >= w.floor
 }
 
-// A stamp is a random value that a leader commits before it sends anything to a follower. A log
-// that was set back reaches the same indexes again, but with other stamps.
-type stamp struct {
-	index uint64
-	value []byte
-}
-
-const stampSize = 16
-
-// stampAt returns the stamp that was the newest at an index, nil if that is not known.
-func (w *window) stampAt(index uint64) []byte {
+// reset begins anew at an index.
+func (w *window) reset(index uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, s := range slices.Backward(w.stamps) {
-		if s.index <= index {
-			return s.value
-		}
-	}
-	return nil
-}
-
-// contradicts reports whether a stamp is known to be of another history.
-func (w *window) contradicts(index uint64, value []byte) bool {
-	known := w.stampAt(index)
-	return known != nil && value != nil && !bytes.Equal(known, value)
-}
-
-// reset begins anew at an index, where the record of the stamp is as given.
-func (w *window) reset(index uint64, stamped fsm.Record) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.floor, w.changes, w.stamps = index, nil, append(w.stamps[:0], stamp{stamped.Revision, stamped.Value})
+	w.floor, w.changes = index, nil
 }
 
 // add takes the changes that lead to an index.
 func (w *window) add(index uint64, changes []fsm.Applied) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, c := range changes {
-		if c.Name == pairedName {
-			w.stamps = append(w.stamps, stamp{c.Revision, c.Value})
-		}
-	}
 	first := len(w.changes)
 	for _, c := range slices.Backward(changes) {
 		if !c.Resealed { // which keeps its old revision, and counts as late as the next change
@@ -145,8 +110,7 @@ type watcher struct {
 }
 
 func (w *watcher) Derive(s *fsm.State) (any, error) {
-	stamped, _ := s.Get(pairedName)
-	w.window.reset(s.Index(), stamped)
+	w.window.reset(s.Index())
 	w.window.setPassive(isPassive(s))
 	return w.Deriver.Derive(s)
 }
@@ -163,7 +127,7 @@ func (w *watcher) Update(last any, s *fsm.State, changes []fsm.Applied) (any, er
 	if _, paired := s.Get(pairedName); paired {
 		w.window.add(s.Index(), changes)
 	} else {
-		w.window.reset(s.Index(), fsm.Record{})
+		w.window.reset(s.Index())
 	}
 	return w.Deriver.Update(last, s, changes)
 }

@@ -13,7 +13,7 @@ import (
 // The open records of a cluster that is one of a pair.
 const (
 	// OpenPaired exists while the cluster has a follower or a primary. Each leader of a primary
-	// gives it a random value, its stamp.
+	// adds a random value to it, its stamp.
 	OpenPaired = "paired"
 	// OpenPassive exists while the cluster does not serve. It holds what callers are told.
 	OpenPassive = "passive"

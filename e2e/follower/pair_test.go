@@ -60,12 +60,16 @@ func paired(t *testing.T) (a, b local, l *link) {
 	return a, b, l
 }
 
+func (s *local) halt() {
+	s.cluster.StopNode(0)
+	s.stop()
+}
+
 func (s *local) restart() {
 	s.t.Helper()
-	s.cluster.StopNode(0)
+	s.halt()
 	ctx, stop := context.WithCancel(s.t.Context())
 	ended := make(chan error, 1)
-	s.stop()
 	go func() { ended <- s.cluster.RunNode(ctx, 0) }()
 	s.stop = sync.OnceFunc(func() {
 		stop()

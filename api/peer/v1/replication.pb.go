@@ -129,7 +129,9 @@ type PairRecord struct {
 	// Numbers the records of the inbox.
 	Inboxed uint64 `protobuf:"varint,26,opt,name=inboxed,proto3" json:"inboxed,omitempty"`
 	// The highest epoch that the partner has told of.
-	PartnerEpoch  uint64 `protobuf:"varint,27,opt,name=partner_epoch,json=partnerEpoch,proto3" json:"partner_epoch,omitempty"`
+	PartnerEpoch uint64 `protobuf:"varint,27,opt,name=partner_epoch,json=partnerEpoch,proto3" json:"partner_epoch,omitempty"`
+	// The cursor of the newest complete copy. It stays when a later copy is given up.
+	Reached       *PullCursor `protobuf:"bytes,28,opt,name=reached,proto3" json:"reached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +353,13 @@ func (x *PairRecord) GetPartnerEpoch() uint64 {
 		return x.PartnerEpoch
 	}
 	return 0
+}
+
+func (x *PairRecord) GetReached() *PullCursor {
+	if x != nil {
+		return x.Reached
+	}
+	return nil
 }
 
 // PullCursor is how far a follower has pulled.
@@ -798,6 +807,7 @@ type PullRequest struct {
 	Cursor        *PullCursor            `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	MaxBytes      uint32                 `protobuf:"varint,2,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	KeysSum       []byte                 `protobuf:"bytes,3,opt,name=keys_sum,json=keysSum,proto3" json:"keys_sum,omitempty"`
+	Reached       *PullCursor            `protobuf:"bytes,4,opt,name=reached,proto3" json:"reached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -849,6 +859,13 @@ func (x *PullRequest) GetMaxBytes() uint32 {
 func (x *PullRequest) GetKeysSum() []byte {
 	if x != nil {
 		return x.KeysSum
+	}
+	return nil
+}
+
+func (x *PullRequest) GetReached() *PullCursor {
+	if x != nil {
+		return x.Reached
 	}
 	return nil
 }
@@ -1306,7 +1323,7 @@ var File_peer_v1_replication_proto protoreflect.FileDescriptor
 
 const file_peer_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xc3\x06\n" +
+	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xf2\x06\n" +
 	"\n" +
 	"PairRecord\x12%\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1339,7 +1356,8 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\bkeys_sum\x18\x18 \x01(\fR\akeysSum\x12\x17\n" +
 	"\acopy_of\x18\x19 \x01(\tR\x06copyOf\x12\x18\n" +
 	"\ainboxed\x18\x1a \x01(\x04R\ainboxed\x12#\n" +
-	"\rpartner_epoch\x18\x1b \x01(\x04R\fpartnerEpoch\"~\n" +
+	"\rpartner_epoch\x18\x1b \x01(\x04R\fpartnerEpoch\x12-\n" +
+	"\areached\x18\x1c \x01(\v2\x13.peer.v1.PullCursorR\areached\"~\n" +
 	"\n" +
 	"PullCursor\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
@@ -1380,11 +1398,12 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\bstanding\x18\x03 \x01(\v2\x15.peer.v1.PairStandingR\bstanding\x12%\n" +
 	"\x04page\x18\x04 \x01(\v2\x11.peer.v1.PullPageR\x04page\x12%\n" +
 	"\x04keys\x18\x05 \x01(\v2\x11.peer.v1.LinkKeysR\x04keys\x12-\n" +
-	"\amissing\x18\x06 \x03(\v2\x13.peer.v1.RecordPathR\amissing\"r\n" +
+	"\amissing\x18\x06 \x03(\v2\x13.peer.v1.RecordPathR\amissing\"\xa1\x01\n" +
 	"\vPullRequest\x12+\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x13.peer.v1.PullCursorR\x06cursor\x12\x1b\n" +
 	"\tmax_bytes\x18\x02 \x01(\rR\bmaxBytes\x12\x19\n" +
-	"\bkeys_sum\x18\x03 \x01(\fR\akeysSum\"\xf6\x01\n" +
+	"\bkeys_sum\x18\x03 \x01(\fR\akeysSum\x12-\n" +
+	"\areached\x18\x04 \x01(\v2\x13.peer.v1.PullCursorR\areached\"\xf6\x01\n" +
 	"\bPullPage\x12\x19\n" +
 	"\bnew_keys\x18\x01 \x01(\bR\anewKeys\x12\x18\n" +
 	"\arestart\x18\x02 \x01(\bR\arestart\x12/\n" +
@@ -1459,24 +1478,26 @@ var file_peer_v1_replication_proto_depIdxs = []int32{
 	0,  // 0: peer.v1.PairRecord.role:type_name -> peer.v1.PairRole
 	2,  // 1: peer.v1.PairRecord.cursor:type_name -> peer.v1.PullCursor
 	3,  // 2: peer.v1.PairRecord.arriving:type_name -> peer.v1.PullMark
-	0,  // 3: peer.v1.PairStanding.role:type_name -> peer.v1.PairRole
-	4,  // 4: peer.v1.LinkRequest.standing:type_name -> peer.v1.PairStanding
-	7,  // 5: peer.v1.LinkRequest.pull:type_name -> peer.v1.PullRequest
-	12, // 6: peer.v1.LinkRequest.compare:type_name -> peer.v1.CompareRequest
-	4,  // 7: peer.v1.LinkResponse.standing:type_name -> peer.v1.PairStanding
-	8,  // 8: peer.v1.LinkResponse.page:type_name -> peer.v1.PullPage
-	11, // 9: peer.v1.LinkResponse.keys:type_name -> peer.v1.LinkKeys
-	13, // 10: peer.v1.LinkResponse.missing:type_name -> peer.v1.RecordPath
-	2,  // 11: peer.v1.PullRequest.cursor:type_name -> peer.v1.PullCursor
-	9,  // 12: peer.v1.PullPage.changes:type_name -> peer.v1.SealedChange
-	2,  // 13: peer.v1.PullPage.cursor:type_name -> peer.v1.PullCursor
-	3,  // 14: peer.v1.PullPage.mark:type_name -> peer.v1.PullMark
-	9,  // 15: peer.v1.InboxRecord.changes:type_name -> peer.v1.SealedChange
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	2,  // 3: peer.v1.PairRecord.reached:type_name -> peer.v1.PullCursor
+	0,  // 4: peer.v1.PairStanding.role:type_name -> peer.v1.PairRole
+	4,  // 5: peer.v1.LinkRequest.standing:type_name -> peer.v1.PairStanding
+	7,  // 6: peer.v1.LinkRequest.pull:type_name -> peer.v1.PullRequest
+	12, // 7: peer.v1.LinkRequest.compare:type_name -> peer.v1.CompareRequest
+	4,  // 8: peer.v1.LinkResponse.standing:type_name -> peer.v1.PairStanding
+	8,  // 9: peer.v1.LinkResponse.page:type_name -> peer.v1.PullPage
+	11, // 10: peer.v1.LinkResponse.keys:type_name -> peer.v1.LinkKeys
+	13, // 11: peer.v1.LinkResponse.missing:type_name -> peer.v1.RecordPath
+	2,  // 12: peer.v1.PullRequest.cursor:type_name -> peer.v1.PullCursor
+	2,  // 13: peer.v1.PullRequest.reached:type_name -> peer.v1.PullCursor
+	9,  // 14: peer.v1.PullPage.changes:type_name -> peer.v1.SealedChange
+	2,  // 15: peer.v1.PullPage.cursor:type_name -> peer.v1.PullCursor
+	3,  // 16: peer.v1.PullPage.mark:type_name -> peer.v1.PullMark
+	9,  // 17: peer.v1.InboxRecord.changes:type_name -> peer.v1.SealedChange
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_replication_proto_init() }

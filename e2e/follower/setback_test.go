@@ -1,0 +1,77 @@
+package follower
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// image copies the disk of a stopped node, and returns how to put the copy back.
+func (s *local) image() (putBack func()) {
+	disk, saved := filepath.Join(s.cluster.Dir, "n1"), filepath.Join(s.t.TempDir(), "n1")
+	run := func(program string, args ...string) {
+		if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
+			s.t.Fatalf("%s: %v\n%s", program, err, out)
+		}
+	}
+	s.halt()
+	run("cp", "-a", disk, saved)
+	s.restart()
+	return func() {
+		s.halt()
+		run("rm", "-r", disk)
+		run("cp", "-a", saved, disk)
+		s.restart()
+	}
+}
+
+// takesSnapshot ends a tenant, after which a node starts without its former log.
+func (s *local) takesSnapshot() {
+	s.must("write", "sys/namespaces/team", nil)
+	s.must("delete", "sys/namespaces/team", nil)
+	testwait.Eventually(s.t, func() error {
+		if found, _ := filepath.Glob(filepath.Join(s.cluster.Dir, "n1/raft/snapshots/*[0-9]/state.bin")); len(found) == 0 {
+			return errors.New("there is no snapshot")
+		}
+		return nil
+	})
+}
+
+// A follower gave up its newer copy in two ways. It took the older keyring before the histories
+// were compared. And a primary forgot its stamps at a restart, so it no longer saw the difference
+// once its log was long enough.
+func TestPrimaryThatWasSetBackLeavesTheCopyAlone(t *testing.T) {
+	for name, rotated := range map[string]bool{"with a key rotation": true, "without": false} {
+		t.Run(name, func(t *testing.T) {
+			a, b, l := paired(t)
+			putBack := a.image()
+			if rotated {
+				a.must("write", "sys/rotate", nil)
+			}
+			a.put("newer", "2")
+			b.catchesUp()
+
+			l.cut(false)
+			putBack()
+			for i := range 100 {
+				a.put(fmt.Sprint("other", i), "3")
+			}
+			a.restart()
+			a.takesSnapshot()
+			a.restart()
+			before := b.await("cut off", func(now status) bool { return !now.Connected })
+			l.heal()
+			refuses := func(now status) bool { return strings.Contains(now.Problem, "set back") }
+			if now := b.await("heard", func(now status) bool { return refuses(now) || !now.AsOf.Equal(before.AsOf) }); !refuses(now) {
+				t.Fatalf("the follower goes on: %+v", now)
+			}
+			b.promote(true)
+			b.has("newer", "2")
+		})
+	}
+}
