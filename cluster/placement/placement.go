@@ -88,8 +88,9 @@ func (l layout) approach(voters, target []Node) Step {
 	coming := filter(target, func(n Node) bool { return !n.Voter })
 	going := filter(voters, func(n Node) bool { return !slices.Contains(target, n) })
 	surplus := len(voters) > len(target)
-	// Where the number of voters is kept, nothing else remembers it, so it must not drop.
-	if i := slices.IndexFunc(going, down); i >= 0 && (surplus || !l.keeps || len(target) <= 3) {
+	// A number of voters that is kept, and that the zones do not call for, is remembered by nothing
+	// else. It must not drop, so there the replacement comes first.
+	if i := slices.IndexFunc(going, down); i >= 0 && (surplus || !l.keeps || len(target) <= 3 || l.byZone && len(target) <= l.size) {
 		return Step{ID: going[i].ID}
 	}
 	byCrowd := func(a, b Node) int { return l.inSite(voters, a) - l.inSite(voters, b) }

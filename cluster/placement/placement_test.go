@@ -94,6 +94,7 @@ func TestSteps(t *testing.T) {
 		{"one datacenter keeps its five voters", "A/x:L A/x:V A/y:V A/y:V A/z:V", ""},
 		{"and spreads them", "A/x:L A/x:V A/x:V A/y:V A/y:V A/z:n", "+6 -3"},
 		{"and replaces them", "A/x:L A/x:V A/y:V A/y:V A/z:Vl A/z:n", "+6 -5"},
+		{"of five zones, the lost voter leaves first", "A/v:L A/w:V A/x:V A/y:Vl A/z:Vl A/z:n", "-5 +6"},
 		{"a silent voter is waited for", "A:L B:V C:Vs C:n", ""},
 		{"a lost voter is replaced", "A:L B:V C:Vl C:n", "-3 +4"},
 		{"from its own zone", "A/x:L A/x:n A/y:V A/z:Vl A/z:n", "-4 +5"},
