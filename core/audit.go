@@ -87,8 +87,8 @@ func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
 		}
 		response.Fields = trail.Fields(lease.Told(response.Fields[:0], out), lease.Answer(out), false, c.hash())
 		response.Fields = stale.Mark(response.Fields, c.request.Age)
-		if response.Decision == "denied" || response.Decision == "limited" {
-			response.Fields = append(response.Fields, audit.Field{Name: "reason", Value: trail.ReasonOf(c.stale.Cause(err))})
+		if cause := c.stale.Cause(err); cause != err || response.Decision == "denied" || response.Decision == "limited" {
+			response.Fields = append(response.Fields, audit.Field{Name: "reason", Value: trail.ReasonOf(cause)})
 		}
 		both := []*audit.Record{request, response}
 		if c.recorded.requested {

@@ -17,6 +17,7 @@ import (
 // SaveSnapshot writes an archive of the state for a caller who may have it. The request is a read
 // of snapshot.SavePath.
 func (c *Core) SaveSnapshot(ctx context.Context, r *Request, w io.Writer) error {
+	r.MaxStale = 0 // the archive is of the newest state, so that decides who gets it
 	if _, _, err := c.Do(ctx, r); err != nil {
 		return err
 	}

@@ -3,12 +3,14 @@ package core_test
 import (
 	"context"
 	"errors"
+	"io"
 	"strings"
 	"testing"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -109,6 +111,9 @@ func TestStaleReadsKeepTheirBounds(t *testing.T) {
 	}
 	if !strings.Contains(s.journal(), `"reason":"no policy gives the capability`) {
 		t.Error("the denial of a stale read is not on record")
+	}
+	if !strings.Contains(s.journal(), `"reason":"the state of this node is up to`) {
+		t.Error("a refusal that is no denial has no reason on record")
 	}
 }
 
@@ -218,5 +223,25 @@ func TestStaleNeedsFormat2(t *testing.T) {
 	in := &conclavev1.WritePolicyRequest{Policy: `path "a" { capabilities = ["stale"] }`}
 	if _, err := s.do(s.request(engine.Write, "sys/policies/acl/near", in)); !fault.Is(err, fault.Precondition) {
 		t.Error(err)
+	}
+}
+
+// The right to an archive was judged on the old state, and the archive made of the newest.
+func TestArchiveIsNeverAllowedByAnOldState(t *testing.T) {
+	s := setUp(t).unseal()
+	s.must(engine.Write, "sys/policies/acl/saver", &conclavev1.WritePolicyRequest{Policy: `path "sys/snapshot/save" { capabilities = ["read", "sudo", "stale"] }`})
+	token := s.must(engine.Write, "auth/token/create", &conclavev1.CallRequest{Input: []byte(`{"policies": ["saver"]}`)}).(*conclavev1.LoginResponse).GetToken()
+	save := func() error {
+		r := s.staleRequest(token, time.Hour, snapshot.SavePath)
+		r.Ops[0].Input = new(conclavev1.Nothing)
+		return s.core.SaveSnapshot(t.Context(), r, io.Discard)
+	}
+	if err := save(); err != nil {
+		t.Fatal(err)
+	}
+	s.lag()
+	s.op(engine.Delete, "sys/policies/acl/saver", "")
+	if err := save(); !fault.Is(err, fault.Denied) {
+		t.Errorf("after the right has ended: %v", err)
 	}
 }

@@ -55,13 +55,12 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	return &snapshot{f.State(), f.options.Signer}, nil
 }
 
-// Save writes a snapshot of the newest state.
-func (f *FSM) Save(w io.Writer) error {
-	s, err := f.Snapshot()
-	if err != nil {
+// Save writes a snapshot of one of its states.
+func (f *FSM) Save(w io.Writer, s *State) error {
+	if _, err := f.Snapshot(); err != nil {
 		return err
 	}
-	return s.(*snapshot).write(w)
+	return (&snapshot{s, f.options.Signer}).write(w)
 }
 
 // Release implements raft.FSMSnapshot.

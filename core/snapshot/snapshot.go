@@ -29,13 +29,13 @@ var VaultPaths = map[string]bool{"sys/storage/raft/snapshot": true, "sys/storage
 type Store struct {
 	host   domain.Host
 	mounts *mount.Router
-	save   func(io.Writer) error
+	save   func(io.Writer, *fsm.State) error
 	// restoring is locked while an archive is brought back.
 	restoring sync.Mutex
 }
 
-// New returns a store. Save writes a snapshot of this node's state.
-func New(host domain.Host, mounts *mount.Router, save func(io.Writer) error) *Store {
+// New returns a store. Save writes a snapshot of a state of this node.
+func New(host domain.Host, mounts *mount.Router, save func(io.Writer, *fsm.State) error) *Store {
 	return &Store{host: host, mounts: mounts, save: save}
 }
 
@@ -53,8 +53,9 @@ func (s *Store) Domain() domain.Domain {
 
 // Save writes an archive of the state of this node.
 func (s *Store) Save(w io.Writer, key *secret.Bytes) error {
-	if _, partial := s.host.State().Get(fsm.Open(state.OpenPartial)); partial {
+	now := s.host.State()
+	if _, partial := now.Get(fsm.Open(state.OpenPartial)); partial {
 		return fault.New(fault.Precondition, "this follower cluster has no complete copy at the moment; try again when 'conclave operator dr status' shows its lag")
 	}
-	return write(w, s.save, s.host.Node().Now(), key)
+	return write(w, func(w io.Writer) error { return s.save(w, now) }, s.host.Node().Now(), key)
 }
