@@ -43,10 +43,12 @@ generate: ## make the Go code of the API anew
 	@# The options stay out of protobuf's global registry, see api/conclave/v1/registry.go.
 	perl -pi -e 's/^(\t+)GoPackagePath:/$$1TypeResolver:  options,\n$$&/; s/^(\t+)ExtensionInfos:/$$1TypeRegistry:      typeRegistry,\n$$&/' api/conclave/v1/*.pb.go
 
+# The fuzzer of Go sometimes reports the end of its own time as a failure, in a line without a file.
 fuzz: ## run each fuzz target for TIME (default 10s)
 	@for p in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
 	  for f in $$(grep -ho '^func Fuzz[A-Za-z0-9_]*' $$p/*_test.go | cut -c6-); do \
-	    echo "$$p $$f"; $(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $${TIME:-10s} $$p || exit 1; done; done
+	    echo "$$p $$f"; out=$$($(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $${TIME:-10s} $$p 2>&1); code=$$?; printf '%s\n' "$$out"; \
+	    [ $$code = 0 ] || printf '%s\n' "$$out" | grep -qx ' *context deadline exceeded' || exit 1; done; done
 
 accept: ## show what each promise measures: make accept [T=topic] [N=line] [SHORT=1]
 	@T=$(T) N=$(N) SHORT=$(SHORT) e2e/accept/run
