@@ -56,6 +56,8 @@ var ways = map[string]way{
 const (
 	leaderHeader = "conclave-leader"
 	keyHeader    = "conclave-idempotency-key"
+	// overtakesHeader says that an earlier attempt with the same key may still be under way.
+	overtakesHeader = "conclave-overtakes"
 )
 
 type keyOf struct{}
@@ -110,7 +112,9 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 		if err != nil {
 			return r.abandon(ctx, FromError(err))
 		}
-		r.token = token
+		if r.token = token; r.unknown {
+			attempt = metadata.AppendToOutgoingContext(attempt, overtakesHeader, "true")
+		}
 		node := stale.choose(n, w)
 		err = node.attempt(attempt, r.patience(), method, in, out, options)
 		if stale.answered(ctx, node, err); err == nil {

@@ -181,6 +181,11 @@ func TestUnknownOutcomeIsRepeatedUnderTheSameKey(t *testing.T) {
 	if len(first) != 1 || !cmp.Equal(first, unsure.seen()[0].Header[key]) || !cmp.Equal(first, alive.seen()[0].Header[key]) {
 		t.Errorf("keys differ: %v, %v, %v", first, unsure.seen(), alive.seen())
 	}
+	for i, node := range []*fakeNode{dying, unsure, alive} {
+		if marks := node.seen()[0].Header["conclave-overtakes"]; len(marks) != min(i, 1) {
+			t.Errorf("attempt %d is marked with %v", i+1, marks)
+		}
+	}
 }
 
 func TestUnsealIsNotRepeatedBlindly(t *testing.T) {

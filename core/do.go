@@ -181,7 +181,7 @@ type attempt struct {
 	// follows says that the answer has a lease, or waits for a change outside of the cluster.
 	follows bool
 	// counted says that the request has failed and that this changes the state: a login or a use
-	// that is counted.
+	// that is counted, or an answer that is stored.
 	counted bool
 }
 
@@ -334,6 +334,7 @@ func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, writes 
 		if a.err = c.operateAll(ctx, a); a.err != nil { // 7
 			c.spendOnFailure(a)
 		}
+		c.shutOut(a)
 	}
 	return a
 }

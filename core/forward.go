@@ -99,7 +99,7 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *keys.Keys
 		Introduce: r.register,
 		Id:        r.ID, Edge: r.Edge, Remote: r.Remote, Token: r.Token, Namespace: r.Namespace, IdempotencyKey: r.IdempotencyKey,
 		WrapTtlSeconds: uint64(r.WrapTTL / time.Second),
-		Method:         r.Method, Role: r.Role, Charged: r.charged,
+		Method:         r.Method, Role: r.Role, Charged: r.charged, Overtakes: r.Overtakes,
 		Ops: make([]*peerv1.Call_Op, len(r.Ops)),
 	}
 	if r.Certificate != nil {
@@ -219,7 +219,7 @@ func fromPeer(w *peerv1.Call) (*Request, error) {
 	r := &Request{
 		ID: w.Id, Edge: w.Edge, Remote: w.Remote, Token: w.Token, Namespace: w.Namespace, IdempotencyKey: w.IdempotencyKey,
 		WrapTTL: time.Duration(w.WrapTtlSeconds) * time.Second,
-		Method:  w.Method, Role: w.Role,
+		Method:  w.Method, Role: w.Role, Overtakes: w.Overtakes,
 		Ops: make([]Op, len(w.Ops)), forwarded: true, charged: w.Charged,
 	}
 	if len(w.Certificate) > 0 {

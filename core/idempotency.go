@@ -2,10 +2,10 @@ package core
 
 import (
 	"bytes"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -13,7 +13,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/crypto/xaes"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -65,48 +64,12 @@ func (c *call) repeated(a *attempt) bool {
 		}
 	}
 	if a.err = c.core.intents.Answered(a.tx, stored.Intents, c.answerPath()); a.err == nil {
-		a.results, a.err = c.openAnswer(stored)
+		a.results, a.err = reply.Open(c.request.IdempotencyKey, stored, len(c.request.Ops))
+	}
+	if a.err == nil && c.request.writes() {
+		a.err = a.results[0].Err
 	}
 	return true
-}
-
-// answerKey belongs to the client's key. The state holds only hashes of tokens, and this keeps it
-// so for those that stand in answers.
-func (c *call) answerKey() (*xaes.AEAD, error) {
-	sum := sha256.Sum256([]byte("answer " + c.request.IdempotencyKey))
-	return xaes.New(sum[:])
-}
-
-func (c *call) openAnswer(r *peerv1.AnswerRecord) ([]Result, error) {
-	key, err := c.answerKey()
-	if err != nil || len(r.Answer) < xaes.NonceSize {
-		return nil, fault.Wrap(err, fault.Internal, "a stored answer is damaged")
-	}
-	plain, err := key.Open(nil, r.Answer[:xaes.NonceSize], r.Answer[xaes.NonceSize:], r.Request)
-	if err != nil {
-		return nil, err
-	}
-	answer := new(peerv1.ForwardResponse)
-	if err := proto.Unmarshal(plain, answer); err != nil {
-		return nil, err
-	}
-	return reply.FromWire(answer, len(c.request.Ops))
-}
-
-func (c *call) sealAnswer(results []Result) (*peerv1.AnswerRecord, error) {
-	key, err := c.answerKey()
-	if err != nil {
-		return nil, err
-	}
-	plain, err := proto.Marshal(reply.ToWire(results))
-	if err != nil {
-		return nil, err
-	}
-	r := &peerv1.AnswerRecord{Request: c.digest()}
-	nonce := make([]byte, xaes.NonceSize, xaes.NonceSize+len(plain)+xaes.Overhead)
-	_, _ = rand.Read(nonce)
-	r.Answer = key.Seal(nonce, nonce, plain, r.Request)
-	return r, nil
 }
 
 // remember stores the answer in the transaction that it answers.
@@ -114,7 +77,7 @@ func (c *call) remember(a *attempt) error {
 	if c.request.IdempotencyKey == "" {
 		return nil
 	}
-	record, err := c.sealAnswer(a.results)
+	record, err := reply.Seal(c.request.IdempotencyKey, c.digest(), a.results)
 	if err != nil {
 		return err
 	}
@@ -122,6 +85,29 @@ func (c *call) remember(a *attempt) error {
 		return err
 	}
 	return state.Write(a.tx, c.answerPath(), record, a.now.Add(answersFor).Unix())
+}
+
+// shutOut stores the answer of a write that changes nothing, if an earlier attempt may be under
+// way: that must not take effect after this answer. Clients take other failures than these as
+// saying nothing of earlier attempts.
+func (c *call) shutOut(a *attempt) {
+	if !c.request.Overtakes || c.request.IdempotencyKey == "" || c.identity == nil || !a.writes || !c.request.writes() || a.outcome != answered {
+		return
+	}
+	switch {
+	case a.err == nil && !a.tx.Changed() && !a.tx.HasAfter():
+		a.err = c.remember(a)
+	case fault.Is(a.err, fault.NotFound), fault.Is(a.err, fault.Conflict), fault.Is(a.err, fault.Precondition):
+		if !a.counted {
+			a.tx.Reset()
+		}
+		a.results = slices.Repeat([]Result{{Err: a.err}}, len(a.results))
+		if err := c.remember(a); err != nil {
+			a.err = err
+			return
+		}
+		a.counted = true
+	}
 }
 
 // digest is the same for the same operations whose answers go the same way: in clear or wrapped. It

@@ -38,6 +38,8 @@ type Request struct {
 	WrapTTL time.Duration
 	// IdempotencyKey makes a repeated write answer what the first one did.
 	IdempotencyKey string
+	// Overtakes says that an earlier attempt with this key may still be under way.
+	Overtakes bool
 	// MaxStale is the greatest age that the caller of a read accepts. Do sets Age if the answer is
 	// stale; it is 0 for a linearizable one.
 	MaxStale, Age time.Duration

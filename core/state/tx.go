@@ -119,6 +119,9 @@ func (t *Tx) Touched() int { return len(t.guards) + len(t.order) }
 // known to change nothing.
 func (t *Tx) After(effect func(context.Context) error) { t.after = append(t.after, effect) }
 
+// HasAfter reports whether there is such an effect.
+func (t *Tx) HasAfter() bool { return len(t.after) > 0 }
+
 // RunAfter runs the effects in order, until one fails.
 func (t *Tx) RunAfter(ctx context.Context) error {
 	for _, effect := range t.after {

@@ -64,7 +64,7 @@ var layers = map[string]string{
 	"core/replication":  "core/state core/access core/domain core/mount core/hold core/authority core/member core/ceremony engine audit seal cluster fsm crypto",
 	"core/wrapping":     "core/state core/access core/domain core/token engine",
 	"core/cutoff":       "core/state core/policy core/access core/mount core/identity core/token core/trail engine",
-	"core/reply":        "core/state",
+	"core/reply":        "core/state crypto",
 	"core/stale":        "core/policy audit",
 	"core/turn":         "",
 	"core/sharing":      "core/state core/policy core/access core/domain core/mount core/identity core/token core/cutoff engine",

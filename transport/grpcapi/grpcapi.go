@@ -155,7 +155,7 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 			}
 		}
 	}
-	var maxStale string
+	var maxStale, overtakes string
 	for _, h := range []struct {
 		name string
 		into *string
@@ -163,6 +163,7 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 		{"authorization", &r.Token},
 		{"conclave-namespace", &r.Namespace},
 		{"conclave-idempotency-key", &r.IdempotencyKey},
+		{"conclave-overtakes", &overtakes},
 		{"conclave-auth", &r.Method},
 		{"conclave-role", &r.Role},
 		{"conclave-max-stale", &maxStale},
@@ -182,6 +183,7 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 		}
 		r.Token = token
 	}
+	r.Overtakes = overtakes != ""
 	var err error
 	r.MaxStale, err = stale.ParseBound("the header conclave-max-stale", maxStale)
 	return r, err

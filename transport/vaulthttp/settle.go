@@ -53,6 +53,7 @@ func (x *exchange) do(ctx context.Context, r *core.Request) ([]core.Result, erro
 func (x *exchange) settle(ctx context.Context, r *core.Request) ([]core.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, settleWithin)
 	defer cancel()
+	r.Overtakes = true
 	for pause, wait := firstPause, firstPause; ; {
 		select {
 		case <-time.After(wait):

@@ -1,0 +1,56 @@
+package core_test
+
+import (
+	"testing"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// An answer that changed nothing was not stored. The attempt that the client had given up arrived
+// after it, found its key unused, and changed what others had written since.
+func TestAttemptThatWasOvertakenHasNoEffect(t *testing.T) {
+	checked := put("app", "late")
+	checked.CheckAndSet = new(uint32(1))
+	remove := core.Op{Verb: engine.Delete, Path: "secret/data/app", Input: &conclavev1.VersionsRequest{Path: "app"}}
+	for name, c := range map[string]struct {
+		op      core.Op
+		deleted bool
+		refusal fault.Kind
+	}{
+		"a delete of what is deleted": {op: remove, deleted: true},
+		"a delete of nothing":         {op: remove, refusal: fault.NotFound},
+		"a version that is to come":   {op: core.Op{Verb: engine.Write, Path: "secret/data/app", Input: checked}, refusal: fault.Conflict},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := setUp(t).unseal()
+			if c.deleted {
+				s.must(engine.Write, "secret/data/app", put("app", "old"))
+				s.must(remove.Verb, remove.Path, remove.Input)
+			}
+			attempt := func(key string, repeats bool) (committed bool) {
+				t.Helper()
+				r, before := s.request(c.op.Verb, c.op.Path, c.op.Input), s.node.fsm.State().Index()
+				r.IdempotencyKey, r.Overtakes = key, repeats
+				if _, err := s.do(r); c.deleted && err != nil || !c.deleted && !fault.Is(err, c.refusal) {
+					t.Errorf("the answer is %v", err)
+				}
+				return s.node.fsm.State().Index() != before
+			}
+			if attempt("another", false) {
+				t.Error("a first attempt that changes nothing is committed")
+			}
+			attempt("key", true)
+			s.must(engine.Write, "secret/data/app", put("app", "new"))
+			if attempt("key", false) {
+				t.Error("the attempt that was given up is committed")
+			}
+			got := s.must(engine.Read, "secret/data/app", &conclavev1.GetRequest{Path: "app"}).(*conclavev1.GetResponse)
+			if value := string(got.GetValue().GetBinary()); value != "new" {
+				t.Errorf("the secret has the %s value", value)
+			}
+		})
+	}
+}

@@ -1,0 +1,51 @@
+package reply
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+
+	"google.golang.org/protobuf/proto"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/crypto/xaes"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// keyOf derives a key from the client's. The state holds only hashes of tokens, and this keeps it
+// so for those that stand in answers.
+func keyOf(idempotencyKey string) (*xaes.AEAD, error) {
+	sum := sha256.Sum256([]byte("answer " + idempotencyKey))
+	return xaes.New(sum[:])
+}
+
+// Seal returns the stored form of the answer to a request with a digest.
+func Seal(idempotencyKey string, digest []byte, results []Result) (*peerv1.AnswerRecord, error) {
+	key, err := keyOf(idempotencyKey)
+	if err != nil {
+		return nil, err
+	}
+	plain, err := proto.Marshal(ToWire(results))
+	if err != nil {
+		return nil, err
+	}
+	nonce := make([]byte, xaes.NonceSize, xaes.NonceSize+len(plain)+xaes.Overhead)
+	_, _ = rand.Read(nonce)
+	return &peerv1.AnswerRecord{Request: digest, Answer: key.Seal(nonce, nonce, plain, digest)}, nil
+}
+
+// Open returns the results of so many operations from a stored answer.
+func Open(idempotencyKey string, r *peerv1.AnswerRecord, want int) ([]Result, error) {
+	key, err := keyOf(idempotencyKey)
+	if err != nil || len(r.Answer) < xaes.NonceSize {
+		return nil, fault.Wrap(err, fault.Internal, "a stored answer is damaged")
+	}
+	plain, err := key.Open(nil, r.Answer[:xaes.NonceSize], r.Answer[xaes.NonceSize:], r.Request)
+	if err != nil {
+		return nil, err
+	}
+	answer := new(peerv1.ForwardResponse)
+	if err := proto.Unmarshal(plain, answer); err != nil {
+		return nil, err
+	}
+	return FromWire(answer, want)
+}
