@@ -162,7 +162,9 @@ func setUpCluster(t testing.TB, id string, methods ...engine.Engine) *stage {
 	}
 	s.log = log
 	t.Cleanup(func() { _ = log.Close() })
-	s.node = &alone{Node: &coretest.Node{FSM: f}, fsm: f, clock: time.Now()}
+	// Behind the machine's clock from the start, so that what mixes the two fails each time, not
+	// only when a second ends during the test.
+	s.node = &alone{Node: &coretest.Node{FSM: f}, fsm: f, clock: time.Now().Add(-3 * time.Second)}
 	engines := []engine.Engine{kv.Engine(), kv1.Engine()}
 	methods = slices.DeleteFunc(methods, func(e engine.Engine) bool {
 		if e.Effects != nil {

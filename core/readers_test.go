@@ -76,7 +76,8 @@ func TestReaders(t *testing.T) {
 	s.readBy()
 }
 
-// A batch, a watch and a token for one use read by other ways through core.
+// A batch, a watch and a token for one use read by other ways through core. Their order was lost
+// when the audit log, which has the machine's time, overruled what the node had seen itself.
 func TestReadersOfEachKindOfRead(t *testing.T) {
 	s := newWorkload(t).stage
 	batch := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, DisplayName: "batch"}).Token)

@@ -80,9 +80,11 @@ func (s *Store) recollect(r *audit.Record, version uint32) {
 		version = 0
 	}
 	kind, address := s.kindNamed(at, r)
+	// The log has the time of the machine, which may be ahead of the cluster's.
+	when := min(r.Time.Unix(), s.host.Node().Now().Unix())
 	k := key{t.Namespace, t.Mount.Prefix, t.Rest, r.Identity.ID, address}
 	s.seen.of(k.id).recall(&k, &sighting{
-		secret: secret, kind: kind, name: r.Identity.Name, version: version, made: made, first: r.Time.Unix(), last: r.Time.Unix(), fresh: true,
+		secret: secret, kind: kind, name: r.Identity.Name, version: version, made: made, first: when, last: when, fresh: true, recalled: true,
 	})
 }
 
@@ -116,7 +118,7 @@ func (s *shard) recall(k *key, x *sighting) {
 	s.mu.Lock()
 	known := s.seen[*k]
 	s.mu.Unlock()
-	if known == nil || known.last <= x.last {
+	if known == nil || known.recalled {
 		s.note(k, x)
 	}
 }

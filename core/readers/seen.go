@@ -57,6 +57,8 @@ type sighting struct {
 	// first and last are Unix seconds. The leader gets both while fresh is set.
 	first, last int64
 	fresh       bool
+	// recalled says that it is from the audit log.
+	recalled bool
 }
 
 // Saw notes who was given an answer, if that is a credential whose readers count. Core calls it for
