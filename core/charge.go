@@ -81,7 +81,7 @@ func (c *call) spend(a *attempt) error {
 // spendOnFailure makes a failed call cost as much as one that succeeds, or a token for one use
 // could be used to try things out.
 func (c *call) spendOnFailure(a *attempt) {
-	if a.counted || !c.counts() || c.asks(a.err) || inject.Off("failed-uses") {
+	if a.commits || !c.counts() || c.asks(a.err) || inject.Off("failed-uses") {
 		return
 	}
 	a.tx.Reset()
@@ -89,5 +89,5 @@ func (c *call) spendOnFailure(a *attempt) {
 		a.err = err
 		return
 	}
-	a.counted = true
+	a.commits = true
 }

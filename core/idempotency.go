@@ -6,18 +6,15 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/quota"
 	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
-
-// answersFor is how long the answer of a write with an idempotency key is kept.
-const answersFor = 10 * time.Minute
 
 // answerPath is where the answer lies. Who logs in is nobody yet, and needs it the most: a secret
 // id or a passcode may count only once.
@@ -31,8 +28,7 @@ func (c *call) answerPath() string {
 	default:
 		id = c.identity.ID
 	}
-	sum := sha256.Sum256([]byte(c.request.IdempotencyKey))
-	return reply.Prefix + id + "/" + hex.EncodeToString(sum[:16])
+	return reply.Path(id, c.request.IdempotencyKey)
 }
 
 // repeated looks for the answer that an earlier request with the same key was given, and gives it
@@ -54,7 +50,7 @@ func (c *call) repeated(a *attempt) bool {
 		return true
 	}
 	if !bytes.Equal(stored.Request, c.digest()) {
-		a.err = fault.New(fault.Invalid, "the idempotency key belongs to another request; use a new one for each write")
+		a.err, a.certain = fault.New(fault.Invalid, "the idempotency key belongs to another request; use a new one for each write"), true
 		return true
 	}
 	a.repeated = true
@@ -72,11 +68,37 @@ func (c *call) repeated(a *attempt) bool {
 	return true
 }
 
-// remember stores the answer in the transaction that it answers.
+// overtakes reports whether an earlier attempt at the write may still be under way. That must not
+// take effect after this one is answered, so the answer is stored even if nothing else changes.
+func (c *call) overtakes() bool {
+	return c.request.Overtakes && c.request.IdempotencyKey != "" && c.request.writes()
+}
+
+// remember stores the answer in the transaction that it answers, if another attempt has to find it.
 func (c *call) remember(a *attempt) error {
-	if c.request.IdempotencyKey == "" {
+	switch {
+	case c.request.IdempotencyKey == "" || a.outcome != answered:
+		return nil
+	case a.err == nil && a.tx.Changed() && (c.request.writes() || a.follows):
+		return c.store(a)
+	case !c.overtakes() || c.identity == nil || a.err == nil && a.tx.HasAfter() || a.err != nil && !fault.KindOf(a.err).Final():
 		return nil
 	}
+	if err := quota.CheckRoom(c.core.cfg.Full); err != nil {
+		return err
+	}
+	if a.err != nil {
+		if !a.commits {
+			a.tx.Reset()
+		}
+		a.results = slices.Repeat([]Result{{Err: a.err}}, len(a.results))
+	}
+	err := c.store(a)
+	a.commits = a.commits || err == nil
+	return err
+}
+
+func (c *call) store(a *attempt) error {
 	record, err := reply.Seal(c.request.IdempotencyKey, c.digest(), a.results)
 	if err != nil {
 		return err
@@ -84,30 +106,16 @@ func (c *call) remember(a *attempt) error {
 	if record.Intents, err = c.core.intents.Answer(a.tx, c.answerPath()); err != nil {
 		return err
 	}
-	return state.Write(a.tx, c.answerPath(), record, a.now.Add(answersFor).Unix())
+	return state.Write(a.tx, c.answerPath(), record, a.now.Add(reply.KeptFor).Unix())
 }
 
-// shutOut stores the answer of a write that changes nothing, if an earlier attempt may be under
-// way: that must not take effect after this answer. Clients take other failures than these as
-// saying nothing of earlier attempts.
-func (c *call) shutOut(a *attempt) {
-	if !c.request.Overtakes || c.request.IdempotencyKey == "" || c.identity == nil || !a.writes || !c.request.writes() || a.outcome != answered {
-		return
+// unstored is the error of a write that commits nothing. A refusal is not final while an earlier
+// attempt may yet take effect, as when a cluster that is switching serves again.
+func (c *call) unstored(a *attempt) error {
+	if !c.overtakes() || a.repeated || a.certain || !fault.KindOf(a.err).Final() {
+		return a.err
 	}
-	switch {
-	case a.err == nil && !a.tx.Changed() && !a.tx.HasAfter():
-		a.err = c.remember(a)
-	case fault.Is(a.err, fault.NotFound), fault.Is(a.err, fault.Conflict), fault.Is(a.err, fault.Precondition):
-		if !a.counted {
-			a.tx.Reset()
-		}
-		a.results = slices.Repeat([]Result{{Err: a.err}}, len(a.results))
-		if err := c.remember(a); err != nil {
-			a.err = err
-			return
-		}
-		a.counted = true
-	}
+	return fault.Wrap(a.err, fault.Unknown, "an earlier attempt at this write may or may not take effect: read before you repeat it (%v)", a.err)
 }
 
 // digest is the same for the same operations whose answers go the same way: in clear or wrapped. It

@@ -1,11 +1,14 @@
 package core_test
 
 import (
+	"strings"
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -22,6 +25,7 @@ func TestAttemptThatWasOvertakenHasNoEffect(t *testing.T) {
 	}{
 		"a delete of what is deleted": {op: remove, deleted: true},
 		"a delete of nothing":         {op: remove, refusal: fault.NotFound},
+		"a write without a value":     {op: core.Op{Verb: engine.Write, Path: "secret/data/app", Input: &conclavev1.PutRequest{Path: "app"}}, refusal: fault.Invalid},
 		"a version that is to come":   {op: core.Op{Verb: engine.Write, Path: "secret/data/app", Input: checked}, refusal: fault.Conflict},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -42,7 +46,9 @@ func TestAttemptThatWasOvertakenHasNoEffect(t *testing.T) {
 			if attempt("another", false) {
 				t.Error("a first attempt that changes nothing is committed")
 			}
-			attempt("key", true)
+			if !attempt("key", true) {
+				t.Error("the answer to the repetition is not committed")
+			}
 			s.must(engine.Write, "secret/data/app", put("app", "new"))
 			if attempt("key", false) {
 				t.Error("the attempt that was given up is committed")
@@ -52,5 +58,34 @@ func TestAttemptThatWasOvertakenHasNoEffect(t *testing.T) {
 				t.Errorf("the secret has the %s value", value)
 			}
 		})
+	}
+}
+
+// A refusal that was not stored passed for final, although the cluster could serve again and take
+// the earlier attempt. And answers were stored on full disks.
+func TestRepetitionWhoseAnswerCannotBeStoredIsNotFinal(t *testing.T) {
+	s := setUp(t).unseal()
+	remove := func(repeats bool) error {
+		r, before := s.request(engine.Delete, "secret/data/app", &conclavev1.VersionsRequest{Path: "app"}), s.node.Index()
+		r.IdempotencyKey, r.Overtakes = "key", repeats
+		_, err := s.do(r)
+		if s.node.Index() != before {
+			t.Errorf("the answer %v is committed", err)
+		}
+		return err
+	}
+	s.node.full = true
+	if err := remove(true); !fault.Is(err, fault.Exhausted) {
+		t.Errorf("on full disks: %v", err)
+	}
+	s.node.full = false
+	if _, err := s.node.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open(state.OpenPassive), Value: []byte("it is switching")}}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := remove(false); !fault.Is(err, fault.Precondition) {
+		t.Errorf("a first attempt during a switch: %v", err)
+	}
+	if err := remove(true); !fault.Is(err, fault.Unknown) || !strings.Contains(err.Error(), "it is switching") {
+		t.Errorf("a repetition during a switch: %v", err)
 	}
 }

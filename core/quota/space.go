@@ -11,7 +11,15 @@ var errDisksFull = fault.New(fault.Exhausted, "the disks of too many nodes are f
 // aside is for reads, which are on record, for logins, without which nobody could read, and for
 // deletions. A nil full means that there is always room.
 func CheckSpace(full func() bool, route *engine.Route, call *engine.Call) error {
-	if full == nil || !route.Verb.Changes() && call.Lease == nil || route.Verb == engine.Delete || route.Frees || route.Anonymous || !full() {
+	if !route.Verb.Changes() && call.Lease == nil || route.Verb == engine.Delete || route.Frees || route.Anonymous {
+		return nil
+	}
+	return CheckRoom(full)
+}
+
+// CheckRoom is CheckSpace for a change that nothing is set aside for.
+func CheckRoom(full func() bool) error {
+	if full == nil || !full() {
 		return nil
 	}
 	return errDisksFull

@@ -3,6 +3,8 @@ package reply
 import (
 	"crypto/rand"
 	"crypto/sha256"
+	"encoding/hex"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -10,6 +12,15 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/xaes"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
+
+// KeptFor is how long a stored answer counts.
+const KeptFor = 10 * time.Minute
+
+// Path is where the answer to a caller's request lies.
+func Path(caller, idempotencyKey string) string {
+	sum := sha256.Sum256([]byte(idempotencyKey))
+	return Prefix + caller + "/" + hex.EncodeToString(sum[:16])
+}
 
 // keyOf derives a key from the client's. The state holds only hashes of tokens, and this keeps it
 // so for those that stand in answers.

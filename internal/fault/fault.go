@@ -49,6 +49,16 @@ func (k Kind) String() string {
 	return "internal"
 }
 
+// Final reports whether the kind refuses the request itself. The others tell of the caller's rights
+// or the cluster's condition, and so say nothing of an earlier attempt at the same write.
+func (k Kind) Final() bool {
+	switch k {
+	case Invalid, NotFound, AlreadyExists, Conflict, Precondition, OutOfRange, Unimplemented:
+		return true
+	}
+	return false
+}
+
 // ParseKind is the inverse of Kind.String; an unknown word is Internal.
 func ParseKind(s string) Kind {
 	for i, n := range names {

@@ -66,12 +66,11 @@ func (x *exchange) settle(ctx context.Context, r *core.Request) ([]core.Result, 
 		}
 		pause = min(2*pause, longestPause)
 		wait = max(pause, fault.From(err).After)
-		switch fault.KindOf(err) {
-		case fault.Unknown, fault.Unavailable, fault.Sealed, fault.Exhausted, fault.Canceled:
-		case fault.Unauthenticated, fault.Denied, fault.Internal: // perhaps before the key was looked up
-			return nil, errUnsettled
-		default:
+		switch kind := fault.KindOf(err); {
+		case kind.Final():
 			return nil, err
+		case kind == fault.Unauthenticated, kind == fault.Denied, kind == fault.Internal: // waiting does not help
+			return nil, errUnsettled
 		}
 	}
 }

@@ -1,0 +1,164 @@
+package core
+
+import (
+	"context"
+	"net/netip"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/lockout"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/password"
+	"github.com/conclave-secrets/conclave/core/quota"
+	"github.com/conclave-secrets/conclave/core/token"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// A batch of reads answers so many bytes, to which the largest value may come. What is left out has
+// an error of kind fault.Exhausted.
+const (
+	maxAnswer    = 60 << 20 // clients take 64 MiB
+	maxForwarded = 4 << 20  // members take 6 MiB from one another
+)
+
+var errAnswerFull = fault.New(fault.Exhausted, "the answer is full without this secret: read fewer at a time")
+
+func (c *call) operateAll(ctx context.Context, a *attempt) error {
+	if c.shut != nil {
+		return c.shut
+	}
+	writes, left := c.request.writes(), maxAnswer
+	if c.request.forwarded {
+		left = maxForwarded
+	}
+	for i := range c.request.Ops {
+		if left <= 0 && !writes {
+			a.results[i].Err = errAnswerFull
+			continue
+		}
+		out, err := c.operate(ctx, a, &c.request.Ops[i])
+		left -= proto.Size(out)
+		a.results[i] = Result{Output: out, Err: err, Warnings: c.request.Ops[i].warnings}
+		if a.outcome != answered {
+			return nil
+		}
+		if err != nil && (writes || len(c.request.Ops) == 1) {
+			return err
+		}
+	}
+	if c.request.WrapTTL > 0 {
+		return c.wrap(a)
+	}
+	return nil
+}
+
+// authorise finds what answers an operation, and fails if the caller may not use it.
+func (c *call) authorise(a *attempt, op *Op) (t mount.Target, found bool, err error) {
+	t, found = c.core.mounts.Resolve(a.tx.View, op.Verb, op.Path, op.fits)
+	switch {
+	case found && (t.Route.Anonymous || t.Route.Open):
+		return t, found, c.admit(a, t, op)
+	case c.identity == nil:
+		return t, found, access.ErrAnonymous
+	}
+	return t, found, c.permit(a, t, found, op)
+}
+
+func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, error) {
+	op.decoded, op.warnings, op.Mount, op.target = nil, nil, "", mount.Target{}
+	target, found, err := c.authorise(a, op)
+	if err = c.stale.Admit(err, found && target.Route.Leader); err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, c.core.mounts.NoRoute(a.tx.View, op.Verb, op.Path)
+	}
+	op.Mount, op.target = target.Mount.Engine.Type, target
+	if target.Mount.NamesCallers() {
+		if err := engine.CheckPlainPath(op.Path); err != nil {
+			return nil, err
+		}
+	}
+	if op.Verb == engine.Delete && target.Rest == "" && strings.HasSuffix(target.Route.Pattern, "/*") {
+		return nil, fault.New(fault.Invalid, "name what to delete: %s/NAME", op.Path)
+	}
+	if target.Mount.BuiltIn {
+		if len(c.request.Ops) > 1 {
+			return nil, fault.New(fault.Invalid, "a batch is for secrets; call %s by itself", op.Path)
+		}
+		ctx = access.With(ctx, c.identity, access.Called{From: a.from, Path: op.Path, Token: c.request.Token, Depth: a.depth, Certificate: c.request.Certificate, Bond: c.bond})
+	}
+	input, err := op.decode(target.Route)
+	if err != nil {
+		return nil, err
+	}
+	call := c.engineCall(a, target)
+	call.Answers = &op.answers
+	defer func() { op.warnings = append(op.warnings, call.Warnings...) }()
+	call.Tx = c.veiled(a, target, op, call.Tx)
+	out, err := c.handle(ctx, a, target, call, input)
+	c.recorded.idle = err == nil && c.identity == nil && call.Login == nil && !a.tx.Changed()
+	if err == nil && cutoff.NoteRead(a.tx, c.identity, target) && !a.writes {
+		a.outcome = leaders
+		return nil, nil
+	}
+	follows := call.Lease != nil || call.Intent != nil
+	if err == nil && (a.tx.Changed() || follows) {
+		err = quota.CheckSpace(c.core.cfg.Full, target.Route, call)
+	}
+	if err == nil && follows {
+		return c.follow(a, target, call, op, out)
+	}
+	if err == nil && call.Login != nil {
+		c.recorded.caller = named(target.Mount, call.Login)
+		return c.core.tokens.Login(a.tx, target.Mount, op.Path, call, c.core.cutoffs.AdmitLogin)
+	}
+	if err == nil && op.Verb == engine.Delete {
+		c.core.tokens.EndDeleted(a.tx, a.now, op.Path)
+	}
+	return out, err
+}
+
+// handle runs a route. A login for a name that is locked out does not reach it; one that fails
+// leaves its count and nothing else.
+func (c *call) handle(ctx context.Context, a *attempt, t mount.Target, call *engine.Call, input proto.Message) (proto.Message, error) {
+	l, err := lockout.Of(a.tx, t.Mount, t.Route, call, input, c.keys.Hash)
+	if err != nil {
+		return nil, err
+	}
+	out, err := t.Route.Handle(ctx, call, input)
+	token.Typed(call.Login, t.Mount.Config)
+	switch {
+	case l == nil:
+	case err == nil:
+		// A token that is stored nowhere would be given without a commit, and guesses at the same
+		// time without a count.
+		if l.Forget() || call.Login != nil && call.Login.Batch {
+			err = l.Save()
+		}
+	case fault.Is(err, fault.Unauthenticated):
+		a.tx.Reset()
+		a.commits = true
+		l.Count()
+		if failed := l.Save(); failed != nil {
+			return nil, failed
+		}
+	}
+	return out, err
+}
+
+func (c *call) engineCall(a *attempt, t mount.Target) *engine.Call {
+	call := &engine.Call{Path: t.Rest, Now: a.now, Options: t.Mount.Options, Tx: a.tx.Below(t.Mount.Prefix), Answers: &c.answers}
+	call.Caller, call.Passwords, call.Options.Tenant = c.identity.Display(), password.In(a.tx), a.tx.View.Namespace() != ""
+	if t.Route.Anonymous || t.Mount.BuiltIn {
+		call.Certificates = c.request.certificates()
+		if at, err := netip.ParseAddrPort(c.request.Remote); err == nil {
+			call.Remote = at.Addr().Unmap()
+		}
+	}
+	return call
+}
