@@ -14,11 +14,11 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -62,9 +62,9 @@ func Start(t testing.TB, n int) *devcluster.Cluster {
 // Addresses are of n nodes with the usual ports, on loopback addresses that no other test uses.
 func Addresses(n int) []devcluster.Address {
 	out := make([]devcluster.Address, n)
-	a, b := 1+rand.IntN(250), rand.IntN(250)
+	network := testnet.Reserve()
 	for i := range out {
-		host := fmt.Sprintf("127.%d.%d.%d", a, b, i+1)
+		host := fmt.Sprintf("%s.%d", network, i+1)
 		out[i] = devcluster.Address{Host: host, Listen: server.Listen{
 			HTTP: host + ":8200", API: host + ":8210", Peer: host + ":8211", Gossip: host + ":8212", Telemetry: host + ":8213",
 		}}

@@ -20,8 +20,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,6 +33,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness/lossyfs"
 	"github.com/conclave-secrets/conclave/e2e/harness/wan"
+	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -104,7 +103,7 @@ func New(t testing.TB, o Options) *Cluster {
 	}
 	c := &Cluster{t: t, Dir: dir, options: o, binary: Binary(t, o.Build)}
 	t.Cleanup(c.end)
-	network := FreeNetwork(t)
+	network := testnet.Reserve()
 	c.balancer = network + ".100"
 	for i := range o.Nodes {
 		c.addNode(fmt.Sprintf("n%d", i+1), fmt.Sprintf("%s.%d", network, i+1))
@@ -116,20 +115,6 @@ func New(t testing.TB, o Options) *Cluster {
 		n.AwaitSetup()
 	}
 	return c
-}
-
-// FreeNetwork returns the first three numbers of addresses that nobody uses.
-func FreeNetwork(t testing.TB) string {
-	for range 100 {
-		network := fmt.Sprintf("127.%d.%d", 1+rand.IntN(254), rand.IntN(256))
-		l, err := net.Listen("tcp", network+".1:8211")
-		if err == nil {
-			_ = l.Close()
-			return network
-		}
-	}
-	t.Fatal("no free network in 127.0.0.0/8")
-	return ""
 }
 
 func (c *Cluster) addNode(id, address string) {

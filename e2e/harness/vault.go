@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -45,7 +46,7 @@ func StartVault(t testing.TB, nodes int) *Vault {
 	if err != nil {
 		return nil
 	}
-	authority, network := testca.New(t, "vault"), FreeNetwork(t)
+	authority, network := testca.New(t, "vault"), testnet.Reserve()
 	v := &Vault{t: t, program: program, Dir: t.TempDir(), CA: authority.PEM()}
 	v.client = HTTPS(t, v.CA)
 	first := v.startNode(authority, network+".1")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -234,7 +235,7 @@ func begin(t *testing.T, d day) *world {
 	}
 	write(t, filepath.Join(shares, "root-token"), c.RootToken)
 	network := strings.TrimSuffix(c.Nodes[0].Address, ".1")
-	environment := append(c.Environment(), "DIR="+c.Dir, "NET="+network, "NEW="+harness.FreeNetwork(t))
+	environment := append(c.Environment(), "DIR="+c.Dir, "NET="+network, "NEW="+testnet.Reserve())
 	if d.options.Build.Clock {
 		environment = append(environment, c.Nodes[0].Clock())
 	}
