@@ -143,10 +143,9 @@ func (h *history) check(t *testing.T) {
 			}
 		}
 	}
-	if h.atReplicas < 20 || h.writes < 50 || h.behind == 0 {
-		t.Errorf("too few to show anything: %v", h.tally)
-	}
 }
+
+func (t tally) tooFew() bool { return t.atReplicas < 20 || t.writes < 50 || t.behind == 0 }
 
 // closed gives the writes of unknown outcome an end, without which the search takes exponential
 // time. One that nobody has read can be last of all, so it is left out. Another took effect before

@@ -27,6 +27,7 @@ import (
 // checks that no stale read was older than its age (G1).
 //
 // A round is a new cluster, of three or five voters in turn, that suffers each fault once.
+// Another follows if the faults have left the clients too little time.
 // CHAOS_OPERATIONS asks for rounds until so many operations are checked; CHAOS_SEED repeats a run,
 // nearly.
 func TestLinearizable(t *testing.T) {
@@ -37,7 +38,10 @@ func TestLinearizable(t *testing.T) {
 	wanted, _ := strconv.Atoi(os.Getenv("CHAOS_OPERATIONS"))
 	var sum tally
 	rounds := map[int]int{}
-	for ; !t.Failed() && sum.reads+sum.writes <= wanted; seed++ {
+	for ; !t.Failed() && (sum.reads+sum.writes <= wanted || sum.tooFew()); seed++ {
+		if sum.tooFew() && rounds[3]+rounds[5] == 5 {
+			t.Fatalf("too few to show anything: %v", sum)
+		}
 		voters, h := 3+2*int(seed%2), new(history)
 		t.Run(fmt.Sprint("CHAOS_SEED=", seed), func(t *testing.T) {
 			defer h.check(t) // tells more than whatever has ended the round early

@@ -124,12 +124,12 @@ func awaitPromotion(c *cobra.Command) error {
 			return show(c, v, linef("The cluster is the primary, in epoch %d. Point the clients at it.", v.Epoch))
 		case v.Promotion == "":
 			return fmt.Errorf("the promotion was cancelled; see '%s'", hint(c, "operator dr status"))
-		case time.Since(began) > limit || !sleep.For(c.Context(), 100*time.Millisecond):
-			return v.stillWaits(c)
 		case !told && (v.Promotion == "planned" && !v.Connected || time.Since(began) > 2*time.Second):
 			told = true
 			c.PrintErrf("The holders have agreed. Waiting up to %s for %s.\n", limit, v.awaited())
 			busy.start("promoting")
+		case time.Since(began) > limit || !sleep.For(c.Context(), 100*time.Millisecond):
+			return v.stillWaits(c)
 		}
 	}
 }

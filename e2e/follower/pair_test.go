@@ -2,7 +2,6 @@ package follower
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -78,12 +77,16 @@ func (s *local) restart() {
 		}
 	})
 	s.t.Cleanup(s.stop)
-	testwait.Eventually(s.t, func() (err error) {
+	testwait.Eventually(s.t, func() error {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // or the SDK waits for a sealed node until the test's time is up
+		defer cancel()
 		for _, share := range s.shares[:3] {
-			_, err = s.Sys().Unseal(ctx, &conclavev1.UnsealRequest{Share: []byte(share)})
+			if _, err := s.Sys().Unseal(ctx, &conclavev1.UnsealRequest{Share: []byte(share)}); err != nil {
+				return err
+			}
 		}
-		_, failed := s.try("read", "sys/dr/status", nil)
-		return cmp.Or(err, failed)
+		_, err := s.Call(ctx, "read", "sys/dr/status", nil)
+		return err
 	})
 }
 
