@@ -57,7 +57,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 
 // Save writes a snapshot of one of its states.
 func (f *FSM) Save(w io.Writer, s *State) error {
-	if _, err := f.Snapshot(); err != nil {
+	if _, err := f.Snapshot(); err != nil { // a machine that has failed saves nothing
 		return err
 	}
 	return (&snapshot{s, f.options.Signer}).write(w)

@@ -38,7 +38,9 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 		s.interrupt = end
 		s.mu.Unlock()
 		pause, err := s.step(round, l)
-		if err != nil {
+		if err == nil { // not before: a partner that greets may still refuse all else
+			s.update(func(l *linkState) { l.problem = "" })
+		} else {
 			l.hangUp()
 			if pause = callPause / 2; round.Err() == nil {
 				s.noteProblem(err)

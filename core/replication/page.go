@@ -6,7 +6,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // A primary keeps nothing for a follower: each page follows from the cursor and the present state.
@@ -47,8 +46,8 @@ func (p *pager) add(name fsm.Name) {
 func (s *Store) page(v *state.View, r *peerv1.PairRecord, in *peerv1.PullRequest) (*peerv1.PullPage, error) {
 	now, from := v.Revision(), in.Cursor
 	// This comes before the keys: for an older keyring a follower drops what that cannot open.
-	if foreign(v.State(), from) || foreign(v.State(), in.Reached) {
-		return nil, fault.New(fault.Precondition, "the follower has newer records than the primary, whose disks may have been set back; promote the follower by force, or pair anew to discard them")
+	if err := s.checkHistory(v.State(), in); err != nil {
+		return nil, err
 	}
 	if !bytes.Equal(in.KeysSum, keysSum(v)) {
 		return &peerv1.PullPage{NewKeys: true}, nil

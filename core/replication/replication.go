@@ -62,6 +62,8 @@ type linkState struct {
 	compared bool
 	// stamped says that this leader has committed its stamp.
 	stamped bool
+	// setBack says that the follower's last request showed records that this primary lacks.
+	setBack bool
 }
 
 // New returns a store. Keys are asked for while they are in use.

@@ -84,8 +84,6 @@ func FuzzParseToken(f *testing.F) {
 	})
 }
 
-// A primary whose disks were set back was refused only until its log had the follower's index
-// again.
 func TestInboxIsBounded(t *testing.T) {
 	if overflows(1_000_000, 1_000_000, 10) || overflows(2_000_000, 1_000_000, 1_000_000) || !overflows(100_000, 1000, 1000) {
 		t.Error("a full copy is to fit, and changes without end are not")

@@ -9,6 +9,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // A stamp is a random value that a leader commits before it sends anything to a follower. A log
@@ -50,7 +51,26 @@ func stampAt(s *fsm.State, index uint64) []byte {
 	return nil
 }
 
+var errSetBack = fault.New(fault.Precondition, "the follower has newer records than the primary, whose disks may have been set back; promote the follower by force, or pair anew to discard them")
+
+// checkHistory refuses a follower that has what the primary has lost, and lets the primary's
+// operators know.
+func (s *Store) checkHistory(now *fsm.State, in *peerv1.PullRequest) error {
+	setBack := foreign(now, in.Cursor) || foreign(now, in.Reached)
+	s.update(func(l *linkState) {
+		if setBack && !l.setBack {
+			s.host.Logger().Warn("the follower is refused", "cause", errSetBack.Msg)
+		}
+		l.setBack = setBack
+	})
+	if setBack {
+		return errSetBack
+	}
+	return nil
+}
+
 // foreign reports whether a cursor is known to be of a history that the state does not continue.
+// It misses one that lies among the few entries between a leader's election and its stamp.
 func foreign(s *fsm.State, c *peerv1.PullCursor) bool {
 	if c.GetEpoch() != s.Epoch() {
 		return c.GetEpoch() > s.Epoch()

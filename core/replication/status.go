@@ -44,6 +44,9 @@ func (s *Store) describe(v *state.View, r *peerv1.PairRecord, now time.Time) *co
 	}
 	asOf := r.CurrentAsOf
 	if link := s.update(nil); r.Partner != "" && s.host.Node().IsLeader() {
+		if link.setBack && r.Role == primary {
+			link.problem = errSetBack.Msg
+		}
 		out.Connected, out.ReceivedBytes = link.problem == "" && time.Since(link.heard) < silence, link.received
 		out.Problem = link.problem
 		if r.Role == primary && link.asOf != 0 {

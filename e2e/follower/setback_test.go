@@ -70,6 +70,7 @@ func TestPrimaryThatWasSetBackLeavesTheCopyAlone(t *testing.T) {
 			if now := b.await("heard", func(now status) bool { return refuses(now) || !now.AsOf.Equal(before.AsOf) }); !refuses(now) {
 				t.Fatalf("the follower goes on: %+v", now)
 			}
+			a.await("aware of it", refuses)
 			b.promote(true)
 			b.has("newer", "2")
 		})
