@@ -3,12 +3,8 @@
 package sites
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"regexp"
 	"strconv"
@@ -18,8 +14,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/e2e/harness/load"
-	"github.com/conclave-secrets/conclave/e2e/harness/wan"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -73,7 +67,7 @@ func TestThreeSites(t *testing.T) {
 		all.add(one)
 	})
 	all.equal = max(all.equal, longest(equal))
-	harness.Judge(t, longest(gaps) <= resumeWithin && stale.busy <= staleWithin && all.equal <= equalWithin && len(gaps) > 0 && all.faults >= 200,
+	harness.Judge(t, longest(gaps) <= resumeWithin && stale.within(staleWithin) && all.equal <= equalWithin && len(gaps) > 0 && all.faults >= 200,
 		fmt.Sprintf("<= %v, <= %v, <= %v, none in 200", resumeWithin, staleWithin, equalWithin),
 		"after %d losses of the leader's site writes resume within %v; stale reads in a site that is cut off p99 %v; all equal %v after healing; %v",
 		len(gaps), ms(longest(gaps)), stale, ms(all.equal), all)
@@ -122,62 +116,4 @@ func (b *bed) staleReader(n *harness.Node, bound string) *client.KV {
 	}
 	b.t.Cleanup(func() { _ = k.Close() })
 	return k.KV("")
-}
-
-// staleTimes are the p99 of stale reads: of one after the other, and of one every 4 ms. In such
-// pauses the processors of a virtual machine go to sleep; empty shows what waking them costs a call
-// that does nothing.
-type staleTimes struct{ busy, paced, empty time.Duration }
-
-func (s staleTimes) String() string {
-	const unit = 10 * time.Microsecond
-	return fmt.Sprintf("%v (with pauses %v, and /healthz %v)", s.busy.Round(unit), s.paced.Round(unit), s.empty.Round(unit))
-}
-
-// readWhileCutOff cuts a site off for some 40 s in which the others write, and reads at its
-// replica.
-func (w *writers) readWhileCutOff(s *wan.Site) staleTimes {
-	nodes := w.nodesIn(s)
-	replica := nodes[len(nodes)-1]
-	kv := w.staleReader(replica, `max_stale = "10m"`)
-	web := &http.Client{Transport: &http.Transport{DialContext: replica.Dial}}
-	defer web.CloseIdleConnections()
-	w.must("write", "secret/data/app", fields{"data": fields{"password": "before the cut"}})
-	w.awaitLevel()
-	w.Isolate(s)
-	cut := time.Now()
-	elsewhere := load.Start(1, w.in[w.Network.Others(s)[0]].Do)
-	defer elsewhere.Stop()
-	read := func() error {
-		ctx, cancel := context.WithTimeout(client.WithStale(w.t.Context(), 10*time.Minute), 10*time.Second)
-		defer cancel()
-		least := time.Since(cut)
-		secret, err := kv.Get(ctx, "app")
-		if err == nil && secret.Age < least {
-			err = fmt.Errorf("an answer %v after the cut says that it is %v old", least, secret.Age)
-		}
-		return err
-	}
-	nothing := func() error {
-		r, err := web.Get(replica.Telemetry() + "/healthz")
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(io.Discard, r.Body)
-		return errors.Join(err, r.Body.Close())
-	}
-	var busy, paced, empty []time.Duration
-	tick := time.Tick(4 * time.Millisecond)
-	for range 12 {
-		busy = append(busy, timed(w.t, 3000, read)...)
-		for range 300 {
-			<-tick
-			paced = append(paced, timed(w.t, 1, read)...)
-			<-tick
-			empty = append(empty, timed(w.t, 1, nothing)...)
-		}
-	}
-	times := staleTimes{load.Quantile(busy, .99), load.Quantile(paced, .99), load.Quantile(empty, .99)}
-	w.t.Logf("%d stale reads in %s while it is cut off: p50 %v, p99 %v", len(busy)+len(paced), s.Name, load.Quantile(busy, .5), times)
-	return times
 }
