@@ -143,12 +143,13 @@ path "secret/list/" { capabilities = ["list"] }
 path "secret//app" { capabilities = ["read"] }
 path "*" { capabilities = ["read"] }
 path "secret/*" { capabilities = ["read"] }
+path "secret/data/near/*" { capabilities = ["stale"] }
 `)
 	var lines []int
 	for _, w := range p.Warnings {
 		lines = append(lines, w.Line)
 	}
-	if diff := cmp.Diff([]int{2, 3, 4, 6}, lines); diff != "" {
+	if diff := cmp.Diff([]int{2, 3, 4, 6, 9}, lines); diff != "" {
 		t.Error(diff)
 	}
 }

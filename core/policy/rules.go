@@ -274,5 +274,7 @@ func (r *reader) advise(rule *Rule) {
 		warn("for the name al this fits al, alice and albert; write /* if you mean what lies below")
 	case strings.HasSuffix(path, "/") && rule.Capabilities&^(List|Scan|Stale|Deny) != 0:
 		warn("only lists look at a path that ends in a slash; for what lies below write * behind it")
+	case rule.Capabilities == Stale:
+		warn(`"stale" allows nothing by itself; add "read" or "list" to this rule`)
 	}
 }
