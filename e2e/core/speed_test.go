@@ -62,11 +62,7 @@ func TestCost(t *testing.T) {
 		figures = append(figures, fmt.Sprintf("%s %.2f", name, ratio))
 	}
 	slices.Sort(figures)
-	missed := ""
-	if worst > 1.03 {
-		missed = "NOT YET\t"
-	}
-	harness.Report(t, "<= 1.03", "%scost beside that of undivided core: %s", missed, strings.Join(figures, ", "))
+	harness.Judge(t, worst <= 1.03, "<= 1.03", "cost beside that of undivided core: %s", strings.Join(figures, ", "))
 }
 
 // serve adds the CPU time that servers take for reads and writes.

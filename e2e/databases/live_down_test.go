@@ -58,7 +58,7 @@ func TestDown(t *testing.T) {
 		t.Logf("p50 of static secrets and of accounts: %v, and while it was down %v", up, down)
 		back()
 		if i == pairs-1 && !harness.Short() && !alarmed(t, c, 3*time.Minute) {
-			missed = "NOT YET\tno alarm tells in 3 minutes that accounts cannot be taken back; "
+			missed = "FAIL\tno alarm tells in 3 minutes that accounts cannot be taken back; "
 		}
 		lost.Start()
 	}

@@ -33,11 +33,8 @@ func TestArchiveSpeed(t *testing.T) {
 	if v := harness.StartVault(t, 1); v != nil {
 		vaults = archiveVaults(t, v, secrets).String()
 	}
-	missed := ""
-	if !harness.Short() && (ours.save > time.Second || ours.stall > 200*time.Millisecond || ours.restore > 5*time.Second) {
-		missed = "NOT YET\t"
-	}
-	harness.Report(t, "100,000 secrets saved in 1 s with no write stalled over 200 ms, and restored in 5 s", "%s%d secrets: %s; Vault 2.0.1: %s", missed, secrets, ours, vaults)
+	met := ours.save <= time.Second && ours.stall <= 200*time.Millisecond && ours.restore <= 5*time.Second
+	harness.Judge(t, met, "100,000 secrets saved in 1 s with no write stalled over 200 ms, and restored in 5 s", "%d secrets: %s; Vault 2.0.1: %s", secrets, ours, vaults)
 }
 
 func archiveOurs(t *testing.T, secrets int) (s speeds) {
