@@ -108,12 +108,9 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 		if t != nil {
 			*t = trace{}
 		}
-		attempt, token, err := n.withToken(ctx)
+		attempt, err := r.next(ctx)
 		if err != nil {
-			return r.abandon(ctx, FromError(err))
-		}
-		if r.token = token; r.unknown {
-			attempt = metadata.AppendToOutgoingContext(attempt, overtakesHeader, "true")
+			return FromError(err)
 		}
 		node := stale.choose(n, w)
 		err = node.attempt(attempt, r.patience(), method, in, out, options)

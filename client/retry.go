@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -47,6 +49,16 @@ func (r *retry) rounds() int {
 		return 0 // without the lock of the list
 	}
 	return r.failures / len(r.nodes.all())
+}
+
+// next returns the context of an attempt. After one of unknown outcome the token stays, because the
+// cluster keeps idempotency keys by identity.
+func (r *retry) next(ctx context.Context) (attempt context.Context, err error) {
+	if r.unknown {
+		return metadata.AppendToOutgoingContext(bearing(ctx, r.token), overtakesHeader, "true"), nil
+	}
+	attempt, r.token, err = r.nodes.withToken(ctx)
+	return attempt, err
 }
 
 // judge returns nil when the call is to be tried again, at once or after a pause that it makes, and
@@ -92,7 +104,7 @@ func (r *retry) note(at *node, e *Error, uncertain bool) {
 func (r *retry) final(ctx context.Context, at *node, e *Error) error {
 	switch e.Reason {
 	case ErrUnauthenticated:
-		if r.renewals < 2*len(r.nodes.all()) && (r.nodes.renew(&at.link) || r.way != login && r.nodes.replaced(r.token)) { // each node has a connection of its own
+		if r.renewals < 2*len(r.nodes.all()) && (r.nodes.renew(&at.link) || r.way != login && !r.unknown && r.nodes.replaced(r.token)) { // each node has a connection of its own
 			r.renewals++
 			return nil
 		}
@@ -104,12 +116,7 @@ func (r *retry) final(ctx context.Context, at *node, e *Error) error {
 	default:
 		return e
 	}
-	return r.abandon(ctx, e) // judged before the idempotency key was looked up
-}
-
-// abandon ends a call with an error that says nothing of the attempts before.
-func (r *retry) abandon(ctx context.Context, e *Error) error {
-	if r.unknown {
+	if r.unknown { // these are judged before the idempotency key is looked up
 		return ended(ctx, e, true)
 	}
 	return e

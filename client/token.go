@@ -52,10 +52,17 @@ func (n *nodes) currentToken() (string, error) {
 // withToken adds the current token to one attempt at a call, and returns it too.
 func (n *nodes) withToken(ctx context.Context) (context.Context, string, error) {
 	token, err := n.currentToken()
-	if err != nil || token == "" {
+	if err != nil {
 		return ctx, "", err
 	}
-	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token), token, nil
+	return bearing(ctx, token), token, nil
+}
+
+func bearing(ctx context.Context, token string) context.Context {
+	if token == "" {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 }
 
 // replaced reports whether there is another token by now than one that was refused.
