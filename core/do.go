@@ -174,8 +174,8 @@ type attempt struct {
 	// commits says that the transaction is committed even if the request fails: it counts a login
 	// or a use, or stores the answer.
 	commits bool
-	// certain says that a refusal is final without being stored: logins leave nothing behind that
-	// their caller could use, and a key that is taken shuts out every attempt.
+	// certain says that a refusal is final: it is stored, the key is taken, or the route is for
+	// everybody, whose refusals are never stored.
 	certain bool
 }
 
@@ -221,14 +221,14 @@ func (c *call) write(ctx context.Context) outcome {
 			return waits
 		}
 		if err := a.tx.Refused(); err != nil && (a.err == nil || a.commits) {
-			a.err, a.commits = err, false
+			a.err, a.commits, a.certain = err, false, false
 		}
 		if a.err != nil && !a.commits || !a.tx.Changed() {
 			if !indexed {
 				indexed = true
 				continue
 			}
-			a.err = c.unstored(a)
+			a.err = c.refusal(a)
 			return c.finish(ctx, a, s.Index())
 		}
 		claim, free := c.claim(a)
@@ -255,10 +255,11 @@ func (c *call) write(ctx context.Context) outcome {
 			}
 		}
 		if err != nil {
-			a.err = err
+			a.err, a.certain = err, false
 		}
 		turn.End() // the next writer need not wait for the records of this call
 		c.recorded.done = a.err == nil || fault.Is(a.err, fault.Unknown)
+		a.err = c.refusal(a)
 		return c.finish(ctx, a, verdict.Revision)
 	}
 }

@@ -304,6 +304,15 @@ func (s *stage) crash(b *bank, after bool, call func() error) {
 	}
 }
 
+// A change that was committed just before a switch was refused as if it had no effect.
+func TestCommittedChangeInAClusterThatStopsServing(t *testing.T) {
+	s, _ := setUpBank(t)
+	s.node.after = s.beginSwitch
+	if _, err := s.open(""); !fault.Is(err, fault.Unknown) {
+		t.Errorf("the answer is %v", err)
+	}
+}
+
 // Who revoked a lease while its target was down waited for long, and heard that it may or may not
 // have taken effect.
 func TestRevocationWithoutTheTarget(t *testing.T) {

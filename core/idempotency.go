@@ -77,7 +77,7 @@ func (c *call) overtakes() bool {
 // remember stores the answer in the transaction that it answers, if another attempt has to find it.
 func (c *call) remember(a *attempt) error {
 	switch {
-	case c.request.IdempotencyKey == "" || a.outcome != answered:
+	case c.request.IdempotencyKey == "" || a.outcome != answered || a.tx.View.IsNowhere():
 		return nil
 	case a.err == nil && a.tx.Changed() && (c.request.writes() || a.follows):
 		return c.store(a)
@@ -94,7 +94,7 @@ func (c *call) remember(a *attempt) error {
 		a.results = slices.Repeat([]Result{{Err: a.err}}, len(a.results))
 	}
 	err := c.store(a)
-	a.commits = a.commits || err == nil
+	a.commits, a.certain = a.commits || err == nil, err == nil
 	return err
 }
 
@@ -109,9 +109,9 @@ func (c *call) store(a *attempt) error {
 	return state.Write(a.tx, c.answerPath(), record, a.now.Add(reply.KeptFor).Unix())
 }
 
-// unstored is the error of a write that commits nothing. A refusal is not final while an earlier
-// attempt may yet take effect, as when a cluster that is switching serves again.
-func (c *call) unstored(a *attempt) error {
+// refusal is the error of a write as its caller gets it. A refusal that is not stored is not final
+// while an earlier attempt may yet take effect, as when a cluster that is switching serves again.
+func (c *call) refusal(a *attempt) error {
 	if !c.overtakes() || a.repeated || a.certain || !fault.KindOf(a.err).Final() {
 		return a.err
 	}

@@ -79,13 +79,32 @@ func TestRepetitionWhoseAnswerCannotBeStoredIsNotFinal(t *testing.T) {
 		t.Errorf("on full disks: %v", err)
 	}
 	s.node.full = false
-	if _, err := s.node.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open(state.OpenPassive), Value: []byte("it is switching")}}}); err != nil {
-		t.Fatal(err)
-	}
+	s.beginSwitch()
 	if err := remove(false); !fault.Is(err, fault.Precondition) {
 		t.Errorf("a first attempt during a switch: %v", err)
 	}
 	if err := remove(true); !fault.Is(err, fault.Unknown) || !strings.Contains(err.Error(), "it is switching") {
 		t.Errorf("a repetition during a switch: %v", err)
+	}
+}
+
+// In a namespace that does not serve, the refusal was stored where no later attempt looks and
+// nothing expires, and passed for final.
+func TestRepetitionInAClosedNamespaceIsNotFinal(t *testing.T) {
+	s := people(t)
+	s.tenant("locked")
+	s.op(engine.Write, "sys/namespaces-lock/locked", "{}")
+	for _, namespace := range []string{"locked", "missing"} {
+		r, before := s.request(engine.Write, "secret/data/app", put("app", "v")), s.node.Index()
+		r.Namespace, r.IdempotencyKey, r.Overtakes = namespace, "key", true
+		if _, err := s.do(r); !fault.Is(err, fault.Unknown) || s.node.Index() != before {
+			t.Errorf("the namespace that is %s answers %v, with %d commits", namespace, err, s.node.Index()-before)
+		}
+	}
+}
+
+func (s *stage) beginSwitch() {
+	if _, err := s.node.Propose(s.Context(), fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open(state.OpenPassive), Value: []byte("it is switching")}}}); err != nil {
+		s.Fatal(err)
 	}
 }

@@ -171,7 +171,7 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 		fence.Origin = state.Origin(v.State())
 	}
 	if err := v.Passive(); err != nil {
-		return nil, fence, err
+		return nil, fence, fault.Wrap(err, fault.Unknown, "the change is recorded, and whichever cluster serves next may make it: %v", err)
 	}
 	tx, now := v.Begin(true), s.host.Node().Now()
 	r, err = state.Read(tx, at.Path, new(peerv1.IntentRecord))

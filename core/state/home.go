@@ -46,10 +46,15 @@ func newHome(id string, above *home, keys *keyring.Namespace) *home {
 // Nowhere returns the view of a namespace that is empty, and in which nothing can be written. What
 // is read there counts as absent from the root namespace, where no path begins like its own.
 func (v *View) Nowhere() *View {
-	h := &home{id: "nowhere", prefix: "~/"}
+	h := &home{id: "nowhere", prefix: nowhere}
 	h.keys.Store(v.homes[""].keys.Load())
 	return &View{state: v.state, derived: v.derived, home: h}
 }
+
+const nowhere = "~/"
+
+// IsNowhere reports whether the view is one from Nowhere.
+func (v *View) IsNowhere() bool { return v.home.prefix == nowhere }
 
 // The value of a record outside of the root namespace says whose keys open it:
 //

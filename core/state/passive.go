@@ -54,11 +54,16 @@ func (v *View) Passive() error {
 
 var errFrozen = fault.New(fault.Unavailable, "the cluster is taking over the keys of its primary; try again in a moment")
 
-// Refused returns why the transaction cannot commit in a passive cluster, nil if it can. Only the
-// primary changes what is replicated.
+var errNowhere = fault.New(fault.Internal, "nothing can be written in a namespace that does not serve")
+
+// Refused returns why the transaction cannot commit, nil if it can. Only the primary changes what
+// is replicated.
 func (t *Tx) Refused() error {
 	if t == nil {
 		return nil
+	}
+	if slices.ContainsFunc(t.order, func(path string) bool { return strings.HasPrefix(path, nowhere) }) {
+		return errNowhere
 	}
 	passive := t.View.Passive()
 	if passive == nil {

@@ -183,7 +183,7 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 		}
 		r.Token = token
 	}
-	r.Overtakes = overtakes != ""
+	r.Overtakes = overtakes == "true"
 	var err error
 	r.MaxStale, err = stale.ParseBound("the header conclave-max-stale", maxStale)
 	return r, err

@@ -19,11 +19,15 @@ const (
 	firstPause, longestPause = 50 * time.Millisecond, time.Second
 )
 
-var (
-	// errUnsettled has a status that clients of Vault do not repeat.
-	errUnsettled = fault.New(fault.Unknown, "the write may or may not have taken effect: read before you repeat it")
-	errUnread    = fault.New(fault.Unavailable, "the leader was lost meanwhile; try again")
-)
+var errUnread = fault.New(fault.Unavailable, "the leader was lost meanwhile; try again")
+
+// unsettled has a status that clients of Vault do not repeat.
+func unsettled(last error) error {
+	if fault.Is(last, fault.Unknown) { // says itself what is unknown
+		return last
+	}
+	return fault.Wrap(last, fault.Unknown, "the write may or may not have taken effect: read before you repeat it (%s)", fault.From(last).Msg)
+}
 
 // do has core answer a request. When the leader is lost meanwhile, nobody knows whether a change
 // has taken effect, which a read may have asked for as well. Clients of Vault would repeat it, and
@@ -33,9 +37,9 @@ func (x *exchange) do(ctx context.Context, r *core.Request) ([]core.Result, erro
 	asked := r.Ops[0].Path
 	results, _, err := x.Core.Do(ctx, r)
 	if fault.Is(err, fault.Unknown) {
-		results, err = x.settle(ctx, r)
+		results, err = x.settle(ctx, r, err)
 	}
-	if err == errUnsettled && r.WrapTTL == 0 && !r.Ops[0].Verb.Changes() {
+	if fault.Is(err, fault.Unknown) && r.WrapTTL == 0 && !r.Ops[0].Verb.Changes() {
 		err = errUnread
 	}
 	if r.Age > 0 {
@@ -50,7 +54,7 @@ func (x *exchange) do(ctx context.Context, r *core.Request) ([]core.Result, erro
 	return results, err
 }
 
-func (x *exchange) settle(ctx context.Context, r *core.Request) ([]core.Result, error) {
+func (x *exchange) settle(ctx context.Context, r *core.Request, last error) ([]core.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, settleWithin)
 	defer cancel()
 	r.Overtakes = true
@@ -58,19 +62,19 @@ func (x *exchange) settle(ctx context.Context, r *core.Request) ([]core.Result, 
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
-			return nil, errUnsettled
+			return nil, unsettled(last)
 		}
 		results, _, err := x.Core.Do(ctx, r)
 		if err == nil {
 			return results, nil
 		}
-		pause = min(2*pause, longestPause)
+		last, pause = err, min(2*pause, longestPause)
 		wait = max(pause, fault.From(err).After)
 		switch kind := fault.KindOf(err); {
 		case kind.Final():
 			return nil, err
 		case kind == fault.Unauthenticated, kind == fault.Denied, kind == fault.Internal: // waiting does not help
-			return nil, errUnsettled
+			return nil, unsettled(err)
 		}
 	}
 }
