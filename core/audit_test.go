@@ -96,6 +96,18 @@ func TestStatusIsAudited(t *testing.T) {
 	s.mustBeAudited(2 + 1 + 3) // strangers hear what a health check does, which is not on record
 }
 
+// Only operators were told, so `conclave status` said "serving" to all others.
+func TestStatusTellsAnybodyOfAMissingLeader(t *testing.T) {
+	s := setUp(t).unseal()
+	s.operator = nil
+	for _, s.node.leaderless = range []bool{false, true} {
+		out, err := s.core.Status(t.Context(), s.request(engine.Read, "sys/status", new(conclavev1.StatusRequest)))
+		if err != nil || out.Leaderless != s.node.leaderless || out.ClusterId != "" {
+			t.Errorf("without a leader: %v; the status is %v, %v", s.node.leaderless, out, err)
+		}
+	}
+}
+
 // The leader's jobs changed the state without a word in the audit log.
 func TestDeletionsByJobsAreAudited(t *testing.T) {
 	s := setUp(t).unseal()

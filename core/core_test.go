@@ -53,6 +53,8 @@ type alone struct {
 	before func()
 	// after is called once the next commit is made, and before anybody hears of it.
 	after func()
+	// leaderless says that the node knows no leader.
+	leaderless bool
 	// full says that the disks are.
 	full  bool
 	alarm atomic.Pointer[string] // the last one that was raised or ended
@@ -112,6 +114,9 @@ func (n *alone) Servers() []cluster.Server { return n.servers }
 func (n *alone) Placement() []placement.Node { return nil }
 
 func (n *alone) Leader() string {
+	if n.leaderless {
+		return ""
+	}
 	if n.hung != nil {
 		return "n3.1"
 	}

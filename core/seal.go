@@ -226,6 +226,7 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 		return out, nil
 	}
 	defer done()
+	out.Leaderless = c.node.Leader() == ""
 	s := c.cfg.FSM.State()
 	v, unsealed := state.From(s)
 	if !unsealed {

@@ -168,7 +168,7 @@ func notServing(s *conclavev1.StatusResponse, err error) error {
 	return err
 }
 
-// leaderless is known to operators only, who are told everything.
+// leaderless also knows nodes of the first release, which tell only operators.
 func leaderless(s *conclavev1.StatusResponse) bool {
-	return s.GetClusterId() != "" && s.GetLeaderId() == ""
+	return s.GetLeaderless() || s.GetClusterId() != "" && s.GetLeaderId() == ""
 }

@@ -16,3 +16,9 @@ func TestSealedNamespaceIsNoSealedLeader(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingLeaderFailsTheStatusOfAnybody(t *testing.T) {
+	if notServing(&conclavev1.StatusResponse{Leaderless: true}, nil) == nil || notServing(new(conclavev1.StatusResponse), nil) != nil {
+		t.Error("the exit code does not follow the answer")
+	}
+}

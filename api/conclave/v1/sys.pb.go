@@ -118,6 +118,8 @@ type StatusResponse struct {
 	// Shares needed to unseal and shares given so far.
 	Threshold uint32 `protobuf:"varint,4,opt,name=threshold,proto3" json:"threshold,omitempty"`
 	Progress  uint32 `protobuf:"varint,5,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The node is unsealed and knows no leader, so it answers only stale reads.
+	Leaderless bool `protobuf:"varint,6,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
 	// The following are told to operators only.
 	ClusterId string    `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	NodeId    string    `protobuf:"bytes,11,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -198,6 +200,13 @@ func (x *StatusResponse) GetProgress() uint32 {
 		return x.Progress
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetLeaderless() bool {
+	if x != nil {
+		return x.Leaderless
+	}
+	return false
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -3589,13 +3598,16 @@ var File_conclave_v1_sys_proto protoreflect.FileDescriptor
 const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
 	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\xd4\x03\n" +
+	"\rStatusRequest\"\xf4\x03\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12 \n" +
 	"\vinitialized\x18\x02 \x01(\bR\vinitialized\x12\x16\n" +
 	"\x06sealed\x18\x03 \x01(\bR\x06sealed\x12\x1c\n" +
 	"\tthreshold\x18\x04 \x01(\rR\tthreshold\x12\x1a\n" +
-	"\bprogress\x18\x05 \x01(\rR\bprogress\x12\x1d\n" +
+	"\bprogress\x18\x05 \x01(\rR\bprogress\x12\x1e\n" +
+	"\n" +
+	"leaderless\x18\x06 \x01(\bR\n" +
+	"leaderless\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\n" +
 	" \x01(\tR\tclusterId\x12\x17\n" +
