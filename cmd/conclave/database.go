@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -227,7 +228,10 @@ func databaseHealth() *cobra.Command {
 		Use: "health [NAME]", Short: "Tell whether databases answer, and which accounts nobody knows", Args: positional("[NAME]"),
 		Long: `Tell whether a database answers, or all of them, and which accounts look like those of the cluster but have no lease.
 
-There are such accounts after a restore of an old archive, say. Drop them in the database once nobody needs them.`,
+There are such accounts after a restore of an old archive, say. Drop them in the database once nobody needs them.
+"accounts" counts those that the cluster will take back, also where a creation has failed and may have left one.
+
+It ends with code 2 when a database does not answer, after the same output.`,
 		Example: `  conclave database health
   conclave database health shop`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -238,7 +242,7 @@ There are such accounts after a restore of an old archive, say. Drop them in the
 			if err != nil {
 				return err
 			}
-			return showAnswer(c, "the health of "+args[0], r.GetOutput(), "")
+			return cmp.Or(showAnswer(c, "the health of "+args[0], r.GetOutput(), ""), allHealthy(r.GetOutput()))
 		},
 	}
 }
@@ -277,5 +281,18 @@ func showHealths(c *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	return showNames(c, output)
+	return cmp.Or(showNames(c, output), allHealthy(found...))
+}
+
+func allHealthy(answers ...json.RawMessage) error {
+	for _, text := range answers {
+		var database struct{ Healthy bool }
+		if err := json.Unmarshal(text, &database); err != nil {
+			return err
+		}
+		if !database.Healthy {
+			return errReported
+		}
+	}
+	return nil
 }

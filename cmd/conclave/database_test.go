@@ -20,6 +20,9 @@ stdout '^database/creds/ro/'
 stderr '^There are no leases\.$'
 stdout 'username +app'
 
+exec conclave database health
+exec conclave database health shop
+
 # One lease that had ended kept the others from being revoked.
 exec conclave database creds ro
 ! exec bash -c 'conclave lease revoke nope $(conclave lease list database)'

@@ -302,7 +302,7 @@ func (s *Store) watch() {
 	}
 	text := ""
 	if waiting > 0 {
-		text = fmt.Sprintf("%d changes outside of the cluster, such as accounts to take back, fail again and again: 'conclave read sys/leases' lists them with the cause, 'conclave write sys/leases/tidy' tries them now", waiting)
+		text = fmt.Sprintf("%d changes outside of the cluster, such as accounts to take back, fail again and again: 'conclave database health' tells which servers answer, 'conclave read sys/leases' lists the changes that are put off, with the cause, 'conclave write sys/leases/tidy' tries them now", waiting)
 	}
 	s.host.Node().Alarm(alarm, text)
 }
