@@ -94,7 +94,7 @@ func (s *Store) unreplicated(_ context.Context, call *engine.Call, in *conclavev
 			continue
 		}
 		if at, ok := v.Locate(name, record.Value); ok {
-			deleted[s.nameOf(v, at)] = false
+			deleted[s.nameOf(v, at)] = isGone(v, at)
 		} else {
 			out.SealedRecords++
 		}
@@ -106,6 +106,16 @@ func (s *Store) unreplicated(_ context.Context, call *engine.Call, in *conclavev
 		out.Changes = append(out.Changes, &conclavev1.ListUnreplicatedResponse_Change{Path: path, Deleted: deleted[path]})
 	}
 	return out, nil
+}
+
+// isGone reports whether the record is that of a secret whose newest version is deleted.
+func isGone(root *state.View, at state.Key) bool {
+	in, open := root.In(at.Namespace)
+	if !open {
+		return false
+	}
+	x := in.Index(at.Path)
+	return x != nil && x.Gone
 }
 
 // nameOf returns the path by which operators know a record, "" for one that only accompanies

@@ -189,6 +189,7 @@ func TestTokensKeepTheirOrder(t *testing.T) {
 func TestForcedPromotionFences(t *testing.T) {
 	a, b, l := paired(t)
 	a.put("doomed", "1")
+	a.put("hidden", "1")
 	revoked := a.token("create", fields{"policies": []string{"default"}})
 	b.catchesUp()
 	l.cut(false)
@@ -207,6 +208,7 @@ func TestForcedPromotionFences(t *testing.T) {
 	if err := a.KV("secret").Purge(t.Context(), "doomed"); err != nil {
 		t.Fatal(err)
 	}
+	a.must("delete", "secret/data/hidden", nil) // its record stays, and so it was listed as written
 	b.put("kept", "b")
 
 	l.heal()
@@ -215,7 +217,7 @@ func TestForcedPromotionFences(t *testing.T) {
 	listed := a.unreplicated()
 	lost, there := listed["secret/lost"]
 	tokens := slices.ContainsFunc(slices.Collect(maps.Keys(listed)), func(p string) bool { return strings.HasPrefix(p, "core/tokens/") && listed[p] })
-	if _, extra := listed["secret/first"]; !there || lost || !listed["secret/doomed"] || !tokens || extra {
+	if _, extra := listed["secret/first"]; !there || lost || !listed["secret/doomed"] || !listed["secret/hidden"] || !tokens || extra {
 		t.Errorf("listed, and whether as deleted: %v", listed)
 	}
 	pages := 0
