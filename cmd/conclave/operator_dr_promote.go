@@ -89,7 +89,7 @@ func promoteShare() *cobra.Command {
 	c := &cobra.Command{
 		Use: "share", Short: "Agree to the promotion with your key share of the follower", Args: positional(),
 		Long: `Agree to the promotion with your key share of the follower. It asks for the share; in scripts they are lines of standard input.
-End it with Ctrl-C after yours. After the last share it waits until the cluster is the primary, at most for --timeout.`,
+End it with Ctrl-C after yours. It ends with code 2 while shares are missing. After the last one it waits until the cluster is the primary, at most for --timeout.`,
 		Example: `  conclave operator dr promote share
   cat share-1 share-2 share-3 | conclave operator dr promote share`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -146,13 +146,9 @@ func (v drView) stillWaits(c *cobra.Command) error {
 	text := fmt.Sprintf("the promotion still waits for %s. It goes on without this command, until '%s' ends it",
 		v.awaited(), hint(c, "operator dr promote cancel"))
 	if v.Promotion == "planned" {
-		text += ". " + ifPrimaryIsLost(c)
+		text += ". If the primary is lost, run '" + hint(c, "operator dr promote start --force") + "'"
 	}
 	return errors.New(text)
-}
-
-func ifPrimaryIsLost(c *cobra.Command) string {
-	return "If the primary is lost, run '" + hint(c, "operator dr promote start --force") + "'"
 }
 
 // usualLag is the most that a follower shows while its link works, with a margin.
@@ -165,6 +161,7 @@ func warnOfLink(c *cobra.Command, cluster *client.Client) {
 		return
 	}
 	if lag := time.Duration(*v.Lag) * time.Second; !v.Connected || lag > usualLag {
-		warn(c, fmt.Sprintf("the primary may be unreachable (lag %s, link %s), and a planned switch waits for it. %s", span.String(lag), v.link(), ifPrimaryIsLost(c)))
+		warn(c, fmt.Sprintf("the primary may be unreachable (lag %s, link %s), and a planned switch waits for it. If the primary is lost, run '%s' and then '%s'",
+			span.String(lag), v.link(), hint(c, "operator dr promote cancel"), hint(c, "operator dr promote start --force")))
 	}
 }
