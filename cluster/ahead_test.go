@@ -10,7 +10,8 @@ import (
 )
 
 // A write waited until the last message to the followers was answered, though that only told of a
-// commit; and with several writers, until one of two entries under way was committed.
+// commit; and with several writers, until one of two entries under way was committed. And now and
+// then an answer that came together with a new entry passed for old, and was asked for again.
 func TestWriteTakesOneRoundTrip(t *testing.T) {
 	atDistances(t, func(t *testing.T, c *clustertest.Cluster, trip time.Duration) {
 		leader := c.Leader()

@@ -214,24 +214,29 @@ func (f *feed) run() error {
 			under++
 		}
 		waiting := len(pipe.Consumer()) > 0
+		var done raft.AppendFuture
 		select {
 		case sent = <-begin:
 			begin = nil
 		case <-f.wake:
-		case done := <-pipe.Consumer():
-			if !waiting { // otherwise it came while this goroutine was sending, which can take long
-				looked = time.Now()
-			}
-			if err := f.take(done, looked); err != nil {
-				return err
-			}
-			under--
+		case done = <-pipe.Consumer():
 		case <-idle.C:
 			if _, ok := f.t.options.Log.Replicates(f.term, f.peer.id); !ok {
 				return errDeposed
 			}
 		case <-f.ctx.Done():
 			return nil
+		}
+		// An earlier answer would have ended the wait, whatever has. One that was waiting came
+		// while this goroutine was sending, which can take long.
+		if !waiting {
+			looked = time.Now()
+		}
+		if done != nil {
+			if err := f.take(done, looked); err != nil {
+				return err
+			}
+			under--
 		}
 	}
 }
