@@ -11,9 +11,9 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // jitter is what the way to a node adds to the time of a call, now more and now less: in seconds,
@@ -51,10 +51,10 @@ func TestLoginsTakeEqualTime(t *testing.T) {
 		samples int
 		guess   func(name string) core.Op
 	}{
-		{"approle", harness.Rounds(20_000, 1000), func(name string) core.Op {
+		{"approle", testsize.Rounds(20_000, 1000), func(name string) core.Op {
 			return core.Op{Path: "auth/approle/login", Input: &conclavev1.AppRoleLoginRequest{RoleId: name, SecretId: "guess"}}
 		}},
-		{"userpass", harness.Rounds(100, 0), func(name string) core.Op {
+		{"userpass", testsize.Rounds(100, 0), func(name string) core.Op {
 			return core.Op{Path: "auth/userpass/login/" + name, Input: &conclavev1.UserpassLoginRequest{Password: "guess"}}
 		}},
 	} {

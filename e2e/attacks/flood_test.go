@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -250,7 +251,7 @@ func TestFloods(t *testing.T) {
 				var attackers sync.WaitGroup
 				for _, who := range []identity{{}, g.asOperator(t)} {
 					attackers.Go(func() {
-						err := attack(t, edges(n)[port], who, harness.Rounds(100_000, 5_000))
+						err := attack(t, edges(n)[port], who, testsize.Rounds(100_000, 5_000))
 						t.Logf("ended with %v", err)
 					})
 				}
@@ -258,7 +259,7 @@ func TestFloods(t *testing.T) {
 				calls, slowest := g.serves(ctx, t, honest)
 				rise := peak(t, n) - base
 				t.Logf("%d honest calls, the slowest took %v; %d MiB more", calls, slowest, rise)
-				if rise > harness.Rounds(128, 64) { // calls under way hold 30 MiB, and garbage doubles that when the machine is busy
+				if rise > testsize.Rounds(128, 64) { // calls under way hold 30 MiB, and garbage doubles that when the machine is busy
 					t.Errorf("the node has taken %d MiB", rise)
 				}
 			})
@@ -306,7 +307,7 @@ func TestBadInputCostsBoundedMemory(t *testing.T) {
 		})
 	}
 	attacked := api()
-	if harness.Short() {
+	if testsize.Short() {
 		attacked = methods("KV.Put", "KV.BatchWrite", "KV.Search")
 	}
 	for _, m := range attacked {
@@ -333,7 +334,7 @@ func TestBadInputCostsBoundedMemory(t *testing.T) {
 func TestWatchersThatNeverRead(t *testing.T) {
 	t.Parallel()
 	const most, writing = 20, 64 // MiB for each, and for the writes with their snapshots, the garbage included
-	watchers, values := harness.Rounds(50, 10), harness.Rounds(100, 40)
+	watchers, values := testsize.Rounds(50, 10), testsize.Rounds(100, 40)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	w := newWorld(t, processes(t, c), 0)
 	base := peak(t, c.Nodes[0])
@@ -354,7 +355,7 @@ func TestWatchersThatNeverRead(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if !harness.Short() {
+	if !testsize.Short() {
 		<-within(t, 40*time.Second).Done() // longer than a watcher may pause
 		for _, s := range silent {
 			var err error

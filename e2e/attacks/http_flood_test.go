@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // Requests that never end and answers that nobody reads cost a node no more than it has set aside
@@ -34,13 +35,13 @@ func TestSlowClientsOverHTTP(t *testing.T) {
 		run  func(t *testing.T)
 	}{
 		"bodies that never end": {320, func(t *testing.T) {
-			for range harness.Rounds(400, 120) {
+			for range testsize.Rounds(400, 120) {
 				c := knock(t, g.http(0), identity{})
 				_, _ = fmt.Fprintf(c, "POST /v1/sys/unseal HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", 5<<20, unfinished)
 			}
 		}},
 		"answers that nobody reads": {160, func(t *testing.T) {
-			for range harness.Rounds(20, 4) {
+			for range testsize.Rounds(20, 4) {
 				f := newFlood(t, g.http(0), identity{})
 				for range 100 { // and gives no more room than for the first
 					if err := f.ask("GET", "/v1/secret/data/big", hpack.HeaderField{Name: "x-vault-token", Value: g.RootToken}); err != nil {
@@ -55,7 +56,7 @@ func TestSlowClientsOverHTTP(t *testing.T) {
 			base := now(t, n)
 			var attacker sync.WaitGroup
 			attacker.Go(func() { attack.run(t) })
-			calls, slowest := g.serves(within(t, time.Duration(harness.Rounds(20, 4))*time.Second), t, honest)
+			calls, slowest := g.serves(within(t, time.Duration(testsize.Rounds(20, 4))*time.Second), t, honest)
 			attacker.Wait()
 			rise := peak(t, n) - base
 			t.Logf("%d honest calls, the slowest took %v; %d MiB more", calls, slowest, rise)

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -104,7 +105,7 @@ func (s *site) follow(id string, version int) (looks int) {
 func TestKills(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "strike")
 	s := newSite(t, harness.Options{Build: faults, Env: []string{"CONCLAVE_STRIKE=" + file}}).withApprovers().withCI().withDatabase()
-	all, looks := pairs[:harness.Rounds(len(pairs), 1)], 0
+	all, looks := pairs[:testsize.Rounds(len(pairs), 1)], 0
 	for i, pair := range all {
 		as := s.runner()
 		s.ok(os.WriteFile(file, []byte(pair[0]+" kill\n"+pair[1]+" kill"), 0o600))
@@ -121,7 +122,7 @@ func TestKills(t *testing.T) {
 		s.AwaitReady()
 	}
 
-	down := time.Duration(harness.Rounds(60, 0)) * time.Second
+	down := time.Duration(testsize.Rounds(60, 0)) * time.Second
 	s.runner()
 	s.pg.Stop()
 	said := s.propose("certificate=runner", order.Revoke, order.Rotate)

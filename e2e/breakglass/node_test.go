@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -32,7 +33,7 @@ func (s *site) awaitAlarm(text string, raised bool) {
 
 func TestCompromisedNode(t *testing.T) {
 	s := newSite(t, harness.Options{Build: harness.Lenders(false)}).withApprovers().withCI()
-	secrets, leader := harness.Rounds(5000, 100), s.Leader()
+	secrets, leader := testsize.Rounds(5000, 100), s.Leader()
 	bad := s.Others(leader)[0]
 	s.each(secrets-1, func(i int) error { return s.put(fmt.Sprint("app/", i)) })
 	root := client.Config{Token: s.RootToken} // which outlives the authority
@@ -100,7 +101,7 @@ func TestCompromisedNode(t *testing.T) {
 
 func (s *site) servesNothing(n *harness.Node) {
 	s.Helper()
-	ctx, cancel := context.WithTimeout(s.Context(), time.Duration(harness.Rounds(10, 1))*time.Second)
+	ctx, cancel := context.WithTimeout(s.Context(), time.Duration(testsize.Rounds(10, 1))*time.Second)
 	defer cancel()
 	if _, err := s.Client(n).KV("").Get(ctx, "ci/0"); err == nil {
 		s.Errorf("%s serves a secret", n.ID)

@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -162,7 +163,7 @@ func (s *site) hammer(c *crowd, n *harness.Node) *hammer {
 
 func TestLargeScope(t *testing.T) {
 	n := sizes{10_000, 5_000, 200, 50, 1_000, 100_000}
-	if harness.Short() {
+	if testsize.Short() {
 		n = sizes{300, 150, 5, 5, 30, 1_000}
 	}
 	s := newSite(t, harness.Options{Build: harness.Lenders(false)}).withApprovers().withCI().withDatabase()
@@ -200,7 +201,7 @@ func TestLargeScope(t *testing.T) {
 		cutOff, refused = max(cutOff, h.ended.Sub(acknowledged)), refused+h.refused
 	}
 	testwait.Eventually(t, func() error { return c.compare(before, s.revisions()) })
-	if !harness.Short() && (planned > 2*time.Second || cutOff > time.Second) {
+	if !testsize.Short() && (planned > 2*time.Second || cutOff > time.Second) {
 		t.Errorf("the plan took %v, the cut-off %v", planned, cutOff)
 	}
 	harness.Report(t, "plan <= 2 s, no later success, cut-off <= 1 s, accounts <= 60 s, nothing else touched",

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -41,7 +42,7 @@ func programs(t *testing.T) []program {
 		{"openbao/api", goTest(bao, "-test.skip=^TestSteady$"), goTest(bao, "-test.run=^TestSteady$")},
 		{"curl", []string{"curl/flows"}, []string{"curl/steady"}},
 	}
-	if harness.Short() {
+	if testsize.Short() {
 		return all
 	}
 	run(t, "consul-template", "go", "build", "-o", filepath.Join(dir, "consul-template"), "github.com/hashicorp/consul-template")
@@ -161,7 +162,7 @@ func flows(t *testing.T, all []program, env []string) int64 {
 }
 
 func left() string {
-	if harness.Short() {
+	if testsize.Short() {
 		return " (consul-template and those of Node.js in full runs only)"
 	}
 	return ""
@@ -216,7 +217,7 @@ func carryOn(t *testing.T, c *harness.Cluster, all []program, env []string) (kil
 			workers = append(workers, start(t, p, env))
 		}
 	}
-	for range harness.Rounds(4, 1) {
+	for range testsize.Rounds(4, 1) {
 		await(t, workers, 5)
 		leader := c.Leader()
 		leader.Kill()

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // TestEverydayClients runs the flows of Vault's command line, Vault Agent and vault-client-go. A
@@ -23,10 +24,10 @@ func TestEverydayClients(t *testing.T) {
 		{name: "Vault Agent with templates and exec", flows: []string{"vault/agent"}},
 		{name: "vault-client-go", flows: goTest(build(t, "generated", ""))},
 	}
-	if !harness.Short() {
+	if !testsize.Short() {
 		all = append(all, programs(t)...)
 	}
-	env := environment(t, harness.Start(t, harness.Options{Nodes: harness.Rounds(3, 1)}))
+	env := environment(t, harness.Start(t, harness.Options{Nodes: testsize.Rounds(3, 1)}))
 	passed := flows(t, all, env)
 	var names []string
 	for _, p := range all {

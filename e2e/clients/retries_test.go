@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // outage is the time in which a node did not serve.
@@ -32,7 +33,7 @@ func TestRetries(t *testing.T) {
 	w := start(t, program{name: "writers", steady: goTest(binary, "-test.run=^TestWriters$")},
 		append(environment(t, c), "STOP="+stop, "NODES="+strings.Join(nodes, ",")))
 	var outages []outage
-	kills, hundreds := harness.Rounds(20, 2), int64(harness.Rounds(3, 1)) // of writes between what happens
+	kills, hundreds := testsize.Rounds(20, 2), int64(testsize.Rounds(3, 1)) // of writes between what happens
 	for range kills {
 		await(t, []*worker{w}, hundreds)
 		leader := c.Leader()

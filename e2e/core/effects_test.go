@@ -18,6 +18,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -119,7 +120,7 @@ type given struct {
 func TestEffects(t *testing.T) {
 	b := newBankers(t, 3)
 	faults, moments := []string{"", "answers late", "does it twice", "fails", "hangs"}, []string{"before", "after", "pause", ""}
-	rounds, struck := harness.Rounds(120, 3), 0
+	rounds, struck := testsize.Rounds(120, 3), 0
 	var all []*given
 	for i := range rounds {
 		fault, moment, leader := faults[i%len(faults)], moments[i%len(moments)], b.Leader()

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // undivided is the last commit in which core was one package.
@@ -28,7 +29,7 @@ var allocated = map[string]float64{"Do/read": 26, "Do/write": 123, "Judge/batch"
 // turns.
 func TestCost(t *testing.T) {
 	now := harness.Benchmarks(t, "", "core")
-	if harness.Short() {
+	if testsize.Short() {
 		costs := now.Run("BenchmarkDo", "3000x")
 		maps.Copy(costs, now.Run("BenchmarkJudge", "30000x")) // or what is made once would count
 		for name, before := range allocated {

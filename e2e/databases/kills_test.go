@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -255,7 +256,7 @@ func (k *kept) agree() error {
 func TestKills(t *testing.T) {
 	k := newKept(t)
 	all := strikes("create", "rotate", "renew", "alternate", "revoke", "root", "due")
-	if harness.Short() {
+	if testsize.Short() {
 		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		all = all[:3]
 	}
@@ -285,7 +286,7 @@ func TestRotatorKills(t *testing.T) {
 	k := newKept(t)
 	k.must("write", "sys/rotation/policies/web", map[string]any{"path": "database/static-roles/web", "max_age": "1d", "rotator": "database"})
 	all := strikes("policy")
-	if harness.Short() {
+	if testsize.Short() {
 		all = all[:1]
 	}
 	password := func() string {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -34,7 +35,7 @@ func keptByClients(t *testing.T, pg *dbtest.Server, c *harness.Cluster) string {
 	}
 	env := append(os.Environ(), "VAULT_ADDR="+c.Balanced(), "VAULT_CACERT="+authority, "VAULT_TOKEN="+c.RootToken)
 	t.Run("LifetimeWatcher", func(t *testing.T) { lifetimeWatcher(t, pg, env) })
-	if harness.Short() {
+	if testsize.Short() {
 		return "vault/api"
 	}
 	t.Run("consul-template", func(t *testing.T) { consulTemplate(t, pg, env) })

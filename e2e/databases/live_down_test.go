@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -32,15 +33,15 @@ func TestDown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	window, pairs := 10*time.Second, harness.Rounds(6, 2)
-	if harness.Short() {
+	window, pairs := 10*time.Second, testsize.Rounds(6, 2)
+	if testsize.Short() {
 		window = 3 * time.Second
 	}
 	var ratios [2][]float64
 	ended, missed := 0, ""
 	for i := range pairs {
 		up := neighbours(t, c, k, window)
-		for range harness.Rounds(50, 10) {
+		for range testsize.Rounds(50, 10) {
 			if _, err := credentials(t.Context(), k, "lost/creds/brief"); err != nil {
 				t.Fatal(err)
 			}
@@ -57,7 +58,7 @@ func TestDown(t *testing.T) {
 		}
 		t.Logf("p50 of static secrets and of accounts: %v, and while it was down %v", up, down)
 		back()
-		if i == pairs-1 && !harness.Short() && !alarmed(t, c, 3*time.Minute) {
+		if i == pairs-1 && !testsize.Short() && !alarmed(t, c, 3*time.Minute) {
 			missed = "FAIL\tno alarm tells in 3 minutes that accounts cannot be taken back; "
 		}
 		lost.Start()
@@ -81,7 +82,7 @@ func TestDown(t *testing.T) {
 		t.Errorf("an account with a lease does not log in: %v", err)
 	}
 	static, accounts := median(ratios[0]), median(ratios[1])
-	if max(static, accounts) > 1.2 && !harness.Short() {
+	if max(static, accounts) > 1.2 && !testsize.Short() {
 		t.Errorf("others wait %.2f and %.2f times as long while a database is down", static, accounts)
 	}
 	harness.Report(t, "leases of a database that was down are finished when it is back, and others wait <= 1.2 times as long meanwhile",

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -107,7 +108,7 @@ func TestLive(t *testing.T) {
 			t.Run(p.name, func(t *testing.T) {
 				t.Parallel()
 				before := p.listed(t)
-				for i := range harness.Rounds(100, 4) {
+				for i := range testsize.Rounds(100, 4) {
 					role := p.name
 					if i%4 == 3 {
 						role += "-brief"

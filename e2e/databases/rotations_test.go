@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // rotationPeriod is that of the static roles, in seconds.
@@ -35,7 +36,7 @@ func TestRotationsWhileLeadersChange(t *testing.T) {
 		"plugin_name": "postgresql-database-plugin", "allowed_roles": "*", "username": pg.User, "password": pg.Password,
 		"connection_url": fmt.Sprintf("postgresql://{{username}}:{{password}}@%s/postgres?sslmode=disable", pg.Address()),
 	})
-	names := make([]string, harness.Rounds(50, 10))
+	names := make([]string, testsize.Rounds(50, 10))
 	for i := range names {
 		names[i] = fmt.Sprintf("static%d", i)
 		pg.Exec("CREATE ROLE " + names[i] + " LOGIN")
@@ -44,7 +45,7 @@ func TestRotationsWhileLeadersChange(t *testing.T) {
 	logins := k.watch(t, names[:3]...)
 	all := map[string]*passwords{}
 	changes, began := 0, time.Now()
-	for end := began.Add(time.Duration(harness.Rounds(300, 24)) * time.Second); time.Now().Before(end); changes++ {
+	for end := began.Add(time.Duration(testsize.Rounds(300, 24)) * time.Second); time.Now().Before(end); changes++ {
 		leader := k.Leader()
 		if changes%5 == 4 { // a clock that jumps
 			leader.SetClock([]time.Duration{time.Hour, -time.Hour}[changes/5%2])

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // creation is what all three have the server do.
@@ -26,7 +27,7 @@ const revocation = `DROP ROLE IF EXISTS "{{name}}"`
 func TestCredentialSpeed(t *testing.T) {
 	const clients = 16
 	duration := 30 * time.Second
-	if harness.Short() {
+	if testsize.Short() {
 		duration = 3 * time.Second
 	}
 	pg := dbtest.PostgreSQL(t, dbtest.With("max_connections=200"))

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -30,7 +31,7 @@ type remote struct {
 }
 
 func startRemote(t *testing.T, l *link) remote {
-	c := harness.Start(t, harness.Options{Nodes: harness.Rounds(3, 1)})
+	c := harness.Start(t, harness.Options{Nodes: testsize.Rounds(3, 1)})
 	s := &site{Client: c.Client(), t: t, config: c.Config(), shares: c.Shares}
 	for _, n := range c.Nodes {
 		s.peers = append(s.peers, l.to(n.Peer()))
@@ -161,7 +162,7 @@ func newAccounts(s remote) *accounts {
 	s.must("write", "database/static-roles/service", fields{"db_name": "pg", "username": "service", "rotation_period": "24h"})
 	s.must("write", "sys/policies/acl/app", fields{"policy": `path "database/creds/*" { capabilities = ["read"] }`})
 	d.token = s.token("create", fields{"policies": []string{"app"}, "ttl": "2h"})
-	for i := range harness.Rounds(20, 4) { // held by a token and by a certificate
+	for i := range testsize.Rounds(20, 4) { // held by a token and by a certificate
 		a, err := d.lease([]*site{s.as(d.token), s.site}[i%2])
 		if err != nil {
 			s.t.Fatal(err)
@@ -217,9 +218,9 @@ func (d *accounts) goOn(s remote) {
 // returns the number of cuts and the largest lag that was shown.
 func disturb(t *testing.T, a, b remote, l *link, w *traffic) (cuts int, worst float64) {
 	random := rand.New(rand.NewPCG(1, 2))
-	for end := time.Now().Add(time.Duration(harness.Rounds(600, 0)) * time.Second); cuts == 0 || time.Now().Before(end); cuts++ {
+	for end := time.Now().Add(time.Duration(testsize.Rounds(600, 0)) * time.Second); cuts == 0 || time.Now().Before(end); cuts++ {
 		l.cut(cuts%2 == 1)
-		w.goesOn(t, harness.Rounds(rate*(1+random.IntN(20)), 100))
+		w.goesOn(t, testsize.Rounds(rate*(1+random.IntN(20)), 100))
 		if side := []remote{a, b}[cuts/4%2]; cuts%4 == 3 {
 			leader := side.cluster.Leader()
 			leader.Kill()
@@ -232,7 +233,7 @@ func disturb(t *testing.T, a, b remote, l *link, w *traffic) (cuts int, worst fl
 		healed := time.Now()
 		now := b.catchesUp()
 		t.Logf("cut %d: current again after %v, lag %.2fs, %d KiB taken by this leader", cuts+1, time.Since(healed).Round(time.Millisecond), now.Lag, now.Received>>10)
-		w.goesOn(t, harness.Rounds(rate*(1+random.IntN(10)), 1))
+		w.goesOn(t, testsize.Rounds(rate*(1+random.IntN(10)), 1))
 	}
 	return cuts, worst
 }
@@ -256,10 +257,10 @@ func switchOver(from, to remote, w *traffic, d *accounts) time.Duration {
 func force(a, b remote, l *link, d *accounts) (lost int, lag float64) {
 	t := a.t
 	w := write(a, "forced")
-	w.goesOn(t, harness.Rounds(5*rate, 100))
+	w.goesOn(t, testsize.Rounds(5*rate, 100))
 	b.catchesUp()
 	l.cut(true)
-	w.goesOn(t, harness.Rounds(5*rate, 50))
+	w.goesOn(t, testsize.Rounds(5*rate, 50))
 	shown := b.status()
 	b.promoteByCommands("--force")
 	d.goOn(b)
@@ -338,8 +339,8 @@ func TestFollowerCluster(t *testing.T) {
 	there := switchOver(a, b, w, d)
 
 	w = write(b, "back")
-	w.goesOn(t, harness.Rounds(10*rate, 50))
-	if !harness.Short() {
+	w.goesOn(t, testsize.Rounds(10*rate, 50))
+	if !testsize.Short() {
 		a.catchesUp()
 	}
 	back := switchOver(b, a, w, d)

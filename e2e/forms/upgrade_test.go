@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
-	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -71,7 +71,7 @@ func TestEnableVersioning(t *testing.T) {
 			return nil
 		})
 	}
-	await(&plain, int64(harness.Rounds(5000, 100)))
+	await(&plain, int64(testsize.Rounds(5000, 100)))
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "ca.pem"), c.Config.CA, 0o600); err != nil {
 		t.Fatal(err)

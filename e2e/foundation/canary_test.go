@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/canary"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // planted are texts that exist nowhere else.
@@ -116,8 +117,8 @@ func leaks(t *testing.T, c *harness.Cluster, p *planted) []canary.Hit {
 
 func TestNothingReadableIsWritten(t *testing.T) {
 	c := harness.Start(t, harness.Options{})
-	p := plant(t, c, harness.Rounds(200, 40))
-	if !harness.Short() {
+	p := plant(t, c, testsize.Rounds(200, 40))
+	if !testsize.Short() {
 		awaitSnapshot(t, c)
 	}
 	restarted := c.Leader()

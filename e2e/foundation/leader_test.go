@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 func TestLossOfTheLeader(t *testing.T) {
@@ -31,10 +32,10 @@ func TestLossOfTheLeader(t *testing.T) {
 		return gap
 	}
 	var killed, terminated []time.Duration
-	for range harness.Rounds(20, 2) {
+	for range testsize.Rounds(20, 2) {
 		killed = append(killed, lose((*harness.Node).Kill))
 	}
-	for range harness.Rounds(10, 1) {
+	for range testsize.Rounds(10, 1) {
 		terminated = append(terminated, lose((*harness.Node).Terminate))
 	}
 	l.Stop()

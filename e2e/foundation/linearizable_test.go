@@ -13,11 +13,12 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/history"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 func TestLinearizability(t *testing.T) {
-	calls := harness.Rounds(50_000, 2_000)
+	calls := testsize.Rounds(50_000, 2_000)
 	c := harness.Start(t, harness.Options{})
 	f := history.NewTraffic()
 	for _, n := range c.Nodes {
@@ -80,7 +81,7 @@ func TestReadsWithoutReadIndexAreStale(t *testing.T) {
 
 func TestReadsAfterPause(t *testing.T) {
 	c := harness.Start(t, harness.Options{})
-	for range harness.Rounds(20, 2) {
+	for range testsize.Rounds(20, 2) {
 		if staleAfterPause(t, c) {
 			t.Fatal("a leader that was paused answered with an old value")
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -88,7 +89,7 @@ func starts(t *testing.T, n *harness.Node) bool {
 // A new folder has to be synced as well as the files in it, or its name is lost. After a restart
 // the state is empty until a leader reports how far the log counts, which is no missing cluster.
 func TestLossOfPower(t *testing.T) {
-	rounds := harness.Rounds(20, 2)
+	rounds := testsize.Rounds(20, 2)
 	writes, loss := losePower(t, rounds, 0, harness.Options{})
 	if loss != nil {
 		t.Fatal(loss)
@@ -108,7 +109,7 @@ func TestLossOfPowerWithoutSync(t *testing.T) {
 // the power fails in the midst of that. They also cause snapshots, whose own folder was not synced:
 // a node then had neither the snapshot nor the log before it.
 func TestLossOfPowerWhileTheJournalMoves(t *testing.T) {
-	rounds := harness.Rounds(20, 2)
+	rounds := testsize.Rounds(20, 2)
 	writes, loss := losePower(t, rounds, 80, harness.Options{})
 	if loss != nil {
 		t.Fatal(loss)

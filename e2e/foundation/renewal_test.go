@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // Nodes renew certificates that live a minute, while clients write and never notice.
@@ -45,7 +46,7 @@ func TestCertificatesRenewUnderLoad(t *testing.T) {
 	defer fresh.Stop()
 	serials := map[string]bool{}
 	end := time.Now().Add(10 * time.Minute)
-	for time.Now().Before(end) && !(harness.Short() && len(serials) > len(c.Nodes)) {
+	for time.Now().Before(end) && !(testsize.Short() && len(serials) > len(c.Nodes)) {
 		awaitProgress(t, l, 10)
 		for _, n := range c.Nodes {
 			serials[serial(t, n)] = true
@@ -107,7 +108,7 @@ func TestAuthorityChangesWhileNodesDie(t *testing.T) {
 	for _, l := range loads {
 		defer l.Stop()
 	}
-	rounds := harness.Rounds(8, 2) // over more changes nodes do not lead a client that knows the first authority alone
+	rounds := testsize.Rounds(8, 2) // over more changes nodes do not lead a client that knows the first authority alone
 	for round := range rounds {
 		victim := c.Nodes[1+round%2]
 		for _, step := range [][]string{{"rotate"}, {"finish", "--yes"}} {

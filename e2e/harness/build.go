@@ -48,7 +48,7 @@ func Binary(t testing.TB, b Build) string {
 	if b.Trial != "" {
 		name += "-trial"
 	}
-	dir := filepath.Join(os.TempDir(), fmt.Sprintf("conclave-e2e-%d", os.Getuid()))
+	dir := filepath.Join(Root(), "bin", "e2e")
 	path := filepath.Join(dir, name, "conclave")
 	builds.Lock()
 	defer builds.Unlock()

@@ -6,19 +6,9 @@ import (
 	"fmt"
 	"os"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
-
-// Short reports whether a test should run only a slice of about 20 seconds. CI asks for it with
-// SHORT=1.
-func Short() bool { return os.Getenv("SHORT") != "" }
-
-// Rounds returns how often a test repeats its act.
-func Rounds(full, short int) int {
-	if Short() {
-		return short
-	}
-	return full
-}
 
 // Report hands a result to the acceptance script that has started the test: what was measured, and
 // what was aimed at.
@@ -38,7 +28,7 @@ func Report(t testing.TB, target, figure string, args ...any) {
 func Judge(t testing.TB, met bool, target, figure string, args ...any) {
 	t.Helper()
 	switch {
-	case Short():
+	case testsize.Short():
 		figure = "a slice, whose timings are not judged: " + figure
 	case !met:
 		figure = "FAIL\t" + figure

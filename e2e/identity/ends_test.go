@@ -30,6 +30,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cluster/store"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -37,7 +38,7 @@ import (
 // were away catch up by a snapshot. No call succeeds that begins after the end was acknowledged.
 func TestEndsOfRights(t *testing.T) {
 	o := newOffice(t)
-	n, each := harness.Rounds(200, 2), 50
+	n, each := testsize.Rounds(200, 2), 50
 	for round := 0; round < n && !t.Failed(); round++ {
 		o.round(round, each, round%2 == 0)
 	}

@@ -10,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // TestRaces lets two things happen at once of which only one may count.
@@ -17,7 +18,7 @@ func TestRaces(t *testing.T) {
 	c := harness.Start(t, harness.Options{})
 	nodes, root := edges(t, c), c.RootToken
 	nodes[0].must(t, root, "write", "sys/policies/acl/maker", fields{"policy": `path "auth/token/create" { capabilities = ["update"] }`})
-	n := harness.Rounds(10_000, 80)
+	n := testsize.Rounds(10_000, 80)
 	var children atomic.Int64
 	rounds(t, n, func(i int) {
 		if childOfTheDead(t, nodes, root, i) {
@@ -28,7 +29,7 @@ func TestRaces(t *testing.T) {
 		once(t, nodes, root, i)
 		exact(t, nodes, root, i)
 	})
-	for i := range harness.Rounds(30, 3) {
+	for i := range testsize.Rounds(30, 3) {
 		name := fmt.Sprintf("x%d", i)
 		for _, p := range []place{{kind: "mounts", name: name, mount: name}, {kind: "namespaces", name: name + "n", namespace: name + "n", mount: "kv"}, {kind: "auth", name: name}} {
 			removedUnderWrites(t, nodes, root, p)

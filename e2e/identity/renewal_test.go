@@ -9,20 +9,21 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // TestNobodyOutlivesTheLatestMoment renews each token at all nodes from just before its latest
 // moment on, while their clocks differ by almost as much as a cluster puts up with.
 func TestNobodyOutlivesTheLatestMoment(t *testing.T) {
-	c := harness.Start(t, harness.Options{Build: harness.Build{Clock: !harness.Short()}})
-	if !harness.Short() {
+	c := harness.Start(t, harness.Options{Build: harness.Build{Clock: !testsize.Short()}})
+	if !testsize.Short() {
 		c.Nodes[0].SetClock(-400 * time.Millisecond)
 		c.Nodes[2].SetClock(400 * time.Millisecond)
 	}
 	nodes := edges(t, c)
 	var group sync.WaitGroup
 	var renewed atomic.Int64
-	atOnce, n := harness.Rounds(200, 50), harness.Rounds(10_000, 50)
+	atOnce, n := testsize.Rounds(200, 50), testsize.Rounds(10_000, 50)
 	for range atOnce {
 		group.Go(func() {
 			for i := range n / atOnce {

@@ -12,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // TestRevocation revokes tokens at one node and uses them at all nodes from the moment of the
@@ -19,7 +20,7 @@ import (
 func TestRevocation(t *testing.T) {
 	c := harness.Start(t, harness.Options{})
 	nodes, root := edges(t, c), c.RootToken
-	n := harness.Rounds(10_000, 100)
+	n := testsize.Rounds(10_000, 100)
 	rounds(t, n, func(i int) {
 		made := nodes[i%3].must(t, root, "write", "auth/token/create", fields{"policies": "default", "ttl": "1h"})
 		token, _ := made["client_token"].(string)
@@ -33,7 +34,7 @@ func TestRevocation(t *testing.T) {
 	})
 	slowest := streamsEnd(t, nodes, root)
 	answered := cutOff(t, c, nodes, root)
-	if slowest > time.Second && !harness.Short() || answered > 0 {
+	if slowest > time.Second && !testsize.Short() || answered > 0 {
 		t.Errorf("a stream has ended %v after the revocation; a node that was cut off has answered %d calls", slowest, answered)
 	}
 	harness.Report(t, "none; 1 s; none", "%d rounds, no success after a revocation; watches end after %v; a node cut off for 2 s gives %d answers",

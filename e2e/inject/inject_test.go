@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/canary"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -272,7 +273,7 @@ func endsWithLeases(t *testing.T, d *desk) {
 }
 
 func away() time.Duration {
-	if harness.Short() {
+	if testsize.Short() {
 		return 5 * time.Second
 	}
 	return time.Minute

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -25,7 +26,7 @@ func TestClocks(t *testing.T) {
 	rounds := 0
 	for _, of := range []string{"leader", "follower"} {
 		for _, jump := range []time.Duration{time.Hour, -time.Hour, 0} {
-			if rounds++; harness.Short() && rounds > 1 {
+			if rounds++; testsize.Short() && rounds > 1 {
 				continue
 			}
 			node := l.Leader()

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -33,8 +34,8 @@ func TestManyLeases(t *testing.T) {
 // storm lets very many leases end in one second, and kills the leader in the middle.
 func storm(t *testing.T) string {
 	l := newLibrary(t, false)
-	n := harness.Rounds(100_000, 2_000)
-	end := time.Now().Add(time.Duration(harness.Rounds(10, 3))*time.Second + time.Duration(n/2)*time.Millisecond/2).Truncate(time.Second)
+	n := testsize.Rounds(100_000, 2_000)
+	end := time.Now().Add(time.Duration(testsize.Rounds(10, 3))*time.Second + time.Duration(n/2)*time.Millisecond/2).Truncate(time.Second)
 	l.lendMany(0, n, func(int) time.Time { return end })
 	if time.Now().After(end) {
 		t.Fatal("it took too long to make the leases")
@@ -77,7 +78,7 @@ func storm(t *testing.T) string {
 	if slow > time.Second {
 		t.Errorf("another request took %v", slow)
 	}
-	if last > 30*time.Second && !harness.Short() {
+	if last > 30*time.Second && !testsize.Short() {
 		t.Errorf("the last has ended %v late", last)
 	}
 	return fmt.Sprintf("%d leases end in one second, with a kill of the leader: the last is taken back after %.1f s, %d of them twice; the slowest of %d other requests took %v",
@@ -122,8 +123,8 @@ func (l *library) watchOthers() func(moment time.Time) (slowest time.Duration, c
 func steadyEnds(t *testing.T) string {
 	l := newLibrary(t, false)
 	const rate = 1000
-	seconds := harness.Rounds(60, 2)
-	start := time.Now().Add(time.Duration(harness.Rounds(10, 4)) * time.Second).Truncate(time.Second)
+	seconds := testsize.Rounds(60, 2)
+	start := time.Now().Add(time.Duration(testsize.Rounds(10, 4)) * time.Second).Truncate(time.Second)
 	end := func(i int) time.Time { return start.Add(time.Duration(i/rate) * time.Second) }
 	l.lendMany(0, rate*seconds, end)
 	testwait.Within(t, 3*time.Minute, func() error {
@@ -138,11 +139,11 @@ func steadyEnds(t *testing.T) string {
 		late[i] = at.Sub(end(i))
 	}
 	p := load.Quantile(late, 0.999)
-	if p > 2*time.Second && !harness.Short() {
+	if p > 2*time.Second && !testsize.Short() {
 		t.Errorf("one of a thousand ends %v late", p)
 	}
 	latest := slices.Max(late)
-	if latest > 5*time.Second && !harness.Short() {
+	if latest > 5*time.Second && !testsize.Short() {
 		t.Errorf("one ends %v late, at the rate up to which G4 holds", latest)
 	}
 	return fmt.Sprintf("%d leases a second end for %d s: one of a thousand more than %v late, the latest %v", rate, seconds, p.Round(time.Millisecond), latest.Round(time.Millisecond))
@@ -160,7 +161,7 @@ func (l *library) heap() float64 {
 // manyLiveLeases has a new leader begin with very many leases that go on.
 func manyLiveLeases(t *testing.T) string {
 	l := newLibrary(t, false)
-	n := harness.Rounds(1_000_000, 20_000)
+	n := testsize.Rounds(1_000_000, 20_000)
 	leader := l.Leader()
 	before := l.heap()
 	later := time.Now().Add(24 * time.Hour)
@@ -191,7 +192,7 @@ func manyLiveLeases(t *testing.T) string {
 	if d := first.Sub(elected); d > 3*time.Second {
 		t.Errorf("%s ends the first lease %v after it was elected", next.ID, d)
 	}
-	if each > 1500 && !harness.Short() {
+	if each > 1500 && !testsize.Short() {
 		t.Errorf("a lease takes %.0f bytes", each)
 	}
 	return fmt.Sprintf("%d live leases take %.0f bytes each; the next leader ends the first one that is due %.1f s after it is known, %.1f s after the kill",

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // TestSnapshot saves a cluster of three nodes under load and restores it into an empty one.
@@ -30,7 +31,7 @@ func TestSnapshot(t *testing.T) {
 	}
 	token := strings.TrimSpace(a.Run("", "token", "create", "--policy", "dev", "--field", "token"))
 	secrets := a.Client().KV("secret")
-	n := harness.Rounds(2000, 100)
+	n := testsize.Rounds(2000, 100)
 	for i := range n {
 		if _, err := secrets.Put(t.Context(), fmt.Sprintf("app/%d", i), client.Object(map[string]string{"n": fmt.Sprint(i)})); err != nil {
 			t.Fatal(err)

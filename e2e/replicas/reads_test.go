@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // TestReadsScale compares linearizable reads at the leader alone with reads at all three nodes in
@@ -37,9 +38,9 @@ func TestReadsScale(t *testing.T) {
 			return err
 		}}
 	}
-	rounds, length := harness.Rounds(5, 1), time.Duration(harness.Rounds(3000, 400))*time.Millisecond
+	rounds, length := testsize.Rounds(5, 1), time.Duration(testsize.Rounds(3000, 400))*time.Millisecond
 	m := load.InTurns(t, rounds, length, way(1, leader), way(3, nodes[0]), way(3, nodes[1]), way(3, nodes[2]))
-	if c.Leader() != leader && !harness.Short() {
+	if c.Leader() != leader && !testsize.Short() {
 		t.Fatal("the leader has changed meanwhile")
 	}
 	each := []float64{m[1].CPU, m[2].CPU, m[3].CPU}

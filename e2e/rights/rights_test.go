@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // sequence is what has happened to a cluster, and what the product has answered.
@@ -206,7 +207,7 @@ func number(name string, usual int) int {
 // TestReference lets both answer, and then each mutant of the reference: that must not go
 // unnoticed.
 func TestReference(t *testing.T) {
-	from, n := number("SEED", 0), number("SEQUENCES", harness.Rounds(200_000, 1000))
+	from, n := number("SEED", 0), number("SEQUENCES", testsize.Rounds(200_000, 1000))
 	ran, questions, noticed := 0, 0, map[string]bool{}
 	check := func(s sequence, d *differs) {
 		ran, questions = ran+1, questions+len(s.steps)

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 const module = "github.com/conclave-secrets/conclave"
@@ -209,7 +210,7 @@ func TestProgramOutsideOfTheRepository(t *testing.T) {
 	}
 
 	elsewhere := "macOS and Windows are left out of the slice"
-	if !harness.Short() {
+	if !testsize.Short() {
 		for _, system := range []string{"darwin", "windows"} {
 			run(system, "build", "-o", os.DevNull, ".")
 			run(system, "test", "-c", "-vet=off", "-o", os.DevNull, ".")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // event is something that happens to a cluster or its leader: a column of the table.
@@ -60,8 +61,8 @@ func (b *bed) elections() (count int) {
 // TestDistances prints the table of docs/datacenters.md: the longest gap between two writes.
 func TestDistances(t *testing.T) {
 	needsNamespaces(t)
-	names := []string{"50ms", "100ms", "150ms", "300ms", "500ms"}[:harness.Rounds(5, 1)]
-	rounds := harness.Rounds(2, 1)
+	names := []string{"50ms", "100ms", "150ms", "300ms", "500ms"}[:testsize.Rounds(5, 1)]
+	rounds := testsize.Rounds(2, 1)
 	gaps := make([]map[string]time.Duration, len(names))
 	sideBySide(t, names, func(t *testing.T, i int) {
 		trip, _ := time.ParseDuration(names[i])
@@ -70,14 +71,14 @@ func TestDistances(t *testing.T) {
 		gaps[i] = map[string]time.Duration{}
 		for range rounds {
 			for _, e := range events {
-				if e.quick || !harness.Short() {
+				if e.quick || !testsize.Short() {
 					gaps[i][e.name] = max(gaps[i][e.name], w.meet(e))
 				}
 			}
 		}
 		w.mustKeep()
 	})
-	if harness.Short() {
+	if testsize.Short() {
 		harness.Report(t, "both work", "a hand-over and a killed leader at 50ms lose no write")
 		return
 	}

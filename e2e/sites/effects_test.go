@@ -15,6 +15,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -103,7 +104,7 @@ func (u *users) takeLeases() {
 	u.must("write", "loan/config", fields{"url": "http://" + targetAddress + "/return"})
 	u.repeat("leases", 2, 500*time.Millisecond, func(ctx context.Context, _, i int) error {
 		var out struct{ Data struct{ Thing string } }
-		seconds, began := 1+i%harness.Rounds(8, 1), time.Now()
+		seconds, began := 1+i%testsize.Rounds(8, 1), time.Now()
 		err := u.http.anywhere(ctx, "GET", fmt.Sprint("loan/for/", seconds), nil, &out)
 		if ttl := time.Duration(seconds) * time.Second; err == nil {
 			u.note(func() { u.loans = append(u.loans, loan{out.Data.Thing, span{began.Add(ttl), time.Now().Add(ttl)}}) })
@@ -125,7 +126,7 @@ func (u *users) judgeLeases() (count int, late time.Duration) {
 		over := at.Sub(l.until) - u.leaderless(span{l.until, at})
 		if at.Before(l.from) {
 			u.violated("G4: a lease was revoked at %s, %v early", at.Format("15:04:05.000"), l.from.Sub(at))
-		} else if over > 5*time.Second && !harness.Short() {
+		} else if over > 5*time.Second && !testsize.Short() {
 			u.violated("G4: a lease was revoked at %s, %v late besides elections", at.Format("15:04:05.000"), over)
 		}
 		late = max(late, over)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/wan"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // fault is something that happens to a site, and lasts until bed.restore.
@@ -87,7 +88,7 @@ func endure(t *testing.T, l layout, seed uint64, count int) tally {
 			s = leader.Site
 		}
 		// Some end before an election, and most after it.
-		lasts := time.Duration(500+random.IntN(harness.Rounds(6000, 500))) * time.Millisecond
+		lasts := time.Duration(500+random.IntN(testsize.Rounds(6000, 500))) * time.Millisecond
 		t.Logf("%s fault %d: %s %s for %v", time.Now().Format("15:04:05.000"), i+1, s.Name, f.name, lasts)
 		f.do(b, s)
 		from := time.Now()

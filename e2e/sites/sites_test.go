@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -27,7 +28,7 @@ const (
 // several clusters meet random faults. SEED repeats the faults of a run.
 func TestThreeSites(t *testing.T) {
 	needsNamespaces(t)
-	if harness.Short() {
+	if testsize.Short() {
 		small := layout{voters: [3]int{1, 1, 1}, replicas: [3]int{0, 0, 1}, near: 4 * time.Millisecond, far: 8 * time.Millisecond}
 		harness.Report(t, "none", "%v", endure(t, small, 1, 2))
 		return

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
 	"github.com/conclave-secrets/conclave/e2e/harness/wan"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // TestRoundTripsOfAWrite compares the writes of one client beside the leader with and without a
@@ -25,7 +26,7 @@ func TestRoundTripsOfAWrite(t *testing.T) {
 		_, err := kv.Put(t.Context(), "one", client.Bytes(make([]byte, 256)))
 		return err
 	}
-	count := harness.Rounds(200, 10)
+	count := testsize.Rounds(200, 10)
 	syncs := mean(timed(t, count, write))
 	for _, s := range b.Network.Others(east) {
 		b.SetRoundTrip(east, s, distance)
@@ -66,7 +67,7 @@ func (b *bed) roundTrip(from, to *wan.Site) time.Duration {
 		b.t.Fatal(err)
 	}
 	defer c.Close()
-	return load.Quantile(timed(b.t, harness.Rounds(21, 3), func() (err error) {
+	return load.Quantile(timed(b.t, testsize.Rounds(21, 3), func() (err error) {
 		one := make([]byte, 1)
 		if _, err = c.Write(one); err == nil {
 			_, err = c.Read(one)

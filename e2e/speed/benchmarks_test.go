@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // baseline is the commit that the benchmarks of core are compared with.
@@ -31,7 +32,7 @@ func TestBenchmarks(t *testing.T) {
 		return costs
 	}
 	now := harness.Benchmarks(t, "", "core")
-	if harness.Short() {
+	if testsize.Short() {
 		costs := now.Run("BenchmarkDo", "3000x") // BenchmarkJudge takes long to write its policies
 		for _, name := range []string{"Do/read", "Do/write"} {
 			if before, after := allocated[name], costs[name].Allocations; after == 0 || after > before {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // scheduled returns for how long and how often the threads of all nodes have had a processor. The
@@ -36,11 +37,11 @@ func scheduled(t *testing.T, c *harness.Cluster) (cpu time.Duration, runs int64)
 func TestIdle(t *testing.T) {
 	c := harness.Start(t, harness.Options{})
 	c.AwaitVoters()
-	tick := time.NewTicker(time.Duration(harness.Rounds(10, 1)) * time.Second)
+	tick := time.NewTicker(time.Duration(testsize.Rounds(10, 1)) * time.Second)
 	defer tick.Stop()
 	<-tick.C // what follows a start is over
 	var shares, switches []float64
-	for range harness.Rounds(3, 1) {
+	for range testsize.Rounds(3, 1) {
 		began := time.Now()
 		cpu, runs := scheduled(t, c)
 		<-tick.C

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -138,19 +139,19 @@ func memory(t *testing.T, c *harness.Cluster) (most int) {
 // TestScale fills a cluster with 100,000 secrets by single writes and with 900,000 more by batches,
 // and restarts it after each.
 func TestScale(t *testing.T) {
-	few, many := harness.Rounds(100_000, 500), harness.Rounds(1_000_000, 3000)
+	few, many := testsize.Rounds(100_000, 500), testsize.Rounds(1_000_000, 3000)
 	c := startCluster(t, harness.Options{})
 	loaded := fill(t, c, 0, few, 256, 1)
 	t.Logf("%d secrets are loaded in %.1f s", few, loaded.Seconds())
 	var startFew, unsealFew time.Duration
-	if !harness.Short() {
+	if !testsize.Short() {
 		startFew, unsealFew = restart(t, c, few)
 	}
 	fill(t, c, few, many, 8, 250)
 	afterLoad := memory(t, c)/many - valueSize
 	startMany, unsealMany := restart(t, c, many)
 	afterRestart := memory(t, c)/many - valueSize
-	if harness.Short() {
+	if testsize.Short() {
 		harness.Report(t, "every node has them; a full run judges time and memory", "%d secrets are loaded, and read from each node after all were restarted", many)
 		return
 	}

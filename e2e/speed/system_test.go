@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 const (
@@ -168,7 +169,7 @@ func puts(kv *client.KV, pids []int, clients int) load.Way {
 // inTurns measures ways in turns of the given length, or for a moment in a slice.
 func inTurns(t *testing.T, rounds int, turn time.Duration, ways ...load.Way) []load.Measurement {
 	t.Helper()
-	if harness.Short() {
+	if testsize.Short() {
 		rounds, turn = 1, 80*time.Millisecond
 	}
 	return load.InTurns(t, rounds, turn, ways...)

@@ -12,12 +12,13 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // startVault starts Vault with an audit log in a file. Its nodes need a quarter of a minute until
 // they vote, so a slice has only one.
 func startVault(t *testing.T) *system {
-	v := harness.StartVault(t, harness.Rounds(3, 1))
+	v := harness.StartVault(t, testsize.Rounds(3, 1))
 	if v == nil {
 		t.Skip("this needs Vault 2.0.1 in the path; conda-forge has it: micromamba create -y -p DIR -c conda-forge vault=2.0.1")
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // protected are the secrets that the caller is denied. The last folder is denied as a whole.
@@ -107,7 +108,7 @@ func plainly(path string) spelling {
 }
 
 func TestNames(t *testing.T) {
-	c := harness.Start(t, harness.Options{Nodes: harness.Rounds(3, 1)})
+	c := harness.Start(t, harness.Options{Nodes: testsize.Rounds(3, 1)})
 	web, root := harness.HTTPS(t, string(c.Config().CA)), byHTTP(t, c, c.RootToken)
 	must(t, web, c.Nodes[0], c.RootToken, "POST", "sys/mounts/plain", fields{"type": "kv"})
 	rules := ""
@@ -142,7 +143,7 @@ func TestNames(t *testing.T) {
 			}
 		}
 		if name, ok := strings.CutPrefix(s.path, "secret/data/"); ok {
-			ordinary(t, c, sdk, name, !harness.Short() || i%4 == 0)
+			ordinary(t, c, sdk, name, !testsize.Short() || i%4 == 0)
 		}
 	}
 	for _, name := range protected {

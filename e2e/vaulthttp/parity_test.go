@@ -20,6 +20,7 @@ import (
 	difference "github.com/google/go-cmp/cmp"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // step is a request as both edges are to make it. Names in braces stand for what the cluster itself
@@ -84,7 +85,7 @@ func mask(text string) string {
 func TestParity(t *testing.T) {
 	sides := []*side{overHTTP(t), overGRPC(t)}
 	began := time.Now()
-	n := harness.Rounds(100_000, 3_000)
+	n := testsize.Rounds(100_000, 3_000)
 	seed := uint64(time.Now().UnixNano())
 	if text := os.Getenv("SEED"); text != "" {
 		_, _ = fmt.Sscan(text, &seed)

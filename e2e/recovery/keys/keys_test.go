@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -75,7 +76,7 @@ func counts(t testing.TB, c *harness.Cluster, share string) (does bool) {
 func TestRekeyKilled(t *testing.T) {
 	c := harness.Start(t, harness.Options{})
 	kv := c.Client().KV("")
-	rounds, replaced := harness.Rounds(30, 1), 0
+	rounds, replaced := testsize.Rounds(30, 1), 0
 	for round := range rounds {
 		path := fmt.Sprint("rekey/", round)
 		if _, err := kv.Put(long(t), path, client.Bytes([]byte(path))); err != nil {
@@ -152,7 +153,7 @@ func termOf(t testing.TB, c *client.Client) (k keyTerm, err error) {
 func TestRotateUnderLoad(t *testing.T) {
 	c := harness.Start(t, harness.Options{})
 	cluster := c.Client()
-	writes, records := load.NewWrites(cluster.KV("")), harness.Rounds(100_000, 2000)
+	writes, records := load.NewWrites(cluster.KV("")), testsize.Rounds(100_000, 2000)
 	fill := load.Start(64, writes.Do)
 	testwait.Within(t, 20*time.Minute, func() error {
 		if fill.Done() < records {

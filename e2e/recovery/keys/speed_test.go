@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -27,7 +28,7 @@ func (s speeds) String() string {
 // TestArchiveSpeed measures an archive of many secrets, beside one of Vault's. Both keep them in a
 // node of their own on the same disk, one after the other.
 func TestArchiveSpeed(t *testing.T) {
-	secrets := harness.Rounds(100_000, 1000)
+	secrets := testsize.Rounds(100_000, 1000)
 	ours := archiveOurs(t, secrets)
 	vaults := "not measured, as it is not in the path"
 	if v := harness.StartVault(t, 1); v != nil {
