@@ -27,7 +27,7 @@ type BackupSchedule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Seconds between two archives.
 	IntervalSeconds uint64 `protobuf:"varint,1,opt,name=interval_seconds,json=intervalSeconds,proto3" json:"interval_seconds,omitempty"`
-	// How many archives are kept. Older ones are deleted.
+	// A snapshot is deleted once it is older than this many intervals and this many newer scheduled snapshots exist.
 	Keep uint32 `protobuf:"varint,2,opt,name=keep,proto3" json:"keep,omitempty"`
 	// A directory on the machine of the node that leads. It has to exist.
 	Directory string `protobuf:"bytes,3,opt,name=directory,proto3" json:"directory,omitempty"`
@@ -43,6 +43,8 @@ type BackupSchedule struct {
 	Ca string `protobuf:"bytes,10,opt,name=ca,proto3" json:"ca,omitempty"`
 	// The store may be at a loopback address of the nodes, and without TLS there.
 	AllowLoopback bool `protobuf:"varint,11,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
+	// Accompanies temporary credentials.
+	SessionToken  string `protobuf:"bytes,12,opt,name=session_token,json=sessionToken,proto3" json:"session_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -154,6 +156,13 @@ func (x *BackupSchedule) GetAllowLoopback() bool {
 	return false
 }
 
+func (x *BackupSchedule) GetSessionToken() string {
+	if x != nil {
+		return x.SessionToken
+	}
+	return ""
+}
+
 type BackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -229,7 +238,7 @@ func (*BackupEmpty) Descriptor() ([]byte, []int) {
 // BackupStatus is a schedule and how it goes.
 type BackupStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Without its secret access key.
+	// Without its secret access key and session token.
 	Schedule *BackupSchedule `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// The newest archive at the place that the schedule names.
 	Newest *BackupArchive `protobuf:"bytes,2,opt,name=newest,proto3" json:"newest,omitempty"`
@@ -238,7 +247,11 @@ type BackupStatus struct {
 	// Why the last attempt has failed. Empty means that it has not.
 	Failure string `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
 	// An archive is due now, or being made.
-	Due           bool `protobuf:"varint,5,opt,name=due,proto3" json:"due,omitempty"`
+	Due bool `protobuf:"varint,5,opt,name=due,proto3" json:"due,omitempty"`
+	// Weaknesses of the schedule that are not failures.
+	Advice []string `protobuf:"bytes,6,rep,name=advice,proto3" json:"advice,omitempty"`
+	// The number of snapshots that keep the later expiry of a previous schedule. sys/snapshots/prune applies the current schedule to them.
+	Retained      uint32 `protobuf:"varint,7,opt,name=retained,proto3" json:"retained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -308,6 +321,20 @@ func (x *BackupStatus) GetDue() bool {
 	return false
 }
 
+func (x *BackupStatus) GetAdvice() []string {
+	if x != nil {
+		return x.Advice
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetRetained() uint32 {
+	if x != nil {
+		return x.Retained
+	}
+	return 0
+}
+
 type BackupArchives struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newest first.
@@ -373,7 +400,11 @@ type BackupArchive struct {
 	// The directory, or the URL of the bucket with the prefix.
 	Location string `protobuf:"bytes,5,opt,name=location,proto3" json:"location,omitempty"`
 	// When the schedule deletes it, if it goes on as it is. Without it, nobody deletes the archive but you.
-	Expires       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires,proto3" json:"expires,omitempty"`
+	Expires *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The generation of the key shares that open it. Zero if an earlier version saved it.
+	ShareGeneration uint32 `protobuf:"varint,7,opt,name=share_generation,json=shareGeneration,proto3" json:"share_generation,omitempty"`
+	// It was saved between two intervals: before a password rotation, after a rekey, or for a new schedule.
+	Extra         bool `protobuf:"varint,8,opt,name=extra,proto3" json:"extra,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,11 +481,133 @@ func (x *BackupArchive) GetExpires() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *BackupArchive) GetShareGeneration() uint32 {
+	if x != nil {
+		return x.ShareGeneration
+	}
+	return 0
+}
+
+func (x *BackupArchive) GetExtra() bool {
+	if x != nil {
+		return x.Extra
+	}
+	return false
+}
+
+type FetchSnapshotRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A snapshot in the bucket of the schedule.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchSnapshotRequest) Reset() {
+	*x = FetchSnapshotRequest{}
+	mi := &file_conclave_v1_backup_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchSnapshotRequest) ProtoMessage() {}
+
+func (x *FetchSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_backup_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*FetchSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_backup_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *FetchSnapshotRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// FetchSnapshotResponse tells a client how to download a snapshot from its bucket.
+type FetchSnapshotResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A presigned URL that is valid for five minutes.
+	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	// As in the schedule.
+	Ca            string `protobuf:"bytes,2,opt,name=ca,proto3" json:"ca,omitempty"`
+	AllowLoopback bool   `protobuf:"varint,3,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchSnapshotResponse) Reset() {
+	*x = FetchSnapshotResponse{}
+	mi := &file_conclave_v1_backup_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchSnapshotResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchSnapshotResponse) ProtoMessage() {}
+
+func (x *FetchSnapshotResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_backup_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchSnapshotResponse.ProtoReflect.Descriptor instead.
+func (*FetchSnapshotResponse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_backup_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *FetchSnapshotResponse) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *FetchSnapshotResponse) GetCa() string {
+	if x != nil {
+		return x.Ca
+	}
+	return ""
+}
+
+func (x *FetchSnapshotResponse) GetAllowLoopback() bool {
+	if x != nil {
+		return x.AllowLoopback
+	}
+	return false
+}
+
 var File_conclave_v1_backup_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x18conclave/v1/backup.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xde\x02\n" +
+	"\x18conclave/v1/backup.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x89\x03\n" +
 	"\x0eBackupSchedule\x12)\n" +
 	"\x10interval_seconds\x18\x01 \x01(\x04R\x0fintervalSeconds\x12\x12\n" +
 	"\x04keep\x18\x02 \x01(\rR\x04keep\x12\x1c\n" +
@@ -467,27 +620,38 @@ const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\x11secret_access_key\x18\t \x01(\tB\x04\x88\xb2\x19\x01R\x0fsecretAccessKey\x12\x0e\n" +
 	"\x02ca\x18\n" +
 	" \x01(\tR\x02ca\x12%\n" +
-	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\"\x0f\n" +
+	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x12)\n" +
+	"\rsession_token\x18\f \x01(\tB\x04\x88\xb2\x19\x01R\fsessionToken\"\x0f\n" +
 	"\rBackupRequest\"\r\n" +
-	"\vBackupEmpty\"\xd7\x01\n" +
+	"\vBackupEmpty\"\x8b\x02\n" +
 	"\fBackupStatus\x127\n" +
 	"\bschedule\x18\x01 \x01(\v2\x1b.conclave.v1.BackupScheduleR\bschedule\x122\n" +
 	"\x06newest\x18\x02 \x01(\v2\x1a.conclave.v1.BackupArchiveR\x06newest\x12.\n" +
 	"\x04next\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x18\n" +
 	"\afailure\x18\x04 \x01(\tR\afailure\x12\x10\n" +
-	"\x03due\x18\x05 \x01(\bR\x03due\"{\n" +
+	"\x03due\x18\x05 \x01(\bR\x03due\x12\x16\n" +
+	"\x06advice\x18\x06 \x03(\tR\x06advice\x12\x1a\n" +
+	"\bretained\x18\a \x01(\rR\bretained\"{\n" +
 	"\x0eBackupArchives\x126\n" +
 	"\barchives\x18\x01 \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchives\x12\"\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xd3\x01\n" +
+	"\v_next_after\"\x94\x02\n" +
 	"\rBackupArchive\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x1a\n" +
 	"\blocation\x18\x05 \x01(\tR\blocation\x124\n" +
-	"\aexpires\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\aexpiresBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\aexpires\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12)\n" +
+	"\x10share_generation\x18\a \x01(\rR\x0fshareGeneration\x12\x14\n" +
+	"\x05extra\x18\b \x01(\bR\x05extra\"*\n" +
+	"\x14FetchSnapshotRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"f\n" +
+	"\x15FetchSnapshotResponse\x12\x16\n" +
+	"\x03url\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03url\x12\x0e\n" +
+	"\x02ca\x18\x02 \x01(\tR\x02ca\x12%\n" +
+	"\x0eallow_loopback\x18\x03 \x01(\bR\rallowLoopbackBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_backup_proto_rawDescOnce sync.Once
@@ -501,7 +665,7 @@ func file_conclave_v1_backup_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_backup_proto_rawDescData
 }
 
-var file_conclave_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_conclave_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_conclave_v1_backup_proto_goTypes = []any{
 	(*BackupSchedule)(nil),        // 0: conclave.v1.BackupSchedule
 	(*BackupRequest)(nil),         // 1: conclave.v1.BackupRequest
@@ -509,15 +673,17 @@ var file_conclave_v1_backup_proto_goTypes = []any{
 	(*BackupStatus)(nil),          // 3: conclave.v1.BackupStatus
 	(*BackupArchives)(nil),        // 4: conclave.v1.BackupArchives
 	(*BackupArchive)(nil),         // 5: conclave.v1.BackupArchive
-	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*FetchSnapshotRequest)(nil),  // 6: conclave.v1.FetchSnapshotRequest
+	(*FetchSnapshotResponse)(nil), // 7: conclave.v1.FetchSnapshotResponse
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
 }
 var file_conclave_v1_backup_proto_depIdxs = []int32{
 	0, // 0: conclave.v1.BackupStatus.schedule:type_name -> conclave.v1.BackupSchedule
 	5, // 1: conclave.v1.BackupStatus.newest:type_name -> conclave.v1.BackupArchive
-	6, // 2: conclave.v1.BackupStatus.next:type_name -> google.protobuf.Timestamp
+	8, // 2: conclave.v1.BackupStatus.next:type_name -> google.protobuf.Timestamp
 	5, // 3: conclave.v1.BackupArchives.archives:type_name -> conclave.v1.BackupArchive
-	6, // 4: conclave.v1.BackupArchive.created:type_name -> google.protobuf.Timestamp
-	6, // 5: conclave.v1.BackupArchive.expires:type_name -> google.protobuf.Timestamp
+	8, // 4: conclave.v1.BackupArchive.created:type_name -> google.protobuf.Timestamp
+	8, // 5: conclave.v1.BackupArchive.expires:type_name -> google.protobuf.Timestamp
 	6, // [6:6] is the sub-list for method output_type
 	6, // [6:6] is the sub-list for method input_type
 	6, // [6:6] is the sub-list for extension type_name
@@ -539,7 +705,7 @@ func file_conclave_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_backup_proto_rawDesc), len(file_conclave_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

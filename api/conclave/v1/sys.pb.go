@@ -133,8 +133,10 @@ type StatusResponse struct {
 	ShareChecks []*ShareCheck `protobuf:"bytes,17,rep,name=share_checks,json=shareChecks,proto3" json:"share_checks,omitempty"`
 	// The accessor of the root token that the cluster was made with, as long as it counts.
 	FirstRootToken string `protobuf:"bytes,18,opt,name=first_root_token,json=firstRootToken,proto3" json:"first_root_token,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Risks that are not alarms, such as a missing snapshot schedule.
+	Advice        []string `protobuf:"bytes,25,rep,name=advice,proto3" json:"advice,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -270,6 +272,13 @@ func (x *StatusResponse) GetFirstRootToken() string {
 		return x.FirstRootToken
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetAdvice() []string {
+	if x != nil {
+		return x.Advice
+	}
+	return nil
 }
 
 type ShareCheck struct {
@@ -3598,7 +3607,7 @@ var File_conclave_v1_sys_proto protoreflect.FileDescriptor
 const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
 	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\xf4\x03\n" +
+	"\rStatusRequest\"\x8c\x04\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12 \n" +
 	"\vinitialized\x18\x02 \x01(\bR\vinitialized\x12\x16\n" +
@@ -3618,7 +3627,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06alarms\x18\x0f \x03(\tR\x06alarms\x12\x16\n" +
 	"\x06format\x18\x10 \x01(\rR\x06format\x12:\n" +
 	"\fshare_checks\x18\x11 \x03(\v2\x17.conclave.v1.ShareCheckR\vshareChecks\x12(\n" +
-	"\x10first_root_token\x18\x12 \x01(\tR\x0efirstRootToken\"R\n" +
+	"\x10first_root_token\x18\x12 \x01(\tR\x0efirstRootToken\x12\x16\n" +
+	"\x06advice\x18\x19 \x03(\tR\x06advice\"R\n" +
 	"\n" +
 	"ShareCheck\x12\x14\n" +
 	"\x05share\x18\x01 \x01(\rR\x05share\x12.\n" +

@@ -103,7 +103,21 @@ type BackupRecord_Archive struct {
 	Node     string `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
 	Location string `protobuf:"bytes,5,opt,name=location,proto3" json:"location,omitempty"`
 	// That of the schedule that has made it.
-	Generation    uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The generation of the key shares that open it; 0 if unknown.
+	ShareGeneration uint32 `protobuf:"varint,7,opt,name=share_generation,json=shareGeneration,proto3" json:"share_generation,omitempty"`
+	// It was saved between two intervals, and does not displace scheduled snapshots.
+	Extra bool `protobuf:"varint,8,opt,name=extra,proto3" json:"extra,omitempty"`
+	// The expiry under a previous schedule, in Unix seconds.
+	RetainedUntil int64 `protobuf:"varint,9,opt,name=retained_until,json=retainedUntil,proto3" json:"retained_until,omitempty"`
+	// The version of the object, in a versioned bucket.
+	Version string `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
+	// The end of its Object Lock retention, in Unix seconds.
+	LockedUntil int64 `protobuf:"varint,11,opt,name=locked_until,json=lockedUntil,proto3" json:"locked_until,omitempty"`
+	// The store refused to delete its version, so it is only hidden behind a delete marker.
+	Hidden bool `protobuf:"varint,12,opt,name=hidden,proto3" json:"hidden,omitempty"`
+	// Its directory is on a network file system.
+	Remote        bool `protobuf:"varint,13,opt,name=remote,proto3" json:"remote,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -180,18 +194,67 @@ func (x *BackupRecord_Archive) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *BackupRecord_Archive) GetShareGeneration() uint32 {
+	if x != nil {
+		return x.ShareGeneration
+	}
+	return 0
+}
+
+func (x *BackupRecord_Archive) GetExtra() bool {
+	if x != nil {
+		return x.Extra
+	}
+	return false
+}
+
+func (x *BackupRecord_Archive) GetRetainedUntil() int64 {
+	if x != nil {
+		return x.RetainedUntil
+	}
+	return 0
+}
+
+func (x *BackupRecord_Archive) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *BackupRecord_Archive) GetLockedUntil() int64 {
+	if x != nil {
+		return x.LockedUntil
+	}
+	return 0
+}
+
+func (x *BackupRecord_Archive) GetHidden() bool {
+	if x != nil {
+		return x.Hidden
+	}
+	return false
+}
+
+func (x *BackupRecord_Archive) GetRemote() bool {
+	if x != nil {
+		return x.Remote
+	}
+	return false
+}
+
 var File_peer_v1_backup_proto protoreflect.FileDescriptor
 
 const file_peer_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x14peer/v1/backup.proto\x12\apeer.v1\x1a\x18conclave/v1/backup.proto\"\xd6\x02\n" +
+	"\x14peer/v1/backup.proto\x12\apeer.v1\x1a\x18conclave/v1/backup.proto\"\xab\x04\n" +
 	"\fBackupRecord\x127\n" +
 	"\bschedule\x18\x01 \x01(\v2\x1b.conclave.v1.BackupScheduleR\bschedule\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\x03R\x05since\x129\n" +
-	"\barchives\x18\x04 \x03(\v2\x1d.peer.v1.BackupRecord.ArchiveR\barchives\x1a\x9b\x01\n" +
+	"\barchives\x18\x04 \x03(\v2\x1d.peer.v1.BackupRecord.ArchiveR\barchives\x1a\xf0\x02\n" +
 	"\aArchive\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x03R\acreated\x12\x12\n" +
@@ -200,7 +263,15 @@ const file_peer_v1_backup_proto_rawDesc = "" +
 	"\blocation\x18\x05 \x01(\tR\blocation\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x06 \x01(\x04R\n" +
-	"generationB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"generation\x12)\n" +
+	"\x10share_generation\x18\a \x01(\rR\x0fshareGeneration\x12\x14\n" +
+	"\x05extra\x18\b \x01(\bR\x05extra\x12%\n" +
+	"\x0eretained_until\x18\t \x01(\x03R\rretainedUntil\x12\x18\n" +
+	"\aversion\x18\n" +
+	" \x01(\tR\aversion\x12!\n" +
+	"\flocked_until\x18\v \x01(\x03R\vlockedUntil\x12\x16\n" +
+	"\x06hidden\x18\f \x01(\bR\x06hidden\x12\x16\n" +
+	"\x06remote\x18\r \x01(\bR\x06remoteB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_backup_proto_rawDescOnce sync.Once
