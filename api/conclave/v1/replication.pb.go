@@ -79,9 +79,11 @@ func (x *CreatePairingTokenRequest) GetAddresses() []string {
 }
 
 type PairingTokenResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	Expires       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires,proto3" json:"expires,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Token   string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	Expires *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires,proto3" json:"expires,omitempty"`
+	// Set if the token is valid only after the key holders have agreed: the id of that ceremony.
+	ConsentNonce  string `protobuf:"bytes,3,opt,name=consent_nonce,json=consentNonce,proto3" json:"consent_nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -128,6 +130,13 @@ func (x *PairingTokenResponse) GetExpires() *timestamppb.Timestamp {
 		return x.Expires
 	}
 	return nil
+}
+
+func (x *PairingTokenResponse) GetConsentNonce() string {
+	if x != nil {
+		return x.ConsentNonce
+	}
+	return ""
 }
 
 type FollowRequest struct {
@@ -241,9 +250,11 @@ func (x *UnpairRequest) GetForce() bool {
 type ReplicationSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Bytes a second that this cluster pulls at most while it follows. 0 is no limit.
-	MaxRate       *uint64 `protobuf:"varint,1,opt,name=max_rate,json=maxRate,proto3,oneof" json:"max_rate,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MaxRate *uint64 `protobuf:"varint,1,opt,name=max_rate,json=maxRate,proto3,oneof" json:"max_rate,omitempty"`
+	// Pairing a follower needs the consent of this cluster's key holders. Only they can turn it off again.
+	RequireConsent *bool `protobuf:"varint,2,opt,name=require_consent,json=requireConsent,proto3,oneof" json:"require_consent,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReplicationSettings) Reset() {
@@ -283,6 +294,13 @@ func (x *ReplicationSettings) GetMaxRate() uint64 {
 	return 0
 }
 
+func (x *ReplicationSettings) GetRequireConsent() bool {
+	if x != nil && x.RequireConsent != nil {
+		return *x.RequireConsent
+	}
+	return false
+}
+
 type ReplicationStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "none", "primary", "switching", "follower" or "fenced".
@@ -309,8 +327,12 @@ type ReplicationStatus struct {
 	MaxRate               uint64 `protobuf:"varint,13,opt,name=max_rate,json=maxRate,proto3" json:"max_rate,omitempty"`
 	// Bytes that this leader has received on the link.
 	ReceivedBytes uint64 `protobuf:"varint,14,opt,name=received_bytes,json=receivedBytes,proto3" json:"received_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The follower has no complete copy yet and still has its former data, with which it can be promoted by force.
+	FormerDataKept bool `protobuf:"varint,15,opt,name=former_data_kept,json=formerDataKept,proto3" json:"former_data_kept,omitempty"`
+	// As in ReplicationSettings.
+	RequireConsent bool `protobuf:"varint,16,opt,name=require_consent,json=requireConsent,proto3" json:"require_consent,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReplicationStatus) Reset() {
@@ -441,6 +463,115 @@ func (x *ReplicationStatus) GetReceivedBytes() uint64 {
 	return 0
 }
 
+func (x *ReplicationStatus) GetFormerDataKept() bool {
+	if x != nil {
+		return x.FormerDataKept
+	}
+	return false
+}
+
+func (x *ReplicationStatus) GetRequireConsent() bool {
+	if x != nil {
+		return x.RequireConsent
+	}
+	return false
+}
+
+// PairingConsentStatus is the progress of the key holders' consent.
+type PairingConsentStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the ceremony, empty without one.
+	Nonce    string `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Started  bool   `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
+	Starter  string `protobuf:"bytes,3,opt,name=starter,proto3" json:"starter,omitempty"`
+	Progress uint32 `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"`
+	Required uint32 `protobuf:"varint,5,opt,name=required,proto3" json:"required,omitempty"`
+	Complete bool   `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
+	// "pair" makes a pairing token valid. "disable" turns require_consent off.
+	Purpose       string `protobuf:"bytes,7,opt,name=purpose,proto3" json:"purpose,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PairingConsentStatus) Reset() {
+	*x = PairingConsentStatus{}
+	mi := &file_conclave_v1_replication_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PairingConsentStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PairingConsentStatus) ProtoMessage() {}
+
+func (x *PairingConsentStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_replication_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PairingConsentStatus.ProtoReflect.Descriptor instead.
+func (*PairingConsentStatus) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PairingConsentStatus) GetNonce() string {
+	if x != nil {
+		return x.Nonce
+	}
+	return ""
+}
+
+func (x *PairingConsentStatus) GetStarted() bool {
+	if x != nil {
+		return x.Started
+	}
+	return false
+}
+
+func (x *PairingConsentStatus) GetStarter() string {
+	if x != nil {
+		return x.Starter
+	}
+	return ""
+}
+
+func (x *PairingConsentStatus) GetProgress() uint32 {
+	if x != nil {
+		return x.Progress
+	}
+	return 0
+}
+
+func (x *PairingConsentStatus) GetRequired() uint32 {
+	if x != nil {
+		return x.Required
+	}
+	return 0
+}
+
+func (x *PairingConsentStatus) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+func (x *PairingConsentStatus) GetPurpose() string {
+	if x != nil {
+		return x.Purpose
+	}
+	return ""
+}
+
 type StartPromotionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Promote without the primary. Writes that have not arrived are lost.
@@ -451,7 +582,7 @@ type StartPromotionRequest struct {
 
 func (x *StartPromotionRequest) Reset() {
 	*x = StartPromotionRequest{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[6]
+	mi := &file_conclave_v1_replication_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -463,7 +594,7 @@ func (x *StartPromotionRequest) String() string {
 func (*StartPromotionRequest) ProtoMessage() {}
 
 func (x *StartPromotionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[6]
+	mi := &file_conclave_v1_replication_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -476,7 +607,7 @@ func (x *StartPromotionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPromotionRequest.ProtoReflect.Descriptor instead.
 func (*StartPromotionRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StartPromotionRequest) GetForce() bool {
@@ -505,7 +636,7 @@ type PromotionStatus struct {
 
 func (x *PromotionStatus) Reset() {
 	*x = PromotionStatus{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[7]
+	mi := &file_conclave_v1_replication_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -517,7 +648,7 @@ func (x *PromotionStatus) String() string {
 func (*PromotionStatus) ProtoMessage() {}
 
 func (x *PromotionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[7]
+	mi := &file_conclave_v1_replication_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -530,7 +661,7 @@ func (x *PromotionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromotionStatus.ProtoReflect.Descriptor instead.
 func (*PromotionStatus) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PromotionStatus) GetNonce() string {
@@ -599,7 +730,7 @@ type ListUnreplicatedRequest struct {
 
 func (x *ListUnreplicatedRequest) Reset() {
 	*x = ListUnreplicatedRequest{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[8]
+	mi := &file_conclave_v1_replication_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +742,7 @@ func (x *ListUnreplicatedRequest) String() string {
 func (*ListUnreplicatedRequest) ProtoMessage() {}
 
 func (x *ListUnreplicatedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[8]
+	mi := &file_conclave_v1_replication_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,7 +755,7 @@ func (x *ListUnreplicatedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUnreplicatedRequest.ProtoReflect.Descriptor instead.
 func (*ListUnreplicatedRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListUnreplicatedRequest) GetAfter() string {
@@ -656,7 +787,7 @@ type ListUnreplicatedResponse struct {
 
 func (x *ListUnreplicatedResponse) Reset() {
 	*x = ListUnreplicatedResponse{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[9]
+	mi := &file_conclave_v1_replication_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +799,7 @@ func (x *ListUnreplicatedResponse) String() string {
 func (*ListUnreplicatedResponse) ProtoMessage() {}
 
 func (x *ListUnreplicatedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[9]
+	mi := &file_conclave_v1_replication_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,7 +812,7 @@ func (x *ListUnreplicatedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUnreplicatedResponse.ProtoReflect.Descriptor instead.
 func (*ListUnreplicatedResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListUnreplicatedResponse) GetChanges() []*ListUnreplicatedResponse_Change {
@@ -723,7 +854,7 @@ type ListUnreplicatedResponse_Change struct {
 
 func (x *ListUnreplicatedResponse_Change) Reset() {
 	*x = ListUnreplicatedResponse_Change{}
-	mi := &file_conclave_v1_replication_proto_msgTypes[10]
+	mi := &file_conclave_v1_replication_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -735,7 +866,7 @@ func (x *ListUnreplicatedResponse_Change) String() string {
 func (*ListUnreplicatedResponse_Change) ProtoMessage() {}
 
 func (x *ListUnreplicatedResponse_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_replication_proto_msgTypes[10]
+	mi := &file_conclave_v1_replication_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -748,7 +879,7 @@ func (x *ListUnreplicatedResponse_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUnreplicatedResponse_Change.ProtoReflect.Descriptor instead.
 func (*ListUnreplicatedResponse_Change) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{9, 0}
+	return file_conclave_v1_replication_proto_rawDescGZIP(), []int{10, 0}
 }
 
 func (x *ListUnreplicatedResponse_Change) GetPath() string {
@@ -773,19 +904,22 @@ const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\x19CreatePairingTokenRequest\x12\x1f\n" +
 	"\vttl_seconds\x18\x01 \x01(\x04R\n" +
 	"ttlSeconds\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"h\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\x8d\x01\n" +
 	"\x14PairingTokenResponse\x12\x1a\n" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x124\n" +
-	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"c\n" +
+	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12#\n" +
+	"\rconsent_nonce\x18\x03 \x01(\tR\fconsentNonce\"c\n" +
 	"\rFollowRequest\x12\x1a\n" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x18\n" +
 	"\adiscard\x18\x03 \x01(\bR\adiscard\"%\n" +
 	"\rUnpairRequest\x12\x14\n" +
-	"\x05force\x18\x01 \x01(\bR\x05force\"B\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"\x84\x01\n" +
 	"\x13ReplicationSettings\x12\x1e\n" +
-	"\bmax_rate\x18\x01 \x01(\x04H\x00R\amaxRate\x88\x01\x01B\v\n" +
-	"\t_max_rate\"\xa3\x04\n" +
+	"\bmax_rate\x18\x01 \x01(\x04H\x00R\amaxRate\x88\x01\x01\x12,\n" +
+	"\x0frequire_consent\x18\x02 \x01(\bH\x01R\x0erequireConsent\x88\x01\x01B\v\n" +
+	"\t_max_rateB\x12\n" +
+	"\x10_require_consent\"\xf6\x04\n" +
 	"\x11ReplicationStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -802,9 +936,19 @@ const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\tpromotion\x18\v \x01(\tR\tpromotion\x126\n" +
 	"\x17former_primary_unfenced\x18\f \x01(\bR\x15formerPrimaryUnfenced\x12\x19\n" +
 	"\bmax_rate\x18\r \x01(\x04R\amaxRate\x12%\n" +
-	"\x0ereceived_bytes\x18\x0e \x01(\x04R\rreceivedBytesB\x0e\n" +
+	"\x0ereceived_bytes\x18\x0e \x01(\x04R\rreceivedBytes\x12(\n" +
+	"\x10former_data_kept\x18\x0f \x01(\bR\x0eformerDataKept\x12'\n" +
+	"\x0frequire_consent\x18\x10 \x01(\bR\x0erequireConsentB\x0e\n" +
 	"\f_lag_secondsB\x11\n" +
-	"\x0f_entries_behind\"-\n" +
+	"\x0f_entries_behind\"\xce\x01\n" +
+	"\x14PairingConsentStatus\x12\x14\n" +
+	"\x05nonce\x18\x01 \x01(\tR\x05nonce\x12\x18\n" +
+	"\astarted\x18\x02 \x01(\bR\astarted\x12\x18\n" +
+	"\astarter\x18\x03 \x01(\tR\astarter\x12\x1a\n" +
+	"\bprogress\x18\x04 \x01(\rR\bprogress\x12\x1a\n" +
+	"\brequired\x18\x05 \x01(\rR\brequired\x12\x1a\n" +
+	"\bcomplete\x18\x06 \x01(\bR\bcomplete\x12\x18\n" +
+	"\apurpose\x18\a \x01(\tR\apurpose\"-\n" +
 	"\x15StartPromotionRequest\x12\x14\n" +
 	"\x05force\x18\x01 \x01(\bR\x05force\"\x85\x02\n" +
 	"\x0fPromotionStatus\x12\x14\n" +
@@ -842,7 +986,7 @@ func file_conclave_v1_replication_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_replication_proto_rawDescData
 }
 
-var file_conclave_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_conclave_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_conclave_v1_replication_proto_goTypes = []any{
 	(*CreatePairingTokenRequest)(nil),       // 0: conclave.v1.CreatePairingTokenRequest
 	(*PairingTokenResponse)(nil),            // 1: conclave.v1.PairingTokenResponse
@@ -850,18 +994,19 @@ var file_conclave_v1_replication_proto_goTypes = []any{
 	(*UnpairRequest)(nil),                   // 3: conclave.v1.UnpairRequest
 	(*ReplicationSettings)(nil),             // 4: conclave.v1.ReplicationSettings
 	(*ReplicationStatus)(nil),               // 5: conclave.v1.ReplicationStatus
-	(*StartPromotionRequest)(nil),           // 6: conclave.v1.StartPromotionRequest
-	(*PromotionStatus)(nil),                 // 7: conclave.v1.PromotionStatus
-	(*ListUnreplicatedRequest)(nil),         // 8: conclave.v1.ListUnreplicatedRequest
-	(*ListUnreplicatedResponse)(nil),        // 9: conclave.v1.ListUnreplicatedResponse
-	(*ListUnreplicatedResponse_Change)(nil), // 10: conclave.v1.ListUnreplicatedResponse.Change
-	(*timestamppb.Timestamp)(nil),           // 11: google.protobuf.Timestamp
+	(*PairingConsentStatus)(nil),            // 6: conclave.v1.PairingConsentStatus
+	(*StartPromotionRequest)(nil),           // 7: conclave.v1.StartPromotionRequest
+	(*PromotionStatus)(nil),                 // 8: conclave.v1.PromotionStatus
+	(*ListUnreplicatedRequest)(nil),         // 9: conclave.v1.ListUnreplicatedRequest
+	(*ListUnreplicatedResponse)(nil),        // 10: conclave.v1.ListUnreplicatedResponse
+	(*ListUnreplicatedResponse_Change)(nil), // 11: conclave.v1.ListUnreplicatedResponse.Change
+	(*timestamppb.Timestamp)(nil),           // 12: google.protobuf.Timestamp
 }
 var file_conclave_v1_replication_proto_depIdxs = []int32{
-	11, // 0: conclave.v1.PairingTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	11, // 1: conclave.v1.ReplicationStatus.current_as_of:type_name -> google.protobuf.Timestamp
-	11, // 2: conclave.v1.PromotionStatus.current_as_of:type_name -> google.protobuf.Timestamp
-	10, // 3: conclave.v1.ListUnreplicatedResponse.changes:type_name -> conclave.v1.ListUnreplicatedResponse.Change
+	12, // 0: conclave.v1.PairingTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	12, // 1: conclave.v1.ReplicationStatus.current_as_of:type_name -> google.protobuf.Timestamp
+	12, // 2: conclave.v1.PromotionStatus.current_as_of:type_name -> google.protobuf.Timestamp
+	11, // 3: conclave.v1.ListUnreplicatedResponse.changes:type_name -> conclave.v1.ListUnreplicatedResponse.Change
 	4,  // [4:4] is the sub-list for method output_type
 	4,  // [4:4] is the sub-list for method input_type
 	4,  // [4:4] is the sub-list for extension type_name
@@ -877,7 +1022,7 @@ func file_conclave_v1_replication_proto_init() {
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_replication_proto_msgTypes[4].OneofWrappers = []any{}
 	file_conclave_v1_replication_proto_msgTypes[5].OneofWrappers = []any{}
-	file_conclave_v1_replication_proto_msgTypes[9].OneofWrappers = []any{}
+	file_conclave_v1_replication_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -885,7 +1030,7 @@ func file_conclave_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_replication_proto_rawDesc), len(file_conclave_v1_replication_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -118,7 +118,7 @@ type StatusResponse struct {
 	// Shares needed to unseal and shares given so far.
 	Threshold uint32 `protobuf:"varint,4,opt,name=threshold,proto3" json:"threshold,omitempty"`
 	Progress  uint32 `protobuf:"varint,5,opt,name=progress,proto3" json:"progress,omitempty"`
-	// The node is unsealed and knows no leader, so it answers only stale reads.
+	// The node knows no leader. If it is unsealed, it answers only stale reads.
 	Leaderless bool `protobuf:"varint,6,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
 	// The following are told to operators only.
 	ClusterId string    `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`

@@ -131,7 +131,21 @@ type PairRecord struct {
 	// The highest epoch that the partner has told of.
 	PartnerEpoch uint64 `protobuf:"varint,27,opt,name=partner_epoch,json=partnerEpoch,proto3" json:"partner_epoch,omitempty"`
 	// The cursor of the newest complete copy. It stays when a later copy is given up.
-	Reached       *PullCursor `protobuf:"bytes,28,opt,name=reached,proto3" json:"reached,omitempty"`
+	Reached *PullCursor `protobuf:"bytes,28,opt,name=reached,proto3" json:"reached,omitempty"`
+	// Format 3. The follower has no copy of its primary yet, and its records are still the whole state that it had before.
+	Retained bool `protobuf:"varint,29,opt,name=retained,proto3" json:"retained,omitempty"`
+	// Format 3. Keys of the primary that cannot open all present records. They are installed once the inbox is complete.
+	// The field key holds the key itself.
+	NextKeys *LinkKeys `protobuf:"bytes,30,opt,name=next_keys,json=nextKeys,proto3" json:"next_keys,omitempty"`
+	// Format 3. Pairing a follower needs the consent of the key holders.
+	RequireConsent bool `protobuf:"varint,31,opt,name=require_consent,json=requireConsent,proto3" json:"require_consent,omitempty"`
+	// The ids of the ceremonies that the pairing token waits for, and that turns require_consent off.
+	TokenConsent   string `protobuf:"bytes,32,opt,name=token_consent,json=tokenConsent,proto3" json:"token_consent,omitempty"`
+	DisableConsent string `protobuf:"bytes,33,opt,name=disable_consent,json=disableConsent,proto3" json:"disable_consent,omitempty"`
+	// Who created the pairing token.
+	TokenCreator string `protobuf:"bytes,34,opt,name=token_creator,json=tokenCreator,proto3" json:"token_creator,omitempty"`
+	// The followers that were paired recently, oldest first. They stay after an unpairing.
+	Pairings      []*Pairing `protobuf:"bytes,35,rep,name=pairings,proto3" json:"pairings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -362,6 +376,117 @@ func (x *PairRecord) GetReached() *PullCursor {
 	return nil
 }
 
+func (x *PairRecord) GetRetained() bool {
+	if x != nil {
+		return x.Retained
+	}
+	return false
+}
+
+func (x *PairRecord) GetNextKeys() *LinkKeys {
+	if x != nil {
+		return x.NextKeys
+	}
+	return nil
+}
+
+func (x *PairRecord) GetRequireConsent() bool {
+	if x != nil {
+		return x.RequireConsent
+	}
+	return false
+}
+
+func (x *PairRecord) GetTokenConsent() string {
+	if x != nil {
+		return x.TokenConsent
+	}
+	return ""
+}
+
+func (x *PairRecord) GetDisableConsent() string {
+	if x != nil {
+		return x.DisableConsent
+	}
+	return ""
+}
+
+func (x *PairRecord) GetTokenCreator() string {
+	if x != nil {
+		return x.TokenCreator
+	}
+	return ""
+}
+
+func (x *PairRecord) GetPairings() []*Pairing {
+	if x != nil {
+		return x.Pairings
+	}
+	return nil
+}
+
+// Pairing says that a cluster became the follower of this one.
+type Pairing struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In Unix seconds.
+	Time          int64  `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"`
+	Partner       string `protobuf:"bytes,2,opt,name=partner,proto3" json:"partner,omitempty"`
+	TokenCreator  string `protobuf:"bytes,3,opt,name=token_creator,json=tokenCreator,proto3" json:"token_creator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pairing) Reset() {
+	*x = Pairing{}
+	mi := &file_peer_v1_replication_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pairing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pairing) ProtoMessage() {}
+
+func (x *Pairing) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_replication_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pairing.ProtoReflect.Descriptor instead.
+func (*Pairing) Descriptor() ([]byte, []int) {
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Pairing) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *Pairing) GetPartner() string {
+	if x != nil {
+		return x.Partner
+	}
+	return ""
+}
+
+func (x *Pairing) GetTokenCreator() string {
+	if x != nil {
+		return x.TokenCreator
+	}
+	return ""
+}
+
 // PullCursor is how far a follower has pulled.
 type PullCursor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -379,7 +504,7 @@ type PullCursor struct {
 
 func (x *PullCursor) Reset() {
 	*x = PullCursor{}
-	mi := &file_peer_v1_replication_proto_msgTypes[1]
+	mi := &file_peer_v1_replication_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -391,7 +516,7 @@ func (x *PullCursor) String() string {
 func (*PullCursor) ProtoMessage() {}
 
 func (x *PullCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[1]
+	mi := &file_peer_v1_replication_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -404,7 +529,7 @@ func (x *PullCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullCursor.ProtoReflect.Descriptor instead.
 func (*PullCursor) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{1}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *PullCursor) GetEpoch() uint64 {
@@ -458,7 +583,7 @@ type PullMark struct {
 
 func (x *PullMark) Reset() {
 	*x = PullMark{}
-	mi := &file_peer_v1_replication_proto_msgTypes[2]
+	mi := &file_peer_v1_replication_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -470,7 +595,7 @@ func (x *PullMark) String() string {
 func (*PullMark) ProtoMessage() {}
 
 func (x *PullMark) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[2]
+	mi := &file_peer_v1_replication_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -483,7 +608,7 @@ func (x *PullMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullMark.ProtoReflect.Descriptor instead.
 func (*PullMark) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{2}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PullMark) GetPosition() uint64 {
@@ -535,7 +660,7 @@ type PairStanding struct {
 
 func (x *PairStanding) Reset() {
 	*x = PairStanding{}
-	mi := &file_peer_v1_replication_proto_msgTypes[3]
+	mi := &file_peer_v1_replication_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +672,7 @@ func (x *PairStanding) String() string {
 func (*PairStanding) ProtoMessage() {}
 
 func (x *PairStanding) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[3]
+	mi := &file_peer_v1_replication_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +685,7 @@ func (x *PairStanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairStanding.ProtoReflect.Descriptor instead.
 func (*PairStanding) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{3}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PairStanding) GetCluster() string {
@@ -655,7 +780,7 @@ type LinkRequest struct {
 
 func (x *LinkRequest) Reset() {
 	*x = LinkRequest{}
-	mi := &file_peer_v1_replication_proto_msgTypes[4]
+	mi := &file_peer_v1_replication_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -667,7 +792,7 @@ func (x *LinkRequest) String() string {
 func (*LinkRequest) ProtoMessage() {}
 
 func (x *LinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[4]
+	mi := &file_peer_v1_replication_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -680,7 +805,7 @@ func (x *LinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRequest.ProtoReflect.Descriptor instead.
 func (*LinkRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{4}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LinkRequest) GetStanding() *PairStanding {
@@ -732,7 +857,7 @@ type LinkResponse struct {
 
 func (x *LinkResponse) Reset() {
 	*x = LinkResponse{}
-	mi := &file_peer_v1_replication_proto_msgTypes[5]
+	mi := &file_peer_v1_replication_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +869,7 @@ func (x *LinkResponse) String() string {
 func (*LinkResponse) ProtoMessage() {}
 
 func (x *LinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[5]
+	mi := &file_peer_v1_replication_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +882,7 @@ func (x *LinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkResponse.ProtoReflect.Descriptor instead.
 func (*LinkResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{5}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LinkResponse) GetErrorKind() string {
@@ -814,7 +939,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_peer_v1_replication_proto_msgTypes[6]
+	mi := &file_peer_v1_replication_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -826,7 +951,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[6]
+	mi := &file_peer_v1_replication_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -839,7 +964,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{6}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PullRequest) GetCursor() *PullCursor {
@@ -890,7 +1015,7 @@ type PullPage struct {
 
 func (x *PullPage) Reset() {
 	*x = PullPage{}
-	mi := &file_peer_v1_replication_proto_msgTypes[7]
+	mi := &file_peer_v1_replication_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -902,7 +1027,7 @@ func (x *PullPage) String() string {
 func (*PullPage) ProtoMessage() {}
 
 func (x *PullPage) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[7]
+	mi := &file_peer_v1_replication_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -915,7 +1040,7 @@ func (x *PullPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullPage.ProtoReflect.Descriptor instead.
 func (*PullPage) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{7}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PullPage) GetNewKeys() bool {
@@ -978,7 +1103,7 @@ type SealedChange struct {
 
 func (x *SealedChange) Reset() {
 	*x = SealedChange{}
-	mi := &file_peer_v1_replication_proto_msgTypes[8]
+	mi := &file_peer_v1_replication_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1115,7 @@ func (x *SealedChange) String() string {
 func (*SealedChange) ProtoMessage() {}
 
 func (x *SealedChange) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[8]
+	mi := &file_peer_v1_replication_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1128,7 @@ func (x *SealedChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedChange.ProtoReflect.Descriptor instead.
 func (*SealedChange) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{8}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SealedChange) GetName() []byte {
@@ -1030,7 +1155,7 @@ type InboxRecord struct {
 
 func (x *InboxRecord) Reset() {
 	*x = InboxRecord{}
-	mi := &file_peer_v1_replication_proto_msgTypes[9]
+	mi := &file_peer_v1_replication_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1167,7 @@ func (x *InboxRecord) String() string {
 func (*InboxRecord) ProtoMessage() {}
 
 func (x *InboxRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[9]
+	mi := &file_peer_v1_replication_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1180,7 @@ func (x *InboxRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRecord.ProtoReflect.Descriptor instead.
 func (*InboxRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{9}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *InboxRecord) GetChanges() []*SealedChange {
@@ -1081,7 +1206,7 @@ type LinkKeys struct {
 
 func (x *LinkKeys) Reset() {
 	*x = LinkKeys{}
-	mi := &file_peer_v1_replication_proto_msgTypes[10]
+	mi := &file_peer_v1_replication_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1218,7 @@ func (x *LinkKeys) String() string {
 func (*LinkKeys) ProtoMessage() {}
 
 func (x *LinkKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[10]
+	mi := &file_peer_v1_replication_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,7 +1231,7 @@ func (x *LinkKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkKeys.ProtoReflect.Descriptor instead.
 func (*LinkKeys) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{10}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LinkKeys) GetSum() []byte {
@@ -1156,7 +1281,7 @@ type CompareRequest struct {
 
 func (x *CompareRequest) Reset() {
 	*x = CompareRequest{}
-	mi := &file_peer_v1_replication_proto_msgTypes[11]
+	mi := &file_peer_v1_replication_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1168,7 +1293,7 @@ func (x *CompareRequest) String() string {
 func (*CompareRequest) ProtoMessage() {}
 
 func (x *CompareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[11]
+	mi := &file_peer_v1_replication_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1181,7 +1306,7 @@ func (x *CompareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareRequest.ProtoReflect.Descriptor instead.
 func (*CompareRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{11}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CompareRequest) GetAfter() []byte {
@@ -1216,7 +1341,7 @@ type RecordPath struct {
 
 func (x *RecordPath) Reset() {
 	*x = RecordPath{}
-	mi := &file_peer_v1_replication_proto_msgTypes[12]
+	mi := &file_peer_v1_replication_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1353,7 @@ func (x *RecordPath) String() string {
 func (*RecordPath) ProtoMessage() {}
 
 func (x *RecordPath) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[12]
+	mi := &file_peer_v1_replication_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1366,7 @@ func (x *RecordPath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordPath.ProtoReflect.Descriptor instead.
 func (*RecordPath) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{12}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RecordPath) GetNamespace() string {
@@ -1270,7 +1395,7 @@ type PairingToken struct {
 
 func (x *PairingToken) Reset() {
 	*x = PairingToken{}
-	mi := &file_peer_v1_replication_proto_msgTypes[13]
+	mi := &file_peer_v1_replication_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1407,7 @@ func (x *PairingToken) String() string {
 func (*PairingToken) ProtoMessage() {}
 
 func (x *PairingToken) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_replication_proto_msgTypes[13]
+	mi := &file_peer_v1_replication_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1420,7 @@ func (x *PairingToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairingToken.ProtoReflect.Descriptor instead.
 func (*PairingToken) Descriptor() ([]byte, []int) {
-	return file_peer_v1_replication_proto_rawDescGZIP(), []int{13}
+	return file_peer_v1_replication_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PairingToken) GetKey() []byte {
@@ -1323,7 +1448,7 @@ var File_peer_v1_replication_proto protoreflect.FileDescriptor
 
 const file_peer_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xf2\x06\n" +
+	"\x19peer/v1/replication.proto\x12\apeer.v1\"\x88\t\n" +
 	"\n" +
 	"PairRecord\x12%\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1357,7 +1482,18 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\acopy_of\x18\x19 \x01(\tR\x06copyOf\x12\x18\n" +
 	"\ainboxed\x18\x1a \x01(\x04R\ainboxed\x12#\n" +
 	"\rpartner_epoch\x18\x1b \x01(\x04R\fpartnerEpoch\x12-\n" +
-	"\areached\x18\x1c \x01(\v2\x13.peer.v1.PullCursorR\areached\"~\n" +
+	"\areached\x18\x1c \x01(\v2\x13.peer.v1.PullCursorR\areached\x12\x1a\n" +
+	"\bretained\x18\x1d \x01(\bR\bretained\x12.\n" +
+	"\tnext_keys\x18\x1e \x01(\v2\x11.peer.v1.LinkKeysR\bnextKeys\x12'\n" +
+	"\x0frequire_consent\x18\x1f \x01(\bR\x0erequireConsent\x12#\n" +
+	"\rtoken_consent\x18  \x01(\tR\ftokenConsent\x12'\n" +
+	"\x0fdisable_consent\x18! \x01(\tR\x0edisableConsent\x12#\n" +
+	"\rtoken_creator\x18\" \x01(\tR\ftokenCreator\x12,\n" +
+	"\bpairings\x18# \x03(\v2\x10.peer.v1.PairingR\bpairings\"\\\n" +
+	"\aPairing\x12\x12\n" +
+	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x18\n" +
+	"\apartner\x18\x02 \x01(\tR\apartner\x12#\n" +
+	"\rtoken_creator\x18\x03 \x01(\tR\ftokenCreator\"~\n" +
 	"\n" +
 	"PullCursor\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
@@ -1456,48 +1592,51 @@ func file_peer_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peer_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_peer_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_peer_v1_replication_proto_goTypes = []any{
 	(PairRole)(0),          // 0: peer.v1.PairRole
 	(*PairRecord)(nil),     // 1: peer.v1.PairRecord
-	(*PullCursor)(nil),     // 2: peer.v1.PullCursor
-	(*PullMark)(nil),       // 3: peer.v1.PullMark
-	(*PairStanding)(nil),   // 4: peer.v1.PairStanding
-	(*LinkRequest)(nil),    // 5: peer.v1.LinkRequest
-	(*LinkResponse)(nil),   // 6: peer.v1.LinkResponse
-	(*PullRequest)(nil),    // 7: peer.v1.PullRequest
-	(*PullPage)(nil),       // 8: peer.v1.PullPage
-	(*SealedChange)(nil),   // 9: peer.v1.SealedChange
-	(*InboxRecord)(nil),    // 10: peer.v1.InboxRecord
-	(*LinkKeys)(nil),       // 11: peer.v1.LinkKeys
-	(*CompareRequest)(nil), // 12: peer.v1.CompareRequest
-	(*RecordPath)(nil),     // 13: peer.v1.RecordPath
-	(*PairingToken)(nil),   // 14: peer.v1.PairingToken
+	(*Pairing)(nil),        // 2: peer.v1.Pairing
+	(*PullCursor)(nil),     // 3: peer.v1.PullCursor
+	(*PullMark)(nil),       // 4: peer.v1.PullMark
+	(*PairStanding)(nil),   // 5: peer.v1.PairStanding
+	(*LinkRequest)(nil),    // 6: peer.v1.LinkRequest
+	(*LinkResponse)(nil),   // 7: peer.v1.LinkResponse
+	(*PullRequest)(nil),    // 8: peer.v1.PullRequest
+	(*PullPage)(nil),       // 9: peer.v1.PullPage
+	(*SealedChange)(nil),   // 10: peer.v1.SealedChange
+	(*InboxRecord)(nil),    // 11: peer.v1.InboxRecord
+	(*LinkKeys)(nil),       // 12: peer.v1.LinkKeys
+	(*CompareRequest)(nil), // 13: peer.v1.CompareRequest
+	(*RecordPath)(nil),     // 14: peer.v1.RecordPath
+	(*PairingToken)(nil),   // 15: peer.v1.PairingToken
 }
 var file_peer_v1_replication_proto_depIdxs = []int32{
 	0,  // 0: peer.v1.PairRecord.role:type_name -> peer.v1.PairRole
-	2,  // 1: peer.v1.PairRecord.cursor:type_name -> peer.v1.PullCursor
-	3,  // 2: peer.v1.PairRecord.arriving:type_name -> peer.v1.PullMark
-	2,  // 3: peer.v1.PairRecord.reached:type_name -> peer.v1.PullCursor
-	0,  // 4: peer.v1.PairStanding.role:type_name -> peer.v1.PairRole
-	4,  // 5: peer.v1.LinkRequest.standing:type_name -> peer.v1.PairStanding
-	7,  // 6: peer.v1.LinkRequest.pull:type_name -> peer.v1.PullRequest
-	12, // 7: peer.v1.LinkRequest.compare:type_name -> peer.v1.CompareRequest
-	4,  // 8: peer.v1.LinkResponse.standing:type_name -> peer.v1.PairStanding
-	8,  // 9: peer.v1.LinkResponse.page:type_name -> peer.v1.PullPage
-	11, // 10: peer.v1.LinkResponse.keys:type_name -> peer.v1.LinkKeys
-	13, // 11: peer.v1.LinkResponse.missing:type_name -> peer.v1.RecordPath
-	2,  // 12: peer.v1.PullRequest.cursor:type_name -> peer.v1.PullCursor
-	2,  // 13: peer.v1.PullRequest.reached:type_name -> peer.v1.PullCursor
-	9,  // 14: peer.v1.PullPage.changes:type_name -> peer.v1.SealedChange
-	2,  // 15: peer.v1.PullPage.cursor:type_name -> peer.v1.PullCursor
-	3,  // 16: peer.v1.PullPage.mark:type_name -> peer.v1.PullMark
-	9,  // 17: peer.v1.InboxRecord.changes:type_name -> peer.v1.SealedChange
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	3,  // 1: peer.v1.PairRecord.cursor:type_name -> peer.v1.PullCursor
+	4,  // 2: peer.v1.PairRecord.arriving:type_name -> peer.v1.PullMark
+	3,  // 3: peer.v1.PairRecord.reached:type_name -> peer.v1.PullCursor
+	12, // 4: peer.v1.PairRecord.next_keys:type_name -> peer.v1.LinkKeys
+	2,  // 5: peer.v1.PairRecord.pairings:type_name -> peer.v1.Pairing
+	0,  // 6: peer.v1.PairStanding.role:type_name -> peer.v1.PairRole
+	5,  // 7: peer.v1.LinkRequest.standing:type_name -> peer.v1.PairStanding
+	8,  // 8: peer.v1.LinkRequest.pull:type_name -> peer.v1.PullRequest
+	13, // 9: peer.v1.LinkRequest.compare:type_name -> peer.v1.CompareRequest
+	5,  // 10: peer.v1.LinkResponse.standing:type_name -> peer.v1.PairStanding
+	9,  // 11: peer.v1.LinkResponse.page:type_name -> peer.v1.PullPage
+	12, // 12: peer.v1.LinkResponse.keys:type_name -> peer.v1.LinkKeys
+	14, // 13: peer.v1.LinkResponse.missing:type_name -> peer.v1.RecordPath
+	3,  // 14: peer.v1.PullRequest.cursor:type_name -> peer.v1.PullCursor
+	3,  // 15: peer.v1.PullRequest.reached:type_name -> peer.v1.PullCursor
+	10, // 16: peer.v1.PullPage.changes:type_name -> peer.v1.SealedChange
+	3,  // 17: peer.v1.PullPage.cursor:type_name -> peer.v1.PullCursor
+	4,  // 18: peer.v1.PullPage.mark:type_name -> peer.v1.PullMark
+	10, // 19: peer.v1.InboxRecord.changes:type_name -> peer.v1.SealedChange
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_replication_proto_init() }
@@ -1505,14 +1644,14 @@ func file_peer_v1_replication_proto_init() {
 	if File_peer_v1_replication_proto != nil {
 		return
 	}
-	file_peer_v1_replication_proto_msgTypes[3].OneofWrappers = []any{}
+	file_peer_v1_replication_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_replication_proto_rawDesc), len(file_peer_v1_replication_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
