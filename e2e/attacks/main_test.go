@@ -4,7 +4,7 @@
 //
 // Its tables go over every method of the API, which is read from the contract: a new method without
 // a row fails. Most tests attack a cluster in their own process; those behind the build tag
-// "accept" attack processes, and stand behind the scripts of e2e/accept.
+// "accept" attack processes.
 package attacks
 
 import (

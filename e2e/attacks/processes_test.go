@@ -23,7 +23,7 @@ import (
 // it is sealed.
 func TestClusterThatWasOffForLong(t *testing.T) {
 	t.Parallel()
-	c := harness.New(t, harness.Options{Nodes: 1, Build: harness.Build{Clock: true}})
+	c := harness.New(t, harness.Options{Nodes: 1, Build: harness.Build{Instrumented: true}})
 	n := c.Nodes[0]
 	n.SetClock(-60 * 24 * time.Hour)
 	c.Init()
@@ -119,7 +119,7 @@ func TestProcessKeepsToItself(t *testing.T) {
 		}
 	}
 	if os.Geteuid() != 0 {
-		harness.NeedsCI(t, "running a node as another user needs root")
+		t.Skip("needs root, to run a node as another user")
 	}
 	const nobody = 65534
 	as := func(name string, args ...string) *exec.Cmd {

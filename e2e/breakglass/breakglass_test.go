@@ -1,7 +1,7 @@
 //go:build accept && linux
 
 // Package breakglass proves that orders end what they name and nothing else, against real
-// processes. Each test stands behind a script of e2e/accept/breakglass.
+// processes.
 package breakglass
 
 import (
@@ -39,7 +39,7 @@ type site struct {
 	pg        *dbtest.Server
 }
 
-var faults = harness.Build{Tags: []string{"faults"}}
+var faults = harness.Build{Instrumented: true}
 
 func newSite(t *testing.T, o harness.Options) *site {
 	s := &site{T: t, Cluster: harness.Start(t, o)}

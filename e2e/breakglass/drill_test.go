@@ -29,6 +29,7 @@ func (s *site) drill() (output string, files []string, err error) {
 }
 
 func TestDrill(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, harness.Options{Build: faults}).withDatabase()
 	output, passed, err := s.drill()
 	if err != nil || !regexp.MustCompile(`Database accounts +pass`).MatchString(output) {

@@ -103,6 +103,7 @@ func (s *site) follow(id string, version int) (looks int) {
 }
 
 func TestKills(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "strike")
 	s := newSite(t, harness.Options{Build: faults, Env: []string{"CONCLAVE_STRIKE=" + file}}).withApprovers().withCI().withDatabase()
 	all, looks := pairs[:testsize.Rounds(len(pairs), 1)], 0

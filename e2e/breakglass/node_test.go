@@ -32,7 +32,8 @@ func (s *site) awaitAlarm(text string, raised bool) {
 }
 
 func TestCompromisedNode(t *testing.T) {
-	s := newSite(t, harness.Options{Build: harness.Lenders(false)}).withApprovers().withCI()
+	t.Parallel()
+	s := newSite(t, harness.Options{Build: harness.Build{Instrumented: true}}).withApprovers().withCI()
 	secrets, leader := testsize.Rounds(5000, 100), s.Leader()
 	bad := s.Others(leader)[0]
 	s.each(secrets-1, func(i int) error { return s.put(fmt.Sprint("app/", i)) })

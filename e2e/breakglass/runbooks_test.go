@@ -37,6 +37,7 @@ func (s *site) holder(folder string) (as client.Config) {
 }
 
 func TestProcedure(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, harness.Options{})
 	t.Log(s.shell(testguide.Blocks(document(t, "docs/break-glass.md"), "sh")...))
 	s.refuses(s.holder("runner"))
@@ -96,6 +97,7 @@ var incidents = map[string]func(s *site, follow func()){
 }
 
 func TestRunbooks(t *testing.T) {
+	t.Parallel()
 	prepare, _, _ := strings.Cut(testguide.Blocks(document(t, "docs/break-glass.md"), "sh")[0], "conclave breakglass drill")
 	for _, section := range strings.Split(document(t, "docs/runbooks.md"), "\n## ")[1:] {
 		title, _, _ := strings.Cut(section, "\n")

@@ -162,11 +162,12 @@ func (s *site) hammer(c *crowd, n *harness.Node) *hammer {
 }
 
 func TestLargeScope(t *testing.T) {
+	t.Parallel()
 	n := sizes{10_000, 5_000, 200, 50, 1_000, 100_000}
 	if testsize.Short() {
 		n = sizes{300, 150, 5, 5, 30, 1_000}
 	}
-	s := newSite(t, harness.Options{Build: harness.Lenders(false)}).withApprovers().withCI().withDatabase()
+	s := newSite(t, harness.Options{Build: harness.Build{Instrumented: true}}).withApprovers().withCI().withDatabase()
 	desk := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
 	defer desk.Close()
 	s.call("write", "sys/mounts/loan", fields{"type": "loan"})
@@ -201,10 +202,10 @@ func TestLargeScope(t *testing.T) {
 		cutOff, refused = max(cutOff, h.ended.Sub(acknowledged)), refused+h.refused
 	}
 	testwait.Eventually(t, func() error { return c.compare(before, s.revisions()) })
-	if !testsize.Short() && (planned > 2*time.Second || cutOff > time.Second) {
-		t.Errorf("the plan took %v, the cut-off %v", planned, cutOff)
+	if cutOff > testsize.Deadline(time.Second) {
+		t.Errorf("the last response came %v after the order was acknowledged", cutOff)
 	}
-	harness.Report(t, "plan <= 2 s, no later success, cut-off <= 1 s, accounts <= 60 s, nothing else touched",
+	harness.Figure(t, "one order on three nodes with PostgreSQL, while its targets send requests to all nodes", "plan 2 s, cut-off 1 s, accounts 60 s",
 		"%d targets among %d records: plan %.2f s; %d calls refused, no later one served, the last answer %d ms after the order; %d accounts gone after %.1f s, all done after %.1f s; no other record changed",
 		order.Count(plan.Counts), len(before), planned.Seconds(), refused, cutOff.Milliseconds(), n.accounts, dropped.Seconds(), done.Seconds())
 }

@@ -32,27 +32,28 @@ type program struct {
 	flows, steady []string
 }
 
-// programs makes the clients ready. Those of Go and curl need nothing but Go and curl.
+// programs returns the clients that need only Go and curl.
 func programs(t *testing.T) []program {
-	vault, bao, dir := build(t, "vault", ""), build(t, "openbao", overlay(t)), t.TempDir()
-	helpers := build(t, "helpers", "")
-	all := []program{
+	vault, bao, helpers := build(t, "vault", ""), build(t, "openbao", overlay(t)), build(t, "helpers", "")
+	return []program{
 		{"vault/api", goTest(vault, "-test.skip=^TestSteady$"), goTest(vault, "-test.run=^TestSteady$")},
 		{"vault/api/auth", goTest(helpers), nil},
 		{"openbao/api", goTest(bao, "-test.skip=^TestSteady$"), goTest(bao, "-test.run=^TestSteady$")},
 		{"curl", []string{"curl/flows"}, []string{"curl/steady"}},
 	}
-	if testsize.Short() {
-		return all
-	}
+}
+
+// heavyPrograms builds consul-template and installs the clients for Node.js.
+func heavyPrograms(t *testing.T) []program {
+	dir := t.TempDir()
 	run(t, "consul-template", "go", "build", "-o", filepath.Join(dir, "consul-template"), "github.com/hashicorp/consul-template")
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	run(t, "node", "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
-	return append(all,
-		program{"consul-template", []string{"consul-template/flows"}, []string{"consul-template/steady"}},
-		program{"node-vault", []string{"node", "node/node-vault.mjs"}, []string{"node", "node/node-vault.mjs", "steady"}},
-		program{"hashi-vault-js", []string{"node", "node/hashi-vault-js.mjs"}, []string{"node", "node/hashi-vault-js.mjs", "steady"}},
-	)
+	return []program{
+		{"consul-template", []string{"consul-template/flows"}, []string{"consul-template/steady"}},
+		{"node-vault", []string{"node", "node/node-vault.mjs"}, []string{"node", "node/node-vault.mjs", "steady"}},
+		{"hashi-vault-js", []string{"node", "node/hashi-vault-js.mjs"}, []string{"node", "node/hashi-vault-js.mjs", "steady"}},
+	}
 }
 
 func goTest(binary string, args ...string) []string {
@@ -130,7 +131,17 @@ func command(args, env []string) *exec.Cmd {
 }
 
 func TestClients(t *testing.T) {
-	all := programs(t)
+	t.Parallel()
+	useClients(t, programs(t))
+}
+
+func TestHeavyClients(t *testing.T) {
+	testsize.FullOnly(t, "it builds consul-template and installs npm packages")
+	useClients(t, heavyPrograms(t))
+}
+
+// useClients runs the flows of the clients, and then their steady work while leaders are killed.
+func useClients(t *testing.T, all []program) {
 	cluster := harness.Start(t, harness.Options{})
 	env := environment(t, cluster)
 	passed := flows(t, all, env)
@@ -138,8 +149,8 @@ func TestClients(t *testing.T) {
 	t.Run("kill -9", func(t *testing.T) { kills, rounds, pause = carryOn(t, cluster, all, env) })
 	if !t.Failed() {
 		harness.Report(t, "these clients, unchanged, pass their flows on three nodes, and carry on when a node is killed",
-			"%d clients pass %d flows%s; %d times kill -9 of the leader in %d rounds, none of which failed; the longest took %.1f s",
-			len(all), passed, left(), kills, rounds, pause.Seconds())
+			"%d clients pass %d flows; %d times kill -9 of the leader in %d rounds, none of which failed; the longest took %.1f s",
+			len(all), passed, kills, rounds, pause.Seconds())
 	}
 }
 
@@ -159,13 +170,6 @@ func flows(t *testing.T, all []program, env []string) int64 {
 		}
 	})
 	return passed.Load()
-}
-
-func left() string {
-	if testsize.Short() {
-		return " (consul-template and those of Node.js in full runs only)"
-	}
-	return ""
 }
 
 // worker is a client at its steady work.

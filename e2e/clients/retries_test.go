@@ -23,6 +23,7 @@ type outage struct {
 // Vault's client repeats what a 5xx answers and what a broken connection left open. Whoever writes
 // through a node that lives must not write twice by that.
 func TestRetries(t *testing.T) {
+	t.Parallel()
 	binary := build(t, "vault", "")
 	c := harness.Start(t, harness.Options{})
 	stop := filepath.Join(t.TempDir(), "stop")

@@ -55,7 +55,7 @@ func TestDataOfTheRelease(t *testing.T) {
 		makeFixture(t)
 	}
 	f := load(t)
-	c := harness.New(t, harness.Options{Nodes: 1, Build: harness.Build{Clock: true}})
+	c := harness.New(t, harness.Options{Nodes: 1, Build: harness.Build{Instrumented: true}})
 	n := c.Nodes[0]
 	n.Stop()
 	unpack(t, f.Data, n.Dir)

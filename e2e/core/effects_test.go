@@ -1,7 +1,6 @@
 //go:build accept && linux
 
-// Package core proves what holds for every part of core, against real processes. Each test stands
-// behind a script of e2e/accept/core.
+// Package core tests changes outside the cluster against real processes and a faulty target.
 package core
 
 import (
@@ -9,8 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -22,19 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// trial is a build with a trial engine, a trial auth method and a trial domain: for each a folder
-// and a line, besides its import.
-func trial() harness.Build {
-	const module = "\t\"github.com/conclave-secrets/conclave/"
-	return harness.Build{Trial: filepath.Join(harness.Root(), "e2e/core/testdata/trial"), Lines: map[string]string{
-		"server/node.go: import (":                   module + "engine/ledger\"\n" + module + "auth/badge\"",
-		"server/node.go: kv1.Engine(),":              "\tledger.Engine(),",
-		"server/node.go: userpass.Engine(),":         "\tbadge.Engine(),",
-		"core/core.go: import (":                     module + "core/notices\"",
-		"core/core.go: c.domains = []domain.Domain{": "\t\tnotices.New(c.host),",
-	}}
-}
-
 type account struct{ Name, Password string }
 
 // bankers is a cluster whose engine opens accounts in a ledger.
@@ -45,8 +29,8 @@ type bankers struct {
 	client *client.Client
 }
 
-func newBankers(t *testing.T, nodes int) *bankers {
-	b := &bankers{harness.Start(t, harness.Options{Nodes: nodes, Build: trial()}), newLedger(t), t, nil}
+func newBankers(t *testing.T) *bankers {
+	b := &bankers{harness.Start(t, harness.Options{Build: harness.Build{Instrumented: true}}), newLedger(t), t, nil}
 	b.client = b.Client()
 	b.must("write", "sys/mounts/ledger", `{"type": "ledger"}`)
 	b.must("write", "ledger/config", fmt.Sprintf(`{"url": %q}`, b.URL))
@@ -81,33 +65,6 @@ func (b *bankers) leases() ([]string, error) {
 	return list.Keys, err
 }
 
-// A trial engine with leases, a trial auth method and a trial domain with a job of the leader are
-// each a folder and a line.
-func TestTrials(t *testing.T) {
-	b := newBankers(t, 1)
-	out := b.must("read", "ledger/creds/app", "")
-	if out.Lease.GetId() == "" || out.Lease.GetTtl() != 3600 || len(b.all()) != 1 {
-		t.Errorf("an account has the lease %v, and there are %d", out.Lease, len(b.all()))
-	}
-	b.must("write", "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, out.Lease.GetId()))
-	if n := len(b.all()); n != 0 {
-		t.Errorf("%d accounts are left", n)
-	}
-	b.must("write", "sys/auth/badge", `{"type": "badge"}`)
-	b.must("write", "auth/badge/badges/7", "")
-	if login := b.must("write", "auth/badge/login/7", ""); !strings.Contains(string(login.Output), "cvs_") {
-		t.Errorf("a badge gives no token: %s", login.Output)
-	}
-	testwait.Eventually(t, func() error {
-		out, err := b.call(t.Context(), "read", "sys/notice", "")
-		if err == nil && !strings.Contains(string(out.Output), "term") {
-			err = fmt.Errorf("the notice is %s", out.Output)
-		}
-		return err
-	})
-	harness.Report(t, "a folder and a line each", "a trial engine with leases, an auth method and a domain with a leader's job work, each by a folder and a line")
-}
-
 // given is an account that a caller has got.
 type given struct {
 	account
@@ -118,7 +75,8 @@ type given struct {
 // TestEffects lets leaders die, or sleep, before, in and after changes of a target that has faults
 // of its own.
 func TestEffects(t *testing.T) {
-	b := newBankers(t, 3)
+	t.Parallel()
+	b := newBankers(t)
 	faults, moments := []string{"", "answers late", "does it twice", "fails", "hangs"}, []string{"before", "after", "pause", ""}
 	rounds, struck := testsize.Rounds(120, 3), 0
 	var all []*given

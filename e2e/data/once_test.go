@@ -1,7 +1,6 @@
 //go:build accept && linux
 
 // Package data proves that no data is lost and that every answer is true, against real processes.
-// Each test stands behind a script of e2e/accept/data.
 package data
 
 import (
@@ -175,6 +174,7 @@ var (
 // room for files, and with a field that the answer does not have. It fails then, and what was
 // lost can be had again.
 func TestOnce(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	known := strings.Split(strings.Join(strings.Fields(again), " "), ", ")
 	for _, x := range once {
@@ -233,6 +233,7 @@ func TestOnce(t *testing.T) {
 // TestInitOnce makes a cluster whose shares reach nobody. It is forgotten, and no context leads to
 // it.
 func TestInitOnce(t *testing.T) {
+	t.Parallel()
 	for trouble, place := range outputs(t) {
 		t.Run(trouble, func(t *testing.T) {
 			t.Parallel()

@@ -93,7 +93,7 @@ func (k *kept) must(verb, path string, input any) {
 func newKept(t *testing.T) *kept {
 	pg := dbtest.PostgreSQL(t)
 	order := filepath.Join(t.TempDir(), "strike")
-	c := harness.Start(t, harness.Options{Build: harness.Build{Tags: []string{"faults"}}, Env: []string{"CONCLAVE_STRIKE=" + order}})
+	c := harness.Start(t, harness.Options{Build: harness.Build{Instrumented: true}, Env: []string{"CONCLAVE_STRIKE=" + order}})
 	k := &kept{t: t, Cluster: c, pg: pg, wire: newWire(t, pg.Address()), client: c.Client(), order: order, ended: map[*account]bool{}}
 	pg.Exec("CREATE ROLE web LOGIN", "CREATE ROLE blue LOGIN", "CREATE ROLE green LOGIN", "CREATE ROLE timed LOGIN",
 		"CREATE ROLE judge LOGIN PASSWORD 'judge'") // who looks, as the password of the administrator changes
@@ -254,10 +254,11 @@ func (k *kept) agree() error {
 
 // TestKills lets leaders die, or sleep and wake up, at every step of every kind of change.
 func TestKills(t *testing.T) {
+	t.Parallel()
 	k := newKept(t)
 	all := strikes("create", "rotate", "renew", "alternate", "revoke", "root", "due")
 	if testsize.Short() {
-		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+		rand.New(rand.NewPCG(testsize.Seed(t), 0)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		all = all[:3]
 	}
 	watched := k.watch(t, "web", "pair", "timed")
@@ -283,6 +284,7 @@ func TestKills(t *testing.T) {
 
 // TestRotatorKills does the same to rotations that a policy has the engine make.
 func TestRotatorKills(t *testing.T) {
+	t.Parallel()
 	k := newKept(t)
 	k.must("write", "sys/rotation/policies/web", map[string]any{"path": "database/static-roles/web", "max_age": "1d", "rotator": "database"})
 	all := strikes("policy")

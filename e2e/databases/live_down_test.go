@@ -24,6 +24,7 @@ import (
 // TestDown takes a database away while leases on its accounts end, and brings it back. Meanwhile
 // others use another database and static secrets.
 func TestDown(t *testing.T) {
+	t.Parallel()
 	lost, other := dbtest.PostgreSQL(t), dbtest.PostgreSQL(t)
 	c := harness.Start(t, harness.Options{})
 	k := c.Client()
@@ -38,7 +39,7 @@ func TestDown(t *testing.T) {
 		window = 3 * time.Second
 	}
 	var ratios [2][]float64
-	ended, missed := 0, ""
+	ended := 0
 	for i := range pairs {
 		up := neighbours(t, c, k, window)
 		for range testsize.Rounds(50, 10) {
@@ -59,7 +60,7 @@ func TestDown(t *testing.T) {
 		t.Logf("p50 of static secrets and of accounts: %v, and while it was down %v", up, down)
 		back()
 		if i == pairs-1 && !testsize.Short() && !alarmed(t, c, 3*time.Minute) {
-			missed = "FAIL\tno alarm tells in 3 minutes that accounts cannot be taken back; "
+			t.Error("no alarm says within 3 minutes that accounts cannot be revoked")
 		}
 		lost.Start()
 	}
@@ -81,13 +82,9 @@ func TestDown(t *testing.T) {
 	if _, err := lost.Query(kept.Username, kept.Password, "SELECT 1"); err != nil {
 		t.Errorf("an account with a lease does not log in: %v", err)
 	}
-	static, accounts := median(ratios[0]), median(ratios[1])
-	if max(static, accounts) > 1.2 && !testsize.Short() {
-		t.Errorf("others wait %.2f and %.2f times as long while a database is down", static, accounts)
-	}
-	harness.Report(t, "leases of a database that was down are finished when it is back, and others wait <= 1.2 times as long meanwhile",
-		"%s%d leases ended while it was down or hung, and all accounts were gone %.1f s after its last return; the median p50 was %.2f times that without trouble for static secrets, and %.2f for another database, in %d pairs of windows",
-		missed, ended, finished.Seconds(), static, accounts, pairs)
+	harness.Figure(t, fmt.Sprintf("%d leases expire while their database is down or hangs; the median ratio of p50 latencies over %d pairs of windows of %v", ended, pairs, window),
+		"1.2 times", "static secrets take %.2f times as long and another database %.2f times; all accounts are gone %.1f s after the database returns",
+		median(ratios[0]), median(ratios[1]), finished.Seconds())
 }
 
 func median(all []float64) float64 {

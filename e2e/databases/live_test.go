@@ -90,6 +90,7 @@ func credentials(ctx context.Context, k *client.Client, path string) (a account,
 
 // TestLive gives out accounts of three databases, and takes them back by revocation and by time.
 func TestLive(t *testing.T) {
+	t.Parallel()
 	all := products(t)
 	c := harness.Start(t, harness.Options{})
 	k := c.Client()

@@ -27,6 +27,7 @@ type account struct {
 // TestRestoreLeavesAccounts restores an archive into a new cluster that does not know of the last
 // leases and revocations, nor of the password that the connection has had since.
 func TestRestoreLeavesAccounts(t *testing.T) {
+	t.Parallel()
 	pg := dbtest.PostgreSQL(t)
 	a := harness.Start(t, harness.Options{Nodes: 1})
 	a.Run("", "login", "--addr", strings.Join(a.Config().Addresses, ","))

@@ -28,8 +28,9 @@ type passwords struct {
 // TestRotationsWhileLeadersChange has many passwords rotated while the leader changes all the time
 // and its clock jumps.
 func TestRotationsWhileLeadersChange(t *testing.T) {
+	t.Parallel()
 	pg := dbtest.PostgreSQL(t)
-	c := harness.Start(t, harness.Options{Build: harness.Build{Clock: true}})
+	c := harness.Start(t, harness.Options{Build: harness.Build{Instrumented: true}})
 	k := &kept{t: t, Cluster: c, pg: pg, client: c.Client(), ended: map[*account]bool{}}
 	k.must("write", "sys/mounts/database", map[string]any{"type": "database"})
 	k.must("write", "database/config/pg", map[string]any{

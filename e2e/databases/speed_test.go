@@ -5,7 +5,6 @@ package databases
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -25,11 +24,9 @@ const revocation = `DROP ROLE IF EXISTS "{{name}}"`
 
 // TestCredentialSpeed opens accounts and removes them again.
 func TestCredentialSpeed(t *testing.T) {
-	const clients = 16
-	duration := 30 * time.Second
-	if testsize.Short() {
-		duration = 3 * time.Second
-	}
+	testsize.FullOnly(t, "it is a measurement")
+	harness.VaultProgram(t)
+	const clients, duration = 16, 30 * time.Second
 	pg := dbtest.PostgreSQL(t, dbtest.With("max_connections=200"))
 	settings := map[string]any{
 		"plugin_name": "postgresql-database-plugin", "allowed_roles": "*", "username": pg.User, "password": pg.Password, "max_open_connections": clients,
@@ -37,11 +34,7 @@ func TestCredentialSpeed(t *testing.T) {
 	}
 	role := map[string]any{"db_name": "pg", "creation_statements": creation, "revocation_statements": revocation, "default_ttl": "1h"}
 
-	var build harness.Build
-	if os.Getenv("PROFILE") != "" {
-		build.Tags = []string{"profile"}
-	}
-	c := harness.Start(t, harness.Options{Nodes: 1, Build: build})
+	c := harness.Start(t, harness.Options{Nodes: 1, Build: harness.Profiled()})
 	ours := c.Client()
 	for _, set := range []struct {
 		path  string
@@ -63,13 +56,10 @@ func TestCredentialSpeed(t *testing.T) {
 
 	plain := plainAccounts(t, pg, clients, duration)
 	vault := vaultAccounts(t, clients, duration, settings, role)
-	share := conclave.PerSecond / plain.PerSecond
-	beside := fmt.Sprintf("server CPU %.0f us; Vault 2.0.1 is not in the path", conclave.CPU)
-	if vault != nil {
-		beside = fmt.Sprintf("Vault 2.0.1 %.0f/s; server CPU %.0f us, %.2f of Vault's", vault.PerSecond, conclave.CPU, conclave.CPU/vault.CPU)
-	}
-	harness.Judge(t, share >= .6 && vault != nil && conclave.CPU <= vault.CPU/3, ">= 60 % of plain, and a third of the server CPU of Vault",
-		"%.0f accounts/s opened and removed by %d clients, %.0f %% of plain statements (%.0f/s); %s", conclave.PerSecond, clients, share*100, plain.PerSecond, beside)
+	harness.Figure(t, "16 clients create and revoke PostgreSQL accounts for 30 s: through one node, with plain statements, and through Vault 2.0.1",
+		"60 % of plain statements, and a third of Vault's CPU",
+		"%.0f accounts/s, %.0f %% of plain statements (%.0f/s); Vault %.0f/s; server CPU %.0f us, %.2f of Vault's",
+		conclave.PerSecond, 100*conclave.PerSecond/plain.PerSecond, plain.PerSecond, vault.PerSecond, conclave.CPU, conclave.CPU/vault.CPU)
 }
 
 func plainAccounts(t *testing.T, pg *dbtest.Server, clients int, duration time.Duration) load.Measurement {
@@ -96,11 +86,8 @@ func plainAccounts(t *testing.T, pg *dbtest.Server, clients int, duration time.D
 	})
 }
 
-func vaultAccounts(t *testing.T, clients int, duration time.Duration, settings, role map[string]any) *load.Measurement {
+func vaultAccounts(t *testing.T, clients int, duration time.Duration, settings, role map[string]any) load.Measurement {
 	v := harness.StartVault(t, 1)
-	if v == nil {
-		return nil
-	}
 	for _, set := range []struct {
 		path  string
 		input any
@@ -109,7 +96,7 @@ func vaultAccounts(t *testing.T, clients int, duration time.Duration, settings, 
 			t.Fatal(err)
 		}
 	}
-	m := load.Measure(t, v.PIDs, clients, duration, func(context.Context, int) error {
+	return load.Measure(t, v.PIDs, clients, duration, func(context.Context, int) error {
 		var lease struct {
 			ID string `json:"lease_id"`
 		}
@@ -118,5 +105,4 @@ func vaultAccounts(t *testing.T, clients int, duration time.Duration, settings, 
 		}
 		return v.Call("PUT", "sys/leases/revoke", map[string]any{"lease_id": lease.ID, "sync": true}, nil)
 	})
-	return &m
 }

@@ -325,6 +325,7 @@ func force(a, b remote, l *link, d *accounts) (lost int, lag float64) {
 }
 
 func TestFollowerCluster(t *testing.T) {
+	t.Parallel()
 	l := newLink(t)
 	a, b := startRemote(t, l), startRemote(t, l)
 	d := newAccounts(a)
@@ -346,7 +347,9 @@ func TestFollowerCluster(t *testing.T) {
 	back := switchOver(b, a, w, d)
 
 	lost, lag := force(a, b, l, d)
-	harness.Judge(t, achieved >= 0.98*rate, "500 writes/s for 10 minutes with cuts; a planned switch loses nothing; a forced one no more than the shown lag; the old primary is fenced and lists its writes; leases, tokens and rotations go on",
-		"%.0f writes/s for %v with %d cuts (largest lag %.1fs); switch in %.1fs and failback in %.1fs lose 0 writes; forced at a lag of %.1fs: %d writes lost, all after the time shown, all listed, none after first contact; %d leases live on",
-		achieved, lasted.Round(time.Second), cuts, worst, there.Seconds(), back.Seconds(), lag, lost, len(d.leased))
+	harness.Report(t, "a planned failover loses nothing, a forced one no more than the lag shown",
+		"%d cuts; failover and failback lost no write; a forced promotion at a lag of %.1f s lost %d writes, all listed and after the time shown; %d leases remain valid",
+		cuts, lag, lost, len(d.leased))
+	harness.Figure(t, fmt.Sprintf("two clusters with PostgreSQL under paced writes for %v, with cuts of their link and killed leaders", lasted.Round(time.Second)), "500 writes/s",
+		"%.0f writes/s, largest lag %.1f s; failover takes %.1f s and failback %.1f s", achieved, worst, there.Seconds(), back.Seconds())
 }

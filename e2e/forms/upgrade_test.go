@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -24,10 +25,7 @@ import (
 // TestEnableVersioning upgrades a mount with Vault's command while clients write to it and the
 // leader stops. In full the mount has more secrets than fit into a transaction.
 func TestEnableVersioning(t *testing.T) {
-	program, err := exec.LookPath("vault")
-	if err != nil {
-		t.Skip("this needs Vault 2.0.1 in the path")
-	}
+	program := harness.VaultProgram(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	nodes := []side{conclave(t, c, 0), conclave(t, c, 1), conclave(t, c, 2)}

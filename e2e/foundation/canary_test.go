@@ -116,6 +116,7 @@ func leaks(t *testing.T, c *harness.Cluster, p *planted) []canary.Hit {
 }
 
 func TestNothingReadableIsWritten(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	p := plant(t, c, testsize.Rounds(200, 40))
 	if !testsize.Short() {
@@ -152,7 +153,8 @@ func awaitSnapshot(t *testing.T, c *harness.Cluster) {
 
 // The scan above has teeth: with records in clear text it finds values and names.
 func TestScanFindsUnsealedRecords(t *testing.T) {
-	o := harness.Options{Nodes: 1, Build: harness.Build{Tags: []string{"faults"}}, Env: []string{"CONCLAVE_OFF=sealing"}}
+	t.Parallel()
+	o := harness.Options{Nodes: 1, Build: harness.Build{Instrumented: true}, Env: []string{"CONCLAVE_OFF=sealing"}}
 	c := harness.Start(t, o)
 	p := plant(t, c, 10)
 	found := map[string]bool{}

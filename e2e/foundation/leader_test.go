@@ -3,6 +3,7 @@
 package foundation
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 )
 
 func TestLossOfTheLeader(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	w := load.NewWrites(c.Client().KV(""))
 	l := load.Start(8, w.Do)
@@ -44,7 +46,8 @@ func TestLossOfTheLeader(t *testing.T) {
 	}
 	mustKeep(t, c, w)
 	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
-	harness.Report(t, "none lost, kill median <= 1.5s and maximum <= 4s, SIGTERM <= 500ms",
-		"%d writes acknowledged, none lost; longest gap after kill -9 median %v, maximum %v, after SIGTERM %v", w.Acknowledged(),
+	harness.Report(t, "none lost", "%d writes acknowledged, none lost", w.Acknowledged())
+	harness.Figure(t, fmt.Sprintf("the longest gap between writes of 8 clients on three nodes, over %d kills and %d stops of the leader", len(killed), len(terminated)),
+		"kill -9: median 1.5s, maximum 4s; SIGTERM: 500ms", "kill -9: median %v, maximum %v; SIGTERM: %v",
 		ms(load.Quantile(killed, 0.5)), ms(load.Quantile(killed, 1)), ms(load.Quantile(terminated, 1)))
 }

@@ -18,6 +18,7 @@ import (
 )
 
 func TestLinearizability(t *testing.T) {
+	t.Parallel()
 	calls := testsize.Rounds(50_000, 2_000)
 	c := harness.Start(t, harness.Options{})
 	f := history.NewTraffic()
@@ -69,7 +70,8 @@ func transfer(t *testing.T, c *harness.Cluster) func(*harness.Node) {
 // A leader that was paused while another took over must not answer from its old state when it goes
 // on. Without the read index it does, so the history above can be wrong.
 func TestReadsWithoutReadIndexAreStale(t *testing.T) {
-	o := harness.Options{Build: harness.Build{Tags: []string{"faults"}}, Env: []string{"CONCLAVE_OFF=read-index"}}
+	t.Parallel()
+	o := harness.Options{Build: harness.Build{Instrumented: true}, Env: []string{"CONCLAVE_OFF=read-index"}}
 	c := harness.Start(t, o)
 	for range 10 {
 		if staleAfterPause(t, c) {
@@ -80,6 +82,7 @@ func TestReadsWithoutReadIndexAreStale(t *testing.T) {
 }
 
 func TestReadsAfterPause(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	for range testsize.Rounds(20, 2) {
 		if staleAfterPause(t, c) {

@@ -1,7 +1,6 @@
 //go:build accept && linux
 
-// Package foundation proves what a cluster promises, against real processes. Each test stands
-// behind a script of e2e/accept/foundation, which says what is to be shown.
+// Package foundation proves what a cluster promises, against real processes.
 package foundation
 
 import (

@@ -89,6 +89,7 @@ func starts(t *testing.T, n *harness.Node) bool {
 // A new folder has to be synced as well as the files in it, or its name is lost. After a restart
 // the state is empty until a leader reports how far the log counts, which is no missing cluster.
 func TestLossOfPower(t *testing.T) {
+	t.Parallel()
 	rounds := testsize.Rounds(20, 2)
 	writes, loss := losePower(t, rounds, 0, harness.Options{})
 	if loss != nil {
@@ -99,7 +100,8 @@ func TestLossOfPower(t *testing.T) {
 
 // The test above can fail: without fsync it does.
 func TestLossOfPowerWithoutSync(t *testing.T) {
-	o := harness.Options{Build: harness.Build{Tags: []string{"faults"}}, Env: []string{"CONCLAVE_OFF=fsync"}}
+	t.Parallel()
+	o := harness.Options{Build: harness.Build{Instrumented: true}, Env: []string{"CONCLAVE_OFF=fsync"}}
 	if writes, loss := losePower(t, 3, 0, o); loss == nil {
 		t.Errorf("all %d writes are there although nothing was synced", writes)
 	}
@@ -109,6 +111,7 @@ func TestLossOfPowerWithoutSync(t *testing.T) {
 // the power fails in the midst of that. They also cause snapshots, whose own folder was not synced:
 // a node then had neither the snapshot nor the log before it.
 func TestLossOfPowerWhileTheJournalMoves(t *testing.T) {
+	t.Parallel()
 	rounds := testsize.Rounds(20, 2)
 	writes, loss := losePower(t, rounds, 80, harness.Options{})
 	if loss != nil {
@@ -119,7 +122,8 @@ func TestLossOfPowerWhileTheJournalMoves(t *testing.T) {
 
 // The newest writes rest on the journal: without its syncs they are lost, although bolt syncs.
 func TestLossOfPowerWithoutJournalSync(t *testing.T) {
-	o := harness.Options{Build: harness.Build{Tags: []string{"faults"}}, Env: []string{"CONCLAVE_OFF=journal-sync"}}
+	t.Parallel()
+	o := harness.Options{Build: harness.Build{Instrumented: true}, Env: []string{"CONCLAVE_OFF=journal-sync"}}
 	if writes, loss := losePower(t, 3, 0, o); loss == nil {
 		t.Errorf("all %d writes are there although the journal was never synced", writes)
 	}

@@ -19,6 +19,7 @@ import (
 
 // Nodes renew certificates that live a minute, while clients write and never notice.
 func TestCertificatesRenewUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, harness.Options{})
 	for _, n := range c.Nodes {
 		n.Stop()
@@ -71,6 +72,7 @@ func TestCertificatesRenewUnderLoad(t *testing.T) {
 // never notice: neither those that renew their certificates nor those that know the first authority
 // alone.
 func TestAuthorityChangesWhileNodesDie(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	first := c.Config()
 	config := first

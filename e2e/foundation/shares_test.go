@@ -13,6 +13,7 @@ import (
 )
 
 func TestShares(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, harness.Options{})
 	c.Init()
 	foreign := harness.New(t, harness.Options{Nodes: 1})

@@ -4,94 +4,93 @@ package harness
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
+	"syscall"
 	"testing"
 )
 
-// Build is a variant of the binary.
+// Build selects a binary. The zero value is the product as it is shipped.
 type Build struct {
-	// Tags are build tags, such as "faults".
-	Tags []string
-	// Clock makes the wall clock of each node settable: see Node.SetClock.
-	Clock bool
-	// Trial is a folder that is laid over the sources, and Lines are added to them: each after the
-	// first line of a file that ends like the key, as "FILE: LINE".
-	Trial string
-	Lines map[string]string
-	// Commit is an earlier state of the project, such as a release. It is built as it was, whatever
-	// the other fields say.
+	// Instrumented has all that tests add to the product: the switches and kill points of
+	// internal/inject, a wall clock that Node.SetClock moves, the engines in testdata/trial, and
+	// CPU profiles. It is one build because the clock recompiles every package that imports time.
+	Instrumented bool
+	// Commit is an earlier state of the project, such as a release. It is built as it was.
 	Commit string
 }
 
-var builds struct {
-	sync.Mutex
-	done map[string]error
-}
+var (
+	plain        = sync.OnceValues(func() (string, error) { return compile("plain", nil) })
+	instrumented = sync.OnceValues(func() (string, error) { return compile("instrumented", instrument) })
+)
 
-// Binary builds a variant, once in each process, and returns its path. Go rebuilds only what has
-// changed.
+// Binary returns the path of a build, which is brought up to date once in each process.
 func Binary(t testing.TB, b Build) string {
 	t.Helper()
 	if b.Commit != "" {
 		return earlier(t, b.Commit, "conclave", func(source string) (string, error) { return filepath.Join(source, "cmd", "conclave"), nil })
 	}
-	name := strings.Join(append([]string{"conclave"}, b.Tags...), "-")
-	args := []string{"build", "-tags", strings.Join(b.Tags, ",")}
-	if b.Clock {
-		name += "-clock"
+	build := plain
+	if b.Instrumented {
+		build = instrumented
 	}
-	if b.Trial != "" {
-		name += "-trial"
-	}
-	dir := filepath.Join(Root(), "bin", "e2e")
-	path := filepath.Join(dir, name, "conclave")
-	builds.Lock()
-	defer builds.Unlock()
-	err, ok := builds.done[name]
-	if !ok {
-		err = func() error {
-			if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-				return err
-			}
-			replace := map[string]string{}
-			if b.Clock {
-				if err := replaceClock(filepath.Join(dir, name), replace); err != nil {
-					return err
-				}
-			}
-			if b.Trial != "" {
-				if err := replaceByTrial(b, filepath.Join(dir, name), replace); err != nil {
-					return err
-				}
-			}
-			if len(replace) > 0 {
-				overlay, err := writeOverlay(filepath.Join(dir, name), replace)
-				if err != nil {
-					return err
-				}
-				args = append(args, "-overlay", overlay)
-			}
-			c := exec.Command("go", append(args, "-o", path, "./cmd/conclave")...)
-			c.Dir = Root()
-			if out, err := c.CombinedOutput(); err != nil {
-				return fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, out)
-			}
-			return nil
-		}()
-		if builds.done == nil {
-			builds.done = map[string]error{}
-		}
-		builds.done[name] = err
-	}
+	path, err := build()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// compile builds the binary in a directory below bin/ that all test packages share. Prepare, if
+// set, may write files there and returns more flags for go build.
+func compile(name string, prepare func(dir string) ([]string, error)) (string, error) {
+	dir := filepath.Join(Root(), "bin", "e2e", name)
+	unlock, err := lock(dir)
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+	path := filepath.Join(dir, "conclave")
+	args := []string{"build", "-o", path}
+	if prepare != nil {
+		flags, err := prepare(dir)
+		if err != nil {
+			return "", err
+		}
+		args = append(args, flags...)
+	}
+	if out, err := command("go", append(args, "./cmd/conclave")...).CombinedOutput(); err != nil {
+		return "", fmt.Errorf("the %s binary does not build: %w\n%s", name, err, out)
+	}
+	return path, nil
+}
+
+// lock creates a directory and waits until no other test, in any process, builds in it.
+func lock(dir string) (unlock func(), err error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return func() { _ = f.Close() }, nil
+}
+
+func instrument(dir string) (flags []string, err error) {
+	replace := map[string]string{}
+	if err := errors.Join(replaceClock(dir, replace), addTrials(dir, replace)); err != nil {
+		return nil, err
+	}
+	overlay, err := writeOverlay(dir, replace)
+	return []string{"-tags", "faults,profile", "-overlay", overlay}, err
 }
 
 // Root is the folder of the module.
@@ -106,33 +105,6 @@ func Root() string {
 	panic("the tests run outside the module")
 }
 
-// replaceClock makes a copy of package time whose Now is moved by the nanoseconds in a file that
-// the process maps. Timers use the monotonic clock, which stays true, as when NTP sets the clock.
-func replaceClock(dir string, replace map[string]string) error {
-	out, err := exec.Command("go", "env", "GOROOT").Output()
-	if err != nil {
-		return err
-	}
-	std := filepath.Join(strings.TrimSpace(string(out)), "src", "time")
-	source, err := os.ReadFile(filepath.Join(std, "time.go"))
-	if err != nil {
-		return err
-	}
-	const line = "func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n"
-	if !strings.Contains(string(source), line) {
-		return fmt.Errorf("time.Now of this Go version is not the one that the clock of the tests replaces")
-	}
-	moved := strings.Replace(string(source), line, line+"\tsec, nsec = moved(sec, nsec)\n", 1)
-	for name, text := range map[string]string{"time.go": moved, "moved_linux.go": movedSource} {
-		path := filepath.Join(dir, name+".txt")
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			return err
-		}
-		replace[filepath.Join(std, name)] = path
-	}
-	return nil
-}
-
 func writeOverlay(dir string, replace map[string]string) (file string, err error) {
 	b, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
@@ -141,42 +113,3 @@ func writeOverlay(dir string, replace map[string]string) (file string, err error
 	file = filepath.Join(dir, "overlay.json")
 	return file, os.WriteFile(file, b, 0o600)
 }
-
-const clockVariable = "CONCLAVE_E2E_CLOCK"
-
-const movedSource = `package time
-
-import (
-	"syscall"
-	"unsafe"
-)
-
-var offset = func() *int64 {
-	path, ok := syscall.Getenv("` + clockVariable + `")
-	if !ok {
-		return new(int64)
-	}
-	fd, err := syscall.Open(path, syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
-	if err != nil {
-		panic("the clock file cannot be opened")
-	}
-	defer syscall.Close(fd)
-	b, err := syscall.Mmap(fd, 0, 8, syscall.PROT_READ, syscall.MAP_SHARED)
-	if err != nil {
-		panic("the clock file cannot be mapped")
-	}
-	return (*int64)(unsafe.Pointer(&b[0]))
-}()
-
-func moved(sec int64, nsec int32) (int64, int32) {
-	if offset == nil {
-		return sec, nsec
-	}
-	n := int64(nsec) + *offset%1e9
-	sec += *offset / 1e9
-	if n < 0 {
-		return sec - 1, int32(n + 1e9)
-	}
-	return sec + n/1e9, int32(n % 1e9)
-}
-`

@@ -95,7 +95,7 @@ func New(t testing.TB, o Options) *Cluster {
 		o.Shares, o.Threshold = 5, 3
 	}
 	if err := lossyfs.Available(); o.Lossy && err != nil {
-		NeedsCI(t, err.Error())
+		t.Skipf("needs root and FUSE (Debian package fuse3): %v", err)
 	}
 	dir, err := os.MkdirTemp("", "conclave-"+strings.ReplaceAll(t.Name(), "/", "-")+"-")
 	if err != nil {
@@ -133,7 +133,7 @@ func (c *Cluster) addNode(id, address string) {
 	if err == nil && n.Replica {
 		n.Configure("replica = true")
 	}
-	if err == nil && c.options.Build.Clock {
+	if err == nil && c.options.Build.Instrumented {
 		n.clock = filepath.Join(c.Dir, id+".clock")
 		err = os.WriteFile(n.clock, make([]byte, 8), 0o600)
 	}

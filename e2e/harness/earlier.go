@@ -33,13 +33,16 @@ func Program(t testing.TB, commit, file string) string {
 func earlier(t testing.TB, commit, name string, prepare func(source string) (string, error)) string {
 	t.Helper()
 	path := filepath.Join(Root(), "bin", "release-"+commit, name)
-	builds.Lock()
-	defer builds.Unlock()
+	unlock, err := lock(filepath.Dir(path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unlock()
 	if _, err := os.Stat(path); err == nil {
 		return path
 	}
 	if err := command("git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
-		t.Skipf("this clone has no commit %s, whose build is needed here; git fetch --unshallow gets it", commit)
+		t.Skipf("needs commit %s (git fetch --unshallow)", commit)
 	}
 	source, err := os.MkdirTemp("", "conclave-"+commit+"-")
 	if err != nil {
@@ -56,11 +59,7 @@ func earlier(t testing.TB, commit, name string, prepare func(source string) (str
 		dir, err = prepare(source)
 	}
 	if err == nil {
-		what := []string{"build"}
-		if strings.HasSuffix(name, ".test") {
-			what = []string{"test", "-c"}
-		}
-		build := command("go", append(what, "-trimpath", "-buildvcs=false", "-o", path+".new", dir)...)
+		build := command("go", "build", "-trimpath", "-buildvcs=false", "-o", path+".new", dir)
 		build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 		out, err = build.CombinedOutput()
 	}

@@ -16,6 +16,7 @@ import (
 
 // The clock of a program built with the overlay is where the file says.
 func TestClock(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	replace := map[string]string{}
 	if err := replaceClock(dir, replace); err != nil {
@@ -45,6 +46,7 @@ func main() { println(time.Now().Year()) }`
 }
 
 func TestCluster(t *testing.T) {
+	t.Parallel()
 	c := Start(t, Options{})
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()

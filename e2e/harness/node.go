@@ -198,11 +198,11 @@ func (n *Node) Pause() { n.signal(syscall.SIGSTOP) }
 // Resume lets a paused process go on.
 func (n *Node) Resume() { n.signal(syscall.SIGCONT) }
 
-// SetClock moves the wall clock of the node by an offset, if Options.Build.Clock is set.
+// SetClock moves the wall clock of the node by an offset, if it runs the instrumented build.
 func (n *Node) SetClock(offset time.Duration) {
 	n.t.Helper()
 	if n.clock == "" {
-		n.t.Fatal("the clock needs Build{Clock: true}")
+		n.t.Fatal("the clock needs Build{Instrumented: true}")
 	}
 	f, err := os.OpenFile(n.clock, os.O_WRONLY, 0)
 	if err == nil {

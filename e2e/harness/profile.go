@@ -11,9 +11,11 @@ import (
 	"testing"
 )
 
+// Profiled is the build for measurements: the shipped one, unless PROFILE asks for profiles.
+func Profiled() Build { return Build{Instrumented: os.Getenv("PROFILE") != ""} }
+
 // Profile keeps a CPU profile of each node in the folder PROFILE while something runs, for at least
-// five seconds. Without the variable it does nothing. The nodes must be of a build with the tag
-// "profile".
+// five seconds. Without the variable it does nothing. The nodes must run Profiled().
 func (c *Cluster) Profile(t *testing.T, name string, run func()) {
 	dir := os.Getenv("PROFILE")
 	if dir == "" {

@@ -4,43 +4,32 @@ package harness
 
 import (
 	"fmt"
-	"os"
+	"strings"
 	"testing"
-
-	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-// Report hands a result to the acceptance script that has started the test: what was measured, and
-// what was aimed at.
-func Report(t testing.TB, target, figure string, args ...any) {
-	t.Helper()
-	line := fmt.Sprintf(figure, args...) + "; target: " + target
-	t.Log(line)
-	if path := os.Getenv("CONCLAVE_REPORT"); path != "" {
-		if err := os.WriteFile(path, []byte(line), 0o600); err != nil {
-			t.Error(err)
-		}
+// Report says what a gate has covered, such as the number of rounds. `make soak` prints it below
+// the verdict.
+func Report(t testing.TB, target, result string, args ...any) {
+	attribute(t, "result", fmt.Sprintf(result, args...)+"; target: "+target)
+}
+
+// Figure reports a measurement for `make bench` and `make soak` to print. It never fails a test,
+// because a timing depends on the machine.
+func Figure(t testing.TB, method, target, figure string, args ...any) {
+	attribute(t, "figure", fmt.Sprintf(figure, args...))
+	attribute(t, "target", target)
+	attribute(t, "method", method)
+}
+
+// Table reports a Markdown table for the manual, line by line.
+func Table(t testing.TB, table string) {
+	for line := range strings.SplitSeq(strings.TrimSpace(table), "\n") {
+		attribute(t, "table", line)
 	}
 }
 
-// Judge is Report for timings: a full run that has missed its target is reported as FAIL. A slice
-// runs on slow machines, so its timings are not judged.
-func Judge(t testing.TB, met bool, target, figure string, args ...any) {
-	t.Helper()
-	switch {
-	case testsize.Short():
-		figure = "a slice, whose timings are not judged: " + figure
-	case !met:
-		figure = "FAIL\t" + figure
-	}
-	Report(t, target, figure, args...)
-}
-
-// NeedsCI skips a test that lacks something here. In CI nothing may be lacking.
-func NeedsCI(t testing.TB, missing string) {
-	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatal(missing)
-	}
-	t.Skip(missing)
+// attribute puts a value, which must be one line, into the JSON output of the test.
+func attribute(t testing.TB, key, value string) {
+	t.Attr(key, strings.Join(strings.Fields(value), " "))
 }

@@ -3,6 +3,7 @@
 package harness
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
@@ -10,50 +11,44 @@ import (
 	"strings"
 )
 
-// replaceByTrial lays the folder of a trial over the sources, and copies of the files that get a
-// line.
-func replaceByTrial(b Build, dir string, replace map[string]string) error {
-	err := filepath.WalkDir(b.Trial, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
+// trialLines register the packages of testdata/trial: the engines ledger and loan, whose targets
+// are HTTP servers of the tests, and the domain bulk, which makes many records in one request. Each
+// line is inserted after the first line of its file that ends with the given text.
+var trialLines = []struct{ file, after, line string }{
+	{"server/node.go", "import (", `"` + module + `/engine/ledger"; "` + module + `/engine/loan"`},
+	{"server/node.go", "kv1.Engine(),", "ledger.Engine(), loan.Engine(),"},
+	{"core/core.go", "import (", `"` + module + `/core/bulk"`},
+	{"core/core.go", "c.domains = []domain.Domain{", "bulk.New(),"},
+}
+
+const module = "github.com/conclave-secrets/conclave"
+
+// addTrials lays testdata/trial over the sources, with edited copies of the files that list them.
+func addTrials(dir string, replace map[string]string) error {
+	trial := filepath.Join(Root(), "e2e", "harness", "testdata", "trial")
+	err := filepath.WalkDir(trial, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() {
+			replace[Root()+strings.TrimPrefix(path, trial)] = path
 		}
-		inside, err := filepath.Rel(b.Trial, path)
-		replace[filepath.Join(Root(), inside)] = path
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	for at, line := range b.Lines {
-		name, before, _ := strings.Cut(at, ": ")
-		path := filepath.Join(Root(), name)
-		from := path
-		if replace[path] != "" {
-			from = replace[path]
-		}
-		source, err := os.ReadFile(from)
+	for _, l := range trialLines {
+		path := filepath.Join(Root(), l.file)
+		source, err := os.ReadFile(cmp.Or(replace[path], path))
 		if err != nil {
 			return err
 		}
-		text := strings.Replace(string(source), before+"\n", before+"\n"+line+"\n", 1)
+		text := strings.Replace(string(source), l.after+"\n", l.after+"\n"+l.line+"\n", 1)
 		if text == string(source) {
-			return fmt.Errorf("%s has no line that ends with %q", name, before)
+			return fmt.Errorf("%s has no line that ends with %q", l.file, l.after)
 		}
-		replace[path] = filepath.Join(dir, strings.ReplaceAll(name, "/", "-")+".txt")
+		replace[path] = filepath.Join(dir, strings.ReplaceAll(l.file, "/", "-")+".txt")
 		if err := os.WriteFile(replace[path], []byte(text), 0o600); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// Lenders is a build with an engine that lends things, and calls that make many records at once.
-func Lenders(clock bool) Build {
-	const module = "\t\"github.com/conclave-secrets/conclave/"
-	return Build{Clock: clock, Trial: filepath.Join(Root(), "e2e/leases/testdata/trial"), Lines: map[string]string{
-		"server/node.go: import (":                   module + "engine/loan\"",
-		"server/node.go: kv1.Engine(),":              "\tloan.Engine(),",
-		"core/core.go: import (":                     module + "core/bulk\"",
-		"core/core.go: c.domains = []domain.Domain{": "\t\tbulk.New(),",
-	}}
 }

@@ -18,6 +18,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -39,13 +40,24 @@ type Vault struct {
 	PIDs []int
 }
 
-// StartVault starts so many nodes, with a KV mount of version 2 at secret/. It returns nil when
-// there is no Vault in the path.
-func StartVault(t testing.TB, nodes int) *Vault {
+// VaultProgram returns the path of Vault 2.0.1, the reference. Without it the test is skipped.
+func VaultProgram(t testing.TB) string {
+	t.Helper()
 	program, err := exec.LookPath("vault")
-	if err != nil {
-		return nil
+	if err != nil || !strings.HasPrefix(vaultVersion(), "Vault v2.0.1") {
+		t.Skip("needs Vault 2.0.1 (conda-forge package vault=2.0.1)")
 	}
+	return program
+}
+
+var vaultVersion = sync.OnceValue(func() string {
+	out, _ := exec.Command("vault", "version").Output() // empty if it does not run
+	return string(out)
+})
+
+// StartVault starts so many nodes, with a KV mount of version 2 at secret/.
+func StartVault(t testing.TB, nodes int) *Vault {
+	program := VaultProgram(t)
 	authority, network := testca.New(t, "vault"), testnet.Reserve()
 	v := &Vault{t: t, program: program, Dir: t.TempDir(), CA: authority.PEM()}
 	v.client = HTTPS(t, v.CA)

@@ -29,11 +29,7 @@ var clusterAddress = regexp.MustCompile(`cluster address: "127\.0\.0\.1:(\d+)"`)
 
 // StartDevVault runs Vault's development server on loopback until the test ends.
 func StartDevVault(t testing.TB) *DevVault {
-	program, err := exec.LookPath("vault")
-	if err != nil {
-		t.Skip("this needs Vault 2.0.1 in the path; conda-forge has it: micromamba create -y -p DIR -c conda-forge vault=2.0.1")
-	}
-	dir := t.TempDir()
+	program, dir := VaultProgram(t), t.TempDir()
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
 		t.Fatal(err)

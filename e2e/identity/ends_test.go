@@ -37,6 +37,7 @@ import (
 // TestEndsOfRights ends rights in every way that there is while leaders are killed and nodes that
 // were away catch up by a snapshot. No call succeeds that begins after the end was acknowledged.
 func TestEndsOfRights(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	n, each := testsize.Rounds(200, 2), 50
 	for round := 0; round < n && !t.Failed(); round++ {

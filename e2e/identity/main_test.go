@@ -1,7 +1,6 @@
 //go:build accept && linux
 
-// Package identity proves who may do what, against real processes. Each test stands behind a script
-// of e2e/accept/identity.
+// Package identity proves who may do what, against real processes.
 package identity
 
 import (

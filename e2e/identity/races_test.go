@@ -15,6 +15,7 @@ import (
 
 // TestRaces lets two things happen at once of which only one may count.
 func TestRaces(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	nodes, root := edges(t, c), c.RootToken
 	nodes[0].must(t, root, "write", "sys/policies/acl/maker", fields{"policy": `path "auth/token/create" { capabilities = ["update"] }`})

@@ -15,11 +15,10 @@ import (
 // TestNobodyOutlivesTheLatestMoment renews each token at all nodes from just before its latest
 // moment on, while their clocks differ by almost as much as a cluster puts up with.
 func TestNobodyOutlivesTheLatestMoment(t *testing.T) {
-	c := harness.Start(t, harness.Options{Build: harness.Build{Clock: !testsize.Short()}})
-	if !testsize.Short() {
-		c.Nodes[0].SetClock(-400 * time.Millisecond)
-		c.Nodes[2].SetClock(400 * time.Millisecond)
-	}
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Build: harness.Build{Instrumented: true}})
+	c.Nodes[0].SetClock(-400 * time.Millisecond)
+	c.Nodes[2].SetClock(400 * time.Millisecond)
 	nodes := edges(t, c)
 	var group sync.WaitGroup
 	var renewed atomic.Int64

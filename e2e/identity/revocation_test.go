@@ -18,6 +18,7 @@ import (
 // TestRevocation revokes tokens at one node and uses them at all nodes from the moment of the
 // answer (G3).
 func TestRevocation(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	nodes, root := edges(t, c), c.RootToken
 	n := testsize.Rounds(10_000, 100)
@@ -34,11 +35,11 @@ func TestRevocation(t *testing.T) {
 	})
 	slowest := streamsEnd(t, nodes, root)
 	answered := cutOff(t, c, nodes, root)
-	if slowest > time.Second && !testsize.Short() || answered > 0 {
+	if slowest > testsize.Deadline(time.Second) || answered > 0 {
 		t.Errorf("a stream has ended %v after the revocation; a node that was cut off has answered %d calls", slowest, answered)
 	}
-	harness.Report(t, "none; 1 s; none", "%d rounds, no success after a revocation; watches end after %v; a node cut off for 2 s gives %d answers",
-		n, slowest.Round(time.Millisecond), answered)
+	harness.Report(t, "none", "%d rounds without a success after a revocation; a node cut off for 2 s served %d requests", n, answered)
+	harness.Figure(t, "the longest time from a revocation to the end of its token's watches on three nodes", "1s", "watches close after %v", slowest.Round(time.Millisecond))
 }
 
 // streamsEnd returns how long a watch goes on after its token was revoked.

@@ -147,6 +147,7 @@ func (i *instance) ended() int {
 }
 
 func TestRun(t *testing.T) {
+	t.Parallel()
 	d := newDesk(t)
 	for _, part := range []struct {
 		name string

@@ -17,7 +17,8 @@ import (
 // TestClocks has clocks jump by an hour, and one go back and forth all the time, on the leader and
 // on a follower. The test's own clock stays true.
 func TestClocks(t *testing.T) {
-	l := newLibrary(t, true)
+	t.Parallel()
+	l := newLibrary(t)
 	type loan struct {
 		thing string
 		end   time.Time
@@ -63,10 +64,11 @@ func TestClocks(t *testing.T) {
 	if worstEarly > 0 {
 		t.Errorf("a lease has ended %v early", worstEarly)
 	}
-	if worstLate > 5*time.Second {
+	if worstLate > testsize.Deadline(5*time.Second) {
 		t.Errorf("a lease has ended %v late", worstLate)
 	}
-	harness.Report(t, "none early, none more than 5 s late", "clocks jump by an hour, and back and forth, on leader and follower: no lease ends early, the latest %.1f s after its end", worstLate.Seconds())
+	harness.Figure(t, "15 leases for each way in which a clock jumps by an hour, on the leader and on a follower", "5 s",
+		"the latest lease is revoked %.1f s after its expiry", worstLate.Seconds())
 }
 
 // strobe moves the clock of a node, with no jump back and forth by an hour, until the returned

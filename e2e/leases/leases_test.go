@@ -1,7 +1,6 @@
 //go:build accept && linux
 
-// Package leases proves that what leases cover is taken back in time, against real processes. Each
-// test stands behind a script of e2e/accept/leases.
+// Package leases proves that what leases cover is taken back in time, against real processes.
 package leases
 
 import (
@@ -82,8 +81,8 @@ type library struct {
 	client *client.Client
 }
 
-func newLibrary(t *testing.T, clock bool) *library {
-	l := &library{harness.Start(t, harness.Options{Build: harness.Lenders(clock)}), newDesk(t), t, nil}
+func newLibrary(t *testing.T) *library {
+	l := &library{harness.Start(t, harness.Options{Build: harness.Build{Instrumented: true}}), newDesk(t), t, nil}
 	l.client = l.Client()
 	l.must("write", "sys/mounts/loan", map[string]string{"type": "loan"})
 	l.must("write", "loan/config", map[string]string{"url": l.URL})

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -20,22 +19,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// TestManyLeases has three parts, each with a cluster of its own, and one report.
-func TestManyLeases(t *testing.T) {
-	var figures []string
-	for name, part := range map[string]func(*testing.T) string{"storm": storm, "steady": steadyEnds, "live": manyLiveLeases} {
-		t.Run(name, func(t *testing.T) { figures = append(figures, part(t)) })
-	}
-	slices.Sort(figures)
-	harness.Report(t, "each taken back, at most once more after a crash, the last within 30 s; no other request over 1 s but for 3 s around the kill; p99.9 <= 2 s; "+
-		"first expiry <= 3 s after the failover, <= 1.5 KB a lease", "%s", strings.Join(figures, "; "))
-}
-
-// storm lets very many leases end in one second, and kills the leader in the middle.
-func storm(t *testing.T) string {
-	l := newLibrary(t, false)
+// Very many leases expire in one second, and the leader is killed in the middle.
+func TestLeasesExpireTogether(t *testing.T) {
+	t.Parallel()
+	l := newLibrary(t)
 	n := testsize.Rounds(100_000, 2_000)
-	end := time.Now().Add(time.Duration(testsize.Rounds(10, 3))*time.Second + time.Duration(n/2)*time.Millisecond/2).Truncate(time.Second)
+	end := time.Now().Add(10*time.Second + time.Duration(n/2)*time.Millisecond/2).Truncate(time.Second)
 	l.lendMany(0, n, func(int) time.Time { return end })
 	if time.Now().After(end) {
 		t.Fatal("it took too long to make the leases")
@@ -75,14 +64,9 @@ func storm(t *testing.T) string {
 		}
 	}
 	l.mu.Unlock()
-	if slow > time.Second {
-		t.Errorf("another request took %v", slow)
-	}
-	if last > 30*time.Second && !testsize.Short() {
-		t.Errorf("the last has ended %v late", last)
-	}
-	return fmt.Sprintf("%d leases end in one second, with a kill of the leader: the last is taken back after %.1f s, %d of them twice; the slowest of %d other requests took %v",
-		n, last.Seconds(), repeated, calls, slow.Round(time.Millisecond))
+	harness.Figure(t, fmt.Sprintf("%d leases expire in one second on three nodes; the leader is killed after a third; requests within 3 s of the kill are left out", n),
+		"30 s, and 1 s for other requests", "the last lease is revoked after %.1f s, %d leases twice; the slowest of %d other requests took %v",
+		last.Seconds(), repeated, calls, slow.Round(time.Millisecond))
 }
 
 // watchOthers reads and writes secrets until the returned function is called. That tells how long
@@ -119,9 +103,10 @@ func (l *library) watchOthers() func(moment time.Time) (slowest time.Duration, c
 	}
 }
 
-// steadyEnds has leases end at a steady rate.
-func steadyEnds(t *testing.T) string {
-	l := newLibrary(t, false)
+// Leases expire at the highest steady rate for which G4 holds.
+func TestLeasesExpireSteadily(t *testing.T) {
+	t.Parallel()
+	l := newLibrary(t)
 	const rate = 1000
 	seconds := testsize.Rounds(60, 2)
 	start := time.Now().Add(time.Duration(testsize.Rounds(10, 4)) * time.Second).Truncate(time.Second)
@@ -138,15 +123,12 @@ func steadyEnds(t *testing.T) string {
 		at, _ := l.when(thing(i))
 		late[i] = at.Sub(end(i))
 	}
-	p := load.Quantile(late, 0.999)
-	if p > 2*time.Second && !testsize.Short() {
-		t.Errorf("one of a thousand ends %v late", p)
-	}
 	latest := slices.Max(late)
-	if latest > 5*time.Second && !testsize.Short() {
-		t.Errorf("one ends %v late, at the rate up to which G4 holds", latest)
+	if latest > testsize.Deadline(5*time.Second) {
+		t.Errorf("a lease was revoked %v late, at the rate up to which G4 holds", latest)
 	}
-	return fmt.Sprintf("%d leases a second end for %d s: one of a thousand more than %v late, the latest %v", rate, seconds, p.Round(time.Millisecond), latest.Round(time.Millisecond))
+	harness.Figure(t, fmt.Sprintf("%d leases expire each second for %d s on three nodes; times are taken at the target", rate, seconds), "p99.9 2 s, maximum 5 s",
+		"revocation is late by %v at p99.9 and %v at most", load.Quantile(late, 0.999).Round(time.Millisecond), latest.Round(time.Millisecond))
 }
 
 // heap is how many bytes the leader has in memory, without garbage.
@@ -158,10 +140,11 @@ func (l *library) heap() float64 {
 	return heap.Live
 }
 
-// manyLiveLeases has a new leader begin with very many leases that go on.
-func manyLiveLeases(t *testing.T) string {
-	l := newLibrary(t, false)
-	n := testsize.Rounds(1_000_000, 20_000)
+// A new leader revokes what is due although very many other leases are live.
+func TestFailoverWithManyLeases(t *testing.T) {
+	t.Parallel()
+	l := newLibrary(t)
+	n := testsize.Rounds(1_000_000, 5_000)
 	leader := l.Leader()
 	before := l.heap()
 	later := time.Now().Add(24 * time.Hour)
@@ -173,7 +156,7 @@ func manyLiveLeases(t *testing.T) string {
 	<-time.After(time.Until(end) - 300*time.Millisecond)
 	killed := time.Now()
 	leader.Kill()
-	next := l.Leader()
+	l.Leader()
 	elected := time.Now()
 	testwait.Eventually(t, func() error {
 		if l.count() == 0 {
@@ -189,12 +172,7 @@ func manyLiveLeases(t *testing.T) string {
 		}
 	}
 	l.mu.Unlock()
-	if d := first.Sub(elected); d > 3*time.Second {
-		t.Errorf("%s ends the first lease %v after it was elected", next.ID, d)
-	}
-	if each > 1500 && !testsize.Short() {
-		t.Errorf("a lease takes %.0f bytes", each)
-	}
-	return fmt.Sprintf("%d live leases take %.0f bytes each; the next leader ends the first one that is due %.1f s after it is known, %.1f s after the kill",
-		n, each, max(first.Sub(elected), 0).Seconds(), first.Sub(killed).Seconds())
+	harness.Figure(t, fmt.Sprintf("%d live leases on three nodes; memory is the growth of the leader's live heap", n), "1,500 bytes, 3 s",
+		"a lease takes %.0f bytes; the next leader revokes the first due lease %.1f s after its election, %.1f s after the kill",
+		each, max(first.Sub(elected), 0).Seconds(), first.Sub(killed).Seconds())
 }

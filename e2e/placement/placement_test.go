@@ -47,6 +47,7 @@ func refused(t *testing.T, c *harness.Cluster, command, why string) {
 }
 
 func TestSitesAreShown(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	if out := c.Run("", "operator", "members"); strings.Contains(out, "SITE") {
 		t.Errorf("a cluster without labels has sites:\n%s", out)
@@ -81,6 +82,7 @@ func TestSitesAreShown(t *testing.T) {
 }
 
 func TestStandbyTakesOverAndLeads(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 5})
 	for i, datacenter := range []string{"fra", "ams", "lon", "lon", "lon"} {
 		label(c.Nodes[i], datacenter)

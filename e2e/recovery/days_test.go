@@ -43,8 +43,8 @@ var days = map[string][]day{
 	"All nodes were restarted at once": {{strikes: restartAll}},
 	"All disks are lost":               {{strikes: loseAllDisks}},
 	"All addresses have changed":       {{strikes: stopAll}},
-	"Certificates have expired":        {{options: harness.Options{Build: harness.Build{Clock: true}}, strikes: restartInAYear}},
-	"Clocks were wrong":                {{options: harness.Options{Build: harness.Build{Clock: true}}, strikes: goAhead}},
+	"Certificates have expired":        {{options: harness.Options{Build: harness.Build{Instrumented: true}}, strikes: restartInAYear}},
+	"Clocks were wrong":                {{options: harness.Options{Build: harness.Build{Instrumented: true}}, strikes: goAhead}},
 	"A disk is full":                   {{prepare: shrinkDisk, strikes: fillDisk}},
 }
 
@@ -151,7 +151,7 @@ func shrinkDisk(t *testing.T, c *harness.Cluster) {
 	n := c.Nodes[1]
 	n.Stop()
 	if err := syscall.Mount("tmpfs", n.Dir, "tmpfs", 0, "size=320m,mode=0700"); err != nil {
-		harness.NeedsCI(t, "only root makes file systems: "+err.Error())
+		t.Skipf("needs root, to mount a file system: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(n.Dir, syscall.MNT_DETACH); err != nil {
@@ -236,7 +236,7 @@ func begin(t *testing.T, d day) *world {
 	write(t, filepath.Join(shares, "root-token"), c.RootToken)
 	network := strings.TrimSuffix(c.Nodes[0].Address, ".1")
 	environment := append(c.Environment(), "DIR="+c.Dir, "NET="+network, "NEW="+testnet.Reserve())
-	if d.options.Build.Clock {
+	if d.options.Build.Instrumented {
 		environment = append(environment, c.Nodes[0].Clock())
 	}
 	return &world{c, openTerminal(t, filepath.Join(c.Dir, "terminal"), environment)}

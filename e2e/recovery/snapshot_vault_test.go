@@ -14,10 +14,7 @@ import (
 
 // TestSnapshotByVault saves and restores by Vault's command line.
 func TestSnapshotByVault(t *testing.T) {
-	program, err := exec.LookPath("vault")
-	if err != nil {
-		harness.NeedsCI(t, "this needs Vault 2.0.1 in the path; conda-forge has it: micromamba create -y -p DIR -c conda-forge vault=2.0.1")
-	}
+	program := harness.VaultProgram(t)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	authority := filepath.Join(c.Dir, "ca.crt")
 	if err := os.WriteFile(authority, []byte(c.Config().CA), 0o600); err != nil {

@@ -19,6 +19,7 @@ import (
 // equal shares. The nodes share this machine's cores, so rates say nothing; on machines of their
 // own, the node that spends most CPU for each read of the cluster would be the limit.
 func TestReadsScale(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
 	const readers = 64 // of each node that is read at
 	c := harness.Start(t, harness.Options{})
 	leader := c.Leader()
@@ -38,14 +39,13 @@ func TestReadsScale(t *testing.T) {
 			return err
 		}}
 	}
-	rounds, length := testsize.Rounds(5, 1), time.Duration(testsize.Rounds(3000, 400))*time.Millisecond
-	m := load.InTurns(t, rounds, length, way(1, leader), way(3, nodes[0]), way(3, nodes[1]), way(3, nodes[2]))
-	if c.Leader() != leader && !testsize.Short() {
+	m := load.InTurns(t, 5, 3*time.Second, way(1, leader), way(3, nodes[0]), way(3, nodes[1]), way(3, nodes[2]))
+	if c.Leader() != leader {
 		t.Fatal("the leader has changed meanwhile")
 	}
 	each := []float64{m[1].CPU, m[2].CPU, m[3].CPU}
 	factor := m[0].CPU / slices.Max(each)
-	harness.Judge(t, factor >= 2.5, "three nodes >= 2.5x of one",
+	harness.Figure(t, "CPU per linearizable read of the busiest node, with 64 readers for each node that is read; medians of 5 turns of 3 s", "2.5x",
 		"%.2fx: a read costs the leader alone %.1f us of CPU; spread over three it costs the leader %.1f us and the followers %.1f and %.1f us",
 		factor, m[0].CPU, each[0], each[1], each[2])
 }

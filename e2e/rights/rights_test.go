@@ -207,6 +207,7 @@ func number(name string, usual int) int {
 // TestReference lets both answer, and then each mutant of the reference: that must not go
 // unnoticed.
 func TestReference(t *testing.T) {
+	t.Parallel()
 	from, n := number("SEED", 0), number("SEQUENCES", testsize.Rounds(200_000, 1000))
 	ran, questions, noticed := 0, 0, map[string]bool{}
 	check := func(s sequence, d *differs) {

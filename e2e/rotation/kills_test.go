@@ -207,11 +207,12 @@ func (k *kept) round(s strike) {
 
 // TestKills lets leaders die, or sleep and wake up, at every step of a rotation.
 func TestKills(t *testing.T) {
+	t.Parallel()
 	service := &target{password: "first"}
 	server := httptest.NewServer(service)
 	t.Cleanup(server.Close)
 	order := filepath.Join(t.TempDir(), "strike")
-	c := harness.Start(t, harness.Options{Build: harness.Build{Tags: []string{"faults"}}, Env: []string{"CONCLAVE_STRIKE=" + order}})
+	c := harness.Start(t, harness.Options{Build: harness.Build{Instrumented: true}, Env: []string{"CONCLAVE_STRIKE=" + order}})
 	k := &kept{t, c, service, c.Client(), order}
 	k.must("write", "sys/webhooks/keys", map[string]any{"url": server.URL, "allow_loopback": true})
 	k.store("key", &conclavev1.RotationPolicy{Rotator: "webhook", Webhook: "keys"})
@@ -226,7 +227,7 @@ func TestKills(t *testing.T) {
 		}
 	}
 	if testsize.Short() {
-		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+		rand.New(rand.NewPCG(testsize.Seed(t), 0)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		all = all[:1]
 	}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -59,6 +59,7 @@ func (u *unreliable) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // TestUnreliableServices takes a minute: services have 30 seconds, and a pause follows a failure.
 func TestUnreliableServices(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	k, services := &kept{T: t, Cluster: c, client: c.Client()}, map[string]*unreliable{}
 	for name, m := range mishaps {

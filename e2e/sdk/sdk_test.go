@@ -21,7 +21,6 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 const module = "github.com/conclave-secrets/conclave"
@@ -152,6 +151,7 @@ func (s site) certificate(*app) func() {
 }
 
 func TestProgramOutsideOfTheRepository(t *testing.T) {
+	t.Parallel()
 	source, dir := t.TempDir(), t.TempDir()
 	run, binary := outside(t, source), filepath.Join(dir, "app")
 	run("linux", "build", "-o", binary, ".")
@@ -209,14 +209,10 @@ func TestProgramOutsideOfTheRepository(t *testing.T) {
 		})
 	}
 
-	elsewhere := "macOS and Windows are left out of the slice"
-	if !testsize.Short() {
-		for _, system := range []string{"darwin", "windows"} {
-			run(system, "build", "-o", os.DevNull, ".")
-			run(system, "test", "-c", "-vet=off", "-o", os.DevNull, ".")
-		}
-		elsewhere = "for macOS and Windows the program and its test were built, not run"
+	for _, system := range []string{"darwin", "windows"} {
+		run(system, "build", "-o", os.DevNull, ".")
+		run(system, "test", "-c", "-vet=off", "-o", os.DevNull, ".")
 	}
 	harness.Report(t, "login, read, watch through a renewal and tests against the fake, with the SDK alone; builds for three systems",
-		"on Linux a program with %d modules besides the SDK logged in, read, watched through 3 renewals each of a login, a token file and a certificate, and passed its test against the fake; %s", modules, elsewhere)
+		"on Linux a program with %d modules besides the SDK logged in, read, watched through 3 renewals each of a login, a token file and a certificate, and passed its test against the fake; for macOS and Windows it was built, not run", modules)
 }

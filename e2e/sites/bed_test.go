@@ -1,8 +1,7 @@
 //go:build accept && linux
 
 // Package sites proves that a cluster keeps its promises across datacenters, against real processes
-// in network namespaces with delays between them. Each test stands behind a script of
-// e2e/accept/datacenters.
+// in network namespaces with delays between them.
 package sites
 
 import (
@@ -47,7 +46,7 @@ type bed struct {
 // needsNamespaces skips a test without the right to make a network.
 func needsNamespaces(t *testing.T) {
 	if err := wan.Available(); err != nil {
-		t.Skip(err)
+		t.Skipf("needs root and ip (Debian package iproute2): %v", err)
 	}
 }
 

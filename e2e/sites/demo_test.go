@@ -11,10 +11,12 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/wan"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // TestDemo is `make demo-datacenters`: it tells how three sites lose one and get it back.
 func TestDemo(t *testing.T) {
+	testsize.FullOnly(t, "it is a demonstration")
 	if err := wan.Available(); err != nil {
 		fmt.Println("The demo cannot run:", err)
 		t.FailNow()

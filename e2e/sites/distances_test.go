@@ -18,7 +18,7 @@ import (
 type event struct {
 	name string
 	do   func(b *bed, leader *harness.Node)
-	// harmless events must cost no election, and quick ones are in the slice for CI.
+	// harmless events must cost no election, and quick ones are in the short run.
 	harmless, quick bool
 }
 
@@ -60,6 +60,7 @@ func (b *bed) elections() (count int) {
 
 // TestDistances prints the table of docs/datacenters.md: the longest gap between two writes.
 func TestDistances(t *testing.T) {
+	t.Parallel()
 	needsNamespaces(t)
 	names := []string{"50ms", "100ms", "150ms", "300ms", "500ms"}[:testsize.Rounds(5, 1)]
 	rounds := testsize.Rounds(2, 1)
@@ -78,15 +79,11 @@ func TestDistances(t *testing.T) {
 		}
 		w.mustKeep()
 	})
-	if testsize.Short() {
-		harness.Report(t, "both work", "a hand-over and a killed leader at 50ms lose no write")
-		return
-	}
-	fmt.Print(table(names, gaps))
 	last := gaps[len(gaps)-1]
-	harness.Report(t, "a hand-over works at every distance, no write fails or is lost, a stall of 1 s costs no election",
-		"%d rounds at each of %s; longest gap at 500ms: hand-over %v, leader stopped %v, killed %v, silent %v", rounds, strings.Join(names, ", "),
+	harness.Figure(t, fmt.Sprintf("the longest gap between two writes in %d rounds; one voter in each of three sites", rounds), "none",
+		"at %s: hand-over %v, leader stopped %v, killed %v, silent %v", names[len(names)-1],
 		ms(last["hand-over"]), ms(last["leader stopped"]), ms(last["leader killed"]), ms(last["leader silent"]))
+	harness.Table(t, table(names, gaps))
 }
 
 // meet returns the gap that an event causes, and leaves the cluster whole.

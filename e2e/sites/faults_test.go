@@ -76,7 +76,7 @@ type span struct{ from, until time.Time }
 // endure lets a new cluster meet random faults while clients use it, and judges what they saw. A
 // fault may come while the cluster still recovers from the last.
 func endure(t *testing.T, l layout, seed uint64, count int) tally {
-	b := newBed(t, l, harness.Lenders(false))
+	b := newBed(t, l, harness.Build{Instrumented: true})
 	u := startUsers(b)
 	defer u.stop()
 	random := rand.New(rand.NewPCG(seed, 0))

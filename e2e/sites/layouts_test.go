@@ -11,17 +11,19 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
 	"github.com/conclave-secrets/conclave/e2e/harness/wan"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // TestLayouts prints the tables of the three layouts in docs/datacenters.md. The leader is in east.
 func TestLayouts(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
 	needsNamespaces(t)
 	home := threeSites
 	home.voters, home.replicas = [3]int{3, 0, 0}, [3]int{0, 1, 1}
 	for i, l := range []layout{triangle(2 * time.Millisecond), threeSites, home} {
 		t.Run(fmt.Sprint(i+1), func(t *testing.T) {
 			w := newWriters(newBed(t, l, harness.Build{}))
-			fmt.Print("\n| client in | write | read | stale read | if this site falls silent |\n|---|--:|--:|--:|---|\n")
+			table := "| client in | write | read | stale read | if this site falls silent |\n|---|--:|--:|--:|---|\n"
 			for i, s := range w.Sites {
 				w.leadFrom(w.Sites[0])
 				w.awaitLevel()
@@ -31,9 +33,11 @@ func TestLayouts(t *testing.T) {
 					loss = fmt.Sprintf("writes elsewhere take %.1f s at most", w.gap(s, func() { w.Isolate(s) }).Seconds())
 					w.heal()
 				}
-				fmt.Printf("| %s | %s | %s | %s | %s |\n", s.Name, write, read, stale, loss)
+				table += fmt.Sprintf("| %s | %s | %s | %s | %s |\n", s.Name, write, read, stale, loss)
 			}
 			w.mustKeep()
+			harness.Figure(t, "the median of 21 requests of one client in each site; the leader is in east", "none", "latency in layout %d", i+1)
+			harness.Table(t, table)
 		})
 	}
 }

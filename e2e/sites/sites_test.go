@@ -4,10 +4,7 @@ package sites
 
 import (
 	"fmt"
-	"math/rand/v2"
-	"os"
 	"regexp"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -18,47 +15,35 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-const (
-	resumeWithin = 6 * time.Second
-	staleWithin  = 2 * time.Millisecond
-	equalWithin  = time.Minute
-)
-
-// TestThreeSites times the loss of each site on a machine that does nothing else, and then lets
-// several clusters meet random faults. SEED repeats the faults of a run.
-func TestThreeSites(t *testing.T) {
+// TestLossOfASite times the loss of each site while it has the leader.
+func TestLossOfASite(t *testing.T) {
+	testsize.FullOnly(t, "it times eight nodes on an idle machine")
 	needsNamespaces(t)
+	var gaps, equal []time.Duration
+	w := newWriters(newBed(t, threeSites, harness.Build{}))
+	for _, s := range w.Sites {
+		for _, how := range losses {
+			w.leadFrom(s)
+			gaps = append(gaps, w.gap(s, func() { how.do(w.bed, s) }))
+			equal = append(equal, w.heal())
+			t.Logf("%s, which leads, %s: writes resume after %v, all are equal %v after its return", s.Name, how.name, ms(gaps[len(gaps)-1]), ms(equal[len(equal)-1]))
+		}
+	}
+	w.mustKeep()
+	harness.Figure(t, fmt.Sprintf("the worst of %d losses of the leader's site; 2+2+1 voters and 3 replicas, 40 and 80 ms apart", len(gaps)), "6s, 1m",
+		"writes resume within %v; all nodes are equal %v after the site returns", ms(longest(gaps)), ms(longest(equal)))
+}
+
+// TestThreeSites checks G1 to G7 while clusters meet random faults.
+func TestThreeSites(t *testing.T) {
+	t.Parallel()
+	needsNamespaces(t)
+	seed := testsize.Seed(t)
 	if testsize.Short() {
 		small := layout{voters: [3]int{1, 1, 1}, replicas: [3]int{0, 0, 1}, near: 4 * time.Millisecond, far: 8 * time.Millisecond}
-		harness.Report(t, "none", "%v", endure(t, small, 1, 2))
+		t.Log(endure(t, small, seed, 2))
 		return
 	}
-	var gaps, equal []time.Duration
-	var stale staleTimes
-	t.Run("losses", func(t *testing.T) {
-		w := newWriters(newBed(t, threeSites, harness.Lenders(false)))
-		for _, s := range w.Sites {
-			for _, how := range losses {
-				w.leadFrom(s)
-				gaps = append(gaps, w.gap(s, func() { how.do(w.bed, s) }))
-				equal = append(equal, w.heal())
-				t.Logf("%s, which leads, %s: writes resume after %v, all are equal %v after its return", s.Name, how.name, ms(gaps[len(gaps)-1]), ms(equal[len(equal)-1]))
-			}
-		}
-		w.mustKeep()
-	})
-	t.Run("stale", func(t *testing.T) {
-		w := newWriters(newBed(t, threeSites, harness.Lenders(false)))
-		stale = w.readWhileCutOff(w.Sites[2])
-		equal = append(equal, w.heal())
-		w.mustKeep()
-	})
-
-	seed, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64)
-	if err != nil {
-		seed = rand.Uint64N(1e6)
-	}
-	t.Logf("SEED=%d", seed)
 	var mu sync.Mutex
 	var all tally
 	sideBySide(t, []string{"a", "b", "c", "d"}, func(t *testing.T, i int) {
@@ -67,11 +52,8 @@ func TestThreeSites(t *testing.T) {
 		defer mu.Unlock()
 		all.add(one)
 	})
-	all.equal = max(all.equal, longest(equal))
-	harness.Judge(t, longest(gaps) <= resumeWithin && stale.within(staleWithin) && all.equal <= equalWithin && len(gaps) > 0 && all.faults >= 200,
-		fmt.Sprintf("<= %v, <= %v, <= %v, none in 200", resumeWithin, staleWithin, equalWithin),
-		"after %d losses of the leader's site writes resume within %v; stale reads in a site that is cut off p99 %v; all equal %v after healing; %v",
-		len(gaps), ms(longest(gaps)), stale, ms(all.equal), all)
+	harness.Report(t, "no violation in 200 faults", "%v", all)
+	harness.Figure(t, "the worst of four clusters that run concurrently, after 50 faults each", "1m", "all nodes are equal %v after the last fault", ms(all.equal))
 }
 
 var stateMetrics = regexp.MustCompile(`(?m)^conclave_(applied_index|records) .*$`)

@@ -17,51 +17,43 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
 	"github.com/conclave-secrets/conclave/e2e/harness/wan"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-const (
-	// A round of about 1 s is calm if the host of a virtual machine has withheld at most this share
-	// of the processors' time. With more, a p99 tells of the host.
-	calmSteal              = 0.01
-	calmRounds, mostRounds = 24, 400
-)
+// staleRounds is the number of rounds of about a second. All of them are reported.
+const staleRounds = 60
 
 // samples are the times of stale reads: of one after the other, and of one every 8 ms. In such
 // pauses the processors go to sleep; empty shows what waking them costs a call that does nothing.
 type samples struct {
 	busy, paced, empty []time.Duration
-	rounds             int
 	ticks, stolen      float64
 }
 
-func (s *samples) add(o samples) {
-	*s = samples{append(s.busy, o.busy...), append(s.paced, o.paced...), append(s.empty, o.empty...), s.rounds + o.rounds, s.ticks + o.ticks, s.stolen + o.stolen}
-}
-
 func (s samples) String() string {
-	if s.rounds == 0 {
-		return "no rounds"
-	}
 	p99 := func(all []time.Duration) time.Duration { return load.Quantile(all, .99).Round(10 * time.Microsecond) }
-	return fmt.Sprintf("%v, with pauses %v (/healthz %v; %d rounds, CPU steal %.1f %%)", p99(s.busy), p99(s.paced), p99(s.empty), s.rounds, 100*s.stolen/s.ticks)
+	return fmt.Sprintf("%v, with pauses %v (/healthz %v; CPU steal %.1f %%)", p99(s.busy), p99(s.paced), p99(s.empty), 100*s.stolen/s.ticks)
 }
 
-type staleTimes struct{ calm, all samples }
-
-func (s staleTimes) within(limit time.Duration) bool {
-	return s.calm.rounds >= calmRounds && max(load.Quantile(s.calm.busy, .99), load.Quantile(s.calm.paced, .99)) <= limit
-}
-
-func (s staleTimes) String() string {
-	return fmt.Sprintf("in calm rounds %v, in all %v", s.calm, s.all)
+// TestStaleReadLatency times stale reads in a site that is cut off.
+func TestStaleReadLatency(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
+	needsNamespaces(t)
+	w := newWriters(newBed(t, threeSites, harness.Build{}))
+	times := w.readWhileCutOff(w.Sites[2])
+	w.heal()
+	w.mustKeep()
+	harness.Figure(t, fmt.Sprintf("all of %d rounds of 700 reads in a row and 100 reads 8 ms apart, at a replica that is cut off; the other sites write, at idle priority", staleRounds),
+		"p99 2ms", "stale reads: p99 %v", times)
 }
 
 // readWhileCutOff cuts a site off while the others write, and reads at its
 // replica. The nodes of the other sites get only the processor time that is left over: in a real
 // layout they have machines of their own.
-func (w *writers) readWhileCutOff(s *wan.Site) staleTimes {
+func (w *writers) readWhileCutOff(s *wan.Site) samples {
 	nodes := w.nodesIn(s)
 	replica := nodes[len(nodes)-1]
 	kv := w.staleReader(replica, `max_stale = "1h"`)
@@ -93,27 +85,24 @@ func (w *writers) readWhileCutOff(s *wan.Site) staleTimes {
 		_, err = io.Copy(io.Discard, r.Body)
 		return errors.Join(err, r.Body.Close())
 	}
-	var times staleTimes
+	var times samples
 	tick := time.Tick(4 * time.Millisecond)
-	for times.calm.rounds < calmRounds && times.all.rounds < mostRounds {
-		ticksBefore, stolenBefore := processorTime(w.t)
-		round := samples{busy: timed(w.t, 700, read), rounds: 1}
+	ticksBefore, stolenBefore := processorTime(w.t)
+	for range staleRounds {
+		times.busy = append(times.busy, timed(w.t, 700, read)...)
 		for range 100 {
 			<-tick
-			round.paced = append(round.paced, timed(w.t, 1, read)...)
+			times.paced = append(times.paced, timed(w.t, 1, read)...)
 			<-tick
-			round.empty = append(round.empty, timed(w.t, 1, nothing)...)
-		}
-		ticks, stolen := processorTime(w.t)
-		round.ticks, round.stolen = ticks-ticksBefore, stolen-stolenBefore
-		if times.all.add(round); round.stolen <= calmSteal*round.ticks {
-			times.calm.add(round)
+			times.empty = append(times.empty, timed(w.t, 1, nothing)...)
 		}
 	}
+	ticks, stolen := processorTime(w.t)
+	times.ticks, times.stolen = ticks-ticksBefore, stolen-stolenBefore
 	if elsewhere.Done() == 0 || len(elsewhere.Failures()) > 0 {
 		w.t.Errorf("the other sites have taken %d writes meanwhile: %v", elsewhere.Done(), elsewhere.Failures())
 	}
-	w.t.Logf("%d stale reads in %s while it is cut off and the others take %d writes: p50 %v, p99 %v", len(times.all.busy)+len(times.all.paced), s.Name, elsewhere.Done(), load.Quantile(times.all.busy, .5), times)
+	w.t.Logf("%d stale reads in %s while it is cut off and the others take %d writes: p50 %v, p99 %v", len(times.busy)+len(times.paced), s.Name, elsewhere.Done(), load.Quantile(times.busy, .5), times)
 	return times
 }
 

@@ -3,6 +3,7 @@
 package sites
 
 import (
+	"fmt"
 	"io"
 	"testing"
 	"time"
@@ -17,8 +18,9 @@ import (
 // TestRoundTripsOfAWrite compares the writes of one client beside the leader with and without a
 // distance to the other voters. Without one, a write costs the syncs and the computing alone.
 func TestRoundTripsOfAWrite(t *testing.T) {
+	t.Parallel()
 	needsNamespaces(t)
-	const distance, target = 80 * time.Millisecond, 1.1
+	const distance = 80 * time.Millisecond
 	b := newBed(t, layout{voters: threeSites.voters}, harness.Build{})
 	east := b.Sites[0]
 	kv := b.Client(b.leadFrom(east)).KV("")
@@ -43,7 +45,7 @@ func TestRoundTripsOfAWrite(t *testing.T) {
 	if fastest := load.Quantile(took, 0); fastest < distance {
 		t.Errorf("a write was acknowledged after %v, before another site could have it", fastest)
 	}
-	harness.Judge(t, max(trips(mean(took)), trips(mean(paused))) <= target, "a mean <= 1.1",
+	harness.Figure(t, fmt.Sprintf("the mean of %d writes of one client beside the leader of 2+2+1 voters, minus the same without distance", count), "1.1 round trips",
 		"beyond %v of syncs and computing, a write takes %.2[3]f round trips of %[2]v right after another (p99 %.2[4]f), and %.2f after a pause (p99 %.2f)",
 		syncs.Round(10*time.Microsecond), trip.Round(100*time.Microsecond),
 		trips(mean(took)), trips(load.Quantile(took, .99)), trips(mean(paused)), trips(load.Quantile(paused, .99)))

@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"io"
+	"log"
 	"log/slog"
 	"net"
 	"net/http"
@@ -39,15 +40,16 @@ const ordersVariable = "CONCLAVE_EMPTY_SERVER"
 // emptyServer is the configuration of such a process.
 type emptyServer struct {
 	Address, CA, Certificate, Key string
+	GRPC                          bool
 }
 
-// startProcess runs a test of this program as a server, and returns its process once it listens.
-func startProcess(t *testing.T, test string, s emptyServer) int {
+// startProcess runs this program as a server, and returns its process once it listens.
+func startProcess(t *testing.T, s emptyServer) int {
 	text, err := json.Marshal(s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	process := exec.Command(os.Args[0], "-test.run=^"+test+"$")
+	process := exec.Command(os.Args[0])
 	process.Env = append(os.Environ(), ordersVariable+"="+string(text))
 	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := process.Start(); err != nil {
@@ -67,20 +69,28 @@ func startProcess(t *testing.T, test string, s emptyServer) int {
 	return process.Process.Pid
 }
 
-// orders returns the configuration that startProcess has passed.
-func orders(t *testing.T) (s emptyServer, certificate tls.Certificate) {
+// TestMain is also the server that startProcess starts.
+func TestMain(m *testing.M) {
 	text := os.Getenv(ordersVariable)
 	if text == "" {
-		t.Skip("it needs the configuration of another test, which starts it as a process of its own")
+		os.Exit(m.Run())
 	}
-	err := json.Unmarshal([]byte(text), &s)
-	if err == nil {
-		certificate, err = tls.X509KeyPair([]byte(s.Certificate), []byte(s.Key))
+	log.Fatal(serve(text))
+}
+
+func serve(orders string) error {
+	var s emptyServer
+	if err := json.Unmarshal([]byte(orders), &s); err != nil {
+		return err
 	}
+	certificate, err := tls.X509KeyPair([]byte(s.Certificate), []byte(s.Key))
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
-	return s, certificate
+	if s.GRPC {
+		return serveGRPC(s, certificate)
+	}
+	return serveEcho(s, certificate)
 }
 
 // startEcho runs an HTTPS server that answers a request for the path N with N bytes.
@@ -88,13 +98,11 @@ func startEcho(t *testing.T) *system {
 	host := clienttest.Addresses(1)[0].Host
 	authority := testca.New(t, "echo")
 	leaf := authority.Issue(x509.Certificate{IPAddresses: []net.IP{net.ParseIP(host)}})
-	pid := startProcess(t, "TestEchoServer", emptyServer{Address: host + ":8200", Certificate: leaf.PEM(), Key: leaf.KeyPEM()})
+	pid := startProcess(t, emptyServer{Address: host + ":8200", Certificate: leaf.PEM(), Key: leaf.KeyPEM()})
 	return &system{t: t, pids: []int{pid}, web: harness.HTTPS(t, authority.PEM()), urls: []string{"https://" + host + ":8200"}}
 }
 
-// TestEchoServer is the process of startEcho, not a test.
-func TestEchoServer(t *testing.T) {
-	s, certificate := orders(t)
+func serveEcho(s emptyServer, certificate tls.Certificate) error {
 	answer := bytes.Repeat([]byte("x"), 64<<10)
 	h := http.Server{
 		Addr: s.Address, TLSConfig: &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13},
@@ -107,7 +115,7 @@ func TestEchoServer(t *testing.T) {
 			_, _ = w.Write(answer[:n])
 		}),
 	}
-	t.Fatal(h.ListenAndServeTLS("", ""))
+	return h.ListenAndServeTLS("", "")
 }
 
 // startEmpty runs gRPC servers that answer at once, and returns a client of them and their
@@ -148,30 +156,28 @@ func startEmpty(t *testing.T, n int) (*client.KV, []int) {
 	config.Certificate, config.Key = []byte(certificate), []byte(key)
 	var pids []int
 	for _, a := range clienttest.Addresses(n) {
-		s := emptyServer{Address: a.Listen.API, CA: root}
+		s := emptyServer{Address: a.Listen.API, CA: root, GRPC: true}
 		s.Certificate, s.Key = issue(ca.Node)
-		pids = append(pids, startProcess(t, "TestEmptyServer", s))
+		pids = append(pids, startProcess(t, s))
 		config.Addresses = append(config.Addresses, s.Address)
 	}
 	return clienttest.Connect(t, config).KV(""), pids
 }
 
-// TestEmptyServer is a process of startEmpty, not a test.
-func TestEmptyServer(t *testing.T) {
-	s, certificate := orders(t)
+func serveGRPC(s emptyServer, certificate tls.Certificate) error {
 	roots, err := ca.ParseCertificates([]byte(s.CA))
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	l, err := net.Listen("tcp", s.Address)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	g := grpcapi.NewServer(mtls.New(roots[0], certificate), slog.New(slog.DiscardHandler))
 	conclavev1.RegisterKVServer(g, emptyKV{answer: &conclavev1.GetResponse{
 		Value: &conclavev1.Value{Kind: &conclavev1.Value_Binary{Binary: make([]byte, valueSize)}}, Version: &conclavev1.Version{Version: 1},
 	}})
-	t.Fatal(g.Serve(l))
+	return g.Serve(l)
 }
 
 type emptyKV struct {

@@ -35,13 +35,14 @@ func scheduled(t *testing.T, c *harness.Cluster) (cpu time.Duration, runs int64)
 
 // Three unsealed nodes that nobody calls.
 func TestIdle(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
 	c := harness.Start(t, harness.Options{})
 	c.AwaitVoters()
-	tick := time.NewTicker(time.Duration(testsize.Rounds(10, 1)) * time.Second)
+	tick := time.NewTicker(10 * time.Second)
 	defer tick.Stop()
 	<-tick.C // what follows a start is over
 	var shares, switches []float64
-	for range testsize.Rounds(3, 1) {
+	for range 3 {
 		began := time.Now()
 		cpu, runs := scheduled(t, c)
 		<-tick.C
@@ -50,6 +51,6 @@ func TestIdle(t *testing.T) {
 		shares, switches = append(shares, 100*(cpuAfter-cpu).Seconds()/seconds), append(switches, float64(runsAfter-runs)/seconds)
 		t.Logf("%.2f%% of a core", shares[len(shares)-1])
 	}
-	share := load.Median(shares)
-	harness.Judge(t, share <= 1, "<= 1% of a core", "three idle nodes take %.2f%% of a core together, in %.0f context switches a second", share, load.Median(switches))
+	harness.Figure(t, "scheduler time of all threads, the median of 3 windows of 10 s", "1% of a core",
+		"three idle nodes take %.2f%% of a core together, in %.0f context switches a second", load.Median(shares), load.Median(switches))
 }

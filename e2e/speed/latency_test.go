@@ -5,7 +5,6 @@ package speed
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -65,13 +64,12 @@ func roundTrips(t *testing.T) load.Way {
 // TestLatency measures writes over HTTP at the leader, in turns with what its disk and the network
 // take.
 func TestLatency(t *testing.T) {
+	t.Parallel()
 	const (
 		usualSync, usualWrite = 300 * time.Microsecond, time.Millisecond
 		delay, allowance      = 2 * time.Millisecond, 300 * time.Microsecond
-		tail                  = 30 * time.Millisecond
 	)
-	var fast, slow string
-	met := true
+	const method = "writes over HTTP at the leader of three nodes, in 5 turns of 2 s with a sync of 512 bytes"
 	t.Run("disk of the machine", func(t *testing.T) {
 		c := startCluster(t, harness.Options{})
 		s := conclave(t, c, c.Leader())
@@ -79,9 +77,8 @@ func TestLatency(t *testing.T) {
 		sync, one, many := m[0], m[1], m[2]
 		t.Logf("\nsync       %v\n1 client   %v\n64 clients %v", sync, one, many)
 		limit := usualWrite + 2*max(0, sync.P50-usualSync)
-		met = met && one.P50 <= limit && many.P99 <= tail
-		fast = fmt.Sprintf("one client's write: p50 %s (limit %s) where a sync takes %s; %d clients: p99 %s",
-			milliseconds(one.P50), milliseconds(limit), milliseconds(sync.P50), mostClients, milliseconds(many.P99))
+		harness.Figure(t, method, "p50 "+milliseconds(limit)+" (1 ms plus twice what a sync takes beyond 0.3 ms), p99 30 ms",
+			"one client: p50 %s where a sync takes %s; %d clients: p99 %s", milliseconds(one.P50), milliseconds(sync.P50), mostClients, milliseconds(many.P99))
 	})
 	t.Run("slow disk", func(t *testing.T) {
 		c := startCluster(t, harness.Options{Lossy: true})
@@ -97,14 +94,7 @@ func TestLatency(t *testing.T) {
 			t.Errorf("a sync takes %v and a write %v, but each must wait for the disk, which takes %v", sync.P50, one.P50, delay)
 		}
 		limit := 2*sync.P50 + trip.P50 + allowance
-		met = met && one.P50 <= limit
-		slow = fmt.Sprintf("slow disk: p50 %s (limit %s) where a sync takes %s and a round trip %s",
-			milliseconds(one.P50), milliseconds(limit), milliseconds(sync.P50), milliseconds(trip.P50))
+		harness.Figure(t, method+", on a FUSE disk whose syncs take 2 ms longer", "p50 "+milliseconds(limit)+" (two syncs, a round trip and 0.3 ms)",
+			"slow disk: p50 %s where a sync takes %s and a round trip %s", milliseconds(one.P50), milliseconds(sync.P50), milliseconds(trip.P50))
 	})
-	const target = "p50 <= 1 ms, plus twice what a sync takes beyond 0.3 ms; p99 <= 30 ms; slow disk: p50 <= two syncs + a round trip + 0.3 ms"
-	if slow == "" {
-		harness.Report(t, target, "NOT YET\t%s; the slow disk needs FUSE", fast)
-		return
-	}
-	harness.Judge(t, met, target, "%s; %s", fast, slow)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // overhead is a call beside an empty one of the same sizes, over the same kind of connections.
@@ -21,24 +22,24 @@ type overhead struct {
 	most float64
 }
 
-func judgeOverheads(t *testing.T, c *harness.Cluster, edge string, calls ...overhead) {
+func measureOverheads(t *testing.T, c *harness.Cluster, edge string, calls ...overhead) {
 	var figures, targets []string
-	met := true
 	for _, x := range calls {
 		m := inTurns(t, 5, 2*time.Second, x.empty, x.full)
 		empty, full := m[0], m[1]
 		t.Logf("%-5s empty %v", x.name, empty)
 		t.Logf("%-5s full  %v", x.name, full)
 		profile(t, c, edge+"-"+x.name, x.full)
-		met = met && full.CPU <= empty.CPU+x.most
 		figures = append(figures, fmt.Sprintf("%s %.0f us = empty %.0f + %.0f, %.0f/s", x.name, full.CPU, empty.CPU, full.CPU-empty.CPU, full.PerSecond))
 		targets = append(targets, fmt.Sprintf("%s <= empty + %.0f us", x.name, x.most))
 	}
-	harness.Judge(t, met, strings.Join(targets, ", "), "server CPU over %s with %d clients: %s", edge, mostClients, strings.Join(figures, "; "))
+	harness.Figure(t, "three nodes beside empty servers with the same TLS and message sizes; medians of 5 turns of 2 s",
+		strings.Join(targets, ", "), "server CPU over %s with %d clients: %s", edge, mostClients, strings.Join(figures, "; "))
 }
 
 // TestOverheadOfGRPC has the SDK call all nodes with a client certificate.
 func TestOverheadOfGRPC(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
 	c := startCluster(t, harness.Options{})
 	full, pids := c.Client().KV(""), pidsOf(c)
 	empty, emptyPIDs := startEmpty(t, len(c.Nodes))
@@ -47,13 +48,14 @@ func TestOverheadOfGRPC(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	judgeOverheads(t, c, "gRPC",
+	measureOverheads(t, c, "gRPC",
 		overhead{"read", gets(empty, emptyPIDs, mostClients), gets(full, pids, mostClients), 30},
 		overhead{"write", puts(empty, emptyPIDs, mostClients), puts(full, pids, mostClients), 300})
 }
 
 // TestOverheadOfHTTP spreads clients with a token over all nodes.
 func TestOverheadOfHTTP(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
 	c := startCluster(t, harness.Options{})
 	s, echo := conclave(t, c, c.Nodes...), startEcho(t)
 	echo.token = s.token
@@ -64,5 +66,5 @@ func TestOverheadOfHTTP(t *testing.T) {
 		}
 		return overhead{name, echo.way(request{x.method, strconv.Itoa(len(sample)), x.body}, mostClients), s.way(x, mostClients), most}
 	}
-	judgeOverheads(t, c, "HTTP", beside("read", s.read, 40), beside("write", s.write, 320), beside("login", s.login, 500))
+	measureOverheads(t, c, "HTTP", beside("read", s.read, 40), beside("write", s.write, 320), beside("login", s.login, 500))
 }

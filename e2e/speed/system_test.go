@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -49,9 +48,7 @@ type request struct {
 
 // startCluster starts three nodes, which can be profiled if PROFILE names a folder.
 func startCluster(t *testing.T, o harness.Options) *harness.Cluster {
-	if os.Getenv("PROFILE") != "" {
-		o.Build.Tags = []string{"profile"}
-	}
+	o.Build = harness.Profiled()
 	return harness.Start(t, o)
 }
 
@@ -166,7 +163,7 @@ func puts(kv *client.KV, pids []int, clients int) load.Way {
 	}}
 }
 
-// inTurns measures ways in turns of the given length, or for a moment in a slice.
+// inTurns measures ways in turns of the given length, or for a moment in a short run.
 func inTurns(t *testing.T, rounds int, turn time.Duration, ways ...load.Way) []load.Measurement {
 	t.Helper()
 	if testsize.Short() {

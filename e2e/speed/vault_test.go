@@ -15,13 +15,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-// startVault starts Vault with an audit log in a file. Its nodes need a quarter of a minute until
-// they vote, so a slice has only one.
+// startVault starts three nodes of Vault with an audit log in a file.
 func startVault(t *testing.T) *system {
-	v := harness.StartVault(t, testsize.Rounds(3, 1))
-	if v == nil {
-		t.Skip("this needs Vault 2.0.1 in the path; conda-forge has it: micromamba create -y -p DIR -c conda-forge vault=2.0.1")
-	}
+	v := harness.StartVault(t, 3)
 	s := &system{t: t, pids: v.PIDs, web: harness.HTTPS(t, v.CA), urls: []string{v.Address}, token: v.Token}
 	s.must("PUT", "sys/audit/file", `{"type": "file", "options": {"file_path": %q}}`, filepath.Join(v.Dir, "audit.log"))
 	s.prepare()
@@ -31,6 +27,7 @@ func startVault(t *testing.T) *system {
 // TestAgainstVault sends the same requests to the leaders of both, and prints the table of
 // docs/performance.md.
 func TestAgainstVault(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
 	vault := startVault(t)
 	c := startCluster(t, harness.Options{})
 	leader := c.Leader()
@@ -44,7 +41,6 @@ func TestAgainstVault(t *testing.T) {
 		"|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|",
 	}
 	var figures, targets []string
-	met := true
 	for _, x := range []struct {
 		name         string
 		ours, vaults load.Way
@@ -63,12 +59,12 @@ func TestAgainstVault(t *testing.T) {
 		name, ratio := fmt.Sprintf("%s at %d", x.name, x.ours.Workers), their.CPU/our.CPU
 		t.Logf("%-15s Conclave %v; Vault %v", name, our, their)
 		profile(t, c, strings.ReplaceAll(name, " ", "-"), x.ours)
-		met = met && ratio >= x.least
 		figures, targets = append(figures, fmt.Sprintf("%s %.1fx", name, ratio)), append(targets, fmt.Sprintf("%gx", x.least))
 		table = append(table, fmt.Sprintf("| %s | %d | %.0f µs | %.0f µs | %.1f | %.0f | %.0f | %s | %s | %s | %s |", x.name, x.ours.Workers,
 			our.CPU, their.CPU, ratio, our.PerSecond, their.PerSecond,
 			milliseconds(our.P50), milliseconds(their.P50), milliseconds(our.P99), milliseconds(their.P99)))
 	}
-	fmt.Printf("\n%s\n\n", strings.Join(table, "\n"))
-	harness.Judge(t, met, "at least "+strings.Join(targets, ", "), "operations per second of server CPU against Vault, by clients: %s", strings.Join(figures, ", "))
+	harness.Table(t, strings.Join(table, "\n"))
+	harness.Figure(t, "the same requests to the leaders of two clusters of three nodes with audit logs; medians of 5 turns of 1.5 s",
+		"at least "+strings.Join(targets, ", "), "operations per second of server CPU against Vault, by clients: %s", strings.Join(figures, ", "))
 }

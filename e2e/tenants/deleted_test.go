@@ -154,6 +154,7 @@ func (t *thief) has(text string) bool {
 // TestDeletedNamespaceCannotBeOpened deletes one of two namespaces, with one in it, and gives the
 // disks and shares to a thief.
 func TestDeletedNamespaceCannotBeOpened(t *testing.T) {
+	t.Parallel()
 	log := new(journal)
 	options := devcluster.Options{Dir: t.TempDir(), Nodes: clienttest.Addresses(3), Logger: slog.New(slog.NewTextHandler(log, nil))}
 	start := func() *devcluster.Cluster {

@@ -74,6 +74,7 @@ func (s *site) sealed(when string) {
 // who have all disks and shares of the cluster do not open it, and its holders do, at any node and
 // after everything has started anew.
 func TestSealedNamespaceOpensForItsHoldersAlone(t *testing.T) {
+	t.Parallel()
 	log := new(journal)
 	s := &site{T: t, options: devcluster.Options{Dir: t.TempDir(), Nodes: clienttest.Addresses(3), Logger: slog.New(slog.NewTextHandler(log, nil))}}
 	s.start()

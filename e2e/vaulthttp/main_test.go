@@ -1,7 +1,6 @@
 //go:build accept && linux
 
-// Package vaulthttp proves the HTTP edge beside the gRPC edge, against real processes. Each test
-// stands behind a script of e2e/accept/http.
+// Package vaulthttp proves the HTTP edge beside the gRPC edge, against real processes.
 package vaulthttp
 
 import (

@@ -108,6 +108,7 @@ func plainly(path string) spelling {
 }
 
 func TestNames(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: testsize.Rounds(3, 1)})
 	web, root := harness.HTTPS(t, string(c.Config().CA)), byHTTP(t, c, c.RootToken)
 	must(t, web, c.Nodes[0], c.RootToken, "POST", "sys/mounts/plain", fields{"type": "kv"})

@@ -83,15 +83,11 @@ func mask(text string) string {
 // TestParity drives two clusters with the same requests, one through each edge. They must say the
 // same, hold the same in the end, and have the same on record.
 func TestParity(t *testing.T) {
+	t.Parallel()
 	sides := []*side{overHTTP(t), overGRPC(t)}
 	began := time.Now()
 	n := testsize.Rounds(100_000, 3_000)
-	seed := uint64(time.Now().UnixNano())
-	if text := os.Getenv("SEED"); text != "" {
-		_, _ = fmt.Sscan(text, &seed)
-	}
-	t.Logf("SEED=%d repeats this", seed)
-	random := &script{rand.New(rand.NewPCG(seed, 0))}
+	random := &script{rand.New(rand.NewPCG(testsize.Seed(t), 0))}
 	verdicts := map[string]int{}
 	succeeded, differences := 0, 0
 	play := func(i int, x step) outcome {

@@ -33,8 +33,8 @@ var notFuzzed = map[string]string{
 	"seal.parseShare":             "FuzzShare reaches it",
 }
 
-// Every decoder of bytes from outside has a fuzz target in its package, which `make fuzz` and the
-// acceptance of bad input run.
+// Every decoder of bytes from outside has a fuzz target in its package, which `make soak T=fuzz`
+// runs.
 func TestDecodersAreFuzzed(t *testing.T) {
 	decoders, fuzzed := map[string]string{}, map[string]bool{}
 	files(t, func(path string, file *ast.File, _ *token.FileSet) {

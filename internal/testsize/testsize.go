@@ -3,8 +3,11 @@
 package testsize
 
 import (
+	"math/rand/v2"
 	"os"
+	"strconv"
 	"testing"
+	"time"
 )
 
 // Variable is the environment variable that selects the full size when it is not empty.
@@ -28,4 +31,28 @@ func FullOnly(t testing.TB, reason string) {
 	if Short() {
 		t.Skipf("runs only in make soak or make bench: %s", reason)
 	}
+}
+
+// Deadline returns a promised time bound at full size. A short test shares its machine with other
+// tests, so it gets half a minute more.
+func Deadline(bound time.Duration) time.Duration {
+	if Short() {
+		return bound + 30*time.Second
+	}
+	return bound
+}
+
+// Seed returns the seed of a random test: a fixed one when short, and a new one at full size. The
+// variable SEED repeats a run.
+func Seed(t testing.TB) uint64 {
+	t.Helper()
+	seed := uint64(Rounds(rand.IntN(1e9), 1))
+	if text := os.Getenv("SEED"); text != "" {
+		var err error
+		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
+			t.Fatalf("SEED must be a number: %v", err)
+		}
+	}
+	t.Logf("SEED=%d repeats this run", seed)
+	return seed
 }

@@ -22,10 +22,7 @@ import (
 func mount(t *testing.T) (*Disk, string) {
 	t.Helper()
 	if err := Available(); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skip("needs /dev/fuse: ", err)
+		t.Skipf("needs root and FUSE (Debian package fuse3): %v", err)
 	}
 	dir := t.TempDir()
 	d, err := Mount(dir)

@@ -18,7 +18,7 @@ import (
 func twoSites(t *testing.T) (n *wan.Network, east, west *wan.Site) {
 	n, err := wan.New("east", "west")
 	if err != nil {
-		t.Skip(err)
+		t.Skipf("needs root and ip (Debian package iproute2): %v", err)
 	}
 	t.Cleanup(func() {
 		if err := n.Close(); err != nil {

@@ -74,6 +74,7 @@ func counts(t testing.TB, c *harness.Cluster, share string) (does bool) {
 // the old ones. Exactly one of both generations must open the cluster then, and the new one if its
 // holders were told that it counts.
 func TestRekeyKilled(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	kv := c.Client().KV("")
 	rounds, replaced := testsize.Rounds(30, 1), 0
@@ -151,6 +152,7 @@ func termOf(t testing.TB, c *client.Client) (k keyTerm, err error) {
 
 // TestRotateUnderLoad seals many records anew while others write and the leader dies.
 func TestRotateUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	cluster := c.Client()
 	writes, records := load.NewWrites(cluster.KV("")), testsize.Rounds(100_000, 2000)
@@ -198,10 +200,8 @@ func TestRotateUnderLoad(t *testing.T) {
 
 // TestVaultOperator does by the command line of Vault what its operators do.
 func TestVaultOperator(t *testing.T) {
-	program, err := exec.LookPath("vault")
-	if err != nil {
-		harness.NeedsCI(t, "this needs Vault 2.0.1 in the path; conda-forge has it: micromamba create -y -p DIR -c conda-forge vault=2.0.1")
-	}
+	t.Parallel()
+	program := harness.VaultProgram(t)
 	c := harness.New(t, harness.Options{})
 	c.Init()
 	done := []string{}

@@ -28,14 +28,12 @@ func (s speeds) String() string {
 // TestArchiveSpeed measures an archive of many secrets, beside one of Vault's. Both keep them in a
 // node of their own on the same disk, one after the other.
 func TestArchiveSpeed(t *testing.T) {
-	secrets := testsize.Rounds(100_000, 1000)
+	testsize.FullOnly(t, "it is a measurement")
+	harness.VaultProgram(t)
+	const secrets = 100_000
 	ours := archiveOurs(t, secrets)
-	vaults := "not measured, as it is not in the path"
-	if v := harness.StartVault(t, 1); v != nil {
-		vaults = archiveVaults(t, v, secrets).String()
-	}
-	met := ours.save <= time.Second && ours.stall <= 200*time.Millisecond && ours.restore <= 5*time.Second
-	harness.Judge(t, met, "100,000 secrets saved in 1 s with no write stalled over 200 ms, and restored in 5 s", "%d secrets: %s; Vault 2.0.1: %s", secrets, ours, vaults)
+	harness.Figure(t, "one snapshot of 100,000 secrets on a single node under writes, then the same with Vault 2.0.1 on the same disk",
+		"saved in 1 s, no write stalled over 200 ms, restored in 5 s", "%s; Vault: %s", ours, archiveVaults(t, harness.StartVault(t, 1), secrets))
 }
 
 func archiveOurs(t *testing.T, secrets int) (s speeds) {
