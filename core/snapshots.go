@@ -33,7 +33,7 @@ func (c *Core) saveArchive(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	key := k.Archive()
+	key := k.Archive(c.cfg.FSM.State())
 	done()
 	defer key.Wipe()
 	return c.snapshots.Save(w, key)

@@ -61,6 +61,14 @@ func (g *Gate) table(v *state.View) (*Table, error) {
 	return t, err
 }
 
+// LeastTerm returns the oldest key term that is not retired: what an earlier term authenticates
+// could be forged by somebody who has old keys. It is 0 if no term is retired. While a compromised
+// node is being removed, it is a term that has not begun yet.
+func (g *Gate) LeastTerm(v *state.View) (uint32, error) {
+	t, err := g.table(v)
+	return t.GetLeastTerm(), err
+}
+
 // Call is an operation to judge.
 type Call struct {
 	// View is of the namespace that is called.

@@ -10,9 +10,11 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/crypto/secret"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -50,10 +52,10 @@ type purposes struct {
 }
 
 func purposesOf(ring *keyring.Keyring) *purposes {
-	k := &purposes{forward: ring.Derive("forward")}
-	auditKey := ring.Derive("audit")
+	k := &purposes{forward: ring.Derive(keyring.PeerProofs)}
+	auditKey := ring.Derive(keyring.AuditHashes)
 	k.hashes.New = func() any { return hmac.New(sha256.New, auditKey.Expose()) }
-	tokenKey := ring.Derive("tokens")
+	tokenKey := ring.Derive(keyring.TokenNames)
 	k.tokens.New = func() any { return &tokenMAC{hash: hmac.New(sha256.New, tokenKey.Expose())} }
 	return k
 }
@@ -68,11 +70,14 @@ func (k *Keys) Hash(value []byte) []byte {
 	return h.Sum(nil)[:16]
 }
 
-// Archive is the key that tells archives of this cluster from those that somebody else has made.
-func (k *Keys) Archive() *secret.Bytes {
+// Archive returns the key that authenticates a snapshot of a state, or of a later one. The caller
+// wipes it.
+func (k *Keys) Archive(s *fsm.State) *secret.Bytes {
 	k.changing.RLock()
 	defer k.changing.RUnlock()
-	return k.ring.Derive("archive")
+	// The keyring in memory can be ahead of the state, and a snapshot has only the keyring of its
+	// state to be verified with.
+	return k.ring.DeriveAt(keyring.Snapshots, min(state.SnapshotTerm(s), k.ring.Term()))
 }
 
 // Use keeps the keys until done is called. It fails once they are closed.

@@ -23,7 +23,8 @@ import (
 //	   are held for operators; leases, and changes outside of the cluster; tokens with a chosen id, a
 //	   path suffix or a parent in a namespace above; bcrypt hashes and password policies of userpass;
 //	   names of roles in lower case; replicas, and the capability stale
-const NewestFormat = 2
+//	3  snapshots and proofs between nodes that are authenticated under a key term
+const NewestFormat = 3
 
 // CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not
 // say what they know.

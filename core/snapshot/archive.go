@@ -134,9 +134,7 @@ func (a *archive) ringFrom(shares [][]byte) (*keyring.Keyring, error) {
 // open opens the records with a keyring, which is wiped by close.
 func (a *archive) open(ctx context.Context, ring *keyring.Keyring) (*state.View, error) {
 	a.ring = ring
-	key := ring.Derive("archive")
-	defer key.Wipe()
-	if !hmac.Equal(a.mac, authenticate(key, a.sum)) {
+	if ring.Verify(keyring.Snapshots, a.sum, a.mac, 0) == keyring.Forged {
 		return nil, fault.New(fault.Invalid, "the archive was altered after its cluster had made it; take another one")
 	}
 	if err := a.state.SetDeriver(state.NewDeriver(ring, new(state.Feed), func(string, []byte) {})); err != nil {

@@ -19,6 +19,7 @@ const (
 	OpenFormer    = "ca/former"    // peerv1.FormerAuthorities
 	OpenParams    = "seal/params"  // seal.Params
 	OpenKeyring   = "seal/keyring" // the keyring, wrapped by the root key
+	OpenRekey     = "seal/rekey"   // peerv1.UnconfirmedRekey
 	OpenSealed    = "seal/order"   // exists while the cluster is sealed by order
 	OpenShred     = "forget"       // changed when keys were destroyed: nodes rid their disks of all that is older
 	OpenMembers   = "members/"     // ID: peerv1.MemberRecord

@@ -124,3 +124,13 @@ func (v *View) Reseal(newest uint32, from string) (txn fsm.Txn, next string, err
 	}
 	return txn, next, err
 }
+
+// SnapshotTerm returns the key term that authenticates a snapshot of a state: the newest one, or 0
+// for the permanent key while the cluster has nodes that can verify nothing else.
+func SnapshotTerm(s *fsm.State) uint32 {
+	if format, _ := s.Get(fsm.Open(OpenFormat)); FormatIn(format.Value) < 3 {
+		return 0
+	}
+	wrapped, _ := s.Get(fsm.Open(OpenKeyring))
+	return keyring.TermIn(wrapped.Value)
+}

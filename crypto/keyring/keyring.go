@@ -85,12 +85,6 @@ func (k *Keyring) Wipe() { k.keys.Wipe() }
 // Wiped reports whether the keys are forgotten.
 func (k *Keyring) Wiped() bool { return k.keys.Len() == 0 }
 
-// Derive returns 32 bytes for a purpose of its own, which every unsealed node of the cluster gets
-// alike. Rotation does not change them.
-func (k *Keyring) Derive(purpose string) *secret.Bytes {
-	return secret.Own(expand(k.permanent(), "purpose", k.cluster, purpose))
-}
-
 // Wrap seals the keyring under the root key.
 func (k *Keyring) Wrap(root *secret.Bytes) ([]byte, error) {
 	aead, err := wrapper(root, k.cluster)

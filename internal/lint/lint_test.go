@@ -30,7 +30,7 @@ var layers = map[string]string{
 	"auth":     "engine crypto",
 	"core":     "core engine audit seal cluster fsm crypto",
 	// The folders of core's domains stand in the order in which they may know each other.
-	"core/state":        "engine fsm crypto",
+	"core/state":        "engine seal fsm crypto",
 	"core/policy":       "engine crypto",
 	"core/domain":       "core/state engine audit cluster fsm",
 	"core/access":       "core/state core/policy engine audit",
@@ -48,7 +48,7 @@ var layers = map[string]string{
 	"core/rotation":     "core/state core/policy core/access core/domain core/mount core/password core/hold core/intent core/readers core/webhook engine audit cluster",
 	"core/webhook":      "core/state core/domain core/hold engine audit cluster",
 	"core/tidy":         "core/state core/domain core/mount core/token engine audit cluster fsm",
-	"core/keys":         "core/token seal crypto",
+	"core/keys":         "core/state core/token seal fsm crypto",
 	"core/quota":        "core/state core/access core/domain core/token engine",
 	"core/readers":      "core/state core/policy core/access core/domain core/mount core/token engine audit fsm crypto",
 	"core/authority":    "core/state core/access core/domain core/tidy engine cluster fsm crypto",

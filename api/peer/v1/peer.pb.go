@@ -862,10 +862,13 @@ func (x *FormatResponse) GetNewest() uint32 {
 }
 
 type Call_Op struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Verb          string                 `protobuf:"bytes,1,opt,name=verb,proto3" json:"verb,omitempty"`
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	Input         *anypb.Any             `protobuf:"bytes,3,opt,name=input,proto3" json:"input,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Verb  string                 `protobuf:"bytes,1,opt,name=verb,proto3" json:"verb,omitempty"`
+	Path  string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	Input *anypb.Any             `protobuf:"bytes,3,opt,name=input,proto3" json:"input,omitempty"`
+	// The verb and path that the client requested, if they are an alias of the ones above. Policies apply to both.
+	AliasVerb     string `protobuf:"bytes,4,opt,name=alias_verb,json=aliasVerb,proto3" json:"alias_verb,omitempty"`
+	AliasPath     string `protobuf:"bytes,5,opt,name=alias_path,json=aliasPath,proto3" json:"alias_path,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -919,6 +922,20 @@ func (x *Call_Op) GetInput() *anypb.Any {
 		return x.Input
 	}
 	return nil
+}
+
+func (x *Call_Op) GetAliasVerb() string {
+	if x != nil {
+		return x.AliasVerb
+	}
+	return ""
+}
+
+func (x *Call_Op) GetAliasPath() string {
+	if x != nil {
+		return x.AliasPath
+	}
+	return ""
 }
 
 type ForwardResponse_Result struct {
@@ -1139,7 +1156,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x12peer/v1/peer.proto\x12\apeer.v1\x1a\x17conclave/v1/quota.proto\x1a\x19google/protobuf/any.proto\x1a\x15peer/v1/records.proto\x1a\x15peer/v1/restart.proto\":\n" +
 	"\x0eForwardRequest\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\fR\x04call\x12\x14\n" +
-	"\x05proof\x18\x02 \x01(\fR\x05proof\"\x81\x04\n" +
+	"\x05proof\x18\x02 \x01(\fR\x05proof\"\xc0\x04\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04edge\x18\x02 \x01(\tR\x04edge\x12\x16\n" +
@@ -1156,11 +1173,15 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\tintroduce\x18\f \x01(\bR\tintroduce\x12(\n" +
 	"\x10wrap_ttl_seconds\x18\r \x01(\x04R\x0ewrapTtlSeconds\x12\x18\n" +
 	"\acharged\x18\x0e \x01(\bR\acharged\x12\x1c\n" +
-	"\tovertakes\x18\x0f \x01(\bR\tovertakes\x1aX\n" +
+	"\tovertakes\x18\x0f \x01(\bR\tovertakes\x1a\x96\x01\n" +
 	"\x02Op\x12\x12\n" +
 	"\x04verb\x18\x01 \x01(\tR\x04verb\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12*\n" +
-	"\x05input\x18\x03 \x01(\v2\x14.google.protobuf.AnyR\x05input\"\xea\x02\n" +
+	"\x05input\x18\x03 \x01(\v2\x14.google.protobuf.AnyR\x05input\x12\x1d\n" +
+	"\n" +
+	"alias_verb\x18\x04 \x01(\tR\taliasVerb\x12\x1d\n" +
+	"\n" +
+	"alias_path\x18\x05 \x01(\tR\taliasPath\"\xea\x02\n" +
 	"\x0fForwardResponse\x129\n" +
 	"\aresults\x18\x01 \x03(\v2\x1f.peer.v1.ForwardResponse.ResultR\aresults\x12\x1f\n" +
 	"\vapi_address\x18\x02 \x01(\tR\n" +

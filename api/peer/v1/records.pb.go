@@ -1294,6 +1294,7 @@ type NamespaceSealRecord struct {
 	// Params and public key of shares that are not confirmed yet. Then there are none above, so that
 	// nodes of format 1 refuse to seal the namespace as well.
 	Unconfirmed   *NamespaceSealRecord `protobuf:"bytes,4,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	Rekey         *UnconfirmedRekey    `protobuf:"bytes,5,opt,name=rekey,proto3" json:"rekey,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1356,6 +1357,77 @@ func (x *NamespaceSealRecord) GetUnconfirmed() *NamespaceSealRecord {
 	return nil
 }
 
+func (x *NamespaceSealRecord) GetRekey() *UnconfirmedRekey {
+	if x != nil {
+		return x.Rekey
+	}
+	return nil
+}
+
+// UnconfirmedRekey exists from a rekey without verification until a threshold of its shares has been shown.
+type UnconfirmedRekey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The generation of the new shares. The record is void for any other, because an earlier version leaves it behind.
+	Generation uint32 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	// seal.Params of the shares that authorized the rekey. These shares can authorize another one.
+	FormerParams []byte `protobuf:"bytes,2,opt,name=former_params,json=formerParams,proto3" json:"former_params,omitempty"`
+	// The numbers of the new shares that were shown.
+	Shown         []uint32 `protobuf:"varint,3,rep,packed,name=shown,proto3" json:"shown,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnconfirmedRekey) Reset() {
+	*x = UnconfirmedRekey{}
+	mi := &file_peer_v1_records_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnconfirmedRekey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnconfirmedRekey) ProtoMessage() {}
+
+func (x *UnconfirmedRekey) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_records_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnconfirmedRekey.ProtoReflect.Descriptor instead.
+func (*UnconfirmedRekey) Descriptor() ([]byte, []int) {
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *UnconfirmedRekey) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *UnconfirmedRekey) GetFormerParams() []byte {
+	if x != nil {
+		return x.FormerParams
+	}
+	return nil
+}
+
+func (x *UnconfirmedRekey) GetShown() []uint32 {
+	if x != nil {
+		return x.Shown
+	}
+	return nil
+}
+
 // WrappedRecord is an answer that waits to be read once. It lies under the keyed hash of its token.
 type WrappedRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1370,7 +1442,7 @@ type WrappedRecord struct {
 
 func (x *WrappedRecord) Reset() {
 	*x = WrappedRecord{}
-	mi := &file_peer_v1_records_proto_msgTypes[16]
+	mi := &file_peer_v1_records_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1382,7 +1454,7 @@ func (x *WrappedRecord) String() string {
 func (*WrappedRecord) ProtoMessage() {}
 
 func (x *WrappedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[16]
+	mi := &file_peer_v1_records_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1395,7 +1467,7 @@ func (x *WrappedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrappedRecord.ProtoReflect.Descriptor instead.
 func (*WrappedRecord) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{16}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WrappedRecord) GetAnswer() *anypb.Any {
@@ -1445,7 +1517,7 @@ type QuotaTable struct {
 
 func (x *QuotaTable) Reset() {
 	*x = QuotaTable{}
-	mi := &file_peer_v1_records_proto_msgTypes[17]
+	mi := &file_peer_v1_records_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1529,7 @@ func (x *QuotaTable) String() string {
 func (*QuotaTable) ProtoMessage() {}
 
 func (x *QuotaTable) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[17]
+	mi := &file_peer_v1_records_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1542,7 @@ func (x *QuotaTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaTable.ProtoReflect.Descriptor instead.
 func (*QuotaTable) Descriptor() ([]byte, []int) {
-	return file_peer_v1_records_proto_rawDescGZIP(), []int{17}
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *QuotaTable) GetRateLimits() []*v1.RateLimitQuota {
@@ -1507,7 +1579,7 @@ type MountTable_Entry struct {
 
 func (x *MountTable_Entry) Reset() {
 	*x = MountTable_Entry{}
-	mi := &file_peer_v1_records_proto_msgTypes[18]
+	mi := &file_peer_v1_records_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1591,7 @@ func (x *MountTable_Entry) String() string {
 func (*MountTable_Entry) ProtoMessage() {}
 
 func (x *MountTable_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[18]
+	mi := &file_peer_v1_records_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1568,7 +1640,7 @@ type LockoutRecord_Name struct {
 
 func (x *LockoutRecord_Name) Reset() {
 	*x = LockoutRecord_Name{}
-	mi := &file_peer_v1_records_proto_msgTypes[20]
+	mi := &file_peer_v1_records_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1652,7 @@ func (x *LockoutRecord_Name) String() string {
 func (*LockoutRecord_Name) ProtoMessage() {}
 
 func (x *LockoutRecord_Name) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_records_proto_msgTypes[20]
+	mi := &file_peer_v1_records_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,13 +1823,20 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06leases\x18\b \x01(\x04R\x06leases\x1aA\n" +
 	"\x13CustomMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd5\x01\n" +
 	"\x13NamespaceSealRecord\x12\x16\n" +
 	"\x06params\x18\x01 \x01(\fR\x06params\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\x02 \x01(\fR\tpublicKey\x12\x16\n" +
 	"\x06secret\x18\x03 \x01(\fR\x06secret\x12>\n" +
-	"\vunconfirmed\x18\x04 \x01(\v2\x1c.peer.v1.NamespaceSealRecordR\vunconfirmed\"\xa8\x01\n" +
+	"\vunconfirmed\x18\x04 \x01(\v2\x1c.peer.v1.NamespaceSealRecordR\vunconfirmed\x12/\n" +
+	"\x05rekey\x18\x05 \x01(\v2\x19.peer.v1.UnconfirmedRekeyR\x05rekey\"m\n" +
+	"\x10UnconfirmedRekey\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\rR\n" +
+	"generation\x12#\n" +
+	"\rformer_params\x18\x02 \x01(\fR\fformerParams\x12\x14\n" +
+	"\x05shown\x18\x03 \x03(\rR\x05shown\"\xa8\x01\n" +
 	"\rWrappedRecord\x12,\n" +
 	"\x06answer\x18\x01 \x01(\v2\x14.google.protobuf.AnyR\x06answer\x12\x1a\n" +
 	"\baccessor\x18\x02 \x01(\tR\baccessor\x12\x18\n" +
@@ -1784,7 +1863,7 @@ func file_peer_v1_records_proto_rawDescGZIP() []byte {
 	return file_peer_v1_records_proto_rawDescData
 }
 
-var file_peer_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_peer_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_peer_v1_records_proto_goTypes = []any{
 	(*MemberRecord)(nil),        // 0: peer.v1.MemberRecord
 	(*FormerAuthorities)(nil),   // 1: peer.v1.FormerAuthorities
@@ -1802,45 +1881,47 @@ var file_peer_v1_records_proto_goTypes = []any{
 	(*LeaseRecord)(nil),         // 13: peer.v1.LeaseRecord
 	(*NamespaceRecord)(nil),     // 14: peer.v1.NamespaceRecord
 	(*NamespaceSealRecord)(nil), // 15: peer.v1.NamespaceSealRecord
-	(*WrappedRecord)(nil),       // 16: peer.v1.WrappedRecord
-	(*QuotaTable)(nil),          // 17: peer.v1.QuotaTable
-	(*MountTable_Entry)(nil),    // 18: peer.v1.MountTable.Entry
-	nil,                         // 19: peer.v1.TokenRecord.MetadataEntry
-	(*LockoutRecord_Name)(nil),  // 20: peer.v1.LockoutRecord.Name
-	nil,                         // 21: peer.v1.ShareChecks.CheckedEntry
-	nil,                         // 22: peer.v1.NamespaceRecord.CustomMetadataEntry
-	(*v1.FormerAuthority)(nil),  // 23: conclave.v1.FormerAuthority
-	(*LoginRecord)(nil),         // 24: peer.v1.LoginRecord
-	(*anypb.Any)(nil),           // 25: google.protobuf.Any
-	(*v1.RateLimitQuota)(nil),   // 26: conclave.v1.RateLimitQuota
-	(*v1.QuotaConfig)(nil),      // 27: conclave.v1.QuotaConfig
-	(*v1.LeaseCountQuota)(nil),  // 28: conclave.v1.LeaseCountQuota
-	(*v1.Mount)(nil),            // 29: conclave.v1.Mount
-	(*v1.AuthMethodConfig)(nil), // 30: conclave.v1.AuthMethodConfig
+	(*UnconfirmedRekey)(nil),    // 16: peer.v1.UnconfirmedRekey
+	(*WrappedRecord)(nil),       // 17: peer.v1.WrappedRecord
+	(*QuotaTable)(nil),          // 18: peer.v1.QuotaTable
+	(*MountTable_Entry)(nil),    // 19: peer.v1.MountTable.Entry
+	nil,                         // 20: peer.v1.TokenRecord.MetadataEntry
+	(*LockoutRecord_Name)(nil),  // 21: peer.v1.LockoutRecord.Name
+	nil,                         // 22: peer.v1.ShareChecks.CheckedEntry
+	nil,                         // 23: peer.v1.NamespaceRecord.CustomMetadataEntry
+	(*v1.FormerAuthority)(nil),  // 24: conclave.v1.FormerAuthority
+	(*LoginRecord)(nil),         // 25: peer.v1.LoginRecord
+	(*anypb.Any)(nil),           // 26: google.protobuf.Any
+	(*v1.RateLimitQuota)(nil),   // 27: conclave.v1.RateLimitQuota
+	(*v1.QuotaConfig)(nil),      // 28: conclave.v1.QuotaConfig
+	(*v1.LeaseCountQuota)(nil),  // 29: conclave.v1.LeaseCountQuota
+	(*v1.Mount)(nil),            // 30: conclave.v1.Mount
+	(*v1.AuthMethodConfig)(nil), // 31: conclave.v1.AuthMethodConfig
 }
 var file_peer_v1_records_proto_depIdxs = []int32{
-	23, // 0: peer.v1.FormerAuthorities.authorities:type_name -> conclave.v1.FormerAuthority
-	18, // 1: peer.v1.MountTable.entries:type_name -> peer.v1.MountTable.Entry
-	18, // 2: peer.v1.MountTable.removed:type_name -> peer.v1.MountTable.Entry
-	19, // 3: peer.v1.TokenRecord.metadata:type_name -> peer.v1.TokenRecord.MetadataEntry
-	24, // 4: peer.v1.TokenRecord.login:type_name -> peer.v1.LoginRecord
-	20, // 5: peer.v1.LockoutRecord.names:type_name -> peer.v1.LockoutRecord.Name
-	21, // 6: peer.v1.ShareChecks.checked:type_name -> peer.v1.ShareChecks.CheckedEntry
+	24, // 0: peer.v1.FormerAuthorities.authorities:type_name -> conclave.v1.FormerAuthority
+	19, // 1: peer.v1.MountTable.entries:type_name -> peer.v1.MountTable.Entry
+	19, // 2: peer.v1.MountTable.removed:type_name -> peer.v1.MountTable.Entry
+	20, // 3: peer.v1.TokenRecord.metadata:type_name -> peer.v1.TokenRecord.MetadataEntry
+	25, // 4: peer.v1.TokenRecord.login:type_name -> peer.v1.LoginRecord
+	21, // 5: peer.v1.LockoutRecord.names:type_name -> peer.v1.LockoutRecord.Name
+	22, // 6: peer.v1.ShareChecks.checked:type_name -> peer.v1.ShareChecks.CheckedEntry
 	11, // 7: peer.v1.IntentRecord.intent:type_name -> peer.v1.Intent
 	11, // 8: peer.v1.LeaseRecord.end:type_name -> peer.v1.Intent
-	22, // 9: peer.v1.NamespaceRecord.custom_metadata:type_name -> peer.v1.NamespaceRecord.CustomMetadataEntry
+	23, // 9: peer.v1.NamespaceRecord.custom_metadata:type_name -> peer.v1.NamespaceRecord.CustomMetadataEntry
 	15, // 10: peer.v1.NamespaceSealRecord.unconfirmed:type_name -> peer.v1.NamespaceSealRecord
-	25, // 11: peer.v1.WrappedRecord.answer:type_name -> google.protobuf.Any
-	26, // 12: peer.v1.QuotaTable.rate_limits:type_name -> conclave.v1.RateLimitQuota
-	27, // 13: peer.v1.QuotaTable.config:type_name -> conclave.v1.QuotaConfig
-	28, // 14: peer.v1.QuotaTable.lease_counts:type_name -> conclave.v1.LeaseCountQuota
-	29, // 15: peer.v1.MountTable.Entry.mount:type_name -> conclave.v1.Mount
-	30, // 16: peer.v1.MountTable.Entry.config:type_name -> conclave.v1.AuthMethodConfig
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	16, // 11: peer.v1.NamespaceSealRecord.rekey:type_name -> peer.v1.UnconfirmedRekey
+	26, // 12: peer.v1.WrappedRecord.answer:type_name -> google.protobuf.Any
+	27, // 13: peer.v1.QuotaTable.rate_limits:type_name -> conclave.v1.RateLimitQuota
+	28, // 14: peer.v1.QuotaTable.config:type_name -> conclave.v1.QuotaConfig
+	29, // 15: peer.v1.QuotaTable.lease_counts:type_name -> conclave.v1.LeaseCountQuota
+	30, // 16: peer.v1.MountTable.Entry.mount:type_name -> conclave.v1.Mount
+	31, // 17: peer.v1.MountTable.Entry.config:type_name -> conclave.v1.AuthMethodConfig
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_records_proto_init() }
@@ -1855,7 +1936,7 @@ func file_peer_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_records_proto_rawDesc), len(file_peer_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

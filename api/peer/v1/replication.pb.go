@@ -653,7 +653,9 @@ type PairStanding struct {
 	Switches  uint64                 `protobuf:"varint,9,opt,name=switches,proto3" json:"switches,omitempty"`
 	Planned   bool                   `protobuf:"varint,10,opt,name=planned,proto3" json:"planned,omitempty"`
 	// Of a follower with a complete copy.
-	LagMs         *uint64 `protobuf:"varint,11,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
+	LagMs *uint64 `protobuf:"varint,11,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
+	// The newest key term that replaced key shares of this cluster can open. The primary retires it.
+	ExposedTerm   uint32 `protobuf:"varint,20,opt,name=exposed_term,json=exposedTerm,proto3" json:"exposed_term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -761,6 +763,13 @@ func (x *PairStanding) GetPlanned() bool {
 func (x *PairStanding) GetLagMs() uint64 {
 	if x != nil && x.LagMs != nil {
 		return *x.LagMs
+	}
+	return 0
+}
+
+func (x *PairStanding) GetExposedTerm() uint32 {
+	if x != nil {
+		return x.ExposedTerm
 	}
 	return 0
 }
@@ -1506,7 +1515,7 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\x05shred\x18\x02 \x01(\x04R\x05shred\x12\x1f\n" +
 	"\vstopped_for\x18\x03 \x01(\x04R\n" +
 	"stoppedFor\x12\x13\n" +
-	"\x05as_of\x18\x04 \x01(\x03R\x04asOf\"\xc2\x02\n" +
+	"\x05as_of\x18\x04 \x01(\x03R\x04asOf\"\xe5\x02\n" +
 	"\fPairStanding\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12%\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1519,7 +1528,8 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\bswitches\x18\t \x01(\x04R\bswitches\x12\x18\n" +
 	"\aplanned\x18\n" +
 	" \x01(\bR\aplanned\x12\x1a\n" +
-	"\x06lag_ms\x18\v \x01(\x04H\x00R\x05lagMs\x88\x01\x01B\t\n" +
+	"\x06lag_ms\x18\v \x01(\x04H\x00R\x05lagMs\x88\x01\x01\x12!\n" +
+	"\fexposed_term\x18\x14 \x01(\rR\vexposedTermB\t\n" +
 	"\a_lag_ms\"\xd1\x01\n" +
 	"\vLinkRequest\x121\n" +
 	"\bstanding\x18\x01 \x01(\v2\x15.peer.v1.PairStandingR\bstanding\x12\x16\n" +
