@@ -12,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/backup"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/keys"
@@ -249,6 +250,7 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 		out.Revision, out.Format = &conclavev1.Revision{Epoch: s.Epoch(), Index: s.Index()}, state.FormatOf(v)
 		out.ShareChecks, out.FirstRootToken = share.Checks(v, params), token.First(v)
 		out.Alarms = append(out.Alarms, hold.Alarms(v)...)
+		out.Advice = backup.Advice(v)
 	}
 	if r.stranger() {
 		return out, nil

@@ -14,7 +14,7 @@ import (
 )
 
 func snapshotCommand() *cobra.Command {
-	return group("snapshot", "Save the state of the cluster, and bring secrets back", snapshotSave(), snapshotVerify(), snapshotRestore(), snapshotRehearse(), snapshotList(), scheduleCommand())
+	return group("snapshot", "Save the state of the cluster, and bring secrets back", snapshotSave(), snapshotVerify(), snapshotRestore(), snapshotRehearse(), snapshotList(), snapshotFetch(), scheduleCommand())
 }
 
 func snapshotSave() *cobra.Command {

@@ -33,15 +33,15 @@ func snapshotRehearse() *cobra.Command {
 long it took. Nothing of it remains, and your own cluster is not touched.
 
 It asks for key shares of the cluster, as they were when the archive was made; in scripts they are lines of standard input. Without a
-name it takes the newest archive of the schedule, if that is in a directory of this machine.`,
+name it takes the newest scheduled snapshot, from the bucket or from a directory of this machine.`,
 		Example: `  conclave operator snapshot rehearse
   cat share-1 share-2 share-3 | conclave operator snapshot rehearse monday.archive`,
 		RunE: func(c *cobra.Command, args []string) error {
-			archive, err := archiveToRehearse(c, args)
+			source, err := snapshotToRehearse(c, args)
 			if err != nil {
 				return err
 			}
-			out, err := rehearse(c, archive)
+			out, err := rehearse(c, source)
 			if err != nil {
 				return err
 			}
@@ -50,29 +50,34 @@ name it takes the newest archive of the schedule, if that is in a directory of t
 	}
 }
 
-// archiveToRehearse is the one that was named, or the newest of the schedule.
-func archiveToRehearse(c *cobra.Command, args []string) (string, error) {
+// rehearsalSource is a snapshot at a path or URL. Fetch is nil for a file on this machine.
+type rehearsalSource struct {
+	name  string
+	fetch func(ctx context.Context, path string) error
+}
+
+// snapshotToRehearse returns the file that was named, or the newest scheduled snapshot.
+func snapshotToRehearse(c *cobra.Command, args []string) (source rehearsalSource, err error) {
 	if len(args) > 0 {
-		return filepath.Abs(args[0])
+		source.name, err = filepath.Abs(args[0])
+		return source, err
 	}
-	cluster, err := connect(c)
+	scheduled, err := scheduledSnapshots(c)
 	if err != nil {
-		return "", err
+		return source, err
 	}
-	all, err := listArchives(c, cluster)
+	a, err := scheduled.choose(nil)
 	if err != nil {
-		return "", err
+		return source, err
 	}
-	if len(all) == 0 {
-		return "", errors.New("the cluster has no scheduled archives: name one, or have them made with `conclave operator snapshot schedule set`")
+	if a.inBucket() {
+		return rehearsalSource{a.Location + a.Name, func(ctx context.Context, path string) error { return scheduled.fetch(ctx, a, path) }}, nil
 	}
-	path := filepath.Join(all[0].Location, all[0].Name)
-	if f, err := os.Open(path); err != nil {
-		return "", fmt.Errorf("the newest archive, %s of the node %s in %s, cannot be read here: bring it to this machine and name it", all[0].Name, all[0].Node, all[0].Location)
-	} else if err := f.Close(); err != nil {
-		return "", err
+	f, err := a.open()
+	if err != nil {
+		return source, err
 	}
-	return path, nil
+	return rehearsalSource{name: f.Name()}, f.Close()
 }
 
 // contents are what `snapshot verify` and `restore` count.
@@ -107,7 +112,7 @@ func (r *rehearsal) text() sections {
 
 // rehearse restores an archive, and saves what has come back to another one, whose contents have to
 // be the same.
-func rehearse(c *cobra.Command, archive string) (*rehearsal, error) {
+func rehearse(c *cobra.Command, source rehearsalSource) (*rehearsal, error) {
 	ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	busy.start("starting a node to restore into")
@@ -118,6 +123,13 @@ func rehearse(c *cobra.Command, archive string) (*rehearsal, error) {
 	}
 	defer s.remove()
 	ready := time.Since(began)
+	archive := source.name
+	if source.fetch != nil {
+		archive = filepath.Join(s.dir, "fetched")
+		if err := source.fetch(ctx, archive); err != nil {
+			return nil, err
+		}
+	}
 
 	var known struct {
 		Threshold uint32 `json:"threshold"`
@@ -157,7 +169,7 @@ func rehearse(c *cobra.Command, archive string) (*rehearsal, error) {
 		return nil, fmt.Errorf("the archive has %d records in %d mounts and %d namespaces, and %d in %d and %d came back: keep it, and make another one",
 			holds.Records, holds.Mounts, holds.Namespaces, back.Records, back.Mounts, back.Namespaces)
 	}
-	return &rehearsal{archive, back, holds.Left, took.Seconds(), (ready + took).Seconds()}, nil
+	return &rehearsal{source.name, back, holds.Left, took.Seconds(), (ready + took).Seconds()}, nil
 }
 
 // sandbox is a cluster of one node in a folder of its own. Its only key share is in the memory of

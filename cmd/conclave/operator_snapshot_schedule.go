@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,10 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/span"
-	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 const schedulePath = "sys/snapshots/schedule"
@@ -23,26 +20,10 @@ func scheduleCommand() *cobra.Command {
 
 // scheduleView is the schedule as the cluster takes and shows it.
 type scheduleView struct {
-	Interval      uint64 `json:"interval_seconds"`
-	Keep          uint32 `json:"keep"`
-	Directory     string `json:"directory,omitempty"`
-	Endpoint      string `json:"endpoint,omitempty"`
-	Region        string `json:"region,omitempty"`
-	Bucket        string `json:"bucket,omitempty"`
-	Prefix        string `json:"prefix,omitempty"`
-	KeyID         string `json:"access_key_id,omitempty"`
-	SecretKey     string `json:"secret_access_key,omitempty"`
-	CA            string `json:"ca,omitempty"`
-	AllowLoopback bool   `json:"allow_loopback,omitempty"`
-}
-
-type archiveView struct {
-	Name     string     `json:"name"`
-	Created  time.Time  `json:"created"`
-	Size     uint64     `json:"size"`
-	Node     string     `json:"node"`
-	Location string     `json:"location"`
-	Expires  *time.Time `json:"expires,omitempty"`
+	Interval  uint64 `json:"interval_seconds"`
+	Keep      uint32 `json:"keep"`
+	Directory string `json:"directory,omitempty"`
+	storeView
 }
 
 type scheduleStatus struct {
@@ -51,30 +32,37 @@ type scheduleStatus struct {
 	Next     time.Time    `json:"next"`
 	Failure  string       `json:"failure,omitempty"`
 	Due      bool         `json:"due,omitempty"`
+	Advice   []string     `json:"advice,omitempty"`
+	Retained uint32       `json:"retained,omitempty"`
 }
 
 func scheduleSet() *cobra.Command {
 	var v scheduleView
 	var every period
-	var keyFile, caFile string
+	var store storeFlags
 	c := &cobra.Command{
 		Use: "set", Short: "Save the state at an interval, to a directory or an S3-compatible store", Args: positional(),
-		Long: `Save the state at an interval, to a directory or an S3-compatible store. The node that leads makes the archives, the first one at once.
+		Long: `Save snapshots at an interval, to a directory or an S3-compatible store. The
+leader saves them, the first one immediately. This replaces the whole schedule.
 
-A directory has to exist on each node that can lead, and to be writable for the node. For a bucket the command asks for the secret
-key; in scripts that is a line of standard input, or a file.`,
+A directory must exist on each node that can lead, and be writable for the
+node. Under systemd, add it to ReadWritePaths. For a bucket, the command asks
+for the secret key; scripts pass it on standard input or in a file.
+
+If the new schedule would delete existing snapshots earlier, the command asks.
+Without a terminal they keep their expiry dates, unless you pass --yes.`,
 		Example: `  conclave operator snapshot schedule set --every 6h --keep 28
   conclave operator snapshot schedule set --dir /mnt/backup/conclave
   conclave operator snapshot schedule set --endpoint https://s3.eu-central-1.amazonaws.com --region eu-central-1 \
     --bucket acme-backup --prefix conclave/ --key-id AKIAEXAMPLE --secret-key-file s3.key`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			v.Interval = every.seconds()
-			if v.Bucket != "" && !c.Flags().Changed("dir") {
+			if store.Bucket != "" && !c.Flags().Changed("dir") {
 				v.Directory = ""
-				if err := v.readKeys(c, keyFile, caFile); err != nil {
+				if err := store.read(c); err != nil {
 					return err
 				}
 			}
+			v.Interval, v.storeView = every.seconds(), store.storeView
 			cluster, err := connect(c)
 			if err != nil {
 				return err
@@ -83,45 +71,41 @@ key; in scripts that is a line of standard input, or a file.`,
 				return err
 			}
 			status, err := awaitArchive(c, cluster)
+			if err == nil && status.Retained > 0 {
+				err = offerPrune(c, cluster, &status)
+			}
 			if err != nil {
 				return err
 			}
-			return show(c, status, status.text())
+			return status.show(c)
 		},
 	}
 	_ = every.Set("1d")
 	f := c.Flags()
-	f.Var(&every, "every", "time between two archives")
-	f.Uint32Var(&v.Keep, "keep", 14, "how many archives are kept")
-	f.StringVar(&v.Directory, "dir", "/var/backups/conclave", "`directory` on the machine of the node that leads")
-	f.StringVar(&v.Bucket, "bucket", "", "bucket of an S3-compatible store, instead of a directory")
-	f.StringVar(&v.Endpoint, "endpoint", "", "`URL` of the store")
-	f.StringVar(&v.Region, "region", "", "region of the bucket")
-	f.StringVar(&v.Prefix, "prefix", "", "what the names of the objects begin with")
-	f.StringVar(&v.KeyID, "key-id", "", "id of the access key")
-	f.StringVar(&keyFile, "secret-key-file", "", "`file` with the secret access key")
-	f.StringVar(&caFile, "ca", "", "`file` with the authorities of the store, if the system does not know them")
-	f.BoolVar(&v.AllowLoopback, "allow-loopback", false, "the store may be on the nodes themselves")
+	f.Var(&every, "every", "time between two snapshots")
+	f.Uint32Var(&v.Keep, "keep", 14, "number of intervals for which a snapshot is kept")
+	f.StringVar(&v.Directory, "dir", "/var/backups/conclave", "`directory` on the leader's machine")
+	f.BoolP("yes", "y", false, "apply a shorter retention to existing snapshots without asking")
+	store.add(c, "bucket to use instead of a directory")
 	return c
 }
 
-// readKeys reads what belongs to a bucket and stands in files.
-func (v *scheduleView) readKeys(c *cobra.Command, keyFile, caFile string) error {
-	if caFile != "" {
-		authorities, err := textfile.Read(caFile)
-		if err != nil {
-			return err
-		}
-		v.CA = string(authorities)
+// offerPrune applies the new schedule to the snapshots of previous ones, if the operator agrees.
+func offerPrune(c *cobra.Command, cluster *client.Client, s *scheduleStatus) (err error) {
+	what := fmt.Sprintf("The new schedule keeps snapshots for %s. The previous one keeps %d of the existing snapshots longer.",
+		span.String(time.Duration(s.Schedule.Interval)*time.Duration(s.Schedule.Keep)*time.Second), s.Retained)
+	yes, _ := c.Flags().GetBool("yes")
+	switch {
+	case yes:
+	case interactive():
+		yes, err = agrees(c, what+"\nDelete them according to the new schedule, the older ones immediately?")
+	default:
+		warn(c, what+" They keep their expiry dates; add --yes to delete them according to the new schedule.")
 	}
-	var key []byte
-	var err error
-	if keyFile != "" {
-		key, err = textfile.Read(keyFile)
-	} else {
-		key, err = hiddenOrLine(c, "Secret access key")
+	if yes {
+		s.Retained = 0
+		_, err = cluster.Call(c.Context(), "write", "sys/snapshots/prune", nil)
 	}
-	v.SecretKey = string(bytes.TrimSpace(key))
 	return err
 }
 
@@ -151,9 +135,19 @@ func awaitArchive(c *cobra.Command, cluster *client.Client) (scheduleStatus, err
 	}
 }
 
+func (s scheduleStatus) show(c *cobra.Command) error {
+	for _, advice := range s.Advice {
+		warn(c, advice)
+	}
+	return show(c, s, s.text())
+}
+
 func (s scheduleStatus) text() sections {
 	v := s.Schedule
 	f := facts{{"Every", span.String(time.Duration(v.Interval) * time.Second)}, {"Kept", fmt.Sprint(v.Keep)}}
+	if s.Retained > 0 {
+		f = append(f, [2]string{"Kept longer", fmt.Sprintf("%d from a previous schedule", s.Retained)})
+	}
 	if v.Bucket == "" {
 		f = append(f, [2]string{"Directory", v.Directory})
 	} else {
@@ -187,7 +181,7 @@ func scheduleShow() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return show(c, s, s.text())
+			return s.show(c)
 		},
 	}
 }
@@ -207,58 +201,4 @@ func scheduleDelete() *cobra.Command {
 			return show(c, map[string]bool{"deleted": true}, line("No more archives are made. Nobody deletes those that there are but you."))
 		},
 	}
-}
-
-func snapshotList() *cobra.Command {
-	return &cobra.Command{
-		Use: "list", Short: "List the archives of the schedule, the newest first", Args: positional(),
-		Example: "  conclave operator snapshot list",
-		RunE: func(c *cobra.Command, _ []string) error {
-			cluster, err := connect(c)
-			if err != nil {
-				return err
-			}
-			all, err := listArchives(c, cluster)
-			if err != nil {
-				return err
-			}
-			if len(all) == 0 {
-				return show(c, all, line("There are none. `conclave operator snapshot schedule set` has them made."))
-			}
-			return show(c, all, archiveTable(all))
-		},
-	}
-}
-
-func archiveTable(all []archiveView) table {
-	t := newTable("ARCHIVE", "MADE", "SIZE", "NODE", "LOCATION", "EXPIRES")
-	for _, a := range all {
-		expires := "never"
-		if a.Expires != nil {
-			expires = when(*a.Expires)
-		}
-		t.add(a.Name, when(a.Created), bytesText(a.Size), a.Node, a.Location, expires)
-	}
-	return t
-}
-
-func archiveOf(a *conclavev1.BackupArchive) archiveView {
-	v := archiveView{Name: a.GetName(), Created: a.GetCreated().AsTime(), Size: a.GetSize(), Node: a.GetNode(), Location: a.GetLocation()}
-	if a.GetExpires() != nil {
-		expires := a.GetExpires().AsTime()
-		v.Expires = &expires
-	}
-	return v
-}
-
-func listArchives(c *cobra.Command, cluster *client.Client) ([]archiveView, error) {
-	output, err := cluster.Call(c.Context(), "read", "sys/snapshots/archives", nil)
-	if err != nil {
-		return nil, err
-	}
-	out := struct {
-		Archives []archiveView `json:"archives"`
-	}{Archives: []archiveView{}}
-	err = json.Unmarshal(output, &out)
-	return out.Archives, err
 }

@@ -130,15 +130,19 @@ func confirm(c *cobra.Command, format string, args ...any) error {
 	if !interactive() {
 		return usage("%s\nThere is no terminal to ask: add --yes if that is meant", what)
 	}
-	fmt.Fprintf(c.ErrOrStderr(), "%s\nContinue? [y/N] ", what)
+	yes, err := agrees(c, what+"\nContinue?")
+	if err == nil && !yes {
+		err = errors.New("nothing was changed")
+	}
+	return err
+}
+
+// agrees asks a question on the terminal. The default answer is no.
+func agrees(c *cobra.Command, question string) (bool, error) {
+	fmt.Fprintf(c.ErrOrStderr(), "%s [y/N] ", question)
 	answer, err := bufio.NewReader(c.InOrStdin()).ReadString('\n')
-	if err != nil {
-		return err
-	}
-	if a := strings.ToLower(strings.TrimSpace(answer)); a != "y" && a != "yes" {
-		return errors.New("nothing was changed")
-	}
-	return nil
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return err == nil && (answer == "y" || answer == "yes"), err
 }
 
 func withYes(c *cobra.Command) *cobra.Command {

@@ -111,6 +111,7 @@ type statusView struct {
 	RootToken   string      `json:"first_root_token,omitempty"`
 	Role        string      `json:"dr_role,omitempty"`
 	Alarms      []string    `json:"alarms,omitempty"`
+	Advice      []string    `json:"advice,omitempty"`
 	layoutView
 }
 
@@ -118,7 +119,7 @@ func statusOf(s *conclavev1.StatusResponse) statusView {
 	v := statusView{
 		Version: s.GetVersion(), Initialized: s.GetInitialized(), Sealed: s.GetSealed(), Threshold: s.GetThreshold(),
 		Progress: s.GetProgress(), Shares: s.GetShares(), Cluster: s.GetClusterId(), Node: s.GetNodeId(), Leader: s.GetLeaderId(),
-		Format: s.GetFormat(), Alarms: s.GetAlarms(), RootToken: s.GetFirstRootToken(),
+		Format: s.GetFormat(), Alarms: s.GetAlarms(), Advice: s.GetAdvice(), RootToken: s.GetFirstRootToken(),
 	}
 	for _, check := range s.GetShareChecks() {
 		v.Checked = append(v.Checked, shareView{check.GetShare(), check.GetTime().AsTime()})
@@ -154,6 +155,9 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	}
 	if v.RootToken != "" && passiveRole == "" { // only the primary revokes it
 		f = append(f, [2]string{"Root token", "that of the first day still counts; once every operator has a login, end it: conclave token revoke " + v.RootToken})
+	}
+	for _, advice := range v.Advice {
+		f = append(f, [2]string{"Warning", advice})
 	}
 	for _, alarm := range v.Alarms {
 		f = append(f, [2]string{"ALARM", alarm})

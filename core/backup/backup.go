@@ -9,6 +9,7 @@ import (
 	"context"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -32,8 +33,11 @@ type Store struct {
 	node string
 	save func(io.Writer) error
 
-	// making is held while an archive is made, or old ones are deleted.
-	making sync.Mutex
+	saving turns
+	// directories maps a path to its *directory.
+	directories sync.Map
+	// pruned tells the job not to wait for its next pass.
+	pruned atomic.Bool
 
 	mu sync.Mutex
 	// failure says why the last attempt has failed, by the schedule of this generation.
@@ -43,7 +47,7 @@ type Store struct {
 
 // New returns a store of the node with an id. Save writes an archive of the state.
 func New(host domain.Host, node string, save func(io.Writer) error) *Store {
-	return &Store{host: host, node: node, save: save}
+	return &Store{host: host, node: node, save: save, saving: turns{turn: make(chan struct{}, 1)}}
 }
 
 // Domain has the routes of the schedule and the jobs that follow it.
@@ -56,6 +60,8 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Write, "snapshots/schedule", "save the state at an interval", s.writeSchedule),
 			engine.Handle(engine.Delete, "snapshots/schedule", "make no more archives, and keep those that there are", s.deleteSchedule),
 			engine.Handle(engine.Read, "snapshots/archives", "list the archives of the schedule", s.listArchives),
+			engine.Handle(engine.Write, "snapshots/prune", "apply the current retention to snapshots of previous schedules", s.prune),
+			engine.Handle(engine.Read, "snapshot/fetch", "get a URL to download a snapshot from the bucket", presign),
 		),
 		Jobs: []cluster.Job{{Name: "backup", Run: s.follow}, {Name: "backup-age", Run: s.watchAge}},
 	}
@@ -68,17 +74,22 @@ func read(tx *state.Tx) (*peerv1.BackupRecord, error) {
 var errNone = fault.New(fault.NotFound, "there is no schedule of archives; 'conclave operator snapshot schedule set' makes one")
 
 func (s *Store) readSchedule(_ context.Context, call *engine.Call, _ *conclavev1.BackupRequest) (*conclavev1.BackupStatus, error) {
-	r, err := read(state.Whole(call.Tx))
+	r, err := load(state.Whole(call.Tx))
 	if err != nil {
 		return nil, err
 	}
 	if r.Schedule == nil {
 		return nil, errNone
 	}
-	out := &conclavev1.BackupStatus{Schedule: proto.CloneOf(r.Schedule), Next: timestamppb.New(due(r)), Failure: s.failureOf(r), Due: isDue(r, call.Now)}
-	out.Schedule.SecretAccessKey = ""
+	out := &conclavev1.BackupStatus{Schedule: proto.CloneOf(r.Schedule), Next: timestamppb.New(due(r, call.Now)), Failure: s.failureOf(r), Due: isDue(r, call.Now)}
+	out.Schedule.SecretAccessKey, out.Schedule.SessionToken, out.Advice = "", "", scheduleAdvice(r, call.Now)
+	for _, f := range fates(r, call.Now) {
+		if f.retained {
+			out.Retained++
+		}
+	}
 	if a := newest(r); a != nil {
-		out.Newest = describe(r)[a.Name]
+		out.Newest = describe(r, call.Now)[a.Name]
 	}
 	return out, nil
 }
@@ -91,16 +102,37 @@ func (s *Store) writeSchedule(_ context.Context, call *engine.Call, in *conclave
 		return nil, err
 	}
 	tx := state.Whole(call.Tx)
-	r, err := read(tx)
+	r, err := load(tx)
 	if err != nil {
 		return nil, err
 	}
+	if in.SessionToken != "" && state.FormatOf(tx.View) < 3 {
+		return nil, fault.New(fault.Precondition, "a node of the cluster has a version without session tokens; upgrade it first, 'conclave operator members' lists the nodes")
+	}
+	if in.Keep < r.Schedule.GetKeep() || in.IntervalSeconds < r.Schedule.GetIntervalSeconds() {
+		retain(r, call.Now)
+	}
 	r.Schedule, r.Since = in, call.Now.Unix()
 	r.Generation++
-	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r, 0)
+	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r.BackupRecord, 0)
 }
 
 func (s *Store) deleteSchedule(_ context.Context, call *engine.Call, _ *conclavev1.BackupRequest) (*conclavev1.BackupEmpty, error) {
+	tx := state.Whole(call.Tx)
+	r, err := load(tx)
+	if err != nil {
+		return nil, err
+	}
+	if r.Schedule == nil {
+		return nil, errNone
+	}
+	retain(r, call.Now)
+	r.Schedule = nil
+	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r.BackupRecord, 0)
+}
+
+// prune ends the retention by previous schedules. The job then deletes what has expired.
+func (s *Store) prune(_ context.Context, call *engine.Call, _ *conclavev1.BackupRequest) (*conclavev1.BackupEmpty, error) {
 	tx := state.Whole(call.Tx)
 	r, err := read(tx)
 	if err != nil {
@@ -109,16 +141,19 @@ func (s *Store) deleteSchedule(_ context.Context, call *engine.Call, _ *conclave
 	if r.Schedule == nil {
 		return nil, errNone
 	}
-	r.Schedule = nil
+	for _, a := range r.Archives {
+		a.RetainedUntil = 0
+	}
+	tx.After(func(context.Context) error { s.pruned.Store(true); return nil })
 	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r, 0)
 }
 
 func (s *Store) listArchives(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.BackupArchives, error) {
-	r, err := read(state.Whole(call.Tx))
+	r, err := load(state.Whole(call.Tx))
 	if err != nil {
 		return nil, err
 	}
-	out, all := new(conclavev1.BackupArchives), describe(r)
+	out, all := new(conclavev1.BackupArchives), describe(r, call.Now)
 	for i := len(r.Archives) - 1; i >= 0; i-- {
 		if a := r.Archives[i]; a.Size != 0 {
 			out.Archives = append(out.Archives, all[a.Name])
@@ -134,12 +169,12 @@ func (s *Store) listArchives(_ context.Context, call *engine.Call, in *conclavev
 // Unix seconds. Those that were never finished are among them. The transaction commits only if no
 // other archive is begun meanwhile.
 func (s *Store) Holding(tx *state.Tx, created int64) ([]*conclavev1.BackupArchive, error) {
-	r, err := read(tx.In(tx.Root()))
+	r, err := load(tx.In(tx.Root()))
 	if err != nil {
 		return nil, err
 	}
 	var out []*conclavev1.BackupArchive
-	all, setBack := describe(r), state.SetBack(s.host.State()) != 0 // then times do not compare
+	all, setBack := describe(r, s.host.Node().Now()), state.SetBack(s.host.State()) != 0 // then times do not compare
 	for _, a := range r.Archives {
 		if a.Created >= created || setBack {
 			out = append(out, all[a.Name])
@@ -149,10 +184,10 @@ func (s *Store) Holding(tx *state.Tx, created int64) ([]*conclavev1.BackupArchiv
 }
 
 // fail notes how the last attempt has ended, and raises an alarm if it has failed.
-func (s *Store) fail(r *peerv1.BackupRecord, err error) {
+func (s *Store) fail(generation uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.failure, s.generation = "", r.GetGeneration()
+	s.failure, s.generation = "", generation
 	if err != nil {
 		s.failure = fault.From(err).Msg
 		s.host.Logger().Warn("the schedule of archives has failed", "cause", fault.Detail(err))
@@ -160,7 +195,7 @@ func (s *Store) fail(r *peerv1.BackupRecord, err error) {
 	s.host.Node().Alarm("backup", s.failure)
 }
 
-func (s *Store) failureOf(r *peerv1.BackupRecord) string {
+func (s *Store) failureOf(r *record) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.generation != r.Generation {
@@ -179,8 +214,8 @@ func (s *Store) watchAge(ctx context.Context, _ uint64) error {
 			return err
 		}
 		text := ""
-		if last := lastGood(r); r.GetSchedule() != nil && s.host.Node().Now().Sub(last) > 2*interval(r.Schedule) {
-			text = "there is no archive of the cluster that is newer than " + last.UTC().Format("2006-01-02 15:04 UTC") +
+		if r != nil && r.Schedule != nil && s.host.Node().Now().Sub(lastGood(r)) > 2*interval(r.Schedule) {
+			text = "there is no archive of the cluster that is newer than " + lastGood(r).UTC().Format("2006-01-02 15:04 UTC") +
 				", twice the interval of the schedule; 'conclave operator snapshot schedule show' tells why"
 		}
 		s.host.Node().Alarm(alarm, text)
@@ -189,7 +224,7 @@ func (s *Store) watchAge(ctx context.Context, _ uint64) error {
 }
 
 // look reads the record. It is nil while this node is sealed.
-func (s *Store) look() (*peerv1.BackupRecord, error) {
+func (s *Store) look() (*record, error) {
 	done, err := s.host.Use()
 	if err != nil {
 		return nil, nil
@@ -199,12 +234,12 @@ func (s *Store) look() (*peerv1.BackupRecord, error) {
 	if err != nil {
 		return nil, nil
 	}
-	return read(v.Begin(false))
+	return load(v.Begin(false))
 }
 
 // lookAgain reads the record as it is in the cluster. Before anything is deleted, this node has to
 // know what has become of the archive that it made last.
-func (s *Store) lookAgain(ctx context.Context) (*peerv1.BackupRecord, error) {
+func (s *Store) lookAgain(ctx context.Context) (*record, error) {
 	if _, _, err := s.host.Node().View(ctx); err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/bucket"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -32,7 +33,7 @@ func check(c *conclavev1.BackupSchedule) error {
 }
 
 func checkDirectory(c *conclavev1.BackupSchedule) error {
-	if c.Endpoint+c.Region+c.Prefix+c.AccessKeyId+c.SecretAccessKey+c.Ca != "" || c.AllowLoopback {
+	if c.Endpoint+c.Region+c.Prefix+c.AccessKeyId+c.SecretAccessKey+c.SessionToken+c.Ca != "" || c.AllowLoopback {
 		return fault.New(fault.Invalid, "these settings belong to a bucket, and the archives go to a directory")
 	}
 	if !filepath.IsAbs(c.Directory) || filepath.Clean(c.Directory) != c.Directory {
@@ -55,6 +56,9 @@ func checkBucket(c *conclavev1.BackupSchedule) error {
 			return err
 		}
 	}
-	_, err := newBucket(c)
+	if err := engine.CheckLine("session_token", c.SessionToken, 8192); err != nil {
+		return err
+	}
+	_, err := bucket.New(c)
 	return err
 }

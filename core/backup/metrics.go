@@ -13,7 +13,7 @@ func (s *Store) Describe(out chan<- *prometheus.Desc) { out <- ageMetric; out <-
 // Collect implements prometheus.Collector. Without a schedule there is nothing to measure.
 func (s *Store) Collect(out chan<- prometheus.Metric) {
 	r, err := s.look()
-	if err != nil || r.GetSchedule() == nil {
+	if err != nil || r == nil || r.Schedule == nil {
 		return
 	}
 	out <- prometheus.MustNewConstMetric(ageMetric, prometheus.GaugeValue, s.host.Node().Now().Sub(lastGood(r)).Seconds())

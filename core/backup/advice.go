@@ -1,0 +1,34 @@
+package backup
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/state"
+)
+
+// Advice is what 'conclave status' tells operators. A missing schedule is not an alarm, because
+// alarms stop 'conclave operator upgrade-check' and snapshots may be saved by other means.
+func Advice(root *state.View) []string {
+	if r, err := read(root.Begin(false)); err == nil && r.Schedule == nil {
+		return []string{"no snapshots are scheduled; run 'conclave operator snapshot schedule set'"}
+	}
+	return nil
+}
+
+// scheduleAdvice names the weaknesses of a schedule.
+func scheduleAdvice(r *record, now time.Time) (advice []string) {
+	if a := newest(r); a != nil && !inBucket(a.Location) && !a.Remote {
+		advice = append(advice, fmt.Sprintf("snapshots stay in %s on the leader's machine and are lost with it; copy them elsewhere, or use a bucket or a network file system", a.Location))
+	}
+	hidden := 0
+	for _, a := range surplus(r, now) {
+		if a.Hidden {
+			hidden++
+		}
+	}
+	if hidden > 0 {
+		advice = append(advice, fmt.Sprintf("the bucket keeps expired snapshots behind delete markers (%d); grant the key s3:DeleteObjectVersion and s3:GetObjectRetention, and check for a legal hold", hidden))
+	}
+	return advice
+}

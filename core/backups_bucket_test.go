@@ -1,0 +1,136 @@
+package core_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/bucket"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/tests3"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// scheduleTo sets an hourly schedule that keeps one snapshot in a store. More are further fields.
+func (s *stage) scheduleTo(store *tests3.Store, more string) {
+	s.Helper()
+	s.op(engine.Write, "sys/snapshots/schedule", fmt.Sprintf(
+		`{"interval_seconds": 3600, "keep": 1, "endpoint": %q, "ca": %q, "region": %q, "bucket": %q, "access_key_id": %q, "secret_access_key": %q, "allow_loopback": true%s}`,
+		store.URL, store.CA, tests3.Region, tests3.Bucket, tests3.KeyID, tests3.SecretKey, more))
+}
+
+// hangUpload starts the backup job, and returns when its upload hangs.
+func hangUpload(t *testing.T) (s *stage, stop func(), ended <-chan struct{}) {
+	s = setUp(t).unseal()
+	store := tests3.Start(t, tests3.Settings{Hang: true})
+	s.scheduleTo(store, "")
+	stop, ended = s.runBackupJob()
+	testwait.Eventually(t, func() error {
+		if store.Hung() == 0 {
+			return errors.New("no upload has begun")
+		}
+		return nil
+	})
+	return s, stop, ended
+}
+
+// beforeAnyTimeout is less than the deadlines of requests to a store, so that none of them ends a
+// wait.
+const beforeAnyTimeout = 25 * time.Second
+
+// The S3 library aborts a canceled upload on a context of its own. The job waited for that, and the
+// process exited because the job outlived its term.
+func TestBackupJobEndsWhileStoreHangs(t *testing.T) {
+	t.Parallel()
+	_, stop, ended := hangUpload(t)
+	stop()
+	select {
+	case <-ended:
+	case <-time.After(beforeAnyTimeout):
+		t.Error("the job waits for the store after its term")
+	}
+}
+
+// A new schedule waited behind an upload that never ended.
+func TestNewScheduleCancelsHangingUpload(t *testing.T) {
+	t.Parallel()
+	s, stop, ended := hangUpload(t)
+	directory := t.TempDir()
+	s.schedule(directory, 1)
+	testwait.Within(t, beforeAnyTimeout, s.files(directory, 1, 0))
+	stop()
+	<-ended
+}
+
+// Parts had no checksum, so a bucket with a default retention rejected them.
+func TestBucketWithObjectLock(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	until := s.node.clock.Add(3 * time.Hour).Truncate(time.Second)
+	store := tests3.Start(t, tests3.Settings{LockedUntil: until})
+	s.scheduleTo(store, "")
+	s.backUp(0)
+	if names := s.backUp(time.Hour); len(names) != 2 || len(store.Versions()) != 2 {
+		t.Fatalf("while the first snapshot is locked, the list has %v and the bucket %v", names, store.Versions())
+	}
+	if expires := s.archives()[1].Expires.AsTime(); !expires.Equal(until) {
+		t.Errorf("a snapshot that is locked until %v expires at %v", until, expires)
+	}
+	store.Change(func(b *tests3.Settings) { b.Now = until })
+	if names := s.backUp(2 * time.Hour); len(names) != 1 || !slices.Equal(store.Versions(), names) {
+		t.Errorf("after the lock, the list has %v and the bucket %v", names, store.Versions())
+	}
+}
+
+// Retention only added delete markers, and reported snapshots as deleted that the bucket still had.
+func TestVersionedBucket(t *testing.T) {
+	t.Parallel()
+	s, store := setUp(t).unseal(), tests3.Start(t, tests3.Settings{Versioned: true})
+	s.scheduleTo(store, "")
+	s.backUp(0)
+	if names := s.backUp(time.Hour); len(names) != 1 || !slices.Equal(store.Versions(), names) {
+		t.Fatalf("the list has %v, and the bucket %v", names, store.Versions())
+	}
+
+	store.Change(func(b *tests3.Settings) { b.DenyVersions = true })
+	s.backUp(time.Hour)
+	names := s.backUp(time.Minute)
+	if len(names) != 2 || !slices.Equal(store.Versions(), []string{names[1], names[0], names[1] + " (marker)"}) {
+		t.Fatalf("without the permission to delete versions, the list has %v and the bucket %v", names, store.Versions())
+	}
+	if advice := strings.Join(s.backupStatus().Advice, ""); !strings.Contains(advice, "s3:DeleteObjectVersion") || s.archives()[1].Expires != nil {
+		t.Errorf("the advice is %q, and the list %v", advice, s.archives())
+	}
+
+	store.Change(func(b *tests3.Settings) { b.DenyVersions = false })
+	if names := s.backUp(time.Minute); len(names) != 1 || !slices.Equal(store.Versions(), names) {
+		t.Errorf("with the permission, the list has %v and the bucket %v", names, store.Versions())
+	}
+}
+
+func TestFetchWithTemporaryCredentials(t *testing.T) {
+	t.Parallel()
+	s, store := setUp(t).unseal(), tests3.Start(t, tests3.Settings{SessionToken: "temporary"})
+	s.scheduleTo(store, `, "session_token": "temporary"`)
+	name := s.backUp(0)[0]
+	if shown := s.backupStatus(); shown.Schedule.SessionToken != "" || len(shown.Advice) != 0 {
+		t.Errorf("the schedule is shown as %v", shown)
+	}
+	link := s.must(engine.Read, "sys/snapshot/fetch", &conclavev1.FetchSnapshotRequest{Name: name}).(*conclavev1.FetchSnapshotResponse)
+	var snapshot bytes.Buffer
+	if err := bucket.Download(t.Context(), link, s.archives()[0].Size, &snapshot); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := s.restore(snapshot.Bytes(), true); err != nil || !out.Own {
+		t.Errorf("the download verifies as %v, %v", out, err)
+	}
+	if _, err := s.as("", engine.Read, "sys/snapshot/fetch", `{"name": "other-object"}`); !fault.Is(err, fault.NotFound) {
+		t.Errorf("an object that is not on the list: %v", err)
+	}
+}
