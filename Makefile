@@ -4,44 +4,73 @@ GO    ?= go
 TOOL  := $(GO) tool -modfile=internal/tools/go.mod
 # Building buf takes minutes, so one that is installed goes first.
 BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/internal/tools/buf/go.mod github.com/bufbuild/buf/cmd/buf)
-RELEASE := 197258b
+RELEASES := 197258b 5b0ef9c
 OURS  := $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
+CHECKS := $(GO) run ./internal/checks
 
-.PHONY: help build test race lint fmt contract generate fuzz accept compat bench cover package demo-datacenters
+# All targets, and the builds that tests start, use the same settings and so share one build cache.
+export CGO_ENABLED := 0
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+
+.PHONY: help build test accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated package demo-datacenters
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/conclave
-	CGO_ENABLED=0 $(GO) build -trimpath -o bin/conclave ./cmd/conclave
+	$(GO) build -o bin/conclave ./cmd/conclave
 
-test: ## run the tests
-	$(GO) test ./...
+test: ## run the package tests
+	@$(CHECKS) test
 
-race: ## run the tests with the race detector [P=packages]
-	$(GO) test -race $(or $(P),./...)
+accept: ## run the end-to-end tests, or all tests of a topic in e2e/promises.tsv [T=topic]
+	@$(CHECKS) accept $(T)
 
-lint: contract ## check format, layers and common mistakes
+compat: ## check this version against the data, programs and nodes of the releases
+	@$(CHECKS) accept compat
+
+verdicts: ## after make test and make accept: print all verdicts, and fail if a test was missing or skipped
+	@$(CHECKS) verdicts
+
+soak: ## run the gates at full size, tests with heavy servers, and fuzzing [T=topic, T=fuzz]
+	@$(if $(filter fuzz,$(T)),:,$(CHECKS) soak $(T))
+	@$(if $(filter-out fuzz,$(T)),:,$(MAKE) --no-print-directory fuzz)
+
+bench: ## measure speed, and print each figure with its method [T=topic]
+	@$(CHECKS) bench $(T)
+
+race: ## run the package tests with the race detector [P=packages]
+	CGO_ENABLED=1 $(GO) test -race -vet=off $(or $(P),$$($(GO) list ./... | grep -v /e2e))
+
+lint: contract generated ## check format, modules, generated code and common mistakes
 	@unformatted=$$($(TOOL) gofumpt -l $(OURS)) && test -z "$$unformatted" || { echo "Run make fmt for: $$unformatted"; exit 1; }
 	@unwrapped=$$($(GO) run ./internal/comments -l $(OURS)) && test -z "$$unwrapped" || { echo "Run make fmt for: $$unwrapped"; exit 1; }
-	$(GO) vet ./...
-	$(GO) vet -tags accept,faults ./e2e/... ./internal/...
-	$(TOOL) staticcheck ./...
+	$(GO) mod tidy -diff
+	$(GO) vet -tags accept,faults ./...
+	$(GO) vet ./internal/inject
+	$(TOOL) staticcheck -tags accept,faults ./...
 
 fmt: ## format the code and wrap its comments
 	@$(GO) run ./internal/comments $(OURS)
 	@$(TOOL) gofumpt -w $(OURS)
 
-contract: ## check the API against its style and against the release
+contract: ## check the API against its style and against the releases
 	cd api && $(BUF) lint
-	git archive $(RELEASE):api | (cd api && $(BUF) breaking --against -#format=tar)
+	for release in $(RELEASES); do git archive $$release:api | (cd api && $(BUF) breaking --against -#format=tar) || exit 1; done
 
-generate: ## make the Go code of the API anew
+GENERATE_INTO := api
+generate: ## regenerate the Go code of the API
 	@mkdir -p bin
 	$(GO) build -modfile=internal/tools/go.mod -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
-	cd api && PATH="$(CURDIR)/bin:$$PATH" $(BUF) generate
+	cd api && PATH="$(CURDIR)/bin:$$PATH" $(BUF) generate -o "$(CURDIR)/$(GENERATE_INTO)"
 	@# The options stay out of protobuf's global registry, see api/conclave/v1/registry.go.
-	perl -pi -e 's/^(\t+)GoPackagePath:/$$1TypeResolver:  options,\n$$&/; s/^(\t+)ExtensionInfos:/$$1TypeRegistry:      typeRegistry,\n$$&/' api/conclave/v1/*.pb.go
+	perl -pi -e 's/^(\t+)GoPackagePath:/$$1TypeResolver:  options,\n$$&/; s/^(\t+)ExtensionInfos:/$$1TypeRegistry:      typeRegistry,\n$$&/' $(GENERATE_INTO)/conclave/v1/*.pb.go
+
+generated: ## check that the Go code of the API is current
+	@rm -rf bin/.generated
+	@$(MAKE) -s generate GENERATE_INTO=bin/.generated
+	@sums() { (cd $$1 && find . -name '*.pb.go' | sort | xargs cksum); }; \
+	  test "$$(sums api)" = "$$(sums bin/.generated)" || { echo 'The generated code in api/ is out of date; run make generate, and delete the code of removed .proto files.'; exit 1; }
 
 # The fuzzer of Go sometimes reports the end of its own time as a failure, in a line without a file.
 fuzz: ## run each fuzz target for TIME (default 10s)
@@ -50,23 +79,11 @@ fuzz: ## run each fuzz target for TIME (default 10s)
 	    echo "$$p $$f"; out=$$($(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $${TIME:-10s} $$p 2>&1); code=$$?; printf '%s\n' "$$out"; \
 	    [ $$code = 0 ] || printf '%s\n' "$$out" | grep -qx ' *context deadline exceeded' || exit 1; done; done
 
-accept: ## show what each promise measures: make accept [T=topic] [N=line] [SHORT=1]
-	@T=$(T) N=$(N) SHORT=$(SHORT) e2e/accept/run
-
-compat: ## hold the data, programs and nodes of the release against this version
-	$(GO) test -tags accept -count=1 ./e2e/compat
-
-bench: ## measure throughput, latency and CPU beside empty calls, or beside Vault: make bench [PEER=vault]
-	@case '$(PEER)' in \
-	  '') e2e/accept/foundation/12-speed; grpc=$$?; e2e/accept/http/05-speed && exit $$grpc ;; \
-	  vault) e2e/accept/speed/02-against-vault ;; \
-	  *) echo 'PEER must be vault or empty' >&2; exit 1 ;; \
-	esac
-
 demo-datacenters: ## run three sites with real delays on this machine, and lose one (Linux, root)
-	@cd e2e/sites && $(GO) test -tags accept -count=1 -run '^TestDemo$$'
+	@cd e2e/sites && CONCLAVE_TEST_FULL=1 $(GO) test -tags accept -count=1 -run '^TestDemo$$'
 
 cover: ## show how much of the code the tests reach
+	@mkdir -p bin
 	$(GO) test -coverprofile=bin/cover.out ./... && $(GO) tool cover -func=bin/cover.out | tail -n 1
 
 package: ## build the Debian package in dist/

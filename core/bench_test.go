@@ -2,7 +2,6 @@ package core_test
 
 import (
 	"fmt"
-	"os"
 	"runtime"
 	"sync"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // What core adds to a call, with a real audit log and without network or Raft.
@@ -68,13 +68,10 @@ path "secret/data/+/shared%d" { capabilities = ["read"] }`, i, i))
 }
 
 // What a token costs in memory, and how long others wait to write while 100,000 of them expire at
-// once. TOKENS says how many there are.
+// once. There are a million tokens at full size.
 func BenchmarkTokens(b *testing.B) {
 	const expiring = 100_000
-	tokens := expiring
-	if text := os.Getenv("TOKENS"); text != "" {
-		_, _ = fmt.Sscan(text, &tokens)
-	}
+	tokens := testsize.Rounds(1_000_000, expiring)
 	s := setUp(b).unseal()
 	s.policy("service", `path "secret/data/service/*" { capabilities = ["read"] }`)
 	heap := func() uint64 {

@@ -28,8 +28,7 @@ func processTime(b *testing.B) time.Duration {
 }
 
 // What the leader pays to find what is due among 100,000 secrets under a policy. Its first look
-// reads all of them, and is reported apart, as is what the process takes without the jobs. With
-// -short there is one later look in place of three.
+// reads all of them, and is reported apart, as is what the process takes without the jobs.
 func BenchmarkSurvey(b *testing.B) {
 	s := setUp(b).unseal()
 	s.op(engine.Write, "sys/rotation/policies/app", `{"path": "secret/*", "max_age": "90d", "rotator": "generate"}`)
@@ -60,9 +59,6 @@ func BenchmarkSurvey(b *testing.B) {
 		}
 	}
 	first, window := used(4*time.Second), time.Minute
-	if testing.Short() {
-		window = 20 * time.Second
-	}
 	b.ReportMetric(100*used(window).Seconds()/window.Seconds()-idle, "percent-of-a-core")
 	b.ReportMetric(idle, "percent-idle")
 	b.ReportMetric(first.Seconds(), "s/first-look")
@@ -71,6 +67,7 @@ func BenchmarkSurvey(b *testing.B) {
 // What a write pays for policies. Writes to a namespace with policies and to one without take
 // turns, and their medians count, as each waits for the disk.
 func BenchmarkWriteUnderPolicy(b *testing.B) {
+	b.Setenv("TMPDIR", "/dev/shm") // for the audit log: a disk varies by more than is to be measured
 	s := setUp(b).unseal()
 	both := [2]*stage{s.tenant("ruled"), s.tenant("plain")}
 	for i := range 100 {

@@ -1,0 +1,123 @@
+//go:build accept && linux
+
+// Package traps shows that the test of each known trap can fail: with the trap's cure switched off
+// (internal/inject), the test must fail with the message that traps.tsv lists. That the tests pass
+// with their cures is shown where they live.
+package traps
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
+)
+
+type trap struct {
+	cure, dir, test string
+	message         *regexp.Regexp
+}
+
+func readTraps(t *testing.T) (traps []trap) {
+	text, err := os.ReadFile("traps.tsv")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(text)) {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		f := strings.Split(strings.TrimSpace(line), "\t")
+		if len(f) != 5 || slices.Contains(f, "") {
+			t.Fatalf("traps.tsv: a row needs 5 columns: %s", line)
+		}
+		traps = append(traps, trap{f[0], f[1], f[2], regexp.MustCompile(f[3])})
+	}
+	return traps
+}
+
+func TestTrapsSpringWithoutTheirCure(t *testing.T) {
+	t.Parallel()
+	spring(t, readTraps(t), testsize.Variable+"=")
+}
+
+// The random histories of cluster.TestLinearizable reach these cases only after many operations.
+func TestRandomHistoriesNoticeAMissingCure(t *testing.T) {
+	testsize.FullOnly(t, "it needs tens of thousands of operations")
+	tooOld := regexp.MustCompile("older than its age")
+	spring(t, []trap{
+		{"read-index", "cluster", "TestLinearizable", regexp.MustCompile("the reads cannot be explained")},
+		{"age-applied", "cluster", "TestLinearizable", tooOld},
+		{"age-from-before", "cluster", "TestLinearizable", tooOld},
+	}, testsize.Variable+"=1")
+}
+
+func spring(t *testing.T, traps []trap, size string) {
+	programs := compile(t, traps)
+	var group errgroup.Group
+	group.SetLimit(testsize.Rounds(2, 8)) // whatever -parallel says: several wait a minute for what never comes
+	for _, x := range traps {
+		group.Go(func() error {
+			t.Run(x.cure, func(t *testing.T) {
+				if err := x.spring(t.Context(), filepath.Join(programs, filepath.Base(x.dir)+".test"), size, "TMPDIR="+t.TempDir()); err != nil {
+					t.Error(err)
+				}
+			})
+			return nil
+		})
+	}
+	_ = group.Wait() // errors are reported by the subtests
+}
+
+// compile returns a directory with the test program of each package.
+func compile(t *testing.T, traps []trap) string {
+	dir := t.TempDir()
+	c := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags=accept,faults", "-vet=off", "-ldflags=-s", "-o", dir+"/")
+	c.Dir = harness.Root()
+	for _, x := range traps {
+		if !slices.Contains(c.Args, "./"+x.dir) {
+			c.Args = append(c.Args, "./"+x.dir)
+		}
+	}
+	if out, err := c.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return dir
+}
+
+// spring runs the test without its cure. It is not verbose, so only a failed test prints its
+// messages; a timeout or another failure lacks the expected one.
+func (x trap) spring(ctx context.Context, program string, env ...string) error {
+	limit := time.Duration(testsize.Rounds(20, 3)) * time.Minute
+	c := exec.CommandContext(ctx, program, "-test.run=^"+x.test+"$", "-test.failfast", "-test.timeout="+limit.String())
+	c.Dir = filepath.Join(harness.Root(), x.dir)
+	c.Env = slices.Concat(os.Environ(), env, []string{"CONCLAVE_OFF=" + x.cure})
+	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	out, err := c.CombinedOutput()
+	if err == nil {
+		return fmt.Errorf("%s.%s passes, is skipped or does not exist although %s is off", x.dir, x.test, x.cure)
+	}
+	if !x.message.Match(out) {
+		return fmt.Errorf("%s.%s fails without saying %q: %w\n%s", x.dir, x.test, x.message, err, messages(out))
+	}
+	return nil
+}
+
+var message = regexp.MustCompile(`(?m)^(\s+\w+\.go:\d+: |panic: |fatal error: ).*$`)
+
+// messages leaves out the logs of nodes.
+func messages(out []byte) string {
+	all := message.FindAllString(string(out), 10)
+	return strings.Join(all, "\n")
+}

@@ -1,0 +1,132 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// project makes a module with two packages and changes into it. The bodies are those of
+// unit.TestUnit and e2e/flow.TestFlow; TestLong is left to make soak.
+func project(t *testing.T, unit, flow string, more map[string]string) {
+	t.Chdir(t.TempDir())
+	files := map[string]string{
+		"go.mod":            "module " + strings.TrimSuffix(module, "/") + "\n\ngo 1.26\n",
+		"unit/unit_test.go": "package unit\nimport \"testing\"\nfunc TestUnit(t *testing.T) {" + unit + "}\n",
+		"e2e/flow/flow_test.go": "package flow\nimport (\"os\"; \"testing\")\nfunc TestFlow(t *testing.T) {" + flow + "}\n" +
+			"func TestLong(t *testing.T) { if os.Getenv(\"CONCLAVE_TEST_FULL\") == \"\" { t.Skip(\"long\") }; t.Attr(\"figure\", \"3 s\") }\n",
+		tablePath: "a\tboth\tG1\tci\tBoth work.\tunit.TestUnit e2e/flow.TestFlow\n" +
+			"a\tlong\t-\tsoak\tIt lasts.\te2e/flow.TestLong\n" +
+			"b\tspeed\t-\tbench\tIts speed.\te2e/flow.TestLong\n",
+	}
+	for _, set := range []map[string]string{files, more} {
+		for name, text := range set {
+			if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+func expect(t *testing.T, command string, succeeds bool, texts ...string) string {
+	t.Helper()
+	var out strings.Builder
+	err := run(&out, strings.Fields(command))
+	if (err == nil) != succeeds {
+		t.Errorf("%s: error %v, want success: %v\n%s", command, err, succeeds, &out)
+	}
+	for _, text := range texts {
+		if !strings.Contains(fmt.Sprint(&out, err), text) {
+			t.Errorf("%s does not print %q:\n%s%v", command, text, &out, err)
+		}
+	}
+	return out.String()
+}
+
+func TestPassingProject(t *testing.T) {
+	project(t, "", "", nil)
+	expect(t, "verdicts", false, "run make test first")
+	expect(t, "test", true, "1 passed, 0 failed, 0 skipped")
+	expect(t, "accept", true, "PASS    a/both  Both work. (Without its 1 package tests.)")
+	expect(t, "verdicts", true, "PASS    a/both  Both work.\n", "a/long  Runs only in make soak.", "2 passed, 0 failed, 1 skipped")
+	expect(t, "soak a/long", true, "PASS    a/long", "figure: 3 s")
+	if out := expect(t, "bench", true, "FIGURE  b/speed", "figure: 3 s"); strings.Contains(out, "PASS") {
+		t.Errorf("a measurement passes:\n%s", out)
+	}
+	expect(t, "accept b", false, `no topic "b"`, "one of: a")
+}
+
+func TestSkippedTestsFailOnlyInCI(t *testing.T) {
+	project(t, `t.Run("part", func(t *testing.T) { t.Log("first"); t.Skip("needs x (Debian package y)") })`, "", nil)
+	expect(t, "test", true, "Skipped: needs x (Debian package y)\n  unit.TestUnit/part")
+	expect(t, "accept", true)
+	expect(t, "verdicts", false, "SKIP    a/both", "FAIL  unit.TestUnit/part was skipped: needs x")
+	expect(t, "soak G1", false, "incomplete")
+}
+
+func TestTestThatNoRunCompilesFailsInCI(t *testing.T) {
+	project(t, "", "", map[string]string{"unit/hidden_test.go": "//go:build never\n\npackage unit\nfunc TestHidden(t *testing.T) {}\n"})
+	expect(t, "test", true)
+	expect(t, "accept", true)
+	expect(t, "verdicts", false, "FAIL  unit.TestHidden did not run")
+}
+
+func TestFailuresArePrinted(t *testing.T) {
+	project(t, `t.Error("wrong value")`, `go panic("crash"); select {}`, nil)
+	expect(t, "test", false, "--- FAIL: unit.TestUnit", "wrong value", "0 passed, 1 failed")
+	expect(t, "accept", false, "FAIL    a/both", "panic: crash")
+	expect(t, "verdicts", false, "unit.TestUnit failed", "e2e/flow.TestFlow failed", "e2e/flow.TestLong did not run")
+}
+
+func TestBuildErrorsFail(t *testing.T) {
+	project(t, "nothing()", "", nil)
+	expect(t, "test", false, "undefined: nothing")
+}
+
+func TestWrongRowsAreNamed(t *testing.T) {
+	const good = "a\tb\t-\tci\tText.\tunit.Test*\n"
+	for row, want := range map[string]string{
+		"a\tc\t-\tci\tText.\tunit.TestGone":     ":2: no test matches unit.TestGone",
+		"a\tc\t-\tsometimes\tText.\tunit.Test*": "use ci, soak or bench",
+		"a c - ci Text. unit.TestUnit":          "6 columns",
+		good:                                    "a/b is listed twice",
+	} {
+		if _, err := parseTable(good+row, []test{{"unit", "TestUnit"}}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", row, err, want)
+		}
+	}
+}
+
+func TestEveryGuaranteeIsCheckedInCI(t *testing.T) {
+	root := filepath.Join("..", "..")
+	all, err := findTests(os.DirFS(root))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(filepath.Join(root, tablePath))
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, err := parseTable(string(text), all)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := 1; i <= 10; i++ {
+		if _, err := choose(table, fmt.Sprint("G", i), []schedule{inCI}); err != nil {
+			t.Errorf("no row checks G%d on every commit", i)
+		}
+	}
+	// make soak selects by the table, so a test that it lacks would never run at full size.
+	listed := testsOf(table)
+	for _, x := range all {
+		if x.endToEnd() && !x.benchmark() && !slices.Contains(listed, x) {
+			t.Errorf("%s is in no row of %s", x, tablePath)
+		}
+	}
+}
