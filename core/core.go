@@ -187,7 +187,7 @@ func New(cfg Config) *Core {
 		}).Domain(),
 		c.sharing.Domain(), c.Replication.Domain(), auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
-		{Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: reply.Surplus}}},
+		{Records: engine.Declare(engine.RestoreNever, reply.Prefix+"*"), Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: reply.Surplus}}},
 	}
 	c.metrics = []prometheus.Collector{c.durations, c.backups, rotations, c.Replication}
 	c.mounts.BuiltIn = c.builtInMounts()

@@ -39,6 +39,14 @@ func (c *Core) sysRoutes() []engine.Route {
 	return routes
 }
 
+// Kinds are the declarations of all domains.
+func (c *Core) Kinds() (all engine.Kinds) {
+	for _, d := range c.domains {
+		all = append(all, d.Records...)
+	}
+	return all
+}
+
 // Jobs are the leader's.
 func (c *Core) Jobs() []cluster.Job {
 	jobs := tidy.Jobs(c.host, c.cfg.Full, c.domains)

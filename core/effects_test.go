@@ -99,7 +99,10 @@ func (b *bank) engine() engine.Engine {
 			}),
 		}
 	}
-	return engine.Engine{Type: "bank", Routes: slices.Concat([]engine.Route{open, share}, keep("keys/"), keep("notes/")), Effects: map[string]engine.Effect{"open": b.effect("open"), "close": b.effect("close")}, Compare: b.compare, Credentials: []string{"keys/"}}
+	return engine.Engine{
+		Type: "bank", Routes: slices.Concat([]engine.Route{open, share}, keep("keys/"), keep("notes/")), Effects: map[string]engine.Effect{"open": b.effect("open"), "close": b.effect("close")}, Compare: b.compare,
+		Records: append(engine.Declare(engine.RestoreCredential, "keys/*"), engine.Declare(engine.RestoreWithMount, "notes/*")...),
+	}
 }
 
 func (b *bank) compare(_ *engine.Call, leased map[string]bool) (func(context.Context) ([]string, error), error) {

@@ -11,6 +11,9 @@ import (
 // The records of what is due begin with the time, so that the first one is the next.
 const duePrefix = Private + "due/"
 
+// DuePattern matches the records of Plan, for Engine.Records.
+const DuePattern = duePrefix + "*"
+
 func duePath(at time.Time, what string) string {
 	return fmt.Sprintf("%s%012x/%s", duePrefix, at.Unix(), what)
 }

@@ -52,9 +52,10 @@ type Engine struct {
 	// Stale names records that serve nothing any more, such as one whose time is over. Core removes
 	// them in the background, and nothing may depend on when.
 	Stale func(tx Tx, now time.Time) iter.Seq[string]
-	// Issued are prefixes of records of proofs that callers were given, such as secret ids. They
-	// end when the mount is restored from a backup, or revoked ones would count again.
-	Issued []string
+	// Records declares what a restore and a promotion do with each kind of record.
+	Records Kinds
+	// Restorer is set by engines that declare records as RestoreSecret.
+	Restorer *Restorer
 	// UserNames is set by auth methods that know their callers by user names, which count in the
 	// form that UserName gives them. Names of groups then count in lower case. Other methods' names
 	// count as they are.
@@ -73,10 +74,6 @@ type Engine struct {
 	// Effects make the changes outside of the cluster that routes announce, by the kind of the
 	// intent.
 	Effects map[string]Effect
-	// Credentials are prefixes of records with passwords that the engine has set at targets. If a
-	// cluster is restored from an old archive, these come from the newest one, because the targets
-	// know no others.
-	Credentials []string
 	// Compare is set by engines with Effects. After the state was set back, an operator has to know
 	// how the targets differ from it before changes there go on: credentials that are refused,
 	// accounts that the engine has made and no lease covers, and leases whose account is gone.

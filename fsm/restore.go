@@ -31,7 +31,7 @@ func (f *FSM) Prepare(snapshot io.Reader) (release func(), err error) {
 	defer f.preparing.Unlock()
 	f.prepared.Store(nil)
 	r := bufio.NewReader(snapshot)
-	h, err := f.readHeader(r)
+	h, err := readHeader(r, f.options.Signer)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (f *FSM) Prepare(snapshot io.Reader) (release func(), err error) {
 // nothing has changed.
 func (f *FSM) Restore(snapshot io.ReadCloser) error {
 	r := bufio.NewReader(snapshot)
-	h, err := f.readHeader(r)
+	h, err := readHeader(r, f.options.Signer)
 	if err != nil {
 		return err
 	}
@@ -115,8 +115,8 @@ func read(r io.Reader, b []byte) error {
 	return nil
 }
 
-// readHeader reads the header and verifies its signature.
-func (f *FSM) readHeader(r io.Reader) (*header, error) {
+// readHeader reads the header and verifies its signature, unless signer is nil.
+func readHeader(r io.Reader, signer Signer) (*header, error) {
 	raw := make([]byte, signedHeader+2)
 	if _, err := io.ReadFull(r, raw[:len(snapshotMagic)+2]); err != nil || string(raw[:len(snapshotMagic)]) != snapshotMagic {
 		return nil, fault.Wrap(err, fault.Invalid, "this is no snapshot of a Conclave cluster")
@@ -141,9 +141,9 @@ func (f *FSM) readHeader(r io.Reader) (*header, error) {
 	if !whole {
 		return nil, damaged("the checksum of its header is wrong")
 	}
-	if f.options.Signer != nil {
+	if signer != nil {
 		hash := sha256.Sum256(raw[:signedHeader])
-		if err := f.options.Signer.Verify(hash[:], raw[signedHeader+2:]); err != nil {
+		if err := signer.Verify(hash[:], raw[signedHeader+2:]); err != nil {
 			return nil, fault.Wrap(err, fault.Invalid, "no member of this cluster has signed the snapshot; take one from a member")
 		}
 	}
@@ -157,24 +157,22 @@ func (f *FSM) readHeader(r io.Reader) (*header, error) {
 }
 
 // build reads the records that follow a header into a state of their own, and verifies all of them.
+// Records that the current state has too are shared with it: a node that lags a little needs little
+// memory to catch up.
 func (f *FSM) build(h *header, r io.Reader) (*prepared, error) {
-	d := newDraft()
+	d, current := newDraft(), f.State()
 	d.index = h.index
-	current, sections, last := f.State(), sections{from: r}, Name("")
-	for uint64(d.records.Len()) < h.records {
-		section, err := sections.next()
-		if err != nil {
-			return nil, err
+	err := h.scan(r, &d.sum, func(name Name, record Record) error {
+		i, ok := current.records.Get(newItem(name, nil))
+		if !ok || i.record.Revision != record.Revision || !bytes.Equal(i.record.Value, record.Value) {
+			i = newItem(Name(strings.Clone(string(name))), &Record{bytes.Clone(record.Value), record.Revision})
 		}
-		if last, err = d.load(section, last, current); err != nil {
-			return nil, err
-		}
-	}
-	if n, err := io.CopyN(io.Discard, r, 1); n != 0 || err != io.EOF {
-		return nil, damaged("something follows its last record")
-	}
-	if uint64(d.records.Len()) != h.records || d.sum.digest() != h.digest {
-		return nil, damaged("its records are not those that its header announces")
+		d.records.Load(i)
+		d.hasher.add(&d.sum, i.name, i.record)
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return &prepared{header: h, draft: d, state: d.freeze()}, nil
 }
@@ -204,29 +202,4 @@ func (s *sections) next() ([]byte, error) {
 		return nil, damaged("the checksum of a section is wrong")
 	}
 	return body[4:], nil
-}
-
-// load appends the records of a section, all of which must come after last, and returns the name of
-// its last one. Records that the current state has too are shared with it: a node that lags a
-// little needs little memory to catch up.
-func (d *draft) load(section []byte, last Name, current *State) (Name, error) {
-	r := newReader(section)
-	for len(r.rest) > 0 && !r.bad {
-		name := r.name(last)
-		record := Record{Revision: r.number(8), Value: r.value()}
-		if r.bad || record.Value == nil || record.Revision == 0 || record.Revision > d.index {
-			return "", damaged("a record is malformed")
-		}
-		i := newItem(name, &record)
-		if shared, ok := current.records.Get(i); ok && shared.record.Revision == record.Revision &&
-			bytes.Equal(shared.record.Value, record.Value) {
-			i = shared
-		} else {
-			i = newItem(Name(strings.Clone(string(name))), &Record{bytes.Clone(record.Value), record.Revision})
-		}
-		d.records.Load(i)
-		d.hasher.add(&d.sum, i.name, i.record)
-		last = name
-	}
-	return last, nil
 }

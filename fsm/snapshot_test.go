@@ -350,7 +350,7 @@ func FuzzHeader(f *testing.F) {
 	f.Add(file[:signedHeader])
 	f.Fuzz(func(t *testing.T, b []byte) {
 		b = rechecked(b)
-		h, err := New(Options{}).readHeader(bytes.NewReader(b))
+		h, err := readHeader(bytes.NewReader(b), nil)
 		if err == nil && !bytes.HasPrefix(b, h.raw) {
 			t.Error("the header is not what was read")
 		}
@@ -367,14 +367,13 @@ func FuzzSection(f *testing.F) {
 	f.Add(seed)
 	f.Add(appendRecord(appendRecord(nil, Open("a"), &Record{[]byte{}, 1}), Open("b"), &Record{[]byte("value"), 1 << 63}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		d := newDraft()
-		d.index = math.MaxUint64
-		if _, err := d.load(b, "", New(Options{}).State()); err != nil {
-			return
-		}
 		var again []byte
-		for name, r := range d.freeze().Scan("") {
+		s := scanner{index: math.MaxUint64, visit: func(name Name, r Record) error {
 			again = appendRecord(again, name, &r)
+			return nil
+		}}
+		if s.section(b) != nil {
+			return
 		}
 		if !bytes.Equal(again, b) {
 			t.Errorf("two encodings of the same records:\n%x\n%x", b, again)

@@ -99,6 +99,17 @@ func parseShare(text []byte) (s share, err error) {
 	return s, nil
 }
 
+// GenerationOf returns the generation that a share states. It returns false for anything but a
+// share of the cluster.
+func GenerationOf(cluster string, piece *secret.Bytes) (generation uint32, ok bool) {
+	secret.Do(func() {
+		s, err := parseShare(piece.Expose())
+		defer s.wipe()
+		generation, ok = s.generation, err == nil && s.cluster == clusterTag(cluster)
+	})
+	return generation, ok
+}
+
 // labelled reads a letter and a number as text writes them: without sign and leading zeros.
 func labelled(field []byte, label byte, bits int) (uint64, bool) {
 	if len(field) < 2 || field[0]|0x20 != label {

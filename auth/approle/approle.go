@@ -29,9 +29,10 @@ func Engine() engine.Engine {
 	role.Exists = roles.Exists
 	return engine.Engine{
 		Type: "approle", Summary: "logs in services by a role id and a secret id",
-		Stale: stale, Issued: []string{secretPrefix, accessorPrefix},
-		Roles: &engine.Roles{Prefix: rolePrefix, AnyCase: true, Metadata: roleName, Proofs: secretIDsOf, EndProof: endSecretID},
-		Terms: auth.TermsOf(func(r *peerv1.AppRoleRecord) auth.Terms { return r.Role }),
+		Stale:   stale,
+		Records: append(engine.Declare(engine.RestoreWithCluster, rolePrefix+"*", idPrefix+"*"), engine.Declare(engine.RestoreNever, secretPrefix+"*", accessorPrefix+"*")...),
+		Roles:   &engine.Roles{Prefix: rolePrefix, AnyCase: true, Metadata: roleName, Proofs: secretIDsOf, EndProof: endSecretID},
+		Terms:   auth.TermsOf(func(r *peerv1.AppRoleRecord) auth.Terms { return r.Role }),
 		Routes: append(propertyRoutes(), []engine.Route{
 			login,
 			engine.Handle(engine.List, "role", "list the roles", roles.List),

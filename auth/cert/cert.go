@@ -53,6 +53,7 @@ func Engine() engine.Engine {
 	crl.Exists = lists.Exists
 	return engine.Engine{
 		Type: "cert", Summary: "logs in who has a client certificate, such as a SPIFFE workload",
+		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", crlPrefix+"*", editionPath),
 		Routes: []engine.Route{
 			login,
 			engine.Handle(engine.Read, "config", "show the settings", readConfig),

@@ -42,6 +42,7 @@ func named(kind string) engine.Engine {
 	role.Exists = roles.Exists
 	return engine.Engine{
 		Type: kind, Summary: "logs in who holds a token signed by an identity provider, and people by OpenID Connect",
+		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", stateKeyPath),
 		Routes: []engine.Route{
 			anonymous(engine.Handle(engine.Write, "login", "log in with a token of the provider", m.login)),
 			anonymous(engine.Handle(engine.Write, "oidc/auth_url", "begin a person's login", m.authURL)),

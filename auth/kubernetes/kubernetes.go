@@ -31,6 +31,7 @@ func Engine() engine.Engine {
 	role.Exists = roles.Exists
 	return engine.Engine{
 		Type: "kubernetes", Summary: "logs in pods by their service accounts",
+		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*"),
 		Routes: []engine.Route{
 			login,
 			engine.Handle(engine.Read, "config", "show which Kubernetes API is asked", readConfig).Shaped(engine.Changed(func(fields map[string]any) { delete(fields, "token_reviewer_jwt") })),

@@ -44,8 +44,9 @@ func newEngine(h *hasher) engine.Engine {
 	user.Exists = users.Exists
 	return engine.Engine{
 		Type: "userpass", Summary: "logs in people by a name, a password and a second factor", UserNames: true,
-		Roles: &engine.Roles{Prefix: userPrefix, Metadata: "username"},
-		Terms: auth.TermsOf(func(u *peerv1.UserRecord) auth.Terms { return u.User }),
+		Roles:   &engine.Roles{Prefix: userPrefix, Metadata: "username"},
+		Terms:   auth.TermsOf(func(u *peerv1.UserRecord) auth.Terms { return u.User }),
+		Records: engine.Declare(engine.RestoreWithCluster, configPath, userPrefix+"*"),
 		Routes: []engine.Route{
 			personal(engine.Handle(engine.Write, "login/+", "log in with a password", m.login)),
 			personal(engine.Handle(engine.Write, "password/+", "change one's own password", m.changeOwn)),

@@ -36,9 +36,15 @@ import (
 // UsualOverlap is how long a former authority counts unless somebody says otherwise.
 const UsualOverlap = 30 * 24 * time.Hour
 
+var recordKinds = slices.Concat(
+	engine.DeclareLocal(KeyPath),
+	engine.Declare(engine.RestoreNever, access.CertificatesPrefix+"*"),
+)
+
 // Domain looks after the certificate authority and what it signs.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
+		Records: recordKinds,
 		Sys: domain.ForOperators(
 			engine.Handle(engine.Write, "certificates", "issue a certificate", s.issueCertificate),
 			engine.Handle(engine.Read, "certificates", "list certificates", s.listCertificates),

@@ -50,11 +50,14 @@ func New(host domain.Host, node string, save func(io.Writer) error) *Store {
 	return &Store{host: host, node: node, save: save, saving: turns{turn: make(chan struct{}, 1)}}
 }
 
+var recordKinds = engine.Kinds{{Pattern: recordPath, Restore: engine.RestoreWithCluster, Promotion: engine.Local, Adapt: restoreSchedule}}
+
 // Domain has the routes of the schedule and the jobs that follow it.
 func (s *Store) Domain() domain.Domain {
 	read := engine.Handle(engine.Read, "snapshots/schedule", "show the schedule of archives and how it goes", s.readSchedule)
 	read.Leader = true
 	return domain.Domain{
+		Records: recordKinds,
 		Sys: domain.ForOperators(
 			read,
 			engine.Handle(engine.Write, "snapshots/schedule", "save the state at an interval", s.writeSchedule),

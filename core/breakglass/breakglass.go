@@ -57,6 +57,8 @@ type Store struct {
 // New returns a store.
 func New(p Parts) *Store { return &Store{Parts: p, wake: make(chan struct{}, 1)} }
 
+var recordKinds = engine.Declare(engine.RestoreNever, cutoff.TablePath, cutoff.MarksPrefix+"*", cutoff.ReadsPrefix+"*", pagesPrefix+"*", ordersPrefix+"*", drillPath)
+
 // Domain has the routes and the leader's jobs.
 func (s *Store) Domain() domain.Domain {
 	routes := domain.ForOperators(
@@ -80,9 +82,10 @@ func (s *Store) Domain() domain.Domain {
 	claim := engine.Handle(engine.Write, "breakglass/access/+", "get the token of approved emergency access", s.claimAccess).Freeing()
 	ask.RootNamespace, claim.RootNamespace = true, true
 	return domain.Domain{
-		Sys:   append(routes, ask, claim),
-		Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
-		Jobs:  []cluster.Job{{Name: "breakglass", Run: s.run}, {Name: "breakglass-alarms", Run: s.watch}},
+		Records: recordKinds,
+		Sys:     append(routes, ask, claim),
+		Stale:   []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
+		Jobs:    []cluster.Job{{Name: "breakglass", Run: s.run}, {Name: "breakglass-alarms", Run: s.watch}},
 		Keep: func(open func(namespace string) bool) {
 			if !open("") {
 				s.Gate.Forget()

@@ -69,6 +69,8 @@ func New(host domain.Host, terms *keyterm.Store, n *namespace.Store, t *token.St
 	return &Store{host: host, terms: terms, namespaces: n, tokens: t, offer: offer, open: map[string]*gathering{}}
 }
 
+var recordKinds = engine.DeclareLocal("core/ceremonies/*")
+
 // Domain has the routes. Operators begin, watch and cancel; holders need no identity.
 func (s *Store) Domain() domain.Domain {
 	beside := engine.Vault{Beside: true}
@@ -92,7 +94,7 @@ func (s *Store) Domain() domain.Domain {
 		r.Sudo, r.Leader, r.Vault = !r.Anonymous, r.Verb == engine.Read, beside
 		r.RootNamespace = strings.HasPrefix(r.Pattern, "generate-root/")
 	}
-	return domain.Domain{Sys: routes}
+	return domain.Domain{Records: recordKinds, Sys: routes}
 }
 
 // Forget forgets all shares: this node does not lead any more, or is sealed.

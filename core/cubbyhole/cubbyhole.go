@@ -38,11 +38,14 @@ func (s *Store) cubbyholeEngine() *engine.Engine {
 	}
 }
 
+var recordKinds = engine.Declare(engine.RestoreNever, state.CubbyholesPrefix+"*")
+
 // Domain has the mount of cubbyholes.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
-		Mounts: map[string]*engine.Engine{"cubbyhole": s.cubbyholeEngine()},
-		Stale:  []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.stale}},
+		Records: recordKinds,
+		Mounts:  map[string]*engine.Engine{"cubbyhole": s.cubbyholeEngine()},
+		Stale:   []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.stale}},
 	}
 }
 

@@ -23,6 +23,9 @@ type Domain struct {
 	Mounts map[string]*engine.Engine
 	// Sys are its routes below sys/.
 	Sys []engine.Route
+	// Records declares what a restore and a promotion do with each kind of its records, by their
+	// whole paths. It is empty only if the domain stores nothing.
+	Records engine.Kinds
 	// Stale finds the records that serve nothing any more. The leader removes them.
 	Stale []Search
 	// Jobs are the leader's.

@@ -36,6 +36,9 @@ import (
 // fence of rights, which writes are guarded by.
 const path = mount.TablePath + "-held"
 
+// confirmedPath changes the same mark when the hold after a recovery ends.
+const confirmedPath = mount.TablePath + "-confirmed"
+
 // Restoring holds the sum of the archive while its restore into an empty cluster is under way. One
 // that was broken off goes on with the same archive, and cannot be confirmed before: it shuts out
 // last whom the archive still lets in.
@@ -140,10 +143,12 @@ func (g *Gate) Open(root *state.View, t *mount.Target) error {
 	return ErrHeld
 }
 
+var recordKinds = engine.Declare(engine.RestoreNever, path, confirmedPath, Restoring+"*")
+
 // Domain has the routes by which operators look and confirm.
 func Domain(mounts *mount.Router) domain.Domain {
 	c := &comparison{mounts}
-	return domain.Domain{Sys: domain.ForOperators(
+	return domain.Domain{Records: recordKinds, Sys: domain.ForOperators(
 		engine.Handle(engine.Read, "hold", "tell whether the cluster serves operators alone, and what waits", c.read),
 		engine.Handle(engine.Write, "hold/confirm", "let the cluster serve everybody again", confirm),
 	)}
@@ -184,7 +189,7 @@ func confirm(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conc
 		return nil, cmp.Or(err, error(errRestoring))
 	}
 	if _, recovered := tx.Open(state.OpenHeld); recovered {
-		tx.Put(mount.TablePath+"-confirmed", new(engine.Record)) // which marks that calls have to look again
+		tx.Put(confirmedPath, new(engine.Record))
 		tx.PutOpen(state.OpenHeld, nil)
 	}
 	if _, there, err := tx.Get(path); err != nil || !there {

@@ -36,9 +36,14 @@ func New(mounts *mount.Router, policies *access.Policies) *Store {
 	return &Store{mounts: mounts, access: policies}
 }
 
+var recordKinds = slices.Concat(
+	engine.Declare(engine.RestoreWithCluster, EntitiesPrefix+"*", entityNamesPrefix+"*", aliasesPrefix+"*", aliasIDsPrefix+"*", mergedPrefix+"*", groupsPrefix+"*"),
+	engine.Declare(engine.RestoreNever, groupsFence, spellingsPrefix+"*"),
+)
+
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Mounts: map[string]*engine.Engine{"identity": s.engine()}, Keep: func(open func(namespace string) bool) {
+	return domain.Domain{Records: recordKinds, Mounts: map[string]*engine.Engine{"identity": s.engine()}, Keep: func(open func(namespace string) bool) {
 		s.grouping.Lock() // or what somebody works out now would come back
 		defer s.grouping.Unlock()
 		s.tables.Keep(open)

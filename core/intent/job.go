@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -29,9 +30,11 @@ const (
 	alarm   = "changes-outside"
 )
 
+var recordKinds = engine.Declare(engine.RestoreNever, state.IntentsPrefix+"*")
+
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Jobs: []cluster.Job{{Name: "intents", Run: s.settleAll}}}
+	return domain.Domain{Records: recordKinds, Jobs: []cluster.Job{{Name: "intents", Run: s.settleAll}}}
 }
 
 // settleAll settles what calls have left behind, those of former leaders included, until the term

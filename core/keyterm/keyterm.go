@@ -50,6 +50,8 @@ type Store struct {
 // New returns a store.
 func New(host domain.Host, a *authority.Store, ring func() Ring) *Store { return &Store{host, a, ring} }
 
+var recordKinds = engine.Kinds{{Pattern: termPath, Restore: engine.RestoreWithCluster, Promotion: engine.Replicated, Adapt: restoreSettings}}
+
 // Domain has the routes and the leader's job.
 func (s *Store) Domain() domain.Domain {
 	status := engine.Handle(engine.Read, "key-status", "tell which key term seals new records, and how many have to move to it", s.status)
@@ -59,7 +61,7 @@ func (s *Store) Domain() domain.Domain {
 		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring/config"}}})
 	write := engine.Handle(engine.Write, "rotate/config", "set when a key term ends by itself", s.configure).
 		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring/config"}}})
-	return domain.Domain{Sys: append(domain.ForOperators(rotate, read, write), status), Jobs: []cluster.Job{{Name: "key-terms", Run: s.keep}}}
+	return domain.Domain{Records: recordKinds, Sys: append(domain.ForOperators(rotate, read, write), status), Jobs: []cluster.Job{{Name: "key-terms", Run: s.keep}}}
 }
 
 // Begin begins a new key term in a transaction. A new root key takes the place of the present one

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -33,9 +34,11 @@ const (
 	stirPause = 2 * time.Second
 )
 
+var recordKinds = engine.Declare(engine.RestoreNever, state.LeasesPrefix+"*", state.RevokedPrefix+"*")
+
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Sys: s.routes(), Jobs: []cluster.Job{{Name: "leases", Run: s.endDue}, {Name: "lease-holders", Run: s.endStirred}}}
+	return domain.Domain{Records: recordKinds, Sys: s.routes(), Jobs: []cluster.Job{{Name: "leases", Run: s.endDue}, {Name: "lease-holders", Run: s.endStirred}}}
 }
 
 // endDue ends the leases that have expired, that were revoked with others, or whose holder's record

@@ -232,9 +232,11 @@ func encodeLockedUsers(m proto.Message) ([]byte, error) {
 	return json.Marshal(out)
 }
 
+var recordKinds = engine.Declare(engine.RestoreNever, prefix+"*")
+
 // Domain has the routes of locked names.
 func Domain() domain.Domain {
-	return domain.Domain{Sys: []engine.Route{
+	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
 		engine.Handle(engine.Read, "locked-users", "list the names that are locked out after failed logins", listLockedUsers).Shaped(engine.Shape{Encode: encodeLockedUsers}),
 		engine.Handle(engine.Write, "locked-users/*", "unlock a name, at locked-users/ACCESSOR/unlock/NAME", unlockUser),
 	}}

@@ -144,11 +144,14 @@ func (s *Store) removePeer(ctx context.Context, call *engine.Call, in *conclavev
 	return s.removeMember(ctx, &named, nil)
 }
 
+var recordKinds = engine.DeclareLocal(GossipPath, joinsPrefix+"*", "core/joined/*", "core/handovers/*")
+
 // Domain looks after the nodes of the cluster, and tells of them.
 func (s *Store) Domain() domain.Domain {
 	join := engine.Handle(engine.Write, "join", "take a new node in, which proves itself by its join token", s.join)
 	join.Anonymous = true
 	return domain.Domain{
+		Records: recordKinds,
 		Sys: append(s.raftRoutes(), domain.ForOperators(
 			join,
 			engine.Handle(engine.Read, "members", "list the nodes", s.listMembers).ByLeader(),

@@ -42,12 +42,18 @@ func byType(engines []engine.Engine) map[string]*engine.Engine {
 	return all
 }
 
+var recordKinds = slices.Concat(
+	engine.Declare(engine.RestoreRebuilds, TablePath),
+	engine.Declare(engine.RestoreNever, promises),
+)
+
 // Domain is what the router does besides finding.
 func (s *Router) Domain() domain.Domain {
 	return domain.Domain{
-		Sys:   append(s.routes(), s.methodRoutes()...),
-		Stale: []domain.Search{{Job: "sweep", Every: 2 * time.Second, Find: s.orphans}, {Job: "stale", Every: 10 * time.Second, Find: s.stale}},
-		Keep:  s.tables.Keep,
+		Records: recordKinds,
+		Sys:     append(s.routes(), s.methodRoutes()...),
+		Stale:   []domain.Search{{Job: "sweep", Every: 2 * time.Second, Find: s.orphans}, {Job: "stale", Every: 10 * time.Second, Find: s.stale}},
+		Keep:    s.tables.Keep,
 	}
 }
 

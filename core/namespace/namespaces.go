@@ -89,7 +89,7 @@ func (s *Store) createNamespace(ctx context.Context, call *engine.Call, in *conc
 	_, _ = rand.Read(own)
 	tx.Put(state.KeysPrefix+record.Id, &engine.Record{Value: own})
 	root := tx.Root()
-	tx.In(root).Put(namespacesFence, new(engine.Record))
+	tx.In(root).Put(state.NamespacesFence, new(engine.Record))
 	forgetReceipt(tx, call.Path)
 	return describeNamespace(call.Path, record), put(tx, call.Path, record)
 }
@@ -214,11 +214,16 @@ func (s *Store) destroy(tx *state.Tx, name string, record *peerv1.NamespaceRecor
 	return out, err
 }
 
+var recordKinds = slices.Concat(
+	engine.Declare(engine.RestoreRebuilds, state.NamespacesPrefix+"*", state.KeysPrefix+"*", state.SealsPrefix+"*", state.NamespacesFence),
+	engine.Declare(engine.RestoreNever, receiptsPrefix+"*"),
+)
+
 // Domain looks after the namespaces in a namespace.
 func (s *Store) Domain() domain.Domain {
 	reached := engine.Handle(engine.Read, "internal/ui/namespaces", "list the namespaces that the caller may use", s.listReached)
 	reached.Open = true
-	return domain.Domain{Jobs: []cluster.Job{{Name: "namespaces", Run: s.finish}}, Sys: append(s.namespaceSealRoutes(),
+	return domain.Domain{Records: recordKinds, Jobs: []cluster.Job{{Name: "namespaces", Run: s.finish}}, Sys: append(s.namespaceSealRoutes(),
 		reached,
 		engine.Handle(engine.List, "namespaces", "list the namespaces in this one", s.listNamespaces).Shaped(engine.Shape{Encode: encodeNamespaces}),
 		engine.Handle(engine.Read, "namespaces/*", "describe a namespace", s.readNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal-status", Form: sealStatus}}}),

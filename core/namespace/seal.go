@@ -21,10 +21,6 @@ import (
 // deletion does, and leaves it encrypted to a key that only the holders of the shares can make. The
 // keys of the namespaces in it are among its records, so they need no care of their own.
 
-// namespacesFence lies in the root namespace and changes with each namespace that is made, so that
-// a seal knows all that is in the one it closes.
-const namespacesFence = "core/namespaces-fence"
-
 func (s *Store) namespaceSealRoutes() []engine.Route {
 	share := engine.Handle(engine.Write, "namespaces-shares/*", "make the shares of a namespace, once, or confirm them", s.shareNamespace)
 	closes := engine.Handle(engine.Write, "namespaces-seal/*", "give the keys of a namespace to the holders of its shares", s.sealNamespace).Freeing().InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal"}}})
@@ -167,7 +163,7 @@ func (s *Store) close(tx *state.Tx, name string, record *peerv1.NamespaceRecord)
 		return err
 	}
 	root := tx.Root()
-	tx.In(root).Guard(namespacesFence)
+	tx.In(root).Guard(state.NamespacesFence)
 	if err := putSeal(tx, record.Id, holders, waiting); err != nil {
 		return err
 	}

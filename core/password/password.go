@@ -18,9 +18,11 @@ import (
 // Password policies say how passwords are made for systems that have rules of their own.
 const passwordsPrefix = "core/passwords/"
 
+var recordKinds = engine.Declare(engine.RestoreWithCluster, passwordsPrefix+"*")
+
 // Domain has the routes of password policies.
 func Domain() domain.Domain {
-	return domain.Domain{Sys: []engine.Route{
+	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
 		engine.Handle(engine.List, "policies/password", "list password policies", listPasswordPolicies),
 		engine.Handle(engine.Read, "policies/password/+/generate", "make a password by a password policy", generatePassword),
 		engine.Handle(engine.Read, "policies/password/+", "read a password policy", readPasswordPolicy),

@@ -76,9 +76,14 @@ func (s *Store) Forget() {
 	s.recent.Forget()
 }
 
+var recordKinds = slices.Concat(
+	engine.Declare(engine.RestoreWithCluster, Path),
+	engine.Declare(engine.RestoreNever, heldPrefix+"*"),
+)
+
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Sys: s.routes(), Keep: s.quotas.Keep, Answer: s.answer}
+	return domain.Domain{Records: recordKinds, Sys: s.routes(), Keep: s.quotas.Keep, Answer: s.answer}
 }
 
 // limits are the rate limits of a namespace, ready to be found by path.

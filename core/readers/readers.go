@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // Prefix is where the readers of a namespace are, by the prefix of the mount and the path of the
@@ -82,13 +83,16 @@ func New(host domain.Host, mounts *mount.Router, tokens *token.Store, log *audit
 	return &Store{host: host, mounts: mounts, tokens: tokens, log: log, ask: ask, full: full}
 }
 
+var recordKinds = engine.Declare(engine.RestoreNever, Prefix+"*")
+
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
-		Sys:    s.routes(),
-		Stale:  []domain.Search{{Job: "readers", Every: time.Minute, Find: orphans}},
-		Keep:   s.seen.keep,
-		Answer: s.answer,
+		Records: recordKinds,
+		Sys:     s.routes(),
+		Stale:   []domain.Search{{Job: "readers", Every: time.Minute, Find: orphans}},
+		Keep:    s.seen.keep,
+		Answer:  s.answer,
 	}
 }
 

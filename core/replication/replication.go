@@ -71,11 +71,14 @@ func New(host domain.Host, mounts *mount.Router, c *ceremony.Store, keys func() 
 	return &Store{host: host, mounts: mounts, promotion: c.Consent("promotion", "a promotion"), keys: keys, holds: holds}
 }
 
+var recordKinds = engine.DeclareLocal(recordPath)
+
 // Domain has the routes and the leader's job.
 func (s *Store) Domain() domain.Domain {
 	agree := engine.Handle(engine.Write, "dr/promote/update", "agree to a promotion by a key share", s.agree)
 	agree.Anonymous = true
 	return domain.Domain{
+		Records: recordKinds,
 		Sys: domain.ForOperators(
 			engine.Handle(engine.Read, "dr/status", "tell the role of the cluster in its pair, and the lag of the follower", s.status).ByLeader(),
 			engine.Handle(engine.Write, "dr/token", "let another cluster follow this one", s.createToken),

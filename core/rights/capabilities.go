@@ -35,9 +35,14 @@ func New(mounts *mount.Router, policies *access.Policies, identities *identity.S
 // maxPaths bounds a question about capabilities.
 const maxPaths = 1000
 
+var recordKinds = slices.Concat(
+	engine.Declare(engine.RestoreWithCluster, access.PoliciesPrefix+"*"),
+	engine.Declare(engine.RestoreNever, state.RightsFence),
+)
+
 // Domain has the routes of policies and of questions about rights.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Sys: []engine.Route{
+	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
 		engine.Handle(engine.Write, "capabilities-self", "list what the caller may do at paths", s.capabilitiesOfCaller).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Write, "capabilities", "list what a token may do at paths", s.capabilitiesOfOther).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Write, "capabilities-accessor", "list what the token with an accessor may do at paths", s.capabilitiesOfOther).InVault(engine.Vault{Beside: true}),

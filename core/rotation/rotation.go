@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/webhook"
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // Store rotates secrets. Make it with New.
@@ -39,11 +40,14 @@ func New(host domain.Host, mounts *mount.Router, intents *intent.Store, webhooks
 	return &Store{host: host, mounts: mounts, intents: intents, webhooks: webhooks, readers: readers}
 }
 
+var recordKinds = engine.Declare(engine.RestoreWithCluster, policiesPrefix+"*", statesPrefix+"*", plansPrefix+"*")
+
 // Domain has the routes of rotation and the leader's jobs.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
-		Sys:   s.routes(),
-		Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
+		Records: recordKinds,
+		Sys:     s.routes(),
+		Stale:   []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
 		Jobs: []cluster.Job{
 			{Name: "rotations", Run: s.run},
 			{Name: "rotation-policies", Run: s.follow},

@@ -20,11 +20,13 @@ import (
 
 const checksPath = "core/share-checks"
 
+var recordKinds = engine.DeclareLocal(checksPath)
+
 // Domain has the route for holders, who need no identity: the share proves who they are.
 func Domain() domain.Domain {
 	verify := engine.Handle(engine.Write, "share/verify", "tell whether a key share of the cluster still counts", verify)
 	verify.Anonymous, verify.RootNamespace = true, true
-	return domain.Domain{Sys: []engine.Route{verify}}
+	return domain.Domain{Records: recordKinds, Sys: []engine.Route{verify}}
 }
 
 func verify(_ context.Context, call *engine.Call, in *conclavev1.VerifyShareRequest) (*conclavev1.VerifyShareResponse, error) {

@@ -24,9 +24,11 @@ import (
 
 const usualTTL, maxTTL = time.Hour, 30 * 24 * time.Hour
 
+var recordKinds = engine.Declare(engine.RestoreNever, prefix+"*")
+
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	return domain.Domain{Sys: []engine.Route{
+	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
 		engine.Handle(engine.Write, "sharing/*", "let somebody else read a secret for a while", s.share),
 		engine.Handle(engine.Delete, "sharing/*", "end a share before its time", s.unshare),
 		engine.Handle(engine.List, "sharing/*", "list the shares of a secret or folder", s.list),

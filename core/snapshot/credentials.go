@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -39,14 +40,12 @@ func (b *bringing) credentials(ctx context.Context, from *state.View, path strin
 		if b.engineOf(e) == nil || !slices.ContainsFunc(ours.Entries, same) {
 			continue
 		}
-		for _, prefix := range b.engineOf(e).Credentials {
-			for at := range from.Scan(e.Id+"/"+prefix, "") {
-				if now.RevisionOf(at) == 0 {
-					continue
-				}
-				if err := w.put(ctx, at, at); err != nil {
-					return err
-				}
+		for at := range from.Scan(e.Id+"/", "") {
+			if k := b.engineOf(e).Records.Of(at[len(e.Id)+1:]); k == nil || k.Restore != engine.RestoreCredential || now.RevisionOf(at) == 0 {
+				continue
+			}
+			if err := w.put(ctx, at, at); err != nil {
+				return err
 			}
 		}
 	}

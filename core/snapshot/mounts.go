@@ -49,7 +49,7 @@ func (b *bringing) mount(ctx context.Context, from *state.View, path string) err
 	b.out.Mounts += uint64(len(anew))
 	for _, e := range known {
 		if anew[e.Id] {
-			err = b.copy(ctx, from, path, e.Id+"/", b.engineOf(e).Issued)
+			err = b.copy(ctx, from, path, e.Id+"/", b.engineOf(e).Records)
 		} else {
 			err = b.compare(ctx, from, path, e.Id+"/")
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"reflect"
-	"slices"
 	"strings"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -53,11 +52,11 @@ func (b *bringing) rights(ctx context.Context, from *state.View, path string) er
 // copy brings back all records below a prefix but those below some prefixes there. They are written
 // even if they are there still: the leader may be about to remove what a former mount has left
 // behind, and removes nothing that has changed.
-func (b *bringing) copy(ctx context.Context, from *state.View, path, prefix string, but []string) error {
+func (b *bringing) copy(ctx context.Context, from *state.View, path, prefix string, kinds engine.Kinds) error {
 	w := &writer{bringing: b, from: from, path: path}
 	for at, x := range from.Scan(prefix, "") {
 		inside := at[len(prefix):]
-		if slices.ContainsFunc(but, func(p string) bool { return strings.HasPrefix(inside, p) }) {
+		if k := kinds.Of(inside); k != nil && k.Restore == engine.RestoreNever {
 			continue
 		}
 		if !strings.HasPrefix(inside, engine.Private) && b.out.Own && !x.Gone {

@@ -10,6 +10,9 @@ import (
 // decide together what callers may do, and are too many for each write to guard them all.
 const fence = "core/rights-fence"
 
+// RightsFence is its path, for the declaration of its kind.
+const RightsFence = fence
+
 // GuardRights makes the commit depend on all policies, groups, auth methods and marks of ended
 // tokens in the namespace being as they are.
 func (t *Tx) GuardRights() { t.Guard(fence) }

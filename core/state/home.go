@@ -22,6 +22,10 @@ const KeysPrefix = "core/keys/"
 // NamespacesPrefix is where the namespaces in a namespace are, by name.
 const NamespacesPrefix = "core/namespaces/"
 
+// NamespacesFence lies in the root namespace and changes with each namespace that is made, so that
+// a seal knows all that is in the one it closes.
+const NamespacesFence = "core/namespaces-fence"
+
 // home is a namespace with its keys.
 type home struct {
 	id     string

@@ -204,6 +204,8 @@ func (s *Store) readKind(_ context.Context, call *engine.Call, _ *conclavev1.Not
 	}{Args: []string{}, BuiltIn: true, Name: name, Version: engine.BuiltInVersion})
 }
 
+var recordKinds = engine.Declare(engine.RestoreWithCluster, corsPath)
+
 // Domain tells of the node, and takes the orders that concern all of them.
 func (s *Store) Domain() domain.Domain {
 	seal := engine.Handle(engine.Write, "seal", "seal all nodes", s.sealAll).Freeing()
@@ -213,5 +215,5 @@ func (s *Store) Domain() domain.Domain {
 		engine.Handle(engine.Write, "leader", "hand leadership over", s.transfer).Freeing().InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "step-down"}}}),
 		engine.Handle(engine.Write, "time", "set the time of the cluster back to that of its clocks", s.setTimeBack).Freeing(),
 	)
-	return domain.Domain{Sys: slices.Concat(cluster, corsRoutes(), s.toolRoutes(), s.aboutRoutes())}
+	return domain.Domain{Records: recordKinds, Sys: slices.Concat(cluster, corsRoutes(), s.toolRoutes(), s.aboutRoutes())}
 }

@@ -423,15 +423,21 @@ func (s *Store) Recognised(tx *state.Tx, now time.Time, m *mount.Mount, path str
 	return record, err
 }
 
+var recordKinds = slices.Concat(
+	engine.Declare(engine.RestoreWithCluster, rolesPrefix+"*"),
+	engine.Declare(engine.RestoreNever, Prefix+"*", EndedPrefix+"*", chosenPrefix+"*", firstPath),
+)
+
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
 	revoke := engine.Handle(engine.Write, "leases/revoke-prefix/auth/*", "end all tokens that came by an auth method, or by a role of it", s.revokePrefix)
 	revoke.Sudo, revoke.Frees = true, true
 	revoke.Vault = engine.Vault{Also: []engine.Spelling{{Pattern: "revoke-prefix/auth/*"}}, Missing: engine.Empty}
 	return domain.Domain{
-		Mounts: map[string]*engine.Engine{mount.Tokens: s.engine()},
-		Sys:    []engine.Route{revoke},
-		Stale:  []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead}, {Job: "tokens", Every: time.Minute, Find: unchosen}},
+		Records: recordKinds,
+		Mounts:  map[string]*engine.Engine{mount.Tokens: s.engine()},
+		Sys:     []engine.Route{revoke},
+		Stale:   []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead}, {Job: "tokens", Every: time.Minute, Find: unchosen}},
 		Keep: func(open func(namespace string) bool) {
 			s.callers.Keep(open)
 			s.paths.Keep(open)

@@ -51,12 +51,18 @@ type Store struct {
 // New returns a store.
 func New(host domain.Host) *Store { return &Store{host: host, lanes: map[state.Key]*lane{}} }
 
+var recordKinds = slices.Concat(
+	engine.Declare(engine.RestoreWithCluster, prefix+"*"),
+	engine.Declare(engine.RestoreNever, eventsPrefix+"*"),
+)
+
 // Domain has the routes of webhooks and the job that delivers events.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
-		Sys:   s.routes(),
-		Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
-		Jobs:  []cluster.Job{{Name: "webhooks", Run: s.run}},
+		Records: recordKinds,
+		Sys:     s.routes(),
+		Stale:   []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
+		Jobs:    []cluster.Job{{Name: "webhooks", Run: s.run}},
 	}
 }
 

@@ -154,5 +154,9 @@ func (s *Store) rewrap(_ context.Context, call *engine.Call, in *conclavev1.Wrap
 	return info, nil
 }
 
+var recordKinds = engine.Declare(engine.RestoreNever, state.WrappedPrefix+"*")
+
 // Domain has the routes that open wrapped answers.
-func (s *Store) Domain() domain.Domain { return domain.Domain{Sys: s.wrappingRoutes()} }
+func (s *Store) Domain() domain.Domain {
+	return domain.Domain{Records: recordKinds, Sys: s.wrappingRoutes()}
+}

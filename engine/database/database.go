@@ -47,15 +47,15 @@ func newEngine(drivers []*driver.Driver) engine.Engine {
 		Effects: map[string]engine.Effect{
 			createAccount: d.create, renewAccount: d.renew, dropAccount: d.drop, setPassword: d.set, setRoot: d.setRoot,
 		},
-		Plugins:     plugins,
-		Credentials: []string{connectionPath, staticPath},
-		Compare:     d.compare,
-		Settled:     d.settled,
-		Due:         d.due,
-		Rotation:    d.rotation(),
-		Stale:       stale,
-		Failing:     d.pools.failing,
-		Disconnect:  d.pools.close,
+		Plugins:    plugins,
+		Records:    recordKinds,
+		Compare:    d.compare,
+		Settled:    d.settled,
+		Due:        d.due,
+		Rotation:   d.rotation(),
+		Stale:      stale,
+		Failing:    d.pools.failing,
+		Disconnect: d.pools.close,
 	}
 }
 

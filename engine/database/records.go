@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +24,11 @@ const (
 
 	connectionPath = engine.Private + "connections/" // ID
 	accountPath    = engine.Private + "accounts/"    // ID/NAME: an account that has to be looked after
+)
+
+var recordKinds = slices.Concat(
+	engine.Declare(engine.RestoreWithMount, configPath+"*", rolePath+"*", accountPath+"*", engine.DuePattern),
+	engine.Declare(engine.RestoreCredential, connectionPath+"*", staticPath+"*"),
 )
 
 func read[T proto.Message](tx engine.Tx, path string, into T) (T, bool, error) {

@@ -30,6 +30,7 @@ type Example struct {
 // random calls:
 //
 //   - routes are well-formed, and no call fits two of them;
+//   - every record that is written has a kind, which says what a restore and a promotion do with it;
 //   - no handler panics, whatever the input and however damaged its records;
 //   - reads change nothing but for a lease, and neither does a call that fails;
 //   - the same call on the same state at the same time gives the same answer and the same changes;
@@ -40,6 +41,7 @@ type Example struct {
 //   - numbers that stand for nothing in an enum are refused.
 func Run(t *testing.T, e engine.Engine, examples ...Example) {
 	t.Run("routes", func(t *testing.T) { checkRoutes(t, &e) })
+	t.Run("kinds", func(t *testing.T) { checkKinds(t, &e) })
 	s := newSuite(e)
 	t.Run("examples", func(t *testing.T) {
 		for _, x := range examples {
@@ -117,6 +119,9 @@ func (s *suite) call(t testing.TB, r *engine.Route, rest string, input proto.Mes
 	for path, record := range tx.Changes {
 		if record == nil {
 			continue
+		}
+		if s.m.Engine.Records.Of(path) == nil && !s.damaged {
+			t.Errorf("%s writes the record %q, which has no kind: declare it in Engine.Records", name, path)
 		}
 		if leaks(path) || leaks(fmt.Sprint(record.Index)) {
 			t.Errorf("%s puts a secret into a path or an index", name)
@@ -238,6 +243,17 @@ func checkRoutes(t testing.TB, e *engine.Engine) {
 			if o := &e.Routes[j]; o.Verb == r.Verb && o.Takes(r.Input()) && (fits(o, r) || fits(r, o)) {
 				t.Errorf("a call can fit both %s %s and %s %s", o.Verb, o.Pattern, r.Verb, r.Pattern)
 			}
+		}
+	}
+}
+
+func checkKinds(t testing.TB, e *engine.Engine) {
+	for _, k := range e.Records {
+		switch {
+		case k.Restore < engine.RestoreNever || k.Restore >= engine.RestoreRebuilds || k.Promotion != engine.Replicated || k.Adapt != nil:
+			t.Errorf("the kind %q is not one that an engine can have: use engine.Declare", k.Pattern)
+		case k.Restore == engine.RestoreSecret && e.Restorer == nil:
+			t.Errorf("the kind %q needs Engine.Restorer", k.Pattern)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func (r *recorder) Helper()      {}
 type handler = func(context.Context, *engine.Call, *conclavev1.PutRequest) (*conclavev1.PutResponse, error)
 
 func engineOf(verb engine.Verb, h handler) engine.Engine {
-	return engine.Engine{Type: "x", Summary: "x", Routes: []engine.Route{engine.Handle(verb, "a/*", "x", h)}}
+	return engine.Engine{Type: "x", Summary: "x", Records: engine.Declare(engine.RestoreWithMount, "x"), Routes: []engine.Route{engine.Handle(verb, "a/*", "x", h)}}
 }
 
 func value(in *conclavev1.PutRequest) string {
@@ -83,6 +83,10 @@ func TestRunFindsDefects(t *testing.T) {
 			c.Tx.Put("x", &engine.Record{Index: engine.Index{Owner: value(in)}})
 			return ok, nil
 		}, "path or an index"},
+		{"record without a kind", engine.Write, func(_ context.Context, c *engine.Call, _ *conclavev1.PutRequest) (*conclavev1.PutResponse, error) {
+			c.Tx.Put("y", &engine.Record{})
+			return ok, nil
+		}, "has no kind"},
 		{"any class", engine.Write, func(context.Context, *engine.Call, *conclavev1.PutRequest) (*conclavev1.PutResponse, error) {
 			return ok, nil
 		}, "enum number"},

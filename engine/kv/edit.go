@@ -89,6 +89,7 @@ func writerOf(call *engine.Call) string {
 
 // follow puts a version behind the newest, which moves to a record of its own.
 func (e *edit) follow(v version, value []byte) {
+	e.noteDestroyed(e.kept() - 1)
 	if last := len(e.versions) - 1; last >= 0 && e.versions[last].kind != none {
 		if e.kept() > 1 {
 			e.call.Tx.Put(versionPath(e.call.Path, e.index.Version), &engine.Record{Value: e.value})

@@ -37,6 +37,8 @@ func Engine() engine.Engine {
 		Summary:  "versioned secrets with typed metadata",
 		Rotation: rotation(),
 		Upgrade:  upgrade(),
+		Records:  recordKinds,
+		Restorer: restorer(),
 		Routes: []engine.Route{
 			engine.Handle(engine.Read, "data/*", "read a version", get).Shaped(getShape).Revealing(engine.Credential{About: "metadata/", Version: versionIn}),
 			engine.Handle(engine.Write, "data/*", "write a new version", put).Shaped(putShape),

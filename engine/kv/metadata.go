@@ -39,6 +39,7 @@ func (e *edit) writeMetadata(in *conclavev1.WriteMetadataRequest) (*conclavev1.W
 			return nil, err
 		}
 	}
+	e.noteDestroyed(e.kept())
 	e.prune()
 	e.save()
 	return &conclavev1.WriteMetadataResponse{}, nil

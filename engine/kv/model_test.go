@@ -15,6 +15,8 @@ import (
 type modelSecret struct {
 	newest, kept uint32
 	versions     map[uint32]*modelVersion
+	// marked says that a destroyed version has left the history, which takes a record.
+	marked bool
 }
 
 type modelVersion struct {
@@ -25,6 +27,7 @@ type modelVersion struct {
 func (m *modelSecret) prune() {
 	for n := range m.versions {
 		if n+m.kept <= m.newest {
+			m.marked = m.marked || m.versions[n].destroyed
 			delete(m.versions, n)
 		}
 	}
@@ -129,7 +132,9 @@ func compare(t *rapid.T, s *store, secrets map[string]*modelSecret) {
 				t.Fatalf("%s version %d: got another value than %q", path, n, want)
 			}
 		}
-		records++
+		if records++; m.marked {
+			records++
+		}
 		for n, v := range m.versions {
 			if n != m.newest && !v.destroyed {
 				records++

@@ -18,6 +18,9 @@ const (
 	stagePrevious = "previous"
 )
 
+// rotationWriter is the writer of the versions that a rotation adds.
+const rotationWriter = "rotation"
+
 var (
 	errStage     = fault.New(fault.Invalid, "a stage is current, pending or previous")
 	errNoPending = fault.New(fault.NotFound, "no rotation of this secret is setting a new value now, so there is no pending value")
@@ -158,7 +161,7 @@ func promote(call *engine.Call, expires int64) (uint32, error) {
 	if expires != 0 && !e.derivedExpiry {
 		e.index.Expires = expires
 	}
-	call.Caller = "rotation"
+	call.Caller = rotationWriter
 	out, err := e.write(s.newest.kind, s.value, nil)
 	if err != nil {
 		return 0, err

@@ -23,10 +23,15 @@ func upgrade() *engine.Upgrade {
 	}}
 }
 
-// open fills s from its record in either form. An encoded secret begins with the tag of a time,
-// 0x08 or 0x10, which is neither a brace nor white space.
+// isPlain reports whether a record is a bare object. An encoded secret begins with the tag of a
+// time, 0x08 or 0x10, which is neither a brace nor white space.
+func isPlain(record []byte) bool {
+	return bytes.HasPrefix(bytes.TrimLeft(record, " \t\r\n"), []byte("{"))
+}
+
+// open fills s from its record in either form.
 func (s *secret) open(tx engine.Tx, record []byte) error {
-	if !bytes.HasPrefix(bytes.TrimLeft(record, " \t\r\n"), []byte("{")) {
+	if !isPlain(record) {
 		return s.decode(record)
 	}
 	var since uint64 // stays 0 for a record that an archive has brought to another mount

@@ -88,6 +88,11 @@ func purge(_ context.Context, call *engine.Call, _ *conclavev1.PurgeRequest) (*c
 	if err := propose(call, nil); err != nil {
 		return nil, err
 	}
+	if _, marked, err := call.Tx.Get(destroyedPath(call.Path)); err != nil {
+		return nil, err
+	} else if marked {
+		call.Tx.Delete(destroyedPath(call.Path))
+	}
 	call.Tx.Delete(call.Path)
 	return &conclavev1.PurgeResponse{}, nil
 }

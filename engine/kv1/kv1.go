@@ -27,8 +27,10 @@ func Engine() engine.Engine {
 		return ok, err
 	}
 	return engine.Engine{
-		Type:    "kv-v1",
-		Summary: "plain objects without versions",
+		Type:     "kv-v1",
+		Summary:  "plain objects without versions",
+		Records:  engine.Declare(engine.RestoreSecret, "*"),
+		Restorer: restorer(),
 		Routes: []engine.Route{
 			engine.Handle(engine.Read, "*", "read an object", get).Shaped(engine.Shape{Encode: func(m proto.Message) ([]byte, error) {
 				return m.(*conclavev1.Kv1Object).Object, nil

@@ -251,7 +251,9 @@ type BackupStatus struct {
 	// Weaknesses of the schedule that are not failures.
 	Advice []string `protobuf:"bytes,6,rep,name=advice,proto3" json:"advice,omitempty"`
 	// The number of snapshots that keep the later expiry of a previous schedule. sys/snapshots/prune applies the current schedule to them.
-	Retained      uint32 `protobuf:"varint,7,opt,name=retained,proto3" json:"retained,omitempty"`
+	Retained uint32 `protobuf:"varint,7,opt,name=retained,proto3" json:"retained,omitempty"`
+	// The schedule was restored from a snapshot, and starts when an operator confirms the restore.
+	Paused        bool `protobuf:"varint,20,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -333,6 +335,13 @@ func (x *BackupStatus) GetRetained() uint32 {
 		return x.Retained
 	}
 	return 0
+}
+
+func (x *BackupStatus) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
 }
 
 type BackupArchives struct {
@@ -623,7 +632,7 @@ const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x12)\n" +
 	"\rsession_token\x18\f \x01(\tB\x04\x88\xb2\x19\x01R\fsessionToken\"\x0f\n" +
 	"\rBackupRequest\"\r\n" +
-	"\vBackupEmpty\"\x8b\x02\n" +
+	"\vBackupEmpty\"\xa3\x02\n" +
 	"\fBackupStatus\x127\n" +
 	"\bschedule\x18\x01 \x01(\v2\x1b.conclave.v1.BackupScheduleR\bschedule\x122\n" +
 	"\x06newest\x18\x02 \x01(\v2\x1a.conclave.v1.BackupArchiveR\x06newest\x12.\n" +
@@ -631,7 +640,8 @@ const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\afailure\x18\x04 \x01(\tR\afailure\x12\x10\n" +
 	"\x03due\x18\x05 \x01(\bR\x03due\x12\x16\n" +
 	"\x06advice\x18\x06 \x03(\tR\x06advice\x12\x1a\n" +
-	"\bretained\x18\a \x01(\rR\bretained\"{\n" +
+	"\bretained\x18\a \x01(\rR\bretained\x12\x16\n" +
+	"\x06paused\x18\x14 \x01(\bR\x06paused\"{\n" +
 	"\x0eBackupArchives\x126\n" +
 	"\barchives\x18\x01 \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchives\x12\"\n" +
 	"\n" +

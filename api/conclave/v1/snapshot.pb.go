@@ -136,6 +136,70 @@ func (x *SnapshotPermit) GetName() string {
 	return ""
 }
 
+// SnapshotSecret is what a restore does with a secret.
+type SnapshotSecret struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// With its namespace and mount.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// "restore" for a missing secret, "new-version", "replace" where no history is kept, or "skip".
+	Action string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
+	// Why it is skipped.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotSecret) Reset() {
+	*x = SnapshotSecret{}
+	mi := &file_conclave_v1_snapshot_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotSecret) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotSecret) ProtoMessage() {}
+
+func (x *SnapshotSecret) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_snapshot_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotSecret.ProtoReflect.Descriptor instead.
+func (*SnapshotSecret) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_snapshot_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SnapshotSecret) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *SnapshotSecret) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *SnapshotSecret) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 var File_conclave_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_snapshot_proto_rawDesc = "" +
@@ -147,7 +211,11 @@ const file_conclave_v1_snapshot_proto_rawDesc = "" +
 	"\x04path\x18\x03 \x01(\tR\x04path\x12\x14\n" +
 	"\x05named\x18\x04 \x03(\tR\x05named\"$\n" +
 	"\x0eSnapshotPermit\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04nameBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x04name\x18\x01 \x01(\tR\x04name\"T\n" +
+	"\x0eSnapshotSecret\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
+	"\x06action\x18\x02 \x01(\tR\x06action\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reasonBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_snapshot_proto_rawDescOnce sync.Once
@@ -161,10 +229,11 @@ func file_conclave_v1_snapshot_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_snapshot_proto_rawDescData
 }
 
-var file_conclave_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_conclave_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_conclave_v1_snapshot_proto_goTypes = []any{
 	(*SnapshotChange)(nil), // 0: conclave.v1.SnapshotChange
 	(*SnapshotPermit)(nil), // 1: conclave.v1.SnapshotPermit
+	(*SnapshotSecret)(nil), // 2: conclave.v1.SnapshotSecret
 }
 var file_conclave_v1_snapshot_proto_depIdxs = []int32{
 	0, // [0:0] is the sub-list for method output_type
@@ -186,7 +255,7 @@ func file_conclave_v1_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_snapshot_proto_rawDesc), len(file_conclave_v1_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

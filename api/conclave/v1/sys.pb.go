@@ -728,9 +728,21 @@ type RestoreSnapshotRequest struct {
 	Secret    string `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
 	Namespace string `protobuf:"bytes,6,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Bring back only the passwords that were set at other systems, after the restore of an older archive: they take those of the newest one.
-	Credentials   bool `protobuf:"varint,7,opt,name=credentials,proto3" json:"credentials,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Credentials bool `protobuf:"varint,7,opt,name=credentials,proto3" json:"credentials,omitempty"`
+	// With verify: also list the paths that a restore would change. This needs the permission to restore.
+	Preview bool `protobuf:"varint,8,opt,name=preview,proto3" json:"preview,omitempty"`
+	// The following apply to snapshots of this cluster. Restore only secrets that have no current value.
+	MissingOnly bool `protobuf:"varint,9,opt,name=missing_only,json=missingOnly,proto3" json:"missing_only,omitempty"`
+	// Restore only this mount, of only_namespace or else of the root namespace.
+	Mount string `protobuf:"bytes,10,opt,name=mount,proto3" json:"mount,omitempty"`
+	// Restore only this namespace and those in it.
+	OnlyNamespace string `protobuf:"bytes,11,opt,name=only_namespace,json=onlyNamespace,proto3" json:"only_namespace,omitempty"`
+	// Also restore values that were destroyed after the snapshot.
+	IncludeDestroyed bool `protobuf:"varint,12,opt,name=include_destroyed,json=includeDestroyed,proto3" json:"include_destroyed,omitempty"`
+	// Restore although retired keys authenticate the snapshot, see RestoreSnapshotResponse.retired_keys.
+	AllowRetiredKeys bool `protobuf:"varint,13,opt,name=allow_retired_keys,json=allowRetiredKeys,proto3" json:"allow_retired_keys,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RestoreSnapshotRequest) Reset() {
@@ -812,6 +824,48 @@ func (x *RestoreSnapshotRequest) GetCredentials() bool {
 	return false
 }
 
+func (x *RestoreSnapshotRequest) GetPreview() bool {
+	if x != nil {
+		return x.Preview
+	}
+	return false
+}
+
+func (x *RestoreSnapshotRequest) GetMissingOnly() bool {
+	if x != nil {
+		return x.MissingOnly
+	}
+	return false
+}
+
+func (x *RestoreSnapshotRequest) GetMount() string {
+	if x != nil {
+		return x.Mount
+	}
+	return ""
+}
+
+func (x *RestoreSnapshotRequest) GetOnlyNamespace() string {
+	if x != nil {
+		return x.OnlyNamespace
+	}
+	return ""
+}
+
+func (x *RestoreSnapshotRequest) GetIncludeDestroyed() bool {
+	if x != nil {
+		return x.IncludeDestroyed
+	}
+	return false
+}
+
+func (x *RestoreSnapshotRequest) GetAllowRetiredKeys() bool {
+	if x != nil {
+		return x.AllowRetiredKeys
+	}
+	return false
+}
+
 type RestoreSnapshotResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -828,13 +882,25 @@ type RestoreSnapshotResponse struct {
 	Left []string `protobuf:"bytes,9,rep,name=left,proto3" json:"left,omitempty"`
 	// The archive is of this cluster: no shares are needed, and what has been made since stays.
 	Own bool `protobuf:"varint,10,opt,name=own,proto3" json:"own,omitempty"`
-	// Of secrets in mounts that are there now: how many are gone and come back, and how many become as they were.
+	// How many secrets are missing and restored, and how many have changed and get the value of the snapshot.
 	Missing   uint64 `protobuf:"varint,11,opt,name=missing,proto3" json:"missing,omitempty"`
 	Different uint64 `protobuf:"varint,12,opt,name=different,proto3" json:"different,omitempty"`
 	// What an operator should know before they confirm the state.
-	Notes         []string `protobuf:"bytes,13,rep,name=notes,proto3" json:"notes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Notes []string `protobuf:"bytes,13,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The generation of the key shares that open the snapshot. Each rekey adds one.
+	Generation uint32 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The snapshot is of this cluster, but holders of replaced key shares, or an unpaired follower, could have forged it.
+	RetiredKeys bool `protobuf:"varint,15,opt,name=retired_keys,json=retiredKeys,proto3" json:"retired_keys,omitempty"`
+	// How many of the different secrets keep no version with their current value.
+	Replaced uint64 `protobuf:"varint,16,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// How many secrets differ and are not restored.
+	Skipped uint64 `protobuf:"varint,17,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// The secrets by path, at most 1,000 for each action. A verification without preview has none.
+	Secrets []*SnapshotSecret `protobuf:"bytes,18,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	// Sealed namespaces whose records are restored encrypted, until their key holders unseal them.
+	SealedNamespaces []string `protobuf:"bytes,19,rep,name=sealed_namespaces,json=sealedNamespaces,proto3" json:"sealed_namespaces,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RestoreSnapshotResponse) Reset() {
@@ -954,6 +1020,48 @@ func (x *RestoreSnapshotResponse) GetDifferent() uint64 {
 func (x *RestoreSnapshotResponse) GetNotes() []string {
 	if x != nil {
 		return x.Notes
+	}
+	return nil
+}
+
+func (x *RestoreSnapshotResponse) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *RestoreSnapshotResponse) GetRetiredKeys() bool {
+	if x != nil {
+		return x.RetiredKeys
+	}
+	return false
+}
+
+func (x *RestoreSnapshotResponse) GetReplaced() uint64 {
+	if x != nil {
+		return x.Replaced
+	}
+	return 0
+}
+
+func (x *RestoreSnapshotResponse) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *RestoreSnapshotResponse) GetSecrets() []*SnapshotSecret {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
+func (x *RestoreSnapshotResponse) GetSealedNamespaces() []string {
+	if x != nil {
+		return x.SealedNamespaces
 	}
 	return nil
 }
@@ -3651,7 +3759,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\fSealResponse\"\x15\n" +
 	"\x13SaveSnapshotRequest\"*\n" +
 	"\x14SaveSnapshotResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xf1\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xc6\x03\n" +
 	"\x16RestoreSnapshotRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x1c\n" +
 	"\x06shares\x18\x02 \x03(\fB\x04\x88\xb2\x19\x01R\x06shares\x12\x16\n" +
@@ -3659,7 +3767,14 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\achanges\x18\x04 \x03(\v2\x1b.conclave.v1.SnapshotChangeR\achanges\x12\x16\n" +
 	"\x06secret\x18\x05 \x01(\tR\x06secret\x12\x1c\n" +
 	"\tnamespace\x18\x06 \x01(\tR\tnamespace\x12 \n" +
-	"\vcredentials\x18\a \x01(\bR\vcredentials\"\xfc\x02\n" +
+	"\vcredentials\x18\a \x01(\bR\vcredentials\x12\x18\n" +
+	"\apreview\x18\b \x01(\bR\apreview\x12!\n" +
+	"\fmissing_only\x18\t \x01(\bR\vmissingOnly\x12\x14\n" +
+	"\x05mount\x18\n" +
+	" \x01(\tR\x05mount\x12%\n" +
+	"\x0eonly_namespace\x18\v \x01(\tR\ronlyNamespace\x12+\n" +
+	"\x11include_destroyed\x18\f \x01(\bR\x10includeDestroyed\x12,\n" +
+	"\x12allow_retired_keys\x18\r \x01(\bR\x10allowRetiredKeys\"\xd9\x04\n" +
 	"\x17RestoreSnapshotResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12.\n" +
@@ -3677,7 +3792,15 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	" \x01(\bR\x03own\x12\x18\n" +
 	"\amissing\x18\v \x01(\x04R\amissing\x12\x1c\n" +
 	"\tdifferent\x18\f \x01(\x04R\tdifferent\x12\x14\n" +
-	"\x05notes\x18\r \x03(\tR\x05notes\"\x9e\x03\n" +
+	"\x05notes\x18\r \x03(\tR\x05notes\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x0e \x01(\rR\n" +
+	"generation\x12!\n" +
+	"\fretired_keys\x18\x0f \x01(\bR\vretiredKeys\x12\x1a\n" +
+	"\breplaced\x18\x10 \x01(\x04R\breplaced\x12\x18\n" +
+	"\askipped\x18\x11 \x01(\x04R\askipped\x125\n" +
+	"\asecrets\x18\x12 \x03(\v2\x1b.conclave.v1.SnapshotSecretR\asecrets\x12+\n" +
+	"\x11sealed_namespaces\x18\x13 \x03(\tR\x10sealedNamespaces\"\x9e\x03\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12!\n" +
@@ -3988,6 +4111,7 @@ var file_conclave_v1_sys_proto_goTypes = []any{
 	(*Revision)(nil),                   // 56: conclave.v1.Revision
 	(*timestamppb.Timestamp)(nil),      // 57: google.protobuf.Timestamp
 	(*SnapshotChange)(nil),             // 58: conclave.v1.SnapshotChange
+	(*SnapshotSecret)(nil),             // 59: conclave.v1.SnapshotSecret
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
 	56, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
@@ -3995,67 +4119,68 @@ var file_conclave_v1_sys_proto_depIdxs = []int32{
 	57, // 2: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
 	58, // 3: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
 	57, // 4: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
-	14, // 5: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
-	15, // 6: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
-	57, // 7: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	14, // 8: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	24, // 9: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
-	57, // 10: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
-	0,  // 11: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
-	30, // 12: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
-	57, // 13: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
-	0,  // 14: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
-	57, // 15: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
-	57, // 16: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	30, // 17: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
-	33, // 18: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
-	39, // 19: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	39, // 20: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	38, // 21: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	38, // 22: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
-	1,  // 23: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
-	6,  // 24: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
-	8,  // 25: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
-	10, // 26: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
-	12, // 27: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
-	17, // 28: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	20, // 29: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	22, // 30: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	26, // 31: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	28, // 32: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	31, // 33: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	34, // 34: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	36, // 35: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	44, // 36: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	46, // 37: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	48, // 38: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	50, // 39: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	52, // 40: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	54, // 41: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
-	2,  // 42: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
-	7,  // 43: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
-	9,  // 44: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
-	11, // 45: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
-	13, // 46: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
-	18, // 47: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	21, // 48: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	23, // 49: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	27, // 50: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	29, // 51: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	32, // 52: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	35, // 53: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	37, // 54: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	45, // 55: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	47, // 56: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	49, // 57: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	51, // 58: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	53, // 59: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	55, // 60: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
-	42, // [42:61] is the sub-list for method output_type
-	23, // [23:42] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	59, // 5: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
+	14, // 6: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
+	15, // 7: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
+	57, // 8: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	14, // 9: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
+	24, // 10: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
+	57, // 11: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
+	0,  // 12: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
+	30, // 13: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
+	57, // 14: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
+	0,  // 15: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
+	57, // 16: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
+	57, // 17: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	30, // 18: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
+	33, // 19: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
+	39, // 20: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
+	39, // 21: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	38, // 22: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	38, // 23: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	1,  // 24: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
+	6,  // 25: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
+	8,  // 26: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
+	10, // 27: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
+	12, // 28: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
+	17, // 29: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
+	20, // 30: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	22, // 31: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	26, // 32: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	28, // 33: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	31, // 34: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	34, // 35: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	36, // 36: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	44, // 37: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	46, // 38: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	48, // 39: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	50, // 40: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	52, // 41: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	54, // 42: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	2,  // 43: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
+	7,  // 44: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
+	9,  // 45: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
+	11, // 46: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
+	13, // 47: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
+	18, // 48: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
+	21, // 49: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	23, // 50: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	27, // 51: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	29, // 52: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	32, // 53: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	35, // 54: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	37, // 55: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	45, // 56: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	47, // 57: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	49, // 58: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	51, // 59: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	53, // 60: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	55, // 61: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	43, // [43:62] is the sub-list for method output_type
+	24, // [24:43] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_sys_proto_init() }

@@ -51,7 +51,7 @@ type SysClient interface {
 	Seal(ctx context.Context, in *SealRequest, opts ...grpc.CallOption) (*SealResponse, error)
 	// Gives an operator an archive of the state. It is sealed, and opens with the key shares of its time alone.
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveSnapshotResponse], error)
-	// Looks at an archive, or brings its secrets into a cluster that has none. Only the leader does.
+	// Verifies or restores a snapshot. Any node accepts it.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotResponse], error)
 	ListMembers(ctx context.Context, in *ListMembersRequest, opts ...grpc.CallOption) (*ListMembersResponse, error)
 	// CreateJoinToken makes a one-time token that lets a new node join under the given id.
@@ -264,7 +264,7 @@ type SysServer interface {
 	Seal(context.Context, *SealRequest) (*SealResponse, error)
 	// Gives an operator an archive of the state. It is sealed, and opens with the key shares of its time alone.
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SaveSnapshotResponse]) error
-	// Looks at an archive, or brings its secrets into a cluster that has none. Only the leader does.
+	// Verifies or restores a snapshot. Any node accepts it.
 	RestoreSnapshot(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]) error
 	ListMembers(context.Context, *ListMembersRequest) (*ListMembersResponse, error)
 	// CreateJoinToken makes a one-time token that lets a new node join under the given id.

@@ -31,7 +31,9 @@ type BackupRecord struct {
 	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
 	Since      int64  `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
 	// The oldest first.
-	Archives      []*BackupRecord_Archive `protobuf:"bytes,4,rep,name=archives,proto3" json:"archives,omitempty"`
+	Archives []*BackupRecord_Archive `protobuf:"bytes,4,rep,name=archives,proto3" json:"archives,omitempty"`
+	// The schedule of a restored snapshot, until an operator confirms the restore.
+	Paused        *v1.BackupSchedule `protobuf:"bytes,20,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -90,6 +92,13 @@ func (x *BackupRecord) GetSince() int64 {
 func (x *BackupRecord) GetArchives() []*BackupRecord_Archive {
 	if x != nil {
 		return x.Archives
+	}
+	return nil
+}
+
+func (x *BackupRecord) GetPaused() *v1.BackupSchedule {
+	if x != nil {
+		return x.Paused
 	}
 	return nil
 }
@@ -247,14 +256,15 @@ var File_peer_v1_backup_proto protoreflect.FileDescriptor
 
 const file_peer_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x14peer/v1/backup.proto\x12\apeer.v1\x1a\x18conclave/v1/backup.proto\"\xab\x04\n" +
+	"\x14peer/v1/backup.proto\x12\apeer.v1\x1a\x18conclave/v1/backup.proto\"\xe0\x04\n" +
 	"\fBackupRecord\x127\n" +
 	"\bschedule\x18\x01 \x01(\v2\x1b.conclave.v1.BackupScheduleR\bschedule\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\x03R\x05since\x129\n" +
-	"\barchives\x18\x04 \x03(\v2\x1d.peer.v1.BackupRecord.ArchiveR\barchives\x1a\xf0\x02\n" +
+	"\barchives\x18\x04 \x03(\v2\x1d.peer.v1.BackupRecord.ArchiveR\barchives\x123\n" +
+	"\x06paused\x18\x14 \x01(\v2\x1b.conclave.v1.BackupScheduleR\x06paused\x1a\xf0\x02\n" +
 	"\aArchive\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x03R\acreated\x12\x12\n" +
@@ -294,11 +304,12 @@ var file_peer_v1_backup_proto_goTypes = []any{
 var file_peer_v1_backup_proto_depIdxs = []int32{
 	2, // 0: peer.v1.BackupRecord.schedule:type_name -> conclave.v1.BackupSchedule
 	1, // 1: peer.v1.BackupRecord.archives:type_name -> peer.v1.BackupRecord.Archive
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	2, // 2: peer.v1.BackupRecord.paused:type_name -> conclave.v1.BackupSchedule
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_backup_proto_init() }

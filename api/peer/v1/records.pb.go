@@ -1293,8 +1293,12 @@ type NamespaceSealRecord struct {
 	Secret []byte `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
 	// Params and public key of shares that are not confirmed yet. Then there are none above, so that
 	// nodes of format 1 refuse to seal the namespace as well.
-	Unconfirmed   *NamespaceSealRecord `protobuf:"bytes,4,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	Rekey         *UnconfirmedRekey    `protobuf:"bytes,5,opt,name=rekey,proto3" json:"rekey,omitempty"`
+	Unconfirmed *NamespaceSealRecord `protobuf:"bytes,4,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	Rekey       *UnconfirmedRekey    `protobuf:"bytes,5,opt,name=rekey,proto3" json:"rekey,omitempty"`
+	// What the shares are bound to, if they were made in another cluster. Earlier versions reject these shares.
+	Scope string `protobuf:"bytes,6,opt,name=scope,proto3" json:"scope,omitempty"`
+	// Set until the first unseal of a namespace that was restored while it was sealed.
+	Restored      *NamespaceSealRecord_Restored `protobuf:"bytes,7,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1360,6 +1364,20 @@ func (x *NamespaceSealRecord) GetUnconfirmed() *NamespaceSealRecord {
 func (x *NamespaceSealRecord) GetRekey() *UnconfirmedRekey {
 	if x != nil {
 		return x.Rekey
+	}
+	return nil
+}
+
+func (x *NamespaceSealRecord) GetScope() string {
+	if x != nil {
+		return x.Scope
+	}
+	return ""
+}
+
+func (x *NamespaceSealRecord) GetRestored() *NamespaceSealRecord_Restored {
+	if x != nil {
+		return x.Restored
 	}
 	return nil
 }
@@ -1689,6 +1707,68 @@ func (x *LockoutRecord_Name) GetLast() int64 {
 	return 0
 }
 
+type NamespaceSealRecord_Restored struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster that created the keyring. The secret above is bound to it.
+	Origin string `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`
+	// That keyring, wrapped by a random key, and this key sealed to the public key.
+	Keyring       []byte `protobuf:"bytes,2,opt,name=keyring,proto3" json:"keyring,omitempty"`
+	Key           []byte `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamespaceSealRecord_Restored) Reset() {
+	*x = NamespaceSealRecord_Restored{}
+	mi := &file_peer_v1_records_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamespaceSealRecord_Restored) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamespaceSealRecord_Restored) ProtoMessage() {}
+
+func (x *NamespaceSealRecord_Restored) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_records_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamespaceSealRecord_Restored.ProtoReflect.Descriptor instead.
+func (*NamespaceSealRecord_Restored) Descriptor() ([]byte, []int) {
+	return file_peer_v1_records_proto_rawDescGZIP(), []int{15, 0}
+}
+
+func (x *NamespaceSealRecord_Restored) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+func (x *NamespaceSealRecord_Restored) GetKeyring() []byte {
+	if x != nil {
+		return x.Keyring
+	}
+	return nil
+}
+
+func (x *NamespaceSealRecord_Restored) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
 var File_peer_v1_records_proto protoreflect.FileDescriptor
 
 const file_peer_v1_records_proto_rawDesc = "" +
@@ -1823,14 +1903,20 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06leases\x18\b \x01(\x04R\x06leases\x1aA\n" +
 	"\x13CustomMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd5\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfe\x02\n" +
 	"\x13NamespaceSealRecord\x12\x16\n" +
 	"\x06params\x18\x01 \x01(\fR\x06params\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\x02 \x01(\fR\tpublicKey\x12\x16\n" +
 	"\x06secret\x18\x03 \x01(\fR\x06secret\x12>\n" +
 	"\vunconfirmed\x18\x04 \x01(\v2\x1c.peer.v1.NamespaceSealRecordR\vunconfirmed\x12/\n" +
-	"\x05rekey\x18\x05 \x01(\v2\x19.peer.v1.UnconfirmedRekeyR\x05rekey\"m\n" +
+	"\x05rekey\x18\x05 \x01(\v2\x19.peer.v1.UnconfirmedRekeyR\x05rekey\x12\x14\n" +
+	"\x05scope\x18\x06 \x01(\tR\x05scope\x12A\n" +
+	"\brestored\x18\a \x01(\v2%.peer.v1.NamespaceSealRecord.RestoredR\brestored\x1aN\n" +
+	"\bRestored\x12\x16\n" +
+	"\x06origin\x18\x01 \x01(\tR\x06origin\x12\x18\n" +
+	"\akeyring\x18\x02 \x01(\fR\akeyring\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\fR\x03key\"m\n" +
 	"\x10UnconfirmedRekey\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -1863,47 +1949,48 @@ func file_peer_v1_records_proto_rawDescGZIP() []byte {
 	return file_peer_v1_records_proto_rawDescData
 }
 
-var file_peer_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_peer_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_peer_v1_records_proto_goTypes = []any{
-	(*MemberRecord)(nil),        // 0: peer.v1.MemberRecord
-	(*FormerAuthorities)(nil),   // 1: peer.v1.FormerAuthorities
-	(*RemovedRecord)(nil),       // 2: peer.v1.RemovedRecord
-	(*MountTable)(nil),          // 3: peer.v1.MountTable
-	(*JoinTokenRecord)(nil),     // 4: peer.v1.JoinTokenRecord
-	(*TokenRecord)(nil),         // 5: peer.v1.TokenRecord
-	(*LockoutRecord)(nil),       // 6: peer.v1.LockoutRecord
-	(*PolicyRecord)(nil),        // 7: peer.v1.PolicyRecord
-	(*ShareChecks)(nil),         // 8: peer.v1.ShareChecks
-	(*HandoverRecord)(nil),      // 9: peer.v1.HandoverRecord
-	(*AnswerRecord)(nil),        // 10: peer.v1.AnswerRecord
-	(*Intent)(nil),              // 11: peer.v1.Intent
-	(*IntentRecord)(nil),        // 12: peer.v1.IntentRecord
-	(*LeaseRecord)(nil),         // 13: peer.v1.LeaseRecord
-	(*NamespaceRecord)(nil),     // 14: peer.v1.NamespaceRecord
-	(*NamespaceSealRecord)(nil), // 15: peer.v1.NamespaceSealRecord
-	(*UnconfirmedRekey)(nil),    // 16: peer.v1.UnconfirmedRekey
-	(*WrappedRecord)(nil),       // 17: peer.v1.WrappedRecord
-	(*QuotaTable)(nil),          // 18: peer.v1.QuotaTable
-	(*MountTable_Entry)(nil),    // 19: peer.v1.MountTable.Entry
-	nil,                         // 20: peer.v1.TokenRecord.MetadataEntry
-	(*LockoutRecord_Name)(nil),  // 21: peer.v1.LockoutRecord.Name
-	nil,                         // 22: peer.v1.ShareChecks.CheckedEntry
-	nil,                         // 23: peer.v1.NamespaceRecord.CustomMetadataEntry
-	(*v1.FormerAuthority)(nil),  // 24: conclave.v1.FormerAuthority
-	(*LoginRecord)(nil),         // 25: peer.v1.LoginRecord
-	(*anypb.Any)(nil),           // 26: google.protobuf.Any
-	(*v1.RateLimitQuota)(nil),   // 27: conclave.v1.RateLimitQuota
-	(*v1.QuotaConfig)(nil),      // 28: conclave.v1.QuotaConfig
-	(*v1.LeaseCountQuota)(nil),  // 29: conclave.v1.LeaseCountQuota
-	(*v1.Mount)(nil),            // 30: conclave.v1.Mount
-	(*v1.AuthMethodConfig)(nil), // 31: conclave.v1.AuthMethodConfig
+	(*MemberRecord)(nil),                 // 0: peer.v1.MemberRecord
+	(*FormerAuthorities)(nil),            // 1: peer.v1.FormerAuthorities
+	(*RemovedRecord)(nil),                // 2: peer.v1.RemovedRecord
+	(*MountTable)(nil),                   // 3: peer.v1.MountTable
+	(*JoinTokenRecord)(nil),              // 4: peer.v1.JoinTokenRecord
+	(*TokenRecord)(nil),                  // 5: peer.v1.TokenRecord
+	(*LockoutRecord)(nil),                // 6: peer.v1.LockoutRecord
+	(*PolicyRecord)(nil),                 // 7: peer.v1.PolicyRecord
+	(*ShareChecks)(nil),                  // 8: peer.v1.ShareChecks
+	(*HandoverRecord)(nil),               // 9: peer.v1.HandoverRecord
+	(*AnswerRecord)(nil),                 // 10: peer.v1.AnswerRecord
+	(*Intent)(nil),                       // 11: peer.v1.Intent
+	(*IntentRecord)(nil),                 // 12: peer.v1.IntentRecord
+	(*LeaseRecord)(nil),                  // 13: peer.v1.LeaseRecord
+	(*NamespaceRecord)(nil),              // 14: peer.v1.NamespaceRecord
+	(*NamespaceSealRecord)(nil),          // 15: peer.v1.NamespaceSealRecord
+	(*UnconfirmedRekey)(nil),             // 16: peer.v1.UnconfirmedRekey
+	(*WrappedRecord)(nil),                // 17: peer.v1.WrappedRecord
+	(*QuotaTable)(nil),                   // 18: peer.v1.QuotaTable
+	(*MountTable_Entry)(nil),             // 19: peer.v1.MountTable.Entry
+	nil,                                  // 20: peer.v1.TokenRecord.MetadataEntry
+	(*LockoutRecord_Name)(nil),           // 21: peer.v1.LockoutRecord.Name
+	nil,                                  // 22: peer.v1.ShareChecks.CheckedEntry
+	nil,                                  // 23: peer.v1.NamespaceRecord.CustomMetadataEntry
+	(*NamespaceSealRecord_Restored)(nil), // 24: peer.v1.NamespaceSealRecord.Restored
+	(*v1.FormerAuthority)(nil),           // 25: conclave.v1.FormerAuthority
+	(*LoginRecord)(nil),                  // 26: peer.v1.LoginRecord
+	(*anypb.Any)(nil),                    // 27: google.protobuf.Any
+	(*v1.RateLimitQuota)(nil),            // 28: conclave.v1.RateLimitQuota
+	(*v1.QuotaConfig)(nil),               // 29: conclave.v1.QuotaConfig
+	(*v1.LeaseCountQuota)(nil),           // 30: conclave.v1.LeaseCountQuota
+	(*v1.Mount)(nil),                     // 31: conclave.v1.Mount
+	(*v1.AuthMethodConfig)(nil),          // 32: conclave.v1.AuthMethodConfig
 }
 var file_peer_v1_records_proto_depIdxs = []int32{
-	24, // 0: peer.v1.FormerAuthorities.authorities:type_name -> conclave.v1.FormerAuthority
+	25, // 0: peer.v1.FormerAuthorities.authorities:type_name -> conclave.v1.FormerAuthority
 	19, // 1: peer.v1.MountTable.entries:type_name -> peer.v1.MountTable.Entry
 	19, // 2: peer.v1.MountTable.removed:type_name -> peer.v1.MountTable.Entry
 	20, // 3: peer.v1.TokenRecord.metadata:type_name -> peer.v1.TokenRecord.MetadataEntry
-	25, // 4: peer.v1.TokenRecord.login:type_name -> peer.v1.LoginRecord
+	26, // 4: peer.v1.TokenRecord.login:type_name -> peer.v1.LoginRecord
 	21, // 5: peer.v1.LockoutRecord.names:type_name -> peer.v1.LockoutRecord.Name
 	22, // 6: peer.v1.ShareChecks.checked:type_name -> peer.v1.ShareChecks.CheckedEntry
 	11, // 7: peer.v1.IntentRecord.intent:type_name -> peer.v1.Intent
@@ -1911,17 +1998,18 @@ var file_peer_v1_records_proto_depIdxs = []int32{
 	23, // 9: peer.v1.NamespaceRecord.custom_metadata:type_name -> peer.v1.NamespaceRecord.CustomMetadataEntry
 	15, // 10: peer.v1.NamespaceSealRecord.unconfirmed:type_name -> peer.v1.NamespaceSealRecord
 	16, // 11: peer.v1.NamespaceSealRecord.rekey:type_name -> peer.v1.UnconfirmedRekey
-	26, // 12: peer.v1.WrappedRecord.answer:type_name -> google.protobuf.Any
-	27, // 13: peer.v1.QuotaTable.rate_limits:type_name -> conclave.v1.RateLimitQuota
-	28, // 14: peer.v1.QuotaTable.config:type_name -> conclave.v1.QuotaConfig
-	29, // 15: peer.v1.QuotaTable.lease_counts:type_name -> conclave.v1.LeaseCountQuota
-	30, // 16: peer.v1.MountTable.Entry.mount:type_name -> conclave.v1.Mount
-	31, // 17: peer.v1.MountTable.Entry.config:type_name -> conclave.v1.AuthMethodConfig
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	24, // 12: peer.v1.NamespaceSealRecord.restored:type_name -> peer.v1.NamespaceSealRecord.Restored
+	27, // 13: peer.v1.WrappedRecord.answer:type_name -> google.protobuf.Any
+	28, // 14: peer.v1.QuotaTable.rate_limits:type_name -> conclave.v1.RateLimitQuota
+	29, // 15: peer.v1.QuotaTable.config:type_name -> conclave.v1.QuotaConfig
+	30, // 16: peer.v1.QuotaTable.lease_counts:type_name -> conclave.v1.LeaseCountQuota
+	31, // 17: peer.v1.MountTable.Entry.mount:type_name -> conclave.v1.Mount
+	32, // 18: peer.v1.MountTable.Entry.config:type_name -> conclave.v1.AuthMethodConfig
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_records_proto_init() }
@@ -1936,7 +2024,7 @@ func file_peer_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_records_proto_rawDesc), len(file_peer_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

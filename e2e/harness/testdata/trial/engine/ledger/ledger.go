@@ -24,6 +24,7 @@ type account struct {
 func Engine() engine.Engine {
 	return engine.Engine{
 		Type: "ledger", Summary: "opens accounts in a ledger",
+		Records: append(engine.Declare(engine.RestoreWithMount, "config", engine.DuePattern), engine.Declare(engine.RestoreCredential, "static/*")...),
 		Routes: []engine.Route{
 			engine.Handle(engine.Write, "config", "name the URL of the ledger", configure),
 			engine.Handle(engine.Read, "creds/*", "open an account for a while", open),

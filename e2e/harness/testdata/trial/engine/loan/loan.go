@@ -22,6 +22,7 @@ var target = http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32}}
 func Engine() engine.Engine {
 	return engine.Engine{
 		Type: "loan", Summary: "lends things",
+		Records: engine.Declare(engine.RestoreWithMount, "config"),
 		Routes: []engine.Route{
 			engine.Handle(engine.Write, "config", "name the URL of the target", configure),
 			engine.Handle(engine.Read, "for/*", "lend a thing for a number of seconds", lend),

@@ -1,0 +1,71 @@
+package core_test
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+const declareIt = "declare in Domain.Records what a restore and a promotion do with it"
+
+// checkKinds fails if the cluster holds a record of a domain that has no kind. It runs at the end
+// of every test that has a stage.
+func (s *stage) checkKinds() {
+	root, unsealed := state.From(s.node.fsm.State())
+	if !unsealed {
+		return
+	}
+	kinds := s.core.Kinds()
+	for v := range root.Namespaces() {
+		for path := range v.Scan("core/", "") {
+			if kinds.Of(path) == nil {
+				s.Errorf("the record %q has no kind: %s", path, declareIt)
+				return
+			}
+		}
+	}
+}
+
+// This finds the records that no test writes.
+func TestEveryPathInTheSourceHasAKind(t *testing.T) {
+	t.Parallel()
+	kinds, found := setUp(t).core.Kinds(), 0
+	literal := regexp.MustCompile(`(?m)^[^/\n]*"(core/[a-z][^"]*)"`)
+	err := filepath.WalkDir(".", func(file string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
+			return err
+		}
+		text, err := os.ReadFile(file)
+		for _, m := range literal.FindAllSubmatch(text, -1) {
+			if found++; kinds.Of(string(m[1])) == nil {
+				t.Errorf("%s names %q, which has no kind: %s", file, m[1], declareIt)
+			}
+		}
+		return err
+	})
+	if err != nil || found == 0 {
+		t.Fatalf("found %d paths: %v", found, err)
+	}
+}
+
+func TestKindsAgreeWithReplication(t *testing.T) {
+	t.Parallel()
+	kinds := setUp(t).core.Kinds()
+	for i, k := range kinds {
+		path := strings.Replace(k.Pattern, "*", "x", 1)
+		switch {
+		case k.Restore == 0 || k.Promotion == 0:
+			t.Errorf("%s is incomplete: %s", k.Pattern, declareIt)
+		case kinds.Of(path) != &kinds[i]:
+			t.Errorf("%s is hidden by %s", k.Pattern, kinds.Of(path).Pattern)
+		case (k.Promotion == engine.Local) != state.IsLocal(path):
+			t.Errorf("%s: the declaration and the list of local records in core/state disagree", k.Pattern)
+		}
+	}
+}

@@ -1,0 +1,133 @@
+package kv
+
+import (
+	"bytes"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// A pending value belongs to a rotation in progress, which only a new cluster takes over.
+var recordKinds = slices.Concat(
+	engine.Declare(engine.RestoreSecret, "*"),
+	engine.Declare(engine.RestoreWithSecret, engine.Private+"*/#", destroyedPath("*")),
+	engine.Declare(engine.RestoreWithMount, configPath, upgradedPath),
+	engine.Declare(engine.RestoreWithCluster, pendingPath("*")),
+)
+
+// destroyedPath is the record whose Index.Version is the newest destroyed version that has left the
+// history of a secret. Without it, a few writes would let a restore undo the destruction.
+func destroyedPath(path string) string { return engine.Private + path + "/destroyed" }
+
+// noteDestroyed comes before the history is cut to so many versions.
+func (e *edit) noteDestroyed(kept int) {
+	for i := len(e.versions) - kept - 1; i >= 0; i-- {
+		if e.versions[i].kind == none {
+			e.call.Tx.Put(destroyedPath(e.call.Path), &engine.Record{Index: engine.Index{Version: e.number(i)}})
+			return
+		}
+	}
+}
+
+func restorer() *engine.Restorer {
+	return &engine.Restorer{Parts: partsOf, Compare: compareSaved, Apply: applySaved, Request: requestFor}
+}
+
+func partsOf(path string, saved *engine.Record) ([]string, error) {
+	if isPlain(saved.Value) {
+		return nil, nil
+	}
+	var s secret
+	if err := s.decode(saved.Value); err != nil {
+		return nil, err
+	}
+	older, err := s.history()
+	parts := []string{destroyedPath(path)}
+	for i, v := range older {
+		if v.kind != none {
+			parts = append(parts, versionPath(path, saved.Index.Version-uint32(len(older)-i)))
+		}
+	}
+	return parts, err
+}
+
+// beginRestore opens the secret and its saved form.
+func beginRestore(call *engine.Call, saved *engine.Record) (*edit, *secret, error) {
+	s := new(secret)
+	if err := s.open(call.Tx, saved.Value); err != nil {
+		return nil, nil, err
+	}
+	e, err := begin(call)
+	return e, s, err
+}
+
+func compareSaved(call *engine.Call, saved *engine.Record) (d engine.Difference, err error) {
+	e, s, err := beginRestore(call, saved)
+	if err != nil {
+		return d, err
+	}
+	d.Empty = s.newest.kind == none || s.newest.gone(call.Now)
+	d.Deleted = e.newest.kind == none || e.newest.gone(call.Now)
+	d.Same = !d.Deleted && e.newest.kind == s.newest.kind && bytes.Equal(e.value, s.value)
+	if d.Empty || d.Same {
+		return d, nil
+	}
+	d.Replaces = e.newest.kind != none && e.kept() == 1
+	if d.Destroyed, err = e.destroyed(s, saved.Index.Version); err != nil {
+		return d, err
+	}
+	if _, d.Rotated, err = call.Tx.Get(pendingPath(call.Path)); err != nil {
+		return d, err
+	}
+	for i, v := range e.versions {
+		d.Rotated = d.Rotated || v.writer == rotationWriter && (e.number(i) > saved.Index.Version || e.created != s.created)
+	}
+	return d, e.classify(s.newest.kind, s.value, false)
+}
+
+// destroyed reports whether version n of a saved secret was destroyed, or may have been.
+func (e *edit) destroyed(s *secret, n uint32) (bool, error) {
+	if e.created != s.created || n > e.index.Version { // another secret has taken its path
+		return false, nil
+	}
+	if age := int(e.index.Version - n); age < len(e.versions) {
+		return e.versions[len(e.versions)-1-age].kind == none, nil
+	}
+	r, ok, err := e.call.Tx.Get(destroyedPath(e.call.Path))
+	return ok && n <= r.Index.Version, err
+}
+
+// applySaved lets a full history grow past max_versions until the next write, so that a restore
+// removes no version.
+func applySaved(call *engine.Call, saved *engine.Record) error {
+	e, s, err := beginRestore(call, saved)
+	if err != nil {
+		return err
+	}
+	if err := e.classify(s.newest.kind, s.value, false); err != nil {
+		return err
+	}
+	setting := e.maxVersions
+	if e.kept() > 1 {
+		e.maxVersions = MaxVersions
+	}
+	e.add(s.newest.kind, s.value)
+	e.maxVersions = setting
+	e.save()
+	return nil
+}
+
+func requestFor(call *engine.Call, saved *engine.Record, exists bool) (string, proto.Message, error) {
+	var s secret
+	if err := s.open(call.Tx, saved.Value); err != nil {
+		return "", nil, err
+	}
+	in := &conclavev1.PutRequest{Path: call.Path, Value: valueIn(s.newest.kind == object, s.value)}
+	if !exists && saved.Index.Environment != "" {
+		in.Metadata = &conclavev1.Metadata{Environment: &saved.Index.Environment}
+	}
+	return "data/" + call.Path, in, nil
+}
