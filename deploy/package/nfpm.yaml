@@ -13,12 +13,12 @@ description: |
 depends: [passwd]
 recommends: [ca-certificates]
 contents:
-  - {src: bin/package/conclave, dst: /usr/bin/conclave, file_info: {mode: 0755}}
+  - {src: "${STAGE}/conclave", dst: /usr/bin/conclave, expand: true, file_info: {mode: 0755}}
   - {src: deploy/systemd/conclave.service, dst: /lib/systemd/system/conclave.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/conclave-drill.service, dst: /lib/systemd/system/conclave-drill.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/conclave-drill.timer, dst: /lib/systemd/system/conclave-drill.timer, file_info: {mode: 0644}}
   - {src: deploy/package/conclave.hcl, dst: /etc/conclave/conclave.hcl, type: config|noreplace, file_info: {mode: 0644}}
-  - {src: bin/package/completion.bash, dst: /usr/share/bash-completion/completions/conclave, file_info: {mode: 0644}}
+  - {src: "${STAGE}/completion.bash", dst: /usr/share/bash-completion/completions/conclave, expand: true, file_info: {mode: 0644}}
   # The manual keeps the folders of the repository, so that its links work.
   - {src: "*.md", dst: /usr/share/doc/conclave/, file_info: {mode: 0644}}
   - {src: "docs/*.md", dst: /usr/share/doc/conclave/docs/, file_info: {mode: 0644}}
