@@ -3,6 +3,7 @@
 package compat
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,88 +11,159 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
+	"time"
 
+	"filippo.io/age"
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // elsewhere are the commands that run nodes of their own.
 var elsewhere = []string{"dev", "server"}
 
-// What the release prints at a node of its own, it prints at one of today: each command, and a
-// program on its Go SDK.
+// forPrograms matches command lines whose output is meant for programs.
+var forPrograms = regexp.MustCompile(` (-o (json|yaml|env)|--field|--raw)\b`)
+
+// The CLI of a release and a program on its Go SDK print the same with today's nodes as with its
+// own. Today's CLI takes the same command lines, exits with the same codes, and prints at least the
+// same for programs.
 func TestCommandsOfTheRelease(t *testing.T) {
 	t.Parallel()
-	old := harness.Build{Commit: release}
-	b, err := os.ReadFile("testdata/commands.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var lines []string
-	for line := range strings.Lines(string(b)) {
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-			lines = append(lines, line)
+	eachRelease(t, func(t *testing.T, r release) {
+		old, today := r.build(), harness.Build{}
+		lines := r.lines(t, "commands.txt")
+		if !testsize.Short() { // a released binary gains no commands
+			hasEachCommand(t, r, lines)
 		}
-	}
-	for _, c := range harness.Commands(t, harness.Binary(t, old)) {
+		terminals := []*terminal{newTerminal(t, r, old, old), newTerminal(t, r, old, today)}
+		// The lines of the newest release include those of the others.
+		todaysCLI := !testsize.Short() || r == releases[len(releases)-1]
+		if todaysCLI {
+			terminals = append(terminals, newTerminal(t, r, today, today))
+		}
+		var printed [3][]string
+		var runs sync.WaitGroup
+		for i, at := range terminals {
+			runs.Go(func() { printed[i] = at.runAll(lines) })
+		}
+		runs.Wait()
+
+		corrected := r.corrections(t)
+		for i, line := range lines {
+			was := printed[0][i]
+			differs := func(with, is string) {
+				if !slices.ContainsFunc(corrected, func(c correction) bool { return c.allows(line, "output", was, is) }) {
+					t.Errorf("%s (release -, %s +):\n%s", line, with, cmp.Diff(was, is))
+				}
+			}
+			if is := printed[1][i]; is != was {
+				differs("today's nodes", is)
+			}
+			if todaysCLI && (line[0] == '!' || forPrograms.MatchString(line)) && !within(fields(was), fields(printed[2][i])) {
+				differs("today's CLI", printed[2][i])
+			}
+		}
+	})
+}
+
+func hasEachCommand(t *testing.T, r release, lines []string) {
+	for _, c := range harness.Commands(t, harness.Binary(t, r.build())) {
 		used := func(line string) bool { return strings.Contains(line, "conclave "+c) }
 		if !slices.Contains(elsewhere, c) && !slices.ContainsFunc(lines, used) {
-			t.Errorf("testdata/commands.txt lacks 'conclave %s'", c)
-		}
-	}
-	sdk := harness.Program(t, release, "testdata/sdk.go")
-	var printed [2][]string
-	var both sync.WaitGroup
-	for i, build := range []harness.Build{old, {}} {
-		c := harness.New(t, harness.Options{Nodes: 2, Build: old})
-		for _, n := range c.Nodes {
-			n.Stop()
-			n.Use(build)
-			n.Start()
-			n.AwaitSetup()
-		}
-		both.Go(func() { printed[i] = run(t, c, sdk, lines) })
-	}
-	both.Wait()
-	corrected := corrections(t)
-	for i, line := range lines {
-		expected := func(c correction) bool { return c.allows(line, "output", printed[0][i], printed[1][i]) }
-		if diff := cmp.Diff(printed[0][i], printed[1][i]); diff != "" && !slices.ContainsFunc(corrected, expected) {
-			t.Errorf("%s (release -, today +):\n%s", line, diff)
+			t.Errorf("%s lacks 'conclave %s'", r.file("commands.txt"), c)
 		}
 	}
 }
 
-// run returns what each line prints, with what differs from cluster to cluster hidden. What errors
-// say may change, so only the code counts of lines that begin with an exclamation mark.
-func run(t *testing.T, c *harness.Cluster, sdk string, lines []string) (printed []string) {
-	dir := filepath.Join(c.Dir, "work")
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		t.Error(err)
-		return make([]string, len(lines))
+// fields sorts the lines of an output and drops their commas, since fields may be added and moved.
+func fields(output string) string {
+	all := strings.Split(strings.ReplaceAll(output, ",\n", "\n"), "\n")
+	slices.Sort(all)
+	return strings.Join(all, "\n") + "\n"
+}
+
+// terminal runs command lines against nodes that wait for their setup.
+type terminal struct {
+	t    *testing.T
+	name string
+	dir  string
+	env  []string
+	own  *strings.Replacer // hides what is particular to this cluster
+}
+
+func newTerminal(t *testing.T, r release, cli, nodes harness.Build) *terminal {
+	c := harness.New(t, harness.Options{Nodes: 4, Build: nodes})
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
 	}
-	n1, n2 := c.Nodes[0], c.Nodes[1]
+	at := &terminal{t: t, dir: filepath.Join(c.Dir, "work"), name: "CLI " + version(cli) + ", nodes " + version(nodes)}
+	at.env = append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, cli))+":"+os.Getenv("PATH"),
+		"IP1="+c.Nodes[0].Address, "SDK="+harness.Program(t, r.commit, "testdata/sdk.go"), "RECIPIENT="+key.Recipient().String())
+	for _, n := range c.Nodes {
+		at.env = append(at.env, strings.ToUpper(n.ID)+"="+n.Dir)
+	}
+	own := []string{c.Dir, "DIR"}
+	if r.services {
+		s := startServices(t)
+		at.env = append(at.env, "REDIS_HOST="+s.redisHost, "REDIS_PORT="+s.redisPort, "WEBHOOK="+s.webhook)
+		own = append(own, s.webhook, "WEBHOOK")
+	}
+	at.own = strings.NewReplacer(own...)
+	if err := os.Mkdir(at.dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return at
+}
+
+func version(b harness.Build) string {
+	if b.Commit == "" {
+		return "of today"
+	}
+	return "of " + b.Commit
+}
+
+// runAll returns what each line prints, with what differs from cluster to cluster hidden. Errors
+// may be reworded, so a failure is represented by its exit code.
+func (at *terminal) runAll(lines []string) (printed []string) {
 	for _, line := range lines {
 		line, fails := strings.CutPrefix(line, "! ")
-		x := exec.CommandContext(t.Context(), "bash", "-c", line)
-		x.Dir = dir
-		x.Env = append(c.Environment(), "N1="+n1.Dir, "N2="+n2.Dir, "IP1="+n1.Address, "SDK="+sdk)
-		out, err := x.CombinedOutput()
-		text := gaps.ReplaceAllString(hidden.ReplaceAllString(strings.ReplaceAll(string(out), c.Dir, "DIR"), "<other>"), "  ")
+		line, varies := strings.CutPrefix(line, "~ ")
+		out, err := shell(at.t, at.dir, at.env, line)
+		text := gaps.ReplaceAllString(hidden.ReplaceAllString(measured.ReplaceAllString(at.own.Replace(out), ""), "<other>"), "  ")
 		if fails != (err != nil) {
-			t.Errorf("%s: %v\n%s", line, err, text)
+			at.t.Errorf("%s: %s: %v\n%s", at.name, line, err, text)
 		}
-		if err != nil {
+		switch {
+		case err != nil:
 			text = err.Error()
+		case varies:
+			text = ""
 		}
 		printed = append(printed, text)
 	}
 	return printed
 }
 
+// shell runs a command line and returns both of its outputs.
+func shell(t testing.TB, dir string, env []string, line string) (string, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	c := exec.CommandContext(ctx, "bash", "-c", line)
+	c.Dir, c.Env = dir, env
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGKILL) }
+	out, err := c.CombinedOutput()
+	return string(out), err
+}
+
 var (
 	hidden = regexp.MustCompile(made.String() + `|127\.\d+\.\d+\.\d+|\b[0-9a-f]{16,}\b|\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC|\b(\d+[dhms])+\b|\b1\.\d+\b|incarnation"?: \d+`)
-	gaps   = regexp.MustCompile(`   +`) // as wide as what is hidden beside them
+	// measured is missing until the leader has timed a round trip.
+	measured = regexp.MustCompile(`,?\n *"?round_trip_ms"?: [\d.]+`)
+	gaps     = regexp.MustCompile(`   +`) // as wide as what is hidden beside them
 )

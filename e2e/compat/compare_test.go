@@ -5,9 +5,10 @@ package compat
 import (
 	"encoding/json"
 	"fmt"
-	"os"
+	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -78,24 +79,32 @@ type correction struct {
 	grown          bool // it has all that it had, and more
 }
 
-func corrections(t testing.TB) (all []correction) {
-	for _, file := range []string{"corrected", "grown"} {
-		b, err := os.ReadFile("testdata/" + file + ".tsv")
-		if err != nil {
-			t.Fatal(err)
+// incidental are fields that a node updates in the background: its addresses after it has moved,
+// the time of the last read, and the counters that its record changes. A report also has its own
+// time.
+var incidental = []correction{
+	{request: regexp.MustCompile(`^GET sys/(members|ha-status|config/state/sanitized|storage/raft/.*)$`), field: regexp.MustCompile(`addr(ess)?$`)},
+	{request: regexp.MustCompile(`GET sys/rotation/`), field: regexp.MustCompile(`\.last_read$|^data\.time$`)},
+	{request: regexp.MustCompile(`^GET sys/key-status$`), field: regexp.MustCompile(`^(data\.)?(encryptions|records)$`)},
+}
+
+// corrections returns those that were made after the release. The unreleased ones are in testdata
+// itself, and the others in the directory of the last release that lacked them.
+func (r release) corrections(t testing.TB) (all []correction) {
+	for _, name := range []string{"corrected.tsv", "grown.tsv"} {
+		rows := readLines(t, filepath.Join("testdata", name))
+		for _, before := range releases[slices.Index(releases, r) : len(releases)-1] {
+			rows = append(rows, readLines(t, before.file(name))...)
 		}
-		for line := range strings.Lines(string(b)) {
-			if strings.HasPrefix(line, "#") {
-				continue
-			}
-			parts := strings.Split(strings.TrimSpace(line), "\t")
+		for _, row := range rows {
+			parts := strings.Split(row, "\t")
 			if len(parts) != 3 {
-				t.Fatalf("testdata/%s.tsv: a line has a request, a field and a reason, not %q", file, line)
+				t.Fatalf("%s: a line has a request, a field and a reason, not %q", name, row)
 			}
-			all = append(all, correction{regexp.MustCompile("^(" + parts[0] + ")$"), regexp.MustCompile("^(" + parts[1] + ")$"), file == "grown"})
+			all = append(all, correction{regexp.MustCompile("^(" + parts[0] + ")$"), regexp.MustCompile("^(" + parts[1] + ")$"), name == "grown.tsv"})
 		}
 	}
-	return all
+	return append(all, incidental...)
 }
 
 func (c correction) allows(request, field string, was, is any) bool {

@@ -21,7 +21,7 @@ type answer struct {
 
 // unread are paths whose answers tell of the machine, the build or the moment, and not of what is
 // stored.
-var unread = regexp.MustCompile(`^(sys/(host-info|metrics|internal/specs/openapi|quotas/top|policies/password/.*/generate)|auth/token/lookup-self)$`)
+var unread = regexp.MustCompile(`^(sys/(host-info|metrics|internal/specs/openapi|quotas/top|snapshot/save|(audit-search|readers|rotation/impact)/.*|policies/password/.*/generate)|auth/token/lookup-self)$`)
 
 // readAll reads all that there is to read, in each namespace: what the node's own description of
 // its API names, with all names that lists have. Then it asks for each token what it may do.
@@ -86,6 +86,9 @@ func (w *walk) ask(r request) (status int) {
 	return a.Status
 }
 
+// countsDown matches the paths whose responses have a remaining TTL.
+var countsDown = regexp.MustCompile(`^(auth/token/lookup|sys/leases/lookup|database/static-creds/)`)
+
 // answer is do without what every answer has around it. What errors say may change.
 func (s *site) answer(r request) answer {
 	s.Helper()
@@ -95,7 +98,7 @@ func (s *site) answer(r request) answer {
 		delete(around, "errors")
 		maps.DeleteFunc(around, func(_ string, v any) bool { return v == nil || v == "" || v == false || v == 0.0 })
 	}
-	if data, ok := dig(a, "data").(map[string]any); ok && strings.HasPrefix(r.Path, "auth/token/lookup") {
+	if data, ok := dig(a, "data").(map[string]any); ok && countsDown.MatchString(r.Path) {
 		delete(data, "ttl") // what is left; the answer has the end, too
 	}
 	return answer{r, status, a}

@@ -19,6 +19,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -28,7 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-var rewrite = flag.Bool("rewrite", false, "make the fixture anew, by a node of the release")
+var rewrite = flag.String("rewrite", "", "make the fixture of the release with this `commit` again")
 
 // fixture is what a node of the release has left: its data directory, what opens that, and what it
 // answered. All of it is made up.
@@ -37,24 +38,34 @@ type fixture struct {
 	CA     string            `json:"ca"`
 	Shares []string          `json:"shares"`
 	Kept   map[string]string `json:"kept"`
-	// Read are the answers to all that can be read, and Used those to testdata/uses.txt, which
+	// Read are the answers to all that can be read, and Used those to uses.txt, which
 	// follow.
 	Read []answer `json:"read"`
 	Used []answer `json:"used"`
 	// Data is a tar archive of the data directory.
 	Data []byte `json:"data"`
+	// Accounts are the users of the database at the time of Data.
+	Accounts []string `json:"accounts,omitempty"`
 }
 
-const fixtureFile = "testdata/" + release + ".json.gz"
+const fixtureFile = "fixture.json.gz"
 
 // Data of the release mean today what they meant then. The clock of the node stands shortly after
 // they were made: tokens and certificates in them end some day.
 func TestDataOfTheRelease(t *testing.T) {
 	t.Parallel()
-	if *rewrite {
-		makeFixture(t)
+	eachRelease(t, testData)
+}
+
+func testData(t *testing.T, r release) {
+	if *rewrite == r.commit && !t.Run("rewrite", func(t *testing.T) { makeFixture(t, r) }) {
+		return
 	}
-	f := load(t)
+	f := r.load(t)
+	var targets *services
+	if r.services {
+		targets = startFixtureServices(t, f.Accounts)
+	}
 	c := harness.New(t, harness.Options{Nodes: 1, Build: harness.Build{Instrumented: true}})
 	n := c.Nodes[0]
 	n.Stop()
@@ -66,19 +77,25 @@ func TestDataOfTheRelease(t *testing.T) {
 	s.tls.Time = func() time.Time { return time.Now().Add(offset) }
 	s.unseal(f.Shares)
 	n.AwaitReady()
-	corrected := corrections(t)
+	// The build with a clock also has engines that only tests use.
+	catalog := correction{request: regexp.MustCompile(`sys/plugins/catalog`), field: regexp.MustCompile(`^data\.`), grown: true}
+	corrected := append(r.corrections(t), catalog)
 	for _, want := range f.Read {
 		compare(t, corrected, want, s.answer(want.request))
 	}
-	f.use(corrected, s)
+	f.use(r, s)
+	if r.services {
+		targets.verify(s)
+	}
 	t.Logf("%d answers are as they were", len(f.Read)+len(f.Used))
 }
 
-// use repeats testdata/uses.txt at some nodes in turn.
-func (f *fixture) use(corrected []correction, sites ...*site) {
+// use repeats uses.txt at some nodes in turn.
+func (f *fixture) use(of release, sites ...*site) {
 	s := sites[0]
 	s.Helper()
-	for i, r := range script(s, "testdata/uses.txt") {
+	corrected := of.corrections(s)
+	for i, r := range script(of.lines(s, "uses.txt")...) {
 		compare(s, corrected, f.Used[i].masked(s), sites[i%len(sites)].answer(r).masked(s))
 	}
 }
@@ -102,17 +119,28 @@ func (s *site) unseal(shares []string) {
 	})
 }
 
-func makeFixture(t *testing.T) {
-	c := harness.New(t, harness.Options{Nodes: 1, Build: harness.Build{Commit: release}})
+func makeFixture(t *testing.T, of release) {
+	var targets *services
+	if of.services {
+		targets = startFixtureServices(t, newAccounts)
+	}
+	c := harness.New(t, harness.Options{Nodes: 1, Build: of.build()})
 	n := c.Nodes[0]
 	c.Init()
 	c.Unseal()
 	n.AwaitReady()
-	f := fixture{Made: time.Now().UTC(), CA: string(c.Config().CA), Shares: c.Shares[:3], Kept: outside(t)}
+	f := fixture{CA: string(c.Config().CA), Shares: c.Shares[:3], Kept: outside(t)}
 	f.Kept["root"] = c.RootToken
 	s := visit(t, n, []byte(f.CA), f.Kept)
-	s.fill()
+	if of.services {
+		targets.keep(f.Kept)
+	}
+	s.fill(of, c)
+	f.Made = time.Now().UTC()
 	n.Stop()
+	if of.services {
+		f.Accounts = targets.query("ACL LIST")
+	}
 	f.Data = pack(t, n.Dir)
 	var readings [2][]answer
 	for i := range readings {
@@ -140,7 +168,7 @@ func makeFixture(t *testing.T) {
 	n.AwaitReady()
 	kept := maps.Clone(f.Kept)
 	s.kept = kept
-	for _, r := range script(t, "testdata/uses.txt") {
+	for _, r := range script(of.lines(t, "uses.txt")...) {
 		a := s.answer(r).masked(t)
 		t.Log(a.request, a.Status, encode(t, a.Answer))
 		f.Used = append(f.Used, a)
@@ -150,15 +178,24 @@ func makeFixture(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(json.NewEncoder(z).Encode(f), z.Close(), os.WriteFile(fixtureFile, b.Bytes(), 0o600)); err != nil {
+	if err := errors.Join(json.NewEncoder(z).Encode(f), z.Close(), os.WriteFile(of.file(fixtureFile), b.Bytes(), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // fill makes the contents.
-func (s *site) fill() {
+func (s *site) fill(r release, c *harness.Cluster) {
 	s.Helper()
-	s.play("testdata/contents.txt")
+	for _, line := range r.lines(s, "contents.txt") {
+		if command, ok := strings.CutPrefix(line, "$ "); !ok {
+			s.play(line)
+		} else if out, err := shell(s, c.Dir, c.Environment(), "set -e; "+s.expand(command)); err != nil {
+			s.Errorf("%s: %v\n%s", command, err, out)
+		}
+	}
+	if s.Failed() {
+		s.FailNow()
+	}
 	der, err := base64.StdEncoding.DecodeString(s.kept["web_certificate"])
 	if err != nil {
 		s.Fatal(err)
@@ -166,8 +203,8 @@ func (s *site) fill() {
 	s.kept["web.pem"] = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
-func load(t *testing.T) (f fixture) {
-	b, err := os.ReadFile(fixtureFile)
+func (r release) load(t *testing.T) (f fixture) {
+	b, err := os.ReadFile(r.file(fixtureFile))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,21 +3,21 @@
 package compat
 
 import (
-	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	traffic "github.com/conclave-secrets/conclave/e2e/harness/load"
 )
 
-// The release does not read the journal. So it refuses a node that was killed, and takes one that
-// has stopped cleanly with all its entries.
+// The first release does not read the journal. So it refuses a node that was killed, and takes one
+// that has stopped cleanly with all its entries.
 func TestReleaseAndTheJournal(t *testing.T) {
 	t.Parallel()
-	old, today := harness.Build{Commit: release}, harness.Build{}
+	old, today := releases[0].build(), harness.Build{}
 	c := harness.Start(t, harness.Options{Build: old})
 	m, n := &mixed{T: t, cluster: c}, c.Nodes[0]
 	c.AwaitVoters()
@@ -41,12 +41,12 @@ func TestReleaseAndTheJournal(t *testing.T) {
 		}
 	}
 	refuses()
-	m.logged(n, "the data directory has format 2, this version knows 1: run the newer version")
+	m.logged(n, "this version knows 1: run the newer version")
 	// The log keeps it out by itself, too.
 	file := filepath.Join(n.Dir, "node.json")
 	identity, err := os.ReadFile(file)
 	if err == nil {
-		err = os.WriteFile(file, bytes.Replace(identity, []byte(`"format": 2`), []byte(`"format": 1`), 1), 0o600)
+		err = os.WriteFile(file, regexp.MustCompile(`"format": \d+`).ReplaceAll(identity, []byte(`"format": 1`)), 0o600)
 	}
 	refuses()
 	if err := errors.Join(err, os.WriteFile(file, identity, 0o600)); err != nil {

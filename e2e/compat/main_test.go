@@ -13,16 +13,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 )
-
-// release is the commit that later ones must be compatible with.
-const release = "197258b"
 
 // site is a node as callers of Vault's API see it.
 type site struct {
@@ -85,16 +81,9 @@ func (r request) String() string {
 	return strings.TrimSpace(b.String() + r.Method + " " + r.Path + " " + r.Body)
 }
 
-// script reads the requests of a file.
-func script(t testing.TB, file string) (all []request) {
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(b)) {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
-			continue
-		}
+// script parses requests.
+func script(lines ...string) (all []request) {
+	for _, line := range lines {
 		var r request
 		line, keep, _ := strings.Cut(line, " => ")
 		r.keep = strings.Fields(keep)
@@ -113,21 +102,23 @@ func script(t testing.TB, file string) (all []request) {
 	return all
 }
 
+// expand replaces each {{NAME}} with what was kept.
+func (s *site) expand(text string) string {
+	for name, value := range s.kept {
+		if strings.Contains(text, "{{") {
+			quoted, _ := json.Marshal(value)
+			text = strings.ReplaceAll(text, "{{"+name+"}}", strings.Trim(string(quoted), `"`))
+		}
+	}
+	return text
+}
+
 // do makes a request and returns the status and the answer, which is a text if it is no JSON.
 func (s *site) do(r request) (status int, answer any) {
 	s.Helper()
-	fill := func(text string) string {
-		for name, value := range s.kept {
-			if strings.Contains(text, "{{") {
-				quoted, _ := json.Marshal(value)
-				text = strings.ReplaceAll(text, "{{"+name+"}}", strings.Trim(string(quoted), `"`))
-			}
-		}
-		return text
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	h, err := http.NewRequestWithContext(ctx, r.Method, s.url+"/v1/"+fill(r.Path), strings.NewReader(fill(r.Body)))
+	h, err := http.NewRequestWithContext(ctx, r.Method, s.url+"/v1/"+s.expand(r.Path), strings.NewReader(s.expand(r.Body)))
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -159,10 +150,10 @@ func (s *site) do(r request) (status int, answer any) {
 	return a.StatusCode, answer
 }
 
-// play makes the requests of a file, which must succeed.
-func (s *site) play(file string) {
+// play makes requests that must succeed.
+func (s *site) play(lines ...string) {
 	s.Helper()
-	for _, r := range script(s, file) {
+	for _, r := range script(lines...) {
 		if status, answer := s.do(r); status/100 != 2 {
 			s.Errorf("%s answers %d %v", r, status, answer)
 		}

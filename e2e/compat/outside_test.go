@@ -11,6 +11,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/testca"
@@ -49,10 +50,14 @@ func outside(t testing.TB) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	hash, err := bcrypt.GenerateFromPassword([]byte("silver sofa in the rain"), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
+	}
 	return map[string]string{
 		"idp": testidp.New(t).URL, "jwt": token, "jwt_key": string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})),
 		"domain": domain.PEM(), "crl": domain.Revoke(1, domain.SPIFFE("spiffe://prod.example/gone")),
 		"billing.pem": billing.PEM(), "billing.key": billing.KeyPEM(),
-		"request": base64.StdEncoding.EncodeToString(request), "web.key": string(encoded.Expose()),
+		"request": base64.StdEncoding.EncodeToString(request), "web.key": string(encoded.Expose()), "bcrypt": string(hash),
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -28,26 +29,38 @@ type mixed struct {
 // Whichever version leads, each node serves all that it did.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	old, today := harness.Build{Commit: release}, harness.Build{}
+	eachRelease(t, testRollingUpgrade)
+}
+
+func testRollingUpgrade(t *testing.T, r release) {
+	kept := outside(t)
+	var targets *services
+	if r.services {
+		targets = startServices(t)
+		targets.keep(kept)
+	}
+	old, today := r.build(), harness.Build{}
 	c := harness.New(t, harness.Options{Build: old})
-	m := &mixed{T: t, cluster: c, corrected: corrections(t)}
+	m := &mixed{T: t, cluster: c, corrected: r.corrections(t)}
 	m.change(c.Nodes[2], today, c.Nodes[2].AwaitSetup)
 	c.Init()
 	c.Unseal()
 	c.Join()
-	kept := outside(t)
 	kept["root"] = c.RootToken
 	for _, n := range c.Nodes {
 		m.sites = append(m.sites, visit(t, n, c.Config().CA, kept))
 	}
-	f := load(t)
-	m.sites[0].fill()
-	m.sites[0].play("testdata/work.txt")
+	f := r.load(t)
+	m.sites[0].fill(r, c)
+	m.sites[0].play(readLines(t, "testdata/work.txt")...)
 	for _, n := range c.Nodes {
 		m.lead(n)
 		m.work(n.ID)
 	}
-	f.use(m.corrected, m.sites...)
+	f.use(r, m.sites...)
+	if r.services {
+		targets.verify(m.sites[2])
+	}
 	m.passCheckpoint()
 	contents := m.sites[0].readAll()
 	m.reads(contents)
@@ -55,14 +68,14 @@ func TestRollingUpgrade(t *testing.T) {
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	m.change(n1, today, n1.AwaitReady)
 	m.work("with one node of the release")
-	m.formatIs(1)
+	m.formatIs(r.format)
 	m.change(n1, old, n1.AwaitReady)
 	m.change(n2, today, n2.AwaitReady)
 	m.work("after one has gone back")
-	m.formatIs(1)
+	m.formatIs(r.format)
 	m.change(n1, today, n1.AwaitReady)
 	testwait.Eventually(t, func() error {
-		if f := m.status().Format; f < 2 {
+		if f := m.status().Format; f != member.NewestFormat {
 			return fmt.Errorf("the format is %d", f)
 		}
 		return nil
@@ -70,20 +83,35 @@ func TestRollingUpgrade(t *testing.T) {
 	m.work("upgraded")
 	m.reads(contents)
 
-	m.change(n1, old, func() {})
-	if code := n1.ExitCode(); code == 0 {
-		t.Error("the release goes on with data that it does not know")
+	if r.format < member.NewestFormat {
+		m.rejects(r)
+	} else {
+		m.change(n1, old, n1.AwaitReady)
+		m.work("after a downgrade in the same format")
 	}
-	m.logged(n1, "run the newer version")
-	m.change(n1, today, n1.AwaitReady)
+	testwait.Eventually(t, func() error { // those of a restart pass; that of a node whose state differs stays
+		if alarms := m.status().Alarms; len(alarms) > 0 {
+			return fmt.Errorf("alarms: %v", alarms)
+		}
+		return nil
+	})
+}
+
+// rejects checks that a release can neither start on data of a later format nor join its cluster.
+func (m *mixed) rejects(r release) {
+	m.Helper()
+	c, n := m.cluster, m.cluster.Nodes[0]
+	m.change(n, r.build(), func() {})
+	if code := n.ExitCode(); code == 0 {
+		m.Error("the release goes on with data that it does not know")
+	}
+	m.logged(n, r.rejection)
+	m.change(n, harness.Build{}, n.AwaitReady)
 	m.work("complete again")
-	late := c.Add(old)
+	late := c.Add(r.build())
 	_, err := c.Try(c.Run("", "operator", "join-token", late.ID), "operator", "join", "--data-dir", late.Dir)
 	if err == nil || !strings.Contains(err.Error(), "install version") {
-		t.Errorf("a late node of the release: %v", err)
-	}
-	if alarms := m.status().Alarms; len(alarms) > 0 { // a node whose state differs would be one
-		t.Error(alarms)
+		m.Errorf("a late node of the release: %v", err)
 	}
 }
 
@@ -113,8 +141,8 @@ func (m *mixed) status() *conclavev1.StatusResponse {
 	return s
 }
 
-// formatIs checks that nothing is written yet that the release would misread. A node of the release
-// does not speak of formats.
+// formatIs checks that nothing is written yet that the release would misread. A node of the first
+// release reports no format.
 func (m *mixed) formatIs(want uint32) {
 	m.Helper()
 	if f := m.status().Format; f > want {
