@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // Position is the newest entry of a log. Of two nodes without a leader, that with the later term
@@ -34,21 +35,62 @@ func (n *Node) Position() (p Position, err error) {
 	return Position{entry.Term, last}, nil
 }
 
+// Replay returns the state that results from the whole log, committed or not, and the end of that
+// log. The node's own state does not change. It can be far older: a node that has restarted applies
+// nothing after its last snapshot until a leader tells it what is committed.
+func (n *Node) Replay(ctx context.Context) (*fsm.State, Position, error) {
+	for n.instance.Load() == nil { // Raft loads the snapshot when it starts
+		if !sleep.For(ctx, minPause) {
+			return nil, Position{}, fault.From(ctx.Err())
+		}
+	}
+	scratch := n.cfg.FSM.Fork()
+	end, err := n.Position()
+	if err != nil {
+		return nil, end, err
+	}
+	var batch []*raft.Log
+	for index := scratch.State().Index() + 1; index <= end.Index && ctx.Err() == nil; index++ {
+		entry := new(raft.Log)
+		if err := n.store.GetLog(index, entry); err != nil {
+			return nil, end, fault.Wrap(err, fault.Unavailable, "cannot read entry %d of the Raft log; try again", index)
+		}
+		if entry.Type == raft.LogCommand || entry.Type == raft.LogConfiguration {
+			batch = append(batch, entry)
+		}
+		if len(batch) < replayBatch && index < end.Index {
+			continue
+		}
+		for _, result := range scratch.ApplyBatch(batch) {
+			if err, failed := result.(error); failed {
+				return nil, end, err
+			}
+		}
+		batch = batch[:0]
+	}
+	return scratch.State(), end, ctx.Err()
+}
+
+// replayBatch is how many entries Replay holds in memory.
+const replayBatch = 16
+
 // recovery is an order to go on alone.
 type recovery struct {
+	after Position
 	entry []byte
 	done  chan error
 }
 
 // Recover makes this node the only member, with all that its log has, and with a transaction after
 // that. It is for the day on which a majority of the voters is lost for good: what they alone had
-// is lost with them. Whoever calls it makes sure that they never come back.
-func (n *Node) Recover(ctx context.Context, txn fsm.Txn) error {
+// is lost with them. Whoever calls it makes sure that they never come back. It fails unless the log
+// still ends at the position for which the transaction was computed.
+func (n *Node) Recover(ctx context.Context, after Position, txn fsm.Txn) error {
 	entry, err := fsm.Encode([]fsm.Txn{txn})
 	if err != nil {
 		return err
 	}
-	r := recovery{entry, make(chan error, 1)}
+	r := recovery{after, entry, make(chan error, 1)}
 	select {
 	case n.recoveries <- r:
 	case <-ctx.Done():
@@ -60,6 +102,9 @@ func (n *Node) Recover(ctx context.Context, txn fsm.Txn) error {
 // recover writes what makes this node the only member, while Raft does not run.
 func (n *Node) recover(r recovery) error {
 	at, err := n.Position()
+	if err == nil && at != r.after {
+		err = fault.New(fault.Precondition, "the log of this node has grown, so the cluster has had a leader again; check 'conclave operator status'")
+	}
 	if err == nil {
 		alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.cfg.ID), Address: raft.ServerAddress(n.cfg.ID)}}}
 		term := max(n.store.Term(), at.Term)

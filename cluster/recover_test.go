@@ -29,7 +29,7 @@ func TestRecoverALostMajority(t *testing.T) {
 		for _, n := range lost {
 			alone.Changes = append(alone.Changes, fsm.Change{Name: fsm.Open("members/" + n.ID)})
 		}
-		if err := survivor.Recover(t.Context(), alone); err != nil {
+		if err := survivor.Recover(t.Context(), before, alone); err != nil {
 			t.Fatal(err)
 		}
 		await(t, c, survivor.ID)
@@ -46,7 +46,7 @@ func TestRecoverALostMajority(t *testing.T) {
 
 		soon, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		if err := c.Leader().Recover(soon, put("x", "3")); err == nil {
+		if err := c.Leader().Recover(soon, before, put("x", "3")); err == nil {
 			t.Error("a leader with a majority was recovered")
 		}
 	})

@@ -213,7 +213,7 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 	if c.cluster() == "" {
 		return nil, errNoState
 	}
-	out := &conclavev1.StatusResponse{Version: c.cfg.Version, Initialized: true, Sealed: c.Sealed()}
+	out := &conclavev1.StatusResponse{Version: c.cfg.Version, Initialized: true, Sealed: c.Sealed(), Leaderless: c.node.Leader() == ""}
 	params, err := seal.ParseParams(c.openValue(state.OpenParams))
 	if err != nil {
 		return out, nil
@@ -227,7 +227,6 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 		return out, nil
 	}
 	defer done()
-	out.Leaderless = c.node.Leader() == ""
 	s := c.cfg.FSM.State()
 	v, unsealed := state.From(s)
 	if !unsealed {
@@ -260,7 +259,8 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 
 // errNoState is the answer of a node that has just started: it learns from the leader how far its
 // own log counts.
-var errNoState = fault.New(fault.Unavailable, "this node has just started and knows no leader yet; a majority of the nodes must run")
+var errNoState = fault.New(fault.Unavailable, "this node has just started and knows no leader yet; a majority of the nodes must run. "+
+	"If they are permanently lost, run 'conclave operator recover' on this node")
 
 // Unseal takes a share. Shares are gathered in the memory of the leader, wherever they are given.
 func (c *Core) Unseal(ctx context.Context, r *Request) (*conclavev1.UnsealResponse, error) {

@@ -78,6 +78,18 @@ func New(o Options) *FSM {
 // State returns the newest state.
 func (f *FSM) State() *State { return f.state.Load() }
 
+// Fork returns an FSM that starts from the newest state, without views, and shares no later change
+// with this one. A failure of the fork stops nothing: ApplyBatch returns it.
+func (f *FSM) Fork() *FSM {
+	f.lock()
+	defer f.unlock()
+	d := *f.draft
+	d.records, d.hasher = d.records.Copy(), newHasher()
+	fork := &FSM{options: Options{Logger: f.options.Logger, Fatal: func(error) {}}, draft: &d, failed: f.failed}
+	fork.state.Store(d.freeze())
+	return fork
+}
+
 // lock takes mu, and first completes a restore, since nothing can follow from a state without its
 // views.
 func (f *FSM) lock() {

@@ -32,15 +32,19 @@ type survivor struct {
 
 // PlanRecovery implements conclavev1.LocalServer.
 func (l *local) PlanRecovery(ctx context.Context, _ *conclavev1.PlanRecoveryRequest) (*conclavev1.RecoveryPlan, error) {
-	return l.node.planRecovery(ctx)
-}
-
-func (n *node) planRecovery(ctx context.Context) (*conclavev1.RecoveryPlan, error) {
-	params, err := n.sealParams()
+	whole, end, err := l.node.cluster.Replay(ctx)
 	if err != nil {
 		return nil, err
 	}
-	own, err := n.cluster.Position()
+	return l.node.planRecovery(ctx, whole, end)
+}
+
+// planRecovery takes the state that results from the whole log, and the end of that log.
+func (n *node) planRecovery(ctx context.Context, whole *fsm.State, own cluster.Position) (*conclavev1.RecoveryPlan, error) {
+	if member.All(whole)[member.ServerID(n.identity.ID, n.identity.Incarnation)] == nil {
+		return nil, fault.New(fault.Precondition, "%s was removed from the cluster or never finished joining it; recover on another node, or restore a snapshot", n.identity.ID)
+	}
+	params, err := n.sealParams(whole)
 	if err != nil {
 		return nil, err
 	}
@@ -101,8 +105,14 @@ func (n *node) hindrance(members []*conclavev1.RecoveryPlan_Member, own cluster.
 	return ""
 }
 
-func (n *node) sealParams() (seal.Params, error) {
-	r, _ := n.state.State().Get(fsm.Open(state.OpenParams))
+// sealParams describes the shares that authorize a recovery. A sealed node needs those that open
+// its whole log. An unsealed one ignores a rekey that it has not applied, because the new shares
+// may never have reached their holders.
+func (n *node) sealParams(whole *fsm.State) (seal.Params, error) {
+	if !n.core.Sealed() {
+		whole = n.state.State()
+	}
+	r, _ := whole.Get(fsm.Open(state.OpenParams))
 	return seal.ParseParams(r.Value)
 }
 
@@ -113,17 +123,21 @@ func (l *local) Recover(ctx context.Context, in *conclavev1.RecoverRequest) (*co
 		return nil, fault.New(fault.Precondition, "this node is being recovered already")
 	}
 	defer n.survivor.alone.Unlock()
-	if err := n.checkShares(in.Shares); err != nil {
+	whole, end, err := n.cluster.Replay(ctx)
+	if err != nil {
 		return nil, err
 	}
-	plan, err := n.planRecovery(ctx)
+	plan, err := n.planRecovery(ctx, whole, end)
 	if err != nil {
+		return nil, err
+	}
+	if err := n.checkShares(whole, in.Shares); err != nil {
 		return nil, err
 	}
 	if plan.Hindrance != "" {
 		return nil, fault.New(fault.Precondition, "%s", plan.Hindrance)
 	}
-	changes, removed, err := member.Alone(n.state.State(), n.identity.ID)
+	changes, removed, err := member.Alone(whole, n.identity.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +146,7 @@ func (l *local) Recover(ctx context.Context, in *conclavev1.RecoverRequest) (*co
 		return nil, err
 	}
 	n.logger.Warn("going on without the other nodes", "removed", removed)
-	if err := n.cluster.Recover(ctx, fsm.Txn{Changes: append(changes, held)}); err != nil {
+	if err := n.cluster.Recover(ctx, end, fsm.Txn{Changes: append(changes, held)}); err != nil {
 		return nil, err
 	}
 	// From here on the node is the cluster, also if this fails and the operator unseals it by hand.
@@ -143,12 +157,12 @@ func (l *local) Recover(ctx context.Context, in *conclavev1.RecoverRequest) (*co
 }
 
 // checkShares makes sure that the holders agree. Nobody else can tell: there is no leader.
-func (n *node) checkShares(shares []string) error {
-	params, err := n.sealParams()
+func (n *node) checkShares(whole *fsm.State, shares []string) error {
+	params, err := n.sealParams(whole)
 	if err != nil {
 		return err
 	}
-	ceremony := seal.NewCeremony(state.Cluster(n.state.State()), params)
+	ceremony := seal.NewCeremony(state.Cluster(whole), params)
 	defer ceremony.Reset()
 	for _, text := range shares {
 		share := secret.Copy([]byte(text))

@@ -145,6 +145,9 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	case passiveRole != "":
 		state = fmt.Sprintf("%s, serves no requests: see `%s`", passiveRole, hint(c, "operator dr status"))
 	}
+	if v.Sealed && leaderless(s) {
+		v.Leader = "none: unsealing needs a majority of the nodes; if they are permanently lost, see `conclave operator recover`"
+	}
 	f := facts{{"State", state}, {"Cluster", v.Cluster}, {"Answered by", v.Node}, {"Leader", v.Leader}}
 	if v.Shares > 0 {
 		f = append(f, [2]string{"Seal", fmt.Sprintf("%d of %d shares open it", v.Threshold, v.Shares)}, [2]string{"Shares checked", checkedShares(v)})

@@ -20,6 +20,7 @@ import (
 
 // Alone returns the changes by which a node goes on without the others: they are removed for good,
 // and whoever has seen what is lost with them learns from the epoch that this is another history.
+// The state must result from the node's whole log, or the epoch could go back.
 func Alone(s *fsm.State, self string) (changes []fsm.Change, removed []string, err error) {
 	put := func(path string, value []byte) {
 		changes = append(changes, fsm.Change{Name: fsm.Open(path), Value: value})
@@ -68,8 +69,8 @@ func (s *Store) endRecovery(ctx context.Context, _ uint64) error {
 	}
 }
 
-// EndRecovery removes the members that only the newest entries of the log had told of, lets the
-// removed ones gossip no more, and puts on record what has happened.
+// EndRecovery changes the gossip key and writes the audit event. It also removes the members that a
+// recovery by version 0.2.0 has missed, which read only the applied part of the log.
 func (s *Store) EndRecovery(ctx context.Context) error {
 	done, err := s.host.Use()
 	if err != nil {
@@ -101,11 +102,14 @@ func (s *Store) EndRecovery(ctx context.Context) error {
 	tx.PutOpen(state.OpenRecovered, nil)
 	ChangeGossipKey(tx)
 	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	if err == nil && !verdict.Committed() {
-		err = domain.ErrMoved
-	}
 	if err != nil {
 		return err
+	}
+	if !verdict.Committed() {
+		if _, pending := s.host.State().Get(fsm.Open(state.OpenRecovered)); pending {
+			return domain.ErrMoved
+		}
+		return nil // the job and the command both try, and the other one was first
 	}
 	fields := []audit.Field{{Name: "node", Value: s.cfg.ID}}
 	removed := fsm.Open(state.OpenRemoved)

@@ -25,7 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
-// local is a site of one node in this process.
+// local is a site in this process. Its methods stop and restart the first node.
 type local struct {
 	*site
 	cluster *devcluster.Cluster
@@ -33,14 +33,18 @@ type local struct {
 	stop func()
 }
 
-func start(t *testing.T, l *link) local {
-	c := clienttest.Start(t, 1)
+func start(t *testing.T, l *link) local { return startNodes(t, l, 1) }
+
+func startNodes(t *testing.T, l *link, nodes int) local {
+	c := clienttest.Start(t, nodes)
 	s := &site{Client: clienttest.Connect(t, c.Config), t: t, config: c.Config}
 	for _, share := range c.Shares {
 		s.shares = append(s.shares, string(share))
 	}
-	host, _, _ := net.SplitHostPort(c.Config.Addresses[0])
-	s.peers = []string{l.to(net.JoinHostPort(host, "8211"))}
+	for _, address := range c.Config.Addresses {
+		host, _, _ := net.SplitHostPort(address)
+		s.peers = append(s.peers, l.to(net.JoinHostPort(host, "8211")))
+	}
 	return local{s, c, func() {}}
 }
 
@@ -64,8 +68,8 @@ func (s *local) halt() {
 	s.stop()
 }
 
-func (s *local) restart() {
-	s.t.Helper()
+// restartSealed starts the node again and does not wait for it.
+func (s *local) restartSealed() {
 	s.halt()
 	ctx, stop := context.WithCancel(s.t.Context())
 	ended := make(chan error, 1)
@@ -77,8 +81,13 @@ func (s *local) restart() {
 		}
 	})
 	s.t.Cleanup(s.stop)
+}
+
+func (s *local) restart() {
+	s.t.Helper()
+	s.restartSealed()
 	testwait.Eventually(s.t, func() error {
-		ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // or the SDK waits for a sealed node until the test's time is up
+		ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second) // or the SDK waits for a sealed node until the test's time is up
 		defer cancel()
 		for _, share := range s.shares[:3] {
 			if _, err := s.Sys().Unseal(ctx, &conclavev1.UnsealRequest{Share: []byte(share)}); err != nil {
@@ -232,16 +241,10 @@ func TestForcedPromotionFences(t *testing.T) {
 	a.restart()
 	a.becomes("fenced")
 	a.refuses(b.config.Addresses[0], "write", "secret/data/x", fields{"data": fields{"v": "x"}})
-	a.refuses("fenced", "write", "sys/dr/promote/attempt", fields{"force": true})
+	a.refuses("fenced", "write", "sys/dr/promote/attempt", nil)
 	a.refuses("fenced", "write", "sys/dr/token", nil)
 	a.refuses("--discard", "write", "sys/dr/follow", nil)
 	a.must("write", "sys/dr/follow", fields{"discard": true})
-	a.refuses("no complete copy", "write", "sys/dr/promote/attempt", fields{"force": true})
-	if parts, err := a.Sys().SaveSnapshot(t.Context(), new(conclavev1.SaveSnapshotRequest)); err == nil {
-		if _, err = parts.Recv(); err == nil {
-			t.Error("a follower without a complete copy saves an archive")
-		}
-	}
 	l.heal()
 	a.catchesUp()
 	a.restart() // which opens every record

@@ -1,0 +1,37 @@
+package cluster_test
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func TestReplayReadsWhatIsNotApplied(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 2)
+		for range 40 { // more than a batch
+			c.Write(put("x", "1"))
+		}
+		node := c.Leader()
+		want := node.FSM.State()
+		c.Kill(c.Followers()[0])
+		c.Kill(node)
+		c.Start(node)
+		whole, end, err := node.Replay(t.Context())
+		if err != nil || whole.Digest() != want.Digest() || end.Index < want.Index() {
+			t.Fatalf("the replay to %v differs from the state at index %d: %v", end, want.Index(), err)
+		}
+		if applied := node.FSM.State().Index(); applied != 0 {
+			t.Errorf("the node's own state has moved to index %d", applied)
+		}
+		txn := fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open("y"), Value: []byte("1")}}}
+		if err := node.Recover(t.Context(), cluster.Position{Term: end.Term, Index: end.Index - 1}, txn); !fault.Is(err, fault.Precondition) {
+			t.Errorf("a recovery that was computed for a shorter log: %v", err)
+		}
+	})
+}
