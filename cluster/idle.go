@@ -45,6 +45,9 @@ func (s *sender) AppendEntries(
 	} else if !heartbeat {
 		told.set(says)
 	}
+	if err != nil && !heartbeat {
+		s.AwaitMember(req.Term, id)
+	}
 	return err
 }
 

@@ -71,7 +71,14 @@ func (s *sender) InstallSnapshot(
 	s.mu.Lock()
 	s.sent[id] = append(s.sent[id][max(0, len(s.sent[id])-tooMany+1):], time.Now())
 	s.mu.Unlock()
-	return s.Transport.InstallSnapshot(id, target, req, resp, data)
+	err := s.Transport.InstallSnapshot(id, target, req, resp, data)
+	if err != nil {
+		if file, ok := data.(io.Closer); ok { // the snapshot may be deleted during the wait
+			_ = file.Close()
+		}
+		s.AwaitMember(req.Term, id)
+	}
+	return err
 }
 
 // needy returns a member that cannot follow, or nothing.

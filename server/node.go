@@ -152,8 +152,7 @@ func (n *node) ready() bool {
 	return !n.leaving.Load() && !n.core.Sealed() && n.current.Load() && n.cluster.Leader() != "" && n.cluster.Serving() == nil
 }
 
-// catchUp waits until a read has an answer here. Raft lets a node that was away wait for what it
-// has missed, for up to 10 s, and reads with it.
+// catchUp waits until a read succeeds here, which means that this node has what it missed.
 func (n *node) catchUp(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if _, _, err := n.cluster.View(ctx); err == nil {

@@ -146,7 +146,9 @@ func (f *feed) await(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesRes
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.begun {
+	// A feed that has ended must not repeat what the member once acknowledged: the member may have
+	// restarted from an older disk.
+	if !f.begun || f.ctx.Err() != nil {
 		return false, false
 	}
 	if f.wanted = end(req).index; f.wanted > newest(f.t.offer(f.term)) {
