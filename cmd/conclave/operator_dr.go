@@ -17,7 +17,7 @@ import (
 
 func drCommand() *cobra.Command {
 	return group("dr", "Keep a follower cluster for disaster recovery, and promote it",
-		drToken(), drFollow(), drStatus(), drLimit(), drPromoteCommand(), drUnreplicated(), drUnpair())
+		drToken(), drFollow(), drStatus(), drLimit(), drPromoteCommand(), drUnreplicated(), drUnpair(), drConsentCommand())
 }
 
 // drView is the role of a cluster in its pair.
@@ -36,6 +36,8 @@ type drView struct {
 	Unfenced  bool       `json:"former_primary_unfenced"`
 	MaxRate   uint64     `json:"max_rate"`
 	Received  uint64     `json:"received_bytes"`
+	Kept      bool       `json:"former_data_kept"`
+	Consent   bool       `json:"require_consent"`
 }
 
 func readDR(ctx context.Context, cluster *client.Client) (v drView, err error) {
@@ -64,6 +66,9 @@ func passiveRole(c *cobra.Command, cluster *client.Client, s *conclavev1.StatusR
 func toTheSecond(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
 func (v drView) text(c *cobra.Command) fmt.Stringer {
+	if v.Role == "none" && v.Consent {
+		return linef("The cluster is not paired. '%s' lets another one follow it, with the key holders' consent.", hint(c, "operator dr token"))
+	}
 	if v.Role == "none" {
 		return linef("The cluster is not paired. '%s' lets another one follow it.", hint(c, "operator dr token"))
 	}
@@ -90,6 +95,9 @@ func (v drView) text(c *cobra.Command) fmt.Stringer {
 	if v.MaxRate != 0 {
 		add("Rate limit", "%d KiB/s", v.MaxRate>>10)
 	}
+	if v.Consent {
+		add("Pairing", "needs the key holders' consent")
+	}
 	if v.Promotion != "" {
 		add("Promotion", "%s, agreed and not done yet", v.Promotion)
 	}
@@ -97,7 +105,12 @@ func (v drView) text(c *cobra.Command) fmt.Stringer {
 	case v.Unfenced:
 		return sections{f, line("The former primary has not been reached since the promotion. It may still serve whoever reaches it.")}
 	case v.Role == "fenced":
-		return sections{f, linef("This cluster serves no requests. '%s' lists what its successor lacks.", hint(c, "operator dr unreplicated"))}
+		return sections{
+			f, linef("This cluster serves no requests. '%s' lists what its successor lacks.", hint(c, "operator dr unreplicated")),
+			linef("If the successor is lost, run '%s'.", hint(c, "operator dr promote start --force")),
+		}
+	case v.Kept:
+		return sections{f, linef("This cluster keeps its former data until the copy is complete. If the primary is lost, run '%s'.", hint(c, "operator dr promote start --force"))}
 	}
 	return f
 }
@@ -155,7 +168,8 @@ func drToken() *cobra.Command {
 		Use: "token", Short: "Create a token that lets another cluster follow this one", Args: positional(),
 		Long: `Create a token that lets another cluster follow this one. It works once, and replaces a token that was not used.
 
-Whoever uses it gets all data of this cluster and the keys to it. Hand it over like a root token.`,
+Whoever uses it gets all data of this cluster and the keys to it. Hand it over like a root token.
+After "conclave operator dr consent enable", a token is valid only once the key holders have consented to it.`,
 		Example: `  conclave operator dr token
   conclave operator dr token --context east | conclave operator dr follow --context west`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -170,9 +184,13 @@ Whoever uses it gets all data of this cluster and the keys to it. Hand it over l
 			var v struct {
 				Token   string    `json:"token"`
 				Expires time.Time `json:"expires"`
+				Consent string    `json:"consent_nonce,omitempty"`
 			}
 			if err := json.Unmarshal(output, &v); err != nil {
 				return err
+			}
+			if v.Consent != "" {
+				c.PrintErrf("The token is valid once the key holders have consented. Each runs:\n  %s\n", hint(c, "operator dr consent share --id "+v.Consent))
 			}
 			return show(c, v, line(v.Token))
 		},
@@ -190,7 +208,8 @@ func drFollow() *cobra.Command {
 		Long: `Make this cluster the follower of another. It must be new and empty; its key shares and its operators' certificates stay.
 The token comes from "conclave operator dr token" at the primary; it is asked for, or read from standard input.
 
-A fenced cluster follows its successor with --discard, and needs no token while the two are paired.`,
+A fenced cluster follows its successor with --discard, and needs no token while the two are paired.
+It keeps its data until the new copy is complete.`,
 		Example: `  conclave operator dr follow < token
   conclave operator dr follow --discard`,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -25,6 +25,8 @@ func (v ceremonyView) promotionFacts(c *cobra.Command) fmt.Stringer {
 	kind := "planned: the primary hands over, and nothing is lost"
 	if v.Force && v.AsOf != nil {
 		kind = "forced: writes since " + toTheSecond(*v.AsOf) + " may be lost"
+	} else if v.Force {
+		kind = "forced: this cluster serves its former data, and all writes at the other cluster are lost"
 	}
 	return facts{{"Id", v.ID}, {"Begun by", v.Starter}, {"Promotion", kind}, {"State", fmt.Sprintf("%d of %d holders have agreed", v.Progress, v.Required)}}
 }
@@ -36,7 +38,8 @@ func promoteStart() *cobra.Command {
 		Long: `Ask the key holders of the follower to agree to its promotion. Each then runs "conclave operator dr promote share".
 
 In a planned switch the primary stops serving, sends what is left, and becomes the follower. With --force the follower is promoted
-with what it has, and the former primary is fenced as soon as the two reach each other.`,
+with what it has, and the former primary is fenced as soon as the two reach each other. --force also promotes a fenced cluster
+whose successor is lost.`,
 		Example: `  conclave operator dr promote start
   conclave operator dr promote start --force`,
 		RunE: func(c *cobra.Command, _ []string) error {

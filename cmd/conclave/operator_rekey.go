@@ -37,6 +37,8 @@ type ceremonyView struct {
 	// Of a promotion.
 	Force bool       `json:"force,omitempty"`
 	AsOf  *time.Time `json:"current_as_of,omitempty"`
+	// Of the consent to a pairing.
+	Purpose string `json:"purpose,omitempty"`
 }
 
 func callCeremony(c *cobra.Command, cluster *client.Client, verb, path string, input any) (v ceremonyView, err error) {

@@ -87,7 +87,8 @@ func (v *upgradeView) ask(c *cobra.Command, config client.Config, m memberView) 
 	}
 	n.Version, n.Format, n.Revision, v.threshold = s.GetVersion(), s.GetFormat(), s.GetRevision().GetIndex(), s.GetThreshold()
 	for _, alarm := range s.GetAlarms() {
-		if !slices.Contains(v.Problems, alarm) {
+		// A pairing is reported as an alarm for an hour, and does not hinder an upgrade.
+		if !slices.Contains(v.Problems, alarm) && !strings.Contains(alarm, " was paired as a follower ") {
 			v.Problems = append(v.Problems, alarm)
 		}
 	}

@@ -137,7 +137,7 @@ func (s *Store) store(ctx context.Context, asked *peerv1.PairRecord, page *peerv
 			if last && page.Mark != nil {
 				r.Reached = page.Cursor
 			}
-			if last && page.Mark != nil && waiting == "" {
+			if last && page.Mark != nil && waiting == "" && r.NextKeys == nil {
 				reach(tx, r, page.Mark)
 				return stored(tx.View, pieces[i]), nil
 			}
@@ -202,7 +202,7 @@ func reach(tx *state.Tx, r *peerv1.PairRecord, mark *peerv1.PullMark) {
 		tx.PutOpen(state.OpenShred, []byte(r.Partner))
 	}
 	r.Arriving, r.CopyOf, r.Shred, r.StoppedFor = nil, r.Partner, mark.Shred, mark.StoppedFor
-	r.Position, r.CurrentAsOf, r.Waiting = mark.Position, mark.AsOf, 0
+	r.Position, r.CurrentAsOf, r.Waiting, r.Retained = mark.Position, mark.AsOf, 0, false
 	// The primary is asked to stop only now, when little is left to wait for.
 	if r.Promote && !r.Force && !asksToSwitch(r.Switches) {
 		r.Switches++

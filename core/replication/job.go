@@ -30,6 +30,7 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 	s.update(func(l *linkState) { *l = linkState{} })
 	defer s.update(func(l *linkState) { *l = linkState{} }) // a sealed node keeps no paths
 	defer s.host.Node().Alarm(jobName, "")
+	defer s.host.Node().Alarm(pairingAlarm, "")
 	l := &session{store: s}
 	defer l.hangUp()
 	for ctx.Err() == nil {
@@ -82,6 +83,8 @@ func (s *Store) step(ctx context.Context, l *session) (pause time.Duration, err 
 		return 0, err
 	case frozen:
 		return 0, s.thaw(ctx)
+	case r.Arriving != nil && r.NextKeys != nil:
+		return 0, s.install(ctx, r.NextKeys)
 	case r.Arriving != nil:
 		return 0, s.applyNext(ctx)
 	case promotable(r):
@@ -91,7 +94,7 @@ func (s *Store) step(ctx context.Context, l *session) (pause time.Duration, err 
 	case len(r.PartnerKey) == 0:
 		l.hangUp()
 		return sleep.Rounded(unpairedPause), nil
-	case leads(r.Role) && !link.stamped:
+	case leads(r.Role) && !s.isStamped(s.host.State()):
 		return 0, s.stamp(ctx)
 	case r.Role == follower:
 		return s.pull(ctx, l, r)

@@ -54,7 +54,8 @@ func (s *Store) exportKeys(v *state.View, r *peerv1.PairRecord, receiver []byte)
 	return out, s.host.Note("dr/keyring-sent", audit.Field{Name: "partner", Value: r.Partner}, audit.Field{Name: "term", Value: strconv.Itoa(int(ring.Term()))})
 }
 
-// takeKeys asks the primary for its keyring and what goes with it.
+// takeKeys asks the primary for its keyring and what goes with it. Installing a keyring that lacks
+// some of this cluster's key terms deletes records, so it waits until a complete copy has arrived.
 func (s *Store) takeKeys(ctx context.Context, l *session) error {
 	receiver, err := seal.NewReceiver()
 	if err != nil {
@@ -69,7 +70,40 @@ func (s *Store) takeKeys(ctx context.Context, l *session) error {
 		return err
 	}
 	defer key.Wipe()
-	ring, err := keyring.Unwrap(key, "", out.Keys.Keyring)
+	keys := out.Keys
+	keys.Key = key.Expose()
+	ring, err := keyring.Unwrap(key, "", keys.Keyring)
+	if err != nil {
+		return err
+	}
+	defer ring.Wipe()
+	postponed := false
+	err = s.change(ctx, func(tx *state.Tx, r *peerv1.PairRecord) error {
+		if r.Role != follower {
+			return errOvertaken
+		}
+		own := s.keys().Ring()
+		defer own.Wipe()
+		if postponed = own.Shared(ring) < own.Term() && retains(tx.View, r); !postponed {
+			return nil
+		}
+		if r.NextKeys == nil {
+			r.Cursor = nil // only a full copy replaces all that the installation deletes
+		}
+		r.NextKeys, r.KeysSum = keys, keys.Sum
+		return nil
+	})
+	if err != nil || postponed {
+		return err
+	}
+	return s.install(ctx, keys)
+}
+
+// install makes the keys of the primary those of this cluster. Their field key is not encrypted.
+func (s *Store) install(ctx context.Context, keys *peerv1.LinkKeys) error {
+	key := secret.Copy(keys.Key)
+	defer key.Wipe()
+	ring, err := keyring.Unwrap(key, "", keys.Keyring)
 	if err != nil {
 		return err
 	}
@@ -81,11 +115,11 @@ func (s *Store) takeKeys(ctx context.Context, l *session) error {
 		if r.Role != follower {
 			return errOvertaken
 		}
-		if !bytes.Equal(tx.View.TimeOrders(), out.Keys.TimeOrders) {
-			tx.PutOpen(state.OpenCopiedTime, out.Keys.TimeOrders)
+		if !bytes.Equal(tx.View.TimeOrders(), keys.TimeOrders) {
+			tx.PutOpen(state.OpenCopiedTime, keys.TimeOrders)
 		}
-		authority.TrustPartner(tx, out.Keys.Authorities)
-		r.KeysSum = out.Keys.Sum
+		authority.TrustPartner(tx, keys.Authorities)
+		r.NextKeys, r.KeysSum = nil, keys.Sum
 		return nil
 	})
 }
@@ -113,7 +147,10 @@ func (s *Store) adopt(ctx context.Context, ring *keyring.Keyring) error {
 				done = true
 				return s.replaceKeyring(tx, ring, shared, keep, drop)
 			}
-			if r.CurrentAsOf, r.Cursor = 0, nil; len(drop) < pageRecords {
+			if r.CurrentAsOf, r.Retained = 0, false; r.Arriving == nil { // or the inbox replaces what is dropped
+				r.Cursor = nil
+			}
+			if len(drop) < pageRecords {
 				tx.PutOpen(state.OpenFrozen, []byte{1})
 				tx.EndComputed()
 			}

@@ -54,7 +54,7 @@ func (s *Store) page(v *state.View, r *peerv1.PairRecord, in *peerv1.PullRequest
 	}
 	p := &pager{PullPage: &peerv1.PullPage{Records: uint64(v.State().Len())}, view: v, skip: v.Own(), most: min(max(int(in.MaxBytes), 1), pageBytes)}
 	changes, held := s.changes.since(from.GetIndex())
-	if !held || from == nil || from.Epoch != now.Epoch {
+	if !held || from == nil || from.Epoch != now.Epoch || pastItsTerm(v.State(), from) {
 		p.Restart, from, changes = true, &peerv1.PullCursor{Copying: true}, nil
 	}
 	p.Cursor = &peerv1.PullCursor{Epoch: now.Epoch, Index: now.Index, Copying: from.Copying, After: from.After}

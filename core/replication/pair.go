@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -106,12 +107,19 @@ func (s *Store) createToken(ctx context.Context, call *engine.Call, in *conclave
 	t := &peerv1.PairingToken{Key: publicOf(fresh[:ed25519.SeedSize]), Secret: fresh[ed25519.SeedSize:]}
 	sum, expires := sha256.Sum256(t.Secret), call.Now.Add(life).Truncate(time.Second)
 	r.Key, r.Addresses, r.TokenSum, r.TokenExpires = fresh[:ed25519.SeedSize], in.Addresses, sum[:], expires.Unix()
+	if caller := access.CallerOf(ctx); caller != nil {
+		r.TokenCreator = cmp.Or(caller.Name, caller.ID)
+	}
+	if err := s.askToPair(ctx, call, r); err != nil {
+		return nil, err
+	}
 	t.Addresses = s.standing(tx.View, r).Addresses
 	b, err := proto.Marshal(t)
 	if err != nil {
 		return nil, err
 	}
-	return &conclavev1.PairingTokenResponse{Token: tokenPrefix + base64.RawURLEncoding.EncodeToString(b), Expires: timestamppb.New(expires)}, save(tx, r)
+	token := tokenPrefix + base64.RawURLEncoding.EncodeToString(b)
+	return &conclavev1.PairingTokenResponse{Token: token, Expires: timestamppb.New(expires), ConsentNonce: r.TokenConsent}, save(tx, r)
 }
 
 // invites reports whether a pairing token may still be used.
@@ -121,11 +129,13 @@ func invites(r *peerv1.PairRecord, now time.Time) bool {
 
 // accept pairs the primary with the cluster that has shown the secret of its token.
 func (s *Store) accept(ctx context.Context, key ed25519.PublicKey, in *peerv1.LinkRequest) error {
-	sum := sha256.Sum256(in.Secret)
+	sum, creator := sha256.Sum256(in.Secret), ""
 	err := s.change(ctx, func(tx *state.Tx, r *peerv1.PairRecord) error {
 		switch {
 		case !invites(r, s.host.Node().Now()) || subtle.ConstantTimeCompare(sum[:], r.TokenSum) != 1:
 			return fault.New(fault.Denied, "the pairing token is used, expired or replaced; create another one at the primary")
+		case r.TokenConsent != "":
+			return fault.New(fault.Denied, "the key holders of the primary have not consented to this pairing token; they run 'conclave operator dr consent share'")
 		case in.Standing.GetCluster() == "" || in.Standing.Cluster == state.Cluster(tx.View.State()):
 			return fault.New(fault.Invalid, "a cluster cannot follow itself; give the token to another one")
 		}
@@ -134,13 +144,18 @@ func (s *Store) accept(ctx context.Context, key ed25519.PublicKey, in *peerv1.Li
 		}
 		r.Role, r.TokenSum, r.TokenExpires, r.Switches, r.CurrentAsOf, r.PartnerEpoch = primary, nil, 0, 0, 0, in.Standing.Epoch
 		r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = in.Standing.Cluster, key, in.Standing.Addresses, in.Standing.Api
+		creator, r.TokenCreator = r.TokenCreator, ""
+		r.Pairings = append(r.Pairings[max(0, len(r.Pairings)+1-maxPairings):], &peerv1.Pairing{
+			Time: s.host.Node().Now().Unix(), Partner: r.Partner, TokenCreator: creator,
+		})
 		return nil
 	})
 	if err != nil {
 		return err
 	}
 	_ = s.wake(ctx)
-	return s.host.Note("dr/paired", audit.Field{Name: "partner", Value: in.Standing.Cluster})
+	return s.host.Note("dr/paired", audit.Field{Name: "partner", Value: in.Standing.Cluster},
+		audit.Field{Name: "addresses", Value: strings.Join(in.Standing.Addresses, ",")}, audit.Field{Name: "token_creator", Value: creator})
 }
 
 func (s *Store) follow(ctx context.Context, call *engine.Call, in *conclavev1.FollowRequest) (*conclavev1.Nothing, error) {
@@ -155,6 +170,10 @@ func (s *Store) follow(ctx context.Context, call *engine.Call, in *conclavev1.Fo
 	if err := s.mayFollow(tx.View, r, in); err != nil {
 		return nil, err
 	}
+	whole := !serves(r.Role) && retains(tx.View, r)
+	if r.Role == fenced && r.Partner != "" { // version 0.2.0 has not noted that at the fencing
+		r.CopyOf = r.Partner
+	}
 	if len(in.Addresses) > 0 || in.Token != "" {
 		r.Addresses = in.Addresses
 	}
@@ -166,6 +185,7 @@ func (s *Store) follow(ctx context.Context, call *engine.Call, in *conclavev1.Fo
 	if r.Role != follower {
 		r.CurrentAsOf = 0
 	}
+	r.Retained, r.NextKeys = whole && r.CurrentAsOf == 0, nil
 	if serves(r.Role) { // all certificates are its own
 		tx.PutOpen(state.OpenDemoted, nil)
 	}
@@ -210,7 +230,7 @@ func (s *Store) pair(ctx context.Context, call *engine.Call, r *peerv1.PairRecor
 		theirs *peerv1.PairStanding
 	}
 	mine, former := s.standing(state.Whole(call.Tx).View, r), r.CopyOf
-	replaces := r.Role == follower && r.CurrentAsOf != 0
+	replaces := r.Role == follower && isWhole(r)
 	p, err := engine.Ask(ctx, call, "pair", func(ctx context.Context) (p pairing, err error) {
 		p.key = random(ed25519.SeedSize)
 		c, first, err := dial(ctx, p.key, t.Key, t.Addresses, &peerv1.LinkRequest{Standing: mine})
@@ -219,7 +239,7 @@ func (s *Store) pair(ctx context.Context, call *engine.Call, r *peerv1.PairRecor
 		}
 		defer c.close()
 		if replaces && !in.Discard && first.Standing.GetCluster() != former {
-			return p, fault.New(fault.Precondition, "this cluster holds a copy of %s, and the token is of another cluster; repeat this with --discard to replace the copy", former)
+			return p, fault.New(fault.Precondition, "this cluster holds the data of %s, and the token is of another cluster; repeat this with --discard to replace the data", former)
 		}
 		out, err := c.ask(ctx, &peerv1.LinkRequest{Standing: mine, Secret: t.Secret})
 		if err != nil {
@@ -252,20 +272,35 @@ func (s *Store) unpair(_ context.Context, call *engine.Call, in *conclavev1.Unpa
 	if r.Role == primary {
 		r.CurrentAsOf = 0
 	}
-	r.Key, r.TokenSum, r.TokenExpires, r.Untold = nil, nil, 0, false
-	r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = "", nil, nil, nil
+	if err := s.revokeToken(call, r); err != nil {
+		return nil, err
+	}
+	forgetPartner(r)
 	r.Promote = r.Promote && r.Force
 	tx.After(s.wake)
 	return new(conclavev1.Nothing), save(tx, r)
 }
 
+func forgetPartner(r *peerv1.PairRecord) {
+	r.Key, r.Untold = nil, false
+	r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = "", nil, nil, nil
+}
+
 func (s *Store) configure(_ context.Context, call *engine.Call, in *conclavev1.ReplicationSettings) (*conclavev1.Nothing, error) {
 	tx := state.Whole(call.Tx)
 	r, err := load(tx)
-	if err != nil || in.MaxRate == nil {
+	if err != nil || in.MaxRate == nil && in.RequireConsent == nil {
 		return new(conclavev1.Nothing), err
 	}
-	if r.MaxRate = *in.MaxRate; r.MaxRate != 0 && r.MaxRate < leastRate {
+	if in.RequireConsent != nil {
+		if err := s.requireConsent(call, r, *in.RequireConsent); err != nil {
+			return nil, err
+		}
+	}
+	if in.MaxRate != nil {
+		r.MaxRate = *in.MaxRate
+	}
+	if r.MaxRate != 0 && r.MaxRate < leastRate {
 		return nil, fault.New(fault.Invalid, "max_rate is at least %d bytes a second, or 0 for no limit", leastRate)
 	}
 	tx.After(s.wake)

@@ -35,6 +35,14 @@ func leads(role peerv1.PairRole) bool { return role == primary || role == switch
 
 func serves(role peerv1.PairRole) bool { return role == primary || role == unpaired }
 
+// isWhole reports whether the records of a passive cluster are a state that some primary has had,
+// possibly the cluster itself.
+func isWhole(r *peerv1.PairRecord) bool { return r.CurrentAsOf != 0 || r.Role == fenced || r.Retained }
+
+// retains reports whether a follower keeps its records until a new copy is complete. A leader of
+// format 2 would replace them and leave the field retained set.
+func retains(v *state.View, r *peerv1.PairRecord) bool { return isWhole(r) && state.FormatOf(v) >= 3 }
+
 // asksToSwitch reports whether a count of switches stands for a request, and not for its end.
 func asksToSwitch(switches uint64) bool { return switches%2 == 1 }
 
@@ -77,7 +85,7 @@ func save(tx *state.Tx, r *peerv1.PairRecord) error {
 		tx.PutOpen(state.OpenDemoted, []byte{1})
 	}
 	flag(tx, state.OpenPaired, len(r.PartnerKey) > 0)
-	flag(tx, state.OpenPartial, r.Role == follower && (r.Arriving != nil || r.CurrentAsOf == 0))
+	flag(tx, state.OpenPartial, r.Role == follower && (r.Arriving != nil || !isWhole(r)))
 	return state.Write(tx, recordPath, r, 0)
 }
 

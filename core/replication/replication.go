@@ -3,7 +3,7 @@
 // The two clusters of a pair have their own members, authority and key shares. The follower takes
 // over the keyring of the primary and pulls its sealed records, so it stores the same ciphertext
 // under the same names. It serves nobody but its operators. A promotion begins a new epoch, and a
-// primary that hears of a later promotion than its own stops serving for good. ADR 18 has the
+// primary that hears of a later promotion than its own stops serving. ADRs 18, 25 and 26 have the
 // reasons.
 package replication
 
@@ -36,6 +36,7 @@ type Store struct {
 	host      domain.Host
 	mounts    *mount.Router
 	promotion ceremony.Consent
+	consent   ceremony.Consent
 	keys      func() Keys
 	// holds names the data that a cluster has, "" for an empty one.
 	holds   func(*state.View) string
@@ -60,15 +61,18 @@ type linkState struct {
 	// deleted is what a fenced cluster has deleted and its successor still has.
 	deleted  []state.Key
 	compared bool
-	// stamped says that this leader has committed its stamp.
-	stamped bool
+	// stampedIn is the Raft term in which this leader has committed its stamp.
+	stampedIn uint64
 	// setBack says that the follower's last request showed records that this primary lacks.
 	setBack bool
 }
 
 // New returns a store. Keys are asked for while they are in use.
 func New(host domain.Host, mounts *mount.Router, c *ceremony.Store, keys func() Keys, holds func(*state.View) string) *Store {
-	return &Store{host: host, mounts: mounts, promotion: c.Consent("promotion", "a promotion"), keys: keys, holds: holds}
+	return &Store{
+		host: host, mounts: mounts, keys: keys, holds: holds,
+		promotion: c.Consent("promotion", "a promotion"), consent: c.Consent("pairing", "a request for the key holders' consent"),
+	}
 }
 
 var recordKinds = engine.DeclareLocal(recordPath)
@@ -76,14 +80,19 @@ var recordKinds = engine.DeclareLocal(recordPath)
 // Domain has the routes and the leader's job.
 func (s *Store) Domain() domain.Domain {
 	agree := engine.Handle(engine.Write, "dr/promote/update", "agree to a promotion by a key share", s.agree)
-	agree.Anonymous = true
+	consent := engine.Handle(engine.Write, "dr/consent/update", "consent by a key share to a pairing, or to pairing without consent", s.giveConsent)
+	agree.Anonymous, consent.Anonymous = true, true
 	return domain.Domain{
 		Records: recordKinds,
 		Sys: domain.ForOperators(
 			engine.Handle(engine.Read, "dr/status", "tell the role of the cluster in its pair, and the lag of the follower", s.status).ByLeader(),
 			engine.Handle(engine.Write, "dr/token", "let another cluster follow this one", s.createToken),
 			engine.Handle(engine.Write, "dr/follow", "follow the cluster of a pairing token", s.follow),
-			engine.Handle(engine.Write, "dr/config", "limit the rate at which a follower pulls", s.configure),
+			engine.Handle(engine.Write, "dr/config", "limit the rate at which a follower pulls, or require consent for pairing", s.configure),
+			engine.Handle(engine.Write, "dr/consent/attempt", "ask the key holders to allow pairing without their consent", s.askToDisable),
+			engine.Handle(engine.Read, "dr/consent/attempt", "tell how many key holders have consented", s.consentStatus).ByLeader(),
+			engine.Handle(engine.Delete, "dr/consent/attempt", "cancel a request for consent, and its pairing token", s.cancelConsent),
+			consent,
 			engine.Handle(engine.Delete, "dr/partner", "revoke the pairing", s.unpair).Freeing(),
 			engine.Handle(engine.Write, "dr/promote/attempt", "ask the key holders to agree to a promotion", s.startPromotion),
 			engine.Handle(engine.Read, "dr/promote/attempt", "tell how far a promotion is", s.promotionStatus).ByLeader(),

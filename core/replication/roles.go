@@ -19,7 +19,7 @@ import (
 //	switching     -> follower    it hears that the switch is done
 //	primary       -> fenced      it hears of a later promotion; so does one that is switching
 //	fenced        -> follower    an operator gives up what it has
-//	follower      -> primary     its key holders agree; so may those of one that is switching
+//	follower      -> primary     its key holders agree; so may those of one that is switching or fenced
 
 // notedEvery is how often a primary stores what it has heard of the follower's lag, for the other
 // nodes and the next leader.
@@ -74,7 +74,7 @@ func react(r *peerv1.PairRecord, theirs *peerv1.PairStanding, now int64) {
 			// It has all that the successor began with, as of when it stopped serving.
 			r.Role, r.Position, r.CopyOf = follower, theirs.Position, r.Partner
 		} else if leads(r.Role) {
-			r.Role, r.Position, r.CurrentAsOf = fenced, theirs.Position, 0
+			r.Role, r.Position, r.CurrentAsOf, r.CopyOf = fenced, theirs.Position, 0, r.Partner
 		}
 		r.Promoted, r.Planned, r.Switches, r.Untold = theirs.Promoted, theirs.Planned, 0, false
 		r.Cursor, r.StoppedFor, r.Promote, r.Force = nil, 0, false, false
@@ -103,8 +103,14 @@ func (s *Store) promote(ctx context.Context) error {
 		if r.Role == switching { // its follower may have been promoted, and loses against this
 			epoch, r.Position = epoch+epochStep, tx.View.Position()
 		}
+		if r.Retained && r.CopyOf != r.Partner { // it must neither fence that cluster nor send it these keys
+			forgetPartner(r)
+		}
 		r.Role, r.Promoted, r.Planned, r.Untold = primary, epoch, !r.Force, len(r.PartnerKey) > 0
 		r.Promote, r.Force, r.Switches, r.StoppedFor, r.Cursor, r.CurrentAsOf = false, false, 0, 0, nil, 0
+		if r.Retained = false; r.NextKeys != nil {
+			r.NextKeys, r.KeysSum = nil, nil
+		}
 		tx.Promote(epoch)
 		return nil
 	})
@@ -115,7 +121,7 @@ const epochStep = 10
 
 // promotable reports whether the key holders have agreed, and all that they wait for has arrived.
 func promotable(r *peerv1.PairRecord) bool {
-	return r.Promote && r.Arriving == nil && r.CurrentAsOf != 0 && (r.Force || asksToSwitch(r.Switches) && r.StoppedFor == r.Switches)
+	return r.Promote && r.Arriving == nil && isWhole(r) && (r.Force || asksToSwitch(r.Switches) && r.StoppedFor == r.Switches)
 }
 
 // kept returns the names of the records that the primary has no say in: this cluster's own, and

@@ -96,7 +96,7 @@ func (s *Store) answer(ctx context.Context, key ed25519.PublicKey, known bool, i
 	if err != nil {
 		return nil, err
 	}
-	if in.Pull != nil && !s.update(nil).stamped {
+	if in.Pull != nil && !s.isStamped(s.host.State()) {
 		if err := s.stamp(ctx); err != nil {
 			return nil, err
 		}
@@ -125,7 +125,7 @@ func (s *Store) give(v *state.View, r *peerv1.PairRecord, key ed25519.PublicKey,
 		return fault.New(fault.Precondition, "the primary was recovered or restored, and sends nothing until 'conclave operator confirm'")
 	case in.Standing.GetFormat() < state.FormatOf(v):
 		return fault.New(fault.Precondition, "the primary has format %d of records; upgrade all nodes of the follower", state.FormatOf(v))
-	case !s.host.Node().IsLeader():
+	case !s.host.Node().IsLeader() || in.Pull != nil && !s.isStamped(v.State()):
 		return domain.ErrMoved
 	case in.Pull != nil:
 		out.Page, err = s.page(v, r, in.Pull)

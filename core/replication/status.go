@@ -1,9 +1,11 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -41,6 +43,7 @@ func (s *Store) describe(v *state.View, r *peerv1.PairRecord, now time.Time) *co
 	out := &conclavev1.ReplicationStatus{
 		Role: roleNames[r.Role], Epoch: v.Revision().Epoch, Partner: r.Partner, PartnerAddresses: r.PartnerApi,
 		Copying: r.Cursor.GetCopying(), FormerPrimaryUnfenced: r.Untold, MaxRate: r.MaxRate,
+		FormerDataKept: r.Retained, RequireConsent: r.RequireConsent,
 	}
 	asOf := r.CurrentAsOf
 	if link := s.update(nil); r.Partner != "" && s.host.Node().IsLeader() {
@@ -74,9 +77,35 @@ func (s *Store) look() (out *conclavev1.ReplicationStatus, err error) {
 }
 
 func (s *Store) raiseAlarm() {
-	if now, err := s.look(); err == nil {
-		s.host.Node().Alarm(jobName, alarmOf(now))
+	_ = s.read(func(v *state.View, r *peerv1.PairRecord) error { // a sealed node has none
+		node := s.host.Node()
+		node.Alarm(jobName, alarmOf(s.describe(v, r, node.Now())))
+		node.Alarm(pairingAlarm, alarmOfPairings(r.Pairings, node.Now()))
+		return nil
+	})
+}
+
+const (
+	pairingAlarm = "pairing"
+	// pairingAlarmLasts is fixed: the operator who has paired a follower must not end the alarm.
+	pairingAlarmLasts = time.Hour
+	// maxPairings is how many pairings the alarm names. The audit log has all.
+	maxPairings = 8
+)
+
+func alarmOfPairings(pairings []*peerv1.Pairing, now time.Time) string {
+	var recent []string
+	for _, p := range pairings {
+		if at := time.Unix(p.Time, 0); now.Sub(at) < pairingAlarmLasts {
+			recent = append(recent, fmt.Sprintf("cluster %.64s was paired as a follower at %s with a token of %s",
+				p.Partner, at.UTC().Format(time.RFC3339), cmp.Or(p.TokenCreator, "an operator")))
+		}
 	}
+	if recent == nil {
+		return ""
+	}
+	return strings.Join(recent, "; ") + ". A follower gets all data and keys. If that is unexpected, run 'conclave operator dr unpair' and " +
+		"'conclave operator rotate', and rotate the secrets. This alarm ends after " + span.String(pairingAlarmLasts)
 }
 
 func alarmOf(s *conclavev1.ReplicationStatus) string {

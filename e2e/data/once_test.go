@@ -112,6 +112,7 @@ const again = `auth disable, auth enable, auth list, breakglass access, breakgla
 	operator unseal, operator upgrade-check, policy delete, policy list, policy paths, policy read, policy why, policy write, rotation approve,
 	rotation calendar, rotation except, rotation impact, rotation now, rotation pause, rotation policy, rotation report, rotation resume,
 	rotation why, run, server, status, token explain, token list, token renew, token revoke, webhook delete, webhook list, webhook test,
+	operator dr consent cancel, operator dr consent disable, operator dr consent enable, operator dr consent share, operator dr consent status,
 	operator dr follow, operator dr limit, operator dr promote cancel, operator dr promote share, operator dr promote start,
 	operator dr promote status, operator dr status, operator dr token, operator dr unpair, operator dr unreplicated,
 	audit search, import env, kv generate, kv history, share, whoami`

@@ -76,3 +76,31 @@ func TestPrimaryThatWasSetBackLeavesTheCopyAlone(t *testing.T) {
 		})
 	}
 }
+
+// The entries between an election and the new leader's stamp counted as those of the leader before.
+// A follower that was ahead by no more than these entries lost its newer records.
+func TestPrimaryThatWasSetBackByOneWriteIsNoticed(t *testing.T) {
+	a, b, l := paired(t)
+	log, saved := filepath.Join(a.cluster.Dir, "n1", "raft"), filepath.Join(t.TempDir(), "raft")
+	shell := func(script string) error { return exec.Command("sh", "-ec", script, "sh", log, saved).Run() }
+	// The node keeps running, so that the lost write is in the term in which the copy ends.
+	testwait.Eventually(t, func() error { return shell(`rm -rf "$2"; cp -a "$1" "$2"; diff -r "$1" "$2"`) })
+	a.put("newer", "2")
+	b.catchesUp()
+
+	l.cut(false)
+	a.halt()
+	if err := shell(`rm -r "$1"; mv "$2" "$1"`); err != nil {
+		t.Fatal(err)
+	}
+	a.restart()
+	a.has("newer", "")
+	before := b.await("cut off", func(now status) bool { return !now.Connected })
+	l.heal()
+	rejected := func(now status) bool { return strings.Contains(now.Problem, "set back") }
+	if now := b.await("heard", func(now status) bool { return rejected(now) || !now.AsOf.Equal(before.AsOf) }); !rejected(now) {
+		t.Fatalf("the follower continues: %+v", now)
+	}
+	b.promote(true)
+	b.has("newer", "2")
+}
