@@ -11,7 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
-// A closed port is cheap to try again. Other failures may have cost a TLS handshake.
+// The least time between two attempts. A closed port is cheap to try again. Other failures may have
+// cost a TLS handshake.
 const (
 	redialClosed = 100 * time.Millisecond
 	redialOther  = 400 * time.Millisecond
@@ -25,6 +26,7 @@ func (t *Transport) AwaitMember(term uint64, member raft.ServerID) {
 		if _, ok := t.options.Log.Replicates(term, member); !ok {
 			return
 		}
+		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.ctx, t.options.Timeout)
 		c, err := t.dial(ctx, string(member), Messages, false)
 		cancel()
@@ -36,7 +38,7 @@ func (t *Transport) AwaitMember(term uint64, member raft.ServerID) {
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			pause = redialClosed
 		}
-		if !sleep.For(t.ctx, pause) {
+		if !sleep.For(t.ctx, max(0, pause-time.Since(began))) {
 			return
 		}
 	}
