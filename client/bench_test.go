@@ -14,7 +14,7 @@ import (
 
 // BenchmarkGet measures what the SDK adds to gRPC. Both sides run in this process.
 func BenchmarkGet(b *testing.B) {
-	cluster := newFakeCluster(b)
+	cluster := newLoopbackCluster(b)
 	answer := object(1, `{"password":"hunter2"}`)
 	node := cluster.node(func(context.Context, call) (any, error) { return answer, nil })
 	node.forget = true

@@ -113,6 +113,7 @@ func TestEnvironmentOverContext(t *testing.T) {
 }
 
 func TestReasonsAreTheKindsOfFaults(t *testing.T) {
+	t.Parallel()
 	for kind := fault.Internal; kind <= fault.Unimplemented; kind++ {
 		if !reasons[client.Reason(kind.String())] {
 			t.Errorf("no Reason for %s", kind)

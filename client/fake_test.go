@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,26 +18,56 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 )
 
-// fakeCluster has an authority and nodes that answer what a test wants.
+// fakeCluster has a CA and nodes that answer what a test wants.
 type fakeCluster struct {
 	t         testing.TB
 	authority *ca.Authority
 	listen    func() (net.Listener, error)
+	dial      func(ctx context.Context, address string) (net.Conn, error)
 }
 
-func newFakeCluster(t testing.TB) *fakeCluster {
+// newLoopbackCluster returns a cluster whose nodes listen on TCP ports. Prefer newFakeCluster.
+func newLoopbackCluster(t testing.TB) *fakeCluster {
 	authority, err := ca.New("c1", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &fakeCluster{t, authority, func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") }}
+	return &fakeCluster{t: t, authority: authority, listen: func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") }}
 }
+
+// newFakeCluster returns a cluster whose network is in memory, for tests in virtual time.
+func newFakeCluster(t testing.TB) *fakeCluster {
+	f := newLoopbackCluster(t)
+	var listeners sync.Map
+	var count atomic.Int32
+	f.listen = func() (net.Listener, error) {
+		l := memoryListener{bufconn.Listen(1 << 16), &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: int(count.Add(1))}}
+		listeners.Store(l.address.String(), l)
+		return l, nil
+	}
+	f.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		l, ok := listeners.Load(address)
+		if !ok {
+			return nil, fmt.Errorf("nothing listens at %s", address)
+		}
+		return l.(memoryListener).DialContext(ctx)
+	}
+	return f
+}
+
+type memoryListener struct {
+	*bufconn.Listener
+	address net.Addr
+}
+
+func (l memoryListener) Addr() net.Addr { return l.address }
 
 func (f *fakeCluster) pem() []byte { return ca.EncodeCertificates(f.authority.Certificate()) }
 
@@ -65,7 +97,7 @@ func (f *fakeCluster) identity(subject ca.Subject) (certificate, key []byte) {
 // client returns a client of the nodes, which prefers the first.
 func (f *fakeCluster) client(config client.Config, nodes ...*fakeNode) *client.Client {
 	f.t.Helper()
-	config.CA, config.InOrder = f.pem(), true
+	config.CA, config.InOrder, config.Dial = f.pem(), true, f.dial
 	for _, n := range nodes {
 		config.Addresses = append(config.Addresses, n.address)
 	}
@@ -158,7 +190,8 @@ func (n *fakeNode) Watch(r *conclavev1.WatchRequest, s grpc.ServerStreamingServe
 	return n.watch(r, s)
 }
 
-// RestoreSnapshot answers after more than the time that a stream may be silent at its start.
+// RestoreSnapshot answers after more than the time that a stream may be silent at its start. It
+// needs virtual time.
 func (n *fakeNode) RestoreSnapshot(s grpc.ClientStreamingServer[conclavev1.RestoreSnapshotRequest, conclavev1.RestoreSnapshotResponse]) error {
 	for {
 		if _, err := s.Recv(); err != nil {

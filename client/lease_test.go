@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -35,48 +36,54 @@ func (n *fakeNode) paths() string {
 }
 
 func TestLeaseTellsThatItWasRevoked(t *testing.T) {
-	c, _ := lender(t, func() (any, error) { return nil, refusal(codes.NotFound, "not_found", "gone") })
-	l, err := c.Lease(t.Context(), "read", "db/creds/ro", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if <-l.Done(); !errors.Is(l.Err(), client.ErrNotFound) {
-		t.Errorf("the lease was revoked, and its holder hears %v", l.Err())
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := lender(t, func() (any, error) { return nil, refusal(codes.NotFound, "not_found", "gone") })
+		l, err := c.Lease(t.Context(), "read", "db/creds/ro", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if <-l.Done(); !errors.Is(l.Err(), client.ErrNotFound) {
+			t.Errorf("the lease was revoked, and its holder hears %v", l.Err())
+		}
+	})
 }
 
 func TestLeaseIsRenewedAndRevoked(t *testing.T) {
-	c, n := lender(t, func() (any, error) {
-		return &conclavev1.CallResponse{Lease: &conclavev1.Lease{Id: "db/creds/ro/1", Ttl: 3600, Renewable: true}}, nil
-	})
-	l, err := c.Lease(t.Context(), "read", "db/creds/ro", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	testwait.Eventually(t, func() error {
-		if time.Until(l.Expires()) < time.Minute {
-			return errors.New("not renewed")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, n := lender(t, func() (any, error) {
+			return &conclavev1.CallResponse{Lease: &conclavev1.Lease{Id: "db/creds/ro/1", Ttl: 3600, Renewable: true}}, nil
+		})
+		l, err := c.Lease(t.Context(), "read", "db/creds/ro", nil)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		testwait.Eventually(t, func() error {
+			if time.Until(l.Expires()) < time.Minute {
+				return errors.New("not renewed")
+			}
+			return nil
+		})
+		if err := l.Revoke(t.Context()); err != nil {
+			t.Error(err)
+		}
+		if left := time.Until(l.Expires()); left < 59*time.Minute || left > time.Hour {
+			t.Errorf("renewed for an hour, it lasts %v", left)
+		}
+		if got, want := n.paths(), "db/creds/ro sys/leases/renew sys/leases/revoke"; got != want {
+			t.Errorf("calls %s, want %s", got, want)
+		}
+		select {
+		case <-l.Done():
+			t.Error("who has revoked a lease is told to ask for another one")
+		default:
+		}
+		if _, err := c.Lease(t.Context(), "read", "db/creds/ro", nil); err != nil {
+			t.Error(err)
+		}
+		if err := c.Close(); err != nil { // waits for the renewals of the last one
+			t.Error(err)
+		}
 	})
-	if err := l.Revoke(t.Context()); err != nil {
-		t.Error(err)
-	}
-	if left := time.Until(l.Expires()); left < 59*time.Minute || left > time.Hour {
-		t.Errorf("renewed for an hour, it lasts %v", left)
-	}
-	if got, want := n.paths(), "db/creds/ro sys/leases/renew sys/leases/revoke"; got != want {
-		t.Errorf("calls %s, want %s", got, want)
-	}
-	select {
-	case <-l.Done():
-		t.Error("who has revoked a lease is told to ask for another one")
-	default:
-	}
-	if _, err := c.Lease(t.Context(), "read", "db/creds/ro", nil); err != nil {
-		t.Error(err)
-	}
-	if err := c.Close(); err != nil { // waits for the renewals of the last one
-		t.Error(err)
-	}
 }

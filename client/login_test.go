@@ -10,6 +10,7 @@ import (
 // A token lives for an hour and can be renewed for a day. Once the cluster cannot be reached for a
 // while.
 func TestTokenIsRenewedInTime(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		ends, latest := began.Add(time.Hour), began.Add(24*time.Hour)

@@ -63,6 +63,7 @@ func threeSites(t *testing.T) (w *world, near *site) {
 }
 
 func TestClientsSpreadOverTheNearestNodes(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w, _ := threeSites(t)
 		used := map[int]bool{}
@@ -81,6 +82,7 @@ func TestClientsSpreadOverTheNearestNodes(t *testing.T) {
 
 // Each node of a silent site used to be waited for in turn.
 func TestSilentSiteIsLeftAtOnceAndReturnedTo(t *testing.T) {
+	t.Parallel()
 	for name, inOrder := range map[string]bool{"measured": false, "in order": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -107,6 +109,7 @@ func TestSilentSiteIsLeftAtOnceAndReturnedTo(t *testing.T) {
 }
 
 func TestNewClientDoesNotWaitForASilentSite(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w, near := threeSites(t)
 		near.silent.Store(true)
@@ -117,6 +120,7 @@ func TestNewClientDoesNotWaitForASilentSite(t *testing.T) {
 }
 
 func TestShortProgramNearItsNodesDialsOne(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		near := &site{trip: time.Millisecond}
 		w := newWorld(t, near, near, near)
@@ -135,6 +139,7 @@ func TestShortProgramNearItsNodesDialsOne(t *testing.T) {
 // A node that is cut off from the leader is not healthy, and yet the only one to answer stale
 // reads.
 func TestNodeThatAnswersIsNotLeftForSilentOnes(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		far := &site{trip: 40 * time.Millisecond}
 		w := newWorld(t, far, far, &site{trip: time.Millisecond})
@@ -150,6 +155,7 @@ func TestNodeThatAnswersIsNotLeftForSilentOnes(t *testing.T) {
 }
 
 func TestResolverKeepsAConnectionAtTheNearestNode(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w, near := threeSites(t)
 		w.config.Token, w.config.Namespace = "t0ken", "team"
@@ -194,6 +200,7 @@ func TestResolverKeepsAConnectionAtTheNearestNode(t *testing.T) {
 
 // The connection kept the certificate that it began with, until that had expired.
 func TestResolverTakesUpARenewedCertificate(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, &site{})
 		var issued atomic.Pointer[[2][]byte]
@@ -229,6 +236,7 @@ func TestResolverTakesUpARenewedCertificate(t *testing.T) {
 }
 
 func TestResolverTrustsOnlyTheCluster(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, &site{})
 		w.config.CA, w.config.Token = newFakeCluster(t).pem(), "t0ken"

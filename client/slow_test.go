@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -13,8 +14,9 @@ import (
 )
 
 // slowLink passes at most so many bytes a second to a node, and as many back. It counts them.
-func slowLink(t *testing.T, n *fakeNode, rate int) (slow *fakeNode, passed *atomic.Int64) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+func (f *fakeCluster) slowLink(n *fakeNode, rate int) (slow *fakeNode, passed *atomic.Int64) {
+	t := f.t
+	l, err := f.listen()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +43,7 @@ func slowLink(t *testing.T, n *fakeNode, rate int) (slow *fakeNode, passed *atom
 			if err != nil {
 				return
 			}
-			b, err := net.Dial("tcp", n.address)
+			b, err := f.dial(ctx, n.address)
 			if err != nil {
 				_ = a.Close()
 				continue
@@ -62,28 +64,31 @@ func slowLink(t *testing.T, n *fakeNode, rate int) (slow *fakeNode, passed *atom
 // A node is not frozen because a value takes its time: an attempt that is cancelled begins anew,
 // and on a slow link none arrives.
 func TestLargeValuesArriveOverSlowLinks(t *testing.T) {
+	t.Parallel()
 	const size, rate = 1 << 20, 300 << 10 // takes longer than a silent node is waited for
 	value := client.Bytes(make([]byte, size))
-	for name, do := range map[string]func(*client.KV) error{
-		"put": func(kv *client.KV) error { _, err := kv.Put(t.Context(), "a", value); return err },
-		"get": func(kv *client.KV) error { _, err := kv.Get(t.Context(), "a"); return err },
+	for name, do := range map[string]func(context.Context, *client.KV) error{
+		"put": func(ctx context.Context, kv *client.KV) error { _, err := kv.Put(ctx, "a", value); return err },
+		"get": func(ctx context.Context, kv *client.KV) error { _, err := kv.Get(ctx, "a"); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cluster := newFakeCluster(t)
-			node := cluster.node(func(_ context.Context, c call) (any, error) {
-				if _, ok := c.Input.(*conclavev1.PutRequest); ok {
-					return put(1), nil
+			synctest.Test(t, func(t *testing.T) {
+				cluster := newFakeCluster(t)
+				node := cluster.node(func(_ context.Context, c call) (any, error) {
+					if _, ok := c.Input.(*conclavev1.PutRequest); ok {
+						return put(1), nil
+					}
+					return &conclavev1.GetResponse{Value: &conclavev1.Value{Kind: &conclavev1.Value_Binary{Binary: make([]byte, size)}}, Version: &conclavev1.Version{Version: 1}}, nil
+				})
+				slow, passed := cluster.slowLink(node, rate)
+				if err := do(t.Context(), cluster.client(client.Config{}, slow).KV("")); err != nil {
+					t.Error(err)
 				}
-				return &conclavev1.GetResponse{Value: &conclavev1.Value{Kind: &conclavev1.Value_Binary{Binary: make([]byte, size)}}, Version: &conclavev1.Version{Version: 1}}, nil
+				if n := passed.Load(); n > size*3/2 {
+					t.Errorf("%d bytes passed for a value of %d", n, size)
+				}
 			})
-			slow, passed := slowLink(t, node, rate)
-			if err := do(cluster.client(client.Config{}, slow).KV("")); err != nil {
-				t.Error(err)
-			}
-			if n := passed.Load(); n > size*3/2 {
-				t.Errorf("%d bytes passed for a value of %d", n, size)
-			}
 		})
 	}
 }
@@ -91,12 +96,14 @@ func TestLargeValuesArriveOverSlowLinks(t *testing.T) {
 // A node that brings back many secrets says nothing for long, and was taken for one that is frozen.
 func TestLongRestoreIsNoSilence(t *testing.T) {
 	t.Parallel()
-	f := newFakeCluster(t)
-	out, err := f.client(client.Config{}, f.node(nil)).Sys().RestoreSnapshot(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if r, err := out.CloseAndRecv(); err != nil || r.Records != 1 {
-		t.Errorf("the restore is answered with %v, %v", r, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster(t)
+		out, err := f.client(client.Config{}, f.node(nil)).Sys().RestoreSnapshot(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r, err := out.CloseAndRecv(); err != nil || r.Records != 1 {
+			t.Errorf("the restore is answered with %v, %v", r, err)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -24,7 +25,7 @@ const service = "_conclave._tcp.cluster.test."
 type nameServer struct {
 	nodes   atomic.Pointer[[]*fakeNode]
 	failing atomic.Bool
-	mute    atomic.Bool
+	mute    sync.Mutex   // held while no question is answered
 	asked   atomic.Int32 // for service
 }
 
@@ -53,8 +54,10 @@ func startNameServer(t *testing.T, nodes ...*fakeNode) *nameServer {
 				return
 			}
 			var m dnsmessage.Message
-			if m.Unpack(buf[:n]) == nil && len(m.Questions) == 1 && !s.mute.Load() {
+			if m.Unpack(buf[:n]) == nil && len(m.Questions) == 1 {
+				s.mute.Lock()
 				s.answer(&m)
+				s.mute.Unlock()
 				packed, _ := m.Pack()
 				_, _ = conn.WriteTo(packed, from)
 			}
@@ -98,7 +101,7 @@ func byService(t *testing.T, cluster *fakeCluster, name string, failFast bool) *
 }
 
 func TestNodesAreFoundBySRVRecords(t *testing.T) {
-	cluster := newFakeCluster(t)
+	cluster := newLoopbackCluster(t)
 	var nodes []*fakeNode
 	for i := range uint32(3) {
 		nodes = append(nodes, cluster.node(func(context.Context, call) (any, error) { return object(i+1, `{}`), nil }))
@@ -137,7 +140,7 @@ func TestNodesAreFoundBySRVRecords(t *testing.T) {
 // An address beside the name went before all records with a priority above 0, and yet was not tried
 // while DNS was silent.
 func TestAddressBesideAServiceIsTheFallback(t *testing.T) {
-	cluster := newFakeCluster(t)
+	cluster := newLoopbackCluster(t)
 	listed := cluster.node(func(context.Context, call) (any, error) { return object(1, `{}`), nil })
 	fallback := cluster.node(func(context.Context, call) (any, error) { return object(2, `{}`), nil })
 	dns := startNameServer(t, listed)
@@ -149,7 +152,8 @@ func TestAddressBesideAServiceIsTheFallback(t *testing.T) {
 		}
 		return nil
 	})
-	dns.mute.Store(true)
+	dns.mute.Lock()
+	defer dns.mute.Unlock()
 	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second) // ends before the look-up does
 	defer cancel()
 	if _, err := cluster.client(config, fallback).KV("").Get(ctx, "a"); err != nil {
@@ -158,7 +162,7 @@ func TestAddressBesideAServiceIsTheFallback(t *testing.T) {
 }
 
 func TestMissingSRVRecordsAreNamedOrAwaited(t *testing.T) {
-	cluster := newFakeCluster(t)
+	cluster := newLoopbackCluster(t)
 	node := cluster.node(func(context.Context, call) (any, error) { return object(1, `{}`), nil })
 	dns := startNameServer(t)
 	for _, name := range []string{service, "_other._tcp.cluster.test."} {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc"
@@ -74,102 +75,117 @@ func collect(t *testing.T, kv *client.KV, path string, options client.WatchOptio
 var lost = refusal(codes.Unavailable, "unavailable", "the node stops")
 
 func TestWatchResumesWithoutLossOrRepetition(t *testing.T) {
-	cluster := newFakeCluster(t)
-	node := cluster.node(nil)
-	node.watch = script(t,
-		step{0, []*conclavev1.WatchEvent{event(5, "", 0), event(6, "a", 1), event(8, "a", 2)}, lost}, // breaks within revision 8
-		step{6, []*conclavev1.WatchEvent{event(6, "", 0), event(8, "a", 2), event(8, "b", 1), event(12, "", 0)}, lost},
-		step{12, []*conclavev1.WatchEvent{event(12, "", 0)}, refusal(codes.ResourceExhausted, "exhausted", "the watcher does not read")},
-		step{12, []*conclavev1.WatchEvent{event(12, "", 0), event(13, "b", 2)}, nil},
-	)
-	got := collect(t, cluster.client(client.Config{}, node).KV(""), "", client.WatchOptions{Folder: true}, 4)
-	if diff := cmp.Diff([]string{"changed a 1", "changed a 2", "changed b 1", "changed b 2"}, got); diff != "" {
-		t.Error(diff)
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t)
+		node := cluster.node(nil)
+		node.watch = script(t,
+			step{0, []*conclavev1.WatchEvent{event(5, "", 0), event(6, "a", 1), event(8, "a", 2)}, lost}, // breaks within revision 8
+			step{6, []*conclavev1.WatchEvent{event(6, "", 0), event(8, "a", 2), event(8, "b", 1), event(12, "", 0)}, lost},
+			step{12, []*conclavev1.WatchEvent{event(12, "", 0)}, refusal(codes.ResourceExhausted, "exhausted", "the watcher does not read")},
+			step{12, []*conclavev1.WatchEvent{event(12, "", 0), event(13, "b", 2)}, nil},
+		)
+		got := collect(t, cluster.client(client.Config{}, node).KV(""), "", client.WatchOptions{Folder: true}, 4)
+		if diff := cmp.Diff([]string{"changed a 1", "changed a 2", "changed b 1", "changed b 2"}, got); diff != "" {
+			t.Error(diff)
+		}
+	})
 }
 
 func TestWatchListsAgainAfterAGap(t *testing.T) {
-	cluster := newFakeCluster(t)
-	node := cluster.node(func(_ context.Context, c call) (any, error) {
-		if r, ok := c.Input.(*conclavev1.ListRequest); ok {
-			entry := &conclavev1.ListResponse_Entry{Name: "db", CurrentVersion: 4}
-			if r.GetAfter() == "" {
-				return &conclavev1.ListResponse{Entries: []*conclavev1.ListResponse_Entry{entry}, NextAfter: "db"}, nil
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t)
+		node := cluster.node(func(_ context.Context, c call) (any, error) {
+			if r, ok := c.Input.(*conclavev1.ListRequest); ok {
+				entry := &conclavev1.ListResponse_Entry{Name: "db", CurrentVersion: 4}
+				if r.GetAfter() == "" {
+					return &conclavev1.ListResponse{Entries: []*conclavev1.ListResponse_Entry{entry}, NextAfter: "db"}, nil
+				}
+				entry.Name = "gone"
+				return &conclavev1.ListResponse{Entries: []*conclavev1.ListResponse_Entry{entry}}, nil
 			}
-			entry.Name = "gone"
-			return &conclavev1.ListResponse{Entries: []*conclavev1.ListResponse_Entry{entry}}, nil
-		}
-		response := new(conclavev1.BatchGetResponse)
-		for _, r := range c.Input.(*conclavev1.BatchGetRequest).GetReads() {
-			result := &conclavev1.BatchGetResponse_Result{Secret: object(4, `{"v":"four"}`)}
-			if r.GetPath() != "app/db" {
-				result = &conclavev1.BatchGetResponse_Result{Error: &conclavev1.Error{Reason: "not_found"}}
+			response := new(conclavev1.BatchGetResponse)
+			for _, r := range c.Input.(*conclavev1.BatchGetRequest).GetReads() {
+				result := &conclavev1.BatchGetResponse_Result{Secret: object(4, `{"v":"four"}`)}
+				if r.GetPath() != "app/db" {
+					result = &conclavev1.BatchGetResponse_Result{Error: &conclavev1.Error{Reason: "not_found"}}
+				}
+				response.Results = append(response.Results, result)
 			}
-			response.Results = append(response.Results, result)
+			return response, nil
+		})
+		node.watch = script(t,
+			step{3, nil, refusal(codes.OutOfRange, "out_of_range", "too old")},
+			step{0, []*conclavev1.WatchEvent{event(20, "", 0)}, nil},
+			step{20, []*conclavev1.WatchEvent{event(20, "", 0), event(21, "app/db", 5)}, nil},
+		)
+		options := client.WatchOptions{Folder: true, Values: true, After: client.Revision{Epoch: 1, Index: 3}}
+		got := collect(t, cluster.client(client.Config{}, node).KV(""), "app", options, 4)
+		if diff := cmp.Diff([]string{"listing  0", "existing app/db 4 four", "listed  0", "changed app/db 5"}, got); diff != "" {
+			t.Error(diff)
 		}
-		return response, nil
 	})
-	node.watch = script(t,
-		step{3, nil, refusal(codes.OutOfRange, "out_of_range", "too old")},
-		step{0, []*conclavev1.WatchEvent{event(20, "", 0)}, nil},
-		step{20, []*conclavev1.WatchEvent{event(20, "", 0), event(21, "app/db", 5)}, nil},
-	)
-	options := client.WatchOptions{Folder: true, Values: true, After: client.Revision{Epoch: 1, Index: 3}}
-	got := collect(t, cluster.client(client.Config{}, node).KV(""), "app", options, 4)
-	if diff := cmp.Diff([]string{"listing  0", "existing app/db 4 four", "listed  0", "changed app/db 5"}, got); diff != "" {
-		t.Error(diff)
-	}
 }
 
 func TestWatchBeginsWithWhatIsThere(t *testing.T) {
-	cluster := newFakeCluster(t)
-	node := cluster.node(func(_ context.Context, c call) (any, error) {
-		if c.Input.(*conclavev1.ReadMetadataRequest).GetPath() == "none" {
-			return nil, refusal(codes.NotFound, "not_found", "there is no such secret")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t)
+		node := cluster.node(func(_ context.Context, c call) (any, error) {
+			if c.Input.(*conclavev1.ReadMetadataRequest).GetPath() == "none" {
+				return nil, refusal(codes.NotFound, "not_found", "there is no such secret")
+			}
+			return &conclavev1.ReadMetadataResponse{CurrentVersion: 3, Versions: []*conclavev1.Version{{Version: 3, Destroyed: true}}}, nil
+		})
+		begin := []*conclavev1.WatchEvent{event(5, "", 0)}
+		node.watch = script(t, step{0, begin, nil}, step{0, begin, nil})
+		kv := cluster.client(client.Config{}, node).KV("")
+		if diff := cmp.Diff([]string{"listing  0", "existing a 3", "listed  0"}, collect(t, kv, "a", client.WatchOptions{Existing: true}, 3)); diff != "" {
+			t.Error(diff)
 		}
-		return &conclavev1.ReadMetadataResponse{CurrentVersion: 3, Versions: []*conclavev1.Version{{Version: 3, Destroyed: true}}}, nil
+		if diff := cmp.Diff([]string{"listing  0", "listed  0"}, collect(t, kv, "none", client.WatchOptions{Existing: true}, 2)); diff != "" {
+			t.Error(diff)
+		}
 	})
-	begin := []*conclavev1.WatchEvent{event(5, "", 0)}
-	node.watch = script(t, step{0, begin, nil}, step{0, begin, nil})
-	kv := cluster.client(client.Config{}, node).KV("")
-	if diff := cmp.Diff([]string{"listing  0", "existing a 3", "listed  0"}, collect(t, kv, "a", client.WatchOptions{Existing: true}, 3)); diff != "" {
-		t.Error(diff)
-	}
-	if diff := cmp.Diff([]string{"listing  0", "listed  0"}, collect(t, kv, "none", client.WatchOptions{Existing: true}, 2)); diff != "" {
-		t.Error(diff)
-	}
 }
 
 func TestWatchMovesToAnotherNode(t *testing.T) {
-	cluster := newFakeCluster(t)
-	frozen, alive := cluster.node(nil), cluster.node(nil)
-	frozen.watch = script(t, step{})
-	alive.watch = script(t, step{0, []*conclavev1.WatchEvent{event(5, "", 0), event(6, "a", 1)}, nil})
-	got := collect(t, cluster.client(client.Config{}, frozen, alive).KV(""), "a", client.WatchOptions{}, 1)
-	if diff := cmp.Diff([]string{"changed a 1"}, got); diff != "" {
-		t.Error(diff)
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t)
+		frozen, alive := cluster.node(nil), cluster.node(nil)
+		frozen.watch = script(t, step{})
+		alive.watch = script(t, step{0, []*conclavev1.WatchEvent{event(5, "", 0), event(6, "a", 1)}, nil})
+		got := collect(t, cluster.client(client.Config{}, frozen, alive).KV(""), "a", client.WatchOptions{}, 1)
+		if diff := cmp.Diff([]string{"changed a 1"}, got); diff != "" {
+			t.Error(diff)
+		}
+	})
 }
 
 func TestWatchEndsWithWhatDoesNotHeal(t *testing.T) {
-	cluster := newFakeCluster(t)
-	node := cluster.node(nil)
-	node.watch = script(t, step{0, nil, refusal(codes.PermissionDenied, "denied", "no right to read a")})
-	var last error
-	for _, err := range cluster.client(client.Config{}, node).KV("").Watch(t.Context(), "a", client.WatchOptions{}) {
-		last = err
-	}
-	if !errors.Is(last, client.ErrDenied) {
-		t.Errorf("got %v", last)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	node.watch = script(t, step{0, []*conclavev1.WatchEvent{event(5, "", 0), event(6, "a", 1)}, nil})
-	for _, err := range cluster.client(client.Config{}, node).KV("").Watch(ctx, "a", client.WatchOptions{}) {
-		cancel()
-		last = err
-	}
-	if !errors.Is(last, context.Canceled) {
-		t.Errorf("got %v", last)
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t)
+		node := cluster.node(nil)
+		node.watch = script(t, step{0, nil, refusal(codes.PermissionDenied, "denied", "no right to read a")})
+		var last error
+		for _, err := range cluster.client(client.Config{}, node).KV("").Watch(t.Context(), "a", client.WatchOptions{}) {
+			last = err
+		}
+		if !errors.Is(last, client.ErrDenied) {
+			t.Errorf("got %v", last)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		node.watch = script(t, step{0, []*conclavev1.WatchEvent{event(5, "", 0), event(6, "a", 1)}, nil})
+		for _, err := range cluster.client(client.Config{}, node).KV("").Watch(ctx, "a", client.WatchOptions{}) {
+			cancel()
+			last = err
+		}
+		if !errors.Is(last, context.Canceled) {
+			t.Errorf("got %v", last)
+		}
+	})
 }
