@@ -30,6 +30,7 @@ func withReplica(t *testing.T, options ...func(*cluster.Config)) (c *clustertest
 }
 
 func TestIdleNodesStayFresh(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := withReplica(t)
 		for range 50 {
@@ -46,6 +47,7 @@ func TestIdleNodesStayFresh(t *testing.T) {
 // A leader without a majority goes on sending heartbeats until its lease ends, and they reach the
 // replica. Neither may count as fresh by them.
 func TestLeaderWithoutMajorityRefreshesNobody(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, replica := withReplica(t)
 		leader := c.Leader()
@@ -66,6 +68,7 @@ func TestLeaderWithoutMajorityRefreshesNobody(t *testing.T) {
 }
 
 func TestAgeCountsFromWhatIsApplied(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, replica := withReplica(t)
 		release := c.Net.Hold(wiretest.Lane{To: replica.ID, Protocol: wire.Messages})
@@ -86,6 +89,7 @@ func TestAgeCountsFromWhatIsApplied(t *testing.T) {
 }
 
 func TestLateHeartbeatMakesNoNodeFresh(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, replica := withReplica(t)
 		const delay = 900 * time.Millisecond
@@ -101,6 +105,7 @@ func TestLateHeartbeatMakesNoNodeFresh(t *testing.T) {
 }
 
 func TestAgeIsUnknownAfterARestart(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, replica := withReplica(t)
 		c.Kill(replica)
@@ -118,6 +123,7 @@ func TestAgeIsUnknownAfterARestart(t *testing.T) {
 
 // Go's monotonic clock stands still while a machine is suspended. Tokens must expire all the same.
 func TestSuspensionCountsForAgeAndTime(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var suspended atomic.Int64
 		c, replica := withReplica(t, func(cfg *cluster.Config) {
@@ -138,6 +144,7 @@ func TestSuspensionCountsForAgeAndTime(t *testing.T) {
 // The time to open a stream for the read index followed the distance between the voters, so a
 // replica that was much farther away never had one.
 func TestDistantReplicaOfNearVotersReads(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, replica := withReplica(t)
 		c.Write(put("x", "near"))

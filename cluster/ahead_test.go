@@ -10,9 +10,9 @@ import (
 )
 
 // A write waited until the last message to the followers was answered, though that only told of a
-// commit; and with several writers, until one of two entries under way was committed. And now and
-// then an answer that came together with a new entry passed for old, and was asked for again.
+// commit; and with several writers, until one of two entries under way was committed.
 func TestWriteTakesOneRoundTrip(t *testing.T) {
+	t.Parallel()
 	atDistances(t, func(t *testing.T, c *clustertest.Cluster, trip time.Duration) {
 		leader := c.Leader()
 		for writers, allowed := range map[int]time.Duration{1: trip, 8: trip + trip/4} {

@@ -13,6 +13,7 @@ import (
 // Operators ask one node how the cluster is. It shall not hide that the disk of another one is
 // full. Commands take the name that the alarm has; it was the ID, which no command knows.
 func TestLeaderKnowsOfOthersAlarms(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		other := c.Followers()[0]

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -26,16 +27,15 @@ import (
 // of chaos_faults_test.go strike. Then it looks for an order that explains all that they saw, and
 // checks that no stale read was older than its age (G1).
 //
-// A round is a new cluster, of three or five voters in turn, that suffers each fault once.
-// Another follows if the faults have left the clients too little time.
-// CHAOS_OPERATIONS asks for rounds until so many operations are checked; CHAOS_SEED repeats a run,
-// nearly.
+// A round is a new cluster, of three or five voters in turn, that suffers each fault once. Another
+// follows if the faults have left the clients too little time. At full size, rounds continue until
+// 100,000 operations are checked. CHAOS_SEED repeats a run, nearly.
 func TestLinearizable(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	if s, err := strconv.ParseUint(os.Getenv("CHAOS_SEED"), 10, 64); err == nil {
-		seed = s
+	t.Parallel()
+	seed, wanted := testsize.Seed(t), testsize.Rounds(100_000, 0)
+	if n, err := strconv.ParseUint(os.Getenv("CHAOS_SEED"), 10, 64); err == nil {
+		seed = n
 	}
-	wanted, _ := strconv.Atoi(os.Getenv("CHAOS_OPERATIONS"))
 	var sum tally
 	rounds := map[int]int{}
 	for ; !t.Failed() && (sum.reads+sum.writes <= wanted || sum.tooFew()); seed++ {

@@ -6,6 +6,7 @@ import (
 )
 
 func TestTimeOfANewTerm(t *testing.T) {
+	t.Parallel()
 	const h, now = time.Hour, 500_000 * time.Hour
 	for name, test := range map[string]struct {
 		own, latest, middle time.Duration // 0: not known

@@ -46,6 +46,7 @@ func near(a, b time.Duration) bool { return (a - b).Abs() < 100*time.Millisecond
 
 // The verdict on a leader's clock ends with its term, or that node could never lead again.
 func TestOneWrongClockChangesNothing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := walls{}
 		c := clustertest.New(t, 3, w.option)
@@ -75,6 +76,7 @@ func TestOneWrongClockChangesNothing(t *testing.T) {
 }
 
 func TestTimeJumpsOnlyAheadAndWithAMajority(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := walls{}
 		c := clustertest.New(t, 3, w.option)
@@ -115,6 +117,7 @@ func TestTimeJumpsOnlyAheadAndWithAMajority(t *testing.T) {
 
 // The alarm was the leader's, and a leader that does not know the time is not yet known as one.
 func TestTimeNeedsAMajorityToBegin(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := walls{}
 		c := clustertest.New(t, 3, w.option)
@@ -143,6 +146,7 @@ func TestTimeNeedsAMajorityToBegin(t *testing.T) {
 // While one voter was down, the earlier of the two other clocks counted as right, and the alarm
 // advised to set the time back to it.
 func TestOneClockIsNoReasonToSetTheTimeBack(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := walls{}
 		c := clustertest.New(t, 3, w.option)
@@ -163,6 +167,7 @@ func TestOneClockIsNoReasonToSetTheTimeBack(t *testing.T) {
 // A node that had just started, and led before it had applied the order that set the time back, set
 // it back twice.
 func TestTimeIsSetBackOnceByALeaderThatHasJustStarted(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := walls{}
 		c := clustertest.New(t, 3, w.option, setBack)
@@ -195,6 +200,7 @@ func setBack(cfg *cluster.Config) {
 // Machines that booted with clocks two hours ahead left the cluster with that time for 167 days,
 // through restarts of all nodes one after the other.
 func TestTimeIsSetBackByAnOrder(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := walls{}
 		c := clustertest.New(t, 3, w.option, setBack)

@@ -44,6 +44,7 @@ func damage(t *testing.T, dir string) {
 // One flipped bit in the newest snapshot kept a node from starting: the log that would continue the
 // one before it was gone.
 func TestNodeStartsFromTheOlderSnapshot(t *testing.T) {
+	t.Parallel()
 	dirs := folders{}
 	c := clustertest.New(t, 1, dirs.option, shortLog)
 	n := c.Nodes[0]

@@ -43,6 +43,7 @@ func refuses(n *clustertest.Node) error {
 }
 
 func TestStatesThatDifferAreNotServed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		leader, odd, third := c.Leader(), c.Followers()[0], c.Followers()[1]
@@ -81,6 +82,7 @@ func TestStatesThatDifferAreNotServed(t *testing.T) {
 // Members that were restored from a newer snapshot have no digest for a checkpoint. A leader that
 // had begun with it waited for them for the whole term, and compared nothing.
 func TestStatesAreComparedAfterSnapshots(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		leader, rest := c.Leader(), c.Followers()

@@ -9,6 +9,7 @@ import (
 // A request that was held back went out after its sender had stepped down, and the member then
 // believed in a leader for longer.
 func TestHeldRequestEndsWithTheLeadership(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var r repeats
 		says := mark{index: 5, term: 2}

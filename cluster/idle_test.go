@@ -40,6 +40,7 @@ func (c countingConn) Write(b []byte) (int, error) {
 // Raft repeated the commit index to each member 13 times a second. Without that, members must still
 // learn of a commit at once, also after a restart.
 func TestIdleLeaderSendsLittle(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var sent atomic.Int64
 		c := clustertest.New(t, 3, func(cfg *cluster.Config) { cfg.Network = countingNetwork{cfg.Network, &sent} })

@@ -46,6 +46,7 @@ func (w *watched) where() (id string, term uint64) {
 }
 
 func TestJobsFollowTheLeader(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var w watched
 		var s sealed
@@ -73,6 +74,7 @@ func TestJobsFollowTheLeader(t *testing.T) {
 }
 
 func TestFailingJobIsRepeatedAndReported(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var runs atomic.Int64
 		fail := func(context.Context, uint64) error {
@@ -97,6 +99,7 @@ func TestFailingJobIsRepeatedAndReported(t *testing.T) {
 }
 
 func TestJobThatDoesNotEndStopsTheProcess(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		release, fatal := make(chan struct{}), make(chan error, 1)
 		c := clustertest.New(t, 3, func(cfg *cluster.Config) {

@@ -17,6 +17,7 @@ import (
 
 // The times here are virtual: what the timeouts cost, without processor and disk.
 func TestWritesGoOnWithoutTheLeader(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		leave func(*clustertest.Cluster, *clustertest.Node)
 		gap   time.Duration
@@ -54,6 +55,7 @@ func TestWritesGoOnWithoutTheLeader(t *testing.T) {
 // The answer can be lost with the old leader. Clients then ask again, so a transfer to the leader
 // is no error.
 func TestTransfer(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		to := c.Followers()[1]
@@ -79,6 +81,7 @@ func TestTransfer(t *testing.T) {
 // Clients repeat what had no effect, and must ask a person about the rest. A transfer leaves no
 // such rest. A stream that ended with an earlier term is no sign of death in the next.
 func TestTransferUnderLoad(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 5)
 		for i, n := range c.Nodes {
@@ -115,6 +118,7 @@ func (s *sealed) option(cfg *cluster.Config) {
 }
 
 func TestSealedLeaderHandsOver(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var s sealed
 		c := clustertest.New(t, 3, s.option)
@@ -150,6 +154,7 @@ func TestSealedLeaderHandsOver(t *testing.T) {
 // A leader whose disk was full refused the writes of all clients and went on leading, though others
 // had room.
 func TestLeaderWithAFullDiskHandsOver(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var full sync.Map
 		c := clustertest.New(t, 3, func(cfg *cluster.Config) {

@@ -12,6 +12,7 @@ import (
 // A row names servers and what they are: L leader, V voter, n non-voter; small x: does not answer,
 // s: is sealed, b: lags behind.
 func TestNextChange(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct{ servers, roster, want string }{
 		{"1L", "", ""},
 		{"1L", "1", ""},

@@ -42,6 +42,7 @@ func expect(t testing.TB, n *clustertest.Node, name, want string) {
 }
 
 func TestEveryNodeReadsWhatWasWritten(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 5)
 		for i := range 20 {
@@ -56,6 +57,7 @@ func TestEveryNodeReadsWhatWasWritten(t *testing.T) {
 // A read that came between the opening of a node and its first question was refused, as if the node
 // had ended.
 func TestReadsWaitForANodeThatStarts(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var opened cluster.Config
 		c := clustertest.New(t, 1, func(cfg *cluster.Config) { opened = *cfg })
@@ -90,6 +92,7 @@ func TestReadsWaitForANodeThatStarts(t *testing.T) {
 // before. They say that it leads, and were true when they were sent. A read that begins now must
 // not believe them.
 func TestDeposedLeaderDoesNotBelieveLateAnswers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3, func(cfg *cluster.Config) { cfg.Election = 10 * time.Second })
 		c.Write(put("x", "old"))
@@ -116,6 +119,7 @@ func TestDeposedLeaderDoesNotBelieveLateAnswers(t *testing.T) {
 
 // By G3, a node that reaches no majority answers nothing, whoever it is.
 func TestNodeCutOffAnswersNothing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		c.Write(put("x", "old"))

@@ -12,6 +12,7 @@ import (
 
 // The last node of a cluster goes on alone, with all that it has, and takes in others again.
 func TestRecoverALostMajority(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		c.Write(put("x", "1"))

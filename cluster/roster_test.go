@@ -30,6 +30,7 @@ func await(t *testing.T, c *clustertest.Cluster, want ...string) {
 }
 
 func TestRaftFollowsTheRoster(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		c.Write(put("x", "1"))
@@ -58,6 +59,7 @@ func TestRaftFollowsTheRoster(t *testing.T) {
 }
 
 func TestLostNodeIsReplaced(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		lost, other := c.Followers()[0], c.Followers()[1]

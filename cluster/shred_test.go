@@ -70,6 +70,7 @@ func shred(t *testing.T, c *clustertest.Cluster, dirs folders) {
 
 // The record of a deletion says that no disk has the key any more.
 func TestDestroyedKeysLeaveTheDisk(t *testing.T) {
+	t.Parallel()
 	dirs := folders{}
 	c := clustertest.New(t, 3, dirs.option)
 	for i := range 50 {
@@ -95,6 +96,7 @@ func TestDestroyedKeysLeaveTheDisk(t *testing.T) {
 
 // The leader sends a snapshot with the key, and meanwhile the key is destroyed.
 func TestDestroyedKeysLeaveReceivedSnapshots(t *testing.T) {
+	t.Parallel()
 	dirs := folders{}
 	c := clustertest.New(t, 3, dirs.option, shortLog)
 	away := c.Followers()[0]
@@ -124,6 +126,7 @@ func TestDestroyedKeysLeaveReceivedSnapshots(t *testing.T) {
 
 // Raft never removes a snapshot that a crash has interrupted.
 func TestUnfinishedSnapshotsAreRemovedAtStart(t *testing.T) {
+	t.Parallel()
 	dirs := folders{}
 	c := clustertest.New(t, 1, dirs.option)
 	n := c.Nodes[0]

@@ -79,6 +79,7 @@ func (s *spread) awaitAlarm(text string, want bool) {
 }
 
 func TestVotersAreSpreadAndReplaced(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSpread(t, "n2", "n3", "b1", "b2")
 		await(t, s.Cluster, "b1.1", "b2.1", "n1.1", "n2.1", "n3.1")
@@ -114,6 +115,7 @@ func TestVotersAreSpreadAndReplaced(t *testing.T) {
 
 // A sealed voter answers, and so counted as healthy for ever.
 func TestSealedVoterIsReplaced(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSpread(t, "b1", "c1")
 		await(t, s.Cluster, "b1.1", "c1.1", "n1.1")
@@ -124,6 +126,7 @@ func TestSealedVoterIsReplaced(t *testing.T) {
 }
 
 func TestStandbyThatKeepsFailingGetsNoVote(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSpread(t, "b1", "c1")
 		await(t, s.Cluster, "b1.1", "c1.1", "n1.1")
@@ -141,6 +144,7 @@ func TestStandbyThatKeepsFailingGetsNoVote(t *testing.T) {
 }
 
 func TestLeaderMovesToThePreferredDatacenter(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSpread(t, "n2", "b1", "b2", "c1")
 		await(t, s.Cluster, "b1.1", "b2.1", "c1.1", "n1.1", "n2.1")
@@ -179,6 +183,7 @@ func TestLeaderMovesToThePreferredDatacenter(t *testing.T) {
 
 // Each move costs the writers a pause, and each loss of the leader a longer one.
 func TestLeadershipDoesNotPingPong(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSpread(t, "b1", "c1")
 		await(t, s.Cluster, "b1.1", "c1.1", "n1.1")

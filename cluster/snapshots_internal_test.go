@@ -12,6 +12,7 @@ import (
 
 // A snapshot that was begun before a deletion ends after it, with what was deleted.
 func TestOldSnapshotsAreWaitedForAndRemoved(t *testing.T) {
+	t.Parallel()
 	s, err := openSnapshots(t.TempDir(), hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)

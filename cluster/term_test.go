@@ -16,6 +16,7 @@ import (
 // A node took writes from the moment of its election. What its predecessor had acknowledged was in
 // its log by then, but not yet in the state by which writes are judged, such as the end of a token.
 func TestNewLeaderKnowsWhatWasAcknowledged(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
 		old, rest := c.Leader(), c.Followers()
@@ -46,6 +47,7 @@ func TestNewLeaderKnowsWhatWasAcknowledged(t *testing.T) {
 // What waits in a queue while its node loses the lead and wins it again was computed on a state
 // that may lack what others have acknowledged meanwhile.
 func TestWritesEndWithTheirTerm(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(*testing.T, *clustertest.Cluster, *clustertest.Node) error{
 		"another node led": func(t *testing.T, c *clustertest.Cluster, n *clustertest.Node) error {
 			to, err := n.Transfer(t.Context(), "")
@@ -99,6 +101,7 @@ func errorIf(wrong bool, text string) error {
 // After a restart of all nodes, writes were judged by the clock of whoever led, although no
 // majority agreed with it.
 func TestNoWritesWithoutATime(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := walls{}
 		c := clustertest.New(t, 3, w.option)

@@ -119,6 +119,7 @@ func (l *leader) member() uint64 {
 
 // The time here is virtual, as in all tests of this file.
 func TestEntryTravelsWhileTheLeaderWrites(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := feeding(t)
 		began := time.Now()
@@ -135,6 +136,7 @@ func TestEntryTravelsWhileTheLeaderWrites(t *testing.T) {
 }
 
 func TestRaftHearsOnlyOfWhatIsAcknowledged(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := feeding(t)
 		l.store(l.offer(nil))
@@ -156,6 +158,7 @@ func TestRaftHearsOnlyOfWhatIsAcknowledged(t *testing.T) {
 
 // Raft takes an answer as a sign of life: an old one would keep a leader in office that is cut off.
 func TestOldAnswerIsNoSignOfLife(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := feeding(t)
 		entry := l.offer(nil)
@@ -170,6 +173,7 @@ func TestOldAnswerIsNoSignOfLife(t *testing.T) {
 
 // An answer that came while the feed was held back counted as new when the feed went on.
 func TestAnswerAgesWhileTheFeedWaits(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := feeding(t, distant(100_000))
 		l.commit.Store(1000)
@@ -189,6 +193,7 @@ func TestAnswerAgesWhileTheFeedWaits(t *testing.T) {
 // The log of a deposed leader may hold its successor's entries, and a removed member is to get
 // none.
 func TestFeedEndsWithTheTerm(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := feeding(t)
 		l.deposed.Store(true)
@@ -202,6 +207,7 @@ func TestFeedEndsWithTheTerm(t *testing.T) {
 
 // Raft sends 64 entries a round trip: a distant member never caught up with a busy leader.
 func TestCatchingUpTakesFewRoundTrips(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		if took := feeding(t).backlog(20_000, []byte("x")); took > 3*trip {
 			t.Errorf("20,000 entries took %v", took)
@@ -214,6 +220,7 @@ func distant(rate int) func(*wire.Options) {
 }
 
 func TestCatchUpRate(t *testing.T) {
+	t.Parallel()
 	const rate = 100_000
 	data := make([]byte, rate)
 	_, _ = rand.Read(data)
@@ -270,6 +277,7 @@ func TestCatchUpRate(t *testing.T) {
 }
 
 func TestDistantMembersGetCompressedStreams(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var sent atomic.Int64
 		l := feeding(t, distant(0), func(o *wire.Options) { o.Network = counted{o.Network, &sent} })

@@ -59,6 +59,7 @@ func lead(t *testing.T, a *wire.Transport) (*raft.Raft, *raft.InmemStore) {
 // the successor may have another entry at that place in the same term, and nothing would ever
 // notice (hashicorp/raft#695).
 func TestDeposedLeaderForgesNothing(t *testing.T) {
+	t.Parallel()
 	for range 10 {
 		t.Run("", forge)
 	}
@@ -101,6 +102,7 @@ func forge(t *testing.T) {
 // end without a new election (hashicorp/raft#612). Raft's pipeline waits behind an answer that
 // nobody takes, so the transport offers none.
 func TestRefusingFollowerCatchesUp(t *testing.T) {
+	t.Parallel()
 	n := wiretest.New()
 	a, b, c := join(t, n, "a"), join(t, n, "b"), join(t, n, "c")
 	play(t, b, func(rpc raft.RPC) { reply(b, rpc) })

@@ -47,6 +47,7 @@ func preparing(want []byte, takes time.Duration, released *atomic.Int32) func(*w
 }
 
 func TestSnapshotIsPreparedBeforeRaftSeesIt(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		data := bytes.Repeat([]byte("snapshot"), 100_000)
 		var released atomic.Int32
@@ -67,6 +68,7 @@ func TestSnapshotIsPreparedBeforeRaftSeesIt(t *testing.T) {
 }
 
 func TestBadSnapshotsEndBeforeRaft(t *testing.T) {
+	t.Parallel()
 	bad := snapshot(4)
 	bad.Configuration = []byte("{")
 	old := snapshot(4)
@@ -85,6 +87,7 @@ func TestBadSnapshotsEndBeforeRaft(t *testing.T) {
 // One byte a second is slow, yet it moves. Meanwhile the heartbeats of the same leader must be
 // answered.
 func TestHeartbeatsPassASlowSnapshot(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := wiretest.New()
 		a, b := join(t, n, "a"), join(t, n, "b")
@@ -112,6 +115,7 @@ func TestHeartbeatsPassASlowSnapshot(t *testing.T) {
 }
 
 func TestSnapshotFromNobodyEnds(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := wiretest.New()
 		a, b := join(t, n, "a"), join(t, n, "b")
@@ -126,6 +130,7 @@ func TestSnapshotFromNobodyEnds(t *testing.T) {
 
 // A deposed leader that sends slowly must not keep its successor from sending.
 func TestNewerLeadersSnapshotWins(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var term atomic.Uint64
 		n := wiretest.New()

@@ -122,6 +122,7 @@ func TestSilentMembersAreForgotten(t *testing.T) {
 }
 
 func TestCalls(t *testing.T) {
+	t.Parallel()
 	n := wiretest.New()
 	a, b := join(t, n, "a"), join(t, n, "b")
 	seen := agree(t, b)
@@ -165,6 +166,7 @@ func refused(t *testing.T, reason string, call func(a *wire.Transport) error, ch
 }
 
 func TestNobodySpeaksInAnothersName(t *testing.T) {
+	t.Parallel()
 	refused(t, `node a claims to be "c"`, func(a *wire.Transport) error {
 		req := &raft.AppendEntriesRequest{RPCHeader: header("c"), Term: 2}
 		return a.AppendEntries("b", "b", req, new(raft.AppendEntriesResponse))
@@ -180,6 +182,7 @@ func termIs(term uint64) func(*wire.Options) {
 }
 
 func TestAbsurdTerm(t *testing.T) {
+	t.Parallel()
 	const absurd = 1 << 63
 	refused(t, "absurd", func(a *wire.Transport) error {
 		req := &raft.RequestVoteRequest{RPCHeader: header("a"), Term: absurd}
@@ -197,6 +200,7 @@ func TestAbsurdTerm(t *testing.T) {
 }
 
 func TestEntriesThatWouldStopRaft(t *testing.T) {
+	t.Parallel()
 	for reason, entry := range map[string]*raft.Log{
 		"entry 0":           {Index: 3, Term: 2},
 		"out of place":      {Index: 1, Term: 3},
@@ -226,6 +230,7 @@ func raw(t *testing.T, n *wiretest.Net, text string) net.Conn {
 }
 
 func TestEntryThatIsNone(t *testing.T) {
+	t.Parallel()
 	n := wiretest.New()
 	seen := agree(t, join(t, n, "b"))
 	c := raw(t, n, "\x00\x84\xa2ID\xa1a\xa4Addr\xa1a\xa4Term\x02\xa7Entries\x91\xc0")
@@ -241,6 +246,7 @@ func TestEntryThatIsNone(t *testing.T) {
 // Raft counts the entries of a request, not their bytes; it goes on after the last entry that it
 // finds in the request.
 func TestBigEntriesTravelInSeveralRequests(t *testing.T) {
+	t.Parallel()
 	n := wiretest.New()
 	a, b := join(t, n, "a"), join(t, n, "b")
 	seen := agree(t, b)
@@ -259,6 +265,7 @@ func TestBigEntriesTravelInSeveralRequests(t *testing.T) {
 }
 
 func TestEndlessMessage(t *testing.T) {
+	t.Parallel()
 	n := wiretest.New()
 	join(t, n, "b")
 	c := raw(t, n, "\x01\x81\xa4Addr\xc6\xff\xff\xff\xff") // a vote with an address of 4 GiB
@@ -274,6 +281,7 @@ func TestEndlessMessage(t *testing.T) {
 
 // A member that opens ever more streams loses its oldest ones, and still gets answers.
 func TestManyStreams(t *testing.T) {
+	t.Parallel()
 	n := wiretest.New()
 	a, b := join(t, n, "a"), join(t, n, "b")
 	agree(t, b)
@@ -299,6 +307,7 @@ func TestManyStreams(t *testing.T) {
 // Streams in the pool die with the process at their other end. An election must not be lost to
 // them.
 func TestVoteAfterRestart(t *testing.T) {
+	t.Parallel()
 	n := wiretest.New()
 	a, b := join(t, n, "a"), join(t, n, "b")
 	ask := func() error {

@@ -11,6 +11,7 @@ var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 // TestNodesShareABudget lets nodes with unequal demand draw on one budget, and compares what passes
 // with what may.
 func TestNodesShareABudget(t *testing.T) {
+	t.Parallel()
 	limit := Limit{Rate: 100, Burst: 100}
 	for _, demand := range [][]int{{1000}, {1000, 1000, 1000}, {900, 90, 30}, {60, 60, 60}, {500, 0, 0}} {
 		t.Run(fmt.Sprint(demand), func(t *testing.T) {
@@ -45,6 +46,7 @@ func TestNodesShareABudget(t *testing.T) {
 }
 
 func TestWaitIsWhatItTakes(t *testing.T) {
+	t.Parallel()
 	var m Meter
 	limit := Limit{Rate: 2, Burst: 4}
 	if wait := m.Take(Key{}, limit, 4, start); wait != 0 {
@@ -68,6 +70,7 @@ func TestWaitIsWhatItTakes(t *testing.T) {
 // Who is blocked at one node and goes to another one is blocked there as soon as the nodes have
 // spoken.
 func TestABlockCountsOnAllNodes(t *testing.T) {
+	t.Parallel()
 	nodes, pool, limit, now := make([]Meter, 2), new(Pool), Limit{Rate: 1, Burst: 4, Block: time.Hour}, start
 	speak := func() {
 		for i := range nodes {
@@ -90,6 +93,7 @@ func TestABlockCountsOnAllNodes(t *testing.T) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
+	t.Parallel()
 	var m Meter
 	var talkers Talkers
 	for i := range 3 * shards * most {
