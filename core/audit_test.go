@@ -1,11 +1,19 @@
 package core_test
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/google/go-cmp/cmp"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -18,6 +26,7 @@ import (
 // The error for an audit log that cannot be written said that nothing had happened, also when that
 // came to light after the commit. Clients then repeated what had taken effect.
 func TestAuditFailsAfterCommit(t *testing.T) {
+	t.Parallel()
 	write := func(s *stage) error {
 		_, err := s.do(s.request(engine.Write, "secret/data/app", put("app", "v")))
 		return err
@@ -66,6 +75,7 @@ func TestAuditFailsAfterCommit(t *testing.T) {
 // Whether the records had to be on the disk before the answer was asked of the verb, and a read
 // that spends a use of its token changes something, too (G5).
 func TestReadsThatChangeSomethingAreOnTheDisk(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	by := s.by(s.token(&conclavev1.CreateTokenRequest{NumUses: 20}).Token)
 	ended, end := context.WithCancel(t.Context())
@@ -83,6 +93,7 @@ func TestReadsThatChangeSomethingAreOnTheDisk(t *testing.T) {
 // Who asks for the status is recognised, and told more than others. It is no call like others, and
 // nobody had put it on record.
 func TestStatusIsAudited(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal() // two calls
 	token := s.by(s.token(&conclavev1.CreateTokenRequest{}).Token)
 	token.operator = nil
@@ -98,6 +109,7 @@ func TestStatusIsAudited(t *testing.T) {
 
 // Only operators were told, so `conclave status` said "serving" to all others.
 func TestStatusTellsAnybodyOfAMissingLeader(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.operator = nil
 	for _, s.node.leaderless = range []bool{false, true} {
@@ -110,6 +122,7 @@ func TestStatusTellsAnybodyOfAMissingLeader(t *testing.T) {
 
 // The leader's jobs changed the state without a word in the audit log.
 func TestDeletionsByJobsAreAudited(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for range 3 {
 		s.token(&conclavev1.CreateTokenRequest{TtlSeconds: 60})
@@ -134,4 +147,97 @@ func TestDeletionsByJobsAreAudited(t *testing.T) {
 	if err != nil || !slices.EqualFunc(found, []map[string]string{{"core/tokens": "3"}}, maps.Equal) {
 		t.Errorf("on record is %v, %v", found, err)
 	}
+}
+
+// records returns what the audit log has of each request, by its id.
+func (s *stage) records() map[string][]audit.Kind {
+	s.Helper()
+	kinds := map[string][]audit.Kind{}
+	report, err := audit.Read(s.audit, func(r *audit.Record) error {
+		if r.Kind != audit.Event {
+			kinds[r.ID] = append(kinds[r.ID], r.Kind)
+		}
+		return nil
+	})
+	if err != nil || report.Bad != nil {
+		s.Fatal(err, report.Bad)
+	}
+	return kinds
+}
+
+func (s *stage) mustBeAudited(calls int) {
+	s.Helper()
+	records := s.records()
+	if len(records) != calls {
+		s.Errorf("%d of %d calls are on record", len(records), calls)
+	}
+	for id, kinds := range records {
+		if !slices.Equal(kinds, []audit.Kind{audit.Request, audit.Response}) {
+			s.Errorf("the call %s has the records %v", id, kinds)
+		}
+	}
+}
+
+func TestEveryCallIsAudited(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal() // two calls
+	s.must(engine.Write, "secret/data/app", put("app", "canary-value"))
+	_, _ = s.get("app")
+	_, _ = s.get("missing")
+	_, _ = s.do(s.request(engine.Read, "secret/data/../x", &conclavev1.GetRequest{}))
+	s.mustBeAudited(6)
+	files, err := filepath.Glob(filepath.Join(s.audit, "*"))
+	if err != nil || len(files) == 0 {
+		t.Fatal(files, err)
+	}
+	for _, file := range files {
+		if b, err := os.ReadFile(file); err != nil || bytes.Contains(b, []byte("canary")) {
+			t.Errorf("%s shows a value, %v", file, err)
+		}
+	}
+}
+
+// Whatever was not denied counted as allowed, even if nobody had asked who calls.
+func TestDecisionsOnRecord(t *testing.T) {
+	t.Parallel()
+	s := setUp(t)
+	_, _ = s.get("sealed")
+	s.unseal()
+	s.must(engine.Write, "secret/data/app", put("app", "v"))
+	_, _ = s.get("missing")
+	_, _ = s.get("../malformed")
+	stranger := *s
+	stranger.operator = nil
+	_, _ = stranger.get("stranger")
+	got := map[string]string{}
+	_, err := audit.Read(s.audit, func(r *audit.Record) error {
+		got[strings.TrimPrefix(r.Path, "secret/data/")] = r.Decision
+		return nil
+	})
+	want := map[string]string{
+		"sealed": "", "app": "allowed", "missing": "allowed", "../malformed": "", "stranger": "denied",
+		"sys/unseal": "allowed", "sys/init": "allowed",
+	}
+	if diff := cmp.Diff(want, got); err != nil || diff != "" {
+		t.Error(err, diff)
+	}
+}
+
+// Whoever gives up gets no answer, but what became of the call is written down. The wait for the
+// request record ended with the caller's patience, and the call with it.
+func TestAbandonedCallsAreAudited(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	const calls = 2000
+	var wg sync.WaitGroup
+	for i := range calls {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*time.Microsecond)
+			defer cancel()
+			path := fmt.Sprint("app", i)
+			_, _, _ = s.core.Do(ctx, s.request(engine.Write, "secret/data/"+path, put(path, "v")))
+		})
+	}
+	wg.Wait()
+	s.mustBeAudited(2 + calls)
 }

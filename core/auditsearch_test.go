@@ -23,6 +23,7 @@ func (s *stage) calls(path, by string) (all []string) {
 }
 
 func TestAuditSearchFindsWhoReadASecret(t *testing.T) {
+	t.Parallel()
 	c := newColleagues(t)
 	c.reads(c.bob, "app/db")
 	c.reads(c.ann, "app/dbx")
@@ -49,6 +50,7 @@ func TestAuditSearchFindsWhoReadASecret(t *testing.T) {
 }
 
 func TestAuditSearchNeedsARightOfItsOwn(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.policy("reader", `path "*" { capabilities = ["read", "list"] }`)
 	s.policy("team", `path "sys/audit-search/secret/team/*" { capabilities = ["read", "sudo"] }`)
@@ -69,6 +71,7 @@ func TestAuditSearchNeedsARightOfItsOwn(t *testing.T) {
 }
 
 func TestAuditSearchStaysInItsNamespace(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for _, path := range []string{"sys/namespaces/a", "sys/namespaces/ab", "a/sys/namespaces/in"} {
 		s.op(engine.Write, path, `{}`)

@@ -11,10 +11,12 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // Nobody gets the policy root by way of an entity or group, however it is written.
 func TestNobodyIsGivenRoot(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	_, id := s.login("staff", `{"name": "alice"}`)
 	for _, name := range []string{"root", "Root", "RooT", "ROOT", " root", "root ", "ro\u006ft", "../root", "a/../../root", "root\u200b", "ｒｏｏｔ"} {
@@ -28,6 +30,7 @@ func TestNobodyIsGivenRoot(t *testing.T) {
 
 // Who may write below identity/, without more, gets nothing by it that they did not have.
 func TestLimitedIdentityManager(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
 	s.policy("team", `path "secret/data/team/{{identity.entity.metadata.team}}" { capabilities = ["read"] }`)
@@ -86,6 +89,7 @@ func TestLimitedIdentityManager(t *testing.T) {
 
 // Whoever is disabled could log in as somebody new, if their name was free again.
 func TestDisabledEntitiesKeepTheirNames(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
 	token, _ := s.login("staff", `{"name": "mallory", "policies": "manager"}`)
@@ -120,6 +124,7 @@ func TestDisabledEntitiesKeepTheirNames(t *testing.T) {
 
 // A rule for the path of an entity or group holds however somebody spells the name.
 func TestNamesInPathsHaveOneSpelling(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.policy("desk", `path "identity/*" { capabilities = ["read", "update", "delete"] }
 		path "identity/+/name/boss" { capabilities = ["deny"] }`)
@@ -141,6 +146,7 @@ func TestNamesInPathsHaveOneSpelling(t *testing.T) {
 
 // What one call names is looked at one by one.
 func TestCallsNameNotTooManyEntities(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	_, id := s.login("staff", `{"name": "alice"}`)
 	ids := make([]string, 5000)
@@ -245,14 +251,24 @@ func (w *world) attempt() (verb engine.Verb, path, input string) {
 	return verb, path, "{" + strings.Join(fields, ", ") + "}"
 }
 
+// look updates the ids. They are random, so they stay in the order of their appearance, and a seed
+// makes the same calls each time.
 func (w *world) look() {
 	for _, kind := range []string{"entity", "group", "entity-alias", "group-alias"} {
-		w.ids[kind] = append(w.op(engine.List, "identity/"+kind+"/id", "").list("keys"), "none")
+		listed := w.op(engine.List, "identity/"+kind+"/id", "").list("keys")
+		ids := slices.DeleteFunc(w.ids[kind], func(id string) bool { return !slices.Contains(listed, id) })
+		for _, id := range listed {
+			if !slices.Contains(ids, id) {
+				ids = append(ids, id)
+			}
+		}
+		w.ids[kind] = append(ids, "none")
 	}
 }
 
-// newWorld draws who has what. In some worlds policies have no templates, in which more is allowed.
-func newWorld(t testing.TB, seed uint64) *world {
+// emptyWorld has policies and no accounts. In some worlds policies have no templates, in which more
+// is allowed.
+func emptyWorld(t testing.TB, seed uint64) *world {
 	w := &world{stage: people(t), Rand: rand.New(rand.NewPCG(seed, 1)), own: []string{"mal1", "mal2", "mal3"}, ids: map[string][]string{}}
 	w.policy("manager", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
 	w.policy("wide", `path "secret/data/a/*" { capabilities = ["read"] } path "secret/data/b/*" { capabilities = ["read"] }`)
@@ -263,16 +279,23 @@ func newWorld(t testing.TB, seed uint64) *world {
 		w.policy("names", `path "secret/data/{{identity.entity.name}}" { capabilities = ["read"] }
 			path "secret/data/{{identity.groups.names.team.metadata.path}}" { capabilities = ["read"] }`)
 	}
+	return w
+}
+
+// newWorld draws who has what.
+func newWorld(t testing.TB, seed uint64) *world {
+	w := emptyWorld(t, seed)
 	all := []string{"wide", "narrow", "no-b", "colour", "names"}
 	w.roles = map[string]string{"mal1": "manager," + w.some(all), "mal2": w.some(all), "mal3": w.some(all)}
 	for _, name := range []string{"mal1", "mal2", "mal3", "alice", "bob"} {
 		_, id := w.login("staff", fmt.Sprintf(`{"name": %q}`, name))
 		w.op(engine.Write, "identity/entity/id/"+id, fmt.Sprintf(`{"policies": %q, "metadata": %q, "disabled": %t}`,
 			w.some(all), w.pick("", "colour=red"), name == "mal2" && w.IntN(3) == 0))
+		w.look()
 	}
-	w.look()
 	for _, name := range []string{"team", "other"} {
 		w.op(engine.Write, "identity/group/name/"+name, fmt.Sprintf(`{"policies": %q, "member_entity_ids": %q}`, w.some(all), w.some(w.ids["entity"][:4])))
+		w.look()
 	}
 	// Nobody has logged in as a member of this one yet.
 	external := w.op(engine.Write, "identity/group/name/external", fmt.Sprintf(`{"type": "external", "policies": %q}`, w.some(all))).text("id")
@@ -307,18 +330,17 @@ func (w *world) widen() (done int, story string) {
 // their accounts together: not by policies, groups or aliases, not by the values of templates, and
 // not by losing what forbids.
 func TestIdentityCallsWidenNothing(t *testing.T) {
-	worlds, all := uint64(24), 0
-	if testing.Short() {
-		worlds = 3
-	}
-	for seed := range worlds {
+	t.Parallel()
+	first, worlds, all := testsize.Seed(t), testsize.Rounds(240, 6), 0
+	for i := range worlds {
+		seed := first + uint64(i)
 		done, story := newWorld(t, seed).widen()
 		if story != "" {
 			t.Fatalf("world %d: %s", seed, story)
 		}
 		all += done
 	}
-	if all < 5*int(worlds) {
+	if all < 5*worlds {
 		t.Errorf("%d calls have succeeded: too few to tell", all)
 	}
 }
@@ -326,6 +348,7 @@ func TestIdentityCallsWidenNothing(t *testing.T) {
 // A policy has its name in its namespace alone. Who has one of the same name elsewhere cannot give
 // it, neither to a token nor to an entity.
 func TestPoliciesOfAnotherNamespace(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := *s

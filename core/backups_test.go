@@ -87,6 +87,7 @@ func (s *stage) files(directory string, n, others int) func() error {
 }
 
 func TestScheduledArchives(t *testing.T) {
+	t.Parallel()
 	s, directory := setUp(t).unseal(), t.TempDir()
 	s.must(engine.Write, "secret/data/app/db", put("app/db", "one"))
 	foreign := "conclave-0123456789abcdef01234567-20200101T000000Z-1.archive"
@@ -119,6 +120,7 @@ func TestScheduledArchives(t *testing.T) {
 }
 
 func TestScheduleThatFails(t *testing.T) {
+	t.Parallel()
 	s, directory := setUp(t).unseal(), filepath.Join(t.TempDir(), "missing")
 	a := s.alarms()
 	s.schedule(directory, 2)
@@ -147,6 +149,7 @@ func TestScheduleThatFails(t *testing.T) {
 
 // A receipt that is silent about archives would say that nobody can read the secrets any more.
 func TestReceiptNamesArchives(t *testing.T) {
+	t.Parallel()
 	s, directory := setUp(t).unseal(), t.TempDir()
 	s.schedule(directory, 3)
 	s.passes(0, s.files(directory, 1, 0)) // before the namespace
@@ -168,6 +171,7 @@ func TestReceiptNamesArchives(t *testing.T) {
 }
 
 func TestSchedulesAreRefused(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	store := httptest.NewTLSServer(http.NotFoundHandler())
 	defer store.Close()
@@ -203,6 +207,7 @@ func TestSchedulesAreRefused(t *testing.T) {
 // When the time of the cluster was far ahead and is set back, the newest archive is one of the
 // future. The schedule would wait for that time, without an alarm.
 func TestScheduleAfterTimeIsSetBack(t *testing.T) {
+	t.Parallel()
 	s, directory := setUp(t).unseal(), t.TempDir()
 	s.schedule(directory, 5)
 	s.passes(0, s.files(directory, 1, 0))
@@ -228,6 +233,7 @@ func (n *severed) View(ctx context.Context) (*fsm.State, time.Time, error) {
 // A leader that was cut off right after an archive never heard that the others had noted its end,
 // and deleted what they take for the newest archive.
 func TestSeveredNodeKeepsItsArchive(t *testing.T) {
+	t.Parallel()
 	s, directory := setUp(t).unseal(), t.TempDir()
 	s.schedule(directory, 1)
 	s.passes(0, s.files(directory, 1, 0))

@@ -13,7 +13,8 @@ import (
 // What an operation learned outside of the cluster, such as the hash of a password, was kept under
 // its question alone, so the next operation of the batch took it for its own.
 func TestOperationsOfABatchLearnEachForItself(t *testing.T) {
-	s := setUp(t, userpass.Engine()).unseal()
+	t.Parallel()
+	s := setUp(t, userpass.WeakEngine()).unseal()
 	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
 	passwords := map[string]string{"ann": "correct horse battery", "bob": "staple tractor violin"}
 	r := s.request(engine.Write, "auth/userpass/users/ann", &conclavev1.UserpassUser{Password: passwords["ann"]})

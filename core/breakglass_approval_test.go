@@ -17,6 +17,7 @@ import (
 )
 
 func TestApprovalsThatDoNotCount(t *testing.T) {
+	t.Parallel()
 	type said = *conclavev1.OrderStatement
 	changed := func(change func(said)) func(*response, said) error {
 		return func(r *response, s said) error {
@@ -63,6 +64,7 @@ func TestApprovalsThatDoNotCount(t *testing.T) {
 		}, "1 of 2 approvals"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := setUpResponse(t)
 			in := statement("path=secret/ci", order.Quarantine)
 			in.Bound = 2
@@ -84,6 +86,7 @@ func TestApprovalsThatDoNotCount(t *testing.T) {
 }
 
 func TestOrdersLeaveEnoughApprovers(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	second := r.propose(statement("certificate=bob", order.Revoke))
 	r.give(statement("certificate=carol", order.Disable))
@@ -97,6 +100,7 @@ func TestOrdersLeaveEnoughApprovers(t *testing.T) {
 }
 
 func TestRulesRaiseTheThreshold(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	settings := r.must(engine.Read, "sys/breakglass/settings", new(conclavev1.Nothing)).(*conclavev1.BreakGlassReadiness).Settings
 	settings.Rules = []*conclavev1.BreakGlassSettings_Rule{{Selector: []string{"environment=prod"}, Threshold: 3}}
@@ -117,6 +121,7 @@ func TestRulesRaiseTheThreshold(t *testing.T) {
 }
 
 func TestOneApproverInAnEmergency(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	in := statement("owner=ci", order.Quarantine)
 	in.Emergency = true
@@ -134,6 +139,7 @@ func TestOneApproverInAnEmergency(t *testing.T) {
 }
 
 func TestALockedClusterWithoutApproversIsNotLost(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	said := r.give(statement("all", order.Lock))
 	generated := r.alice.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}, NoParent: true})
@@ -156,6 +162,7 @@ func TestALockedClusterWithoutApproversIsNotLost(t *testing.T) {
 }
 
 func TestADrillHitsNothingButItsOwn(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	const old, fresh = "drill-0123456789ab", "drill-ba9876543210"
 	r.tenant(old)
@@ -176,6 +183,7 @@ func TestADrillHitsNothingButItsOwn(t *testing.T) {
 
 // Approvers counted as able while their addresses were refused, so nobody could undo the order.
 func TestAnOrderForANetworkSparesApprovers(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	r.give(statement("network=0.0.0.0/0", order.Disable))
 	for who, served := range map[*stage]bool{r.stage: false, r.carol.stage: true} {

@@ -25,8 +25,10 @@ func (r *response) wrapped(token, path string) string {
 
 // They are opened without an identity, so the rule for callers does not reach them.
 func TestWrappedAnswersAreCutOff(t *testing.T) {
+	t.Parallel()
 	for action, end := range map[string]fault.Kind{order.Revoke: fault.NotFound, order.Disable: fault.Denied} {
 		t.Run(action, func(t *testing.T) {
+			t.Parallel()
 			r := setUpResponse(t)
 			x := r.named("x", "ci")
 			refused := func(wrapped string, want fault.Kind) {
@@ -50,6 +52,7 @@ func TestWrappedAnswersAreCutOff(t *testing.T) {
 
 // A child shares the budget of its parent, which was taken for its identity.
 func TestAnOrderForAChildSparesItsParent(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	parent := r.named("parent", "ci", "web").Token
 	child := r.by(parent).token(&conclavev1.CreateTokenRequest{DisplayName: "child", Policies: []string{"web"}})
@@ -67,16 +70,20 @@ func TestAnOrderForAChildSparesItsParent(t *testing.T) {
 
 // Deleted secrets were not listed, and those without a class counted as rotatable.
 func TestSecretsThatNoRotatorFitsAreListed(t *testing.T) {
-	r := setUpResponse(t)
-	r.op(engine.Delete, "secret/data/ci/prod", "")
-	r.must(engine.Write, "secret/data/ci/plain", put("ci/plain", "v"))
-	if got := r.finish(r.give(statement("path=secret/ci", order.Rotate))); got != "secret/ci/dev:done secret/ci/plain:manual secret/ci/prod:manual" {
-		t.Error(got)
-	}
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		r := setUpResponse(t)
+		r.op(engine.Delete, "secret/data/ci/prod", "")
+		r.must(engine.Write, "secret/data/ci/plain", put("ci/plain", "v"))
+		if got := r.finish(r.give(statement("path=secret/ci", order.Rotate))); got != "secret/ci/dev:done secret/ci/plain:manual secret/ci/prod:manual" {
+			t.Error(got)
+		}
+	})
 }
 
 // The search after the commit decided what had matched at the commit.
 func TestWhatWasCutOffIsNotLetGo(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t, coretest.Directory("dir", false))
 	tokens := r.populate()
 	said := r.give(statement("group=ci", order.Revoke))
@@ -88,18 +95,22 @@ func TestWhatWasCutOffIsNotLetGo(t *testing.T) {
 
 // Readers were known by the serial numbers of the certificates that still counted.
 func TestWhatARevokedCertificateHasReadIsRotated(t *testing.T) {
-	r := setUpResponse(t)
-	r.issueTo("dave").op(engine.Read, "secret/data/ci/prod", "")
-	r.core.HandOverReaders(t.Context())
-	r.finish(r.give(statement("certificate=dave", order.Revoke)))
-	if got := r.finish(r.give(statement("certificate=dave", order.Rotate))); got != "secret/ci/prod:done" {
-		t.Error(got)
-	}
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		r := setUpResponse(t)
+		r.issueTo("dave").op(engine.Read, "secret/data/ci/prod", "")
+		r.core.HandOverReaders(t.Context())
+		r.finish(r.give(statement("certificate=dave", order.Revoke)))
+		if got := r.finish(r.give(statement("certificate=dave", order.Rotate))); got != "secret/ci/prod:done" {
+			t.Error(got)
+		}
+	})
 }
 
 // That route makes no token, and so nobody asked who calls.
 func TestADisabledUserKeepsTheirPassword(t *testing.T) {
-	r := setUpResponse(t, userpass.Engine())
+	t.Parallel()
+	r := setUpResponse(t, userpass.WeakEngine())
 	r.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
 	r.op(engine.Write, "auth/userpass/users/ann", `{"password": "correct horse battery"}`)
 	r.op(engine.Write, "auth/userpass/login/ann", `{"password": "correct horse battery"}`)
@@ -114,6 +125,7 @@ func TestADisabledUserKeepsTheirPassword(t *testing.T) {
 
 // Its tokens stayed planned, and so the order refused logins for ever.
 func TestANamespaceIsSealedDuringAnOrder(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	team := r.tenant("team")
 	x := team.token(&conclavev1.CreateTokenRequest{DisplayName: "x", Policies: []string{"default"}, NoParent: true})

@@ -60,6 +60,7 @@ func (r *response) refused(tokens map[string]string) string {
 
 // The plan, the cut-off before anything is removed, and what stays revoked all agree.
 func TestSelectors(t *testing.T) {
+	t.Parallel()
 	const ci, ann = " secret/ci/dev secret/ci/prod", "ann batch child"
 	for selector, want := range map[string]struct{ plan, refused string }{
 		"entity=ann":                          {"ann child entity" + ci, ann},
@@ -80,6 +81,7 @@ func TestSelectors(t *testing.T) {
 		"sensitivity=high":                    {"", ""},
 	} {
 		t.Run(selector, func(t *testing.T) {
+			t.Parallel()
 			r := setUpResponse(t, coretest.Directory("dir", false))
 			tokens := r.populate()
 			selector := strings.Replace(selector, "ACCESSOR", r.core.AccessorOf(tokens["ann"]), 1)
@@ -101,6 +103,7 @@ func TestSelectors(t *testing.T) {
 }
 
 func TestSelectorsThatAreRefused(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	token := r.named("x").Token
 	for selector, want := range map[string]string{
@@ -119,6 +122,7 @@ func TestSelectorsThatAreRefused(t *testing.T) {
 }
 
 func TestThePlanShowsTheBlastRadius(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	r.policy("pinned", "environment = \"prod\"\n"+`path "secret/+/*" { capabilities = ["read"] }`)
 	r.served(r.named("billing", "ci").Token, "ci/prod")
@@ -133,6 +137,7 @@ func TestThePlanShowsTheBlastRadius(t *testing.T) {
 }
 
 func TestWhatMatchesAtTheCommitIsHit(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t, coretest.Directory("dir", false))
 	tokens := r.populate()
 	said := r.propose(statement("group=ci", order.Revoke, order.Disable))
@@ -155,6 +160,7 @@ func TestWhatMatchesAtTheCommitIsHit(t *testing.T) {
 }
 
 func TestActionsUntilUndo(t *testing.T) {
+	t.Parallel()
 	// What a token can do: read and write ci/prod, read ci/dev. Then whether root reads ci/prod.
 	for what, want := range map[string]string{
 		"disable token=ID":                     "false false false true",
@@ -166,6 +172,7 @@ func TestActionsUntilUndo(t *testing.T) {
 		"lock namespace=team":                  "true true true true",
 	} {
 		t.Run(what, func(t *testing.T) {
+			t.Parallel()
 			r := setUpResponse(t)
 			team, token := r.tenant("team"), r.named("x", "ci")
 			can := func() string {
@@ -189,6 +196,7 @@ func TestActionsUntilUndo(t *testing.T) {
 }
 
 func TestAWriteThatWasJudgedBeforeTheOrderFails(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	term := fsm.Change{Name: r.node.fsm.State().SameTerm().Name, Value: []byte{1}} // as each leader writes it
 	if _, err := r.node.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{term}}); err != nil {
@@ -206,22 +214,26 @@ func TestAWriteThatWasJudgedBeforeTheOrderFails(t *testing.T) {
 }
 
 func TestSecretsWithoutARotatorAreLeftToPeople(t *testing.T) {
-	r := setUpResponse(t)
-	said := r.give(statement("environment=prod", order.Rotate))
-	if got := r.finish(said); got != "secret/ci/prod:done secret/web/prod:manual" {
-		t.Error(got)
-	}
-	if _, err := r.stageOf("ci/prod", "previous"); !fault.Is(err, fault.NotFound) {
-		t.Errorf("the compromised value: %v", err)
-	}
-	r.op(engine.Write, "secret/data/web/prod", `{"data": {"password": "second"}}`)
-	r.op(engine.Write, ordersPath+"/"+said.Id+"/resume", "")
-	if got := r.finish(said); got != "secret/ci/prod:done secret/web/prod:done" {
-		t.Error(got)
-	}
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		r := setUpResponse(t)
+		said := r.give(statement("environment=prod", order.Rotate))
+		if got := r.finish(said); got != "secret/ci/prod:done secret/web/prod:manual" {
+			t.Error(got)
+		}
+		if _, err := r.stageOf("ci/prod", "previous"); !fault.Is(err, fault.NotFound) {
+			t.Errorf("the compromised value: %v", err)
+		}
+		r.op(engine.Write, "secret/data/web/prod", `{"data": {"password": "second"}}`)
+		r.op(engine.Write, ordersPath+"/"+said.Id+"/resume", "")
+		if got := r.finish(said); got != "secret/ci/prod:done secret/web/prod:done" {
+			t.Error(got)
+		}
+	})
 }
 
 func TestAnOrderSealsOnce(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	r.run()
 	token := r.named("x", "ci")
@@ -234,35 +246,39 @@ func TestAnOrderSealsOnce(t *testing.T) {
 }
 
 func TestEmergencyAccess(t *testing.T) {
-	r := setUpResponse(t)
-	r.op(engine.Write, "auth/token/roles/on-call", `{"allowed_policies": "ci"}`)
-	said := r.propose(&conclavev1.OrderStatement{Actions: []string{order.Access}, Role: "on-call", TtlSeconds: 600})
-	refused := func(what string, by *approver) {
-		t.Helper()
-		if _, err := by.as("", engine.Write, "sys/breakglass/access/"+said.Id, ""); !fault.Is(err, fault.Denied) {
-			t.Errorf("a claim %s: %v", what, err)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		r := setUpResponse(t)
+		r.op(engine.Write, "auth/token/roles/on-call", `{"allowed_policies": "ci"}`)
+		said := r.propose(&conclavev1.OrderStatement{Actions: []string{order.Access}, Role: "on-call", TtlSeconds: 600})
+		refused := func(what string, by *approver) {
+			t.Helper()
+			if _, err := by.as("", engine.Write, "sys/breakglass/access/"+said.Id, ""); !fault.Is(err, fault.Denied) {
+				t.Errorf("a claim %s: %v", what, err)
+			}
 		}
-	}
-	r.bob.approve(said)
-	refused("with one approval", r.alice)
-	r.carol.approve(said)
-	refused("by somebody else", r.bob)
-	r.op(engine.Write, "auth/token/roles/on-call", `{"allowed_policies": "ci,web"}`)
-	token := r.alice.op(engine.Write, "sys/breakglass/access/"+said.Id, "").text("token")
-	refused("for the second time", r.alice)
-	r.awaitAlarm("has emergency access")
-	if _, err := r.as(token, engine.Write, "auth/token/create", ""); err == nil || !r.served(token, "ci/prod") || r.served(token, "web/prod") {
-		t.Error("the token does not have just the rights that were signed")
-	}
-	if r.later(10 * time.Minute); r.served(token, "ci/dev") {
-		t.Error("the token outlives its time")
-	}
-	if got := r.finish(said); got != "secret/ci/prod:done" {
-		t.Errorf("rotated: %s", got)
-	}
+		r.bob.approve(said)
+		refused("with one approval", r.alice)
+		r.carol.approve(said)
+		refused("by somebody else", r.bob)
+		r.op(engine.Write, "auth/token/roles/on-call", `{"allowed_policies": "ci,web"}`)
+		token := r.alice.op(engine.Write, "sys/breakglass/access/"+said.Id, "").text("token")
+		refused("for the second time", r.alice)
+		r.awaitAlarm("has emergency access")
+		if _, err := r.as(token, engine.Write, "auth/token/create", ""); err == nil || !r.served(token, "ci/prod") || r.served(token, "web/prod") {
+			t.Error("the token does not have just the rights that were signed")
+		}
+		if r.later(10 * time.Minute); r.served(token, "ci/dev") {
+			t.Error("the token outlives its time")
+		}
+		if got := r.finish(said); got != "secret/ci/prod:done" {
+			t.Errorf("rotated: %s", got)
+		}
+	})
 }
 
 func TestARestoreNamesOrdersInForce(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t)
 	r.give(statement("owner=ci", order.Quarantine))
 	out, err := setUpCluster(t, "newcluster").unseal().restore(r.archive(), false, r.init.Shares...)

@@ -66,7 +66,6 @@ type response struct {
 }
 
 func setUpResponse(t *testing.T, more ...engine.Engine) *response {
-	t.Parallel()
 	s := setUp(t, more...).unseal()
 	r := &response{s, s.newApprover("alice"), s.newApprover("bob"), s.newApprover("carol")}
 	s.op(engine.Write, "sys/breakglass/settings", `{"approvers": [{"name": "alice"}, {"name": "bob"}, {"name": "carol"}], "threshold": 2}`)

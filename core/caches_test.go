@@ -76,6 +76,7 @@ func (w *workload) useCaches(in *stage) {
 // Policies, quotas and the holders of certificates stayed in the memory of a sealed node, because
 // each cache had to be named where it is emptied. A new one fails here until that is done.
 func TestCachesAreEmptyOnASealedNode(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	w.useCaches(w.stage)
 	for name, f := range w.memory() {
@@ -97,6 +98,7 @@ func TestCachesAreEmptyOnASealedNode(t *testing.T) {
 
 // What was worked out from a sealed namespace goes, and what belongs to others stays.
 func TestCachesForgetASealedNamespace(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	w.run()
 	team := w.tenant("team")
@@ -124,6 +126,7 @@ func TestCachesForgetASealedNamespace(t *testing.T) {
 
 // Calls that were under way when the node was sealed had no keys any more, which nobody expected.
 func TestKeysLastAsLongAsTheirCalls(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	by := s.by(s.token(new(conclavev1.CreateTokenRequest)).Token)
 	ctx, end := context.WithCancel(t.Context())

@@ -12,6 +12,7 @@ import (
 
 // A batch token was looked for among those that are stored.
 func TestCapabilitiesOfEveryKindOfToken(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.policy("app", `path "secret/data/app" { capabilities = ["read"] }`)
 	for _, kind := range []string{"service", "batch"} {

@@ -64,6 +64,7 @@ func (s *stage) term() float64 {
 }
 
 func TestRekey(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.run()
 	s.must(engine.Write, "secret/data/app", put("app", "before"))
@@ -112,6 +113,7 @@ func TestRekey(t *testing.T) {
 // A node that had taken a share before it heard of a rekey went on with what the old shares were
 // like, and refused the new ones until it was started again.
 func TestSealedNodeHearsOfARekey(t *testing.T) {
+	t.Parallel()
 	s := setUp(t)
 	give := func(share []byte) (*conclavev1.UnsealResponse, error) {
 		r := &core.Request{ID: state.NewID(), Edge: "test", Ops: []core.Op{{Verb: engine.Write, Path: "sys/unseal", Input: &conclavev1.UnsealRequest{Share: share}}}}
@@ -140,6 +142,7 @@ func TestSealedNodeHearsOfARekey(t *testing.T) {
 // Nodes that another one had gone on without formed a cluster of their own when they were started
 // again, and served what they had.
 func TestNodeWithAnotherHistoryStaysSealed(t *testing.T) {
+	t.Parallel()
 	s := setUp(t)
 	member, err := proto.Marshal(&peerv1.MemberRecord{Id: "n2", Incarnation: 1})
 	if err != nil {
@@ -158,6 +161,7 @@ func TestNodeWithAnotherHistoryStaysSealed(t *testing.T) {
 
 // Each is a way in which shares have been taken for what they are not.
 func TestCeremoniesRefuse(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	old := s.init.Shares
 	first := s.rekey(&conclavev1.StartRekeyRequest{})
@@ -208,6 +212,7 @@ func TestCeremoniesRefuse(t *testing.T) {
 }
 
 func TestRootTokenOfTheHolders(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	begun := s.must(engine.Write, "sys/generate-root/attempt", &conclavev1.StartRootRequest{Operator: "alice"}).(*conclavev1.RootStatus)
 	if len(begun.Otp) != int(begun.OtpLength) || begun.OtpLength == 0 {
@@ -240,6 +245,7 @@ func TestRootTokenOfTheHolders(t *testing.T) {
 // Who had given a share before a rekey fixed what the others are compared with, so that former
 // holders could go on to a root token.
 func TestFormerHoldersGetNoRootToken(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	old := s.init.Shares
 	root := s.must(engine.Write, "sys/generate-root/attempt", &conclavev1.StartRootRequest{Operator: "alice"}).(*conclavev1.RootStatus).Nonce
@@ -265,6 +271,7 @@ func TestFormerHoldersGetNoRootToken(t *testing.T) {
 
 // Without an operator's identity nobody could ask for a new one, so a holder may.
 func TestHolderAsksForARootToken(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	ask := func(share string) (proto.Message, error) {
 		return s.do(&core.Request{ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Ops: []core.Op{
@@ -282,6 +289,7 @@ func TestHolderAsksForARootToken(t *testing.T) {
 }
 
 func TestRekeyOfANamespace(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	team := s.tenant("team")
 	shares := s.shares("team")

@@ -26,6 +26,7 @@ func (w *workload) certified(pair *testca.Pair) (entity string, err error) {
 // The holder of a certificate without a common name was known by the certificate itself, so a
 // disabled service came back as somebody new with its next one.
 func TestDisabledServiceRenewsItsCertificate(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	pair := w.ca.Issue(x509.Certificate{DNSNames: []string{"billing.example"}})
 	first, err := w.certified(pair)
@@ -43,6 +44,7 @@ func TestDisabledServiceRenewsItsCertificate(t *testing.T) {
 
 // Who was known by a certificate itself in format 1 keeps the entity.
 func TestEntityOfACertificateIsKept(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	pair := w.ca.Issue(x509.Certificate{DNSNames: []string{"billing.example"}})
 	sum := sha256.Sum256(pair.Certificate.Raw)
@@ -58,6 +60,7 @@ func TestEntityOfACertificateIsKept(t *testing.T) {
 // An operator has disabled who had a stolen certificate, and its owner has a new one with the same
 // names.
 func TestStolenCertificateStaysOut(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	stolen := w.ca.Issue(x509.Certificate{DNSNames: []string{"billing.example"}})
 	sum := sha256.Sum256(stolen.Certificate.Raw)

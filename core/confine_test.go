@@ -15,6 +15,7 @@ import (
 // what its maker may not, whether that one denies, limits or just allows less; only rules that deny
 // were looked at.
 func TestTokenWithoutThePolicyThatAllowsLess(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.policy("makes", `path "auth/token/create" { capabilities = ["update"] } path "auth/token/create-orphan" { capabilities = ["update"] }`)
 	s.policy("wide", `path "secret/data/*" { capabilities = ["create", "read", "update"] }`)
@@ -65,6 +66,7 @@ func TestTokenWithoutThePolicyThatAllowsLess(t *testing.T) {
 // A token without an entity is free of the rules that speak of one, whatever its policies are. Only
 // who makes an orphan by its own path was refused, and there are more ways to lose an entity.
 func TestTokensStayUnderTheRulesForTheirEntity(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	team := s.tenant("team")
 	for _, at := range []*stage{s, team} {
@@ -117,6 +119,7 @@ func TestTokensStayUnderTheRulesForTheirEntity(t *testing.T) {
 
 // Roles of auth methods take a single address as a network, and tokens and their roles refused it.
 func TestTokensTakeSingleAddresses(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for _, tt := range []struct{ asked, want string }{
 		{"10.1.2.3", "10.1.2.3/32"}, {"::ffff:10.1.2.3", "10.1.2.3/32"}, {"2001:db8::1", "2001:db8::1/128"}, {"10.1.0.0/16", "10.1.0.0/16"}, {"10.1.2", ""}, {"host", ""},

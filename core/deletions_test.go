@@ -10,6 +10,7 @@ import (
 // What is built in has no record in the lists of what there is. So it counted as gone, which is
 // what a deletion is for, and clients of Vault heard that it had succeeded.
 func TestWhatCannotBeDeletedIsRefused(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
 	s.op(engine.Write, "sys/auth/cert", `{"type": "cert"}`)

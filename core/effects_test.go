@@ -172,6 +172,7 @@ func (s *stage) hasBelow(prefix string, n int) error {
 }
 
 func TestLeaseOnAnAccount(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	l, err := s.open("")
 	if err != nil {
@@ -204,24 +205,28 @@ func TestLeaseOnAnAccount(t *testing.T) {
 
 // A lease ends with its time, and with the token that asked for it.
 func TestLeasesEnd(t *testing.T) {
-	s, b := setUpBank(t)
-	if _, err := s.open(""); err != nil {
-		t.Fatal(err)
-	}
-	token := s.must(engine.Write, "auth/token/create", new(conclavev1.CreateTokenRequest)).(*conclavev1.LoginResponse)
-	if _, err := s.as(token.Token, engine.Read, "bank/creds/app", ""); err != nil {
-		t.Fatal(err)
-	}
-	s.settled(b, 2)
-	s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: token.Token})
-	s.settled(b, 1)
-	s.node.clock = s.node.clock.Add(2 * time.Hour)
-	s.settled(b, 0)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		if _, err := s.open(""); err != nil {
+			t.Fatal(err)
+		}
+		token := s.must(engine.Write, "auth/token/create", new(conclavev1.CreateTokenRequest)).(*conclavev1.LoginResponse)
+		if _, err := s.as(token.Token, engine.Read, "bank/creds/app", ""); err != nil {
+			t.Fatal(err)
+		}
+		s.settled(b, 2)
+		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: token.Token})
+		s.settled(b, 1)
+		s.node.clock = s.node.clock.Add(2 * time.Hour)
+		s.settled(b, 0)
+	})
 }
 
 // Nothing is stored of a batch token, nor of who calls without one. So the lease has to know when
 // the token ends, and by what role its holder came.
 func TestLeasesOfCallersWithoutARecord(t *testing.T) {
+	t.Parallel()
 	b := &bank{accounts: map[string]string{}}
 	s := newWorkload(t, b.engine())
 	s.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
@@ -246,6 +251,7 @@ func TestLeasesOfCallersWithoutARecord(t *testing.T) {
 // A target that fails, or answers too late, leaves neither a lease nor an account. The caller was
 // sent to a log that did not have the cause.
 func TestFailedCreationIsUndone(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	b.before = func(kind string) error {
 		if kind == "open" {
@@ -270,6 +276,7 @@ func TestFailedCreationIsUndone(t *testing.T) {
 // A new account had the name of one that somebody else has. That was taken for a failed creation,
 // and theirs was dropped.
 func TestWhatIsSomebodyElsesStays(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	b.before = func(kind string) error {
 		if kind == "open" {
@@ -309,6 +316,7 @@ func (s *stage) crash(b *bank, after bool, call func() error) {
 
 // A change that was committed just before a switch was refused as if it had no effect.
 func TestCommittedChangeInAClusterThatStopsServing(t *testing.T) {
+	t.Parallel()
 	s, _ := setUpBank(t)
 	s.node.after = s.beginSwitch
 	if _, err := s.open(""); !fault.Is(err, fault.Unknown) {
@@ -319,6 +327,7 @@ func TestCommittedChangeInAClusterThatStopsServing(t *testing.T) {
 // Who revoked a lease while its target was down waited for long, and heard that it may or may not
 // have taken effect.
 func TestRevocationWithoutTheTarget(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	l, err := s.open("")
 	if err != nil {
@@ -339,6 +348,7 @@ func TestRevocationWithoutTheTarget(t *testing.T) {
 
 // What a leader has left behind is undone by the next one, twice: the former one may be late.
 func TestCreationWithoutAnAnswerIsUndone(t *testing.T) {
+	t.Parallel()
 	for _, after := range []bool{false, true} {
 		s, b := setUpBank(t)
 		s.crash(b, after, s.opens(""))
@@ -356,6 +366,7 @@ func TestCreationWithoutAnAnswerIsUndone(t *testing.T) {
 // What was created in spite of a crash was created once more later, and without the end of its
 // lease.
 func TestRepeatedCreationKnowsItsEnd(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	s.crash(b, true, s.opens("key"))
 	if _, err := s.open("key"); err != nil {
@@ -371,6 +382,7 @@ func TestRepeatedCreationKnowsItsEnd(t *testing.T) {
 
 // The kept answer of a call whose leader has died would name an account that is not there.
 func TestRepeatSettlesTheIntentFirst(t *testing.T) {
+	t.Parallel()
 	for _, after := range []bool{false, true} {
 		s, b := setUpBank(t)
 		s.crash(b, after, s.opens("key"))
@@ -393,25 +405,28 @@ func TestRepeatSettlesTheIntentFirst(t *testing.T) {
 // A target that is down for long raised no alarm when many changes waited for it: they are tried in
 // turns, and each had failed too seldom.
 func TestTargetThatIsDownRaisesAnAlarm(t *testing.T) {
-	s, b := setUpBank(t)
-	for i := range 20 {
-		if _, err := s.open(fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		for i := range 20 {
+			if _, err := s.open(fmt.Sprint(i)); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	b.before = func(string) error { return fault.New(fault.Unavailable, "the bank is closed") }
-	s.node.clock = s.node.clock.Add(2 * time.Hour)
-	stop := s.runJobs()
-	testwait.Eventually(t, func() error {
-		if text := s.node.alarm.Load(); text == nil || !strings.Contains(*text, "fail again and again") {
-			return errors.New("there is no alarm")
-		}
-		return nil
+		b.before = func(string) error { return fault.New(fault.Unavailable, "the bank is closed") }
+		s.node.clock = s.node.clock.Add(2 * time.Hour)
+		stop := s.runJobs()
+		testwait.Eventually(t, func() error {
+			if text := s.node.alarm.Load(); text == nil || !strings.Contains(*text, "fail again and again") {
+				return errors.New("there is no alarm")
+			}
+			return nil
+		})
+		stop()
+		b.before = nil
+		s.node.clock = s.node.clock.Add(time.Minute) // no earlier attempt can take effect any more
+		s.settled(b, 0)
 	})
-	stop()
-	b.before = nil
-	s.node.clock = s.node.clock.Add(time.Minute) // no earlier attempt can take effect any more
-	s.settled(b, 0)
 }
 
 func (n *alone) Alarm(key, text string) {

@@ -13,6 +13,7 @@ import (
 // Names were compared byte by byte, so whoever was disabled came back as somebody new by a name in
 // another spelling.
 func TestDisabledInEverySpelling(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	for name, spellings := range map[string][]string{
 		"ann@example.com": {"ann@example.com", "Ann@example.com", "ANN@EXAMPLE.COM", "ａｎｎ@example.com", " ann@example.com"},
@@ -33,6 +34,7 @@ func TestDisabledInEverySpelling(t *testing.T) {
 }
 
 func TestAnAddressIsOnePerson(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	token, ann := s.login("robots", `{"name": "Ann@example.com"}`)
 	s.op(engine.Write, "identity/entity/id/"+ann, `{"policies": "dev"}`)
@@ -84,6 +86,7 @@ func TestAnAddressIsOnePerson(t *testing.T) {
 // A provider may have given names that differ in capitals alone to two people. None gets the rights
 // of the other; and where such a name is an id, none is shut out with the other.
 func TestNamesOfTwoPeople(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	w.op(engine.Write, "auth/jwt/role/people", `{"role_type": "jwt", "user_claim": "preferred_username", "bound_audiences": "conclave"}`)
 	login := func(role, claim, name string) (string, error) {
@@ -117,6 +120,7 @@ func TestNamesOfTwoPeople(t *testing.T) {
 // What the first release has stored stays what it is, and where two entities turn out to have one
 // name, the disabled one counts for both: for the tokens that there are as well.
 func TestSpellingsOfTheFirstRelease(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	released := func(name string) string {
 		id, err := s.core.Released("auth/robots", name)
@@ -161,6 +165,7 @@ func TestSpellingsOfTheFirstRelease(t *testing.T) {
 
 // A node that was sealed works out anew which names are one.
 func TestSpellingsAfterASnapshot(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	_, id := s.login("robots", `{"name": "Ann@example.com"}`)
 	s.op(engine.Write, "identity/entity/id/"+id, `{"disabled": true}`)

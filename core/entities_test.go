@@ -105,6 +105,7 @@ func (s *stage) tryLogin(method, input string) (answer, error) {
 }
 
 func TestEntityIsMadeAtLogin(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	_, alice := s.login("staff", `{"name": "alice", "metadata": {"team": "a"}}`)
 	before := s.node.fsm.State().Len()
@@ -138,6 +139,7 @@ func TestEntityIsMadeAtLogin(t *testing.T) {
 
 // Two first logins of one caller at the same time must not make two entities.
 func TestFirstLoginsAtOnce(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	var first string
 	s.node.before = func() { _, first = s.login("staff", `{"name": "alice"}`) }
@@ -149,6 +151,7 @@ func TestFirstLoginsAtOnce(t *testing.T) {
 // What an entity and its groups are given counts for the tokens that it has already, and what is
 // taken from them too.
 func TestPoliciesOfEntityAndGroups(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	token, id := s.login("staff", `{"name": "alice"}`)
 	expect := func(when string, dev, ops bool) {
@@ -188,6 +191,7 @@ func TestPoliciesOfEntityAndGroups(t *testing.T) {
 }
 
 func TestExternalGroups(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	group := s.op(engine.Write, "identity/group", `{"name": "Operations", "type": "external", "policies": "ops"}`).text("id")
 	alias := s.op(engine.Write, "identity/group-alias", `{"name": "OPS", "mount_accessor": "`+s.accessor("staff")+`", "canonical_id": "`+group+`"}`).text("id")
@@ -223,6 +227,7 @@ func TestExternalGroups(t *testing.T) {
 }
 
 func TestTemplatesSpeakOfTheEntity(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.policy("own", `
 		path "secret/data/home/{{identity.entity.id}}" { capabilities = ["read"] }
@@ -257,6 +262,7 @@ func TestTemplatesSpeakOfTheEntity(t *testing.T) {
 }
 
 func TestDisabledEntity(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	token, id := s.login("staff", `{"name": "alice", "policies": "dev"}`)
 	s.policy("write", `path "secret/*" { capabilities = ["create", "update", "read"] } path "auth/token/create" { capabilities = ["update"] }`)
@@ -292,6 +298,7 @@ func TestDisabledEntity(t *testing.T) {
 }
 
 func TestMerge(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	staff, alice := s.login("staff", `{"name": "alice"}`)
 	robot, ci := s.login("robots", `{"name": "ci"}`)
@@ -338,6 +345,7 @@ func TestMerge(t *testing.T) {
 // Logins, changes of groups and calls come at once, and everybody ends up with what they were
 // given.
 func TestManyPeopleAtOnce(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	const many = 12
 	tokens, ids := make([]string, many), make([]string, many)
@@ -364,6 +372,7 @@ func TestManyPeopleAtOnce(t *testing.T) {
 
 // Whoever looks for what a person did finds it by one id, whichever tokens they had.
 func TestEntityOnRecord(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	first, id := s.login("staff", `{"name": "alice"}`)
 	second, _ := s.login("staff", `{"name": "alice"}`)

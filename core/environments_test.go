@@ -38,6 +38,7 @@ path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list"
 
 // Every route of the engine is tried, so that a new one cannot be forgotten.
 func TestPinHoldsOnEveryRoute(t *testing.T) {
+	t.Parallel()
 	s, dev := pinned(t)
 	for _, r := range kv.Engine().Routes {
 		for _, name := range []string{"app/prod", "app/none"} {
@@ -78,6 +79,7 @@ func mustShowOnlyDev(t *testing.T, path string, out proto.Message) {
 
 // Nobody moves a secret into their reach, or out of it.
 func TestPinHoldsForWhatAWriteMakes(t *testing.T) {
+	t.Parallel()
 	_, dev := pinned(t)
 	label := func(path, environment string) *conclavev1.WriteMetadataRequest {
 		return &conclavev1.WriteMetadataRequest{Path: path, Metadata: &conclavev1.Metadata{Environment: &environment}}
@@ -130,6 +132,7 @@ func TestPinHoldsForWhatAWriteMakes(t *testing.T) {
 
 // What is no secret has no environment, and a secret that is not there has none to hide.
 func TestPinHasNoSayElsewhere(t *testing.T) {
+	t.Parallel()
 	s, dev := pinned(t)
 	dev.alive(true, dev.bearer)
 	dev.must(engine.Write, "cubbyhole/x", &conclavev1.CallRequest{Input: []byte(`{"a": "b"}`)})
@@ -164,6 +167,7 @@ func TestPinHasNoSayElsewhere(t *testing.T) {
 }
 
 func TestPinnedWatch(t *testing.T) {
+	t.Parallel()
 	s, dev := pinned(t)
 	single := &core.Watch{Request: dev.request(engine.Read, "secret/metadata/app/prod", new(conclavev1.WatchRequest))}
 	if err := s.core.Watch(t.Context(), single, func(*core.Change) error { return nil }); !fault.Is(err, fault.Denied) {

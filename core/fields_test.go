@@ -27,7 +27,8 @@ func (s *stage) asVault(path, input string) ([]string, error) {
 // should. Older names are known, what else could be a limit is refused, and what is none is
 // ignored.
 func TestNoLimitIsDropped(t *testing.T) {
-	s := setUp(t, kubernetes.Engine(), userpass.Engine()).unseal()
+	t.Parallel()
+	s := setUp(t, kubernetes.Engine(), userpass.WeakEngine()).unseal()
 	for _, kind := range []string{"approle", "cert", "jwt", "kubernetes", "userpass"} {
 		s.op(engine.Write, "sys/auth/"+kind, `{"type": "`+kind+`"}`)
 	}
@@ -74,6 +75,7 @@ func TestNoLimitIsDropped(t *testing.T) {
 // Who changes one field of what they have read writes the others, too, also those that say what is
 // always so here.
 func TestSettingsCanBeWrittenAsTheyAreRead(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.op(engine.Write, "sys/quotas/rate-limit/q", `{"rate": 500}`)
 	s.op(engine.Write, "auth/token/roles/r", `{"orphan": true}`)
@@ -91,7 +93,8 @@ func TestSettingsCanBeWrittenAsTheyAreRead(t *testing.T) {
 
 // What clients of Vault send besides is no reason to refuse them, least of all when rights end.
 func TestFieldsOfVaultsClients(t *testing.T) {
-	s := setUp(t, userpass.Engine()).unseal()
+	t.Parallel()
+	s := setUp(t, userpass.WeakEngine()).unseal()
 	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
 	s.op(engine.Write, "auth/userpass/users/ann", `{"password": "violet sofa in the rain"}`)
 	s.op(engine.Write, "identity/entity", `{"name": "ann"}`)
@@ -113,6 +116,7 @@ func TestFieldsOfVaultsClients(t *testing.T) {
 
 // Settings of mounts and auth methods limit all that they give, so none of them may be dropped.
 func TestNoSettingIsDropped(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
 	for path, inputs := range map[string][]string{

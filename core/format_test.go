@@ -83,6 +83,7 @@ func (n *alone) Format(_ context.Context, server string, in *peerv1.FormatReques
 // What a member would misread is written when all members know it, and have made sure that nothing
 // older starts on their data.
 func TestFormatRisesWithTheLastMember(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := setUp(t).unseal()
 		s.setFormat(1)
@@ -126,6 +127,7 @@ func TestFormatRisesWithTheLastMember(t *testing.T) {
 // A node that would misread what is stored neither joins nor gets the keys, should it have been
 // restored from an old disk.
 func TestNodesOfAnEarlierFormat(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	refused := func(what string, err error) {
 		t.Helper()
@@ -143,7 +145,8 @@ func TestNodesOfAnEarlierFormat(t *testing.T) {
 
 // These were written without a look at the format, although nodes of format 1 misread them.
 func TestCredentialsOfFormat2WaitForIt(t *testing.T) {
-	s := setUp(t, userpass.Engine()).unseal()
+	t.Parallel()
+	s := setUp(t, userpass.WeakEngine()).unseal()
 	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
 	s.op(engine.Write, "auth/userpass/users/ann", `{"password": "violet sofa"}`)
 	s.op(engine.Write, "sys/policies/password/p", `{"policy": "length = 20\nrule \"charset\" {\ncharset = \"0123456789\"\n}"}`)

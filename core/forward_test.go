@@ -50,6 +50,7 @@ func (n *alone) Restart(context.Context, string, *peerv1.RestartRequest) (*peerv
 // A client whose own patience is short got an error when the leader died, although its call had
 // reached nobody.
 func TestWritesWaitForTheNextLeader(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.node.hung = make(chan struct{}, 1)
 	s.node.succeed = func() { s.node.hung = nil }
@@ -61,6 +62,7 @@ func TestWritesWaitForTheNextLeader(t *testing.T) {
 // A new leader does not serve at once, and members may know of it before. Writes at both failed, or
 // were judged too early.
 func TestWritesWaitUntilTheLeaderServes(t *testing.T) {
+	t.Parallel()
 	write := func(s *stage) error {
 		_, err := s.do(s.request(engine.Write, "secret/data/app", put("app", "v")))
 		return err
@@ -91,6 +93,7 @@ func TestWritesWaitUntilTheLeaderServes(t *testing.T) {
 // A write failed when its leader handed over before the commit, although it had no effect and the
 // next leader was there at once.
 func TestWritesAreMadeAgainByTheNextLeader(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.node.down = fault.New(fault.Unavailable, "the leader hands over")
 	s.node.view = func() { s.node.hung = make(chan struct{}, 1) } // from now on another node leads
@@ -106,6 +109,7 @@ func TestWritesAreMadeAgainByTheNextLeader(t *testing.T) {
 // A write was judged while its node led, and committed after the node had lost the lead and won it
 // again. By then the caller's time was over.
 func TestWritesAreJudgedInTheTermThatCommitsThem(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}, TtlSeconds: 60}).Token)
 	s.node.before = func() {
@@ -122,6 +126,7 @@ func TestWritesAreJudgedInTheTermThatCommitsThem(t *testing.T) {
 // A node forgets its keys after the last call that uses them. It waited for calls that a hung
 // leader would never answer.
 func TestSealingWaitsForNoHungLeader(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.node.hung = make(chan struct{}, 1)
 	answered := make(chan error, 1)
@@ -150,6 +155,7 @@ func TestSealingWaitsForNoHungLeader(t *testing.T) {
 // Who tells a leader to step down hears its answer, and not that there is another leader now. Other
 // calls to a leader end with its leadership.
 func TestSteppingDownIsAnswered(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.node.hung = make(chan struct{}, 1)
 	s.node.stepDown = func() { s.core.Replaced("n2.2") }

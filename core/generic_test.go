@@ -11,6 +11,7 @@ import (
 // What was authorised is the path of a call. An input that names something else changes nothing
 // about that.
 func TestOnlyThePathCounts(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for _, path := range []string{"mine", "theirs"} {
 		s.must(engine.Write, "sys/mounts/"+path, &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: path, Type: "kv"}})
@@ -32,6 +33,7 @@ func TestOnlyThePathCounts(t *testing.T) {
 
 // Nobody has their JSON read before they are known and allowed.
 func TestStrangersAreNotParsed(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	token := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}}).Token
 	for caller, want := range map[string]fault.Kind{token: fault.Denied, "cvs_x": fault.Unauthenticated, "": fault.Invalid} {

@@ -11,6 +11,7 @@ import (
 // Who belongs to an external group is on record an hour late. An external group without members on
 // record counted as one that concerns nobody, so that it took no sudo to delete one that forbids.
 func TestExternalGroupsConcernWhoIsNotOnRecord(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.policy("no-pay", `path "secret/data/dev/pay" { capabilities = ["deny"] }`)
 	s.policy("desk", `path "identity/*" { capabilities = ["create", "read", "update", "delete", "list"] }`)
@@ -67,6 +68,7 @@ func TestExternalGroupsConcernWhoIsNotOnRecord(t *testing.T) {
 // One mark told of the last change in any namespace. So a change of a group, policy or mount in one
 // made all others work out their groups and callers anew, before anybody there was answered.
 func TestNamespacesLeaveEachOtherAlone(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	team := s.tenant("team")
 	s.op(engine.Write, "identity/group/name/all", `{"policies": "dev"}`)

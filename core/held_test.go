@@ -40,6 +40,7 @@ func (s *stage) fill(token string) (n int) {
 // Every token may use its cubbyhole and wrap answers, and nothing bounded them. All nodes have what
 // is in there in memory.
 func TestCallersHoldOnlySoMuch(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	team := s.tenant("team")
 	s.op(engine.Write, "sys/quotas/config", `{"max_entity_bytes": 16384, "max_namespace_bytes": 40960}`)
@@ -94,6 +95,7 @@ func TestCallersHoldOnlySoMuch(t *testing.T) {
 // What is counted is worked out by each node, also when it opens the state, and of two writers at
 // the same time the second counts the first.
 func TestWhatIsHeldIsCountedRight(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.op(engine.Write, "sys/quotas/config", `{"max_entity_bytes": 16384}`)
 	ann, _ := s.login("staff", `{"name": "ann"}`)

@@ -32,6 +32,7 @@ func (s *stage) hold(why string) {
 
 // While the cluster is held, operators alone are served, however others call.
 func TestHeldClusterServesOperatorsAlone(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	token := w.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token
 	root := w.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token
@@ -99,6 +100,7 @@ var errSeen = fault.New(fault.Internal, "the watch has begun")
 
 // Whoever confirms sees how other systems differ from the state that has come back.
 func TestConfirmationComparesTargets(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	for _, key := range []string{"a", "b"} {
 		if _, err := s.open(key); err != nil {
@@ -124,20 +126,23 @@ func TestConfirmationComparesTargets(t *testing.T) {
 
 // Nothing at other systems changes before an operator has looked.
 func TestHeldClusterEndsNoLeases(t *testing.T) {
-	s, b := setUpBank(t)
-	if _, err := s.open("a"); err != nil {
-		t.Fatal(err)
-	}
-	s.must(engine.Write, "secret/data/app", put("app", "v"))
-	s.wrap(time.Minute)
-	s.node.clock = s.node.clock.Add(2 * time.Hour)
-	s.hold("the cluster was restored")
-	stop := s.runJobs()
-	testwait.Eventually(t, func() error { return s.hasBelow("core/wrapped/", 0) }) // by a job that runs less often
-	stop()
-	if err := b.has(1); err != nil {
-		t.Error(err)
-	}
-	s.op(engine.Write, "sys/hold/confirm", "")
-	s.settled(b, 0)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		if _, err := s.open("a"); err != nil {
+			t.Fatal(err)
+		}
+		s.must(engine.Write, "secret/data/app", put("app", "v"))
+		s.wrap(time.Minute)
+		s.node.clock = s.node.clock.Add(2 * time.Hour)
+		s.hold("the cluster was restored")
+		stop := s.runJobs()
+		testwait.Eventually(t, func() error { return s.hasBelow("core/wrapped/", 0) }) // by a job that runs less often
+		stop()
+		if err := b.has(1); err != nil {
+			t.Error(err)
+		}
+		s.op(engine.Write, "sys/hold/confirm", "")
+		s.settled(b, 0)
+	})
 }

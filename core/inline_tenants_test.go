@@ -18,6 +18,7 @@ import (
 // A call into a namespace names its auth method by a path that any namespace may use. The innermost
 // was asked first, so whoever enabled one there got the proofs that were meant for the one above.
 func TestProofsGoToTheUppermostMethod(t *testing.T) {
+	t.Parallel()
 	var seen []string // what the method of the tenant was shown
 	m := engine.Engine{
 		Type: "vouch", Summary: "takes proofs that begin with its owner", Routes: []engine.Route{},
@@ -67,6 +68,7 @@ func TestProofsGoToTheUppermostMethod(t *testing.T) {
 
 // A certificate is no secret, so a method that does not know one leaves it to the next below.
 func TestCertificatesAreTakenFromAboveAndBelow(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	team := s.tenant("team")
 	s.policy("reader", `path "team/secret/data/*" { capabilities = ["read"] }`)

@@ -76,6 +76,7 @@ func (w *workload) want(kind fault.Kind, r *core.Request, when string) {
 }
 
 func TestCallsWithoutAToken(t *testing.T) {
+	t.Parallel()
 	for name := range newWorkload(t).callers() {
 		t.Run(name, func(t *testing.T) {
 			w := newWorkload(t)
@@ -119,6 +120,7 @@ func TestCallsWithoutAToken(t *testing.T) {
 // A token that is bound to a certificate is worth no more than that: who has stolen both a month
 // ago has nothing. TLS checks no dates of certificates that others have issued.
 func TestTokenEndsWithItsCertificate(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	svid := w.callers()["cert"]
 	out, err := w.do(svid(engine.Write, "auth/cert/login", new(conclavev1.CertLoginRequest)))
@@ -135,6 +137,7 @@ func TestTokenEndsWithItsCertificate(t *testing.T) {
 // A token of a certificate is not renewed when its method would refuse a login by now. The method
 // alone knows of revocations, and was not asked.
 func TestRevokedCertificateRenewsNothing(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	w.policy("app", `path "auth/token/renew" { capabilities = ["update"] }`)
 	pair := w.ca.SPIFFE("spiffe://a.example/app")
@@ -163,6 +166,7 @@ func TestRevokedCertificateRenewsNothing(t *testing.T) {
 // A token that is bound to a certificate made others that were not: they worked from anywhere, and
 // renewed it after the certificate was revoked.
 func TestBindingToACertificateIsInherited(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	w.policy("app", `path "secret/data/app/*" { capabilities = ["read"] } path "auth/token/*" { capabilities = ["create", "read", "update"] }`)
 	w.op(engine.Write, "auth/token/roles/web", `{"allowed_policies": "app", "token_period": "1h"}`)
@@ -232,6 +236,7 @@ func TestBindingToACertificateIsInherited(t *testing.T) {
 }
 
 func TestProofsEnd(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	for name, call := range w.callers() {
 		read := call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
@@ -244,6 +249,7 @@ func TestProofsEnd(t *testing.T) {
 
 // Audit knows who calls without a token as it knows who logs in.
 func TestAuditKnowsCallersWithoutAToken(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	who := map[string]bool{}
 	for name, call := range w.callers() {
@@ -281,6 +287,7 @@ func TestAuditKnowsCallersWithoutAToken(t *testing.T) {
 // A certificate that claims to be of the cluster is judged by the cluster's authority alone,
 // whoever else is trusted.
 func TestForgedClusterCertificates(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	for _, uri := range append([]*url.URL{{Scheme: "CONCLAVE", Host: "testcluster", Path: "/operator/x"}}, w.operator.URIs...) {
 		forged := w.ca.Issue(x509.Certificate{URIs: []*url.URL{uri}, SerialNumber: w.operator.SerialNumber})
@@ -314,6 +321,7 @@ func BenchmarkInline(b *testing.B) {
 // A token that was made with a certificate is useless to whoever has another one, however good, and
 // is not renewed for them either (RFC 8705).
 func TestTokenOfACertificateNeedsIt(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	own, other := w.ca.SPIFFE("spiffe://a.example/app"), w.ca.SPIFFE("spiffe://a.example/app")
 	call := w.callers()["cert"]
@@ -349,6 +357,7 @@ func TestTokenOfACertificateNeedsIt(t *testing.T) {
 // Whoever is in many groups has a long claim, which must not keep them out where a role makes
 // metadata of it. Neither must an address of two lines.
 func TestLongClaimsLogIn(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	w.op(engine.Write, "auth/jwt/role/app", `{"claim_mappings": {"groups": "groups", "address": "address"}}`)
 	groups := make([]string, 200)

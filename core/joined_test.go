@@ -15,6 +15,7 @@ import (
 // The answer to a join is given again to who has the key that it was for, until the token expires
 // or the node is removed.
 func TestJoinIsAnsweredAgain(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	made := s.must(engine.Write, "sys/join-tokens", &conclavev1.CreateJoinTokenRequest{NodeId: "n2"}).(*conclavev1.CreateJoinTokenResponse)
 	token, err := member.ParseJoinToken(made.Token)

@@ -13,42 +13,45 @@ import (
 // Records that are sealed anew keep their revisions: by them tokens count as older than an order to
 // end them, and watchers would hear of changes that are none.
 func TestNewKeyTerm(t *testing.T) {
-	s := setUp(t).unseal()
-	team := s.tenant("team")
-	for i := range 700 {
-		s.must(engine.Write, fmt.Sprintf("secret/data/app%d", i), put(fmt.Sprintf("app%d", i), "v"))
-	}
-	token := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}})
-	before := map[string]uint64{}
-	v, _ := state.From(s.node.fsm.State())
-	for in := range v.Namespaces() {
-		for path := range in.Scan("", "") {
-			before[in.Namespace()+" "+path] = in.RevisionOf(path)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		team := s.tenant("team")
+		for i := range 700 {
+			s.must(engine.Write, fmt.Sprintf("secret/data/app%d", i), put(fmt.Sprintf("app%d", i), "v"))
 		}
-	}
-	s.op(engine.Write, "sys/rotate", "")
-	if got := s.op(engine.Read, "sys/key-status", ""); got["term"] != 2.0 || got["records_outdated"].(float64) < 700 {
-		t.Errorf("after the rotation: %v", got)
-	}
-	stop := s.runJobs()
-	defer stop()
-	testwait.Eventually(t, func() error {
-		if got := s.op(engine.Read, "sys/key-status", ""); got["records_outdated"] != 0.0 {
-			return fmt.Errorf("records lag behind: %v", got)
-		}
-		return nil
-	})
-	v, _ = state.From(s.node.fsm.State())
-	for in := range v.Namespaces() {
-		for path := range in.Scan("", "") {
-			if was := before[in.Namespace()+" "+path]; was != 0 && in.RevisionOf(path) != was && path != "core/key-term" {
-				t.Errorf("%s has revision %d, and had %d", path, in.RevisionOf(path), was)
+		token := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}})
+		before := map[string]uint64{}
+		v, _ := state.From(s.node.fsm.State())
+		for in := range v.Namespaces() {
+			for path := range in.Scan("", "") {
+				before[in.Namespace()+" "+path] = in.RevisionOf(path)
 			}
 		}
-	}
-	if v, err := s.get("app699"); v != "v" || err != nil {
-		t.Errorf("a secret is %q, %v", v, err)
-	}
-	s.by(token.Token).alive(true, token.Token)
-	team.holds("of team")
+		s.op(engine.Write, "sys/rotate", "")
+		if got := s.op(engine.Read, "sys/key-status", ""); got["term"] != 2.0 || got["records_outdated"].(float64) < 700 {
+			t.Errorf("after the rotation: %v", got)
+		}
+		stop := s.runJobs()
+		defer stop()
+		testwait.Eventually(t, func() error {
+			if got := s.op(engine.Read, "sys/key-status", ""); got["records_outdated"] != 0.0 {
+				return fmt.Errorf("records lag behind: %v", got)
+			}
+			return nil
+		})
+		v, _ = state.From(s.node.fsm.State())
+		for in := range v.Namespaces() {
+			for path := range in.Scan("", "") {
+				if was := before[in.Namespace()+" "+path]; was != 0 && in.RevisionOf(path) != was && path != "core/key-term" {
+					t.Errorf("%s has revision %d, and had %d", path, in.RevisionOf(path), was)
+				}
+			}
+		}
+		if v, err := s.get("app699"); v != "v" || err != nil {
+			t.Errorf("a secret is %q, %v", v, err)
+		}
+		s.by(token.Token).alive(true, token.Token)
+		team.holds("of team")
+	})
 }

@@ -31,29 +31,32 @@ func (s *stage) give(path string) (*conclavev1.Lease, error) {
 // A lease that was given while its mount was being removed stayed without anybody who could take it
 // back: the removal had looked for leases before. Now the mount stays for that, hidden.
 func TestMountIsRemovedWithWhatItGives(t *testing.T) {
-	for _, during := range []bool{false, true} {
-		s, b := setUpBank(t)
-		give := func() {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		for _, during := range []bool{false, true} {
+			s, b := setUpBank(t)
+			give := func() {
+				if _, err := s.give("bank/creds/app"); err != nil {
+					t.Error(fault.Detail(err))
+				}
+			}
+			if during {
+				s.node.before = give
+			} else {
+				give()
+			}
+			s.op(engine.Delete, "sys/mounts/bank", "")
+			if _, err := s.give("bank/creds/app"); !fault.Is(err, fault.NotFound) {
+				t.Errorf("a mount that was removed gives something: %v", err)
+			}
+			s.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
 			if _, err := s.give("bank/creds/app"); err != nil {
 				t.Error(fault.Detail(err))
 			}
+			s.settled(b, 1)
+			s.retired()
 		}
-		if during {
-			s.node.before = give
-		} else {
-			give()
-		}
-		s.op(engine.Delete, "sys/mounts/bank", "")
-		if _, err := s.give("bank/creds/app"); !fault.Is(err, fault.NotFound) {
-			t.Errorf("a mount that was removed gives something: %v", err)
-		}
-		s.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
-		if _, err := s.give("bank/creds/app"); err != nil {
-			t.Error(fault.Detail(err))
-		}
-		s.settled(b, 1)
-		s.retired()
-	}
+	})
 }
 
 // retired waits until nothing is left of removed mounts.
@@ -73,40 +76,47 @@ func (s *stage) retired() {
 // A lease that was given while its namespace was being removed stayed without anybody who could
 // take it back: the removal never looked.
 func TestNamespaceIsRemovedWithWhatItGives(t *testing.T) {
-	s, b := setUpBank(t)
-	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
-	s.in("team").must(engine.Write, "sys/namespaces/api", new(conclavev1.CreateNamespaceRequest))
-	api := s.in("team/api")
-	api.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
-	s.node.before = func() {
-		if _, err := api.give("bank/creds/app"); err != nil {
-			t.Error(fault.Detail(err))
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
+		s.in("team").must(engine.Write, "sys/namespaces/api", new(conclavev1.CreateNamespaceRequest))
+		api := s.in("team/api")
+		api.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+		s.node.before = func() {
+			if _, err := api.give("bank/creds/app"); err != nil {
+				t.Error(fault.Detail(err))
+			}
 		}
-	}
-	if r := s.op(engine.Delete, "sys/namespaces/team", ""); r["ending"] == nil {
-		t.Errorf("it goes while an account is open: %v", r)
-	}
-	s.settled(b, 0)
+		if r := s.op(engine.Delete, "sys/namespaces/team", ""); r["ending"] == nil {
+			t.Errorf("it goes while an account is open: %v", r)
+		}
+		s.settled(b, 0)
+	})
 }
 
 // What a token gets with its last use would end with the token: at once.
 func TestLastUseGivesNoLease(t *testing.T) {
-	s, b := setUpBank(t)
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}, NumUses: 2}).Token)
-	if _, err := by.give("bank/creds/app"); err != nil {
-		t.Error(fault.Detail(err))
-	}
-	if _, err := by.give("bank/creds/app"); !fault.Is(err, fault.Invalid) {
-		t.Errorf("the last use of a token: %v", err)
-	}
-	if err := b.has(1); err != nil {
-		t.Error(err)
-	}
-	s.settled(b, 0) // the token has ended
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}, NumUses: 2}).Token)
+		if _, err := by.give("bank/creds/app"); err != nil {
+			t.Error(fault.Detail(err))
+		}
+		if _, err := by.give("bank/creds/app"); !fault.Is(err, fault.Invalid) {
+			t.Errorf("the last use of a token: %v", err)
+		}
+		if err := b.has(1); err != nil {
+			t.Error(err)
+		}
+		s.settled(b, 0) // the token has ended
+	})
 }
 
 // Nobody could renew or revoke a lease whose mount had moved, or whose id was longer than a path.
 func TestLeaseIDs(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	for _, path := range []string{"bank", `it's "the"/bank`, "bank2/eu"} {
 		if path != "bank" {
@@ -135,22 +145,26 @@ func TestLeaseIDs(t *testing.T) {
 
 // Two leases on one account that ended together stopped the job that ends leases, for good.
 func TestLeasesOnOneAccountEnd(t *testing.T) {
-	s, b := setUpBank(t)
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
-	for range 3 {
-		if _, err := by.give("bank/shared"); err != nil {
-			t.Fatal(fault.Detail(err))
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
+		for range 3 {
+			if _, err := by.give("bank/shared"); err != nil {
+				t.Fatal(fault.Detail(err))
+			}
 		}
-	}
-	if err := s.hasBelow("core/leases/", 3); err != nil {
-		t.Error(err)
-	}
-	s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
-	s.settled(b, 0)
+		if err := s.hasBelow("core/leases/", 3); err != nil {
+			t.Error(err)
+		}
+		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
+		s.settled(b, 0)
+	})
 }
 
 // A read that gave a lease without a change outside was answered anew when it was repeated.
 func TestRepeatedReadHasTheSameLease(t *testing.T) {
+	t.Parallel()
 	s, _ := setUpBank(t)
 	ids := map[string]bool{}
 	for range 2 {
@@ -170,6 +184,7 @@ func TestRepeatedReadHasTheSameLease(t *testing.T) {
 // The repeated call opened the account, and was refused after that. A read is judged before it is
 // known to be a repeat, so this asks for a wrapped answer.
 func TestRepeatWithoutTheRightSettlesNothing(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	s.policy("bank", `path "bank/*" { capabilities = ["read"] }`)
 	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"bank"}}).Token)
@@ -191,19 +206,23 @@ func TestRepeatWithoutTheRightSettlesNothing(t *testing.T) {
 
 // All that was to be taken back at once did not fit into a transaction, and stayed.
 func TestManyLeasesEnd(t *testing.T) {
-	s, b := setUpBank(t)
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
-	for range 45 {
-		if _, err := by.give("bank/creds/big"); err != nil {
-			t.Fatal(fault.Detail(err))
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
+		for range 45 {
+			if _, err := by.give("bank/creds/big"); err != nil {
+				t.Fatal(fault.Detail(err))
+			}
 		}
-	}
-	s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
-	s.settled(b, 0)
+		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
+		s.settled(b, 0)
+	})
 }
 
 // The check of the disks came before anything was to be written.
 func TestFullDisksGiveNoLease(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	l, err := s.give("bank/creds/app")
 	if err != nil {
@@ -222,6 +241,7 @@ func TestFullDisksGiveNoLease(t *testing.T) {
 // A follower charged for a read before it found out that the leader has to answer, which charged
 // again.
 func TestReadThatChangesIsChargedOnce(t *testing.T) {
+	t.Parallel()
 	s, _ := setUpBank(t)
 	s.must(engine.Write, "sys/quotas/rate-limit/bank", &conclavev1.RateLimitQuota{Path: "bank", Rate: 4, Interval: 3600, GroupBy: "none"})
 	s.node.forwarded = func(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
@@ -241,41 +261,45 @@ func TestReadThatChangesIsChargedOnce(t *testing.T) {
 // Changes that callers waited for counted among those that the job has under way, and as many as it
 // makes at once for a mount kept it from taking anything back there.
 func TestBusyMountTakesBack(t *testing.T) {
-	s, b := setUpBank(t)
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
-	if _, err := by.give("bank/creds/app"); err != nil {
-		t.Fatal(fault.Detail(err))
-	}
-	const callers = 16
-	entered, release, answered := make(chan struct{}, callers), make(chan struct{}), make(chan error, callers)
-	b.before = func(kind string) error {
-		if kind == "open" {
-			entered <- struct{}{}
-			<-release
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
+		if _, err := by.give("bank/creds/app"); err != nil {
+			t.Fatal(fault.Detail(err))
 		}
-		return nil
-	}
-	for range callers {
-		go func() { _, err := s.give("bank/creds/app"); answered <- err }()
-	}
-	for range callers {
-		<-entered
-	}
-	s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
-	stop := s.runJobs()
-	testwait.Eventually(t, func() error { return b.has(0) })
-	stop()
-	close(release)
-	for range callers {
-		if err := <-answered; err != nil {
-			t.Error(fault.Detail(err))
+		const callers = 16
+		entered, release, answered := make(chan struct{}, callers), make(chan struct{}), make(chan error, callers)
+		b.before = func(kind string) error {
+			if kind == "open" {
+				entered <- struct{}{}
+				<-release
+			}
+			return nil
 		}
-	}
+		for range callers {
+			go func() { _, err := s.give("bank/creds/app"); answered <- err }()
+		}
+		for range callers {
+			<-entered
+		}
+		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
+		stop := s.runJobs()
+		testwait.Eventually(t, func() error { return b.has(0) })
+		stop()
+		close(release)
+		for range callers {
+			if err := <-answered; err != nil {
+				t.Error(fault.Detail(err))
+			}
+		}
+	})
 }
 
 // A leader that was paused after it had noted its attempt took the fence from the newest state:
 // that of the next leader's attempt. So the target could not tell its late change.
 func TestFenceIsThatOfTheOwnAttempt(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	s.crash(b, false, s.opens("key"))
 	var other uint64
@@ -310,6 +334,7 @@ func TestFenceIsThatOfTheOwnAttempt(t *testing.T) {
 
 // When nothing was to be taken back, the caller heard that the leader had changed.
 func TestFailedGiftTellsWhy(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	b.before = func(string) error { return errors.New("closed today") }
 	if _, err := s.give("bank/creds/gift"); !fault.Is(err, fault.Precondition) {
@@ -324,6 +349,7 @@ func TestFailedGiftTellsWhy(t *testing.T) {
 // found by its id, as that had lost the namespace. It is found by who holds it, and by who may make
 // the call in its namespace.
 func TestLeaseOfAnInnerNamespace(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
 	s.in("team").op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
@@ -360,35 +386,39 @@ func TestLeaseOfAnInnerNamespace(t *testing.T) {
 // All leases below a path end at once for their holders, however many there are, and then at the
 // target. Those that were given since go on.
 func TestRevokePrefix(t *testing.T) {
-	for _, n := range []int{3, 60} {
-		s, b := setUpBank(t)
-		var last *conclavev1.Lease
-		for range n {
-			last, _ = s.give("bank/creds/app/eu")
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		for _, n := range []int{3, 60} {
+			s, b := setUpBank(t)
+			var last *conclavev1.Lease
+			for range n {
+				last, _ = s.give("bank/creds/app/eu")
+			}
+			if _, err := s.give("bank/creds/apple"); err != nil {
+				t.Fatal(fault.Detail(err))
+			}
+			s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds/app", "")
+			if _, err := s.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, last.Id)); !fault.Is(err, fault.NotFound) {
+				t.Errorf("%d leases: one is renewed after that: %v", n, err)
+			}
+			if _, err := s.give("bank/creds/app/eu"); err != nil {
+				t.Error(fault.Detail(err))
+			}
+			// The job removes the mark one search after the last lease has ended, so it must run
+			// until then.
+			stop := s.runJobs()
+			testwait.Eventually(s, func() error {
+				return errors.Join(b.has(2), s.hasBelow("core/intents/", 0), s.hasBelow("core/leases/", 2), s.hasBelow("core/revoked-leases/", 0))
+			})
+			stop()
 		}
-		if _, err := s.give("bank/creds/apple"); err != nil {
-			t.Fatal(fault.Detail(err))
-		}
-		s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds/app", "")
-		if _, err := s.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, last.Id)); !fault.Is(err, fault.NotFound) {
-			t.Errorf("%d leases: one is renewed after that: %v", n, err)
-		}
-		if _, err := s.give("bank/creds/app/eu"); err != nil {
-			t.Error(fault.Detail(err))
-		}
-		// The job removes the mark one search after the last lease has ended, so it must run until
-		// then.
-		stop := s.runJobs()
-		testwait.Eventually(s, func() error {
-			return errors.Join(b.has(2), s.hasBelow("core/intents/", 0), s.hasBelow("core/leases/", 2), s.hasBelow("core/revoked-leases/", 0))
-		})
-		stop()
-	}
+	})
 }
 
 // A lease was looked for in the called namespace alone, and "not found" is a success in Vault's
 // API.
 func TestRevokeLeaseOfAnotherNamespace(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	s.op(engine.Write, "sys/namespaces/team", `{}`)
 	team := s.in("team")
@@ -413,6 +443,7 @@ func TestRevokeLeaseOfAnotherNamespace(t *testing.T) {
 
 // Somebody may have to give a target up, with all that it has.
 func TestRevokeForce(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	b.before = func(kind string) error {
 		if kind == "close" {
@@ -439,6 +470,7 @@ func TestRevokeForce(t *testing.T) {
 // A quota counts the leases below its path, in the namespaces there as well, and tells who holds
 // the most.
 func TestLeaseQuota(t *testing.T) {
+	t.Parallel()
 	s, _ := setUpBank(t)
 	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
 	team := s.in("team")
@@ -466,6 +498,7 @@ func TestLeaseQuota(t *testing.T) {
 // A program that repeated its call under the same key after its lease had ended got an account that
 // was gone.
 func TestRepeatAfterTheEndHasANewLease(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	ids := map[string]bool{}
 	for i := range 3 {
@@ -488,69 +521,76 @@ func TestRepeatAfterTheEndHasANewLease(t *testing.T) {
 // A renewal that was computed before all leases of a path were revoked, and committed after that,
 // kept its lease for good.
 func TestRenewalLosesToRevocation(t *testing.T) {
-	s, b := setUpBank(t)
-	var last *conclavev1.Lease
-	for range 60 {
-		last, _ = s.give("bank/creds/app")
-	}
-	s.node.before = func() { s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds", "") }
-	if _, err := s.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, last.Id)); !fault.Is(err, fault.NotFound) {
-		t.Errorf("a lease is renewed although it was revoked meanwhile: %v", err)
-	}
-	s.settled(b, 0)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		var last *conclavev1.Lease
+		for range 60 {
+			last, _ = s.give("bank/creds/app")
+		}
+		s.node.before = func() { s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds", "") }
+		if _, err := s.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, last.Id)); !fault.Is(err, fault.NotFound) {
+			t.Errorf("a lease is renewed although it was revoked meanwhile: %v", err)
+		}
+		s.settled(b, 0)
+	})
 }
 
 // A target that did not answer to a renewal kept the leases of all mounts from ending, and those
 // below a path from being revoked.
 func TestHangingRenewalHoldsUpNoOther(t *testing.T) {
-	s, b := setUpBank(t)
-	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
-	hangs, err := s.give("bank/creds/kept")
-	if err != nil {
-		t.Fatal(fault.Detail(err))
-	}
-	if _, err := s.give("bank/creds/app"); err != nil {
-		t.Fatal(fault.Detail(err))
-	}
-	if _, err := by.give("bank/creds/other"); err != nil {
-		t.Fatal(fault.Detail(err))
-	}
-	entered, release, answered := make(chan struct{}), make(chan struct{}), make(chan error)
-	b.before = func(kind string) error {
-		if kind == "open" {
-			entered <- struct{}{}
-			<-release
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
+		hangs, err := s.give("bank/creds/kept")
+		if err != nil {
+			t.Fatal(fault.Detail(err))
 		}
-		return nil
-	}
-	renew := fmt.Sprintf(`{"lease_id": %q}`, hangs.Id)
-	go func() { _, err := s.as("", engine.Write, "sys/leases/renew", renew); answered <- err }()
-	<-entered
-	s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds", "")
-	if err := b.has(2); err != nil { // the job goes on from there
-		t.Error(err)
-	}
-	if _, err := s.as("", engine.Write, "sys/leases/renew", renew); !fault.Is(err, fault.NotFound) {
-		t.Errorf("a lease is renewed after it was revoked: %v", err)
-	}
-	if _, err := by.give("bank/shared"); err != nil {
-		t.Fatal(fault.Detail(err))
-	}
-	s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
-	stop := s.runJobs()
-	testwait.Eventually(t, func() error { return s.hasBelow("core/leases/", 1) })
-	close(release)
-	if err := <-answered; err != nil {
-		t.Error(fault.Detail(err))
-	}
-	testwait.Eventually(t, func() error { return b.has(0) })
-	stop()
-	s.node.clock = s.node.clock.Add(time.Minute) // the renewal can be late: the account is closed once more
-	s.settled(b, 0)
+		if _, err := s.give("bank/creds/app"); err != nil {
+			t.Fatal(fault.Detail(err))
+		}
+		if _, err := by.give("bank/creds/other"); err != nil {
+			t.Fatal(fault.Detail(err))
+		}
+		entered, release, answered := make(chan struct{}), make(chan struct{}), make(chan error)
+		b.before = func(kind string) error {
+			if kind == "open" {
+				entered <- struct{}{}
+				<-release
+			}
+			return nil
+		}
+		renew := fmt.Sprintf(`{"lease_id": %q}`, hangs.Id)
+		go func() { _, err := s.as("", engine.Write, "sys/leases/renew", renew); answered <- err }()
+		<-entered
+		s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds", "")
+		if err := b.has(2); err != nil { // the job goes on from there
+			t.Error(err)
+		}
+		if _, err := s.as("", engine.Write, "sys/leases/renew", renew); !fault.Is(err, fault.NotFound) {
+			t.Errorf("a lease is renewed after it was revoked: %v", err)
+		}
+		if _, err := by.give("bank/shared"); err != nil {
+			t.Fatal(fault.Detail(err))
+		}
+		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
+		stop := s.runJobs()
+		testwait.Eventually(t, func() error { return s.hasBelow("core/leases/", 1) })
+		close(release)
+		if err := <-answered; err != nil {
+			t.Error(fault.Detail(err))
+		}
+		testwait.Eventually(t, func() error { return b.has(0) })
+		stop()
+		s.node.clock = s.node.clock.Add(time.Minute) // the renewal can be late: the account is closed once more
+		s.settled(b, 0)
+	})
 }
 
 // The name of a namespace alone, taken for the id of a lease, was an internal error.
 func TestLeaseIDIsNoNamespace(t *testing.T) {
+	t.Parallel()
 	s, _ := setUpBank(t)
 	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
 	for _, id := range []string{"team", "team/", "team/x"} {
@@ -563,6 +603,7 @@ func TestLeaseIDIsNoNamespace(t *testing.T) {
 // Who may revoke leases of one mount revoked those of all: by an id in the input beside that in the
 // path, and by an id that begins with the one mount and goes on with the lease of the other.
 func TestPathOfLeaseIsWhatPoliciesJudge(t *testing.T) {
+	t.Parallel()
 	s, b := setUpBank(t)
 	s.op(engine.Write, "sys/mounts/other", `{"type": "bank"}`)
 	s.policy("desk", `path "sys/leases/revoke/bank/*" { capabilities = ["update"] }`)
@@ -592,17 +633,20 @@ func TestPathOfLeaseIsWhatPoliciesJudge(t *testing.T) {
 // Nobody could give up what a removed mount had given, nor what a call had created in vain,
 // although their target was gone for good. So the mount stayed for ever.
 func TestRemovedMountIsGivenUp(t *testing.T) {
-	s, b := setUpBank(t)
-	if _, err := s.give("bank/creds/app"); err != nil {
-		t.Fatal(fault.Detail(err))
-	}
-	b.before = func(string) error { return errors.New("gone") }
-	if _, err := s.give("bank/creds/vain"); !fault.Is(err, fault.Precondition) {
-		t.Fatal(err)
-	}
-	s.op(engine.Delete, "sys/mounts/bank", "")
-	if n := s.op(engine.Write, "sys/leases/revoke-force/bank", "")["lease_count"]; n != 2.0 {
-		t.Errorf("%v accounts remain, not 2", n)
-	}
-	s.retired()
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, b := setUpBank(t)
+		if _, err := s.give("bank/creds/app"); err != nil {
+			t.Fatal(fault.Detail(err))
+		}
+		b.before = func(string) error { return errors.New("gone") }
+		if _, err := s.give("bank/creds/vain"); !fault.Is(err, fault.Precondition) {
+			t.Fatal(err)
+		}
+		s.op(engine.Delete, "sys/mounts/bank", "")
+		if n := s.op(engine.Write, "sys/leases/revoke-force/bank", "")["lease_count"]; n != 2.0 {
+			t.Errorf("%v accounts remain, not 2", n)
+		}
+		s.retired()
+	})
 }

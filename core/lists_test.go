@@ -142,6 +142,7 @@ func (s *stage) page(verb engine.Verb, path string, input map[string]any) (items
 }
 
 func TestEveryListHasPages(t *testing.T) {
+	t.Parallel()
 	r := setUpResponse(t, coretest.Directory("staff", true))
 	r.stage = r.by(r.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token) // has a cubbyhole
 	stars, unused := fillLists(r), maps.Clone(whole)

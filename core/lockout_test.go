@@ -53,6 +53,7 @@ func (d *door) open(when string) {
 }
 
 func TestLockout(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t, nil)
 	records := d.node.fsm.State().Len()
 	for _, name := range []string{"app", "nobody"} {
@@ -86,6 +87,7 @@ func TestLockout(t *testing.T) {
 
 // A failed login changes the state and is a refusal all the same.
 func TestFailedLoginIsDeniedInAudit(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t, nil)
 	d.want(fault.Unauthenticated, "app", "guess", "with a wrong secret")
 	files, err := filepath.Glob(filepath.Join(d.audit, "*"))
@@ -110,6 +112,7 @@ func TestFailedLoginIsDeniedInAudit(t *testing.T) {
 }
 
 func TestLockoutIsTuned(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t, &conclavev1.AuthMethodConfig{UserLockoutConfig: &conclavev1.UserLockoutConfig{LockoutThreshold: 2, LockoutDuration: 60}})
 	for range 2 {
 		d.want(fault.Unauthenticated, "app", "guess", "with a wrong secret")
@@ -128,6 +131,7 @@ func TestLockoutIsTuned(t *testing.T) {
 // TestLongestTimeOfAMethod looks at roles that ask for more. Periodic tokens were exempt, in place
 // of having their period limited.
 func TestLongestTimeOfAMethod(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t, &conclavev1.AuthMethodConfig{MaxLeaseTtl: 60})
 	for name, role := range map[string]*conclavev1.AppRole{"ttl": {TokenTtl: 3600}, "period": {TokenPeriod: 3600}} {
 		d.must(engine.Write, "auth/approle/role/app", role)
@@ -139,6 +143,7 @@ func TestLongestTimeOfAMethod(t *testing.T) {
 }
 
 func TestOperatorUnlocks(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t, nil)
 	for range 5 {
 		d.want(fault.Unauthenticated, "app", "guess", "with a wrong secret")
@@ -156,6 +161,7 @@ func TestOperatorUnlocks(t *testing.T) {
 // Many guesses at once are judged one after the other: the right one counts only if it is among the
 // first five.
 func TestGuessesAtOnceAreCounted(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t, nil)
 	var wg sync.WaitGroup
 	var tried atomic.Int32
@@ -175,6 +181,7 @@ func TestGuessesAtOnceAreCounted(t *testing.T) {
 }
 
 func TestMethodsNeedRightsOfTheirOwn(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t, nil)
 	for path, in := range map[string]proto.Message{
 		"sys/mounts/auth/x":  &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: "auth/x", Type: "kv"}},
@@ -205,6 +212,7 @@ func TestMethodsNeedRightsOfTheirOwn(t *testing.T) {
 // A login whose answer was lost is repeated under its key: a secret id that counts once must not be
 // lost with it.
 func TestRepeatedLoginGivesTheSameToken(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t, nil)
 	secret := d.must(engine.Write, "auth/approle/role/app/secret-id", &conclavev1.AppRoleSecretIDRequest{NumUses: 1}).(*conclavev1.AppRoleSecretIDResponse)
 	login := func(key, secret string) (proto.Message, error) {

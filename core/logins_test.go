@@ -42,8 +42,10 @@ type proof struct {
 
 // gates is a stage with a role or user at every auth method that there is. Failures are counted
 // there and lock nobody out.
-func gates(t *testing.T) (*stage, []proof) {
-	s, ca, idp := setUp(t, jwt.OIDC(), kubernetes.Engine(), userpass.Engine()).unseal(), testca.New(t, "ca"), testidp.New(t)
+func gates(t *testing.T) (*stage, []proof) { return gatesWith(t, userpass.WeakEngine()) }
+
+func gatesWith(t *testing.T, passwords engine.Engine) (*stage, []proof) {
+	s, ca, idp := setUp(t, jwt.OIDC(), kubernetes.Engine(), passwords).unseal(), testca.New(t, "ca"), testidp.New(t)
 	token := idp.Sign(map[string]any{"sub": "app", "aud": "conclave"})
 	reviews := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked, _ := io.ReadAll(r.Body)
@@ -80,7 +82,7 @@ func gates(t *testing.T) (*stage, []proof) {
 		{jwt.Engine(), "login", &conclavev1.JWTLoginRequest{Role: "app", Jwt: token}, nil, "role/app", ""},
 		{jwt.OIDC(), "login", &conclavev1.JWTLoginRequest{Role: "app", Jwt: token}, nil, "role/app", ""},
 		{kubernetes.Engine(), "login", &conclavev1.KubernetesLoginRequest{Role: "app", Jwt: token}, nil, "role/app", ""},
-		{userpass.Engine(), "login/app", &conclavev1.UserpassLoginRequest{Password: "violet sofa in the rain"}, nil, "users/app", ""},
+		{passwords, "login/app", &conclavev1.UserpassLoginRequest{Password: "violet sofa in the rain"}, nil, "users/app", ""},
 	}
 	for i := range proofs {
 		p := &proofs[i]
@@ -120,6 +122,7 @@ func (p *proof) spoiled(t testing.TB) (all []*core.Request) {
 // Who fails to log in leaves neither a token nor anything else in the state but the count of
 // failures, whatever they call and at whatever method.
 func TestFailedLoginsLeaveNothing(t *testing.T) {
+	t.Parallel()
 	s, proofs := gates(t)
 	tried := map[string]bool{}
 	records := func() map[string]uint64 {
@@ -196,6 +199,7 @@ func TestFailedLoginsLeaveNothing(t *testing.T) {
 // calls give another one. Names were judged at the login alone, so a role could be stored by which
 // nobody could log in.
 func TestNoCallGivesRoot(t *testing.T) {
+	t.Parallel()
 	s, proofs := gates(t)
 	s.policy("everything", `path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"] }`)
 	s.must(engine.Write, "auth/token/roles/app", &conclavev1.TokenRole{Orphan: true})
@@ -244,6 +248,7 @@ func TestNoCallGivesRoot(t *testing.T) {
 // A token ends with the role or user that it came by, and does not live again with a new one of the
 // same name, nor with a new method at the same path.
 func TestTokensOfEveryMethodEndWithTheirRole(t *testing.T) {
+	t.Parallel()
 	s, proofs := gates(t)
 	for _, p := range proofs {
 		mount := "auth/" + p.engine.Type

@@ -1,5 +1,3 @@
-//go:build accept
-
 package core_test
 
 import (
@@ -9,6 +7,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -45,22 +44,20 @@ func welch(a, b *samples) float64 { return (a.mean() - b.mean()) / math.Sqrt(a.s
 // few samples show that nobody is spared it, and what the rest tells is seen where there is no
 // hash. Callers of the other methods have no name to guess.
 func TestLoginsTakeEqualTime(t *testing.T) {
-	s, _ := gates(t)
+	testsize.FullOnly(t, "it is a statistical test of real time; authtest compares the work of failed logins")
+	s, _ := gatesWith(t, userpass.Engine())
 	for _, tt := range []struct {
 		method  string
 		samples int
 		guess   func(name string) core.Op
 	}{
-		{"approle", testsize.Rounds(20_000, 1000), func(name string) core.Op {
+		{"approle", 20_000, func(name string) core.Op {
 			return core.Op{Path: "auth/approle/login", Input: &conclavev1.AppRoleLoginRequest{RoleId: name, SecretId: "guess"}}
 		}},
-		{"userpass", testsize.Rounds(100, 0), func(name string) core.Op {
+		{"userpass", 100, func(name string) core.Op {
 			return core.Op{Path: "auth/userpass/login/" + name, Input: &conclavev1.UserpassLoginRequest{Password: "guess"}}
 		}},
 	} {
-		if tt.samples == 0 {
-			continue
-		}
 		took := map[string]*samples{"app": {}, "bob": {}} // only the first one exists
 		for range 2 * tt.samples {
 			name := []string{"app", "bob"}[rand.IntN(2)]

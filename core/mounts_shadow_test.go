@@ -17,6 +17,7 @@ import (
 // What is enabled or moved to a path answers there, or is refused. Calls below auth/token go to the
 // method of tokens, so others below it never answered.
 func TestNothingIsEnabledWhereItNeverAnswers(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.tenant("team")
 	for _, name := range []string{"token", "token/x", "tune", "x/tune", "auth", "auth/x", "sys", "login", "team/x", "cubbyhole", "token2"} {
@@ -69,6 +70,7 @@ func TestNothingIsEnabledWhereItNeverAnswers(t *testing.T) {
 
 // The release took such methods.
 func TestShadowedMethodsCanBeRemoved(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	store := func(path string) {
 		v, _ := state.From(s.node.fsm.State())

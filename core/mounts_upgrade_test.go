@@ -32,6 +32,7 @@ func plainMount(t *testing.T, names ...string) *stage {
 }
 
 func TestUpgradeKeepsEverySecret(t *testing.T) {
+	t.Parallel()
 	names := []string{"app/db", "config", "data/x", "upgraded"}
 	s := plainMount(t, names...)
 	before := s.node.Index()
@@ -56,6 +57,7 @@ func TestUpgradeKeepsEverySecret(t *testing.T) {
 
 // A write of version 1 that committed after the upgrade would replace a secret with its versions.
 func TestUpgradeOvertakesWrite(t *testing.T) {
+	t.Parallel()
 	s := plainMount(t, "x")
 	s.node.before = func() { s.op(engine.Write, "sys/mounts/old/tune", toVersion2) }
 	if _, err := s.as("", engine.Write, "old/x", `{"a": "late"}`); !fault.Is(err, fault.NotFound) {
@@ -65,6 +67,7 @@ func TestUpgradeOvertakesWrite(t *testing.T) {
 }
 
 func TestUpgradeWaitsForAllNodes(t *testing.T) {
+	t.Parallel()
 	s := plainMount(t, "x")
 	s.setFormat(1)
 	if _, err := s.as("", engine.Write, "sys/mounts/old/tune", toVersion2); !fault.Is(err, fault.Precondition) {
@@ -76,6 +79,7 @@ func TestUpgradeWaitsForAllNodes(t *testing.T) {
 // A restore gives a mount its former settings. With its former type it could not read what was
 // written since.
 func TestArchiveFromBeforeAnUpgrade(t *testing.T) {
+	t.Parallel()
 	s := plainMount(t, "x", "y")
 	archive := s.archive()
 	s.op(engine.Write, "sys/mounts/old/tune", toVersion2)
@@ -95,6 +99,7 @@ func TestArchiveFromBeforeAnUpgrade(t *testing.T) {
 
 // A restore kept the present type of a mount even if that could not read the archive's records.
 func TestArchiveFromAfterAnUpgrade(t *testing.T) {
+	t.Parallel()
 	s := plainMount(t, "x", "y")
 	before := s.archive()
 	s.op(engine.Write, "sys/mounts/old/tune", toVersion2)
@@ -112,6 +117,7 @@ func TestArchiveFromAfterAnUpgrade(t *testing.T) {
 
 // A default TTL above the maximum was stored and never given.
 func TestDefaultTTLAboveTheMaximum(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for at, kind := range map[string]string{"sys/mounts/x": "kv", "sys/auth/x": "approle"} {
 		refused := func(path, input string) {

@@ -13,6 +13,7 @@ import (
 // Whoever has no right in a namespace gets one answer whether or not it is there: the namespace was
 // looked for before anybody asked who calls.
 func TestNamespacesAreHiddenFromOthers(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.tenant("acme").tenant("inner")
 	s.tenant("lock")
@@ -92,6 +93,7 @@ func TestNamespacesAreHiddenFromOthers(t *testing.T) {
 
 // A call in a locked namespace was refused before the use of its token was counted.
 func TestRefusedInALockedNamespaceCountsAsAUse(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.tenant("lock")
 	s.op(engine.Write, "sys/namespaces-lock/lock", "{}")

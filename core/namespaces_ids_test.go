@@ -26,6 +26,7 @@ const mark = "belongs-to-a"
 // every route of core, and of an auth method, in another. The caller may do everything there.
 // Nothing of the first may show or change.
 func TestIdsOfOneNamespaceAreWorthNothingInAnother(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	ids := map[string]string{"namespace": s.op(engine.Write, "sys/namespaces/a", "").text("id")}
 	s.op(engine.Write, "sys/namespaces/b", "")

@@ -53,65 +53,68 @@ func (s *stage) ends(deletes bool, in *conclavev1.EndNamespaceRequest) (end *con
 // with nobody to take them back. Now its callers are shut out at once, and its keys go when the
 // last account is gone, whoever leads then.
 func TestNamespaceEndsAfterItsLeases(t *testing.T) {
-	for _, deletes := range []bool{false, true} {
-		s, b, shares := lending(t, 30)
-		team, api := s.in("team"), s.in("team/api")
-		b.before = func(string) error { return fault.New(fault.Unavailable, "the bank is closed") }
-		first, over, err := s.ends(deletes, new(conclavev1.EndNamespaceRequest))
-		if err != nil || over || first.GetLeft() != 60 {
-			t.Fatalf("the first call: %v, %t, %v", first, over, err)
-		}
-		kind := map[bool]fault.Kind{false: fault.Sealed, true: fault.Precondition}[deletes]
-		team.refuses(kind)
-		api.refuses(kind)
-		stop := s.runJobs()
-		testwait.Eventually(t, func() error { // the leader has begun with the accounts
-			return errors.Join(s.below("team", "core/intents/", false), b.has(60))
-		})
-		stop()
-		if _, err := s.node.Propose(t.Context(), fsm.BeginTerm(7)); err != nil { // another one leads
-			t.Fatal(err)
-		}
-		if again, over, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Id: first.NamespaceId}); err != nil || over || again.GetState() != first.State {
-			t.Errorf("the call again: %v, %t, %v", again, over, err)
-		}
-		if _, _, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Id: "other"}); !fault.Is(err, fault.NotFound) {
-			t.Errorf("another namespace of this name: %v", err)
-		}
-		b.before = nil
-		s.node.clock = s.node.clock.Add(time.Minute)
-		stop = s.runJobs()
-		testwait.Eventually(t, func() error {
-			n, err := s.as("", engine.Read, "sys/namespaces/team", "")
-			if over := fault.Is(err, fault.NotFound) || n["sealed"] == true; !over {
-				return fmt.Errorf("the namespace is there: %v, %w", n, err)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		for _, deletes := range []bool{false, true} {
+			s, b, shares := lending(t, 30)
+			team, api := s.in("team"), s.in("team/api")
+			b.before = func(string) error { return fault.New(fault.Unavailable, "the bank is closed") }
+			first, over, err := s.ends(deletes, new(conclavev1.EndNamespaceRequest))
+			if err != nil || over || first.GetLeft() != 60 {
+				t.Fatalf("the first call: %v, %t, %v", first, over, err)
 			}
-			return b.has(0)
-		})
-		stop()
-		for _, id := range []string{"", first.NamespaceId} {
-			if _, over, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Id: id}); err != nil || !over {
-				t.Errorf("the answer after the end: %t, %v", over, err)
-			}
-		}
-		if deletes {
-			team.refuses(fault.NotFound)
-			s.tenant("team").holds("of team")
-			if _, over, err := s.ends(true, &conclavev1.EndNamespaceRequest{Id: first.NamespaceId}); !fault.Is(err, fault.NotFound) || over {
-				t.Errorf("the receipt of another namespace is there: %v", err)
-			}
-			continue
-		}
-		for _, share := range shares[:2] {
-			if _, err := s.share("team", share); err != nil {
+			kind := map[bool]fault.Kind{false: fault.Sealed, true: fault.Precondition}[deletes]
+			team.refuses(kind)
+			api.refuses(kind)
+			stop := s.runJobs()
+			testwait.Eventually(t, func() error { // the leader has begun with the accounts
+				return errors.Join(s.below("team", "core/intents/", false), b.has(60))
+			})
+			stop()
+			if _, err := s.node.Propose(t.Context(), fsm.BeginTerm(7)); err != nil { // another one leads
 				t.Fatal(err)
 			}
+			if again, over, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Id: first.NamespaceId}); err != nil || over || again.GetState() != first.State {
+				t.Errorf("the call again: %v, %t, %v", again, over, err)
+			}
+			if _, _, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Id: "other"}); !fault.Is(err, fault.NotFound) {
+				t.Errorf("another namespace of this name: %v", err)
+			}
+			b.before = nil
+			s.node.clock = s.node.clock.Add(time.Minute)
+			stop = s.runJobs()
+			testwait.Eventually(t, func() error {
+				n, err := s.as("", engine.Read, "sys/namespaces/team", "")
+				if over := fault.Is(err, fault.NotFound) || n["sealed"] == true; !over {
+					return fmt.Errorf("the namespace is there: %v, %w", n, err)
+				}
+				return b.has(0)
+			})
+			stop()
+			for _, id := range []string{"", first.NamespaceId} {
+				if _, over, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Id: id}); err != nil || !over {
+					t.Errorf("the answer after the end: %t, %v", over, err)
+				}
+			}
+			if deletes {
+				team.refuses(fault.NotFound)
+				s.tenant("team").holds("of team")
+				if _, over, err := s.ends(true, &conclavev1.EndNamespaceRequest{Id: first.NamespaceId}); !fault.Is(err, fault.NotFound) || over {
+					t.Errorf("the receipt of another namespace is there: %v", err)
+				}
+				continue
+			}
+			for _, share := range shares[:2] {
+				if _, err := s.share("team", share); err != nil {
+					t.Fatal(err)
+				}
+			}
+			team.holds("of team")
+			if _, err := team.give("bank/creds/app"); err != nil {
+				t.Error(fault.Detail(err))
+			}
 		}
-		team.holds("of team")
-		if _, err := team.give("bank/creds/app"); err != nil {
-			t.Error(fault.Detail(err))
-		}
-	}
+	})
 }
 
 // below reports an error unless a namespace has records below a prefix, or none if it is to be
@@ -131,6 +134,7 @@ func (s *stage) below(namespace, prefix string, empty bool) error {
 
 // The accounts of a namespace that was sealed by force would be forgotten with the one above it.
 func TestNamespaceKeepsWhatIsOutOfReach(t *testing.T) {
+	t.Parallel()
 	s, b, _ := lending(t, 1)
 	team := s.in("team")
 	team.shares("api")
@@ -151,47 +155,50 @@ func TestNamespaceKeepsWhatIsOutOfReach(t *testing.T) {
 // By force the keys go at once, and the answer lists the accounts that remain. The leases of a
 // sealed namespace end when it is open again, and nobody renews them before.
 func TestNamespaceEndsByForce(t *testing.T) {
-	for _, deletes := range []bool{false, true} {
-		s, b, shares := lending(t, 2)
-		lease, err := s.in("team").give("bank/creds/app")
-		if err != nil {
-			t.Fatal(fault.Detail(err))
-		}
-		b.before = func(string) error { return errors.New("gone") }
-		if _, over, err := s.ends(deletes, new(conclavev1.EndNamespaceRequest)); err != nil || over {
-			t.Fatal(over, err)
-		}
-		end, over, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Force: true})
-		if err != nil || !over || end.GetLeft() != 5 || len(end.Accounts) != 5 {
-			t.Fatalf("by force: %v, %t, %v", end, over, err)
-		}
-		for _, a := range end.Accounts {
-			if a.Mount != "bank" || b.accounts[a.Subject] == "" || a.Namespace != "" && a.Namespace != "api" {
-				t.Errorf("the account %v is not there", a)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		for _, deletes := range []bool{false, true} {
+			s, b, shares := lending(t, 2)
+			lease, err := s.in("team").give("bank/creds/app")
+			if err != nil {
+				t.Fatal(fault.Detail(err))
 			}
-		}
-		if deletes {
-			continue
-		}
-		if _, _, err := s.ends(true, new(conclavev1.EndNamespaceRequest)); !fault.Is(err, fault.Precondition) {
-			t.Errorf("a sealed namespace goes while its accounts are open: %v", err)
-		}
-		for _, share := range shares[:2] {
-			if _, err := s.share("team", share); err != nil {
-				t.Fatal(err)
+			b.before = func(string) error { return errors.New("gone") }
+			if _, over, err := s.ends(deletes, new(conclavev1.EndNamespaceRequest)); err != nil || over {
+				t.Fatal(over, err)
 			}
+			end, over, err := s.ends(deletes, &conclavev1.EndNamespaceRequest{Force: true})
+			if err != nil || !over || end.GetLeft() != 5 || len(end.Accounts) != 5 {
+				t.Fatalf("by force: %v, %t, %v", end, over, err)
+			}
+			for _, a := range end.Accounts {
+				if a.Mount != "bank" || b.accounts[a.Subject] == "" || a.Namespace != "" && a.Namespace != "api" {
+					t.Errorf("the account %v is not there", a)
+				}
+			}
+			if deletes {
+				continue
+			}
+			if _, _, err := s.ends(true, new(conclavev1.EndNamespaceRequest)); !fault.Is(err, fault.Precondition) {
+				t.Errorf("a sealed namespace goes while its accounts are open: %v", err)
+			}
+			for _, share := range shares[:2] {
+				if _, err := s.share("team", share); err != nil {
+					t.Fatal(err)
+				}
+			}
+			team := s.in("team")
+			team.holds("of team")
+			if _, err := team.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, lease.Id)); !fault.Is(err, fault.NotFound) {
+				t.Errorf("a lease from before is renewed: %v", err)
+			}
+			b.before = nil
+			if _, err := team.give("bank/creds/new"); err != nil {
+				t.Fatal(fault.Detail(err))
+			}
+			stop := s.runJobs()
+			testwait.Eventually(t, func() error { return errors.Join(b.has(1), s.below("team", "core/revoked-leases/", true)) })
+			stop()
 		}
-		team := s.in("team")
-		team.holds("of team")
-		if _, err := team.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, lease.Id)); !fault.Is(err, fault.NotFound) {
-			t.Errorf("a lease from before is renewed: %v", err)
-		}
-		b.before = nil
-		if _, err := team.give("bank/creds/new"); err != nil {
-			t.Fatal(fault.Detail(err))
-		}
-		stop := s.runJobs()
-		testwait.Eventually(t, func() error { return errors.Join(b.has(1), s.below("team", "core/revoked-leases/", true)) })
-		stop()
-	}
+	})
 }

@@ -68,6 +68,7 @@ func (s *stage) refuses(kind fault.Kind) {
 }
 
 func TestNamespaceIsOpenedByItsHolders(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	other, team := s.tenant("other"), s.tenant("team")
 	api := team.tenant("api")
@@ -122,6 +123,7 @@ func TestNamespaceIsOpenedByItsHolders(t *testing.T) {
 // Shares exist only in the answer that hands them out, and nobody knows whether it has arrived. So
 // whoever asks for that confirms them, before a seal can depend on them.
 func TestSharesCountOnceTheyAreConfirmed(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	team := s.tenant("team")
 	share := func(in *conclavev1.ShareNamespaceRequest) (*conclavev1.NamespaceShares, error) {
@@ -170,55 +172,59 @@ func TestSharesCountOnceTheyAreConfirmed(t *testing.T) {
 // The records of a sealed namespace look like those of a deleted one: no key opens them. Only those
 // of deleted ones are removed.
 func TestSealedNamespaceIsNotSwept(t *testing.T) {
-	s := setUp(t).unseal()
-	empty := s.node.fsm.State().Len() + 2 // with the fence, and the order to forget keys
-	team := s.tenant("team")
-	api, old := team.tenant("api"), team.tenant("old")
-	inner := api.tenant("inner")
-	opens, opensAPI := s.shares("team"), team.shares("api")
-	team.seal("api")
-	team.must(engine.Delete, "sys/namespaces/old", new(conclavev1.EndNamespaceRequest))
-	old.refuses(fault.NotFound)
-	s.seal("team")
-	most := s.node.fsm.State().Len()
-	s.tenant("gone")
-	s.must(engine.Delete, "sys/namespaces/gone", new(conclavev1.EndNamespaceRequest))
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		empty := s.node.fsm.State().Len() + 2 // with the fence, and the order to forget keys
+		team := s.tenant("team")
+		api, old := team.tenant("api"), team.tenant("old")
+		inner := api.tenant("inner")
+		opens, opensAPI := s.shares("team"), team.shares("api")
+		team.seal("api")
+		team.must(engine.Delete, "sys/namespaces/old", new(conclavev1.EndNamespaceRequest))
+		old.refuses(fault.NotFound)
+		s.seal("team")
+		most := s.node.fsm.State().Len()
+		s.tenant("gone")
+		s.must(engine.Delete, "sys/namespaces/gone", new(conclavev1.EndNamespaceRequest))
 
-	defer s.runJobs()()
-	swept := func() error {
-		if n := s.node.fsm.State().Len(); n > most {
-			return fault.New(fault.Internal, "%d records remain, and not %d", n, most)
+		defer s.runJobs()()
+		swept := func() error {
+			if n := s.node.fsm.State().Len(); n > most {
+				return fault.New(fault.Internal, "%d records remain, and not %d", n, most)
+			}
+			return nil
 		}
-		return nil
-	}
-	testwait.Eventually(t, swept)
-	open := func(at *stage, name string, shares []string) {
-		t.Helper()
-		for _, share := range shares[:2] {
-			if _, err := at.share(name, share); err != nil {
-				t.Fatal(err)
+		testwait.Eventually(t, swept)
+		open := func(at *stage, name string, shares []string) {
+			t.Helper()
+			for _, share := range shares[:2] {
+				if _, err := at.share(name, share); err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
-	}
-	open(s, "team", opens)
-	team.holds("of team")
-	api.refuses(fault.Sealed)
-	inner.refuses(fault.Sealed)
-	open(team, "api", opensAPI)
-	api.holds("of team/api")
-	inner.holds("of team/api/inner")
+		open(s, "team", opens)
+		team.holds("of team")
+		api.refuses(fault.Sealed)
+		inner.refuses(fault.Sealed)
+		open(team, "api", opensAPI)
+		api.holds("of team/api")
+		inner.holds("of team/api/inner")
 
-	// A sealed namespace goes with the one above it, and leaves nothing.
-	team.seal("api")
-	s.seal("team")
-	s.must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest))
-	team.refuses(fault.NotFound)
-	most = empty
-	testwait.Eventually(t, swept)
+		// A sealed namespace goes with the one above it, and leaves nothing.
+		team.seal("api")
+		s.seal("team")
+		s.must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest))
+		team.refuses(fault.NotFound)
+		most = empty
+		testwait.Eventually(t, swept)
+	})
 }
 
 // What is made in a namespace while it is being sealed is either in it or refused.
 func TestNamespaceIsMadeWhileTheOneAboveIsSealed(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	team := s.tenant("team")
 	opens := s.shares("team")
@@ -239,50 +245,54 @@ func TestNamespaceIsMadeWhileTheOneAboveIsSealed(t *testing.T) {
 
 // Watches end, and what has expired meanwhile goes when the namespace is open again.
 func TestNothingWorksInASealedNamespace(t *testing.T) {
-	s := setUp(t).unseal()
-	team := s.tenant("team")
-	opens := s.shares("team")
-	brief := &conclavev1.CreateTokenRequest{Policies: []string{"default"}, TtlSeconds: 60, NoParent: true}
-	team.must(engine.Write, "auth/token/create", brief)
-	tokens := func() int {
-		v, _ := state.From(s.node.fsm.State())
-		in, ok := v.In(s.must(engine.Read, "sys/namespaces/team", new(conclavev1.NamespaceRequest)).(*conclavev1.Namespace).Id)
-		if !ok {
-			return -1
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		team := s.tenant("team")
+		opens := s.shares("team")
+		brief := &conclavev1.CreateTokenRequest{Policies: []string{"default"}, TtlSeconds: 60, NoParent: true}
+		team.must(engine.Write, "auth/token/create", brief)
+		tokens := func() int {
+			v, _ := state.From(s.node.fsm.State())
+			in, ok := v.In(s.must(engine.Read, "sys/namespaces/team", new(conclavev1.NamespaceRequest)).(*conclavev1.Namespace).Id)
+			if !ok {
+				return -1
+			}
+			return in.Count("core/tokens/")
 		}
-		return in.Count("core/tokens/")
-	}
-	w := &core.Watch{Request: team.request(engine.Read, "secret/metadata/k", &conclavev1.WatchRequest{Path: "k"})}
-	begun, ended := make(chan bool, 1), make(chan error, 1)
-	go func() {
-		ended <- s.core.Watch(t.Context(), w, func(*core.Change) error { begun <- true; return nil })
-	}()
-	<-begun
-	if n := tokens(); n != 1 {
-		t.Fatalf("there are %d tokens", n)
-	}
-	s.seal("team")
-	if err := <-ended; !fault.Is(err, fault.Sealed) {
-		t.Errorf("the watch ends with %v", err)
-	}
-	s.node.clock = s.node.clock.Add(time.Hour)
-	defer s.runJobs()()
-	for _, share := range opens[:2] {
-		if _, err := s.share("team", share); err != nil {
-			t.Fatal(err)
+		w := &core.Watch{Request: team.request(engine.Read, "secret/metadata/k", &conclavev1.WatchRequest{Path: "k"})}
+		begun, ended := make(chan bool, 1), make(chan error, 1)
+		go func() {
+			ended <- s.core.Watch(t.Context(), w, func(*core.Change) error { begun <- true; return nil })
+		}()
+		<-begun
+		if n := tokens(); n != 1 {
+			t.Fatalf("there are %d tokens", n)
 		}
-	}
-	testwait.Eventually(t, func() error {
-		if n := tokens(); n != 0 {
-			return fault.New(fault.Internal, "%d tokens are left", n)
+		s.seal("team")
+		if err := <-ended; !fault.Is(err, fault.Sealed) {
+			t.Errorf("the watch ends with %v", err)
 		}
-		return nil
+		s.node.clock = s.node.clock.Add(time.Hour)
+		defer s.runJobs()()
+		for _, share := range opens[:2] {
+			if _, err := s.share("team", share); err != nil {
+				t.Fatal(err)
+			}
+		}
+		testwait.Eventually(t, func() error {
+			if n := tokens(); n != 0 {
+				return fault.New(fault.Internal, "%d tokens are left", n)
+			}
+			return nil
+		})
+		team.holds("of team")
 	})
-	team.holds("of team")
 }
 
 // Opening many records takes time, which only the callers of their namespace spend.
 func TestOthersGoOnWhileANamespaceIsUnsealed(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	other, team := s.tenant("other"), s.tenant("team")
 	opens := s.shares("team")
@@ -320,6 +330,7 @@ func TestOthersGoOnWhileANamespaceIsUnsealed(t *testing.T) {
 }
 
 func TestSharesAreNotWrapped(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.tenant("team")
 	r := s.request(engine.Write, "sys/namespaces-shares/team", new(conclavev1.ShareNamespaceRequest))

@@ -17,6 +17,7 @@ import (
 // Who looks after a tenant's auth methods names the servers that are asked about callers. They also
 // wrote the setting that permits services on loopback.
 func TestTenantsReachNothingOnTheNodes(t *testing.T) {
+	t.Parallel()
 	s := setUp(t, kubernetes.Engine()).unseal()
 	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := *s
@@ -33,6 +34,7 @@ func TestTenantsReachNothingOnTheNodes(t *testing.T) {
 }
 
 func TestNamespacesAreApart(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	in := func(namespace string) *stage { n := *s; n.namespace = namespace; return &n }
 	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
@@ -103,6 +105,7 @@ func TestNamespacesAreApart(t *testing.T) {
 // Policies know a namespace by its name at the beginning of a path. If that was a mount's too, who
 // may use the one could use the other.
 func TestNamespacesAreBesideMounts(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	mount := func(path string) error {
 		_, err := s.do(s.request(engine.Write, "sys/mounts/"+path, &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: path, Type: "kv"}}))
@@ -129,6 +132,7 @@ func TestNamespacesAreBesideMounts(t *testing.T) {
 
 // A namespace could be made in each other one, so that calls took ever longer ways.
 func TestNamespacesLieOnlySoDeep(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	deep := s.in("")
 	for range 8 {

@@ -15,6 +15,7 @@ import (
 // An answer that changed nothing was not stored. The attempt that the client had given up arrived
 // after it, found its key unused, and changed what others had written since.
 func TestAttemptThatWasOvertakenHasNoEffect(t *testing.T) {
+	t.Parallel()
 	checked := put("app", "late")
 	checked.CheckAndSet = new(uint32(1))
 	remove := core.Op{Verb: engine.Delete, Path: "secret/data/app", Input: &conclavev1.VersionsRequest{Path: "app"}}
@@ -64,6 +65,7 @@ func TestAttemptThatWasOvertakenHasNoEffect(t *testing.T) {
 // A refusal that was not stored passed for final, although the cluster could serve again and take
 // the earlier attempt. And answers were stored on full disks.
 func TestRepetitionWhoseAnswerCannotBeStoredIsNotFinal(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	remove := func(repeats bool) error {
 		r, before := s.request(engine.Delete, "secret/data/app", &conclavev1.VersionsRequest{Path: "app"}), s.node.Index()
@@ -91,6 +93,7 @@ func TestRepetitionWhoseAnswerCannotBeStoredIsNotFinal(t *testing.T) {
 // In a namespace that does not serve, the refusal was stored where no later attempt looks and
 // nothing expires, and passed for final.
 func TestRepetitionInAClosedNamespaceIsNotFinal(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.tenant("locked")
 	s.op(engine.Write, "sys/namespaces-lock/locked", "{}")

@@ -15,6 +15,7 @@ import (
 // which no caller sees: a secret without versions is one field there, and the path is another. So
 // nothing was denied, and what was allowed was refused.
 func TestRulesNameTheFieldsOfCallers(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.op(engine.Write, "sys/mounts/plain", `{"type": "kv", "options": {"version": "1"}}`)
 	s.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
@@ -101,4 +102,66 @@ func TestRulesNameTheFieldsOfCallers(t *testing.T) {
 			t.Errorf("%d: with %s, %s %v: %v", i, tt.limit, tt.path, tt.in, err)
 		}
 	}
+}
+
+// A rule that limits a parameter holds however the call writes its name and value.
+func TestLimitsHoldInEverySpelling(t *testing.T) {
+	t.Parallel()
+	s := people(t)
+	s.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+	s.policy("admin", `path "secret/*" { capabilities = ["read"] }`)
+	s.policy("desk", `path "auth/token/create" {
+  capabilities      = ["update", "sudo"]
+  denied_parameters = { "policies" = ["Admin"], "ttl" = ["8h", "1d"], "period" = [] }
+}
+path "auth/approle/role/+" {
+  capabilities       = ["create", "update"]
+  allowed_parameters = { "token_ttl" = ["1h", "8h"], "token_policies" = ["dev"] }
+}`)
+	desk, _ := s.login("staff", `{"name": "x", "policies": "desk"}`)
+	for _, tt := range []struct {
+		path, input string
+		ok          bool
+	}{
+		{"auth/token/create", `{"policies": "dev", "ttl": "7h"}`, true},
+		{"auth/token/create", `{"policies": "admin"}`, false},
+		{"auth/token/create", `{"policies": "dev,ADMIN"}`, false},
+		{"auth/token/create", `{"ttl": "480m"}`, false},
+		{"auth/token/create", `{"ttl_seconds": 28800}`, false},
+		{"auth/token/create", `{"lease": "8h"}`, false},
+		{"auth/token/create", `{"ttl": "24h"}`, false},
+		{"auth/token/create", `{"period": "1h"}`, false},
+		{"auth/token/create", `{"period_seconds": 1}`, false},
+		{"auth/approle/role/a", `{"token_ttl": "1h"}`, true},
+		{"auth/approle/role/a", `{"ttl": 28800, "policies": "Dev"}`, true},
+		{"auth/approle/role/a", `{"token_ttl": "2h"}`, false},
+		{"auth/approle/role/a", `{"policies": "admin"}`, false},
+	} {
+		if _, err := s.as(desk, engine.Write, tt.path, tt.input); tt.ok != (err == nil) || !tt.ok && !fault.Is(err, fault.Denied) {
+			t.Errorf("%s %s: %v", tt.path, tt.input, err)
+		}
+	}
+}
+
+// The limit was ignored for callers who name no number.
+func TestPoliciesLimitPages(t *testing.T) {
+	t.Parallel()
+	s := people(t)
+	for i := range 5 {
+		s.must(engine.Write, fmt.Sprintf("secret/data/a/%d", i), put(fmt.Sprintf("a/%d", i), "v"))
+	}
+	s.policy("pages", `path "*" { capabilities = ["list", "sudo"] pagination_limit = 2 }`)
+	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"pages"}}).Token)
+	for limit, want := range []int{2, 1, 2} {
+		if out := by.must(engine.List, "secret/metadata/a", &conclavev1.ListRequest{Limit: uint32(limit)}).(*conclavev1.ListResponse); len(out.Entries) != want || out.NextAfter == "" {
+			t.Errorf("for %d names: %v", limit, out)
+		}
+		if out, err := s.as(by.bearer, engine.List, "secret/metadata/a", fmt.Sprintf(`{"limit": %d}`, limit)); err != nil || len(out.list("keys")) != want {
+			t.Errorf("for %d names in JSON: %v, %v", limit, out, err)
+		}
+	}
+	if _, err := by.do(by.request(engine.List, "secret/metadata/a", &conclavev1.ListRequest{Limit: 3})); !fault.Is(err, fault.Denied) {
+		t.Errorf("a page of 3 names: %v", err)
+	}
+	by.must(engine.List, "sys/policies/acl", new(conclavev1.ListPoliciesRequest))
 }

@@ -10,7 +10,8 @@ import (
 )
 
 func TestPasswordPolicyAllowsShortPasswords(t *testing.T) {
-	s := setUp(t, userpass.Engine()).unseal()
+	t.Parallel()
+	s := setUp(t, userpass.WeakEngine()).unseal()
 	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
 	refused := func(path, input, says string) {
 		t.Helper()
@@ -31,7 +32,8 @@ func TestPasswordPolicyAllowsShortPasswords(t *testing.T) {
 
 // password_min_length took the place of the policy's length, also where it was less.
 func TestGreaterLengthOfAPasswordHolds(t *testing.T) {
-	s := setUp(t, userpass.Engine()).unseal()
+	t.Parallel()
+	s := setUp(t, userpass.WeakEngine()).unseal()
 	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
 	s.op(engine.Write, "sys/policies/password/long", `{"policy": "length = 20\nrule \"charset\" {\ncharset = \"0123456789\"\n}"}`)
 	for least, says := range map[string]string{"8": "at least 20", "24": "at least 24"} {
@@ -48,7 +50,8 @@ var someHash = `{"password_hash": "$2a$04$` + strings.Repeat("a", 53) + `"}`
 // password_hash was judged by its own name alone, so it set passwords for those whom a rule on the
 // parameter password forbids that.
 func TestRulesOnPasswordsHoldForHashes(t *testing.T) {
-	s := setUp(t, userpass.Engine()).unseal()
+	t.Parallel()
+	s := setUp(t, userpass.WeakEngine()).unseal()
 	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
 	s.op(engine.Write, "auth/userpass/users/ann", someHash)
 	for limit, allowed := range map[string]bool{

@@ -13,6 +13,7 @@ import (
 // Only the number and the length of policies were bounded, so one tenant's could take the memory of
 // all nodes.
 func TestRulesAreBounded(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	write := func(name string, rules int) error {
 		var text strings.Builder

@@ -32,6 +32,7 @@ func passes(t *testing.T, n int, request func() error) (passed int) {
 }
 
 func TestQuotas(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "secret/data/app", put("app", "v"))
 	s.must(engine.Write, "secret/data/busy/app", put("busy/app", "v"))
@@ -90,6 +91,7 @@ func (s *stage) journal() string {
 // TestTenantKeepsToTheLimitAboveIt writes a looser quota inside than outside. Whoever may change
 // some quota was free of all.
 func TestTenantKeepsToTheLimitAboveIt(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := *s
@@ -123,7 +125,8 @@ func TestTenantKeepsToTheLimitAboveIt(t *testing.T) {
 // batch paid for all of it or freed it, and each spelling of a name and each token that a token or
 // certificate made had a budget of its own.
 func TestNobodyEvadesAQuota(t *testing.T) {
-	s := setUp(t, userpass.Engine()).unseal()
+	t.Parallel()
+	s := setUp(t, userpass.WeakEngine()).unseal()
 	s.must(engine.Write, "sys/auth/people", &conclavev1.EnableAuthMethodRequest{Type: "userpass"})
 	s.must(engine.Write, "secret/data/dear", put("dear", "v"))
 	s.must(engine.Write, "secret/data/cheap", put("cheap", "v"))
@@ -195,6 +198,7 @@ func TestNobodyEvadesAQuota(t *testing.T) {
 }
 
 func TestGuessesOfTokensAreLimited(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "sys/quotas/rate-limit/default", &conclavev1.RateLimitQuota{Rate: 1000, SecondaryRate: 3, Interval: 3600})
 	guess := func(remote string) error {
@@ -216,6 +220,7 @@ func TestGuessesOfTokensAreLimited(t *testing.T) {
 }
 
 func TestTokensAreCounted(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "sys/quotas/config", &conclavev1.QuotaConfig{MaxTokens: 3}) // the root token is one
 	make := func() error {
@@ -233,6 +238,7 @@ func TestTokensAreCounted(t *testing.T) {
 }
 
 func TestBadQuotasAreRefused(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for input, names := range map[string]string{
 		`{}`: "rate", `{"rate": -1}`: "rate", `{"rate": 1, "group_by": "role"}`: "group_by", `{"rate": 1, "path": "a//b"}`: "path", `{"rate": 1, "interval": "25h"}`: "interval",
@@ -257,6 +263,7 @@ func TestBadQuotasAreRefused(t *testing.T) {
 // Vault's documentation writes the path of a quota in several ways. Those with a slash in front
 // were refused, and those with a star at the end limited nothing.
 func TestPathsOfQuotas(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "secret/data/app/db", put("app/db", "v"))
 	n := 0
@@ -285,6 +292,7 @@ func TestPathsOfQuotas(t *testing.T) {
 
 // Whoever changed one of Vault's settings beside it, as its documentation does, lifted the limit.
 func TestOtherSettingsLeaveTheLimitOfTokens(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for input, want := range map[string]string{
 		`{"enable_rate_limit_audit_logging": true}`: "5", `{}`: "5", `{"max_tokens": 7}`: "7", `{"max_tokens": 0}`: "2000000",
@@ -301,6 +309,7 @@ func TestOtherSettingsLeaveTheLimitOfTokens(t *testing.T) {
 
 // TestTopTalkers runs the node's own round.
 func TestTopTalkers(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.run()
 	for range 20 {

@@ -35,7 +35,8 @@ func (s *stage) readBy(want ...string) {
 func (s *stage) later(d time.Duration) { s.node.clock = s.node.clock.Add(d) }
 
 func TestReaders(t *testing.T) {
-	w := newWorkload(t, userpass.Engine())
+	t.Parallel()
+	w := newWorkload(t, userpass.WeakEngine())
 	s := w.stage
 	s.op(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
 	s.op(engine.Write, "auth/userpass/users/ann", `{"password": "correct horse battery", "token_policies": "app"}`)
@@ -76,9 +77,9 @@ func TestReaders(t *testing.T) {
 	s.readBy()
 }
 
-// A batch, a watch and a token for one use read by other ways through core. Their order was lost
-// when the audit log, which has the machine's time, overruled what the node had seen itself.
+// A batch, a watch and a token for one use read by other ways through core.
 func TestReadersOfEachKindOfRead(t *testing.T) {
+	t.Parallel()
 	s := newWorkload(t).stage
 	batch := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, DisplayName: "batch"}).Token)
 	r := batch.request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
@@ -124,6 +125,7 @@ func TestReadersOfEachKindOfRead(t *testing.T) {
 }
 
 func TestWhoConfirmsCountsByThatAlone(t *testing.T) {
+	t.Parallel()
 	s := newWorkload(t).stage
 	app := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, DisplayName: "billing"}).Token)
 	confirm := func(by *stage, path string, version uint32) error {
@@ -173,6 +175,7 @@ func TestWhoConfirmsCountsByThatAlone(t *testing.T) {
 
 // Who may read the metadata of a secret may see its readers, and nobody else.
 func TestReadersAreAsSecretAsMetadata(t *testing.T) {
+	t.Parallel()
 	s := newWorkload(t).stage
 	s.policy("about", `path "secret/metadata/app/*" { capabilities = ["read"] }`)
 	s.policy("pinned", `environment = "dev"
@@ -203,6 +206,7 @@ path "secret/metadata/*" { capabilities = ["read"] }`)
 }
 
 func TestReadersGoWithTheirSecret(t *testing.T) {
+	t.Parallel()
 	s := newWorkload(t).stage
 	if _, err := s.get("app/db"); err != nil {
 		t.Fatal(err)
@@ -223,6 +227,7 @@ func TestReadersGoWithTheirSecret(t *testing.T) {
 
 // What a node had seen, and not yet handed over, was gone when it was sealed or had crashed.
 func TestReadersAreRecalledFromTheAuditLog(t *testing.T) {
+	t.Parallel()
 	w := newWorkload(t)
 	s := w.stage
 	service := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, DisplayName: "billing"}).Token)
@@ -248,5 +253,29 @@ func TestReadersAreRecalledFromTheAuditLog(t *testing.T) {
 	slices.Sort(got)
 	if want := []string{"instance app 1", "person first-operator 0", "token billing 2"}; !slices.Equal(got, want) {
 		t.Errorf("the node recalls %q, not %q", got, want)
+	}
+}
+
+// The audit log has the machine's time. What a node recalled from it replaced what the node had
+// seen itself, and could lie in the cluster's future. Both changed the order of the readers.
+func TestReadersHaveTheTimeOfTheCluster(t *testing.T) {
+	t.Parallel()
+	for name, between := range map[string]func(*stage){
+		"seen and recalled": func(s *stage) { s.later(time.Second) },
+		"only recalled":     func(s *stage) { s.core.ForgetReaders() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newWorkload(t).stage
+			if _, err := s.get("app/db"); err != nil {
+				t.Fatal(fault.Detail(err))
+			}
+			want := s.node.Now().Unix()
+			between(s)
+			s.core.HandOverReaders(t.Context())
+			got := s.must(engine.Read, "sys/readers/secret/data/app/db", new(conclavev1.ReadersRequest)).(*conclavev1.Readers).Readers
+			if len(got) != 1 || got[0].Last.Seconds != want {
+				t.Errorf("the readers are %v, want one who last read at %d", got, want)
+			}
+		})
 	}
 }

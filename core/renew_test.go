@@ -15,6 +15,7 @@ import (
 
 // Renewals of certificates went around core's journal.
 func TestRenewalIsOnRecord(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	made := s.must(engine.Write, "sys/join-tokens", &conclavev1.CreateJoinTokenRequest{NodeId: "n2"}).(*conclavev1.CreateJoinTokenResponse)
 	token, err := member.ParseJoinToken(made.Token)

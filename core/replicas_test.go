@@ -30,6 +30,7 @@ func (s *stage) hasReplica() bool {
 }
 
 func TestReplicaVotesOnlyAfterARecovery(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	if err := s.joinsAsReplica("n2"); err != nil || !s.hasReplica() {
 		t.Fatalf("there is no replica: %v", err)
@@ -45,6 +46,7 @@ func TestReplicaVotesOnlyAfterARecovery(t *testing.T) {
 
 // A leader of the first release would give it a vote.
 func TestReplicasNeedFormat2(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.setFormat(1)
 	if err := s.joinsAsReplica("n2"); !fault.Is(err, fault.Precondition) || s.hasReplica() {

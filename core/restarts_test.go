@@ -31,6 +31,7 @@ func (n *hesitant) View(ctx context.Context) (*fsm.State, time.Time, error) {
 // The grant of a node that did not restart after all was taken back by the call that had just been
 // given up, and so held up all other nodes for minutes.
 func TestGrantThatIsNotUsedEnds(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.node.servers = []cluster.Server{{ID: "n1.1", Voter: true, Ready: true}, {ID: "n2.1", Voter: true, Ready: true}}
 	ctx, giveUp := context.WithCancel(t.Context())

@@ -26,6 +26,7 @@ func (s *stage) away(change func()) {
 // What is kept of policies and groups belongs to the revision of their last change, and a deletion
 // leaves none in a snapshot.
 func TestRightsEndByASnapshot(t *testing.T) {
+	t.Parallel()
 	for what, path := range map[string]string{"policy": "sys/policies/acl/dev", "group": "identity/group/name/developers"} {
 		t.Run(what, func(t *testing.T) {
 			s := people(t)
@@ -47,6 +48,7 @@ func TestRightsEndByASnapshot(t *testing.T) {
 // A write that was computed before its caller's right has ended must not be committed after it. The
 // write depended on the caller's own records, and not on all others that say what a caller may do.
 func TestEndOfRightOvertakesWrite(t *testing.T) {
+	t.Parallel()
 	const writes = `path "secret/data/*" { capabilities = ["create", "update"] }`
 	for _, tt := range []struct {
 		what, caller, verb, path, input string
@@ -119,6 +121,7 @@ func TestEndOfRightOvertakesWrite(t *testing.T) {
 // Whoever changes a policy gets in the way of all writes that were computed before. They try again
 // at once: in a row, as those who change one record do, each would wait for the commit of the last.
 func TestWritesAreNotHeldUpByEachOtherAfterAPolicy(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -141,6 +144,7 @@ func TestWritesAreNotHeldUpByEachOtherAfterAPolicy(t *testing.T) {
 // Tokens looked for the records of their makers' tokens, which are there until they are swept, and
 // not for what had ended these.
 func TestTokensEndWithTheOriginOfTheirMakers(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
 	s.op(engine.Write, "auth/token/roles/ci", `{"allowed_policies": "maker"}`)
@@ -164,6 +168,7 @@ func TestTokensEndWithTheOriginOfTheirMakers(t *testing.T) {
 // What ends tokens is a mark, which was removed by its time alone. A namespace that had been sealed
 // for longer had its revoked tokens still, and they worked again.
 func TestRevokedTokensDoNotComeBack(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	team, shares := s.tenant("team"), s.shares("team")
 	team.op(engine.Write, "sys/auth/approle", `{"type": "approle", "config": {"max_lease_ttl": "2160h"}}`)
@@ -202,6 +207,7 @@ func TestRevokedTokensDoNotComeBack(t *testing.T) {
 
 // Nobody knows of batch tokens, so the mark stays as long as one of them can live.
 func TestMarkOutlivesBatchTokens(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.op(engine.Write, "auth/token/roles/job", `{"allowed_policies": "default", "token_type": "batch", "orphan": true}`)
 	batch := s.must(engine.Write, "auth/token/create/job", new(conclavev1.CreateTokenRequest)).(*conclavev1.LoginResponse).Token

@@ -27,6 +27,7 @@ func roleStage(t *testing.T) *stage {
 }
 
 func TestRoleNamesCountInOneCase(t *testing.T) {
+	t.Parallel()
 	s := roleStage(t)
 	s.op(engine.Write, "auth/m/role/OLD", `{"token_ttl": 60}`)
 	if got := s.op(engine.List, "auth/m/role", "").list("keys"); !slices.Equal(got, []string{"Old", "Twin", "new", "twin"}) {
@@ -41,6 +42,7 @@ func TestRoleNamesCountInOneCase(t *testing.T) {
 }
 
 func TestNoCaseOfARoleNameEvadesARule(t *testing.T) {
+	t.Parallel()
 	s := roleStage(t)
 	rule := func(path, capability string) string {
 		return `path "auth/m/role/` + path + `" { capabilities = ["` + capability + `"] }` + "\n"
@@ -80,6 +82,7 @@ func TestNoCaseOfARoleNameEvadesARule(t *testing.T) {
 // New names were stored in lower case also while nodes of format 1 look for them as they were
 // written.
 func TestRoleNamesStayAsWrittenInFormat1(t *testing.T) {
+	t.Parallel()
 	s := roleStage(t)
 	s.setFormat(1)
 	s.op(engine.Write, "auth/m/role/Billing", `{}`)
@@ -95,6 +98,7 @@ func TestRoleNamesStayAsWrittenInFormat1(t *testing.T) {
 
 // Policies judged the path as it was written, and the handler then took the name in any case.
 func TestNoCaseOfARoleNameEvadesADenyOfRevoking(t *testing.T) {
+	t.Parallel()
 	s := roleStage(t)
 	const below = "sys/leases/revoke-prefix/auth/m/role/"
 	s.policy("p", `path "`+below+`*" { capabilities = ["update", "sudo"] } path "`+below+`new" { capabilities = ["deny"] }`)

@@ -20,27 +20,29 @@ import (
 // One rotation changes the account that is not in use, so the leaked password went on working.
 func TestBothAccountsOfACompromisedPairAreRotated(t *testing.T) {
 	t.Parallel()
-	s, d := setUpSafe(t)
-	s.op(engine.Write, "safe/turn/now", "")
-	codes := map[string]bool{}
-	d.pair, d.before = true, func() { codes[d.code] = true }
-	s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "database", "paused": true}`)
-	s.op(engine.Write, "sys/rotation/rotate/safe/now", `{"compromised": true}`)
-	for r := s.rotation("now"); r.Id != ""; r = s.rotation("now") {
-		s.later(time.Minute)
-		stop := s.runJobs()
-		testwait.Eventually(t, func() error {
-			moved := s.rotation("now").Next != r.Next
-			if _, next := s.codes(); !moved || next != "" {
-				return errors.New("the rotation has not moved")
-			}
-			return nil
-		})
-		stop()
-	}
-	if codes[d.code] = true; len(codes) != 3 {
-		t.Errorf("%d passwords have changed", len(codes)-1)
-	}
+	inVirtualTime(t, func(t *testing.T) {
+		s, d := setUpSafe(t)
+		s.op(engine.Write, "safe/turn/now", "")
+		codes := map[string]bool{}
+		d.pair, d.before = true, func() { codes[d.code] = true }
+		s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "database", "paused": true}`)
+		s.op(engine.Write, "sys/rotation/rotate/safe/now", `{"compromised": true}`)
+		for r := s.rotation("now"); r.Id != ""; r = s.rotation("now") {
+			s.later(time.Minute)
+			stop := s.runJobs()
+			testwait.Eventually(t, func() error {
+				moved := s.rotation("now").Next != r.Next
+				if _, next := s.codes(); !moved || next != "" {
+					return errors.New("the rotation has not moved")
+				}
+				return nil
+			})
+			stop()
+		}
+		if codes[d.code] = true; len(codes) != 3 {
+			t.Errorf("%d passwords have changed", len(codes)-1)
+		}
+	})
 }
 
 // After a rollback the step finish named the current value, and the service revoked it.
@@ -76,27 +78,29 @@ func TestRotationPoliciesThatAreRefused(t *testing.T) {
 // no rotation began during a grace, however short the life of the new value was.
 func TestARenewedValueLivesAsLongAsTheFormerOne(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	s.op(engine.Write, "sys/rotation/policies/app", `{"renew_before": "1h", "rotator": "generate"}`)
-	in := classed("first", conclavev1.Class_CLASS_PASSWORD)
-	in.Metadata.Expires = timestamppb.New(s.node.clock.Add(4 * time.Hour).Truncate(time.Second))
-	s.must(engine.Write, "secret/data/db", in)
-	value := "first"
-	for range 2 {
-		s.later(3 * time.Hour)
-		stop := s.runJobs()
-		testwait.Eventually(t, func() error {
-			if r := s.rotation("db"); r.Id != "" && r.Until <= s.node.clock.Unix() {
-				return fmt.Errorf("the grace has not ended: %v", r)
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		s.op(engine.Write, "sys/rotation/policies/app", `{"renew_before": "1h", "rotator": "generate"}`)
+		in := classed("first", conclavev1.Class_CLASS_PASSWORD)
+		in.Metadata.Expires = timestamppb.New(s.node.clock.Add(4 * time.Hour).Truncate(time.Second))
+		s.must(engine.Write, "secret/data/db", in)
+		value := "first"
+		for range 2 {
+			s.later(3 * time.Hour)
+			stop := s.runJobs()
+			testwait.Eventually(t, func() error {
+				if r := s.rotation("db"); r.Id != "" && r.Until <= s.node.clock.Unix() {
+					return fmt.Errorf("the grace has not ended: %v", r)
+				}
+				return nil
+			})
+			stop()
+			value = s.awaitRotation("db", value)
+			if got, want := s.why("db")["expires"], s.node.clock.Add(4*time.Hour).UTC().Format(time.RFC3339); got != want {
+				t.Fatalf("the new value expires at %v, not %v", got, want)
 			}
-			return nil
-		})
-		stop()
-		value = s.awaitRotation("db", value)
-		if got, want := s.why("db")["expires"], s.node.clock.Add(4*time.Hour).UTC().Format(time.RFC3339); got != want {
-			t.Fatalf("the new value expires at %v, not %v", got, want)
 		}
-	}
+	})
 }
 
 // A read of the pending value counted as one of the next version. If that was taken back, the
@@ -119,19 +123,22 @@ func TestWhoReadsAPendingValueStaysAReader(t *testing.T) {
 
 // A program that had stopped held up each rotation of the next 90 days.
 func TestAStragglerHoldsUpOneRotation(t *testing.T) {
-	s := setUpGenerated(t)
-	s.policy("app", `path "secret/data/*" { capabilities = ["read"] }`)
-	read := func(token string) {
-		s.reads(token, "db")
-		s.core.HandOverReaders(t.Context())
-	}
-	stopped, running := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token, s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token
-	read(stopped)
-	for _, wait := range []time.Duration{25 * time.Hour, 2 * time.Minute} {
-		s.op(engine.Write, "sys/rotation/rotate/secret/db", "")
-		s.awaitStep("db", "grace")
-		read(running)
-		s.later(wait)
-		s.awaitStep("db", "")
-	}
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUpGenerated(t)
+		s.policy("app", `path "secret/data/*" { capabilities = ["read"] }`)
+		read := func(token string) {
+			s.reads(token, "db")
+			s.core.HandOverReaders(t.Context())
+		}
+		stopped, running := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token, s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token
+		read(stopped)
+		for _, wait := range []time.Duration{25 * time.Hour, 2 * time.Minute} {
+			s.op(engine.Write, "sys/rotation/rotate/secret/db", "")
+			s.awaitStep("db", "grace")
+			read(running)
+			s.later(wait)
+			s.awaitStep("db", "")
+		}
+	})
 }

@@ -22,7 +22,12 @@ func (s *stage) awaitStep(path, step string) {
 	s.Helper()
 	defer s.runJobs()()
 	testwait.Eventually(s, func() error {
-		if now := s.why(path); now["step"] != step {
+		// The secret may be missing for a moment, while a webhook of the test replaces it.
+		why, err := s.as(s.bearer, engine.Read, "sys/rotation/why/secret/"+path, "")
+		if err != nil {
+			return err
+		}
+		if now := why["state"].(map[string]any); now["step"] != step {
 			return fmt.Errorf("the step is not %q yet: %v", step, now)
 		}
 		return nil
@@ -50,41 +55,48 @@ func (s *stage) rotation(path string) *peerv1.RotationRecord {
 // A former value has the number 1, as has the only value of a secret that is purged and written
 // again. Its grace ended that one.
 func TestASecretThatIsWrittenAnewOutlivesARotation(t *testing.T) {
-	s := setUp(t).unseal()
-	s.op(engine.Write, "sys/rotation/policies/app", `{"max_age": "90d", "grace": "1h", "rotator": "generate"}`)
-	s.must(engine.Write, "secret/data/db", classed("first", conclavev1.Class_CLASS_PASSWORD))
-	s.op(engine.Write, "sys/rotation/rotate/secret/db", "")
-	s.awaitStep("db", "grace")
-	s.op(engine.Delete, "secret/metadata/db", "")
-	s.must(engine.Write, "secret/data/db", classed("anew", conclavev1.Class_CLASS_PASSWORD))
-	s.later(2 * time.Hour)
-	s.awaitStep("db", "")
-	if now, err := s.stageOf("db", "current"); now != "anew" {
-		t.Errorf("the secret is %q, %v", now, err)
-	}
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		s.op(engine.Write, "sys/rotation/policies/app", `{"max_age": "90d", "grace": "1h", "rotator": "generate"}`)
+		s.must(engine.Write, "secret/data/db", classed("first", conclavev1.Class_CLASS_PASSWORD))
+		s.op(engine.Write, "sys/rotation/rotate/secret/db", "")
+		s.awaitStep("db", "grace")
+		s.op(engine.Delete, "secret/metadata/db", "")
+		s.must(engine.Write, "secret/data/db", classed("anew", conclavev1.Class_CLASS_PASSWORD))
+		s.later(2 * time.Hour)
+		s.awaitStep("db", "")
+		if now, err := s.stageOf("db", "current"); now != "anew" {
+			t.Errorf("the secret is %q, %v", now, err)
+		}
+	})
 }
 
 // An exception is for one secret, and not for the next at its path.
 func TestRotationForgetsPurgedSecrets(t *testing.T) {
-	s := setUp(t).unseal()
-	s.must(engine.Write, "secret/data/db", classed("first", conclavev1.Class_CLASS_PASSWORD))
-	s.op(engine.Write, "sys/rotation/pause/secret/db", `{"paused": true}`)
-	s.op(engine.Delete, "secret/metadata/db", "")
-	defer s.runJobs()()
-	testwait.Eventually(t, func() error {
-		s.must(engine.Write, "secret/data/db", classed("anew", conclavev1.Class_CLASS_PASSWORD))
-		notes := fmt.Sprint(s.why("db")["notes"])
-		if strings.Contains(notes, "paused") {
-			s.op(engine.Delete, "secret/metadata/db", "")
-			return fmt.Errorf("the notes are %s", notes)
-		}
-		return nil
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		s.must(engine.Write, "secret/data/db", classed("first", conclavev1.Class_CLASS_PASSWORD))
+		s.op(engine.Write, "sys/rotation/pause/secret/db", `{"paused": true}`)
+		s.op(engine.Delete, "secret/metadata/db", "")
+		defer s.runJobs()()
+		testwait.Eventually(t, func() error {
+			s.must(engine.Write, "secret/data/db", classed("anew", conclavev1.Class_CLASS_PASSWORD))
+			notes := fmt.Sprint(s.why("db")["notes"])
+			if strings.Contains(notes, "paused") {
+				s.op(engine.Delete, "secret/metadata/db", "")
+				return fmt.Errorf("the notes are %s", notes)
+			}
+			return nil
+		})
 	})
 }
 
 // A secret can be deleted while the target has the new value already. Once it is back, the rotation
 // goes on, or nobody would know what the target takes.
 func TestARotationSurvivesTheDeletionOfItsSecret(t *testing.T) {
+	t.Parallel()
 	s, k := setUpKeeper(t)
 	k.answer = func(step string, _ int) int {
 		if step == "test" {
@@ -115,6 +127,7 @@ func TestARotationSurvivesTheDeletionOfItsSecret(t *testing.T) {
 // While the new value was tested, the secret was purged and written again. Then there was nothing
 // to promote: that failed each second, and the service was asked each time.
 func TestAValueThatIsGoneIsTakenBack(t *testing.T) {
+	t.Parallel()
 	s, k := setUpKeeper(t)
 	k.answer = func(step string, _ int) int {
 		if step == "test" {
@@ -132,30 +145,34 @@ func TestAValueThatIsGoneIsTakenBack(t *testing.T) {
 
 // What can never be rotated was tried twice a minute for ever, with an event each time.
 func TestFailedRotationsBeginEverMoreRarely(t *testing.T) {
-	s := setUp(t).unseal()
-	s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "1d", "rotator": "generate"}`)
-	s.must(engine.Write, "secret/data/plain", put("plain", "v"))
-	var last time.Duration
-	for range 4 {
-		s.op(engine.Write, "sys/rotation/rotate/secret/plain", "")
-		s.awaitStep("plain", "")
-		if s.why("plain")["failure"] == "" {
-			t.Fatal("a secret without class was rotated")
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "1d", "rotator": "generate"}`)
+		s.must(engine.Write, "secret/data/plain", put("plain", "v"))
+		var last time.Duration
+		for range 4 {
+			s.op(engine.Write, "sys/rotation/rotate/secret/plain", "")
+			s.awaitStep("plain", "")
+			if s.why("plain")["failure"] == "" {
+				t.Fatal("a secret without class was rotated")
+			}
+			rest := time.Unix(s.rotation("plain").Next, 0).Sub(s.node.clock)
+			if rest <= last {
+				t.Errorf("after one more failure the pause is %v, and it was %v", rest, last)
+			}
+			last = rest
 		}
-		rest := time.Unix(s.rotation("plain").Next, 0).Sub(s.node.clock)
-		if rest <= last {
-			t.Errorf("after one more failure the pause is %v, and it was %v", rest, last)
+		s.must(engine.Write, "secret/data/plain", put("plain", "by hand"))
+		if state := s.why("plain"); state["failure"] != "" {
+			t.Errorf("somebody has written a new value, and the state is %v", state)
 		}
-		last = rest
-	}
-	s.must(engine.Write, "secret/data/plain", put("plain", "by hand"))
-	if state := s.why("plain"); state["failure"] != "" {
-		t.Errorf("somebody has written a new value, and the state is %v", state)
-	}
+	})
 }
 
 // The service has done all that counts by the last step, and cannot keep the former value alive.
 func TestNobodyRefusesTheEndOfAFormerValue(t *testing.T) {
+	t.Parallel()
 	s, k := setUpKeeper(t)
 	k.answer = func(step string, _ int) int {
 		if step == "finish" {
@@ -173,6 +190,7 @@ func TestNobodyRefusesTheEndOfAFormerValue(t *testing.T) {
 
 // Until a target has the new password, the policy wanted another one each time it looked.
 func TestARotationWaitsForItsTarget(t *testing.T) {
+	t.Parallel()
 	s, d := setUpSafe(t)
 	s.op(engine.Write, "safe/turn/now", "")
 	heard := new(hearer)
@@ -213,26 +231,30 @@ func TestARotationWaitsForItsTarget(t *testing.T) {
 
 // Random passwords for everything are no order to lock people out of their databases.
 func TestOnlyTheirOwnRotatorChangesPasswordsAtDatabases(t *testing.T) {
-	s, d := setUpSafe(t)
-	s.op(engine.Write, "safe/turn/now", "")
-	first := d.code
-	s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "1h", "rotator": "generate"}`)
-	defer s.runJobs()()
-	testwait.Eventually(t, func() error {
-		state := s.op(engine.Read, "sys/rotation/why/safe/now", "")["state"].(map[string]any)
-		if state["failure"] == "" {
-			return fmt.Errorf("nobody hears of it: %v", state)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, d := setUpSafe(t)
+		s.op(engine.Write, "safe/turn/now", "")
+		first := d.code
+		s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "1h", "rotator": "generate"}`)
+		defer s.runJobs()()
+		testwait.Eventually(t, func() error {
+			state := s.op(engine.Read, "sys/rotation/why/safe/now", "")["state"].(map[string]any)
+			if state["failure"] == "" {
+				return fmt.Errorf("nobody hears of it: %v", state)
+			}
+			return nil
+		})
+		if d.code != first {
+			t.Error("the password was changed")
 		}
-		return nil
 	})
-	if d.code != first {
-		t.Error("the password was changed")
-	}
 }
 
 // Who may not read what describes a secret does not hear whether there is one, and who may write
 // some fields only may not replace the value.
 func TestRotationAsksForRightsOnTheSecret(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "90d", "rotator": "generate"}`)
 	s.must(engine.Write, "secret/data/db", classed("first", conclavev1.Class_CLASS_PASSWORD))

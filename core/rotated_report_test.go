@@ -51,6 +51,7 @@ func example(t *testing.T, key *ecdsa.PrivateKey, c conclavev1.Class, expires ti
 // The report of 1,000 secrets of all classes says what a table says that was worked out elsewhere,
 // see testdata/rotation/report.py.
 func TestRotationReport(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for name, input := range map[string]string{
 		"single": `{"path": "secret/r/0007", "max_age": "1d"}`,

@@ -56,34 +56,37 @@ func (s *stage) awaitRotation(path, before string) (after string) {
 }
 
 func TestSecretsAreRotatedByAge(t *testing.T) {
-	s := setUp(t).unseal()
-	s.op(engine.Write, "sys/rotation/policies/app", `{"path": "secret/app/*", "max_age": "90d", "grace": "1h", "rotator": "generate"}`)
-	s.must(engine.Write, "secret/data/app/db", classed("first", conclavev1.Class_CLASS_PASSWORD))
-	s.must(engine.Write, "secret/data/other", classed("first", conclavev1.Class_CLASS_PASSWORD))
-	s.node.clock = s.node.clock.Add(89 * 24 * time.Hour)
-	if notes := fmt.Sprint(s.why("app/db")["notes"]); notes != "[no-owner]" {
-		t.Errorf("a day before it is due: %s", notes)
-	}
-	s.node.clock = s.node.clock.Add(24 * time.Hour)
-	second := s.awaitRotation("app/db", "first")
-	if former, err := s.stageOf("app/db", "previous"); err != nil || former != "first" {
-		t.Errorf("the former value is %q, %v", former, err)
-	}
-	if other, _ := s.stageOf("other", "current"); other != "first" {
-		t.Error("a secret without a policy was rotated")
-	}
-	s.node.clock = s.node.clock.Add(time.Hour)
-	stop := s.runJobs()
-	testwait.Eventually(t, func() error {
-		if _, err := s.stageOf("app/db", "previous"); !fault.Is(err, fault.NotFound) {
-			return fmt.Errorf("the former value goes on after its grace: %v", err)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		s.op(engine.Write, "sys/rotation/policies/app", `{"path": "secret/app/*", "max_age": "90d", "grace": "1h", "rotator": "generate"}`)
+		s.must(engine.Write, "secret/data/app/db", classed("first", conclavev1.Class_CLASS_PASSWORD))
+		s.must(engine.Write, "secret/data/other", classed("first", conclavev1.Class_CLASS_PASSWORD))
+		s.node.clock = s.node.clock.Add(89 * 24 * time.Hour)
+		if notes := fmt.Sprint(s.why("app/db")["notes"]); notes != "[no-owner]" {
+			t.Errorf("a day before it is due: %s", notes)
 		}
-		return nil
+		s.node.clock = s.node.clock.Add(24 * time.Hour)
+		second := s.awaitRotation("app/db", "first")
+		if former, err := s.stageOf("app/db", "previous"); err != nil || former != "first" {
+			t.Errorf("the former value is %q, %v", former, err)
+		}
+		if other, _ := s.stageOf("other", "current"); other != "first" {
+			t.Error("a secret without a policy was rotated")
+		}
+		s.node.clock = s.node.clock.Add(time.Hour)
+		stop := s.runJobs()
+		testwait.Eventually(t, func() error {
+			if _, err := s.stageOf("app/db", "previous"); !fault.Is(err, fault.NotFound) {
+				return fmt.Errorf("the former value goes on after its grace: %v", err)
+			}
+			return nil
+		})
+		stop()
+		if now, _ := s.stageOf("app/db", "current"); now != second {
+			t.Error("one due time has led to two rotations")
+		}
 	})
-	stop()
-	if now, _ := s.stageOf("app/db", "current"); now != second {
-		t.Error("one due time has led to two rotations")
-	}
 }
 
 // keeper is a service that sets passwords at a target, which takes one of them.
@@ -143,6 +146,7 @@ func setUpKeeper(t *testing.T) (*stage, *keeper) {
 }
 
 func TestAWebhookSetsTheNewValueFirst(t *testing.T) {
+	t.Parallel()
 	s, k := setUpKeeper(t)
 	s.op(engine.Write, "sys/rotation/rotate/secret/key", `{"compromised": true}`)
 	second := s.awaitRotation("key", "first")
@@ -156,6 +160,7 @@ func TestAWebhookSetsTheNewValueFirst(t *testing.T) {
 // What the target has not taken never becomes the current value, and the target gets the present
 // one back.
 func TestARefusedValueIsTakenBack(t *testing.T) {
+	t.Parallel()
 	s, k := setUpKeeper(t)
 	k.answer = func(step string, _ int) int {
 		if step == "test" {
@@ -184,6 +189,7 @@ func TestARefusedValueIsTakenBack(t *testing.T) {
 }
 
 func TestExceptionsNeedASecondPerson(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "1d"}`)
 	s.must(engine.Write, "secret/data/old", classed("first", conclavev1.Class_CLASS_PASSWORD))
@@ -218,23 +224,27 @@ func TestExceptionsNeedASecondPerson(t *testing.T) {
 
 // What engines rotate by themselves follows the policies, too.
 func TestPoliciesRotateAtTargets(t *testing.T) {
-	s, d := setUpSafe(t)
-	s.op(engine.Write, "safe/turn/now", "")
-	first := d.code
-	s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "database"}`)
-	stop := s.runJobs()
-	defer stop()
-	testwait.Eventually(t, func() error {
-		if now, next := s.codes(); now == first || next != "" {
-			return fmt.Errorf("the code is %q, as before, or %q", now, next)
-		}
-		return nil
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, d := setUpSafe(t)
+		s.op(engine.Write, "safe/turn/now", "")
+		first := d.code
+		s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "database"}`)
+		stop := s.runJobs()
+		defer stop()
+		testwait.Eventually(t, func() error {
+			if now, next := s.codes(); now == first || next != "" {
+				return fmt.Errorf("the code is %q, as before, or %q", now, next)
+			}
+			return nil
+		})
 	})
 }
 
 // Three programs have read the secret, and one of them is silent from then on. The former value
 // goes on for it until its time is up, and people hear who it is.
 func TestTheFormerValueWaitsForItsReaders(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	heard := new(hearer)
 	server := httptest.NewServer(heard)

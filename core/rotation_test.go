@@ -47,6 +47,7 @@ func (a *alarmed) Alarm(_, text string) { a.text = text }
 
 // A former authority ends at its date, unless that would leave the cluster without an operator.
 func TestFormerAuthorityEndsInTime(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	first := s.authority()
 	s.rotate()
@@ -80,6 +81,7 @@ func TestFormerAuthorityEndsInTime(t *testing.T) {
 // Whoever gets a certificate while the authority changes has one of the new authority, or none that
 // will work after the end.
 func TestCertificatesAreOfOneAuthority(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.node.before = s.rotate
 	alice := s.issueTo("alice")
@@ -93,6 +95,7 @@ func TestCertificatesAreOfOneAuthority(t *testing.T) {
 // What a token can do that was made with a certificate ends with the certificate, and so with its
 // authority. The cluster keeps its age.
 func TestEndOfAnAuthority(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	age := s.op(engine.Read, "sys/key-status", "").text("install_time")
 	token := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}}).Token
@@ -122,6 +125,7 @@ func TestEndOfAnAuthority(t *testing.T) {
 // The end of an authority removes the records of its certificates, and one transaction takes 4,096.
 // With more of them a former authority counted for ever, and the next one could not be made.
 func TestAuthorityWithManyCertificatesEnds(t *testing.T) {
+	t.Parallel()
 	const many = 9000
 	for name, end := range map[string]func(*stage) error{
 		"by an operator whose certificate ends with it": func(s *stage) error {

@@ -134,6 +134,7 @@ func (s *stage) codes() (now, next string) {
 
 // What a change has come to is in the state with the change itself, and both values before that.
 func TestBothValuesAreKnownUntilAChangeIsSettled(t *testing.T) {
+	t.Parallel()
 	s, d := setUpSafe(t)
 	s.op(engine.Write, "safe/turn/now", "")
 	first, next := s.codes()
@@ -170,22 +171,26 @@ func TestBothValuesAreKnownUntilAChangeIsSettled(t *testing.T) {
 func (s *stage) tick(d time.Duration) { s.node.clock = s.node.clock.Add(d) }
 
 func TestWhatIsDueIsDone(t *testing.T) {
-	s, d := setUpSafe(t)
-	s.op(engine.Write, "safe/turn/now", "")
-	first := d.code
-	s.tick(time.Hour)
-	stop := s.runJobs()
-	defer stop()
-	testwait.Eventually(t, func() error {
-		if now, next := s.codes(); now == first || next != "" {
-			return fmt.Errorf("the code has changed: %v, another one is on its way: %v", now != first, next != "")
-		}
-		return nil
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, d := setUpSafe(t)
+		s.op(engine.Write, "safe/turn/now", "")
+		first := d.code
+		s.tick(time.Hour)
+		stop := s.runJobs()
+		defer stop()
+		testwait.Eventually(t, func() error {
+			if now, next := s.codes(); now == first || next != "" {
+				return fmt.Errorf("the code has changed: %v, another one is on its way: %v", now != first, next != "")
+			}
+			return nil
+		})
 	})
 }
 
 // A restore would lock the cluster out if no archive had the new value.
 func TestArchiveIsSavedBeforeTheChange(t *testing.T) {
+	t.Parallel()
 	s, d := setUpSafe(t)
 	if _, err := s.as("", engine.Write, "safe/turn/saved", ""); !fault.Is(err, fault.Precondition) || d.code != "" {
 		t.Errorf("without a place for archives: %v", err)
@@ -220,6 +225,7 @@ func filesIn(t *testing.T, dir string) (names []string) {
 // The target holds to the end of a lease by itself, and so it has to know the new one. A target
 // that does not take it loses the account all the same.
 func TestRenewalReachesTheTarget(t *testing.T) {
+	t.Parallel()
 	for _, jammed := range []string{"", "stay"} {
 		s, d := setUpSafe(t)
 		l, err := s.give("safe/guest")

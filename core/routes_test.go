@@ -18,6 +18,7 @@ var rewrite = flag.Bool("rewrite", false, "write the list of routes anew")
 // A route that was moved or written anew could lose what protects it without a word: who may call
 // it where, and which of two routes that fit a path answers.
 func TestRoutesAreAsListed(t *testing.T) {
+	t.Parallel()
 	var lines []string
 	for mount, e := range core.New(core.Config{}).BuiltIn() {
 		mount = strings.TrimSuffix(mount, "/") + "/"

@@ -12,6 +12,7 @@ import (
 )
 
 func TestHoldersCheckTheirShares(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	verify := func(share []byte) (*conclavev1.VerifyShareResponse, error) {
 		out, err := s.do(&core.Request{ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Ops: []core.Op{

@@ -45,6 +45,7 @@ func (c *colleagues) share() {
 }
 
 func TestShareAllowsOneReadAndNoMore(t *testing.T) {
+	t.Parallel()
 	c := newColleagues(t)
 	if c.reads(c.bob, "app/db") {
 		t.Fatal("it is read before it is shared")
@@ -70,6 +71,7 @@ func TestShareAllowsOneReadAndNoMore(t *testing.T) {
 }
 
 func TestShareEnds(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*colleagues){
 		"in time":              func(c *colleagues) { c.later(10 * time.Minute) },
 		"when revoked":         func(c *colleagues) { c.op(engine.Delete, "sys/sharing/secret/app/db", `{"with": "bob"}`) },
@@ -97,6 +99,7 @@ func TestShareEnds(t *testing.T) {
 
 // The certificate that a token is bound to was looked at in the giver's own calls alone.
 func TestShareEndsWithTheCertificateOfABoundToken(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*colleagues, string){
 		"revoked": func(c *colleagues, serial string) { c.op(engine.Delete, "sys/certificates/"+serial, "") },
 		"expired": func(c *colleagues, _ string) { c.later(2 * time.Hour) },
@@ -125,6 +128,7 @@ func TestShareEndsWithTheCertificateOfABoundToken(t *testing.T) {
 }
 
 func TestShareIsRefused(t *testing.T) {
+	t.Parallel()
 	c := newColleagues(t)
 	c.login("robots", `{"name": "twin"}`)
 	c.login("staff", `{"name": "twin"}`)
@@ -149,6 +153,7 @@ func TestShareIsRefused(t *testing.T) {
 }
 
 func TestShareWithCertificateOnUnversionedMount(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.op(engine.Write, "sys/mounts/old", `{"type": "kv", "options": {"version": "1"}}`)
 	s.op(engine.Write, "old/db", `{"password": "p"}`)

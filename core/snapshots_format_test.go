@@ -11,6 +11,7 @@ import (
 // Archives of each format restore for ever. These were made by 'conclave operator snapshot save',
 // and the shares open nothing else.
 func TestArchivesOfEachFormatRestore(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"testdata/archive-1"} {
 		archive, err := os.ReadFile(name)
 		if err != nil {

@@ -16,7 +16,8 @@ import (
 // Rights come back, and no proof or token of the old cluster does. Whoever was shut out after the
 // archive, as its audit log tells, stays out.
 func TestRestoreBringsRightsHeld(t *testing.T) {
-	old := setUpCluster(t, "oldcluster", userpass.Engine()).unseal()
+	t.Parallel()
+	old := setUpCluster(t, "oldcluster", userpass.WeakEngine()).unseal()
 	old.policy("dev", `path "secret/data/*" { capabilities = ["read"] }`)
 	old.must(engine.Write, "secret/data/app/db", put("app/db", "v"))
 	old.op(engine.Write, "sys/policies/password/long", `{"policy": "length = 20\nrule \"charset\" { charset = \"abcdefghij\" }"}`)
@@ -50,7 +51,7 @@ func TestRestoreBringsRightsHeld(t *testing.T) {
 	old.op(engine.Delete, "auth/userpass/users/eve", "")
 	old.policy("dev", `path "secret/data/app/*" { capabilities = ["read"] }`)
 
-	s := setUp(t, userpass.Engine()).unseal()
+	s := setUp(t, userpass.WeakEngine()).unseal()
 	out, err := s.restoring(&snapshot.Request{Shares: old.init.Shares, Changes: old.changes()}, archive)
 	if err != nil {
 		t.Fatal(fault.Detail(err))
@@ -85,6 +86,7 @@ func TestRestoreBringsRightsHeld(t *testing.T) {
 // The rate limits of the archive refused the calls that shut people out again, and each refusal was
 // taken for somebody whom the archive does not have.
 func TestRestoredQuotasDoNotHinderTheRestore(t *testing.T) {
+	t.Parallel()
 	old := setUpCluster(t, "oldcluster").unseal()
 	for _, name := range []string{"ann", "bob"} {
 		old.op(engine.Write, "identity/entity/name/"+name, `{}`)
@@ -120,6 +122,7 @@ func (s *stage) changes() (all []*conclavev1.SnapshotChange) {
 
 // Into its own cluster an archive brings secrets alone, and needs no shares.
 func TestRestoreIntoItsOwnCluster(t *testing.T) {
+	t.Parallel()
 	s, archive := saved(t)
 	s.op(engine.Write, "sys/namespaces-unlock/team", "")
 	s.must(engine.Write, "secret/data/app/db", put("app/db", "three"))
@@ -170,6 +173,7 @@ func TestRestoreIntoItsOwnCluster(t *testing.T) {
 }
 
 func TestRestoreOfASingleSecret(t *testing.T) {
+	t.Parallel()
 	s, archive := saved(t)
 	one := func(namespace, path string) error {
 		_, err := s.restoring(&snapshot.Request{Secret: path, Namespace: namespace}, archive)
@@ -212,6 +216,7 @@ func TestRestoreOfASingleSecret(t *testing.T) {
 // Other systems take the newest password that was set there. A restore of an older archive locked
 // the cluster out.
 func TestCredentialsComeFromTheNewestArchive(t *testing.T) {
+	t.Parallel()
 	old := setUpCluster(t, "oldcluster", (&bank{accounts: map[string]string{}}).engine()).unseal()
 	old.op(engine.Write, "sys/namespaces/team", "")
 	for _, in := range []string{"", "team"} {

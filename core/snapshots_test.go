@@ -74,6 +74,7 @@ func (s *stage) idOf(path string) string {
 }
 
 func TestRestoreIntoANewCluster(t *testing.T) {
+	t.Parallel()
 	old, archive := saved(t)
 	s := setUp(t).unseal()
 	out, err := s.restore(archive, false, old.init.Shares[0], old.init.Shares[2])
@@ -114,6 +115,7 @@ func TestRestoreIntoANewCluster(t *testing.T) {
 // locked a namespace again could not get into it any more. And it is not confirmed before its end:
 // people came back who were about to be shut out again.
 func TestRestoreGoesOn(t *testing.T) {
+	t.Parallel()
 	old, _ := saved(t)
 	old.op(engine.Write, "sys/namespaces/zoo", "")
 	old.op(engine.Write, "sys/namespaces-lock/zoo", "")
@@ -148,6 +150,7 @@ func TestRestoreGoesOn(t *testing.T) {
 // Of two restores at the same time, the slower one went on writing after the other had ended and
 // was confirmed.
 func TestOneRestoreAtATime(t *testing.T) {
+	t.Parallel()
 	old, archive := saved(t)
 	s := setUp(t).unseal()
 	s.node.before = func() {
@@ -163,6 +166,7 @@ func TestOneRestoreAtATime(t *testing.T) {
 // A restore went on writing when the disks were full, took what the nodes had set aside for
 // themselves, and ended them.
 func TestRestoreNeedsRoom(t *testing.T) {
+	t.Parallel()
 	s, archive := saved(t)
 	s.op(engine.Delete, "secret/metadata/app/db", "")
 	s.node.full = true
@@ -190,6 +194,7 @@ func (s *stage) breakOff(commits int) {
 }
 
 func TestArchivesAreRefusedByName(t *testing.T) {
+	t.Parallel()
 	old, archive := saved(t)
 	s := setUp(t).unseal()
 	change := func(at int, b byte) []byte { c := slices.Clone(archive); c[at] ^= b; return c }

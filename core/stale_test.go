@@ -66,6 +66,7 @@ func (s *stage) staleRequest(token string, maxAge time.Duration, paths ...string
 }
 
 func TestStaleReadsKeepTheirBounds(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for _, name := range []string{"a", "long", "never"} {
 		s.must(engine.Write, "secret/data/"+name, put(name, "old"))
@@ -118,6 +119,7 @@ func TestStaleReadsKeepTheirBounds(t *testing.T) {
 }
 
 func TestStaleListsAndAbsence(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	token := s.staleToken("")
 	s.lag().cut = true
@@ -134,6 +136,7 @@ func TestStaleListsAndAbsence(t *testing.T) {
 
 // An old state may lack a token or a secret's new version. What it cannot answer, the new one does.
 func TestStaleReadFallsBack(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "secret/data/a", put("a", "old"))
 	token := s.staleToken("")
@@ -155,6 +158,7 @@ func TestStaleReadFallsBack(t *testing.T) {
 }
 
 func TestWhatChangesTheStateIsNeverStale(t *testing.T) {
+	t.Parallel()
 	s, _ := setUpBank(t)
 	s.must(engine.Write, "secret/data/long", put("long", "old"))
 	token, once := s.staleToken(""), s.staleToken(`, "num_uses": 1`)
@@ -179,6 +183,7 @@ func TestWhatChangesTheStateIsNeverStale(t *testing.T) {
 
 // A watch passed the caller's bound on to the reads of its values, whose events show no age.
 func TestWatchIsNeverStale(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "secret/data/a", put("a", "old"))
 	r := s.staleRequest(s.staleToken(""), time.Hour, "secret/data/a")
@@ -206,6 +211,7 @@ func TestWatchIsNeverStale(t *testing.T) {
 }
 
 func TestWhyTellsOfStaleReads(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	token := s.staleToken("")
 	for path, want := range map[string]string{"long": "line 4) allows stale reads that are up to 10m old", "a": "up to 5s old", "never": "allows read, not stale"} {
@@ -218,6 +224,7 @@ func TestWhyTellsOfStaleReads(t *testing.T) {
 
 // Nodes of the first release could not read the policy, and would refuse all who have it.
 func TestStaleNeedsFormat2(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.setFormat(1)
 	in := &conclavev1.WritePolicyRequest{Policy: `path "a" { capabilities = ["stale"] }`}
@@ -228,6 +235,7 @@ func TestStaleNeedsFormat2(t *testing.T) {
 
 // The right to an archive was judged on the old state, and the archive made of the newest.
 func TestArchiveIsNeverAllowedByAnOldState(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "sys/policies/acl/saver", &conclavev1.WritePolicyRequest{Policy: `path "sys/snapshot/save" { capabilities = ["read", "sudo", "stale"] }`})
 	token := s.must(engine.Write, "auth/token/create", &conclavev1.CallRequest{Input: []byte(`{"policies": ["saver"]}`)}).(*conclavev1.LoginResponse).GetToken()

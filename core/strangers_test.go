@@ -22,6 +22,7 @@ import (
 // A request of a kilobyte, of which nobody knows the sender, once wrote a dozen of them: until the
 // disk was full and the node stopped.
 func TestStrangersCannotFillTheLog(t *testing.T) {
+	t.Parallel()
 	const calls, most = 5000, 200 << 10
 	s := setUp(t).unseal()
 	before := s.logSize()
@@ -81,6 +82,7 @@ func TestStrangersCannotFillTheLog(t *testing.T) {
 
 // What anybody may ask is allowed, and yet fills the log no faster than what is refused to them.
 func TestAnswersForEverybodyCannotFillTheLog(t *testing.T) {
+	t.Parallel()
 	const calls = 1000
 	s := setUp(t).unseal()
 	before := s.logSize()
@@ -105,6 +107,7 @@ func TestAnswersForEverybodyCannotFillTheLog(t *testing.T) {
 // A login that fails is announced, because it is counted against the name. Whoever guesses names
 // fills the log no faster.
 func TestGuessesCannotFillTheLog(t *testing.T) {
+	t.Parallel()
 	const guesses = 1000
 	d := newDoor(t, nil)
 	before := d.logSize()
@@ -132,6 +135,7 @@ func (s *stage) mustPair() {
 
 // One request can ask for many things, and each has its records.
 func TestBatchOfAStranger(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	before := s.logSize()
 	r := s.request(engine.Read, "secret/data/x", &conclavev1.GetRequest{Path: "x"})

@@ -12,6 +12,7 @@ import (
 // Clocks that were ahead for a moment left the cluster with a time that nobody could set right.
 // What was written before the order has its end by the wrong time.
 func TestNothingLivesLongerWhenTheTimeIsSetBack(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	if _, err := s.do(s.request(engine.Write, "sys/time", new(conclavev1.Nothing))); !fault.Is(err, fault.Precondition) {
 		t.Errorf("a time that is right is set back: %v", err)

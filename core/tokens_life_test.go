@@ -53,6 +53,7 @@ func (s service) renewed(token string, every, until time.Duration) time.Duration
 
 // Roles gave ten years where the settings of their auth method show 32 days as the longest time.
 func TestTokensLiveWithinTheLimitsOfTheirMethod(t *testing.T) {
+	t.Parallel()
 	s := newService(t)
 	for _, tt := range []struct {
 		method, role string
@@ -110,6 +111,7 @@ func TestTokensLiveWithinTheLimitsOfTheirMethod(t *testing.T) {
 // The policy default was given to whoever asked: by token roles that leave it out, and by tokens
 // that lack it themselves.
 func TestNobodyGivesTheDefaultPolicyWithoutHavingIt(t *testing.T) {
+	t.Parallel()
 	s := newService(t)
 	s.policy("maker", `path "auth/token/create*" { capabilities = ["update"] }`)
 	with := s.login(`{"token_policies": "maker"}`).Token
@@ -156,6 +158,7 @@ func TestNobodyGivesTheDefaultPolicyWithoutHavingIt(t *testing.T) {
 // Tokens of the first release, which did not know the cluster's own limit, keep the time that they
 // have. Renewals add none beyond it.
 func TestLongTokensOfTheFirstRelease(t *testing.T) {
+	t.Parallel()
 	s := newService(t)
 	for _, tt := range []struct {
 		role   string

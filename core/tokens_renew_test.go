@@ -36,6 +36,7 @@ func (p *proof) renew(s *stage, token string) (seconds uint64, err error) {
 // The terms of a role were read at the login alone, so a token that was renewed in time kept for
 // ever what its role had lost.
 func TestRenewalsGoByTheRoleOfToday(t *testing.T) {
+	t.Parallel()
 	s, proofs := gates(t)
 	s.policy("admin", `path "secret/*" { capabilities = ["read"] }`)
 	const periodic = `{"token_policies": "admin,dev", "token_period": "24h", "token_ttl": 0, "token_max_ttl": 0, "token_bound_cidrs": ""}`
@@ -78,6 +79,7 @@ func TestRenewalsGoByTheRoleOfToday(t *testing.T) {
 // A token role may give less than when it made a token, too. One without a list of its own gives
 // what the maker has, and takes none of it back.
 func TestRenewalsGoByTheTokenRoleOfToday(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for _, tt := range []struct {
 		name, before, after string

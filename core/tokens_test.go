@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -61,62 +62,69 @@ func (s *stage) alive(want bool, tokens ...string) {
 }
 
 func TestTokensEndWithTheirMakers(t *testing.T) {
-	s := setUp(t).unseal()
-	s.policy("maker", `path "auth/token/*" { capabilities = ["update", "sudo"] }`)
-	parent := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
-	child := s.by(parent.Token).token(new(conclavev1.CreateTokenRequest))
-	grandchild := s.by(child.Token).token(new(conclavev1.CreateTokenRequest))
-	batch := s.by(grandchild.Token).token(&conclavev1.CreateTokenRequest{Type: "batch"})
-	orphan := s.by(parent.Token).token(&conclavev1.CreateTokenRequest{NoParent: true})
-	s.alive(true, parent.Token, child.Token, grandchild.Token, batch.Token, orphan.Token)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		s.policy("maker", `path "auth/token/*" { capabilities = ["update", "sudo"] }`)
+		parent := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
+		child := s.by(parent.Token).token(new(conclavev1.CreateTokenRequest))
+		grandchild := s.by(child.Token).token(new(conclavev1.CreateTokenRequest))
+		batch := s.by(grandchild.Token).token(&conclavev1.CreateTokenRequest{Type: "batch"})
+		orphan := s.by(parent.Token).token(&conclavev1.CreateTokenRequest{NoParent: true})
+		s.alive(true, parent.Token, child.Token, grandchild.Token, batch.Token, orphan.Token)
 
-	s.must(engine.Write, "auth/token/revoke-accessor", &conclavev1.RevokeTokenRequest{Accessor: parent.Accessor})
-	s.alive(false, parent.Token, child.Token, grandchild.Token, batch.Token)
-	s.alive(true, orphan.Token)
+		s.must(engine.Write, "auth/token/revoke-accessor", &conclavev1.RevokeTokenRequest{Accessor: parent.Accessor})
+		s.alive(false, parent.Token, child.Token, grandchild.Token, batch.Token)
+		s.alive(true, orphan.Token)
 
-	defer s.runJobs()()
-	testwait.Eventually(t, func() error {
-		keys := s.must(engine.List, "auth/token/accessors", new(conclavev1.AccessorsRequest)).(*conclavev1.AccessorsResponse).Keys
-		if slices.Contains(keys, child.Accessor) || slices.Contains(keys, grandchild.Accessor) || !slices.Contains(keys, orphan.Accessor) {
-			return fmt.Errorf("there are %v", keys)
-		}
-		return nil
+		defer s.runJobs()()
+		testwait.Eventually(t, func() error {
+			keys := s.must(engine.List, "auth/token/accessors", new(conclavev1.AccessorsRequest)).(*conclavev1.AccessorsResponse).Keys
+			if slices.Contains(keys, child.Accessor) || slices.Contains(keys, grandchild.Accessor) || !slices.Contains(keys, orphan.Accessor) {
+				return fmt.Errorf("there are %v", keys)
+			}
+			return nil
+		})
 	})
 }
 
 // Batch tokens look for the record of their maker, which was removed when no stored token looked
 // for it. Where it was left empty, it counted as a parent.
 func TestTokensOutliveWhoeverLetsThemGo(t *testing.T) {
-	s := setUp(t).unseal()
-	s.policy("maker", `path "auth/token/*" { capabilities = ["update"] }`)
-	parent := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
-	child := s.by(parent.Token).token(new(conclavev1.CreateTokenRequest))
-	grandchild := s.by(child.Token).token(new(conclavev1.CreateTokenRequest))
-	batch := s.by(parent.Token).token(&conclavev1.CreateTokenRequest{Type: "batch"})
-	s.must(engine.Write, "auth/token/revoke-orphan", &conclavev1.RevokeTokenRequest{Accessor: parent.Accessor})
-	s.alive(false, parent.Token)
-	s.alive(true, child.Token, grandchild.Token, batch.Token)
-	for token, orphan := range map[string]bool{child.Token: true, batch.Token: true, grandchild.Token: false} {
-		if got := s.must(engine.Write, "auth/token/lookup", &conclavev1.LookupTokenRequest{Token: token}).(*conclavev1.LookupTokenResponse).Orphan; got != orphan {
-			t.Errorf("the token of a maker who has let it go is an orphan: %v, want %v", got, orphan)
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		s.policy("maker", `path "auth/token/*" { capabilities = ["update"] }`)
+		parent := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
+		child := s.by(parent.Token).token(new(conclavev1.CreateTokenRequest))
+		grandchild := s.by(child.Token).token(new(conclavev1.CreateTokenRequest))
+		batch := s.by(parent.Token).token(&conclavev1.CreateTokenRequest{Type: "batch"})
+		s.must(engine.Write, "auth/token/revoke-orphan", &conclavev1.RevokeTokenRequest{Accessor: parent.Accessor})
+		s.alive(false, parent.Token)
+		s.alive(true, child.Token, grandchild.Token, batch.Token)
+		for token, orphan := range map[string]bool{child.Token: true, batch.Token: true, grandchild.Token: false} {
+			if got := s.must(engine.Write, "auth/token/lookup", &conclavev1.LookupTokenRequest{Token: token}).(*conclavev1.LookupTokenResponse).Orphan; got != orphan {
+				t.Errorf("the token of a maker who has let it go is an orphan: %v, want %v", got, orphan)
+			}
 		}
-	}
-	s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: child.Token})
-	s.alive(false, child.Token, grandchild.Token)
+		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: child.Token})
+		s.alive(false, child.Token, grandchild.Token)
 
-	stop := s.runJobs()
-	testwait.Eventually(t, func() error { // the same sweep would have removed what the batch token looks for
-		if keys := s.must(engine.List, "auth/token/accessors", new(conclavev1.AccessorsRequest)).(*conclavev1.AccessorsResponse).Keys; slices.Contains(keys, grandchild.Accessor) {
-			return fmt.Errorf("there are %v", keys)
-		}
-		return nil
+		stop := s.runJobs()
+		testwait.Eventually(t, func() error { // the same sweep would have removed what the batch token looks for
+			if keys := s.must(engine.List, "auth/token/accessors", new(conclavev1.AccessorsRequest)).(*conclavev1.AccessorsResponse).Keys; slices.Contains(keys, grandchild.Accessor) {
+				return fmt.Errorf("there are %v", keys)
+			}
+			return nil
+		})
+		stop()
+		s.alive(true, batch.Token)
 	})
-	stop()
-	s.alive(true, batch.Token)
 }
 
 // Each use counts once, whoever reads or writes, and whether the call succeeds or not.
 func TestUsesAreExact(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.policy("app", `path "secret/data/*" { capabilities = ["create", "read", "update"] }`)
 	s.must(engine.Write, "secret/data/a", put("a", "v"))
@@ -158,6 +166,7 @@ func TestUsesAreExact(t *testing.T) {
 }
 
 func TestLimitedTokensMakeNothingThatOutlivesTheirUses(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.policy("maker", `path "auth/token/*" { capabilities = ["update", "sudo"] }`)
 	for _, in := range []*conclavev1.CreateTokenRequest{{Policies: []string{"maker"}, NumUses: 5}, {Policies: []string{"maker"}, Type: "batch"}} {
@@ -183,6 +192,7 @@ func TestLimitedTokensMakeNothingThatOutlivesTheirUses(t *testing.T) {
 }
 
 func TestRenewalEndsAtTheLatestMoment(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	start := s.node.clock
 	in := &conclavev1.CreateTokenRequest{TtlSeconds: 60, ExplicitMaxTtlSeconds: 150}
@@ -196,8 +206,9 @@ func TestRenewalEndsAtTheLatestMoment(t *testing.T) {
 		}
 	}
 	end, renewed := time.Unix(start.Unix()+150, 0), 0
-	for range 10_000 { // around the last moment, as clocks of nodes may see it
-		s.node.clock = end.Add(time.Duration(rand.IntN(2000)-1000) * time.Microsecond)
+	random, rounds := rand.New(rand.NewPCG(testsize.Seed(t), 0)), testsize.Rounds(10_000, 1000)
+	for range rounds { // around the last moment, as clocks of nodes may see it
+		s.node.clock = end.Add(time.Duration(random.IntN(2000)-1000) * time.Microsecond)
 		_, err := caller.do(caller.request(engine.Write, "auth/token/renew-self", new(conclavev1.RenewTokenRequest)))
 		if over := !s.node.clock.Before(end); over && !fault.Is(err, fault.Unauthenticated) || !over && err != nil {
 			t.Fatalf("%v after the end: %v", s.node.clock.Sub(end), err)
@@ -206,8 +217,8 @@ func TestRenewalEndsAtTheLatestMoment(t *testing.T) {
 			renewed++
 		}
 	}
-	if renewed < 4000 || renewed > 6000 {
-		t.Errorf("%d of 10,000 renewals were in time", renewed)
+	if renewed < rounds*4/10 || renewed > rounds*6/10 {
+		t.Errorf("%d of %d renewals were in time", renewed, rounds)
 	}
 	s.node.clock = start.Add(151 * time.Second)
 	s.alive(false, token.Token)
@@ -226,6 +237,7 @@ func TestRenewalEndsAtTheLatestMoment(t *testing.T) {
 }
 
 func TestNobodyGivesWhatTheyDoNotHave(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.policy("maker", `path "auth/token/create*" { capabilities = ["update"] }`)
 	s.policy("a", `path "secret/data/a" { capabilities = ["read"] }`)
@@ -277,6 +289,7 @@ func TestNobodyGivesWhatTheyDoNotHave(t *testing.T) {
 // A token does no more than its maker's, neither from elsewhere nor by the lack of a policy that
 // forbids. Names of policies were compared, and not what the new token could do.
 func TestNewTokensAreConfined(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.policy("maker", `path "auth/token/create*" { capabilities = ["update"] }`)
 	s.policy("wide", `path "secret/data/*" { capabilities = ["read"] }`)
@@ -333,6 +346,7 @@ func TestNewTokensAreConfined(t *testing.T) {
 }
 
 func TestRolesTakeNoPatternThatFitsNothing(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for glob, ok := range map[string]bool{"*": true, "prod-*": true, "*-prod": true, "a*.b": true, "Prod-*": true, "prod *": false, "../*": false} {
 		for _, field := range []string{"allowed_policies_glob", "disallowed_policies_glob"} {
@@ -345,6 +359,7 @@ func TestRolesTakeNoPatternThatFitsNothing(t *testing.T) {
 
 // Names of policies are stored in small letters, and patterns were taken as written.
 func TestPatternsOfPoliciesHoldInAnyCase(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.op(engine.Write, "auth/token/roles/x", `{"allowed_policies_glob": "*", "disallowed_policies_glob": "Prod-*"}`)
 	for _, name := range []string{"prod-db", "Prod-db", "PROD-DB"} {
@@ -355,6 +370,7 @@ func TestPatternsOfPoliciesHoldInAnyCase(t *testing.T) {
 }
 
 func TestTokensEndWithTheirRole(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	role := &conclavev1.TokenRole{Orphan: true}
 	s.must(engine.Write, "auth/token/roles/ci", role)
@@ -376,6 +392,7 @@ func TestTokensEndWithTheirRole(t *testing.T) {
 }
 
 func TestBoundTokensWorkNowhereElse(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	here := netip.MustParsePrefix("10.1.0.0/16")
 	token := s.token(&conclavev1.CreateTokenRequest{BoundCidrs: []string{here.String()}})
@@ -439,6 +456,7 @@ func FuzzEditedToken(f *testing.F) {
 // right: they are looked up by a keyed hash, and those of a token and of one that is nearly the
 // same have nothing in common.
 func TestNearlyRightTokenIsNoNearer(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for range 20 {
 		token := s.token(new(conclavev1.CreateTokenRequest))
@@ -457,10 +475,11 @@ func TestNearlyRightTokenIsNoNearer(t *testing.T) {
 
 // A child that is made while its parent is revoked must not live on.
 func TestChildrenOfARevokedTokenDie(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
-	made := 0
-	for i := range 300 {
+	made, rounds := 0, testsize.Rounds(3000, 100)
+	for i := range rounds {
 		parent := s.token(&conclavev1.CreateTokenRequest{Policies: []string{"maker"}})
 		var child proto.Message
 		var wg sync.WaitGroup
@@ -483,10 +502,11 @@ func TestChildrenOfARevokedTokenDie(t *testing.T) {
 			s.alive(false, child.(*conclavev1.LoginResponse).Token)
 		}
 	}
-	t.Logf("%d of 300 children were made in time", made)
+	t.Logf("%d of %d children were made in time", made, rounds)
 }
 
 func TestExplanationOfATokensEnd(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	for _, tt := range []struct {
 		in   *conclavev1.CreateTokenRequest
@@ -515,6 +535,7 @@ func TestExplanationOfATokensEnd(t *testing.T) {
 // To make a secret and to change one are two rights, and a denial tells nobody else whether there
 // is one.
 func TestCreatingAndUpdatingAreTwoRights(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "secret/data/old", put("old", "v"))
 	for _, tt := range []struct{ can, old, new string }{
@@ -541,6 +562,7 @@ func TestCreatingAndUpdatingAreTwoRights(t *testing.T) {
 // A caller from above a namespace looks after their own token from there, too. The record is where
 // the token is, and was looked for where the call is.
 func TestOwnTokenInAnotherNamespace(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
 	s.policy("below", `path "team/auth/token/*" { capabilities = ["read", "update"] }`)
@@ -563,6 +585,7 @@ func TestOwnTokenInAnotherNamespace(t *testing.T) {
 // A token that is bound to a certificate of the cluster proved itself by that certificate after it
 // was revoked, since only its bytes and dates were looked at.
 func TestTokenEndsWithTheRevocationOfItsCertificate(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.policy("app", `path "secret/data/*" { capabilities = ["create", "read"] }`)
 	issued := s.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
@@ -587,6 +610,7 @@ func TestTokenEndsWithTheRevocationOfItsCertificate(t *testing.T) {
 // Limits on the input of a call say nothing of who may use sudo: they were judged again for a call
 // without any input.
 func TestLimitsLeaveSudo(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.policy("desk", `path "auth/token/create" { capabilities = ["update", "sudo"] required_parameters = ["ttl"] }`)
 	desk := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"desk"}}).Token)
@@ -598,6 +622,7 @@ func TestLimitsLeaveSudo(t *testing.T) {
 
 // Who was not to have the policy default made tokens that had it.
 func TestDefaultPolicyIsInherited(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
 	for _, bare := range []bool{false, true} {

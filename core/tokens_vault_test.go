@@ -34,6 +34,7 @@ func (s *stage) made(by, path, input string) string {
 }
 
 func TestTokenOfAChildNamespaceEndsWithItsParent(t *testing.T) {
+	t.Parallel()
 	for name, x := range map[string]struct {
 		path  string
 		lives bool
@@ -77,6 +78,7 @@ func TestTokenOfAChildNamespaceEndsWithItsParent(t *testing.T) {
 
 // Such a token has no entity, and only the record and origin of its parent were looked at.
 func TestTokenOfAChildNamespaceFollowsTheEntityOfItsMaker(t *testing.T) {
+	t.Parallel()
 	s := people(t)
 	s.op(engine.Write, "sys/namespaces/a", `{}`)
 	s.op(engine.Write, "a/sys/namespaces/b", `{}`)
@@ -104,6 +106,7 @@ func TestTokenOfAChildNamespaceFollowsTheEntityOfItsMaker(t *testing.T) {
 }
 
 func TestOnlyCallsAboutTheTokenFindItsNamespace(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.op(engine.Write, "sys/namespaces/a", `{}`)
 	s.op(engine.Write, "sys/namespaces/b", `{}`)
@@ -121,6 +124,7 @@ func TestOnlyCallsAboutTheTokenFindItsNamespace(t *testing.T) {
 }
 
 func TestChosenToken(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.op(engine.Write, "sys/namespaces/a", `{}`)
 	s.policy("maker", `path "auth/token/create" { capabilities = ["update"] }`)
@@ -152,6 +156,7 @@ func TestChosenToken(t *testing.T) {
 }
 
 func TestTokensAreRevokedByPathSuffix(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	var tokens []string
 	for _, suffix := range []string{"rev-1", "rev-2"} {

@@ -14,6 +14,7 @@ import (
 // call had its audit records on the disk, so that each of them waited for the disk of all before
 // it.
 func TestTurnsEndWithTheCommit(t *testing.T) {
+	t.Parallel()
 	var committed, written chan struct{}
 	count := engine.Handle(engine.Write, "count", "count", func(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 		r, _, err := call.Tx.Get("count")

@@ -147,6 +147,7 @@ func ids(all []received) (ids []string) {
 }
 
 func TestEventsReachTheWebhooksThatWantThem(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	all, some, none := receive(t, nil), receive(t, nil), receive(t, nil)
 	s.hook("all", all.URL, "*")
@@ -184,6 +185,7 @@ func TestEventsReachTheWebhooksThatWantThem(t *testing.T) {
 
 // An event arrives until the webhook has taken it, and then no more, also when the leader changes.
 func TestEventsArriveAtLeastOnce(t *testing.T) {
+	t.Parallel()
 	broken := func(w http.ResponseWriter, _ *http.Request, n int) {
 		if n == 1 {
 			panic(http.ErrAbortHandler)
@@ -239,6 +241,7 @@ func TestEventsArriveAtLeastOnce(t *testing.T) {
 }
 
 func TestSlowWebhookHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	open := make(chan struct{})
 	release := sync.OnceFunc(func() { close(open) })
@@ -265,6 +268,7 @@ func TestSlowWebhookHoldsUpNoOther(t *testing.T) {
 }
 
 func TestWebhookIsCalledByName(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	hang := make(chan struct{})
 	steps := receive(t, func(w http.ResponseWriter, r *http.Request, _ int) {
@@ -392,6 +396,7 @@ func (s *stage) recorded() (text string) {
 }
 
 func TestKeysOfWebhooks(t *testing.T) {
+	t.Parallel()
 	s, r := setUp(t).unseal(), receive(t, nil)
 	first := s.hook("ops", r.URL)
 	if again := s.hook("ops", r.URL); again != "" || !strings.HasPrefix(first, "whsec_") {
@@ -431,6 +436,7 @@ func TestKeysOfWebhooks(t *testing.T) {
 
 // An event for a webhook that was deleted must not go to another one that gets its name.
 func TestEventsEndWithTheirWebhook(t *testing.T) {
+	t.Parallel()
 	s, r := setUp(t).unseal(), receive(t, nil)
 	s.hook("ops", r.URL, "*")
 	s.lead().raise("secret.expires")
@@ -447,6 +453,7 @@ func TestEventsEndWithTheirWebhook(t *testing.T) {
 
 // The records of a sealed namespace cannot be read, and its events wait for its holders.
 func TestWebhookOfASealedNamespaceWaits(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	team, r := s.tenant("team"), receive(t, nil)
 	if _, err := team.as("", engine.Write, "sys/webhooks/ops", fmt.Sprintf(`{"url": %q, "allow_loopback": true}`, r.URL)); !fault.Is(err, fault.Denied) {

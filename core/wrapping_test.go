@@ -36,6 +36,7 @@ func (s *stage) unwrap(token string) (string, error) {
 }
 
 func TestWrappedAnswerIsReadOnce(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "secret/data/app", put("app", "v"))
 	info := s.wrap(time.Minute)
@@ -67,6 +68,7 @@ func TestWrappedAnswerIsReadOnce(t *testing.T) {
 // A wrapped answer is looked for in one namespace. Who called another one was told that somebody
 // else has read it, and had a secret changed that nobody knows.
 func TestUnwrappingInAnotherNamespace(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	s.must(engine.Write, "secret/data/app", put("app", "v"))
 	token, team := s.wrap(time.Minute).Token, s.tenant("team")
@@ -81,6 +83,7 @@ func TestUnwrappingInAnotherNamespace(t *testing.T) {
 // TestStrangersWrapNothing asks for what anybody gets, to be kept. Wrapping stores the answer of
 // any call, also of those that need no identity.
 func TestStrangersWrapNothing(t *testing.T) {
+	t.Parallel()
 	s, idp := setUp(t).unseal(), testidp.New(t)
 	const back = "http://localhost:8250/oidc/callback"
 	s.must(engine.Write, "sys/auth/jwt", &conclavev1.EnableAuthMethodRequest{Type: "jwt"})
@@ -109,6 +112,7 @@ func TestStrangersWrapNothing(t *testing.T) {
 // It is in the namespace of its token, not in that of the call. There it looked like that of an
 // expired token, and was removed.
 func TestCubbyholeBelongsToItsToken(t *testing.T) {
+	t.Parallel()
 	s := setUp(t).unseal()
 	mine, yours := s.by(s.token(&conclavev1.CreateTokenRequest{}).Token), s.by(s.token(&conclavev1.CreateTokenRequest{}).Token)
 	mine.must(engine.Write, "cubbyhole/a/b", &conclavev1.Json{Object: []byte(`{"k":"v"}`)})

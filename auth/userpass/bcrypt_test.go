@@ -13,6 +13,7 @@ import (
 )
 
 func TestPasswordHashIsReplacedAtTheFirstLogin(t *testing.T) {
+	t.Parallel()
 	made, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 	if err != nil {
 		t.Fatal(err)

@@ -31,6 +31,9 @@ type method struct {
 // Engine returns the method.
 func Engine() engine.Engine { return newEngine(newHasher(memoryKiB, rounds)) }
 
+// WeakEngine is Engine with a password hash that costs almost nothing. It is for tests only.
+func WeakEngine() engine.Engine { return newEngine(newHasher(8, 1)) }
+
 func newEngine(h *hasher) engine.Engine {
 	m := &method{h}
 	// These are proved by the password itself, and failures are counted for the name.

@@ -22,9 +22,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// cheap is the method with hashes that cost nothing.
-func cheap() engine.Engine { return newEngine(newHasher(8, 1)) }
-
 const password = "correct horse " + enginetest.Canary
 
 func attempt(name, password string) authtest.Login {
@@ -32,8 +29,9 @@ func attempt(name, password string) authtest.Login {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	authtest.Run(t, authtest.Method{
-		Engine: cheap(),
+		Engine: WeakEngine(),
 		Setup: []enginetest.Example{
 			{Verb: engine.Write, Path: "users/alice", Input: &conclavev1.UserpassUser{Password: password, TokenPolicies: []string{"dev"}}},
 			{Verb: engine.Write, Path: "users/a", Input: &conclavev1.UserpassUser{Password: enginetest.Canary}},
@@ -52,7 +50,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T, user *conclavev1.UserpassUser) *world {
-	w := &world{T: t, Mount: enginetest.New(cheap()), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
+	w := &world{T: t, Mount: enginetest.New(WeakEngine()), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
 	w.Now = func() time.Time { return w.now }
 	w.From.Remote = netip.MustParseAddr("10.1.2.3")
 	user.Password = password
@@ -74,6 +72,7 @@ func (w *world) want(ok bool, passcode, when string) {
 }
 
 func TestLoginGivesWhatTheUserHas(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{TokenPolicies: []string{"dev"}, TokenTtl: 60, TokenPeriod: 120, TokenBoundCidrs: []string{"10.0.0.0/8"}})
 	got, err := w.Login("login/Alice", &conclavev1.UserpassLoginRequest{Password: password})
 	if err != nil {
@@ -91,6 +90,7 @@ func TestLoginGivesWhatTheUserHas(t *testing.T) {
 }
 
 func TestUserIsChangedFieldByField(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{TokenPolicies: []string{"dev"}, TokenTtl: 60})
 	w.write("users/alice", &conclavev1.UserpassUser{TokenTtl: 90, Given: []string{"token_ttl"}})
 	w.want(true, "", "with the password as it was")
@@ -113,6 +113,7 @@ func TestUserIsChangedFieldByField(t *testing.T) {
 
 // An import gives users passwords that nobody knows, and lists them until they have another one.
 func TestPasswordIsUnsetUntilAnotherIsWritten(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{})
 	unset := func(want bool, when string) {
 		t.Helper()
@@ -133,6 +134,7 @@ func TestPasswordIsUnsetUntilAnotherIsWritten(t *testing.T) {
 
 // Without its field, a write to the policies of a user would take all of them away.
 func TestPoliciesAreNotEmptiedByMistake(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{TokenPolicies: []string{"dev"}})
 	for _, in := range []*conclavev1.UserpassUser{{}, {TokenTtl: 5}, {TokenPolicies: []string{"ops"}, TokenTtl: 5}} {
 		if _, err := w.Call(engine.Write, "users/alice/policies", in); !fault.Is(err, fault.Invalid) {
@@ -147,6 +149,7 @@ func TestPoliciesAreNotEmptiedByMistake(t *testing.T) {
 }
 
 func TestRules(t *testing.T) {
+	t.Parallel()
 	strict := &conclavev1.UserpassConfig{PasswordMinLength: 12, PasswordMinClasses: 3, PasswordForbiddenWords: []string{"Acme"}}
 	for _, tt := range []struct {
 		config   *conclavev1.UserpassConfig
@@ -178,6 +181,7 @@ func TestRules(t *testing.T) {
 }
 
 func TestOnePasswordFromEveryKeyboard(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{})
 	w.write("users/alice/password", &conclavev1.UserpassPasswordRequest{Password: "caf\u00e9 au lait"})
 	if _, err := w.Login("login/alice", &conclavev1.UserpassLoginRequest{Password: "cafe\u0301 au\u00a0lait"}); err != nil {
@@ -188,12 +192,14 @@ func TestOnePasswordFromEveryKeyboard(t *testing.T) {
 // What no user can have costs no work, or strangers could keep all cores of the leader busy with a
 // few requests a second.
 func TestLongPasswordsAreNotLookedAt(t *testing.T) {
+	t.Parallel()
 	if long := strings.Repeat("ａ", maxPassword); normal(long) != long {
 		t.Error("a password that is too long was put in its one form")
 	}
 }
 
 func TestUserChangesPassword(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{})
 	change := func(old, now string) error {
 		_, err := w.Call(engine.Write, "password/alice", &conclavev1.UserpassChangeRequest{Password: old, NewPassword: now})
@@ -236,6 +242,7 @@ func (w *world) enrol(passcode string) ([]byte, []string) {
 func (w *world) code(secret []byte) string { return code(secret, w.now.Unix()/stepLength) }
 
 func TestPasscodeCountsOnce(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{TotpRequired: true})
 	if _, err := w.Login("login/alice", &conclavev1.UserpassLoginRequest{Password: password}); !fault.Is(err, fault.Precondition) {
 		t.Errorf("login without the second factor that is needed: %v", err)
@@ -259,6 +266,7 @@ func TestPasscodeCountsOnce(t *testing.T) {
 }
 
 func TestOneOfManyLoginsUsesThePasscode(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{})
 	secret, _ := w.enrol("")
 	var wg sync.WaitGroup
@@ -277,6 +285,7 @@ func TestOneOfManyLoginsUsesThePasscode(t *testing.T) {
 }
 
 func TestLostSecondFactor(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{})
 	_, codes := w.enrol("")
 	w.want(true, strings.ToUpper(codes[0]), "with a recovery code")
@@ -291,6 +300,7 @@ func TestLostSecondFactor(t *testing.T) {
 }
 
 func TestHalfAnEnrolmentChangesNothing(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{})
 	begin := &conclavev1.UserpassTOTPRequest{Password: password}
 	r := enginetest.Call[*conclavev1.UserpassTOTPResponse](t, w.Mount, engine.Write, "totp/alice", begin)
@@ -308,6 +318,7 @@ func TestHalfAnEnrolmentChangesNothing(t *testing.T) {
 // A new second factor that nobody had confirmed waited for ever. Who had once seen it on a screen
 // could confirm it years later, without a passcode of the one in use, which it then replaced.
 func TestNewSecondFactorIsConfirmedSoon(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.UserpassUser{})
 	used, _ := w.enrol("")
 	r := enginetest.Call[*conclavev1.UserpassTOTPResponse](t, w.Mount, engine.Write, "totp/alice", &conclavev1.UserpassTOTPRequest{Password: password, Passcode: w.code(used)})
@@ -332,6 +343,7 @@ func TestNewSecondFactorIsConfirmedSoon(t *testing.T) {
 
 // The codes of RFC 6238, appendix B, in their last six digits.
 func TestCode(t *testing.T) {
+	t.Parallel()
 	for at, want := range map[int64]string{
 		59: "287082", 1111111109: "081804", 1111111111: "050471", 1234567890: "005924", 2000000000: "279037", 20000000000: "353130",
 	} {
@@ -342,6 +354,7 @@ func TestCode(t *testing.T) {
 }
 
 func TestFloodWaitsInLine(t *testing.T) {
+	t.Parallel()
 	h := newHasher(8, 1)
 	for range cap(h.turns) {
 		h.turns <- struct{}{}
@@ -375,6 +388,7 @@ func TestFloodWaitsInLine(t *testing.T) {
 // Over Vault's API, the deletion of the second factor of "Alice" succeeded and left that of
 // "alice": one route lacked what makes names count in lower case.
 func TestNamesCountInLowerCase(t *testing.T) {
+	t.Parallel()
 	for _, r := range Engine().Routes {
 		if strings.HasPrefix(r.Pattern, "users/") && !r.Vault.Fold {
 			t.Errorf("%s %s takes names in capitals as others", r.Verb, r.Pattern)
