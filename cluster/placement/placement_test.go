@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // parse reads members such as "A/x:Vl": datacenter A, zone x, then L leader, V voter or n neither,
@@ -77,6 +79,7 @@ func quorate(nodes []Node, without ...string) bool {
 }
 
 func TestSteps(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct{ name, nodes, want string }{
 		{"no labels: all vote", ":L :n :n :n :n :n :n", "+2 +3 +4 +5 +6 +7"},
 		{"no labels: a lost voter stays", ":L :V :Vg :n", ""},
@@ -163,8 +166,10 @@ func elect(nodes []Node, id string) {
 // Members fail and return between any two steps. No step loses the majority, and whenever the
 // failures pause, the steps end without undoing each other (take and settle check that).
 func TestRandomHistories(t *testing.T) {
+	t.Parallel()
+	run := testsize.Seed(t)
 	for seed := range uint64(2000) {
-		r := rand.New(rand.NewPCG(seed, 0))
+		r := rand.New(rand.NewPCG(seed, run))
 		nodes := randomCluster(r)
 		for range 20 {
 			disturb(r, nodes)
@@ -218,6 +223,7 @@ func judge(nodes []Node) string {
 }
 
 func TestSites(t *testing.T) {
+	t.Parallel()
 	const ms = time.Millisecond
 	nodes := parse("A:L A:V B:V B:V C:V D:nr")
 	for i, trip := range []time.Duration{0, ms, 41 * ms, 40 * ms, 80 * ms, 150 * ms} {

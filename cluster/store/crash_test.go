@@ -12,6 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // machine has both files in memory. A change of bolt is atomic and lasts at once; of the journal,
@@ -231,10 +233,11 @@ func (tr *trial) call() error {
 // Whatever step is the last before a loss of power: what was acknowledged is there, what was
 // deleted is not, a batch is there whole or not at all, and nothing is taken for damage (by G2).
 func TestCrashAtEveryStep(t *testing.T) {
-	crashes := 0
+	t.Parallel()
+	crashes, run := 0, testsize.Seed(t)
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			tr := &trial{T: t, dice: rand.New(rand.NewPCG(seed, 0)), machine: newMachine(), before: model{0: "0"}}
+			tr := &trial{T: t, dice: rand.New(rand.NewPCG(seed, run)), machine: newMachine(), before: model{0: "0"}}
 			tr.store, tr.after = tr.restart(tr.machine, 0)
 			for range 200 {
 				if err := tr.call(); err != nil {

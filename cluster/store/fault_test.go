@@ -109,6 +109,7 @@ func overFaulty(t *testing.T) (*Store, *faulty, *[]error) {
 // After a failed fsync the kernel may drop what it could not write and report success the next time
 // (by G2).
 func TestNothingIsAcknowledgedAfterAWriteError(t *testing.T) {
+	t.Parallel()
 	for _, change := range changes {
 		t.Run(change, func(t *testing.T) {
 			s, d, fatal := overFaulty(t)
@@ -136,6 +137,7 @@ func TestNothingIsAcknowledgedAfterAWriteError(t *testing.T) {
 // An entry that was not stored must not be found either: Raft would send it to others
 // (hashicorp/raft#429).
 func TestFailedEntriesAreNotCached(t *testing.T) {
+	t.Parallel()
 	s, d, _ := overFaulty(t)
 	d.before = func(string, uint64, uint64) error { return syscall.ENOSPC }
 	if err := s.StoreLog(entry(1)); err == nil {
@@ -149,6 +151,7 @@ func TestFailedEntriesAreNotCached(t *testing.T) {
 // A leader whose disk hangs goes on sending heartbeats, and nobody takes over. It has to end
 // (hashicorp/raft#503).
 func TestHungDiskEndsTheNode(t *testing.T) {
+	t.Parallel()
 	for _, change := range changes {
 		synctest.Test(t, func(t *testing.T) {
 			s, d, _ := overFaulty(t)
@@ -171,6 +174,7 @@ func TestHungDiskEndsTheNode(t *testing.T) {
 
 // A start after a crash waited for a hung disk without a word.
 func TestHungDiskAtTheStart(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine()
 		s, err := m.open()
@@ -192,6 +196,7 @@ func TestHungDiskAtTheStart(t *testing.T) {
 }
 
 func TestSlowDiskIsNoHungDisk(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, d, fatal := overFaulty(t)
 		must(t, s.StoreLog(entry(1)))
@@ -213,6 +218,7 @@ func TestSlowDiskIsNoHungDisk(t *testing.T) {
 }
 
 func TestDeleteRangeInSteps(t *testing.T) {
+	t.Parallel()
 	s, d, _ := overFaulty(t)
 	if err := s.StoreLogs(entries(1, 5000)); err != nil {
 		t.Fatal(err)
@@ -245,6 +251,7 @@ func TestDeleteRangeInSteps(t *testing.T) {
 // Raft does not start on a log with a hole. So whichever step of a deletion is the last before a
 // crash, the log has none.
 func TestCrashWhileDeletingLeavesNoHole(t *testing.T) {
+	t.Parallel()
 	for _, del := range [][2]uint64{{1, 3000}, {2001, 5000}, {1, 5000}} {
 		for crash := range 6 {
 			s, d, _ := overFaulty(t)
@@ -273,6 +280,7 @@ func TestCrashWhileDeletingLeavesNoHole(t *testing.T) {
 // A full disk has taken nothing, so a write may be tried again when there is room. After a failed
 // fsync it may not.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	for _, change := range changes {
 		t.Run(change, func(t *testing.T) {
 			s, d, fatal := overFaulty(t)
@@ -305,6 +313,7 @@ func TestFullDisk(t *testing.T) {
 
 // A start after a crash moves the journal into bolt, which needs room.
 func TestFullDiskAtTheStart(t *testing.T) {
+	t.Parallel()
 	m := newMachine()
 	s, err := m.open()
 	must(t, err, s.StoreLog(entry(1)))

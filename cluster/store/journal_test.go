@@ -40,6 +40,7 @@ func crashed(t *testing.T, s *Store) (path string) {
 }
 
 func TestJournalSurvivesACrash(t *testing.T) {
+	t.Parallel()
 	s := start(t, filepath.Join(t.TempDir(), "raft.db"))
 	want := append(entries(1, 10), &raft.Log{Index: 11})
 	must(t, s.StoreLogs(want[:4]), s.StoreLogs(want[4:]), s.SetUint64([]byte(voteTerm), 7), s.Set([]byte(voteFor), []byte("n1")))
@@ -60,6 +61,7 @@ func TestJournalSurvivesACrash(t *testing.T) {
 }
 
 func TestOneSyncABatch(t *testing.T) {
+	t.Parallel()
 	s, d, _ := overFaulty(t)
 	must(t, s.StoreLog(entry(1)))
 	var changes []string
@@ -75,6 +77,7 @@ func TestOneSyncABatch(t *testing.T) {
 
 // Versions without a journal would lose what is in it alone, and never shred it.
 func TestCleanStopLeavesNothingInTheJournal(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "raft.db")
 	format := func(s *Store) byte {
 		b, err := s.disk.Get([]byte(stableKey))
@@ -98,6 +101,7 @@ func TestCleanStopLeavesNothingInTheJournal(t *testing.T) {
 
 // Any bit that goes bad stops the node, also in the newest record, which was acknowledged.
 func TestDamageOfTheJournalIsNoticed(t *testing.T) {
+	t.Parallel()
 	m := newMachine()
 	s, err := m.open()
 	must(t, err)
@@ -128,6 +132,7 @@ func TestDamageOfTheJournalIsNoticed(t *testing.T) {
 }
 
 func TestWrongJournalIsRefused(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "raft.db")
 	s := start(t, path)
 	must(t, s.StoreLogs(entries(1, 10)))
@@ -170,6 +175,7 @@ func TestWrongJournalIsRefused(t *testing.T) {
 // An older raft.db joined the journal wherever the indexes fitted, and brought back deleted entries
 // or an old term.
 func TestOlderBoltIsRefused(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(*Store) error{
 		"deletion": func(s *Store) error { return errors.Join(s.DeleteRange(8, 10), s.StoreLogs(entries(8, 10))) },
 		"term":     func(s *Store) error { return s.SetUint64([]byte(currentTerm), 4) },
@@ -187,6 +193,7 @@ func TestOlderBoltIsRefused(t *testing.T) {
 }
 
 func TestShreddedEntriesLeaveTheJournal(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "raft.db")
 	s := start(t, path)
 	left := func() bool {
@@ -204,6 +211,7 @@ func TestShreddedEntriesLeaveTheJournal(t *testing.T) {
 
 // While bolt is busy, entries are taken until the journal is full. Then they wait.
 func TestSlowBoltBoundsTheJournal(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, d, _ := overFaulty(t)
 		busy := make(chan struct{})
@@ -238,6 +246,7 @@ func TestSlowBoltBoundsTheJournal(t *testing.T) {
 // Raft reads and compacts in other goroutines than it appends in. No entry is missed on its way
 // from the journal into bolt.
 func TestEntriesAreFoundWhileTheyMove(t *testing.T) {
+	t.Parallel()
 	s, _, _ := overFaulty(t)
 	s.journal.piece = 8
 	must(t, s.StoreLog(entry(1)))

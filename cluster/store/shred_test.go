@@ -59,6 +59,7 @@ func whole(path string, from, to uint64) error {
 // Bolt leaves the content of pages that it frees, and what a crash has kept it from committing.
 // Keys that were destroyed could be read there.
 func TestForgottenEntriesLeaveTheFile(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "raft.db")
 	s := start(t, path)
 	for i := uint64(1); i <= 8000; i += 100 {
@@ -124,6 +125,7 @@ func TestForgottenEntriesLeaveTheFile(t *testing.T) {
 // Each start asks for what was shredded long ago. The file is gone through again only if it has
 // older entries.
 func TestForgettingTwice(t *testing.T) {
+	t.Parallel()
 	s := start(t, filepath.Join(t.TempDir(), "raft.db"))
 	writes := func() int64 {
 		stats := s.disk.Stats()

@@ -51,6 +51,7 @@ func bounds(t *testing.T, s *Store) (first, last uint64) {
 }
 
 func TestLogSurvivesARestart(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "raft.db")
 	s := start(t, path)
 	if err := s.StoreLogs(entries(1, 10)); err != nil {
@@ -98,6 +99,7 @@ func vote(t *testing.T, s *Store) string {
 // A vote for n1 in term 7 must never be read as one in term 8, for which n1 may lack what others
 // have acknowledged.
 func TestVoteChangesAsAWhole(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "raft.db")
 	s := start(t, path)
 	if got := vote(t, s); got != "0 " {
@@ -124,6 +126,7 @@ func TestVoteChangesAsAWhole(t *testing.T) {
 }
 
 func TestNewerFormatIsRefused(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "raft.db")
 	s := start(t, path)
 	b := s.stable.encode()[:stableHead]
@@ -141,6 +144,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 }
 
 func TestOneProcessAtATime(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "raft.db")
 	start(t, path)
 	if _, err := Open(Options{Path: path}); !fault.Is(err, fault.Precondition) {
@@ -153,6 +157,7 @@ func TestOneProcessAtATime(t *testing.T) {
 // than its snapshot. Bolt has two root pages and is content with the older one, so both are
 // checked.
 func TestDamageIsNoticed(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "raft.db")
 	s := start(t, path)
@@ -195,6 +200,7 @@ func TestDamageIsNoticed(t *testing.T) {
 // A file that is cut under a running node must not end the process by a signal, which would tell
 // nobody why.
 func TestFileCutUnderARunningNode(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "raft.db")
 	var fatal error
 	s, err := Open(Options{Path: path, Fatal: func(err error) { fatal = err }})

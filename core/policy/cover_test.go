@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // set draws policies that have much in common: few rules have limits, an end or a template, so that
@@ -45,10 +47,8 @@ func (d draw) set() (rules [][]refRule, policies []*Policy, texts []string, err 
 // Whoever goes on with some of their policies alone, or gives one away, must not allow more than
 // all of them do together, now or later.
 func TestCoveredPoliciesGiveNothingNew(t *testing.T) {
-	cases, seed := 3000, uint64(time.Now().UnixNano())
-	if n, err := strconv.Atoi(os.Getenv("POLICY_CASES")); err == nil {
-		cases = n
-	}
+	t.Parallel()
+	cases, seed := testsize.Rounds(100_000, 3000), testsize.Seed(t)
 	if n, err := strconv.ParseUint(os.Getenv("POLICY_SEED"), 10, 64); err == nil {
 		seed = n
 	}
@@ -106,6 +106,7 @@ func TestCoveredPoliciesGiveNothingNew(t *testing.T) {
 }
 
 func TestCovers(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name, given, other string
 		want               bool
@@ -134,6 +135,7 @@ func TestCovers(t *testing.T) {
 // Which rule is more specific counts for rules with templates, too. One whose template cannot stand
 // for a value denies, but was not written to deny.
 func TestRestrains(t *testing.T) {
+	t.Parallel()
 	const ends = `expiration = "2030-01-01T00:00:00Z"`
 	subject := &Subject{Entity: Named{ID: "a/b"}}
 	for _, tt := range []struct{ name, left, kept, by string }{

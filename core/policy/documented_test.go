@@ -239,6 +239,7 @@ func call(t testing.TB, text string) *Question {
 }
 
 func TestDocumented(t *testing.T) {
+	t.Parallel()
 	for _, c := range slices.Concat(documented, pinned) {
 		var policies []*Policy
 		for text := range strings.SplitSeq(c.policy, "---") {
@@ -257,6 +258,7 @@ func TestDocumented(t *testing.T) {
 // A name that somebody chose must not widen a rule, whether the rule allows or denies
 // (GHSA-59w7-v8rr-pr4p).
 func TestNamesDoNotWiden(t *testing.T) {
+	t.Parallel()
 	p := parse(t, "own", `
 path "secret/*" { capabilities = ["read"] }
 path "secret/home/{{identity.entity.name}}/*" { capabilities = ["read", "update"] }
@@ -277,6 +279,7 @@ path "secret/home/{{identity.entity.name}}/keys" { capabilities = ["deny"] }
 
 // Which of two names at one auth method counts would be chance (CVE-2021-43998).
 func TestTwoAliasesOfOneMount(t *testing.T) {
+	t.Parallel()
 	p := parse(t, "own", `path "secret/{{identity.entity.aliases.ldap.name}}" { capabilities = ["read"] }`)
 	acl := New([]*Policy{p}, &Subject{Aliases: []Alias{{Mount: "ldap", Named: Named{Name: "a"}}, {Mount: "ldap", Named: Named{Name: "b"}}}})
 	if acl.Decide(call(t, "read secret/a")).Allowed || acl.Decide(call(t, "read secret/b")).Allowed {

@@ -11,6 +11,7 @@ import (
 )
 
 func TestExplain(t *testing.T) {
+	t.Parallel()
 	acl := New([]*Policy{parse(t, "app", `
 path "wrapped" { capabilities = ["read"] min_wrapping_ttl = 5 }
 path "short" { capabilities = ["read"] max_wrapping_ttl = 60 }
@@ -51,6 +52,7 @@ path "of-dev" { capabilities = ["read"] }`)}, &Subject{Entity: Named{Name: "a/b"
 }
 
 func TestAll(t *testing.T) {
+	t.Parallel()
 	acl := New([]*Policy{parse(t, "app", `
 path "secret/data/{{identity.entity.name}}/*" { capabilities = ["read"] }
 path "kv/+" { capabilities = ["list"] }

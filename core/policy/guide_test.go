@@ -10,6 +10,7 @@ import (
 // The guide's example is a company of 20 policies and 50 identities, and its answers are those that
 // the evaluator gives.
 func TestGuide(t *testing.T) {
+	t.Parallel()
 	for _, code := range testguide.Blocks(testguide.Text(t), "hcl") {
 		if p := parse(t, "example", code); len(p.Warnings) > 0 {
 			t.Errorf("%v\n%s", p.Warnings, code)

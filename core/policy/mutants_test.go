@@ -6,8 +6,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // mutants are what a copy of the evaluator gets wrong on purpose, one at a time: a condition, and
@@ -28,21 +31,33 @@ var mutants = []struct{ name, file, right, wrong string }{
 	{"values widen templates", "template.go", `strings.ContainsAny(v, "*+/,")`, "false"},
 }
 
-// The comparison with the reference notices each mutant. All of them are in one program, which is
-// told by its environment what to get wrong.
+// The comparison with the reference notices each mutant. All of them are in one program, which runs
+// this test again and is told by its environment what to get wrong.
 func TestMutantsAreCaught(t *testing.T) {
+	const none, differs = "none", "differs from the reference: "
+	if mutant := os.Getenv("POLICY_MUTANT"); mutant != "" {
+		cases := 300_000 // it stops at the first difference
+		if mutant == none {
+			cases = testsize.Rounds(20_000, 2000)
+		}
+		if _, difference := compare(1, cases); difference != "" {
+			t.Fatal(differs + difference)
+		}
+		return
+	}
+	t.Parallel()
 	program := buildMutants(t)
-	compare := func(mutant, cases int) string {
-		c := exec.Command(program, "-test.run=^TestAgainstReference$", "-test.v")
-		c.Env = append(os.Environ(), "POLICY_SEED=1", fmt.Sprintf("POLICY_CASES=%d", cases), fmt.Sprintf("POLICY_MUTANT=%d", mutant))
+	run := func(mutant string) string {
+		c := exec.CommandContext(t.Context(), program, "-test.run=^"+t.Name()+"$", "-test.v")
+		c.Env = append(os.Environ(), "POLICY_MUTANT="+mutant)
 		out, _ := c.CombinedOutput()
 		return string(out)
 	}
-	if out := compare(-1, 20_000); !strings.Contains(out, "--- PASS: TestAgainstReference") {
+	if out := run(none); !strings.Contains(out, "--- PASS: "+t.Name()) {
 		t.Fatalf("The copy differs from the reference without a mutant: %s", out)
 	}
 	for i, m := range mutants {
-		if !strings.Contains(compare(i, 300_000), "POLICY_SEED=1: ") {
+		if !strings.Contains(run(strconv.Itoa(i)), differs) {
 			t.Errorf("not noticed: %s", m.name)
 		}
 	}
@@ -89,7 +104,8 @@ func mutate(name string, right, wrong bool) bool { return mutant == name && wron
 		t.Fatal(err)
 	}
 	program = filepath.Join(dir, "policy.test")
-	if out, err := exec.Command("go", "test", "-c", "-overlay", filepath.Join(dir, "overlay.json"), "-o", program, ".").CombinedOutput(); err != nil {
+	// With the tag of make test, the build cache has all other packages.
+	if out, err := exec.Command("go", "test", "-c", "-tags", "faults", "-vet", "off", "-overlay", filepath.Join(dir, "overlay.json"), "-o", program, ".").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return program

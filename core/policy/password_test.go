@@ -9,6 +9,7 @@ import (
 )
 
 func TestPasswordPolicies(t *testing.T) {
+	t.Parallel()
 	want := &password.Rules{Length: 20, Charsets: []password.Charset{{Characters: "abc${%{", Least: 1}, {Characters: "012"}}}
 	for _, text := range []string{
 		"length = 20\nrule \"charset\" {\n  charset = \"abc${%{\"\n  min-chars = 1\n}\nrule \"charset\" { charset = \"012\" }",

@@ -23,6 +23,7 @@ func parse(t testing.TB, name, text string) *Policy {
 // Policies have been written in many ways over the years, by hand and by tools. All of these say
 // the same.
 func TestWaysToWriteARule(t *testing.T) {
+	t.Parallel()
 	for _, text := range []string{
 		`path "secret/data/app" { capabilities = ["read", "list"] }`,
 		"path \"secret/data/app\"\n{\n  capabilities = [\"read\", \"list\",]\n}\n",
@@ -48,6 +49,7 @@ func TestWaysToWriteARule(t *testing.T) {
 }
 
 func TestMistakes(t *testing.T) {
+	t.Parallel()
 	for text, want := range map[string]string{
 		`path "a" { capabilities = ["raed"] }`:                              `line 1: there is no capability "raed"`,
 		"path \"a\" {\n  capabilities = [\"read\"]\npath \"b\" { }":         `line 1: the { has no }`,
@@ -112,6 +114,7 @@ func TestMistakes(t *testing.T) {
 }
 
 func TestManyMistakesAreToldInPart(t *testing.T) {
+	t.Parallel()
 	_, err := Parse("app", []byte(strings.Repeat("x = 1\n", 1000)))
 	if n := strings.Count(err.Error(), "line"); n != maxMistakes || !strings.HasSuffix(err.Error(), "; and more") {
 		t.Error(n, err)
@@ -119,6 +122,7 @@ func TestManyMistakesAreToldInPart(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"default", "app-prod_1.ro", "7", "team:a@b", "team/app"} {
 		if err := CheckName(name); err != nil {
 			t.Error(err)
@@ -135,6 +139,7 @@ func TestNames(t *testing.T) {
 }
 
 func TestWarnings(t *testing.T) {
+	t.Parallel()
 	p := parse(t, "app", `
 path "secret/*/app" { capabilities = ["read"] }
 path "secret/../app" { capabilities = ["read"] }
@@ -156,6 +161,7 @@ path "secret/data/near/*" { capabilities = ["stale"] }
 
 // A dollar sign with a brace begins an expression in other files of this syntax, never in a policy.
 func TestDollarIsPlainText(t *testing.T) {
+	t.Parallel()
 	acl := New([]*Policy{parse(t, "app", `path "secret/${env}/$${x}/%{y}" { capabilities = ["read"] }`)}, nil)
 	if !acl.Decide(&Question{Path: "secret/${env}/$${x}/%{y}", Capability: Read}).Allowed {
 		t.Error("the path does not stand for itself")
@@ -163,6 +169,7 @@ func TestDollarIsPlainText(t *testing.T) {
 }
 
 func TestRootIsNoPolicy(t *testing.T) {
+	t.Parallel()
 	q := &Question{Path: "secret/data/app", Capability: Read | Sudo}
 	if !Root().Decide(q).Allowed || Root().Capabilities("x", time.Time{}) != Deny-1 {
 		t.Error("the root token may do everything")
@@ -173,6 +180,7 @@ func TestRootIsNoPolicy(t *testing.T) {
 }
 
 func TestQuestionWithoutCapabilityOrTime(t *testing.T) {
+	t.Parallel()
 	acl := New([]*Policy{parse(t, "app", `
 path "a" { capabilities = ["read"] }
 path "b" { capabilities = ["read"] expiration = "2100-01-01T00:00:00Z" }`)}, nil)
@@ -197,6 +205,7 @@ func TestDecideDoesNotAllocate(t *testing.T) {
 
 // Whoever has no pinned policies costs nobody a look at the secret.
 func TestPinned(t *testing.T) {
+	t.Parallel()
 	acl := New([]*Policy{parse(t, "dev", `environment = "dev" path "a/*" { capabilities = ["read"] } path "b" { capabilities = ["deny"] }`), parse(t, "app", `path "a/b" { capabilities = ["read"] }`)}, nil)
 	for question, want := range map[string]bool{"read a/x": true, "read a/b": false, "read b": false, "read c": false, "list a": true} {
 		if got := acl.Pinned(call(t, question)); got != want {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // draw makes rules and questions of the same few words, so that most questions fall to a rule and
@@ -324,10 +325,8 @@ func (v refVerdict) same(d Decision) bool {
 }
 
 func TestAgainstReference(t *testing.T) {
-	cases, seed := 50_000, uint64(time.Now().UnixNano())
-	if n, err := strconv.Atoi(os.Getenv("POLICY_CASES")); err == nil {
-		cases = n
-	}
+	t.Parallel()
+	cases, seed := testsize.Rounds(1_200_000, 20_000), testsize.Seed(t)
 	if n, err := strconv.ParseUint(os.Getenv("POLICY_SEED"), 10, 64); err == nil {
 		seed = n
 	}

@@ -16,6 +16,7 @@ func staleRules(t *testing.T, text string) *Policy {
 }
 
 func TestStaleness(t *testing.T) {
+	t.Parallel()
 	acl := New([]*Policy{
 		staleRules(t, `
 		path "*"       { capabilities = ["read", "stale"] }
@@ -38,6 +39,7 @@ func TestStaleness(t *testing.T) {
 }
 
 func TestMaxStaleIsChecked(t *testing.T) {
+	t.Parallel()
 	for rule, want := range map[string]string{
 		`capabilities = ["read"]  max_stale = "1m"`:     `needs the capability "stale"`,
 		`capabilities = ["stale"] max_stale = "61m"`:    "between 1s and 1h",
@@ -51,6 +53,7 @@ func TestMaxStaleIsChecked(t *testing.T) {
 }
 
 func TestNobodyGivesAwayMoreStalenessThanTheyHave(t *testing.T) {
+	t.Parallel()
 	acl := New([]*Policy{staleRules(t, `
 		path "a/*"  { capabilities = ["list", "stale"]  max_stale = "1m" }
 		path "b/*"  { capabilities = ["list", "stale"] }
