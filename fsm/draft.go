@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
-
-	"github.com/tidwall/btree"
 )
 
 const (
@@ -20,7 +18,7 @@ const (
 // draft is a state that is being written. It has one owner; freeze makes a State of it for
 // everybody else.
 type draft struct {
-	records     *btree.BTreeG[item]
+	records     tree
 	sum         sum
 	index       uint64
 	checkpoints []Checkpoint
@@ -29,7 +27,7 @@ type draft struct {
 
 func newDraft() *draft {
 	return &draft{
-		records: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true, Degree: degree}),
+		records: newTree(),
 		hasher:  newHasher(),
 	}
 }

@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"iter"
 	"strings"
-
-	"github.com/tidwall/btree"
 )
 
 // Record is a value and the index of its last change. The value must not be altered.
@@ -18,7 +16,7 @@ type Record struct {
 // number of goroutines for as long as they like; what later states have in common with it exists
 // once.
 type State struct {
-	records     *btree.BTreeG[item]
+	records     tree
 	sum         sum
 	index       uint64
 	epoch       uint64

@@ -27,8 +27,8 @@ type Store struct {
 	mounts   *mount.Router
 	access   *access.Policies
 	tables   state.Cache[string, engine.Revision, *Table]
-	rosters  state.Cache[string, uint64, *roster] // by the epoch
-	grouping sync.Mutex                           // held while groups are worked out
+	rosters  state.Cache[string, uint64, any] // *roster by the epoch; see memberTree
+	grouping sync.Mutex                       // held while groups are worked out
 }
 
 // New returns a store. The router may get its mounts later.

@@ -38,7 +38,16 @@ type Table struct {
 	byName  map[string]*group
 	byAlias map[string]*group   // by the accessor and the name of the alias
 	parents map[string][]*group // by the id of a group: those that have it as a member
-	members *btree.BTreeG[membership]
+	members memberTree
+}
+
+// memberTree hides a *btree.BTreeG[membership] from other packages, each of which would compile all
+// its methods again.
+type memberTree struct{ tree any }
+
+//go:noinline
+func (t memberTree) Ascend(from membership, yield func(membership) bool) {
+	t.tree.(*btree.BTreeG[membership]).Ascend(from, yield)
 }
 
 // membership says that an entity is itself a member of a group.
@@ -71,7 +80,8 @@ func (s *Store) Groups(v *state.View) (*Table, error) {
 	if t, ok := s.tables.Get(v.Namespace(), at); ok {
 		return t, nil
 	}
-	r, ok := s.rosters.Get(v.Namespace(), at.Epoch)
+	kept, _ := s.rosters.Get(v.Namespace(), at.Epoch)
+	r, ok := kept.(*roster)
 	if !ok {
 		r = &roster{members: btree.NewBTreeGOptions(membership.less, btree.Options{NoLocks: true})}
 		s.rosters.Put(v.Namespace(), at.Epoch, r)
@@ -119,7 +129,7 @@ func (r *roster) follow(v *state.View) (*Table, error) {
 			r.join(old, g)
 		}
 	}
-	r.groups, t.members = t.byID, r.members.Copy()
+	r.groups, t.members = t.byID, memberTree{r.members.Copy()}
 	return t, nil
 }
 

@@ -173,7 +173,7 @@ func (p place) tell(events []Event, e Event) []Event {
 }
 
 func (d *Deriver) publish() *derived {
-	return &derived{items: d.items.Copy(), homes: d.homes, opening: d.opening, complete: d.complete(), marks: d.marks.copy(), spellings: d.spellings.Copy(), held: held{d.held.Copy()}, expiry: d.expiry.copy(), lost: d.lost, terms: slices.Clone(d.terms)}
+	return &derived{items: itemTree{d.items.Copy()}, homes: d.homes, opening: d.opening, complete: d.complete(), marks: d.marks.copy(), spellings: d.spellings.Copy(), held: d.held.Copy(), expiry: d.expiry.copy(), lost: d.lost, terms: slices.Clone(d.terms)}
 }
 
 // newItem returns the item of a record that is not opened yet.

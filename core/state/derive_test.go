@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/tidwall/btree"
+
 	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -141,7 +143,7 @@ func TestUnsealingGivesTheViewsOfTheLog(t *testing.T) {
 	r.nodes[1].check(t, large, want)
 	r.nodes[1].check(t, inner, want)
 	followed, built := r.nodes[0].view(""), r.nodes[1].view("")
-	if !slices.Equal(followed.items.Keys(), built.items.Keys()) || !slices.Equal(followed.expiry.due.Items(), built.expiry.due.Items()) {
+	if !slices.Equal(followed.items.tree.(itemMap).Keys(), built.items.tree.(itemMap).Keys()) || !slices.Equal(followed.expiry.due.(*btree.BTreeG[expiring]).Items(), built.expiry.due.(*btree.BTreeG[expiring]).Items()) {
 		t.Error("the paths or their expirations differ")
 	}
 	for _, v := range []*View{followed, built} {

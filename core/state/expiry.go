@@ -41,7 +41,9 @@ func newExpiry(stirred uint64) expiry {
 	return expiry{btree.NewBTreeGOptions(soonest, unlocked), btree.NewBTreeGOptions(Holding.less, unlocked), new(btree.Map[string, struct{}]), stirred}
 }
 
-func (e expiry) copy() expiry { return expiry{e.due.Copy(), e.held.Copy(), e.ended.Copy(), e.stirred} }
+func (e expiry) copy() expiryView {
+	return expiryView{e.due.Copy(), e.held.Copy(), e.ended.Copy(), e.stirred}
+}
 
 // groupOf returns how many bytes of a path name its group.
 func groupOf(path string) int {

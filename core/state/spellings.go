@@ -54,7 +54,7 @@ func (d *Deriver) spell(h *home, path string, revision uint64, there bool) {
 			d.spellings.Delete(key)
 		}
 	}
-	if v := (View{derived: derived{items: d.items, spellings: d.spellings}, home: h}); len(v.Spellings(path)) > 0 {
+	if v := (View{derived: derived{items: itemTree{d.items}, spellings: d.spellings}, home: h}); len(v.Spellings(path)) > 0 {
 		d.marks.set(h.id, Spellings, revision)
 	}
 }

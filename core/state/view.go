@@ -31,17 +31,17 @@ type View struct {
 // derived is what the state machine carries for us beside each state.
 type derived struct {
 	// items are the records of all namespaces, by the prefix of the namespace and their path in it.
-	items *btree.Map[string, *item]
+	items itemTree
 	homes map[string]*home // by id; the root namespace is ""
 	// opening are namespaces that are not shown yet, see Deriver.
 	opening  map[string]*home
 	complete bool
-	marks    marks
+	marks    marksView
 	// spellings finds aliases whose names are not in the form that is compared. The key is the
 	// whole path with that form, a zero byte and the whole path; the value is the path.
-	spellings *btree.Map[string, string]
-	held      held
-	expiry    expiry
+	spellings sortedMap[string]
+	held      sortedMap[int64]
+	expiry    expiryView
 	lost      *lost
 	// terms counts the records by the key term that they are sealed under, from 1 on.
 	terms []int
