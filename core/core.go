@@ -85,6 +85,8 @@ type Config struct {
 	// Full reports whether the cluster has no room for writes, apart from what its nodes have set
 	// aside; nil means never.
 	Full func() bool
+	// Scratch is where snapshots are kept while they are verified or restored.
+	Scratch snapshot.Scratch
 }
 
 // Peers carries what core says to other members. A call that certainly did not reach the member
@@ -168,9 +170,11 @@ func New(cfg Config) *Core {
 	c.mounts.Received = c.sharing.Received
 	c.wrapped = wrapping.New(hash, c.cutoffs.AdmitUnwrap)
 	c.intents = intent.New(c.host, c.mounts, c.backups)
-	c.snapshots = snapshot.New(c.host, c.mounts, cfg.FSM.Save)
+	c.snapshots = snapshot.New(snapshot.Parts{
+		Host: c.host, Mounts: c.mounts, WriteState: cfg.FSM.Save, Kinds: c.Kinds, Ring: c.ring, LeastTerm: c.cutoffs.LeastTerm, Full: cfg.Full, Scratch: cfg.Scratch,
+	})
 	c.leases = lease.New(c.host, c.mounts, c.tokens, c.intents, c.quotas)
-	c.namespaces = namespace.New(c.host, c.mounts, c.authority, c.leases, c.backups.Holding)
+	c.namespaces = namespace.New(c.host, c.mounts, c.authority, c.leases, c.backups.Holding, c.snapshots.Unpark)
 	terms := keyterm.New(c.host, c.authority, func() keyterm.Ring { return c.keys.Load() })
 	c.ceremonies = ceremony.New(c.host, terms, c.namespaces, c.tokens, c.offer)
 	c.Replication = replication.New(c.host, c.mounts, c.ceremonies, func() replication.Keys { return c.keys.Load() }, c.snapshots.Holds)
@@ -180,7 +184,7 @@ func New(cfg Config) *Core {
 	c.domains = []domain.Domain{
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
 		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), share.Domain(), lockout.Domain(),
-		c.intents.Domain(), c.leases.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts),
+		c.intents.Domain(), c.leases.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts, backup.Resume),
 		breakglass.New(breakglass.Parts{
 			Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
 			Readers: c.readers, Intents: c.intents, Rotations: rotations, Members: c.members, Authority: c.authority, Terms: terms,

@@ -198,6 +198,9 @@ func (c *Core) Forwarded(ctx context.Context, message *peerv1.ForwardRequest) (*
 	if wire.Introduce {
 		return c.respond([]Result{{Err: c.registerCaller(ctx, r)}}), nil
 	}
+	if in, ok := r.Ops[0].Input.(*peerv1.RelayedRestore); ok {
+		return c.respond([]Result{c.restoreRelayed(ctx, r, in)}), nil
+	}
 	results, _, err := c.Do(ctx, r)
 	if err != nil {
 		results = []Result{{Err: err}}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/lockout"
@@ -95,6 +96,9 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 	input, err := op.decode(target.Route)
 	if err != nil {
 		return nil, err
+	}
+	if c.request.instead != nil {
+		return new(conclavev1.Nothing), c.request.instead(a.tx)
 	}
 	call := c.engineCall(a, target)
 	call.Answers = &op.answers

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/reply"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -50,6 +51,8 @@ type Request struct {
 	charged bool
 	// standing says that the request belongs to a watch or restore, which was charged for already.
 	standing bool
+	// instead runs in place of the route, for the restore of a single secret.
+	instead func(*state.Tx) error
 }
 
 // Op is one operation of a request.

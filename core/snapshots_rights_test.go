@@ -160,8 +160,8 @@ func TestRestoreIntoItsOwnCluster(t *testing.T) {
 	if v := s.op(engine.Read, "sys/hold", ""); v["held"] == true {
 		t.Error("the cluster is held")
 	}
-	if err := s.hasBelow(s.idOf("secret")+"/\x00app/db/", 1); err != nil {
-		t.Errorf("versions that the secret does not have any more: %v", err)
+	if err := s.hasBelow(s.idOf("secret")+"/\x00app/db/", 4); err != nil {
+		t.Errorf("the older versions of the secret: %v", err)
 	}
 	if again, err := s.restore(archive, true); err != nil || again.Records != 0 {
 		t.Errorf("a second restore would change %v, %v", again, err)

@@ -205,8 +205,8 @@ func TestArchivesAreRefusedByName(t *testing.T) {
 		shares  [][]byte
 		want    string
 	}{
-		"empty":            {nil, old.init.Shares, "no archive"},
-		"something else":   {[]byte(strings.Repeat("x", 1000)), old.init.Shares, "no archive"},
+		"empty":            {nil, old.init.Shares, "not a snapshot"},
+		"something else":   {[]byte(strings.Repeat("x", 1000)), old.init.Shares, "not a snapshot"},
 		"newer":            {newer, old.init.Shares, "has format 2"},
 		"cut short":        {archive[:len(archive)/2], old.init.Shares, "cut short"},
 		"longer":           {append(slices.Clone(archive), 'x'), old.init.Shares, "something follows"},

@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
@@ -127,7 +128,8 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	n.core = core.New(core.Config{
 		ID: id.ID, Incarnation: id.Incarnation, APIAddress: cfg.reach(cfg.Listen.API), Version: Version,
 		FSM: n.state, Audit: n.audit, Engines: engines, Methods: methods, Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
-		Full: func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
+		Scratch: snapshot.Scratch{Dir: cfg.DataDir, Free: func() int64 { free, _, _ := n.reserve.space(); return free }},
+		Full:    func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
 	})
 	n.cluster, err = cluster.Open(cluster.Config{
 		ID: server, Dir: dir, FSM: n.state, Network: n.net, Roster: member.Roster, SetBack: state.SetBack,

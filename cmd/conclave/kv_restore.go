@@ -8,45 +8,47 @@ import (
 
 func kvRestore() *cobra.Command {
 	var from string
+	request := new(conclavev1.RestoreSnapshotRequest)
 	c := &cobra.Command{
-		Use: "restore PATH", Short: "Bring a secret back from an archive",
-		Long: `Bring a secret back from an archive that 'conclave operator snapshot save' has made. Operators may do that.
+		Use: "restore PATH", Short: "Restore a secret from a snapshot",
+		Long: `Restore a secret from a snapshot. You need the permissions to restore snapshots and to write the secret.
 
-A secret that is gone comes back with all its versions. One that is there gets the newest value of the archive as a new version. An archive of another
-cluster takes key shares of that one; in scripts they are lines of standard input.`,
+A missing secret is restored with all its versions. An existing one gets the newest value of the snapshot as a new version, even if that
+value was destroyed since. A snapshot of another cluster needs key shares of that cluster; in scripts they are lines of standard input.`,
 		Example:           "  conclave kv restore --from monday.archive secret/app/db",
 		Args:              positional("PATH"),
 		ValidArgsFunction: completePath,
 		RunE: func(c *cobra.Command, args []string) error {
 			mount, path := splitPath(c, args[0])
 			if from == "" || path == "" {
-				return usage("name an archive with --from, and a secret such as secret/app/db")
+				return usage("name a snapshot with --from, and a secret such as secret/app/db")
 			}
 			config, err := configuration(c)
 			if err != nil {
 				return err
 			}
-			request := &conclavev1.RestoreSnapshotRequest{Secret: mount + "/" + path, Namespace: config.Namespace}
-			known, err := sendArchive(c, from, &conclavev1.RestoreSnapshotRequest{Verify: true})
-			if err != nil {
-				return err
-			}
-			var out *conclavev1.RestoreSnapshotResponse
-			if known.GetOwn() {
-				out, err = sendArchive(c, from, request)
-			} else {
-				out, err = openArchive(c, from, known.GetThreshold(), request)
+			request.Secret, request.Namespace = mount+"/"+path, config.Namespace
+			out, err := sendSnapshot(c, from, &conclavev1.RestoreSnapshotRequest{Verify: true, Secret: request.Secret, Namespace: request.Namespace})
+			switch {
+			case err != nil:
+			case out.GetOwn():
+				out, err = sendSnapshot(c, from, request)
+			default:
+				out, err = openSnapshot(c, from, out.GetThreshold(), request)
 			}
 			if err != nil {
 				return err
 			}
-			text := linef("%s is back as it was at %s.", printable(args[0]), when(out.GetMade().AsTime()))
-			if out.GetDifferent() > 0 {
-				text = linef("%s has its value of %s again.", printable(args[0]), when(out.GetMade().AsTime()))
+			text := "%s already has its value of %s."
+			if out.GetMissing() > 0 {
+				text = "Restored %s as it was at %s."
+			} else if out.GetDifferent() > 0 {
+				text = "%s has its value of %s again."
 			}
-			return show(c, archiveAnswer(out), text)
+			return show(c, snapshotAnswer(out), linef(text, printable(args[0]), when(out.GetMade().AsTime())))
 		},
 	}
-	c.Flags().StringVar(&from, "from", "", "the `archive`")
+	c.Flags().StringVar(&from, "from", "", "the snapshot `file`")
+	allowRetiredKeys(c, request)
 	return c
 }

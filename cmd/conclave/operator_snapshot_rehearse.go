@@ -90,7 +90,7 @@ type contents struct {
 type rehearsal struct {
 	Archive string `json:"archive"`
 	contents
-	Left    []string `json:"left,omitempty"`
+	Sealed  []string `json:"sealed_namespaces,omitempty"`
 	Seconds float64  `json:"restore_seconds"`
 	Total   float64  `json:"total_seconds"`
 }
@@ -104,10 +104,29 @@ func (r *rehearsal) text() sections {
 		{"Restored in", fmt.Sprintf("%.1fs", r.Seconds)},
 		{"With a new node", fmt.Sprintf("%.1fs", r.Total)},
 	}}
-	for _, left := range r.Left {
-		all = append(all, linef("Left behind: %s", left))
+	for _, name := range r.Sealed {
+		all = append(all, linef("The namespace %s is sealed: its records were restored, but only its key holders can decrypt them.", printable(name)))
 	}
-	return append(all, line("All that the archive holds has come back."))
+	return append(all, line("Everything in the snapshot was restored."))
+}
+
+// inventory is what `snapshot verify --open` reports.
+type inventory struct {
+	contents
+	Left   []string `json:"left"`
+	Sealed []string `json:"sealed_namespaces"`
+}
+
+// compare fails unless everything in a snapshot is in the one that was saved after its restore.
+func (holds inventory) compare(back contents) error {
+	if len(holds.Left) > 0 {
+		return fmt.Errorf("the rehearsal failed, because a restore leaves out:\n%s", strings.Join(holds.Left, "\n"))
+	}
+	if back != holds.contents {
+		return fmt.Errorf("the snapshot has %d records in %d mounts and %d namespaces, but %d in %d and %d were restored: keep it, and save another one",
+			holds.Records, holds.Mounts, holds.Namespaces, back.Records, back.Mounts, back.Namespaces)
+	}
+	return nil
 }
 
 // rehearse restores an archive, and saves what has come back to another one, whose contents have to
@@ -142,10 +161,7 @@ func rehearse(c *cobra.Command, source rehearsalSource) (*rehearsal, error) {
 		return nil, err
 	}
 	defer secret.Wipe(shares)
-	var holds struct {
-		contents
-		Left []string `json:"left"`
-	}
+	var holds inventory
 	if err := s.answer(&holds, shares, "operator", "snapshot", "verify", archive, "--open"); err != nil {
 		return nil, err
 	}
@@ -165,11 +181,10 @@ func rehearse(c *cobra.Command, source rehearsalSource) (*rehearsal, error) {
 	if err := s.answer(&back, s.share, "operator", "snapshot", "verify", again, "--open"); err != nil {
 		return nil, err
 	}
-	if back != holds.contents {
-		return nil, fmt.Errorf("the archive has %d records in %d mounts and %d namespaces, and %d in %d and %d came back: keep it, and make another one",
-			holds.Records, holds.Mounts, holds.Namespaces, back.Records, back.Mounts, back.Namespaces)
+	if err := holds.compare(back); err != nil {
+		return nil, err
 	}
-	return &rehearsal{source.name, back, holds.Left, took.Seconds(), (ready + took).Seconds()}, nil
+	return &rehearsal{source.name, back, holds.Sealed, took.Seconds(), (ready + took).Seconds()}, nil
 }
 
 // sandbox is a cluster of one node in a folder of its own. Its only key share is in the memory of
@@ -285,20 +300,12 @@ func (s *sandbox) ask(c *cobra.Command, threshold uint32) (shares []byte, err er
 		s.remove()
 		os.Exit(exitFailed)
 	})()
-	input := newShareInput(c, "archive")
-	input.few = fewAtOnce
-	for input.needed = threshold; input.given < threshold; input.given++ {
-		share, err := input.read(c)
-		if err != nil {
-			return nil, err
-		}
-		if share == nil {
-			return nil, fmt.Errorf("the archive needs %d key shares, and %d were given", threshold, input.given)
-		}
-		shares = append(append(shares, share.Expose()...), '\n')
-		share.Wipe()
+	given, err := askShares(c, threshold)
+	defer wipeShares(given)
+	if err != nil {
+		return nil, err
 	}
-	return shares, nil
+	return bytes.Join(append(given, nil), []byte("\n")), nil
 }
 
 // command is one of this program that knows the sandbox alone, and ends with this process.

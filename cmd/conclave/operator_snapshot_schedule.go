@@ -27,6 +27,7 @@ type scheduleView struct {
 }
 
 type scheduleStatus struct {
+	Paused   bool         `json:"paused,omitempty"`
 	Schedule scheduleView `json:"schedule"`
 	Newest   *archiveView `json:"newest,omitempty"`
 	Next     time.Time    `json:"next"`
@@ -152,6 +153,9 @@ func (s scheduleStatus) text() sections {
 		f = append(f, [2]string{"Directory", v.Directory})
 	} else {
 		f = append(f, [2]string{"Store", v.Endpoint}, [2]string{"Bucket", v.Bucket}, [2]string{"Prefix", v.Prefix}, [2]string{"Key id", v.KeyID})
+	}
+	if s.Paused {
+		return sections{append(f, [2]string{"Next", "paused until `conclave operator confirm`"})}
 	}
 	if s.Newest == nil {
 		f = append(f, [2]string{"Newest archive", "none yet"})

@@ -81,6 +81,11 @@ func (s *Store) readSchedule(_ context.Context, call *engine.Call, _ *conclavev1
 	if err != nil {
 		return nil, err
 	}
+	if r.Schedule == nil && r.Paused != nil {
+		out := &conclavev1.BackupStatus{Schedule: proto.CloneOf(r.Paused), Paused: true}
+		out.Schedule.SecretAccessKey, out.Schedule.SessionToken = "", ""
+		return out, nil
+	}
 	if r.Schedule == nil {
 		return nil, errNone
 	}
@@ -126,11 +131,11 @@ func (s *Store) deleteSchedule(_ context.Context, call *engine.Call, _ *conclave
 	if err != nil {
 		return nil, err
 	}
-	if r.Schedule == nil {
+	if r.Schedule == nil && r.Paused == nil {
 		return nil, errNone
 	}
 	retain(r, call.Now)
-	r.Schedule = nil
+	r.Schedule, r.Paused = nil, nil
 	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r.BackupRecord, 0)
 }
 

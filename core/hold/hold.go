@@ -44,7 +44,7 @@ const confirmedPath = mount.TablePath + "-confirmed"
 // last whom the archive still lets in.
 const Restoring = "core/restore"
 
-var errRestoring = fault.New(fault.Precondition, "the restore is not finished: run it again with the same archive, or begin with a new cluster")
+var errRestoring = fault.New(fault.Precondition, "the restore is not finished: run it again with the same snapshot, or begin with a new cluster")
 
 // Put holds the cluster from the commit of the transaction on. Why says what has happened, and who
 // did it; notes are for whoever confirms.
@@ -145,12 +145,20 @@ func (g *Gate) Open(root *state.View, t *mount.Target) error {
 
 var recordKinds = engine.Declare(engine.RestoreNever, path, confirmedPath, Restoring+"*")
 
-// Domain has the routes by which operators look and confirm.
-func Domain(mounts *mount.Router) domain.Domain {
+// Domain has the routes by which operators look and confirm. Resume starts what a restore has
+// paused, in the transaction that confirms.
+func Domain(mounts *mount.Router, resume func(*state.Tx, time.Time) error) domain.Domain {
+	release := func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+		tx := state.Whole(call.Tx)
+		if err := confirm(tx); err != nil {
+			return nil, err
+		}
+		return new(conclavev1.Nothing), resume(tx, call.Now)
+	}
 	c := &comparison{mounts}
 	return domain.Domain{Records: recordKinds, Sys: domain.ForOperators(
 		engine.Handle(engine.Read, "hold", "tell whether the cluster serves operators alone, and what waits", c.read),
-		engine.Handle(engine.Write, "hold/confirm", "let the cluster serve everybody again", confirm),
+		engine.Handle(engine.Write, "hold/confirm", "let the cluster serve everybody again", release),
 	)}
 }
 
@@ -183,18 +191,17 @@ func (c *comparison) read(ctx context.Context, call *engine.Call, _ *conclavev1.
 	return out, err
 }
 
-func confirm(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
-	tx := state.Whole(call.Tx)
+func confirm(tx *state.Tx) error {
 	if _, restoring, err := tx.Get(Restoring); err != nil || restoring {
-		return nil, cmp.Or(err, error(errRestoring))
+		return cmp.Or(err, error(errRestoring))
 	}
 	if _, recovered := tx.Open(state.OpenHeld); recovered {
 		tx.Put(confirmedPath, new(engine.Record))
 		tx.PutOpen(state.OpenHeld, nil)
 	}
 	if _, there, err := tx.Get(path); err != nil || !there {
-		return new(conclavev1.Nothing), err
+		return err
 	}
 	tx.Delete(path)
-	return new(conclavev1.Nothing), nil
+	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/seal"
@@ -33,12 +34,17 @@ type Store struct {
 	ceremonies ceremonies
 	leases     Leases
 	archives   func(tx *state.Tx, created int64) ([]*conclavev1.BackupArchive, error)
+	unpark     Unpark
 }
+
+// Unpark restores the records of a namespace that was sealed in a restored snapshot, and returns
+// what it leaves out. Holders is the key of its key holders, and own the key of the namespace.
+type Unpark func(ctx context.Context, parent, id string, r *peerv1.NamespaceSealRecord_Restored, holders *seal.Receiver, own *secret.Bytes) ([]string, error)
 
 // New returns a store. Archives lists those that have the keys of a namespace which was created at
 // a time.
-func New(host domain.Host, mounts *mount.Router, a *authority.Store, leases Leases, archives func(*state.Tx, int64) ([]*conclavev1.BackupArchive, error)) *Store {
-	return &Store{host: host, mounts: mounts, authority: a, leases: leases, archives: archives}
+func New(host domain.Host, mounts *mount.Router, a *authority.Store, leases Leases, archives func(*state.Tx, int64) ([]*conclavev1.BackupArchive, error), unpark Unpark) *Store {
+	return &Store{host: host, mounts: mounts, authority: a, leases: leases, archives: archives, unpark: unpark}
 }
 
 const (

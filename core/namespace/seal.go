@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -37,6 +38,11 @@ func (s *Store) namespaceSealRoutes() []engine.Route {
 // cluster alone.
 // It names the cluster that created the keyring, so that they count in a follower cluster too.
 func (s *Store) shareScope(id string) string { return state.Origin(s.host.State()) + "/" + id }
+
+// scopeOf is shareScope for shares that exist, and may have been restored from another cluster.
+func (s *Store) scopeOf(id string, holders *peerv1.NamespaceSealRecord) string {
+	return cmp.Or(holders.Scope, s.shareScope(id))
+}
 
 func (s *Store) shareNamespace(_ context.Context, call *engine.Call, in *conclavev1.ShareNamespaceRequest) (*conclavev1.NamespaceShares, error) {
 	tx := state.Whole(call.Tx)
@@ -159,7 +165,7 @@ func (s *Store) close(tx *state.Tx, name string, record *peerv1.NamespaceRecord)
 	}
 	key := secret.Copy(own.Value)
 	defer key.Wipe()
-	if holders.Secret, err = seal.HandOver(key, holders.PublicKey, s.sealInfo(record.Id)); err != nil {
+	if holders.Secret, err = seal.HandOver(key, holders.PublicKey, sealInfo(s.shareScope(record.Id))); err != nil {
 		return err
 	}
 	root := tx.Root()
@@ -173,9 +179,7 @@ func (s *Store) close(tx *state.Tx, name string, record *peerv1.NamespaceRecord)
 	return put(tx, name, record)
 }
 
-func (s *Store) sealInfo(id string) []byte {
-	return fmt.Appendf(nil, "conclave namespace %s", s.shareScope(id))
-}
+func sealInfo(scope string) []byte { return fmt.Appendf(nil, "conclave namespace %s", scope) }
 
 // putSeal buffers the record with the ids of all namespaces that wait for its secret, see
 // state.SealsPrefix.
@@ -212,11 +216,11 @@ func (s *Store) unsealNamespace(ctx context.Context, call *engine.Call, in *conc
 		}
 	}
 	if !record.Sealed {
-		return nil, s.checkHolder(record.Id, params, in.Share)
+		return nil, s.checkHolder(s.scopeOf(record.Id, holders), params, in.Share)
 	}
 	// A share counts once, however often the call is computed.
 	g, err := engine.Ask(ctx, call, "share", func(context.Context) (gathered, error) {
-		return s.ceremonies.add(s.shareScope(record.Id), params, in.Share)
+		return s.ceremonies.add(s.scopeOf(record.Id, holders), params, in.Share)
 	})
 	if err != nil {
 		return nil, err
@@ -225,28 +229,52 @@ func (s *Store) unsealNamespace(ctx context.Context, call *engine.Call, in *conc
 	if g.root == nil {
 		return out, nil
 	}
-	receiver, err := seal.ReceiverOf(g.root)
-	if err != nil {
-		return nil, err
-	}
-	own, err := receiver.Open(s.sealInfo(record.Id), holders.Secret)
+	own, err := s.keyOf(ctx, call, record.Id, holders, g.root)
 	if err != nil {
 		return nil, err
 	}
 	tx.After(func(context.Context) error { own.Wipe(); g.root.Wipe(); return nil })
 	tx.Put(state.KeysPrefix+record.Id, &engine.Record{Value: own.Expose()})
-	holders.Secret, record.Sealed, record.Leases = nil, false, 0
+	holders.Secret, holders.Restored, record.Sealed, record.Leases = nil, nil, false, 0
 	if err := putSeal(tx, record.Id, holders, nil); err != nil {
 		return nil, err
 	}
 	return out, put(tx, call.Path, record)
 }
 
+// keyOf returns the key of a sealed namespace, by the root key of its shares. If the namespace was
+// restored while it was sealed, its records are restored first.
+func (s *Store) keyOf(ctx context.Context, call *engine.Call, id string, holders *peerv1.NamespaceSealRecord, root *secret.Bytes) (*secret.Bytes, error) {
+	receiver, err := seal.ReceiverOf(root)
+	if err != nil {
+		return nil, err
+	}
+	if holders.Restored == nil {
+		return receiver.Open(sealInfo(s.shareScope(id)), holders.Secret)
+	}
+	info, parent := sealInfo(holders.Restored.Origin+"/"+id), state.Whole(call.Tx).View.Namespace()
+	left, err := engine.Ask(ctx, call, "unpark", func(ctx context.Context) ([]string, error) {
+		own, err := receiver.Open(info, holders.Secret)
+		if err != nil {
+			return nil, err
+		}
+		defer own.Wipe()
+		return s.unpark(ctx, parent, id, holders.Restored, receiver, own)
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, what := range left {
+		call.Warn("not restored: %s", what)
+	}
+	return receiver.Open(info, holders.Secret)
+}
+
 // checkHolder tells nobody but the holders of its shares that a namespace is there and open.
-func (s *Store) checkHolder(id string, p seal.Params, text string) error {
+func (s *Store) checkHolder(scope string, p seal.Params, text string) error {
 	share := secret.Copy([]byte(text))
 	defer share.Wipe()
-	ceremony := seal.NewCeremony(s.shareScope(id), p)
+	ceremony := seal.NewCeremony(scope, p)
 	defer ceremony.Reset()
 	_, root, err := ceremony.Add(share)
 	if err != nil {
@@ -313,7 +341,7 @@ func (s *Store) Holders(tx *state.Tx) (scope string, p seal.Params, err error) {
 		return "", p, err
 	}
 	p, err = seal.ParseParams(r.Params)
-	return s.shareScope(tx.View.Namespace()), p, err
+	return s.scopeOf(tx.View.Namespace(), r), p, err
 }
 
 // holdersOf reads the record of the shares, which lies in the namespace above.
@@ -329,7 +357,7 @@ func holdersOf(tx *state.Tx) (above *state.Tx, r *peerv1.NamespaceSealRecord, er
 
 // ReplaceHolders lets other shares open the namespace of a transaction from now on.
 func (s *Store) ReplaceHolders(tx *state.Tx, root *secret.Bytes, p seal.Params) error {
-	above, _, err := holdersOf(tx)
+	above, before, err := holdersOf(tx)
 	if err != nil {
 		return err
 	}
@@ -337,6 +365,6 @@ func (s *Store) ReplaceHolders(tx *state.Tx, root *secret.Bytes, p seal.Params) 
 	if err != nil {
 		return err
 	}
-	r := &peerv1.NamespaceSealRecord{Params: p.Marshal(), PublicKey: receiver.PublicKey()}
+	r := &peerv1.NamespaceSealRecord{Scope: before.Scope, Params: p.Marshal(), PublicKey: receiver.PublicKey()}
 	return state.Write(above, state.SealsPrefix+tx.View.Namespace(), r, 0)
 }

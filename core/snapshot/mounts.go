@@ -2,128 +2,135 @@ package snapshot
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// mount brings back the mounts of a namespace with what lies in them.
-func (b *bringing) mount(ctx context.Context, from *state.View, path string) error {
-	table, err := state.Read(from.Begin(false), mount.TablePath, new(peerv1.MountTable))
+// remountMark exists from when a deleted mount is added again until its records are restored, so
+// that an interrupted restore can continue.
+func remountMark(prefix string) string { return hold.Restoring + "/" + strings.TrimSuffix(prefix, "/") }
+
+// remount chooses the mounts of a namespace whose records are restored, and adds those that were
+// deleted. A mount that exists keeps its path and settings.
+func (m *merger) remount(ctx context.Context, n *namespace) error {
+	saved, err := n.table()
 	if err != nil {
 		return err
 	}
-	var known []*peerv1.MountTable_Entry
-	for _, e := range table.Entries {
-		switch {
-		case isMethod(e) && b.out.Own:
-		case b.engineOf(e) == nil:
-			b.leave(path+e.Mount.Path, "this version has no mounts of the type "+e.Mount.Type)
-		default:
-			known = append(known, e)
-		}
-	}
-	anew := map[string]bool{}
-	switch {
-	case !b.out.Own:
-		for _, e := range known {
-			anew[e.Id] = true
-		}
-		if !b.request.Verify {
-			err = b.change(ctx, path, func(tx *state.Tx) error {
-				return state.Write(tx, mount.TablePath, &peerv1.MountTable{Entries: known}, 0)
-			})
-		}
-	default:
-		known, anew, err = b.remount(ctx, path, known)
-	}
+	now, err := m.at(n.path)
 	if err != nil {
 		return err
 	}
-	b.out.Mounts += uint64(len(anew))
-	for _, e := range known {
-		if anew[e.Id] {
-			err = b.copy(ctx, from, path, e.Id+"/", b.engineOf(e).Records)
-		} else {
-			err = b.compare(ctx, from, path, e.Id+"/")
-		}
-		if err != nil {
+	saved = slices.DeleteFunc(saved, func(e *peerv1.MountTable_Entry) bool {
+		wanted := m.request.Mount
+		return isMethod(e) || wanted != "" && wanted != e.Mount.Path && wanted != m.Mounts.PathOf(now, e.Id+"/")
+	})
+	if m.request.Mount != "" && len(saved) == 0 {
+		return fault.New(fault.NotFound, "the snapshot has no secrets engine at %s", n.path+m.request.Mount)
+	}
+	var added map[string]bool
+	plan := func(tx *state.Tx) (err error) {
+		added, err = m.planMounts(tx, n, saved)
+		return err
+	}
+	preview := now.Begin(false)
+	if err := plan(preview); err != nil {
+		return err
+	}
+	if preview.Changed() && !m.request.Verify {
+		if err := m.batch.add(ctx, n.id, 0, plan); err != nil {
 			return err
+		}
+		if err := m.batch.flush(ctx); err != nil {
+			return err
+		}
+		if now, err = m.at(n.path); err != nil {
+			return err
+		}
+	}
+	for id, t := range n.mounts {
+		if t.view, t.since = now, now.PositionOf(remountMark(t.prefix)); added[id] && m.request.Verify {
+			t.since = math.MaxUint64
+		}
+		if t.since != 0 {
+			m.out.Mounts++
+			m.remounted = append(m.remounted, t)
 		}
 	}
 	return nil
 }
 
-func (b *bringing) engineOf(e *peerv1.MountTable_Entry) *engine.Engine {
-	if isMethod(e) {
-		return b.mounts.Methods[e.Mount.Type]
+// planMounts fills the mounts of a namespace, buffers the changes of its table, and returns the IDs
+// that it adds.
+func (m *merger) planMounts(tx *state.Tx, n *namespace, saved []*peerv1.MountTable_Entry) (added map[string]bool, err error) {
+	table, err := state.Read(tx, mount.TablePath, new(peerv1.MountTable))
+	if err != nil {
+		return nil, err
 	}
-	return b.mounts.Engines[e.Mount.Type]
+	clear(n.mounts)
+	added = map[string]bool{}
+	for _, e := range saved {
+		t := &target{engine: m.engineOf(n, e), path: n.path + e.Mount.Path + "/", savedPrefix: e.Id + "/", prefix: e.Id + "/", namespace: n.id}
+		same := func(x *peerv1.MountTable_Entry) bool { return x.Id == e.Id }
+		why := ""
+		switch i := slices.IndexFunc(table.Entries, same); {
+		case t.engine == nil:
+			continue
+		case i >= 0:
+			why = m.planPresent(tx, n, t, table.Entries[i])
+		case slices.ContainsFunc(table.Removed, same):
+			why = "the mount is still being disabled; restore again when its leases are revoked"
+		case taken(tx, table, e.Mount.Path):
+			why = "another mount or namespace is there now; move it and restore again, or restore single secrets with 'conclave kv restore'"
+		default:
+			added[e.Id], table.Entries = true, append(table.Entries, e)
+			tx.Put(remountMark(t.prefix), new(engine.Record))
+		}
+		if why == "" {
+			n.mounts[e.Id] = t
+		} else {
+			m.leave(n.path+e.Mount.Path, why)
+		}
+	}
+	if !tx.Changed() {
+		return added, nil
+	}
+	slices.SortFunc(table.Entries, func(a, b *peerv1.MountTable_Entry) int { return strings.Compare(a.Mount.Path, b.Mount.Path) })
+	return added, state.Write(tx, mount.TablePath, table, 0)
 }
 
-// remount gives a namespace the mounts back that are gone, and those that are there the settings
-// that they had. It returns those whose records count, and which of them were gone.
-func (b *bringing) remount(ctx context.Context, path string, old []*peerv1.MountTable_Entry) (kept []*peerv1.MountTable_Entry, anew map[string]bool, err error) {
-	now, err := b.at(path)
-	if err != nil {
-		return nil, nil, err
-	}
-	left := b.out.Left
-	plan := func(tx *state.Tx) error {
-		table, err := state.Read(tx, mount.TablePath, new(peerv1.MountTable))
-		if err != nil {
-			return err
+// planPresent fits a target to a mount that exists, or returns why nothing is restored there. Of
+// the types before and after an upgrade, only the later one reads the records of both.
+func (m *merger) planPresent(tx *state.Tx, n *namespace, t *target, present *peerv1.MountTable_Entry) (why string) {
+	t.path = n.path + present.Mount.Path + "/"
+	switch e := m.Mounts.Engines[present.Mount.Type]; {
+	case t.engine.Restorer == nil && tx.View.RevisionOf(remountMark(t.prefix)) == 0:
+		return "the mount exists and keeps its present settings, on which its accounts at other systems depend"
+	case e != nil && e.Reads(t.engine.Type):
+		t.engine = e
+	case m.request.MissingOnly || !t.engine.Reads(present.Mount.Type):
+		return "the mount has the type " + present.Mount.Type + " now; upgrade it to " + t.engine.Type + " and restore again"
+	default:
+		present.Mount.Type = t.engine.Type
+		t.engine.Upgrade.Note(m.call(tx, t, ""))
+		if note := "the mount " + t.path + " is upgraded to the type " + t.engine.Type + ", which it has in the snapshot"; !slices.Contains(m.out.Notes, note) {
+			m.out.Notes = append(m.out.Notes, note)
 		}
-		before := proto.CloneOf(table)
-		kept, anew, b.out.Left = nil, map[string]bool{}, left
-		for _, e := range old {
-			i := slices.IndexFunc(table.Entries, func(x *peerv1.MountTable_Entry) bool { return x.Id == e.Id })
-			switch {
-			case i >= 0 && b.engineOf(e).Effects != nil:
-				b.leave(path+e.Mount.Path, "its accounts at other systems go by its present settings")
-				continue
-			case i >= 0:
-				was := proto.CloneOf(e.Mount)
-				was.Path = table.Entries[i].Mount.Path // policies of today speak of it
-				// Of the types before and after an upgrade, only the later one reads the records of
-				// both.
-				if present := b.engineOf(table.Entries[i]); present != nil && present.Reads(was.Type) {
-					was.Type = table.Entries[i].Mount.Type
-				}
-				table.Entries[i].Mount = was
-			case b.taken(tx, table, e.Mount.Path):
-				b.leave(path+e.Mount.Path, "another mount or namespace is there now; move it and restore again, or bring single secrets back with 'conclave kv restore'")
-				continue
-			default:
-				anew[e.Id], table.Entries = true, append(table.Entries, e)
-			}
-			kept = append(kept, e)
-		}
-		if proto.Equal(before, table) {
-			return nil
-		}
-		slices.SortFunc(table.Entries, func(a, b *peerv1.MountTable_Entry) int { return strings.Compare(a.Mount.Path, b.Mount.Path) })
-		return state.Write(tx, mount.TablePath, table, 0)
 	}
-	if b.request.Verify {
-		err = plan(now.Begin(false))
-	} else {
-		err = b.change(ctx, path, plan)
-	}
-	return kept, anew, err
+	return ""
 }
 
 // taken reports whether a path lies in a mount or namespace, or around one.
-func (b *bringing) taken(tx *state.Tx, table *peerv1.MountTable, path string) bool {
-	meet := func(other string) bool {
-		return strings.HasPrefix(path+"/", other+"/") || strings.HasPrefix(other+"/", path+"/")
-	}
+func taken(tx *state.Tx, table *peerv1.MountTable, path string) bool {
+	meet := func(other string) bool { return within(path, other) || within(other, path) }
 	for at := range tx.View.Scan(state.NamespacesPrefix, "") {
 		if meet(strings.TrimPrefix(at, state.NamespacesPrefix)) {
 			return true

@@ -2,92 +2,110 @@ package snapshot
 
 import (
 	"context"
-	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// versioned is where engines with versions have the newest one.
-const versioned = "data/*"
-
-// secret brings a single secret back: with all its versions if it is gone, and otherwise what the
-// archive has as its newest version.
-func (b *bringing) secret(ctx context.Context, root *state.View) error {
-	from := root
-	for name := range strings.SplitSeq(b.request.Namespace, "/") {
-		if name == "" {
-			continue
-		}
-		record, err := state.Read(from.Begin(false), state.NamespacesPrefix+name, new(peerv1.NamespaceRecord))
-		if err != nil {
-			return err
-		}
-		in, open := root.In(record.Id)
-		if record.Id == "" || !open {
-			return fault.New(fault.NotFound, "the archive has no open namespace %s", b.request.Namespace)
-		}
-		from = in
-	}
-	entry, path, err := mountIn(from, b.request.Secret)
+// oneSecret restores a single secret. Each of its transactions is authorized and audited as the
+// ordinary write of that secret.
+func (b *restoration) oneSecret(ctx context.Context, root *namespace) error {
+	r := b.request
+	n, err := b.namespaceAt(root, r.Namespace)
 	if err != nil {
 		return err
 	}
-	if path == "" || strings.HasPrefix(path, engine.Private) || from.RevisionOf(entry.Id+"/"+path) == 0 {
-		return fault.New(fault.NotFound, "the archive has no secret %s", b.request.Secret)
-	}
-	now, err := b.at(b.request.Namespace)
+	entry, path, err := mountOf(n, r.Secret)
 	if err != nil {
 		return err
 	}
-	m, at := b.mounts.Of(now, b.request.Secret)
-	if m == nil || !m.Secrets() || !m.Engine.Reads(entry.Mount.Type) || at != path {
-		return fault.New(fault.Precondition, "there is no mount %s of the type %s now; 'conclave mount enable' makes one", entry.Mount.Path, entry.Mount.Type)
-	}
-	there := now.RevisionOf(m.Prefix+path) != 0
-	b.out.Missing, b.out.Different = 1, 0
-	if there {
-		b.out.Missing, b.out.Different = 0, 1
-	}
-	i := slices.IndexFunc(m.Engine.Routes, func(r engine.Route) bool { return r.Verb == engine.Read && r.Pattern == versioned })
-	if !there || i < 0 {
-		w := &writer{bringing: b, from: from, path: b.request.Namespace}
-		if err := w.whole(ctx, now, entry.Id+"/", m.Prefix, path); err != nil {
-			return err
-		}
-		return w.flush(ctx)
-	}
-	call := &engine.Call{Path: path, Now: b.host.Node().Now(), Tx: from.Begin(false).Below(entry.Id + "/")}
-	answer, err := m.Engine.Routes[i].Handle(ctx, call, &conclavev1.GetRequest{Path: path})
+	saved, err := n.get(entry.Id + "/" + path)
 	if err != nil {
-		return fault.Wrap(err, fault.KindOf(err), "in the archive: %s", fault.From(err).Msg)
+		return err
 	}
-	b.out.Records = 1
-	if b.request.Verify {
+	if saved == nil || strings.HasPrefix(path, engine.Private) {
+		return fault.New(fault.NotFound, "the snapshot has no secret %s", r.Secret)
+	}
+	t, err := b.targetOf(n, entry, path)
+	if err != nil {
+		return err
+	}
+	m, before := b.merger(), t.view.Begin(false)
+	action, reason := m.decide(before, t, path, saved)
+	if m.count(t.path+path, action, reason); r.Verify {
 		return nil
 	}
-	value := proto.CloneOf(answer.(*conclavev1.GetResponse).Value)
-	return b.request.Do(ctx, b.request.Namespace, engine.Write, entry.Mount.Path+"/data/"+path, &conclavev1.PutRequest{Path: path, Value: value})
+	route, input, err := t.engine.Restorer.Request(m.call(before, t, path), saved, t.has(before, path))
+	if err != nil {
+		return err
+	}
+	b.batch.commit = func(ctx context.Context, do func(*state.Tx) error) error {
+		return r.Do(ctx, r.Namespace, engine.Write, entry.Mount.Path+"/"+route, input, func(tx *state.Tx) error {
+			switch {
+			case action == actionSkip:
+				return fault.New(fault.Precondition, "%s cannot be restored: %s", r.Secret, reason)
+			case b.full():
+				return errFull
+			}
+			return do(tx)
+		})
+	}
+	if err := m.restoreSecret(ctx, n, t, path, saved); err != nil {
+		return err
+	}
+	return b.batch.flush(ctx)
 }
 
-// mountIn finds the mount of an archive that a path lies in. The router would keep what it sees,
-// and take it for the state of this cluster.
-func mountIn(v *state.View, path string) (entry *peerv1.MountTable_Entry, inside string, err error) {
-	table, err := state.Read(v.Begin(false), mount.TablePath, new(peerv1.MountTable))
+// namespaceAt opens a namespace of the snapshot by its path.
+func (b *restoration) namespaceAt(n *namespace, path string) (*namespace, error) {
+	for name := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' }) {
+		record, err := read(n, state.NamespacesPrefix+name, new(peerv1.NamespaceRecord))
+		if err != nil {
+			return nil, err
+		}
+		var live *state.View
+		if b.out.Own {
+			live, _ = b.at(n.path) // without it, a sealed namespace stays sealed
+		}
+		if n, err = n.child(name, record, live); err != nil {
+			return nil, err
+		}
+		if n == nil {
+			return nil, fault.New(fault.NotFound, "the snapshot has no namespace %s, or it is sealed", path)
+		}
+	}
+	return n, nil
+}
+
+// mountOf finds the saved mount that a path lies in.
+func mountOf(n *namespace, path string) (entry *peerv1.MountTable_Entry, inside string, err error) {
+	entries, err := n.table()
 	if err != nil {
 		return nil, "", err
 	}
-	for _, e := range table.Entries {
+	for _, e := range entries {
 		if rest, in := strings.CutPrefix(path, e.Mount.Path+"/"); in && !isMethod(e) {
 			return e, rest, nil
 		}
 	}
-	return nil, "", fault.New(fault.NotFound, "the archive has no mount that %s could lie in", path)
+	return nil, "", fault.New(fault.NotFound, "the snapshot has no mount that %s could lie in", path)
+}
+
+// targetOf returns the mount that is now at the path of a saved one.
+func (b *restoration) targetOf(n *namespace, saved *peerv1.MountTable_Entry, path string) (*target, error) {
+	now, err := b.at(n.path)
+	if err != nil {
+		return nil, err
+	}
+	m, inside := b.Mounts.Of(now, b.request.Secret)
+	if m == nil || !m.Secrets() || !m.Engine.Reads(saved.Mount.Type) || inside != path {
+		return nil, fault.New(fault.Precondition, "there is no mount %s of the type %s now; 'conclave mount enable' makes one", saved.Mount.Path, saved.Mount.Type)
+	}
+	if k := m.Engine.Records.Of(path); k == nil || k.Restore != engine.RestoreSecret {
+		return nil, fault.New(fault.Precondition, "%s is not a stored secret, and is restored only with its mount", b.request.Secret)
+	}
+	return &target{engine: m.Engine, path: n.path + saved.Mount.Path + "/", savedPrefix: saved.Id + "/", prefix: m.Prefix, namespace: now.Namespace(), view: now}, nil
 }

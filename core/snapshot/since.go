@@ -11,15 +11,18 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// An archive knows nothing of what has changed after it. The audit logs of its cluster do: whoever
+// A snapshot knows nothing of what has changed after it. The audit logs of its cluster do: whoever
 // was shut out since stays out, and the rest is named for the operator who confirms.
 
 // since disables the entities and removes the roles and users that were changed since.
-func (b *bringing) since(ctx context.Context) error {
+func (b *restoration) since(ctx context.Context) error {
 	if len(b.request.Changes) == 0 {
-		b.out.Notes = append(b.out.Notes, "rights are those of the archive: what has changed since was not looked up, see 'conclave operator snapshot restore --audit'")
+		b.out.Notes = append(b.out.Notes, "permissions are those of the snapshot: what has changed since was not looked up, see 'conclave operator snapshot restore --audit'")
 	}
 	for _, c := range b.request.Changes {
+		if slices.ContainsFunc(b.out.SealedNamespaces, func(sealed string) bool { return within(c.Namespace, sealed) }) {
+			continue // see noteSealed
+		}
 		note, err := b.undo(ctx, c)
 		if err != nil {
 			return err
@@ -37,9 +40,9 @@ func (b *bringing) since(ctx context.Context) error {
 	return nil
 }
 
-// undo takes back what the archive says of something that was changed after it, and tells of it. It
-// tells nothing if the archive has nothing of it.
-func (b *bringing) undo(ctx context.Context, c *conclavev1.SnapshotChange) (note string, err error) {
+// undo takes back what the snapshot says of something that was changed after it, and tells of it.
+// It tells nothing if the snapshot has nothing of it.
+func (b *restoration) undo(ctx context.Context, c *conclavev1.SnapshotChange) (note string, err error) {
 	kind, rest, _ := strings.Cut(c.Path, "/")
 	switch {
 	case kind == "identity" && strings.HasPrefix(rest, "entity"):
@@ -51,15 +54,15 @@ func (b *bringing) undo(ctx context.Context, c *conclavev1.SnapshotChange) (note
 	case strings.HasPrefix(c.Path, "sys/auth/") && engine.Verb(c.Verb) == engine.Delete:
 		return b.try(ctx, c, c.Path, "was disabled since, and is so again")
 	case kind == "sys" && rest != "":
-		return c.Path + " was changed since: the archive has it as it was", nil
+		return c.Path + " was changed since: the snapshot has it as it was", nil
 	}
 	return "", nil
 }
 
 // disable disables the entities that a change is about.
-func (b *bringing) disable(ctx context.Context, c *conclavev1.SnapshotChange, path []string) (string, error) {
+func (b *restoration) disable(ctx context.Context, c *conclavev1.SnapshotChange, path []string) (string, error) {
 	if c.Path == "identity/entity/merge" {
-		return c.Path + " was called since: look at the entities, which the archive has as they were before", nil
+		return c.Path + " was called since: look at the entities, which the snapshot has as they were before", nil
 	}
 	named := c.Named
 	if path[0] == "entity" && len(path) > 2 {
@@ -74,7 +77,7 @@ func (b *bringing) disable(ctx context.Context, c *conclavev1.SnapshotChange, pa
 			} else if !there {
 				continue
 			}
-			if err := b.request.Do(ctx, c.Namespace, engine.Write, at, &conclavev1.CallRequest{Input: []byte(`{"disabled": true}`)}); err != nil {
+			if err := b.request.Do(ctx, c.Namespace, engine.Write, at, &conclavev1.CallRequest{Input: []byte(`{"disabled": true}`)}, nil); err != nil {
 				return "", err
 			}
 			found = append(found, name)
@@ -90,7 +93,7 @@ func (b *bringing) disable(ctx context.Context, c *conclavev1.SnapshotChange, pa
 }
 
 // remove removes the role or user of an auth method that a change is about.
-func (b *bringing) remove(ctx context.Context, c *conclavev1.SnapshotChange) (string, error) {
+func (b *restoration) remove(ctx context.Context, c *conclavev1.SnapshotChange) (string, error) {
 	v, err := b.at(c.Namespace)
 	if fault.Is(err, fault.NotFound) { // it has stayed behind, or was made since
 		return "", nil
@@ -98,11 +101,11 @@ func (b *bringing) remove(ctx context.Context, c *conclavev1.SnapshotChange) (st
 	if err != nil {
 		return "", err
 	}
-	m, rest := b.mounts.Of(v, c.Path)
+	m, rest := b.Mounts.Of(v, c.Path)
 	if m == nil {
 		return "", nil
 	}
-	t, _ := b.mounts.Resolve(v, engine.Verb(c.Verb), c.Path, func(*engine.Route) bool { return true })
+	t, _ := b.Mounts.Resolve(v, engine.Verb(c.Verb), c.Path, func(*engine.Route) bool { return true })
 	parts := strings.Split(rest, "/")
 	switch {
 	case t.Route != nil && t.Route.Anonymous, // a login
@@ -110,29 +113,29 @@ func (b *bringing) remove(ctx context.Context, c *conclavev1.SnapshotChange) (st
 		len(parts) > 2 && slices.Contains([]string{"secret-id", "custom-secret-id", "secret-id-accessor"}, parts[2]): // as these have
 		return "", nil
 	case len(parts) < 2:
-		return c.Path + " was changed since: the archive has it as it was", nil
+		return c.Path + " was changed since: the snapshot has it as it was", nil
 	}
 	return b.try(ctx, c, strings.TrimSuffix(c.Path, rest)+parts[0]+"/"+parts[1], "was changed since, and is left out")
 }
 
 // try deletes what is at a path.
-func (b *bringing) try(ctx context.Context, c *conclavev1.SnapshotChange, path, done string) (string, error) {
+func (b *restoration) try(ctx context.Context, c *conclavev1.SnapshotChange, path, done string) (string, error) {
 	if there, err := b.has(ctx, c, path); err != nil || !there {
 		return "", err
 	}
-	err := b.request.Do(ctx, c.Namespace, engine.Delete, path, new(conclavev1.CallRequest))
+	err := b.request.Do(ctx, c.Namespace, engine.Delete, path, new(conclavev1.CallRequest), nil)
 	if fault.Is(err, fault.NotFound) || fault.Is(err, fault.Unimplemented) {
-		return path + " was changed since: the archive has it as it was", nil
+		return path + " was changed since: the snapshot has it as it was", nil
 	}
 	return path + " " + done, err
 }
 
-// has reports whether the archive has brought something to a path. What it has not was made since.
-func (b *bringing) has(ctx context.Context, c *conclavev1.SnapshotChange, path string) (bool, error) {
+// has reports whether the snapshot has brought something to a path. What it has not was made since.
+func (b *restoration) has(ctx context.Context, c *conclavev1.SnapshotChange, path string) (bool, error) {
 	if engine.CheckPath(path) != nil {
 		return false, nil
 	}
-	err := b.request.Do(ctx, c.Namespace, engine.Read, path, new(conclavev1.CallRequest))
+	err := b.request.Do(ctx, c.Namespace, engine.Read, path, new(conclavev1.CallRequest), nil)
 	switch fault.KindOf(err) {
 	case fault.NotFound, fault.Invalid:
 		return false, nil

@@ -1,3 +1,12 @@
+// Package snapshot saves the state of the cluster, and restores from snapshots.
+//
+// A restore writes by ordinary transactions, encrypted by the keys of the present cluster. What it
+// does with each record is declared by the domain or engine that owns it, see engine.Kind.
+//
+//   - Into a new cluster it restores secrets, permissions and settings, and holds the cluster until
+//     an operator confirms them: rebuild.go.
+//   - Into the snapshot's own cluster it restores only mounts and secrets, and destroys nothing:
+//     merge.go.
 package snapshot
 
 import (
@@ -9,53 +18,72 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/snapshot/snapfile"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// The paths at which callers are judged, before an archive leaves or reaches the cluster.
+// The paths at which callers are authorized, before a snapshot leaves or reaches the cluster.
 const (
 	SavePath    = "sys/snapshot/save"
+	VerifyPath  = "sys/snapshot/verify"
 	RestorePath = "sys/snapshot/restore"
 )
 
 // VaultPaths are where Vault's command line sends archives, and whether it gets some there.
 var VaultPaths = map[string]bool{"sys/storage/raft/snapshot": true, "sys/storage/raft/snapshot-force": false}
 
+// Parts are what a store works with.
+type Parts struct {
+	Host   domain.Host
+	Mounts *mount.Router
+	// WriteState writes a state of this node.
+	WriteState func(io.Writer, *fsm.State) error
+	// Kinds returns the declarations of all domains.
+	Kinds func() engine.Kinds
+	// Ring returns a copy of the cluster's keyring, and LeastTerm its oldest term that is not
+	// retired.
+	Ring      func() (*keyring.Keyring, error)
+	LeastTerm func(*state.View) (uint32, error)
+	// Full reports whether the disks of the cluster have no room. Nil means never.
+	Full    func() bool
+	Scratch Scratch
+}
+
 // Store saves and restores. Make it with New.
 type Store struct {
-	host   domain.Host
-	mounts *mount.Router
-	save   func(io.Writer, *fsm.State) error
-	// restoring is locked while an archive is brought back.
+	Parts
+	// restoring is locked while a restore writes.
 	restoring sync.Mutex
+	// uploads maps the name of an upload that the leader reads from this node to its *upload.
+	uploads sync.Map
 }
 
-// New returns a store. Save writes a snapshot of a state of this node.
-func New(host domain.Host, mounts *mount.Router, save func(io.Writer, *fsm.State) error) *Store {
-	return &Store{host: host, mounts: mounts, save: save}
-}
+// New returns a store.
+func New(p Parts) *Store { return &Store{Parts: p} }
 
-// Domain has the routes that say who may. What they are about is too large for an answer, and
+// Domain has the routes that authorize callers. The snapshot itself is too large for a message, and
 // follows in a stream.
 func (s *Store) Domain() domain.Domain {
 	permit := func(ctx context.Context, _ *engine.Call, _ *conclavev1.Nothing) (*conclavev1.SnapshotPermit, error) {
 		return &conclavev1.SnapshotPermit{Name: access.CallerOf(ctx).Name}, nil
 	}
-	return domain.Domain{Sys: domain.ForOperators(
+	return domain.Domain{Answer: s.answer, Sys: domain.ForOperators(
 		engine.Handle(engine.Read, "snapshot/save", "save the state to an archive", permit),
-		engine.Handle(engine.Write, "snapshot/restore", "look at an archive, or bring its secrets back", permit),
+		engine.Handle(engine.Write, "snapshot/verify", "verify a snapshot", permit),
+		engine.Handle(engine.Write, "snapshot/restore", "restore from a snapshot", permit),
 	)}
 }
 
-// Save writes an archive of the state of this node.
+// Save writes a snapshot of the state of this node.
 func (s *Store) Save(w io.Writer, key *secret.Bytes) error {
-	now := s.host.State()
+	now := s.Host.State()
 	if _, partial := now.Get(fsm.Open(state.OpenPartial)); partial {
 		return fault.New(fault.Precondition, "this follower cluster has no complete copy at the moment; try again when 'conclave operator dr status' shows its lag")
 	}
-	return write(w, func(w io.Writer) error { return s.save(w, now) }, s.host.Node().Now(), key)
+	return snapfile.Write(w, func(w io.Writer) error { return s.WriteState(w, now) }, s.Host.Node().Now(), key)
 }

@@ -117,7 +117,7 @@ func TestSchedule(t *testing.T) {
 	})
 	l.Stop()
 	out := c.Run(strings.Join(c.Shares[:3], "\n"), "operator", "snapshot", "rehearse")
-	if !strings.Contains(out, "has come back") {
+	if !strings.Contains(out, "Everything in the snapshot was restored") {
 		t.Errorf("the rehearsal says %s", out)
 	}
 	t.Logf("%d writes succeeded; the rehearsal:\n%s", l.Done(), out)

@@ -94,7 +94,7 @@ func TestSnapshot(t *testing.T) {
 	if _, err := stranger.KV("secret").Get(t.Context(), "app/7"); err == nil {
 		t.Error("a token that was revoked after the archive counts")
 	}
-	if out, err := b.Try(strings.Join(a.Shares, "\n"), "operator", "snapshot", "restore", archive); err == nil || !strings.Contains(err.Error()+out, "the archive is of another one") {
+	if out, err := b.Try(strings.Join(a.Shares, "\n"), "operator", "snapshot", "restore", archive); err == nil || !strings.Contains(err.Error()+out, "the snapshot is of another cluster") {
 		t.Errorf("a foreign archive into a cluster that holds data: %v %s", err, out)
 	}
 	harness.Report(t, "every path, version and policy equal, and who was shut out stays out",

@@ -48,10 +48,7 @@ func (s *sys) RestoreSnapshot(in grpc.ClientStreamingServer[conclavev1.RestoreSn
 	if err != nil && !errors.Is(err, io.EOF) { // an empty file is no archive, and hears so
 		return err
 	}
-	answer, err := s.Core.RestoreSnapshot(in.Context(), r, &snapshot.Request{
-		Archive: &arriving{in, first.GetData()}, Shares: first.GetShares(), Verify: first.GetVerify(),
-		Secret: first.GetSecret(), Namespace: first.GetNamespace(), Changes: first.GetChanges(), Credentials: first.GetCredentials(),
-	})
+	answer, err := s.Core.RestoreSnapshot(in.Context(), r, snapshot.NewRequest(first, &arriving{in, first.GetData()}))
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/snapshot"
+	"github.com/conclave-secrets/conclave/core/snapshot/snapfile"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -38,9 +39,8 @@ func (x *exchange) archive(ctx context.Context, gives bool) {
 		err = x.save(ctx, r)
 	case verb == engine.Write:
 		r.Ops = []core.Op{{Verb: engine.Write, Path: snapshot.RestorePath, Input: new(conclavev1.Nothing)}}
-		if o := x.Core.PublicStatus(); !o.Sealed && !o.Leads {
-			err = fault.New(fault.Unavailable, "only the leader takes archives, which is %s", o.Leader.GetId())
-		} else if _, err = x.Core.RestoreSnapshot(ctx, r, &snapshot.Request{Archive: x.r.Body}); err == nil {
+		in := &snapshot.Request{Archive: x.r.Body, AllowRetiredKeys: !gives} // Vault's -force also skips a check of the keys
+		if _, err = x.Core.RestoreSnapshot(ctx, r, in); err == nil {
 			x.w.WriteHeader(http.StatusNoContent)
 		}
 	default:
@@ -55,7 +55,7 @@ func (x *exchange) archive(ctx context.Context, gives bool) {
 func (x *exchange) save(ctx context.Context, r *core.Request) error {
 	r.Ops = []core.Op{{Verb: engine.Read, Path: snapshot.SavePath, Input: new(conclavev1.Nothing)}}
 	begun := &begun{ResponseWriter: x.w}
-	packer := snapshot.NewPacker(begun)
+	packer := snapfile.NewPacker(begun)
 	err := x.Core.SaveSnapshot(ctx, r, packer)
 	if err == nil {
 		err = packer.Close()

@@ -1,4 +1,4 @@
-package snapshot
+package snapfile
 
 import (
 	"archive/tar"
@@ -15,9 +15,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// Vault's command line takes an archive for whole when it is a tar, compressed by gzip, whose last
+// Vault's command line takes a snapshot for whole when it is a tar, compressed by gzip, whose last
 // file is named SHA256SUMS.sealed and not empty. The size of a file comes first in a tar, and that
-// of an archive is not known before its end, so it lies there in parts:
+// of a snapshot is not known before its end, so it lies there in parts:
 //
 //	conclave/00000001    the first MiB
 //	conclave/00000002    and so on
@@ -28,7 +28,7 @@ const (
 	partSize = 1 << 20
 )
 
-// Packer packs an archive for Vault's command line. Close ends it; without that it is not whole.
+// Packer packs a snapshot for Vault's command line. Close ends it; without that it is not whole.
 type Packer struct {
 	gzip  *gzip.Writer
 	tar   *tar.Writer
@@ -84,7 +84,7 @@ func (p *Packer) Close() error {
 	return errors.Join(err, p.tar.Close(), p.gzip.Close())
 }
 
-// unpacked reads an archive from what a Packer has written. It remembers what is wrong.
+// unpacked reads a snapshot from what a Packer has written. It remembers what is wrong.
 type unpacked struct {
 	tar   *tar.Reader
 	parts int
@@ -92,7 +92,7 @@ type unpacked struct {
 	err   error
 }
 
-// What a cluster has sealed gets hardly smaller by compression. So an archive that becomes many
+// What a cluster has sealed gets hardly smaller by compression. So a snapshot that becomes many
 // times larger is none, and would fill the memory before its end.
 const (
 	swelling  = 16 << 20 // what any may have
@@ -111,7 +111,7 @@ func (c *counted) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// swollen reads what was compressed, as long as it could be an archive.
+// swollen reads what was compressed, as long as it could be a snapshot.
 type swollen struct {
 	counted
 	file *counted
@@ -124,7 +124,7 @@ func (s *swollen) Read(b []byte) (int, error) {
 	return s.counted.Read(b)
 }
 
-// unpack returns the archive in a file, which may be packed.
+// unpack returns the snapshot in a file, which may be packed.
 func unpack(r io.Reader) (io.Reader, error) {
 	taken := &counted{from: r}
 	in := bufio.NewReaderSize(taken, 64<<10)
@@ -133,7 +133,7 @@ func unpack(r io.Reader) (io.Reader, error) {
 	}
 	z, err := gzip.NewReader(in)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Invalid, "the archive is damaged: its compression is wrong")
+		return nil, fault.Wrap(err, fault.Invalid, "the snapshot is damaged: its compression is wrong")
 	}
 	return &unpacked{tar: tar.NewReader(&swollen{counted{from: z}, taken}), sum: sha256.New()}, nil
 }
@@ -145,7 +145,7 @@ func (u *unpacked) Read(b []byte) (int, error) {
 			n, u.err = u.tar.Read(b)
 			u.sum.Write(b[:n])
 			if u.err != nil && u.err != io.EOF {
-				u.err = fault.Wrap(u.err, fault.Invalid, "the archive is cut short or damaged; take another one")
+				u.err = fault.Wrap(u.err, fault.Invalid, "the snapshot is cut short or damaged; take another one")
 			}
 		}
 		if u.parts == 0 || errors.Is(u.err, io.EOF) {
@@ -162,23 +162,23 @@ func (u *unpacked) Read(b []byte) (int, error) {
 func (u *unpacked) next() error {
 	h, err := u.tar.Next()
 	if err != nil {
-		return fault.New(fault.Invalid, "the archive is cut short or damaged: its last file, %s, is missing", sumName)
+		return fault.New(fault.Invalid, "the snapshot is cut short or damaged: its last file, %s, is missing", sumName)
 	}
 	u.parts++
 	switch {
 	case h.Typeflag != tar.TypeReg, h.Name != sumName && h.Name != fmt.Sprintf(partName, u.parts):
-		return fault.New(fault.Invalid, "the archive holds the file %.100q, which is none that a Conclave cluster has made", h.Name)
+		return fault.New(fault.Invalid, "the snapshot holds the file %.100q, which is none that a Conclave cluster has made", h.Name)
 	case h.Size > partSize:
-		return fault.New(fault.Invalid, "the archive is damaged: a part of it says that it has %d bytes", h.Size)
+		return fault.New(fault.Invalid, "the snapshot is damaged: a part of it says that it has %d bytes", h.Size)
 	case h.Name != sumName:
 		return nil
 	}
 	sum, err := io.ReadAll(u.tar)
 	if err != nil || string(sum) != hex.EncodeToString(u.sum.Sum(nil)) {
-		return fault.New(fault.Invalid, "the archive was altered: its parts do not have the sum that it names")
+		return fault.New(fault.Invalid, "the snapshot was altered: its parts do not have the sum that it names")
 	}
 	if _, err := u.tar.Next(); err != io.EOF {
-		return fault.New(fault.Invalid, "the archive is damaged: something follows its last file")
+		return fault.New(fault.Invalid, "the snapshot is damaged: something follows its last file")
 	}
 	return io.EOF
 }

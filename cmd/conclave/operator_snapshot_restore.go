@@ -1,0 +1,243 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+)
+
+func snapshotRestore() *cobra.Command {
+	var logs []string
+	var dryRun bool
+	request := new(conclavev1.RestoreSnapshotRequest)
+	c := withYes(&cobra.Command{
+		Use: "restore FILE", Short: "Restore a snapshot into its own cluster or a new one",
+		Long: `Restore a snapshot into its own cluster or a new one.
+
+In its own cluster, missing mounts and secrets are restored, and a changed secret gets the value of the snapshot as a new version. Destroyed
+versions stay destroyed. Where no history is kept, the value is replaced. The command lists the paths and asks first. It needs no key shares,
+and does not change tokens, policies, identities or auth methods.
+
+A new cluster gets secrets, policies, identities, auth methods and settings, but no tokens, secret IDs or leases. The command asks for the key
+shares that the old cluster had when the snapshot was saved; in scripts they are lines of standard input. Only operators are served until one
+of them runs ` + "`conclave operator confirm`" + `. With --audit, access that was revoked after the snapshot stays revoked.
+
+Databases accept only the newest passwords. After the restore of an older snapshot into a new cluster, --credentials takes those passwords from
+the newest snapshot.
+
+An interrupted restore continues when you run it again.`,
+		Example: `  conclave operator snapshot restore monday.archive --dry-run
+  conclave operator snapshot restore monday.archive --mount team --missing-only
+  cat share-1 share-2 share-3 | conclave operator snapshot restore monday.archive --audit /mnt/n1/audit --audit /mnt/n2/audit
+  conclave operator snapshot restore friday.archive --credentials`,
+		Args: positional("FILE"),
+		RunE: func(c *cobra.Command, args []string) error {
+			request.Mount, request.OnlyNamespace = trimSlash(request.Mount), trimSlash(request.OnlyNamespace)
+			if c.Flags().Changed("mount") && request.Mount == "" || c.Flags().Changed("only-namespace") && request.OnlyNamespace == "" {
+				return usage("--mount and --only-namespace need a path")
+			}
+			selects := request.MissingOnly || request.IncludeDestroyed || request.Mount != "" || request.OnlyNamespace != ""
+			if selects && request.Credentials {
+				return usage("--credentials restores only passwords of other systems, and takes no selection of mounts or secrets")
+			}
+			preview := proto.CloneOf(request)
+			preview.Verify, preview.Preview, preview.Credentials = true, true, false
+			plan, err := sendSnapshot(c, args[0], preview)
+			switch {
+			case err != nil:
+				return err
+			case plan.GetGeneration() == 0 && (selects || plan.GetOwn()):
+				return errors.New("the node has an earlier version, whose restore removes newer versions of secrets and ignores the selection; upgrade it first")
+			case !plan.GetOwn():
+				request.Verify = dryRun
+				return restoreNew(c, args[0], request, plan, logs)
+			case len(logs) > 0:
+				return usage("the snapshot is of this cluster, whose permissions stay as they are: leave --audit out")
+			case request.Credentials:
+				return usage("the snapshot is of this cluster, which has the newest passwords already: --credentials is for a new cluster, after the restore of an older snapshot")
+			case dryRun || plan.GetRecords() == 0 && plan.GetMounts() == 0:
+				return show(c, snapshotAnswer(plan), previewOf(plan, len(plan.GetSecrets())))
+			}
+			return restoreOwn(c, args[0], request, plan)
+		},
+	})
+	f := c.Flags()
+	f.BoolVar(&dryRun, "dry-run", false, "show what would be restored, and change nothing")
+	f.BoolVar(&request.MissingOnly, "missing-only", false, "restore only secrets that have no current value")
+	f.StringVar(&request.Mount, "mount", "", "restore only the mount at this `path`")
+	f.StringVar(&request.OnlyNamespace, "only-namespace", "", "restore only the namespace at this `path`, and those in it")
+	f.BoolVar(&request.IncludeDestroyed, "include-destroyed", false, "also restore values that were destroyed after the snapshot")
+	allowRetiredKeys(c, request)
+	f.StringArrayVar(&logs, "audit", nil, "`directory` or file with an audit log of the old cluster; once for each node")
+	f.BoolVar(&request.Credentials, "credentials", false, "restore only the passwords that were set at other systems")
+	return c
+}
+
+func allowRetiredKeys(c *cobra.Command, request *conclavev1.RestoreSnapshotRequest) {
+	c.Flags().BoolVar(&request.AllowRetiredKeys, "allow-retired-keys", false, "trust a snapshot from before a rekey, which holders of the old shares could forge")
+}
+
+// pathsAsked is how many paths of each action the question lists.
+const pathsAsked = 20
+
+func restoreOwn(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest, plan *conclavev1.RestoreSnapshotResponse) error {
+	if !plan.GetRetiredKeys() || request.AllowRetiredKeys { // otherwise the cluster rejects it, and says why
+		if err := confirm(c, "%s", strings.TrimSpace(previewOf(plan, pathsAsked).String())); err != nil {
+			return err
+		}
+	}
+	out, err := sendSnapshot(c, path, request)
+	if err != nil {
+		return err
+	}
+	done := linef("Restored %d mounts and %d missing secrets. %d changed secrets got a new version, %d were replaced and %d skipped.",
+		out.GetMounts(), out.GetMissing(), out.GetDifferent()-out.GetReplaced(), out.GetReplaced(), out.GetSkipped())
+	return show(c, snapshotAnswer(out), sections{done, secretPaths(out, pathsAsked), leftOut(out), snapshotNotes(out)})
+}
+
+func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest, known *conclavev1.RestoreSnapshotResponse, logs []string) (err error) {
+	if request.Credentials && len(logs) > 0 {
+		return usage("--credentials changes no permissions: leave --audit out")
+	}
+	if request.Changes, err = readChanges(c, logs, known.GetMade().AsTime()); err != nil {
+		return err
+	}
+	out, err := openSnapshot(c, path, known.GetThreshold(), request)
+	if err != nil {
+		return err
+	}
+	verb := "Restored"
+	if request.Verify {
+		verb = "Would restore"
+	}
+	if request.Credentials {
+		return show(c, snapshotAnswer(out), sections{linef("%s %d records with passwords of other systems.", verb, out.GetRecords()), leftOut(out)})
+	}
+	all := sections{linef("%s %d records in %d mounts and %d namespaces besides the root namespace.", verb, out.GetRecords(), out.GetMounts(), out.GetNamespaces()), leftOut(out)}
+	for _, name := range out.GetSealedNamespaces() {
+		all = append(all, linef("The namespace %s is sealed. Its key holders open it with `conclave namespace unseal`, now or later.", printable(name)))
+	}
+	if all = append(all, snapshotNotes(out)); !request.Verify {
+		all = append(all, line("Only operators are served, and a restored snapshot schedule is paused, until you run `conclave operator confirm`."))
+	}
+	return show(c, snapshotAnswer(out), all)
+}
+
+func ownPlan(r *conclavev1.RestoreSnapshotResponse) string {
+	if r.GetRecords() == 0 && r.GetMounts() == 0 && r.GetSkipped() == 0 {
+		return "Nothing is missing or different."
+	}
+	return fmt.Sprintf("Restoring the snapshot of %s adds %d mounts and %d missing secrets.\n%d changed secrets get a new version, %d lose their current value and %d are skipped.",
+		when(r.GetMade().AsTime()), r.GetMounts(), r.GetMissing(), r.GetDifferent()-r.GetReplaced(), r.GetReplaced(), r.GetSkipped())
+}
+
+func previewOf(plan *conclavev1.RestoreSnapshotResponse, most int) sections {
+	all := sections{line(ownPlan(plan)), secretPaths(plan, most), leftOut(plan), snapshotNotes(plan)}
+	if plan.GetRetiredKeys() {
+		all = append(all, line("The snapshot is authenticated by retired keys, so a holder of old key shares could have forged it."))
+	}
+	return all
+}
+
+// secretPaths lists at most so many secrets of each action.
+func secretPaths(r *conclavev1.RestoreSnapshotResponse, most int) sections {
+	if len(r.GetSecrets()) == 0 {
+		return nil
+	}
+	t, shown := newTable("ACTION", "PATH", "REASON"), map[string]int{}
+	for _, s := range r.GetSecrets() {
+		if shown[s.GetAction()]++; shown[s.GetAction()] <= most {
+			t = append(t, []string{s.GetAction(), printable(s.GetPath()), s.GetReason()})
+		}
+	}
+	if more := r.GetMissing() + r.GetDifferent() + r.GetSkipped() - uint64(len(t)-1); more > 0 {
+		return sections{t, linef("%d more are not shown. --dry-run lists up to 1000 for each action.", more)}
+	}
+	return sections{t}
+}
+
+func leftOut(r *conclavev1.RestoreSnapshotResponse) (all sections) {
+	for _, left := range r.GetLeft() {
+		all = append(all, linef("Not restored: %s", left))
+	}
+	return all
+}
+
+func snapshotNotes(r *conclavev1.RestoreSnapshotResponse) (all sections) {
+	for _, note := range r.GetNotes() {
+		all = append(all, linef("Note: %s", note))
+	}
+	return all
+}
+
+// snapshotAnswer has its time as text in JSON, like all others.
+func snapshotAnswer(r *conclavev1.RestoreSnapshotResponse) any {
+	return struct {
+		*conclavev1.RestoreSnapshotResponse
+		Made time.Time `json:"made"`
+	}{r, r.GetMade().AsTime()}
+}
+
+// openSnapshot asks for the key shares of a snapshot and sends it with them.
+func openSnapshot(c *cobra.Command, path string, threshold uint32, request *conclavev1.RestoreSnapshotRequest) (out *conclavev1.RestoreSnapshotResponse, err error) {
+	request.Shares, err = askShares(c, threshold)
+	defer wipeShares(request.Shares)
+	if err != nil {
+		return nil, err
+	}
+	return sendSnapshot(c, path, request)
+}
+
+// sendSnapshot sends a snapshot with a request to the first node that serves.
+func sendSnapshot(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest) (out *conclavev1.RestoreSnapshotResponse, err error) {
+	config, err := configuration(c)
+	if err != nil {
+		return nil, err
+	}
+	config.Namespace = "" // the cluster as a whole is operated from the root
+	cluster, err := client.New(config)
+	if err != nil {
+		return nil, err
+	}
+	defer cluster.Close()
+	busy.start("sending the snapshot")
+	for range config.Addresses { // the client moves to another node after such an error
+		if out, err = uploadSnapshot(c, cluster, path, request); !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrSealed) {
+			break
+		}
+	}
+	return out, err
+}
+
+func uploadSnapshot(c *cobra.Command, cluster *client.Client, path string, request *conclavev1.RestoreSnapshotRequest) (*conclavev1.RestoreSnapshotResponse, error) {
+	f, err := os.Open(path) //nolint:gosec // the user's own file
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	stream, err := cluster.Sys().RestoreSnapshot(c.Context())
+	if err != nil {
+		return nil, err
+	}
+	buffer := make([]byte, 256<<10)
+	for next := request; stream.Send(next) == nil; { // after an error, the response says why
+		n, err := f.Read(buffer)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		next = &conclavev1.RestoreSnapshotRequest{Data: buffer[:n]}
+	}
+	return stream.CloseAndRecv()
+}

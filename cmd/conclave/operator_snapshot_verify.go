@@ -1,0 +1,129 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/core/snapshot/snapfile"
+	"github.com/conclave-secrets/conclave/crypto/secret"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func snapshotVerify() *cobra.Command {
+	var open bool
+	c := &cobra.Command{
+		Use: "verify FILE", Short: "Verify a snapshot and show what it holds",
+		Long: `Verify a snapshot and show what it holds. It changes nothing.
+
+The snapshot's own cluster also authenticates it, and counts what a restore would change. If no cluster is configured or reachable, the
+command verifies the integrity of the file on this machine.
+
+With --open it asks for the key shares of the snapshot, which authenticate it anywhere. In scripts they are lines of standard input.`,
+		Example: `  conclave operator snapshot verify monday.archive
+  cat share-1 share-2 share-3 | conclave operator snapshot verify monday.archive --open`,
+		Args: positional("FILE"),
+		RunE: func(c *cobra.Command, args []string) error {
+			out, err := sendSnapshot(c, args[0], &conclavev1.RestoreSnapshotRequest{Verify: true})
+			if hasNoCluster(c, err) {
+				return verifyLocally(c, args[0], open, err)
+			}
+			if err == nil && open {
+				out, err = openSnapshot(c, args[0], out.GetThreshold(), &conclavev1.RestoreSnapshotRequest{Verify: true})
+			}
+			if err != nil {
+				return err
+			}
+			return show(c, snapshotAnswer(out), verified(out))
+		},
+	}
+	c.Flags().BoolVar(&open, "open", false, "open it with its key shares")
+	return c
+}
+
+// hasNoCluster reports whether a request failed because no cluster is known, or none serves.
+func hasNoCluster(c *cobra.Command, failure error) bool {
+	if _, err := configuration(c); err != nil {
+		return errors.Is(err, client.ErrInvalid) && contextName(c) == ""
+	}
+	return errors.Is(failure, client.ErrUnavailable) || errors.Is(failure, client.ErrSealed)
+}
+
+// verifyLocally verifies what needs no cluster. Cause says why there is none.
+func verifyLocally(c *cobra.Command, path string, open bool, cause error) error {
+	f, err := os.Open(path) //nolint:gosec // the user's own file
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	busy.start("reading the snapshot")
+	file, err := snapfile.Scan(f, nil)
+	if err != nil {
+		return errors.New(fault.From(err).Msg)
+	}
+	out, state := file.Response(), "whole, but not authenticated; add --open to do that with its key shares"
+	if open {
+		shares, err := askShares(c, out.Threshold)
+		defer wipeShares(shares)
+		if err != nil {
+			return err
+		}
+		ring, err := file.Unlock(shares)
+		if err != nil {
+			return errors.New(fault.From(err).Msg)
+		}
+		ring.Wipe()
+		out.Opened, state = true, "whole and genuine"
+	}
+	out.Notes = []string{"no cluster has checked the snapshot: " + cause.Error()}
+	return show(c, snapshotAnswer(out), sections{snapshotFacts(out, state), snapshotNotes(out)})
+}
+
+// askShares reads the key shares of a snapshot. The caller wipes them, also after an error.
+func askShares(c *cobra.Command, threshold uint32) (shares [][]byte, err error) {
+	input := newShareInput(c, "snapshot")
+	input.few = fewAtOnce
+	for input.needed = threshold; input.given < threshold; input.given++ {
+		share, err := input.read(c)
+		if err != nil {
+			return shares, err
+		}
+		if share == nil {
+			return shares, fmt.Errorf("the snapshot needs %d key shares, and %d were given", threshold, input.given)
+		}
+		shares = append(shares, append([]byte(nil), share.Expose()...))
+		share.Wipe()
+	}
+	return shares, nil
+}
+
+func wipeShares(shares [][]byte) {
+	for _, share := range shares {
+		secret.Wipe(share)
+	}
+}
+
+func snapshotFacts(r *conclavev1.RestoreSnapshotResponse, state string) facts {
+	opens := fmt.Sprintf("%d of %d shares", r.GetThreshold(), r.GetShares())
+	if r.GetGeneration() != 0 {
+		opens += fmt.Sprintf(" of generation %d", r.GetGeneration())
+	}
+	return facts{{"Cluster", printable(r.GetClusterId())}, {"Made", when(r.GetMade().AsTime())}, {"Opens with", opens}, {"State", state}}
+}
+
+func verified(r *conclavev1.RestoreSnapshotResponse) sections {
+	switch {
+	case r.GetOwn() && r.GetRetiredKeys():
+		return sections{snapshotFacts(r, "whole, but authenticated by keys that this cluster has retired; restoring it needs --allow-retired-keys"), line(ownPlan(r)), leftOut(r)}
+	case r.GetOwn():
+		return sections{snapshotFacts(r, "whole, and made by this cluster"), line(ownPlan(r)), leftOut(r)}
+	case !r.GetOpened():
+		return sections{snapshotFacts(r, "whole; with its key shares it can also be shown to be genuine")}
+	}
+	counts := facts{{"Mounts", fmt.Sprint(r.GetMounts())}, {"Namespaces", fmt.Sprint(r.GetNamespaces())}, {"Records", fmt.Sprint(r.GetRecords())}}
+	return sections{append(snapshotFacts(r, "whole and genuine"), counts...), leftOut(r)}
+}

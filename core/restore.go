@@ -1,0 +1,124 @@
+package core
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/reply"
+	"github.com/conclave-secrets/conclave/core/snapshot"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/crypto/keyring"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// RestoreSnapshot verifies a snapshot or restores from it. The request is a write to
+// snapshot.RestorePath. Any node verifies; a restore goes to the leader.
+func (c *Core) RestoreSnapshot(ctx context.Context, r *Request, in *snapshot.Request) (*conclavev1.RestoreSnapshotResponse, error) {
+	if !in.Verify && !c.node.IsLeader() && !r.forwarded {
+		if out, o, err := c.relayRestore(ctx, r, in); o != leads {
+			return out, err
+		}
+	}
+	results, err := c.permitRestore(ctx, r, in)
+	if err != nil {
+		return nil, err
+	}
+	if !in.Verify && !c.node.IsLeader() {
+		return nil, domain.ErrMoved
+	}
+	if _, _, err := c.node.View(ctx); err != nil { // a follower compares with the newest state, too
+		return nil, err
+	}
+	k, done, err := c.use()
+	if err != nil {
+		return nil, err
+	}
+	ctx, stop := k.Until(ctx)
+	defer stop()
+	done()
+	in.By = results[0].Output.(*conclavev1.SnapshotPermit).Name
+	in.Do = func(ctx context.Context, namespace string, verb engine.Verb, path string, input proto.Message, instead func(*state.Tx) error) error {
+		as := *r
+		as.ID, as.IdempotencyKey, as.Namespace, as.standing = state.NewID(), "", strings.Trim(r.Namespace+"/"+namespace, "/"), true
+		as.Ops, as.WrapTTL = []Op{{Verb: verb, Path: path, Input: input}}, 0
+		as.instead, as.forwarded = instead, r.forwarded || instead != nil // another node would run the route
+		_, _, err := c.Do(ctx, &as)
+		return err
+	}
+	return c.snapshots.Restore(ctx, in)
+}
+
+// permitRestore authorizes a request. The permission to restore includes that to verify.
+func (c *Core) permitRestore(ctx context.Context, r *Request, in *snapshot.Request) ([]Result, error) {
+	if !in.OnlyVerifies() {
+		results, _, err := c.Do(ctx, r)
+		return results, err
+	}
+	verify := *r
+	verify.Ops = []Op{{Verb: engine.Write, Path: snapshot.VerifyPath, Input: new(conclavev1.Nothing)}}
+	results, _, err := c.Do(ctx, &verify)
+	if fault.Is(err, fault.Denied) {
+		r.ID = state.NewID()
+		if results, _, again := c.Do(ctx, r); again == nil {
+			return results, nil
+		}
+	}
+	return results, err
+}
+
+// relayRestore has the leader run a restore, unless this node turns out to lead.
+func (c *Core) relayRestore(ctx context.Context, r *Request, in *snapshot.Request) (out *conclavev1.RestoreSnapshotResponse, o outcome, err error) {
+	began := time.Now()
+	var w *peerv1.ForwardResponse
+	c.snapshots.Offer(in.Archive, func(upload string) {
+		k, done, sealed := c.use()
+		if err = sealed; err != nil {
+			return
+		}
+		defer done()
+		relayed, op := *r, r.Ops[0]
+		op.Input = &peerv1.RelayedRestore{Server: c.self(), Upload: upload, Request: in.Message()}
+		relayed.Ops = []Op{op}
+		w, o, err = c.pass(ctx, &relayed, k)
+	})
+	switch here := (&call{core: c, request: r, began: began}); {
+	case o == leads:
+		return nil, leads, nil
+	case fault.Is(err, fault.Unknown):
+		return nil, answered, here.unknown(ctx, err)
+	case err != nil:
+		return nil, answered, here.refuse(ctx, err)
+	case w.Results[0].ErrorKind != "":
+		return nil, answered, reply.Failed(w.Results[0])
+	}
+	out = new(conclavev1.RestoreSnapshotResponse)
+	return out, answered, w.Results[0].Output.UnmarshalTo(out)
+}
+
+// restoreRelayed is the leader's side of relayRestore.
+func (c *Core) restoreRelayed(ctx context.Context, r *Request, in *peerv1.RelayedRestore) Result {
+	r.Ops[0].Input = new(conclavev1.Nothing)
+	file := snapshot.Fetch(in.Upload, func(m proto.Message) (proto.Message, error) { return c.ask(ctx, in.Server, m) })
+	out, err := c.RestoreSnapshot(ctx, r, snapshot.NewRequest(in.Request, file))
+	if err != nil {
+		return Result{Err: err}
+	}
+	return Result{Output: out}
+}
+
+// ring returns a copy of the keyring. The caller wipes it.
+func (c *Core) ring() (*keyring.Keyring, error) {
+	k, done, err := c.use()
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	return k.Ring(), nil
+}

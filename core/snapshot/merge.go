@@ -1,0 +1,228 @@
+package snapshot
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// What a restore does with a secret, see conclavev1.SnapshotSecret.
+const (
+	actionRestore    = "restore"
+	actionNewVersion = "new-version"
+	actionReplace    = "replace"
+	actionSkip       = "skip"
+)
+
+// maxListed bounds the paths that a response lists for each action.
+const maxListed = 1000
+
+// merger restores mounts and secrets into the snapshot's own cluster.
+type merger struct {
+	*restoration
+	listed map[string]int
+	// found says that the namespace of the request is in the snapshot.
+	found bool
+	// remounted are the deleted mounts that it restores.
+	remounted []*target
+}
+
+func (b *restoration) merger() *merger { return &merger{restoration: b, listed: map[string]int{}} }
+
+func (b *restoration) merge(ctx context.Context, root *namespace) error {
+	m := b.merger()
+	if err := walk(ctx, root, m); err != nil {
+		return err
+	}
+	if !m.found {
+		return fault.New(fault.NotFound, "the snapshot has no namespace %s", b.request.OnlyNamespace)
+	}
+	slices.SortFunc(b.out.Secrets, func(x, y *conclavev1.SnapshotSecret) int { return strings.Compare(x.Path, y.Path) })
+	for _, t := range m.remounted {
+		if err := b.batch.add(ctx, t.namespace, 0, func(tx *state.Tx) error { tx.Delete(remountMark(t.prefix)); return nil }); err != nil {
+			return err
+		}
+	}
+	return b.batch.flush(ctx)
+}
+
+func (m *merger) enter(ctx context.Context, n *namespace) error {
+	if !within(strings.TrimSuffix(n.path, "/"), m.request.OnlyNamespace) {
+		return nil // it is on the way to the requested one
+	}
+	m.found = true
+	return m.remount(ctx, n)
+}
+
+func (m *merger) descend(_ context.Context, parent *namespace, name string, record *peerv1.NamespaceRecord) (*namespace, error) {
+	path, wanted := parent.path+name, m.request.OnlyNamespace
+	onTheWay := within(wanted, path)
+	if !onTheWay && (m.request.Mount != "" || !within(path, wanted)) {
+		return nil, nil
+	}
+	var child *namespace
+	why := "the namespace is deleted, sealed or locked now, and stays so"
+	if now, err := m.at(path); err == nil && now.Namespace() == record.Id {
+		above, _ := now.Above()
+		if child, err = parent.child(name, record, above); err != nil {
+			return nil, err
+		}
+		why = "the snapshot was saved before the namespace was first unsealed in this cluster; use a later one"
+	}
+	switch {
+	case child != nil:
+		m.out.Namespaces++
+	case onTheWay:
+		return nil, fault.New(fault.Precondition, "%s cannot be restored: %s", path, why)
+	default:
+		m.leave(path, why)
+	}
+	return child, nil
+}
+
+// has reports whether the mount has a record, and makes the transaction depend on that.
+func (t *target) has(tx *state.Tx, path string) bool {
+	tx.Guard(t.prefix + path)
+	return tx.View.PositionOf(t.prefix+path) > t.since
+}
+
+func (m *merger) record(ctx context.Context, n *namespace, t *target, e *entry) error {
+	if t == nil {
+		return nil
+	}
+	if present, _ := t.view.State().Get(e.name); t.since == 0 && bytes.Equal(present.Value, e.value) {
+		return nil
+	}
+	path := e.path[len(t.savedPrefix):]
+	switch m.ruleFor(t, e) {
+	case engine.RestoreSecret:
+		action, reason := m.decide(t.view.Begin(false), t, path, &e.record)
+		if m.count(t.path+path, action, reason); action == "" || action == actionSkip || m.request.Verify {
+			return nil
+		}
+		return m.restoreSecret(ctx, n, t, path, e.keep())
+	case engine.RestoreWithMount, engine.RestoreCredential:
+		if t.since == 0 || t.has(t.view.Begin(false), path) {
+			return nil
+		}
+		m.out.Records++
+		return m.putUnless(ctx, t, path, path, e.keep())
+	}
+	return nil
+}
+
+// putUnless queues a record, which is written unless the mount has the record at another path.
+func (m *merger) putUnless(ctx context.Context, t *target, other, path string, r *engine.Record) error {
+	return m.batch.add(ctx, t.namespace, len(path)+len(r.Value), func(tx *state.Tx) error {
+		if !t.has(tx, other) {
+			tx.Put(t.prefix+path, r)
+		}
+		return nil
+	})
+}
+
+func (m *merger) call(tx *state.Tx, t *target, path string) *engine.Call {
+	return &engine.Call{Path: path, Now: m.Host.Node().Now(), Tx: tx.Below(t.prefix), Caller: m.request.By}
+}
+
+// decide returns what to do with a secret, "" for nothing, and why if it is skipped. An operator
+// who names a single secret asks for its saved value, also if that was destroyed or rotated.
+func (m *merger) decide(tx *state.Tx, t *target, path string, saved *engine.Record) (action, reason string) {
+	if !t.has(tx, path) {
+		return actionRestore, ""
+	}
+	d, err := t.engine.Restorer.Compare(m.call(tx, t, path), saved)
+	switch named := m.request.Secret != ""; {
+	case m.request.MissingOnly && !d.Deleted:
+		return "", ""
+	case err != nil:
+		return actionSkip, fault.From(err).Msg
+	case d.Empty && named:
+		return actionSkip, "its newest version in the snapshot is deleted or destroyed"
+	case d.Empty, d.Same:
+		return "", ""
+	case d.Destroyed && !named && !m.request.IncludeDestroyed:
+		return actionSkip, "its version in the snapshot was destroyed since; --include-destroyed restores it"
+	case d.Rotated && !named:
+		return actionSkip, "it was rotated since, so its target may reject the old value; 'conclave kv restore' restores it"
+	case d.Replaces:
+		return actionReplace, ""
+	case d.Deleted:
+		return actionRestore, ""
+	}
+	return actionNewVersion, ""
+}
+
+func (m *merger) count(path, action, reason string) {
+	switch action {
+	case "":
+		return
+	case actionSkip:
+		m.out.Skipped++
+	case actionRestore:
+		m.out.Missing++
+	case actionReplace:
+		m.out.Replaced++
+		fallthrough
+	default:
+		m.out.Different++
+	}
+	if action != actionSkip {
+		m.out.Records++
+	}
+	if m.listed[action]++; m.listed[action] <= maxListed && !m.request.OnlyVerifies() {
+		m.out.Secrets = append(m.out.Secrets, &conclavev1.SnapshotSecret{Path: path, Action: action, Reason: reason})
+	}
+}
+
+// restoreSecret queues the writes for a secret. The parts of a missing secret come first, so that
+// it is complete when it appears. The last step decides again, on the state that it commits to.
+func (m *merger) restoreSecret(ctx context.Context, n *namespace, t *target, path string, saved *engine.Record) error {
+	existed, size := t.has(t.view.Begin(false), path), len(path)+len(saved.Value)
+	if existed {
+		present, _, err := t.view.Get(t.prefix + path)
+		if err != nil {
+			return err
+		}
+		size += len(present.Value)
+	} else if err := m.restoreParts(ctx, n, t, path, saved); err != nil {
+		return err
+	}
+	return m.batch.add(ctx, t.namespace, size, func(tx *state.Tx) error {
+		switch action, _ := m.decide(tx, t, path, saved); {
+		case action == "", action == actionSkip:
+		case t.has(tx, path):
+			return t.engine.Restorer.Apply(m.call(tx, t, path), saved)
+		case existed:
+			return fault.New(fault.Conflict, "%s was deleted during the restore; run the restore again", t.path+path)
+		default:
+			tx.Put(t.prefix+path, saved)
+		}
+		return nil
+	})
+}
+
+func (m *merger) restoreParts(ctx context.Context, n *namespace, t *target, path string, saved *engine.Record) error {
+	if t.engine.Restorer.Parts == nil {
+		return nil
+	}
+	parts, err := t.engine.Restorer.Parts(path, saved)
+	for _, part := range parts {
+		r, err := n.get(t.savedPrefix + part)
+		if k := t.engine.Records.Of(part); err == nil && r != nil && k != nil && k.Restore == engine.RestoreWithSecret {
+			err = m.putUnless(ctx, t, path, part, r)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return cmp.Or(err, ctx.Err())
+}

@@ -1,0 +1,200 @@
+// Package snapfile writes snapshot files and verifies them as a stream. It needs no cluster.
+//
+// A file is
+//
+//	"conclave archive" 0001   magic, format
+//	000000006a8f2b10          when it was made, in Unix seconds
+//	...                       a snapshot of the state, see package fsm
+//	5e1c...(32 bytes)         HMAC-SHA-256 of the SHA-256 of all the above, see keyring.Verify
+//
+// Its records are encrypted as they are in the state. One of them is the keyring, wrapped by the
+// root key, so the file opens with the key shares of its time.
+package snapfile
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"io"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/crypto/keyring"
+	"github.com/conclave-secrets/conclave/crypto/secret"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/seal"
+)
+
+const (
+	magic  = "conclave archive"
+	format = 1
+
+	headerSize = len(magic) + 2 + 8
+	macSize    = sha256.Size
+)
+
+// Write writes a file with the state that save writes.
+func Write(w io.Writer, save func(io.Writer) error, now time.Time, key *secret.Bytes) error {
+	sum := sha256.New()
+	out := io.MultiWriter(w, sum)
+	header := binary.BigEndian.AppendUint16([]byte(magic), format)
+	if _, err := out.Write(binary.BigEndian.AppendUint64(header, uint64(now.Unix()))); err != nil {
+		return err
+	}
+	if err := save(out); err != nil {
+		return err
+	}
+	mac := hmac.New(sha256.New, key.Expose())
+	_, _ = mac.Write(sum.Sum(nil))
+	_, err := w.Write(mac.Sum(nil))
+	return err
+}
+
+// Summary describes a file that is intact. Nothing in it is authentic before Trust or Unlock says
+// so.
+type Summary struct {
+	Made    time.Time
+	Cluster string
+	Params  seal.Params
+	Records uint64
+	// Sum is the SHA-256 of the file without its MAC.
+	Sum          []byte
+	keyring, mac []byte
+}
+
+// Scan verifies the integrity of a file, which may be packed for Vault's CLI. Visit may be nil. It
+// gets the encrypted records in the order of their names, and must copy what it keeps.
+func Scan(r io.Reader, visit func(name fsm.Name, value []byte) error) (*Summary, error) {
+	r, err := unpack(r)
+	if err != nil {
+		return nil, err
+	}
+	s, err := scanPlain(r, visit)
+	if u, packed := r.(*unpacked); packed && u.err != nil && u.err != io.EOF {
+		return nil, u.err // it says better what is wrong
+	}
+	return s, err
+}
+
+func scanPlain(r io.Reader, visit func(fsm.Name, []byte) error) (*Summary, error) {
+	sum, file := sha256.New(), &allBut{bufio.NewReaderSize(r, 64<<10), macSize}
+	body := io.TeeReader(file, sum)
+	header := make([]byte, headerSize)
+	if _, err := io.ReadFull(body, header); err != nil || !bytes.HasPrefix(header, []byte(magic)) {
+		return nil, fault.Wrap(err, fault.Invalid, "this is not a snapshot of a Conclave cluster; 'conclave operator snapshot save' makes one")
+	}
+	if f := binary.BigEndian.Uint16(header[len(magic):]); f != format {
+		return nil, fault.New(fault.Invalid, "the snapshot has format %d, and this version reads format %d; use the version that saved it, or a newer one", f, format)
+	}
+	s := &Summary{Made: time.Unix(int64(binary.BigEndian.Uint64(header[len(magic)+2:])), 0)}
+	var params []byte
+	var failed error
+	err := fsm.ScanSnapshot(body, func(name fsm.Name, r fsm.Record) error {
+		s.Records++
+		switch path, open := strings.CutPrefix(string(name), string(fsm.Open(""))); {
+		case !open && visit != nil:
+			failed = visit(name, r.Value)
+		case path == state.OpenCluster:
+			s.Cluster = string(r.Value)
+		case path == state.OpenParams:
+			params = bytes.Clone(r.Value)
+		case path == state.OpenKeyring:
+			s.keyring = bytes.Clone(r.Value)
+		}
+		return failed
+	})
+	if failed != nil {
+		return nil, failed
+	}
+	if err != nil {
+		return nil, fault.Wrap(err, fault.Invalid, "%s", fault.From(err).Msg)
+	}
+	if s.mac, err = io.ReadAll(file.from); err != nil {
+		return nil, err
+	}
+	s.Sum = sum.Sum(nil)
+	s.Params, err = seal.ParseParams(params)
+	return s, err
+}
+
+// Response returns what is known of the file without any key.
+func (s *Summary) Response() *conclavev1.RestoreSnapshotResponse {
+	return &conclavev1.RestoreSnapshotResponse{
+		ClusterId: s.Cluster, Made: timestamppb.New(s.Made), Records: s.Records,
+		Threshold: uint32(s.Params.Threshold), Shares: uint32(s.Params.Shares), Generation: s.Params.Generation,
+	}
+}
+
+// Origin returns the ID of the cluster that created the keyring of the file.
+func (s *Summary) Origin() string { return keyring.Origin(s.Cluster, s.keyring) }
+
+// Trust reports which kind of key of a keyring authenticates the file.
+func (s *Summary) Trust(ring *keyring.Keyring, leastTerm uint32) keyring.Trust {
+	return ring.Verify(keyring.Snapshots, s.Sum, s.mac, leastTerm)
+}
+
+// ErrAltered rejects a file that the keyring which it claims does not authenticate.
+var ErrAltered = fault.New(fault.Invalid, "the snapshot was altered after its cluster saved it, or is forged; use another one")
+
+// Unlock returns the keyring of the file if the key shares open it and it authenticates the file.
+// The caller wipes it.
+func (s *Summary) Unlock(shares [][]byte) (*keyring.Keyring, error) {
+	root, err := s.rootKey(shares)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Wipe()
+	ring, err := keyring.Unwrap(root, s.Cluster, s.keyring)
+	if err == nil && s.Trust(ring, 0) == keyring.Forged {
+		ring.Wipe()
+		return nil, ErrAltered
+	}
+	return ring, err
+}
+
+func (s *Summary) rootKey(shares [][]byte) (*secret.Bytes, error) {
+	ceremony := seal.NewCeremony(s.Cluster, s.Params)
+	defer ceremony.Reset()
+	for _, text := range shares {
+		piece := secret.Copy(text)
+		generation, ours := seal.GenerationOf(s.Cluster, piece)
+		_, root, err := ceremony.Add(piece)
+		piece.Wipe()
+		if ours && generation != s.Params.Generation {
+			return nil, fault.New(fault.Invalid, "this key share is of generation %d, but the snapshot opens with the shares of generation %d, which the cluster had when it was saved; "+
+				"enter those shares, or use a snapshot of generation %[1]d", generation, s.Params.Generation)
+		}
+		if err != nil || root != nil {
+			return root, err
+		}
+	}
+	return nil, fault.New(fault.Invalid, "the snapshot opens with %d of the %d key shares that its cluster had then, and %d were given", s.Params.Threshold, s.Params.Shares, len(shares))
+}
+
+// allBut reads all but the last bytes of a stream.
+type allBut struct {
+	from *bufio.Reader
+	last int
+}
+
+func (r *allBut) Read(b []byte) (int, error) {
+	ahead, err := r.from.Peek(min(len(b)+r.last, r.from.Size()))
+	n := len(ahead) - r.last
+	if n <= 0 {
+		if err == nil || errors.Is(err, io.EOF) {
+			err = io.EOF
+		}
+		return 0, err
+	}
+	copy(b, ahead[:n])
+	_, err = r.from.Discard(n)
+	return n, err
+}
