@@ -13,6 +13,7 @@ import (
 // Instances of a service got a new value at the same moment, and none of them answered while all
 // restarted.
 func TestRestartsAreSpread(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const jitter = 100 * time.Second
 		began := time.Now()
@@ -35,6 +36,7 @@ func TestRestartsAreSpread(t *testing.T) {
 
 // What cannot be used changes nothing, and a value that comes back ends the wait for a restart.
 func TestWhatChangesNothing(t *testing.T) {
+	t.Parallel()
 	a := &agent{
 		Options:  Options{Paths: []string{"secret/app"}, Jitter: time.Hour, Log: t.Logf},
 		contents: map[string]content{}, leases: map[string]*client.Lease{}, current: map[string]string{"USER": "a"},

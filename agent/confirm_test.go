@@ -16,6 +16,7 @@ import (
 
 // What a program has counts, and not what its agent has read for it.
 func TestProgramsConfirmWhatTheyHave(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Connect(t, clienttest.Start(t, 1).Config)
 	kv := cluster.KV("secret")
 	put := func(user string) {

@@ -13,13 +13,14 @@ import (
 func memory(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "conclave-")
 	if err != nil {
-		t.Skip("needs a tmpfs at /dev/shm: ", err)
+		t.Skip("needs a writable tmpfs at /dev/shm")
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return filepath.Join(dir, "values")
 }
 
 func TestFiles(t *testing.T) {
+	t.Parallel()
 	path := memory(t)
 	f, err := openFolder(path, nil)
 	if err != nil {
@@ -51,6 +52,7 @@ func TestFiles(t *testing.T) {
 }
 
 func TestFoldersThatAreRefused(t *testing.T) {
+	t.Parallel()
 	open := memory(t)
 	if err := os.Mkdir(open, 0o700); err != nil {
 		t.Fatal(err)

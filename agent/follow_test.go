@@ -17,6 +17,7 @@ import (
 
 // An identity may have 128 watches at a node. The next instance of a service did not start.
 func TestMoreInstancesThanWatches(t *testing.T) {
+	t.Parallel()
 	config := clienttest.Start(t, 1).Config
 	cluster := clienttest.Connect(t, config)
 	kv := cluster.KV("secret")
@@ -52,6 +53,7 @@ func TestMoreInstancesThanWatches(t *testing.T) {
 // Somebody revoked the lease of a running program. It went on without an account until two thirds
 // of the TTL had passed, because only a renewal noticed.
 func TestRevokedLeaseIsReplaced(t *testing.T) {
+	t.Parallel()
 	server := dbtest.PostgreSQL(t)
 	cluster := clienttest.Connect(t, clienttest.Start(t, 1).Config)
 	call := func(verb, path string, input any) {

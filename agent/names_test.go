@@ -8,6 +8,7 @@ import (
 )
 
 func TestNames(t *testing.T) {
+	t.Parallel()
 	contents := map[string]content{
 		"secret/app":         {all: `{"user":"app","password":"a"}`, fields: map[string]string{"user": "app", "password": "a"}},
 		"database/creds/ro":  {fields: map[string]string{"username": "v-1", "password": "b"}},
@@ -61,6 +62,7 @@ func TestNames(t *testing.T) {
 // An account whose password is rotated was a changed one at each reading, because the answer also
 // tells how long that password lasts. Elsewhere a field of that name is a value.
 func TestScheduleIsNoValue(t *testing.T) {
+	t.Parallel()
 	for answer, want := range map[string]content{
 		`{"username":"app","ttl":59,"rotation_period":60,"last_vault_rotation":"2026-12-24T05:00:00Z"}`:                       {all: `{"username":"app"}`, fields: map[string]string{"username": "app"}},
 		`{"username":"app","ttl":3,"last_vault_rotation":"2026-12-24T05:00:00Z","pending":{"username":"app","password":"y"}}`: {all: `{"username":"app"}`, fields: map[string]string{"username": "app"}},

@@ -80,6 +80,7 @@ func upTo(n int) (want []string) {
 }
 
 func TestLogGoesOnWhenOpenedAgain(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "audit")
 	var heads []*Checkpoint
 	for round := range 5 {
@@ -123,6 +124,7 @@ func must[T any](v T, err error) func(testing.TB) T {
 
 // By G5 every record is there once, and those of one goroutine are in their order.
 func TestManyWriters(t *testing.T) {
+	t.Parallel()
 	const workers, each = 32, 200
 	dir := t.TempDir()
 	l := open(t, Options{Dir: dir, SegmentBytes: 50_000})
@@ -204,6 +206,7 @@ func onDisk(write, sync func() error) func(string) (file, error) {
 // After its first error a disk is not asked again: the kernel may have thrown the pages away and
 // report success.
 func TestFirstErrorIsFinal(t *testing.T) {
+	t.Parallel()
 	for name, point := range map[string]struct {
 		broken func(fail func() error) func(string) (file, error)
 		wait   func(*Log, context.Context, Position) error
@@ -248,6 +251,7 @@ func TestFirstErrorIsFinal(t *testing.T) {
 // G5: on the disk means after an fsync that began later than the write. It fails with the cure
 // "audit-fsync" off.
 func TestSyncedMeansFsynced(t *testing.T) {
+	t.Parallel()
 	var written, synced atomic.Int64
 	l := open(t, Options{Dir: t.TempDir(), create: onDisk(
 		func() error { written.Add(1); return nil },
@@ -270,6 +274,7 @@ func TestSyncedMeansFsynced(t *testing.T) {
 // Records that nobody waits for are on the disk within 50 ms. It fails with the cure "audit-fsync"
 // off.
 func TestSyncedSoonInAnyCase(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var synced atomic.Int64
 		l := open(t, Options{Dir: t.TempDir(), create: onDisk(nil, func() error { synced.Add(1); return nil })})
@@ -287,6 +292,7 @@ func TestSyncedSoonInAnyCase(t *testing.T) {
 
 // A disk that hangs must not hold requests for ever, nor let reads go on unsynced.
 func TestHangingDisk(t *testing.T) {
+	t.Parallel()
 	for name, hang := range map[string]func(wait func() error) func(string) (file, error){
 		"write": func(wait func() error) func(string) (file, error) { return onDisk(wait, nil) },
 		"fsync": func(wait func() error) func(string) (file, error) { return onDisk(nil, wait) },
@@ -324,6 +330,7 @@ func TestHangingDisk(t *testing.T) {
 }
 
 func TestFileTakenAway(t *testing.T) {
+	t.Parallel()
 	for name, take := range map[string]func(path string) error{
 		"deleted": os.Remove,
 		"moved":   func(path string) error { return os.Rename(path, path+".1") },
@@ -366,6 +373,7 @@ func appendTo(path, text string) error {
 }
 
 func TestWaitEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	release := make(chan struct{})
 	var hanging atomic.Bool
 	l := open(t, Options{Dir: t.TempDir(), create: onDisk(func() error {
@@ -400,6 +408,7 @@ func (l *Log) writing() error {
 }
 
 func TestRecordsAreBounded(t *testing.T) {
+	t.Parallel()
 	l := open(t, Options{Dir: t.TempDir()})
 	r := event(0)
 	r.Path = string(make([]byte, maxLine))
@@ -413,6 +422,7 @@ func TestRecordsAreBounded(t *testing.T) {
 }
 
 func TestRefusesUnsafePlaces(t *testing.T) {
+	t.Parallel()
 	for name, prepare := range map[string]func(dir string) error{
 		"everybody may write": func(dir string) error { return os.Chmod(must(dir, os.Mkdir(dir, 0o700))(t), 0o777) },
 		"link to a folder":    func(dir string) error { return os.Symlink(t.TempDir(), dir) },
@@ -448,6 +458,7 @@ func firstOf(errs ...error) error {
 }
 
 func TestRefusesLogsOfOthers(t *testing.T) {
+	t.Parallel()
 	dir, at := t.TempDir(), "c1"
 	if err := open(t, Options{Dir: dir, Cluster: at}).Close(); err != nil {
 		t.Fatal(err)

@@ -26,6 +26,7 @@ func reopen(t *testing.T, dir string) ([]string, Report) {
 
 // A crash may end the last file at any byte. No whole record is lost, and what was torn is kept.
 func TestCrashAtAnyByte(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t, "n1", 10)
 	last := len(v.files) - 1
 	path := v.files[last]
@@ -64,6 +65,7 @@ func TestCrashAtAnyByte(t *testing.T) {
 
 // What does not hold together is never thrown away, be it the work of a crash or of a person.
 func TestDamagedEndIsSetAside(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(text []byte) []byte{
 		"zeros at the end":    func(text []byte) []byte { return append(text, make([]byte, 5000)...) },
 		"zeros with an end":   func(text []byte) []byte { return append(append(text, make([]byte, 2*maxLine)...), '\n') },
@@ -95,6 +97,7 @@ func TestDamagedEndIsSetAside(t *testing.T) {
 
 // Only the last file can be torn: each is on the disk before the next one exists.
 func TestFilesAreSyncedBeforeTheNext(t *testing.T) {
+	t.Parallel()
 	var unsynced atomic.Int64
 	files := 0
 	l := open(t, Options{Dir: t.TempDir(), SegmentBytes: 500, create: func(path string) (file, error) {
@@ -111,6 +114,7 @@ func TestFilesAreSyncedBeforeTheNext(t *testing.T) {
 
 // A second process must not take a line that is being written for a torn one.
 func TestOneWriterAtATime(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	l := open(t, Options{Dir: dir})
 	if _, err := Open(Options{Dir: dir, Node: "n1"}); !fault.Is(err, fault.Precondition) {

@@ -8,6 +8,7 @@ import (
 )
 
 func TestRecentRecords(t *testing.T) {
+	t.Parallel()
 	l, err := Open(Options{Dir: t.TempDir(), Node: "n1", SegmentBytes: 4096})
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 )
 
 func TestRecordAsText(t *testing.T) {
+	t.Parallel()
 	r := &Record{
 		Time: time.Date(2026, 3, 4, 5, 6, 7, 89_012_345, time.FixedZone("", 3600)), Kind: Response, ID: "r1", Edge: "grpc", Remote: "[::1]:7",
 		Namespace: "team", Verb: "write", Path: "secret/data/a", Identity: Identity{"client", "billing", "7f"}, Decision: "denied",
@@ -31,6 +32,7 @@ func TestRecordAsText(t *testing.T) {
 // What a caller chooses must neither begin a line nor steer the terminal on which somebody reads
 // the log.
 func TestTextCannotActInTheLog(t *testing.T) {
+	t.Parallel()
 	for text, want := range map[string]string{
 		"secret/data/ä/日本":                 `"secret/data/ä/日本"`,
 		"a\n{\"kind\":\"event\"}":          `"a\u000a{\"kind\":\"event\"}"`,

@@ -25,6 +25,7 @@ func (f *tight) Write(b []byte) (int, error) {
 // A line that a full disk has cut goes on where it stopped once there is room, and the log holds
 // together.
 func TestLogGoesOnWhenRoomIsMade(t *testing.T) {
+	t.Parallel()
 	const pieces = 20
 	room, made := 0, 0
 	dir := t.TempDir()

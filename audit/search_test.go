@@ -40,6 +40,7 @@ func searchable(t *testing.T, calls int, segment int64) (l *Log, start time.Time
 }
 
 func TestSearchFindsEachCallOnceAcrossPagesAndFiles(t *testing.T) {
+	t.Parallel()
 	const calls = 3000
 	l, start := searchable(t, calls, 3*maxLine) // more than is read at once
 	if files, _ := segments(l.dir); len(files) < 2 {
@@ -66,6 +67,7 @@ func TestSearchFindsEachCallOnceAcrossPagesAndFiles(t *testing.T) {
 }
 
 func TestSearchSaysHowFarItHasCome(t *testing.T) {
+	t.Parallel()
 	l, start := searchable(t, 1200, maxLine)
 	q := Query{Since: start.Add(-48 * time.Hour), Until: start.Add(time.Hour), Limit: 2000}
 	over, cancel := context.WithCancel(t.Context())

@@ -12,6 +12,7 @@ import (
 
 // Another implementation of RFC 6962 must come to the same roots and edges.
 func TestTreeIsThatOfRFC6962(t *testing.T) {
+	t.Parallel()
 	other := (&compact.RangeFactory{Hash: rfc6962.DefaultHasher.HashChildren}).NewEmptyRange(0)
 	var ours tree
 	if want := rfc6962.DefaultHasher.EmptyRoot(); tlog.Hash(want) != ours.root() {

@@ -90,6 +90,7 @@ func (v *victim) rewrite() {
 
 // Whatever is done to the files, the first bad record is named (FAULTS C.2 case 78).
 func TestVerifyFindsTampering(t *testing.T) {
+	t.Parallel()
 	other := newVictim(t, "n2", 40)
 	edit := func(line *string) { *line = strings.Replace(*line, "data/a", "data/b", 1) }
 	type tampering func(v *victim) span
@@ -171,6 +172,7 @@ func TestVerifyFindsTampering(t *testing.T) {
 
 // Every single byte counts.
 func TestVerifyFindsEveryFlippedBit(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t, "n1", 8)
 	for f, path := range v.files {
 		text := must(os.ReadFile(path))(t)
@@ -197,6 +199,7 @@ func TestVerifyFindsEveryFlippedBit(t *testing.T) {
 
 // Several checkpoints narrow a perfect forgery down.
 func TestCheckpointsNarrowDown(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t, "n1", 40)
 	var points []*Checkpoint
 	c := chain{node: "n1"}
@@ -220,6 +223,7 @@ func TestCheckpointsNarrowDown(t *testing.T) {
 
 // A single file stands for itself, on the word of its header; a checkpoint proves that too.
 func TestVerifyOneFile(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t, "n1", 40)
 	last := len(v.files) - 1
 	report, err := Verify(v.files[last])
@@ -246,6 +250,7 @@ func TestVerifyOneFile(t *testing.T) {
 // The first file that is left was refused before anybody looked at the checkpoints, so a log
 // without its oldest files never verified again.
 func TestVerifyAfterOldFilesWereMoved(t *testing.T) {
+	t.Parallel()
 	v := newVictim(t, "n1", 40)
 	archive := t.TempDir()
 	for _, file := range v.files[:2] {
@@ -270,6 +275,7 @@ func TestVerifyAfterOldFilesWereMoved(t *testing.T) {
 }
 
 func TestCheckpointAsText(t *testing.T) {
+	t.Parallel()
 	c := newVictim(t, "n1", 5).head
 	c.Time = c.Time.Truncate(1000)
 	ec := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)

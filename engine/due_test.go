@@ -10,6 +10,7 @@ import (
 )
 
 func TestPlanned(t *testing.T) {
+	t.Parallel()
 	tx, now := new(enginetest.State).Begin(), time.Unix(1<<34, 0)
 	for _, what := range []struct {
 		in   time.Duration

@@ -3,6 +3,7 @@ package engine
 import "testing"
 
 func TestGlob(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		pattern, text string
 		want          bool

@@ -15,6 +15,7 @@ import (
 
 // Vault's clients write settings inside of settings, with numbers and times as text.
 func TestDecodeInside(t *testing.T) {
+	t.Parallel()
 	route := engine.Handle(engine.Write, "x", "x", func(context.Context, *engine.Call, *conclavev1.EnableAuthMethodRequest) (*conclavev1.AuthMethodEmpty, error) {
 		return nil, nil
 	})
@@ -37,6 +38,7 @@ func TestDecodeInside(t *testing.T) {
 }
 
 func TestEncodeLeavesOutWhatIsForInputs(t *testing.T) {
+	t.Parallel()
 	text, err := engine.Encode(&conclavev1.KvConfig{MaxVersions: 5, Given: []string{"max_versions"}})
 	want := `{"max_versions":5}`
 	if err != nil || string(text) != want {
@@ -45,6 +47,7 @@ func TestEncodeLeavesOutWhatIsForInputs(t *testing.T) {
 }
 
 func TestOlderNamesOfFields(t *testing.T) {
+	t.Parallel()
 	route := engine.Handle(engine.Write, "x", "", func(context.Context, *engine.Call, *conclavev1.AppRole) (*conclavev1.AppRoleEmpty, error) {
 		return nil, nil
 	})
@@ -62,6 +65,7 @@ func TestOlderNamesOfFields(t *testing.T) {
 }
 
 func TestEncodeWritesWhatIsGivenAlone(t *testing.T) {
+	t.Parallel()
 	text, err := engine.Encode(&conclavev1.AppRole{TokenTtl: 5, RoleId: "x", Given: []string{"token_ttl"}})
 	if err != nil || string(text) != `{"token_ttl":5}` {
 		t.Errorf("got %s, %v", text, err)
@@ -70,6 +74,7 @@ func TestEncodeWritesWhatIsGivenAlone(t *testing.T) {
 
 // Statements have commas of their own.
 func TestTextOfListsThatAreTakenAsTheyAre(t *testing.T) {
+	t.Parallel()
 	route := engine.Handle(engine.Write, "x", "", func(context.Context, *engine.Call, *conclavev1.DatabaseRole) (*conclavev1.DatabaseEmpty, error) {
 		return nil, nil
 	})
@@ -87,6 +92,7 @@ func TestTextOfListsThatAreTakenAsTheyAre(t *testing.T) {
 }
 
 func TestLooseForms(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		text string
 		want proto.Message
@@ -112,6 +118,7 @@ func TestLooseForms(t *testing.T) {
 
 // Null for a duration took a limit away.
 func TestNullLeavesADurationAlone(t *testing.T) {
+	t.Parallel()
 	stored, in := &conclavev1.AppRole{TokenTtl: 60, TokenMaxTtl: 90}, new(conclavev1.AppRole)
 	err := fill(in, `{"token_ttl":"","token_max_ttl":null}`)
 	if engine.Update(stored, in); err != nil || stored.TokenTtl != 0 || stored.TokenMaxTtl != 90 {
@@ -129,6 +136,7 @@ func fill(m proto.Message, text string) error {
 
 // A duration was taken for any number, and of two values the last one.
 func TestAmbiguousInputIsRefusedByItsName(t *testing.T) {
+	t.Parallel()
 	for text, want := range map[string]string{
 		`{"num_uses":"1h"}`:          "num_uses must be a number",
 		`{"ttl":"1h","ttl":"2h"}`:    "ttl is given twice",

@@ -20,6 +20,7 @@ func routeFor[In proto.Message](verb engine.Verb) *engine.Route {
 
 // What a route does not know is left out, and told of if it said something.
 func TestKnown(t *testing.T) {
+	t.Parallel()
 	role, read := routeFor[*conclavev1.AppRole](engine.Write), routeFor[*conclavev1.AppRole](engine.Read)
 	enable, login := routeFor[*conclavev1.EnableAuthMethodRequest](engine.Write), routeFor[*conclavev1.AppRole](engine.Write)
 	login.Anonymous = true
@@ -51,6 +52,7 @@ func TestKnown(t *testing.T) {
 // A write that drops a field grants more than its caller thinks: any field could have been a limit.
 // Clients such as node-vault send what stands in the path as fields, too.
 func TestNamesInThePathAreNoLimits(t *testing.T) {
+	t.Parallel()
 	for _, route := range []*engine.Route{routeFor[*conclavev1.EnableMountRequest](engine.Write), routeFor[*conclavev1.AppRole](engine.Write)} {
 		if _, ignored, err := route.Known([]byte(`{"mount_point": "node", "role_name": "ci"}`)); err != nil || len(ignored) != 2 {
 			t.Errorf("%v, %v", ignored, err)
@@ -63,6 +65,7 @@ func TestNamesInThePathAreNoLimits(t *testing.T) {
 }
 
 func TestUnknownLimitsAreRefused(t *testing.T) {
+	t.Parallel()
 	role, cert := routeFor[*conclavev1.AppRole](engine.Write), routeFor[*conclavev1.CertRole](engine.Write)
 	quota, enable := routeFor[*conclavev1.RateLimitQuota](engine.Write), routeFor[*conclavev1.EnableAuthMethodRequest](engine.Patch)
 	for _, tt := range []struct {

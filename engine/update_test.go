@@ -13,6 +13,7 @@ import (
 
 // What is not given stays, and what is given empty is emptied.
 func TestUpdate(t *testing.T) {
+	t.Parallel()
 	route := engine.Handle(engine.Write, "x", "", func(context.Context, *engine.Call, *conclavev1.WriteEntityRequest) (*conclavev1.IdentityEmpty, error) {
 		return nil, nil
 	})

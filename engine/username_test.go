@@ -8,6 +8,7 @@ import (
 )
 
 func TestUserName(t *testing.T) {
+	t.Parallel()
 	for given, want := range map[string]string{
 		"alice": "alice", "Alice": "alice", "ALICE@Example.com": "alice@example.com", "ａｌｉｃｅ": "alice", "A.B-c_d+e": "a.b-c_d+e",
 		"JOSE\u0301": "jos\u00e9", "jos\u00e9": "jos\u00e9", "svc$": "svc$",
@@ -25,6 +26,7 @@ func TestUserName(t *testing.T) {
 }
 
 func TestNameKey(t *testing.T) {
+	t.Parallel()
 	for given, want := range map[string]string{
 		"Ann@Example.com": "ann@example.com", "ＡＮＮ@example.com": "ann@example.com", " Ann  Lee ": "ann lee", "JOSE\u0301": "jos\u00e9", "a/B:c~!": "a/b:c~!",
 		"groß": "groß", "GROSS": "gross", "ı": "ı", "A\x00": "A\x00", "A\x7f": "A\x7f", "\xffA": "\xffA", "": "",
@@ -36,6 +38,7 @@ func TestNameKey(t *testing.T) {
 }
 
 func TestIsAddress(t *testing.T) {
+	t.Parallel()
 	for name, want := range map[string]bool{
 		"ann@example.com": true, "Ann.Lee+x@EXAMPLE": true, "": false, "ann": false, "@example.com": false, "ann@": false, "a@b@c": false,
 		"repo/ci.yml@refs/heads/main": false, "spiffe://a@b": false, "ann lee@example.com": false,

@@ -15,6 +15,7 @@ import (
 // TestStop gives an FSM what it cannot apply. It must keep what came before, apply nothing after,
 // and say so once.
 func TestStop(t *testing.T) {
+	t.Parallel()
 	newer := encode(t, put("b", "2"))
 	newer[0] = resealedFormat + 1
 	damaged := encode(t, put("b", "2"))
@@ -55,6 +56,7 @@ func TestStop(t *testing.T) {
 }
 
 func TestStopWithoutFatalPanics(t *testing.T) {
+	t.Parallel()
 	defer func() {
 		if recover() == nil {
 			t.Error("no panic")
@@ -64,6 +66,7 @@ func TestStopWithoutFatalPanics(t *testing.T) {
 }
 
 func TestEpoch(t *testing.T) {
+	t.Parallel()
 	f := New(Options{})
 	for i, c := range []struct {
 		txn  Txn
@@ -84,6 +87,7 @@ func TestEpoch(t *testing.T) {
 // TestApplyKeepsNoEntry checks that a record does not share memory with its entry: Raft may use
 // that again, and a small record would keep a large entry alive.
 func TestApplyKeepsNoEntry(t *testing.T) {
+	t.Parallel()
 	f := New(Options{})
 	log := command(t, 1, put("a", "value"))
 	f.Apply(log)
@@ -95,6 +99,7 @@ func TestApplyKeepsNoEntry(t *testing.T) {
 
 // TestStatesNeverChange has readers walk old and new states while the tree below them is rewritten.
 func TestStatesNeverChange(t *testing.T) {
+	t.Parallel()
 	const records = 3000
 	f := New(Options{})
 	var all Txn
@@ -131,6 +136,7 @@ func TestStatesNeverChange(t *testing.T) {
 // A record that is sealed anew keeps its revision: tokens count as older or newer than an order by
 // it, and guards of writes under way must hold.
 func TestResealedRecordsKeepTheirRevision(t *testing.T) {
+	t.Parallel()
 	f := New(Options{})
 	apply := func(index uint64, txn Txn) Verdict {
 		t.Helper()

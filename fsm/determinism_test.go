@@ -23,6 +23,7 @@ var allowed = map[string]string{
 // drift apart (B13). It holds for the whole package, so that nothing has to know which function
 // Apply calls.
 func TestDeterminism(t *testing.T) {
+	t.Parallel()
 	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
@@ -48,6 +49,7 @@ func TestDeterminism(t *testing.T) {
 }
 
 func TestDeterminismFinds(t *testing.T) {
+	t.Parallel()
 	const source = `package x
 import ("time"; "os"; "slices")
 type index map[string]int

@@ -15,6 +15,7 @@ import (
 // TestEntryFormat holds the encoding to its description. If it fails, old logs can no longer be
 // read.
 func TestEntryFormat(t *testing.T) {
+	t.Parallel()
 	got := encode(t, Txn{
 		Guards:  []Guard{{Open("epoch"), 17}},
 		Changes: []Change{{Name: Open("seal/order")}, {Name: Open("epoch"), Value: []byte("12345678")}},
@@ -30,6 +31,7 @@ func TestEntryFormat(t *testing.T) {
 }
 
 func TestEntryRoundTrip(t *testing.T) {
+	t.Parallel()
 	txns := []Txn{
 		{Guards: []Guard{{Open("b"), 1 << 63}, {numbered(1), 0}}, Changes: []Change{{Name: Open("a"), Value: []byte{}}, {Name: Open("b")}}},
 		{Guards: []Guard{}, Changes: []Change{}},
@@ -51,6 +53,7 @@ func TestEntryRoundTrip(t *testing.T) {
 }
 
 func TestEncodeRefuses(t *testing.T) {
+	t.Parallel()
 	value := make([]byte, MaxTxn/2)
 	long := strings.Repeat("x", MaxName)
 	var guards []Guard
@@ -81,6 +84,7 @@ func TestEncodeRefuses(t *testing.T) {
 }
 
 func TestEncodeLeavesItsInputAlone(t *testing.T) {
+	t.Parallel()
 	x := Txn{Guards: []Guard{{Open("b"), 2}, {Open("a"), 1}}, Changes: []Change{{Name: Open("b")}, {Name: Open("a")}}}
 	encode(t, x)
 	want := Txn{Guards: []Guard{{Open("b"), 2}, {Open("a"), 1}}, Changes: []Change{{Name: Open("b")}, {Name: Open("a")}}}
@@ -90,6 +94,7 @@ func TestEncodeLeavesItsInputAlone(t *testing.T) {
 }
 
 func TestDecodeRefuses(t *testing.T) {
+	t.Parallel()
 	good := encode(t, put("a", "value"), put("b", "value"))
 	for i := range good {
 		for _, bit := range []byte{1, 128} {

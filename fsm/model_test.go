@@ -74,6 +74,7 @@ func someTxn(t *rapid.T, m model) (x Txn) {
 // TestModel applies one log to two nodes, whose batches differ and one of which restarts from its
 // snapshots, and compares both with the model and with each other (B13, I3).
 func TestModel(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m, one, two := model{}, New(Options{}), New(Options{})
 		var log []*raft.Log
@@ -129,6 +130,7 @@ func restarted(t *rapid.T, f *FSM) *FSM {
 // TestCheckpoints has nodes pass the multiples of 1,024 in batches of their own, some of which Raft
 // kept to itself.
 func TestCheckpoints(t *testing.T) {
+	t.Parallel()
 	var log []*raft.Log
 	for index := uint64(1); index <= 20*checkpointEvery+5; index++ {
 		if index%checkpointEvery != 0 || index%(3*checkpointEvery) == 0 {
@@ -157,6 +159,7 @@ func TestCheckpoints(t *testing.T) {
 // TestDigestFormat pins the digest: nodes of different versions compare theirs, and snapshots are
 // signed by it.
 func TestDigestFormat(t *testing.T) {
+	t.Parallel()
 	f := New(Options{})
 	if got, want := fmt.Sprintf("%x", f.State().Digest()), "076a27c79e5ace2a3d47f9dd2e83e4ff6ea8872b3c2218f66c92b89b55f36560"; got != want {
 		t.Errorf("digest of nothing: %s, want %s", got, want)

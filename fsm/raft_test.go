@@ -15,6 +15,7 @@ import (
 // TestUnderRaft runs the FSM under a real Raft node: it is called as expected, a reader finds every
 // index that the leader has committed, and a restart brings the state back.
 func TestUnderRaft(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log, snapshots := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 		f := New(Options{})

@@ -67,6 +67,7 @@ func saved(t testing.TB, f *FSM) []byte {
 func restore(f *FSM, file []byte) error { return f.Restore(io.NopCloser(bytes.NewReader(file))) }
 
 func TestSnapshot(t *testing.T) {
+	t.Parallel()
 	for name, signer := range map[string]Signer{"signed": stamp("n1"), "unsigned": nil} {
 		t.Run(name, func(t *testing.T) {
 			f := sample(t, Options{Signer: signer})
@@ -88,6 +89,7 @@ func TestSnapshot(t *testing.T) {
 }
 
 func TestSnapshotOfNothing(t *testing.T) {
+	t.Parallel()
 	f := New(Options{})
 	f.Apply(command(t, 1))
 	s := f.State()
@@ -114,6 +116,7 @@ func damagedSnapshots(good []byte) func(yield func(string, []byte) bool) {
 }
 
 func TestDamagedSnapshot(t *testing.T) {
+	t.Parallel()
 	for name, signer := range map[string]Signer{"signed": stamp("n1"), "unsigned": nil} {
 		t.Run(name, func(t *testing.T) {
 			good := saved(t, sample(t, Options{Signer: signer}))
@@ -140,6 +143,7 @@ func TestDamagedSnapshot(t *testing.T) {
 // TestForgedSnapshot alters a record and makes all checksums right again: the signature must stand
 // for the records.
 func TestForgedSnapshot(t *testing.T) {
+	t.Parallel()
 	good := saved(t, sample(t, Options{Signer: stamp("n1")}))
 	start := signedHeader + 2 + len("n1") + 32 + 4
 	length := int(binary.BigEndian.Uint32(good[start:]))
@@ -158,6 +162,7 @@ func TestForgedSnapshot(t *testing.T) {
 }
 
 func TestNewerSnapshot(t *testing.T) {
+	t.Parallel()
 	file := saved(t, sample(t, Options{}))
 	file[len(snapshotMagic)+1]++
 	if err := restore(New(Options{}), file); !fault.Is(err, fault.Unimplemented) || !strings.Contains(err.Error(), "format 2") {
@@ -204,6 +209,7 @@ func (r *countingReader) Read(b []byte) (int, error) {
 // TestPreparedRestore: Raft's goroutine must not have to read the snapshot, nor derive the views,
 // when that was done ahead.
 func TestPreparedRestore(t *testing.T) {
+	t.Parallel()
 	source := sample(t, Options{Signer: stamp("n1")})
 	want := source.State()
 	file := saved(t, source)
@@ -235,6 +241,7 @@ func TestPreparedRestore(t *testing.T) {
 // TestPreparedRestoreGoesOn: the log may come before the views are there, and so may an order to
 // seal.
 func TestPreparedRestoreGoesOn(t *testing.T) {
+	t.Parallel()
 	source := sample(t, Options{})
 	file := saved(t, source)
 	for name, next := range map[string]func(*FSM){
@@ -268,6 +275,7 @@ func TestPreparedRestoreGoesOn(t *testing.T) {
 }
 
 func TestPreparedForNothing(t *testing.T) {
+	t.Parallel()
 	file, other := saved(t, sample(t, Options{})), saved(t, New(Options{}))
 	for name, restored := range map[string][]byte{"another snapshot": other, "released": file} {
 		t.Run(name, func(t *testing.T) {
@@ -291,6 +299,7 @@ func TestPreparedForNothing(t *testing.T) {
 }
 
 func TestPrepareRefuses(t *testing.T) {
+	t.Parallel()
 	file := saved(t, sample(t, Options{}))
 	file[len(file)/2]++
 	if _, err := New(Options{}).Prepare(bytes.NewReader(file)); !fault.Is(err, fault.Invalid) {
@@ -300,6 +309,7 @@ func TestPrepareRefuses(t *testing.T) {
 
 // TestRestoreSharesRecords: a node that lags a little must not need the memory of two states.
 func TestRestoreSharesRecords(t *testing.T) {
+	t.Parallel()
 	f := sample(t, Options{})
 	file := saved(t, f)
 	before, _ := f.State().Get(Open("large"))
@@ -314,6 +324,7 @@ func TestRestoreSharesRecords(t *testing.T) {
 
 // TestRestoreWithoutViews: a node that cannot open what it was sent must stop, whoever finds out.
 func TestRestoreWithoutViews(t *testing.T) {
+	t.Parallel()
 	broken := errors.New("a record cannot be opened")
 	file := saved(t, sample(t, Options{}))
 	for name, ahead := range map[string]bool{"prepared": true, "unprepared": false} {

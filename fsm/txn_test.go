@@ -17,6 +17,7 @@ import (
 // command are one entry, and "---" begins the next entry of the batch. After a change on purpose,
 // `go test ./fsm -run TestTransactions -rewrite` writes the results anew.
 func TestTransactions(t *testing.T) {
+	t.Parallel()
 	f := New(Options{})
 	var saved bytes.Buffer
 	datadriven.RunTest(t, "testdata/transactions", func(t *testing.T, d *datadriven.TestData) string {

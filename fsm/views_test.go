@@ -78,6 +78,7 @@ func batch(t *testing.T, index uint64) []*raft.Log {
 }
 
 func TestDeriverCatchesUp(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := New(Options{})
 		f.ApplyBatch(batch(t, 1))
@@ -116,6 +117,7 @@ func TestDeriverCatchesUp(t *testing.T) {
 
 // TestDeriverUnderLoad leaves the interleaving to the scheduler.
 func TestDeriverUnderLoad(t *testing.T) {
+	t.Parallel()
 	f := New(Options{})
 	applied := make(chan struct{})
 	go func() {
@@ -139,6 +141,7 @@ func TestDeriverUnderLoad(t *testing.T) {
 }
 
 func TestSealingEndsDeriving(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := New(Options{})
 		m := &mirror{hold: make(chan struct{})}
@@ -159,6 +162,7 @@ func TestSealingEndsDeriving(t *testing.T) {
 }
 
 func TestRestoreWhileDeriving(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var file bytes.Buffer
 		other := New(Options{})
@@ -186,6 +190,7 @@ func TestRestoreWhileDeriving(t *testing.T) {
 }
 
 func TestDeriverFails(t *testing.T) {
+	t.Parallel()
 	broken := errors.New("a record cannot be opened")
 	var fatal error
 	f := New(Options{Fatal: func(err error) { fatal = err }})

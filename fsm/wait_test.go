@@ -13,6 +13,7 @@ import (
 )
 
 func TestWait(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := New(Options{})
 		var group sync.WaitGroup
@@ -38,6 +39,7 @@ func TestWait(t *testing.T) {
 
 // TestWaitCountsConfigurations: the leader's commit index may be that of a configuration.
 func TestWaitCountsConfigurations(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -54,6 +56,7 @@ func TestWaitCountsConfigurations(t *testing.T) {
 }
 
 func TestWaitEnds(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := New(Options{})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

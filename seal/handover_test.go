@@ -18,6 +18,7 @@ func receiver(t testing.TB) *Receiver {
 }
 
 func TestHandOver(t *testing.T) {
+	t.Parallel()
 	root, r, info := secret.Own(bytes.Repeat([]byte{7}, KeySize)), receiver(t), []byte("c1 epoch 1 n2.17 nonce")
 	sealed, err := HandOver(root, r.PublicKey(), info)
 	if err != nil {
@@ -46,6 +47,7 @@ func TestHandOver(t *testing.T) {
 }
 
 func TestHandOverRefuses(t *testing.T) {
+	t.Parallel()
 	root := secret.Own(bytes.Repeat([]byte{7}, KeySize))
 	for _, key := range [][]byte{nil, []byte("key"), bytes.Repeat([]byte{0xff}, len(receiver(t).PublicKey()))} {
 		if _, err := HandOver(root, key, nil); !fault.Is(err, fault.Invalid) {

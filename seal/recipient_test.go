@@ -36,6 +36,7 @@ func sshLine(t testing.TB, key any) string {
 }
 
 func TestEncryptTo(t *testing.T) {
+	t.Parallel()
 	classic := must[*age.X25519Identity](t)(age.GenerateX25519Identity())
 	hybrid := must[*age.HybridIdentity](t)(age.GenerateHybridIdentity())
 	edPublic, edPrivate, err := ed25519.GenerateKey(rand.Reader)
@@ -68,6 +69,7 @@ func TestEncryptTo(t *testing.T) {
 }
 
 func TestRecipientsRefused(t *testing.T) {
+	t.Parallel()
 	classic := must[*age.X25519Identity](t)(age.GenerateX25519Identity())
 	hybrid := must[*age.HybridIdentity](t)(age.GenerateHybridIdentity())
 	p256 := must[*ecdsa.PrivateKey](t)(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))

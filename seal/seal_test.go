@@ -60,6 +60,7 @@ func mustRefuse(t testing.TB, c *Ceremony, text, reason string) {
 }
 
 func TestEveryThresholdOfSharesUnseals(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		shares := rapid.IntRange(1, 9).Draw(t, "shares")
 		threshold := rapid.IntRange(min(2, shares), shares).Draw(t, "threshold")
@@ -84,6 +85,7 @@ func TestEveryThresholdOfSharesUnseals(t *testing.T) {
 }
 
 func TestMostShares(t *testing.T) {
+	t.Parallel()
 	root, params, pieces := split(t, "c1", 1<<32-1, maxShares, 3)
 	c := NewCeremony("c1", params)
 	mustAdd(t, c, pieces[254], 1)
@@ -94,6 +96,7 @@ func TestMostShares(t *testing.T) {
 }
 
 func TestSplitRefuses(t *testing.T) {
+	t.Parallel()
 	for _, c := range [][2]int{{0, 0}, {0, 1}, {1, 0}, {3, 4}, {3, 1}, {256, 3}, {-1, -1}} {
 		if _, _, _, err := Split("c1", 1, c[0], c[1]); !fault.Is(err, fault.Invalid) {
 			t.Errorf("%d shares, threshold %d: %v", c[0], c[1], err)
@@ -104,6 +107,7 @@ func TestSplitRefuses(t *testing.T) {
 // By G8: one share less than the threshold fits every root key. For any scalar there is a missing
 // share that completes the others to it, so they say nothing about which it was.
 func TestFewerSharesRevealNothing(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		threshold := rapid.IntRange(2, 6).Draw(t, "threshold")
 		root, params, pieces, err := Split("c1", 1, threshold, threshold)
@@ -147,6 +151,7 @@ func TestFewerSharesRevealNothing(t *testing.T) {
 }
 
 func TestWrongSharesAreNamed(t *testing.T) {
+	t.Parallel()
 	_, params, pieces := split(t, "c1", 2, 5, 3)
 	_, _, older := split(t, "c1", 1, 5, 3)
 	_, _, newer := split(t, "c1", 3, 5, 3)
@@ -183,6 +188,7 @@ func TestWrongSharesAreNamed(t *testing.T) {
 // A share whose check digits are right but whose value is not: forged, all zeros, or another
 // holder's value.
 func TestForgedShares(t *testing.T) {
+	t.Parallel()
 	_, params, pieces := split(t, "c1", 1, 3, 2)
 	c := NewCeremony("c1", params)
 	valid, err := parseShare(pieces[0].Expose())
@@ -205,6 +211,7 @@ func TestForgedShares(t *testing.T) {
 
 // Vault once counted a share with an altered bit as progress.
 func TestEveryAlteredCharacterIsNoticed(t *testing.T) {
+	t.Parallel()
 	_, params, pieces := split(t, "c1", 1, 5, 3)
 	original, err := parseShare(pieces[1].Expose())
 	if err != nil {
@@ -232,6 +239,7 @@ func TestEveryAlteredCharacterIsNoticed(t *testing.T) {
 }
 
 func TestReset(t *testing.T) {
+	t.Parallel()
 	_, params, pieces := split(t, "c1", 1, 3, 2)
 	c := NewCeremony("c1", params)
 	mustAdd(t, c, pieces[0], 1)
@@ -243,6 +251,7 @@ func TestReset(t *testing.T) {
 }
 
 func TestSharesFromManyOperatorsAtOnce(t *testing.T) {
+	t.Parallel()
 	root, params, pieces := split(t, "c1", 1, 5, 5)
 	c := NewCeremony("c1", params)
 	found := make(chan *secret.Bytes, 10)
@@ -261,6 +270,7 @@ func TestSharesFromManyOperatorsAtOnce(t *testing.T) {
 }
 
 func TestParams(t *testing.T) {
+	t.Parallel()
 	_, params, _ := split(t, "c1", 7, 5, 3)
 	b := params.Marshal()
 	got, err := ParseParams(b)
@@ -285,6 +295,7 @@ func TestParams(t *testing.T) {
 
 // Shares are on paper and parameters on disks: both must open for ever.
 func TestStoredFormats(t *testing.T) {
+	t.Parallel()
 	b, _ := hex.DecodeString(wantParams)
 	params, err := ParseParams(b)
 	if err != nil {

@@ -21,6 +21,7 @@ func attempt(role, secret string) authtest.Login {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	authtest.Run(t, authtest.Method{
 		Engine: Engine(),
 		Setup: []enginetest.Example{
@@ -73,6 +74,7 @@ func (w *world) want(ok bool, secret, when string) {
 }
 
 func TestLoginGivesWhatRoleAndSecretIDSay(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{TokenPolicies: []string{"app"}, TokenTtl: 60, TokenMaxTtl: 600, TokenNumUses: 9, TokenBoundCidrs: []string{"10.0.0.0/8"}})
 	s := w.secret(&conclavev1.AppRoleSecretIDRequest{Metadata: map[string]string{"host": "a"}, TokenBoundCidrs: []string{"10.1.2.3"}})
 	got, err := w.login(s.SecretId)
@@ -89,6 +91,7 @@ func TestLoginGivesWhatRoleAndSecretIDSay(t *testing.T) {
 }
 
 func TestSecretIDEnds(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{SecretIdTtl: 60, SecretIdNumUses: 3})
 	s := w.secret(&conclavev1.AppRoleSecretIDRequest{})
 	if s.SecretIdTtl != 60 || s.SecretIdNumUses != 3 {
@@ -126,6 +129,7 @@ func (w *world) tidy() {
 }
 
 func TestSecretIDBelongsToItsRole(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{})
 	w.write("role/other", &conclavev1.AppRole{})
 	s := w.secret(&conclavev1.AppRoleSecretIDRequest{})
@@ -153,6 +157,7 @@ func TestSecretIDBelongsToItsRole(t *testing.T) {
 }
 
 func TestDestroyAndLookup(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{})
 	a, b := w.secret(&conclavev1.AppRoleSecretIDRequest{Ttl: 60}), w.secret(&conclavev1.AppRoleSecretIDRequest{NumUses: 2})
 	keys := enginetest.Call[*conclavev1.NameList](t, w.Mount, engine.List, "role/app/secret-id", &conclavev1.NamesRequest{}).Keys
@@ -174,6 +179,7 @@ func TestDestroyAndLookup(t *testing.T) {
 }
 
 func TestNetworks(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name, from string
 		role       *conclavev1.AppRole
@@ -198,6 +204,7 @@ func TestNetworks(t *testing.T) {
 
 // A secret id from before gives no token for networks that the role has lost.
 func TestRoleWithFewerNetworks(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{TokenBoundCidrs: []string{"10.0.0.0/8"}})
 	s := w.secret(&conclavev1.AppRoleSecretIDRequest{TokenBoundCidrs: []string{"10.0.0.0/8"}})
 	w.From.Remote = netip.MustParseAddr("10.1.2.3")
@@ -208,6 +215,7 @@ func TestRoleWithFewerNetworks(t *testing.T) {
 }
 
 func TestWhatIsRefused(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{
 		RoleId: "app", SecretIdNumUses: 5, SecretIdTtl: 60, SecretIdBoundCidrs: []string{"10.0.0.0/8"}, TokenBoundCidrs: []string{"10.0.0.0/8"},
 	})
@@ -242,6 +250,7 @@ func TestWhatIsRefused(t *testing.T) {
 }
 
 func TestRoleWithoutSecretID(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{TokenBoundCidrs: []string{"10.0.0.0/8"}, Given: []string{"bind_secret_id"}})
 	w.want(true, "", "from the network")
 	w.write("role/app", &conclavev1.AppRole{BindSecretId: true})
@@ -249,6 +258,7 @@ func TestRoleWithoutSecretID(t *testing.T) {
 }
 
 func TestRoleIDChanges(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{})
 	s := w.secret(&conclavev1.AppRoleSecretIDRequest{})
 	enginetest.Call[*conclavev1.AppRoleEmpty](t, w.Mount, engine.Write, "role/app/role-id", &conclavev1.AppRoleID{RoleId: "billing"})
@@ -258,6 +268,7 @@ func TestRoleIDChanges(t *testing.T) {
 }
 
 func TestOnlyChosenSecretIDsAreCounted(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{})
 	s := w.secret(&conclavev1.AppRoleSecretIDRequest{})
 	for secret, want := range map[string]string{s.SecretId: "", "": "", "letmein": "app"} {
@@ -268,6 +279,7 @@ func TestOnlyChosenSecretIDsAreCounted(t *testing.T) {
 }
 
 func TestPropertiesHavePathsOfTheirOwn(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{TokenPolicies: []string{"app"}, TokenTtl: 60, SecretIdTtl: 600})
 	w.write("role/app/token-ttl", &conclavev1.AppRole{TokenTtl: 90, Given: []string{"token_ttl", "secret_id_ttl"}})
 	w.write("role/app/policies", &conclavev1.AppRole{Given: []string{"token_policies"}})
@@ -289,6 +301,7 @@ func TestPropertiesHavePathsOfTheirOwn(t *testing.T) {
 // Without its field, a write to one property would empty it: the role would lose its limits, and
 // anybody could log in without a secret id.
 func TestPropertiesAreNotEmptiedByMistake(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, &conclavev1.AppRole{
 		SecretIdBoundCidrs: []string{"10.0.0.0/8"}, SecretIdNumUses: 1, SecretIdTtl: 60, TokenBoundCidrs: []string{"10.0.0.0/8"},
 		TokenPolicies: []string{"app"}, TokenTtl: 60, TokenMaxTtl: 90, TokenPeriod: 30,

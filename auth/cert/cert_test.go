@@ -65,6 +65,7 @@ func extensionOf(t *testing.T, value any) []pkix.Extension {
 
 // Only one side of the comparison of names was put in small letters.
 func TestRules(t *testing.T) {
+	t.Parallel()
 	s, ca := setUp(t), testca.New(t, "ca")
 	uri := func(all ...string) (out []*url.URL) {
 		for _, u := range all {
@@ -124,6 +125,7 @@ func TestRules(t *testing.T) {
 }
 
 func TestWhoIsTrusted(t *testing.T) {
+	t.Parallel()
 	s, ca, evil := setUp(t), testca.New(t, "ca"), testca.New(t, "ca") // of the same name
 	named := func(name string) x509.Certificate { return x509.Certificate{Subject: pkix.Name{CommonName: name}} }
 	alone := evil.Issue(named("alone"))
@@ -168,6 +170,7 @@ func TestWhoIsTrusted(t *testing.T) {
 // Names of different kinds carry a mark of their kind: a SPIFFE id that somebody chose as a common
 // name was taken for that workload.
 func TestNames(t *testing.T) {
+	t.Parallel()
 	s, ca := setUp(t), testca.New(t, "ca")
 	s.must("certs/app", &conclavev1.CertRole{Certificate: ca.PEM(), AllowedMetadataExtensions: []string{"1.2.3.4"}, TokenPolicies: []string{"app"}})
 	svid := ca.SPIFFE("spiffe://prod.example/billing")
@@ -190,6 +193,7 @@ func TestNames(t *testing.T) {
 }
 
 func TestNamesOfRenewedCertificates(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		certificate x509.Certificate
 		want        string
@@ -213,6 +217,7 @@ func TestNamesOfRenewedCertificates(t *testing.T) {
 }
 
 func TestLists(t *testing.T) {
+	t.Parallel()
 	s, ca, other := setUp(t), testca.New(t, "ca"), testca.New(t, "other")
 	s.must("certs/app", &conclavev1.CertRole{Certificate: ca.PEM() + other.PEM()})
 	between := ca.Issue(x509.Certificate{Subject: pkix.Name{CommonName: "between"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign})
@@ -257,6 +262,7 @@ func TestLists(t *testing.T) {
 // before whoever had signed it, and a node knew a list by its URL alone, so what an operator had
 // fetched anew did not count.
 func TestFetchedLists(t *testing.T) {
+	t.Parallel()
 	s, ca, evil := setUp(t), testca.New(t, "ca"), testca.New(t, "ca") // of the same name
 	first, second := ca.Issue(x509.Certificate{}), ca.Issue(x509.Certificate{})
 	text := ca.Revoke(2, first)
@@ -286,6 +292,7 @@ func TestFetchedLists(t *testing.T) {
 }
 
 func TestOCSP(t *testing.T) {
+	t.Parallel()
 	s, ca, other := setUp(t), testca.New(t, "ca"), testca.New(t, "other")
 	responder := ca.Issue(x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning}})
 	var answer func(serial *x509.Certificate) []byte
@@ -349,6 +356,7 @@ func TestOCSP(t *testing.T) {
 }
 
 func TestBadSettings(t *testing.T) {
+	t.Parallel()
 	s, ca := setUp(t), testca.New(t, "ca")
 	for path, in := range map[string]*conclavev1.CertRole{
 		"certs/a": {}, "certs/b": {Certificate: "x"}, "certs/c": {Certificate: ca.PEM() + "x"}, "certs/d": {Certificate: ca.KeyPEM()}, "certs/-e": {Certificate: ca.PEM()},
@@ -371,6 +379,7 @@ func TestBadSettings(t *testing.T) {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	ca, now := testca.New(t, "ca"), time.Now()
 	login := []authtest.Login{{Path: "login", Input: &conclavev1.CertLoginRequest{}}}
 	authtest.Run(t, authtest.Method{

@@ -30,6 +30,7 @@ func critical(id asn1.ObjectIdentifier, der ...byte) []pkix.Extension {
 // What a list had beside its entries was not read, so one with the changes since another, or with a
 // part of the certificates, took the place of the whole, and revoked certificates logged in again.
 func TestPartialListsReplaceNoWholeOne(t *testing.T) {
+	t.Parallel()
 	ca := testca.New(t, "ca")
 	gone, other := ca.Issue(x509.Certificate{}), ca.Issue(x509.Certificate{})
 	partial := map[string]struct {
@@ -133,6 +134,7 @@ func merge(t *testing.T, signer *testca.Pair, answers ...[]byte) []byte {
 // An answer about several certificates could not be read and counted as none. With ocsp_fail_open
 // whoever was revoked then logged in.
 func TestAnswerAboutSeveralCertificates(t *testing.T) {
+	t.Parallel()
 	ca := testca.New(t, "ca")
 	var body []byte
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(body) }))

@@ -182,6 +182,7 @@ func TestPodsTokenIsForItsOwnAPI(t *testing.T) {
 }
 
 func TestBadSettings(t *testing.T) {
+	t.Parallel()
 	m := enginetest.New(Engine())
 	for _, host := range []string{"", "10.0.0.1", "http://10.0.0.1", "https://127.0.0.1:6443", "https://169.254.169.254"} {
 		if _, err := m.Call(engine.Write, "config", &conclavev1.KubernetesConfig{KubernetesHost: host}); !fault.Is(err, fault.Invalid) {
@@ -201,6 +202,7 @@ func TestBadSettings(t *testing.T) {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	idp := testidp.New(t)
 	good := idp.Sign(map[string]any{"sub": enginetest.Canary, "exp": 2e9})
 	server := httptest.NewServer(&api{reviewer: enginetest.Canary, accounts: map[string]string{good: "conclave system:serviceaccount:billing:api"}})

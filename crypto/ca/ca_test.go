@@ -73,6 +73,7 @@ func pool(a *Authority) *x509.CertPool {
 }
 
 func TestIssue(t *testing.T) {
+	t.Parallel()
 	a := authority(t)
 	for _, s := range []Subject{n1, bill, {Cluster: "c1", Role: Operator, Name: "alice@example.com"}} {
 		c, _ := issue(t, a, Terms{Subject: s, Now: now, TTL: 24 * time.Hour})
@@ -87,6 +88,7 @@ func TestIssue(t *testing.T) {
 }
 
 func TestShortAndLongLives(t *testing.T) {
+	t.Parallel()
 	a := authority(t)
 	c, _ := issue(t, a, Terms{Subject: bill, Now: now, TTL: time.Minute})
 	if !c.NotBefore.Equal(now.Add(-time.Minute)) || !c.NotAfter.Equal(now.Add(time.Minute)) {
@@ -99,6 +101,7 @@ func TestShortAndLongLives(t *testing.T) {
 }
 
 func TestHosts(t *testing.T) {
+	t.Parallel()
 	a := authority(t)
 	terms := Terms{Subject: n1, Now: now, TTL: time.Hour, Hosts: []string{"N1.example.com", "localhost", "10.0.0.1", "::1"}}
 	c, _ := issue(t, a, terms)
@@ -113,6 +116,7 @@ func TestHosts(t *testing.T) {
 }
 
 func TestIssueRefuses(t *testing.T) {
+	t.Parallel()
 	a := authority(t)
 	key, err := NewKey()
 	if err != nil {
@@ -164,6 +168,7 @@ func TestIssueRefuses(t *testing.T) {
 
 // What a request asks for beyond its key has no effect.
 func TestRequestDecidesNothing(t *testing.T) {
+	t.Parallel()
 	a := authority(t)
 	key, _ := NewKey()
 	greedy, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{URIs: n1.uris(), DNSNames: []string{"n1"}}, key)
@@ -181,6 +186,7 @@ func TestRequestDecidesNothing(t *testing.T) {
 }
 
 func TestVerifyRefuses(t *testing.T) {
+	t.Parallel()
 	a, other := authority(t), authority(t)
 	c, key := issue(t, a, Terms{Subject: n1, Now: now, TTL: time.Hour})
 	template := &x509.Certificate{SerialNumber: newSerial(), URIs: n1.uris(), NotBefore: now, NotAfter: now.Add(time.Hour)}
@@ -215,6 +221,7 @@ func TestVerifyRefuses(t *testing.T) {
 }
 
 func TestLoad(t *testing.T) {
+	t.Parallel()
 	a := authority(t)
 	b, err := Load(a.Certificate(), a.Key())
 	if err != nil {
@@ -255,6 +262,7 @@ func mustKey(t testing.TB) *ecdsa.PrivateKey {
 // Both ends of a TLS connection prove themselves with certificates of one kind, and know each other
 // by URI.
 func TestTLS(t *testing.T) {
+	t.Parallel()
 	a := authority(t)
 	config := func(s Subject, seen *Subject) *tls.Config {
 		c, key := issue(t, a, Terms{Subject: s, Now: now, TTL: time.Hour})

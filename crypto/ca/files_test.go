@@ -11,6 +11,7 @@ import (
 )
 
 func TestFiles(t *testing.T) {
+	t.Parallel()
 	a, key := authority(t), mustKey(t)
 	text, err := EncodeKey(key)
 	if err != nil {
@@ -31,6 +32,7 @@ func TestFiles(t *testing.T) {
 }
 
 func TestBadFiles(t *testing.T) {
+	t.Parallel()
 	block := func(kind string) []byte { return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: []byte("canary")}) }
 	for _, file := range [][]byte{nil, []byte("canary"), block(keyBlock), block("EC PRIVATE KEY"), block("ENCRYPTED PRIVATE KEY")} {
 		_, err := ParseKey(file)

@@ -11,6 +11,7 @@ import (
 )
 
 func TestIdentifyIsStrict(t *testing.T) {
+	t.Parallel()
 	for uris, want := range map[string]string{
 		"conclave://c1/node/n1/17":                "ok",
 		"conclave://c1/operator/alice":            "ok",

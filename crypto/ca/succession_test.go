@@ -56,6 +56,7 @@ func (s *successors) trust(numbers ...int) *Trust {
 }
 
 func TestTrustFollows(t *testing.T) {
+	t.Parallel()
 	s := newSuccessors(t, 3)
 	for name, tt := range map[string]struct {
 		trust []int
@@ -89,6 +90,7 @@ func TestTrustFollows(t *testing.T) {
 
 // Programs that know nothing of Conclave and trust the first authority alone go on.
 func TestPlainTLSFollows(t *testing.T) {
+	t.Parallel()
 	s := newSuccessors(t, 3)
 	for _, chain := range [][]*x509.Certificate{s.chain(1, 1, false), s.chain(1, 1, true), s.chain(2, 2, true)} {
 		between := x509.NewCertPool()
@@ -103,6 +105,7 @@ func TestPlainTLSFollows(t *testing.T) {
 
 // What somebody shows who has the key of no authority changes nobody's trust.
 func TestForgedProofs(t *testing.T) {
+	t.Parallel()
 	s, evil := newSuccessors(t, 2), newSuccessors(t, 2)
 	chain := slices.Concat(s.chain(1, 1, false), evil.chain(1, 1, false)[1:])
 	_, next, err := s.trust(0).Verify(chain, now)

@@ -38,6 +38,7 @@ func mustRefuse(t *testing.T, what string, n *Namespace, name, sealed []byte) {
 
 // These values are on disks: a change of them is a new format.
 func TestStoredFormats(t *testing.T) {
+	t.Parallel()
 	k := fixed(2)
 	n := k.Namespace("team")
 	name := n.Name("secret/data/app")
@@ -57,6 +58,7 @@ func TestStoredFormats(t *testing.T) {
 }
 
 func TestSealBindsItsPlace(t *testing.T) {
+	t.Parallel()
 	k := New("c1")
 	n := k.Namespace("a")
 	sealed := n.Seal([]byte("name"), []byte("value"))
@@ -81,6 +83,7 @@ func TestSealBindsItsPlace(t *testing.T) {
 }
 
 func TestEqualValuesSealDifferently(t *testing.T) {
+	t.Parallel()
 	n := New("c1").Namespace("")
 	if a, b := n.Seal(nil, []byte("v")), n.Seal(nil, []byte("v")); bytes.Equal(a, b) {
 		t.Error("the same sealed value twice")
@@ -89,6 +92,7 @@ func TestEqualValuesSealDifferently(t *testing.T) {
 }
 
 func TestRotation(t *testing.T) {
+	t.Parallel()
 	k1 := New("c1")
 	k2 := k1.Rotate()
 	if k1.Term() != 1 || k2.Term() != 2 {
@@ -112,6 +116,7 @@ func TestRotation(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
+	t.Parallel()
 	k := New("c1")
 	n := k.Namespace("x")
 	seen := map[[NameSize]byte]string{}
@@ -132,6 +137,7 @@ func TestNames(t *testing.T) {
 
 // By G6. It fails with the cure "sealing" off, as the leak scan over a node's disk must.
 func TestNothingIsReadable(t *testing.T) {
+	t.Parallel()
 	n := New("c1").Namespace("x")
 	name := n.Name("secret/data/canary-path")
 	sealed := n.Seal(name[:], []byte("canary-value"))
@@ -141,6 +147,7 @@ func TestNothingIsReadable(t *testing.T) {
 }
 
 func TestWrap(t *testing.T) {
+	t.Parallel()
 	k := New("c1").Rotate().Rotate()
 	wrapped, err := k.Wrap(root(1))
 	if err != nil {
@@ -173,6 +180,7 @@ func TestWrap(t *testing.T) {
 }
 
 func TestPurposesDiffer(t *testing.T) {
+	t.Parallel()
 	k := New("c1")
 	a, b := k.Derive("a"), k.Derive("b")
 	if a.Len() != 32 || a.Equal(b) || a.Equal(New("c1").Derive("a")) {
@@ -181,6 +189,7 @@ func TestPurposesDiffer(t *testing.T) {
 }
 
 func TestWipedKeyringSealsNothing(t *testing.T) {
+	t.Parallel()
 	k := New("c1")
 	n := k.Namespace("")
 	k.Wipe()
@@ -203,6 +212,7 @@ func TestWipedKeyringSealsNothing(t *testing.T) {
 }
 
 func TestManyGoroutines(t *testing.T) {
+	t.Parallel()
 	n := New("c1").Namespace("x")
 	want := n.Name("a/b")
 	var wg sync.WaitGroup

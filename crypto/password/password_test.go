@@ -12,6 +12,7 @@ const (
 )
 
 func TestPasswordsFollowTheRules(t *testing.T) {
+	t.Parallel()
 	for _, r := range []Rules{
 		{Length: 20, Charsets: []Charset{{lower, 1}, {strings.ToUpper(lower), 1}, {digits, 1}, {"!@#$%^&*", 1}}},
 		{Length: 8, Charsets: []Charset{{lower, 0}, {digits, 5}}},
@@ -45,6 +46,7 @@ func TestPasswordsFollowTheRules(t *testing.T) {
 }
 
 func TestRulesThatAreRefused(t *testing.T) {
+	t.Parallel()
 	for name, r := range map[string]Rules{
 		"no charset":         {Length: 20},
 		"too short":          {Length: 3, Charsets: []Charset{{lower, 0}}},
@@ -65,6 +67,7 @@ func TestRulesThatAreRefused(t *testing.T) {
 // Each character comes as often as any other, whatever charsets it stands in. The bound is 7
 // standard deviations.
 func TestCharactersAreDrawnEvenly(t *testing.T) {
+	t.Parallel()
 	const n = 200_000
 	r := Rules{Length: 1000, Charsets: []Charset{{lower + "ABC", 0}, {"ABC" + digits, 0}}}
 	counts, from := map[rune]int{}, r.characters()

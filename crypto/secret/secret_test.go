@@ -38,6 +38,7 @@ func seen(text string) bool {
 
 // Formatters with pointer receivers are not found by fmt and slog on a copy.
 func TestNoVerbShowsASecret(t *testing.T) {
+	t.Parallel()
 	h := hold()
 	for _, verb := range strings.Fields("%v %+v %#v %s %q %x %X %d %o %b %c %U %T") {
 		for _, value := range []any{h.S, *h.S, h, &h, []*Bytes{h.S}, []Bytes{h.V}, fmt.Errorf("bad: %v", h.S)} {
@@ -52,6 +53,7 @@ func TestNoVerbShowsASecret(t *testing.T) {
 }
 
 func TestNoLogShowsASecret(t *testing.T) {
+	t.Parallel()
 	var out bytes.Buffer
 	h := hold()
 	for _, handler := range []slog.Handler{slog.NewTextHandler(&out, nil), slog.NewJSONHandler(&out, nil)} {
@@ -63,6 +65,7 @@ func TestNoLogShowsASecret(t *testing.T) {
 }
 
 func TestNoEncoderTakesASecret(t *testing.T) {
+	t.Parallel()
 	h := hold()
 	for name, encode := range map[string]func(any) ([]byte, error){
 		"json": json.Marshal,
@@ -82,6 +85,7 @@ func TestNoEncoderTakesASecret(t *testing.T) {
 }
 
 func TestOwnAndCopy(t *testing.T) {
+	t.Parallel()
 	b := []byte(canary)
 	owned, copied := Own(b), Copy(b)
 	if !owned.Equal(copied) || owned.Len() != len(canary) {
@@ -98,6 +102,7 @@ func TestOwnAndCopy(t *testing.T) {
 }
 
 func TestEmptySecrets(t *testing.T) {
+	t.Parallel()
 	var none *Bytes
 	none.Wipe()
 	if none.Len() != 0 || none.Expose() != nil || !none.Equal(&Bytes{}) || none.Equal(Copy([]byte("x"))) {
@@ -109,6 +114,7 @@ func TestEmptySecrets(t *testing.T) {
 }
 
 func TestDo(t *testing.T) {
+	t.Parallel()
 	out := make([]byte, len(canary))
 	Do(func() { copy(out, canary) })
 	if string(out) != canary {

@@ -22,6 +22,7 @@ func newBoth(t testing.TB) (*Shared, *AEAD) {
 // Nodes that derive a key for each message read what Shared seals, and the other way round. There
 // are more nonces than Shared keeps ciphers for, and each comes three times: new, missed, kept.
 func TestSharedIsOrdinaryXAES(t *testing.T) {
+	t.Parallel()
 	s, plain := newBoth(t)
 	for range 1000 {
 		text, data := []byte(rand.Text()), []byte(rand.Text())
@@ -42,6 +43,7 @@ func TestSharedIsOrdinaryXAES(t *testing.T) {
 }
 
 func TestSharedRefusesEachChangeOfAKeptMessage(t *testing.T) {
+	t.Parallel()
 	s, _ := newBoth(t)
 	sealed := s.Seal(nil, []byte("text"), nil)
 	for range 2 {
@@ -61,6 +63,7 @@ func TestSharedRefusesEachChangeOfAKeptMessage(t *testing.T) {
 }
 
 func TestSharedLimitsTheUseOfADerivedKey(t *testing.T) {
+	t.Parallel()
 	s, _ := newBoth(t)
 	uses, nonces := map[[half]byte]int{}, map[[NonceSize]byte]bool{}
 	var sealed []byte

@@ -28,6 +28,7 @@ func newAEAD(t testing.TB, key []byte) *AEAD {
 
 // The vectors of the specification; the second has the top bit of L set.
 func TestVectors(t *testing.T) {
+	t.Parallel()
 	for _, v := range []struct {
 		key                   byte
 		k1, aad, wantCiphered string
@@ -48,6 +49,7 @@ func TestVectors(t *testing.T) {
 
 // The specification's accumulated test: 10,000 messages of random keys, nonces, texts and lengths.
 func TestAccumulated(t *testing.T) {
+	t.Parallel()
 	random, sum := sha3.NewSHAKE128(), sha3.NewSHAKE128()
 	read := func(n int) []byte {
 		b := make([]byte, n)
@@ -105,6 +107,7 @@ func tinkAEAD(t *testing.T, key []byte) tink.AEAD {
 
 // Tink writes nonce and ciphertext in one string.
 func TestAgreesWithTink(t *testing.T) {
+	t.Parallel()
 	for size := range 100 {
 		key, nonce, text, aad := make([]byte, KeySize), make([]byte, NonceSize), make([]byte, size*7), make([]byte, size)
 		for _, b := range [][]byte{key, nonce, text, aad} {
@@ -127,6 +130,7 @@ func TestAgreesWithTink(t *testing.T) {
 }
 
 func TestEveryAlteredBitIsRefused(t *testing.T) {
+	t.Parallel()
 	a := newAEAD(t, make([]byte, KeySize))
 	nonce, aad := []byte("ABCDEFGHIJKLMNOPQRSTUVWX"), []byte("aad")
 	sealed := a.Seal(nil, nonce, []byte("text"), aad)
@@ -145,6 +149,7 @@ func TestEveryAlteredBitIsRefused(t *testing.T) {
 }
 
 func TestSizes(t *testing.T) {
+	t.Parallel()
 	for _, n := range []int{0, 16, 31, 33} {
 		if _, err := New(make([]byte, n)); err == nil {
 			t.Errorf("took a key of %d bytes", n)

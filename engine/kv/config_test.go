@@ -15,6 +15,7 @@ import (
 )
 
 func TestSettingsOfTheMountHoldForSecretsWithoutTheirOwn(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	enginetest.Call[*conclavev1.VersionsResponse](t, s.Mount, engine.Write, "config", &conclavev1.KvConfig{MaxVersions: 2, DeleteVersionAfterSeconds: 3600})
 	own := &conclavev1.Metadata{MaxVersions: proto.Uint32(3), DeleteVersionAfterSeconds: proto.Uint64(60)}
@@ -46,6 +47,7 @@ func TestSettingsOfTheMountHoldForSecretsWithoutTheirOwn(t *testing.T) {
 }
 
 func TestCustomMetadata(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	set := func(merge bool, fields map[string]string) error {
 		return s.describe("a", &conclavev1.Metadata{CustomMetadata: &conclavev1.CustomMetadata{Fields: fields, Merge: merge}})
@@ -77,6 +79,7 @@ func TestCustomMetadata(t *testing.T) {
 }
 
 func TestNamesAreAllThereWithoutALimit(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	for i := range 1500 {
 		s.put(fmt.Sprintf("a/%04d", i), "v")

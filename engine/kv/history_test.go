@@ -11,6 +11,7 @@ import (
 )
 
 func TestHistoryIsTakenOverOnce(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	take := func(entries ...*conclavev1.HistoryRequest_Entry) error {
 		_, err := s.Call(engine.Write, "history/a", &conclavev1.HistoryRequest{

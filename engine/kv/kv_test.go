@@ -20,6 +20,7 @@ import (
 )
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	write := func(class conclavev1.Class, value string) enginetest.Example {
 		path := "data/" + class.String()
 		return enginetest.Example{Verb: engine.Write, Path: path, Input: &conclavev1.PutRequest{
@@ -116,6 +117,7 @@ func wantText(t *testing.T, got, want string) {
 }
 
 func TestGetTellsEverythingAtOnce(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	meta := &conclavev1.Metadata{
 		Class: conclavev1.Class_CLASS_API_KEY.Enum(), Owner: proto.String("payments"), Environment: proto.String("prod"),
@@ -137,6 +139,7 @@ func TestGetTellsEverythingAtOnce(t *testing.T) {
 }
 
 func TestPutRefuses(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name  string
 		value *conclavev1.Value
@@ -168,6 +171,7 @@ func TestPutRefuses(t *testing.T) {
 }
 
 func TestCheckAndSet(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	set := func(path string, cas *uint32) error {
 		_, err := s.Call(engine.Write, "data/"+path, &conclavev1.PutRequest{Value: object(`{}`), CheckAndSet: cas})
@@ -205,6 +209,7 @@ func TestCheckAndSet(t *testing.T) {
 }
 
 func TestPatch(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	patch := func(path, doc string) error {
 		_, err := s.Call(engine.Patch, "data/"+path, &conclavev1.PatchRequest{MergePatch: []byte(doc)})
@@ -228,6 +233,7 @@ func TestPatch(t *testing.T) {
 }
 
 func TestVersions(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	for i := range 3 {
 		s.put("a", fmt.Sprint("value-", i+1))
@@ -286,6 +292,7 @@ func TestVersions(t *testing.T) {
 }
 
 func TestRepeatsChangeNothing(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	s.put("a", "x")
 	for _, what := range []string{"undelete", "delete", "destroy"} {
@@ -302,6 +309,7 @@ func TestRepeatsChangeNothing(t *testing.T) {
 }
 
 func TestMaxVersions(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	for i := range 12 {
 		s.put("a", fmt.Sprintf("value-%02d", i+1))
@@ -328,6 +336,7 @@ func TestMaxVersions(t *testing.T) {
 }
 
 func TestDeleteVersionAfter(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	s.now = s.now.Add(300 * time.Millisecond)
 	s.put("a", "x", &conclavev1.Metadata{DeleteVersionAfterSeconds: proto.Uint64(10)})
@@ -363,6 +372,7 @@ func TestDeleteVersionAfter(t *testing.T) {
 // A new leader's clock can be a little behind that of the old one. So only planned deletions ask
 // the clock.
 func TestDeletedStaysDeletedWhenTheClockGoesBack(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	s.put("a", "x")
 	s.put("a", "y")
@@ -375,6 +385,7 @@ func TestDeletedStaysDeletedWhenTheClockGoesBack(t *testing.T) {
 }
 
 func TestCallsNeedAPath(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	_, err := s.Call(engine.Write, "data", &conclavev1.PutRequest{Value: binary("x")})
 	wantFault(t, err, fault.Invalid, "path")

@@ -37,6 +37,7 @@ func (s *store) pages(path string, next func(after string) proto.Message) string
 }
 
 func TestList(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	// Two versions each: old values must not show up.
 	for _, path := range []string{"app", "app/db", "app/db/root", "app/api", "app-x", "App", "!", "z/deep/er", "ä/ö"} {
@@ -76,6 +77,7 @@ func TestList(t *testing.T) {
 }
 
 func TestListOpensNothing(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	s.put("a/b", "x", &conclavev1.Metadata{Owner: proto.String("ops")})
 	tx := s.State.Begin()
@@ -93,6 +95,7 @@ func TestListOpensNothing(t *testing.T) {
 }
 
 func TestSearch(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	add := func(path, owner, environment string, class conclavev1.Class, expires int64) {
 		t.Helper()
@@ -152,6 +155,7 @@ func (wideTx) Scan(_, after string) iter.Seq2[string, *engine.Index] {
 }
 
 func TestLongSearchesEndInPages(t *testing.T) {
+	t.Parallel()
 	call := &engine.Call{Now: time.Now(), Tx: wideTx{}}
 	in := &conclavev1.SearchRequest{Contains: "1149999"}
 	first := handle(t, engine.List, "search/*", call, in).(*conclavev1.ListResponse)
@@ -166,6 +170,7 @@ func TestLongSearchesEndInPages(t *testing.T) {
 }
 
 func TestPagesOfManyFolders(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	tx := s.State.Begin()
 	for i := range 2200 {

@@ -18,6 +18,7 @@ import (
 
 // Characters that steer the direction of text change what a terminal shows around them.
 func TestMetadataRefuses(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name  string
 		meta  *conclavev1.Metadata
@@ -45,6 +46,7 @@ func TestMetadataRefuses(t *testing.T) {
 }
 
 func TestMetadataKeepsWhatIsNotNamed(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	for _, m := range []*conclavev1.Metadata{
 		{Owner: proto.String("ops"), Environment: proto.String("dev"), MaxVersions: proto.Uint32(5)},
@@ -73,6 +75,7 @@ func TestMetadataKeepsWhatIsNotNamed(t *testing.T) {
 }
 
 func TestRequiredMetadata(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	s.put("old", "x")
 	s.Options.RequiredMetadata = []string{"class", "owner", "environment"}
@@ -102,6 +105,7 @@ func jwt(exp int64) string {
 }
 
 func TestClassDecidesOnExpiry(t *testing.T) {
+	t.Parallel()
 	s := newStore(t)
 	class := &conclavev1.Metadata{Class: conclavev1.Class_CLASS_TOKEN.Enum()}
 	at := func(seconds int64) *conclavev1.Metadata {

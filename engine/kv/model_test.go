@@ -35,6 +35,7 @@ func (m *modelSecret) prune() {
 
 // TestModel compares the engine with the model after each of many random changes.
 func TestModel(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		s := newStore(nil)
 		secrets := map[string]*modelSecret{}

@@ -9,6 +9,7 @@ import (
 )
 
 func TestRecordKeepsEverything(t *testing.T) {
+	t.Parallel()
 	older := []version{{binary, 1, 0, false, ""}, {none, 2, 3, false, "ada"}, {object, 4, 5000, true, ""}}
 	s := secret{
 		created: 1, updated: 2, settings: settings{maxVersions: 3, deleteAfter: 4, casRequired: true}, derivedExpiry: true,
@@ -36,6 +37,7 @@ func (tx txOfFormat) Format() uint32 { return tx.format }
 
 // Nodes of format 1 take a record with fields that they do not know for damaged.
 func TestWritersAreStoredSinceFormat2(t *testing.T) {
+	t.Parallel()
 	long := "a" + strings.Repeat("é", maxWriter)
 	for format, want := range map[uint32]string{1: "", 2: long[:maxWriter-1]} {
 		if got := writerOf(&engine.Call{Caller: long, Tx: txOfFormat{format: format}}); got != want {

@@ -11,6 +11,7 @@ import (
 )
 
 func TestBytesReadAsAnObject(t *testing.T) {
+	t.Parallel()
 	for value, want := range map[string]string{
 		"s3cret": `{"value":"s3cret"}`, "a \"b\"\n": `{"value":"a \"b\"\n"}`, "": `{"value":""}`, "\xff\x00": `{"encoding":"base64","value":"/wA="}`,
 	} {
@@ -23,6 +24,7 @@ func TestBytesReadAsAnObject(t *testing.T) {
 }
 
 func TestCustomMetadataIsKept(t *testing.T) {
+	t.Parallel()
 	fields := map[string]string{"team": "a", "Ünï": "b c", "z": `"`}
 	got, err := decodeCustom(encodeCustom(fields))
 	if err != nil || !reflect.DeepEqual(got.Fields, fields) {
@@ -55,6 +57,7 @@ func FuzzShapes(f *testing.F) {
 
 // A rule that keeps readers from naming versions did not know that stages name them, too.
 func TestStagesCountAsVersionsForRules(t *testing.T) {
+	t.Parallel()
 	for stage, want := range map[string]bool{"": false, "current": false, "previous": true, "pending": true} {
 		if _, named := fields(&conclavev1.GetRequest{Stage: stage})["version"]; named != want {
 			t.Errorf("stage %q names a version: %v", stage, named)
@@ -64,6 +67,7 @@ func TestStagesCountAsVersionsForRules(t *testing.T) {
 
 // A patch with "" for custom metadata was merged as no fields, and so took nothing back.
 func TestPatchTakesCustomMetadataBack(t *testing.T) {
+	t.Parallel()
 	for custom, merges := range map[string]bool{`""`: false, `null`: false, `{}`: true, `{"a": "b"}`: true, `"a=b"`: true} {
 		in, err := decodeMetadata(true)([]byte(`{"custom_metadata": ` + custom + `}`))
 		if err != nil {

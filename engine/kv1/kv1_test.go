@@ -10,12 +10,14 @@ import (
 )
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	enginetest.Run(t, kv1.Engine(), enginetest.Example{
 		Verb: engine.Write, Path: "app/db", Input: &conclavev1.Json{Object: []byte(`{"password":"` + enginetest.Canary + `"}`)},
 	})
 }
 
 func TestHowLongReadersMayWait(t *testing.T) {
+	t.Parallel()
 	m := enginetest.New(kv1.Engine())
 	for object, want := range map[string]uint64{
 		`{"a": 1}`: 2764800, `{"ttl": "1h"}`: 3600, `{"ttl": 90}`: 90, `{"ttl": "90"}`: 90, `{"lease": "2m"}`: 120, `{"ttl": "soon"}`: 2764800, `{"ttl": -1}`: 2764800,

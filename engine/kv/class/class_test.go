@@ -74,6 +74,7 @@ func check(t *testing.T, c conclavev1.Class, samples []sample) {
 }
 
 func TestWords(t *testing.T) {
+	t.Parallel()
 	check(t, conclavev1.Class_CLASS_PASSWORD, []sample{
 		{name: "text", value: text("correct horse")},
 		{name: "object", value: fields("username", "app", "password", "s3cret é")},
@@ -105,6 +106,7 @@ func jwt(header, claims string) string {
 }
 
 func TestToken(t *testing.T) {
+	t.Parallel()
 	header := `{"alg":"ES256"}`
 	check(t, conclavev1.Class_CLASS_TOKEN, []sample{
 		{name: "opaque", value: text("ghp_0123")},
@@ -156,6 +158,7 @@ func certificate(t testing.TB, key crypto.Signer, end time.Time) string {
 }
 
 func TestTLSCert(t *testing.T) {
+	t.Parallel()
 	end := time.Date(2031, 5, 6, 7, 8, 9, 0, time.UTC)
 	key, other := newKey(t), newKey(t)
 	leaf, issuer := certificate(t, key, end), certificate(t, other, end.AddDate(5, 0, 0))
@@ -212,6 +215,7 @@ func lockedKey(public ssh.PublicKey) string {
 // The parser of OpenSSH's format tests the primes, which takes half a second for a huge key, so the
 // size is checked first.
 func TestSSHKey(t *testing.T) {
+	t.Parallel()
 	key, other := newKey(t), newKey(t)
 	block, err := ssh.MarshalPrivateKey(key, "")
 	if err != nil {
@@ -257,6 +261,7 @@ func TestSSHKey(t *testing.T) {
 }
 
 func TestDBCredential(t *testing.T) {
+	t.Parallel()
 	ok := []string{
 		"postgres://app:p%40ss@db:5432/orders?sslmode=verify-full", "redis://:pass@cache:6379", "mysql://a:b@[::1]/x",
 		"mongodb://app:pass@a:27017,b:27017/?replicaSet=r", "jdbc:postgresql://db/orders?user=app&password=pass",
@@ -286,6 +291,7 @@ func TestDBCredential(t *testing.T) {
 }
 
 func TestEncryptionKey(t *testing.T) {
+	t.Parallel()
 	raw := make([]byte, 64)
 	if _, err := rand.Read(raw); err != nil {
 		t.Fatal(err)
@@ -313,6 +319,7 @@ func TestEncryptionKey(t *testing.T) {
 }
 
 func TestKnown(t *testing.T) {
+	t.Parallel()
 	for c := range conclavev1.Class_name {
 		if err := class.Known(conclavev1.Class(c)); err != nil {
 			t.Errorf("%s: %v", engine.ClassName(conclavev1.Class(c)), err)

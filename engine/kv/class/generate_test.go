@@ -9,6 +9,7 @@ import (
 )
 
 func TestGeneratedValuesAreOfTheirClass(t *testing.T) {
+	t.Parallel()
 	password := func() (string, error) { return "a-new-password", nil }
 	ssh, err := Generate(conclavev1.Class_CLASS_SSH_KEY, Value{}, password)
 	if err != nil {
@@ -51,6 +52,7 @@ func TestGeneratedValuesAreOfTheirClass(t *testing.T) {
 }
 
 func TestNobodyInventsWhatOthersIssue(t *testing.T) {
+	t.Parallel()
 	for _, c := range []conclavev1.Class{
 		conclavev1.Class_CLASS_UNSPECIFIED, conclavev1.Class_CLASS_TLS_CERT, conclavev1.Class_CLASS_DB_CREDENTIAL, conclavev1.Class_CLASS_OAUTH_CLIENT,
 	} {

@@ -15,9 +15,13 @@ import (
 
 // A root that came first gave its own expiry, and what package x509 does not know was refused.
 func TestSamplesOfTools(t *testing.T) {
+	t.Parallel()
 	version, _ := exec.Command("openssl", "version").Output()
-	if _, err := exec.LookPath("ssh-keygen"); err != nil || !bytes.HasPrefix(version, []byte("OpenSSL 3")) {
-		t.Skip("needs OpenSSL 3 and ssh-keygen")
+	if !bytes.HasPrefix(version, []byte("OpenSSL 3")) {
+		t.Skip("needs OpenSSL 3 (Debian package openssl)")
+	}
+	if _, err := exec.LookPath("ssh-keygen"); err != nil {
+		t.Skip("needs ssh-keygen (Debian package openssh-client)")
 	}
 	script, _ := filepath.Abs("testdata/samples.sh")
 	c := exec.Command("bash", script)
@@ -81,6 +85,7 @@ func TestSamplesOfTools(t *testing.T) {
 }
 
 func TestSamplesOfDrivers(t *testing.T) {
+	t.Parallel()
 	all := []sample{{name: "user", value: fields("host", "db", "user", "app", "password", "pw")}}
 	for bad, texts := range map[bool][]string{
 		false: {
