@@ -188,6 +188,11 @@ func (f *feed) run() error {
 		return err
 	}
 	defer pipe.Close()
+	return f.send(pipe, distant)
+}
+
+// send writes requests to the open stream and takes their answers, until the feed ends.
+func (f *feed) send(pipe raft.AppendPipeline, distant bool) error {
 	// Nobody tells a feed that its term is over.
 	idle := time.NewTicker(time.Minute)
 	defer idle.Stop()

@@ -45,6 +45,7 @@ func read(t *testing.T, c net.Conn, want string) {
 }
 
 func TestStream(t *testing.T) {
+	t.Parallel()
 	near, far := pair(t, wiretest.New())
 	write(t, near, "question")
 	read(t, far, "question")
@@ -63,6 +64,7 @@ func TestStream(t *testing.T) {
 }
 
 func TestDelay(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := wiretest.New()
 		near, far := pair(t, n)
@@ -86,6 +88,7 @@ func TestDelay(t *testing.T) {
 }
 
 func TestHold(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := wiretest.New()
 		near, far := pair(t, n)
@@ -104,6 +107,7 @@ func TestHold(t *testing.T) {
 }
 
 func TestHeldBothKindsKeepsStreamsFromOpening(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := wiretest.New()
 		a := n.Join("a")
@@ -122,6 +126,7 @@ func TestHeldBothKindsKeepsStreamsFromOpening(t *testing.T) {
 }
 
 func TestCut(t *testing.T) {
+	t.Parallel()
 	n := wiretest.New()
 	near, far := pair(t, n)
 	n.Partition([]string{"a"}, []string{"b", "c"})
