@@ -136,6 +136,10 @@ func (m *Method) account(l Login) string {
 
 func (m *Method) failed(t *testing.T) {
 	mount := m.mount(t)
+	// A method may refresh a cache, such as a provider's keys, if the earlier checks took long.
+	for _, l := range m.Wrong {
+		mount.Try(engine.Write, l.Path, l.Input)
+	}
 	var first *enginetest.Trace
 	for _, l := range slices.Concat(m.Wrong, m.Unknown) {
 		got := mount.Try(engine.Write, l.Path, l.Input)

@@ -55,6 +55,7 @@ func bound(t *testing.T, claims map[string]any) *structpb.Struct {
 }
 
 func TestClaims(t *testing.T) {
+	t.Parallel()
 	idp := testidp.New(t)
 	m := mount(t, idp, &conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL})
 	good := map[string]any{"sub": "repo:acme/api", "aud": "conclave"}
@@ -111,6 +112,7 @@ func TestClaims(t *testing.T) {
 // Only clock_skew_leeway lets a token count beyond its times. The other two stand for times that a
 // token does not have: they let expired ones in.
 func TestTimes(t *testing.T) {
+	t.Parallel()
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	in := func(seconds int) json.Number { return json.Number(fmt.Sprint(now.Unix() + int64(seconds))) }
 	for _, tt := range []struct {
@@ -154,6 +156,7 @@ func TestTimes(t *testing.T) {
 }
 
 func TestLoginSaysWhatTheRoleWants(t *testing.T) {
+	t.Parallel()
 	idp := testidp.New(t)
 	m := mount(t, idp, &conclavev1.JWTConfig{JwksUrl: idp.URL + "/keys"})
 	role(t, m, &conclavev1.JWTRole{
@@ -178,6 +181,7 @@ func TestLoginSaysWhatTheRoleWants(t *testing.T) {
 
 // Whoever can't sign as the provider does gets nowhere, whatever the header of the token says.
 func TestForgedTokens(t *testing.T) {
+	t.Parallel()
 	idp, evil := testidp.New(t), testidp.New(t)
 	key, id := idp.Key()
 	evilKey, _ := evil.Key()
@@ -243,6 +247,7 @@ func TestForgedTokens(t *testing.T) {
 }
 
 func TestProviderChangesKeysAndGoesDown(t *testing.T) {
+	t.Parallel()
 	idp := testidp.New(t)
 	m := mount(t, idp, &conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL})
 	role(t, m, &conclavev1.JWTRole{RoleType: "jwt", BoundAudiences: []string{"conclave"}})
@@ -269,6 +274,7 @@ func TestProviderChangesKeysAndGoesDown(t *testing.T) {
 }
 
 func TestCacheOfProviders(t *testing.T) {
+	t.Parallel()
 	idp := testidp.New(t)
 	s := sourceOf(&conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL, AllowLoopback: true})
 	_, id := idp.Key()
@@ -300,6 +306,7 @@ func TestCacheOfProviders(t *testing.T) {
 }
 
 func TestBadSettings(t *testing.T) {
+	t.Parallel()
 	idp := testidp.New(t)
 	m := enginetest.New(Engine())
 	for _, tt := range []struct {
@@ -358,6 +365,7 @@ func browse(t *testing.T, address string) url.Values {
 
 // A failure of UserInfo ended the login, although the ID token had all that the role needs.
 func TestLoginGoesOnWithoutUserInfo(t *testing.T) {
+	t.Parallel()
 	const back = "http://localhost:8250/oidc/callback"
 	idp := testidp.New(t)
 	m := mount(t, idp, &conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL, OidcClientId: idp.Client, OidcClientSecret: idp.Secret, DefaultRole: "app"})
@@ -381,6 +389,7 @@ func TestLoginGoesOnWithoutUserInfo(t *testing.T) {
 }
 
 func TestPeople(t *testing.T) {
+	t.Parallel()
 	const back = "http://localhost:8250/oidc/callback"
 	idp := testidp.New(t)
 	idp.Person = map[string]any{"sub": "1", "email": "ann@example.com", "groups": []string{"ops"}}
@@ -440,6 +449,7 @@ func TestPeople(t *testing.T) {
 // Which roles there are is for those who have a token, or log in as people: a login looked for the
 // role before it looked at the token.
 func TestNamesOfRolesAreNotTold(t *testing.T) {
+	t.Parallel()
 	idp, evil := testidp.New(t), testidp.New(t)
 	m := mount(t, idp, &conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL, OidcClientId: "conclave"})
 	role(t, m, &conclavev1.JWTRole{RoleType: "jwt", BoundAudiences: []string{"conclave"}})
@@ -465,6 +475,7 @@ func TestNamesOfRolesAreNotTold(t *testing.T) {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	idp, evil := testidp.New(t), testidp.New(t)
 	now := time.Now()
 	claims := map[string]any{"sub": "x", "aud": "conclave", "iss": idp.URL, "note": enginetest.Canary}

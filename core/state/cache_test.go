@@ -5,6 +5,7 @@ import "testing"
 // A full cache began anew, so that with more callers than it holds everybody was worked out again
 // and again. What is in use stays.
 func TestCachesKeepWhatIsInUse(t *testing.T) {
+	t.Parallel()
 	var d Cache[int, int, int]
 	for i := range 3 * maxCached {
 		d.Put(i, 0, i)

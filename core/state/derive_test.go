@@ -128,6 +128,7 @@ func (r *replicas) fill() map[string]string {
 // Unsealing opens the records in parts, and takes them in by their paths and not as they were
 // written. The views are the same, also of namespaces in namespaces.
 func TestUnsealingGivesTheViewsOfTheLog(t *testing.T) {
+	t.Parallel()
 	r := newReplicas(t, 2)
 	want := r.fill()
 	r.commit(func(tx *Tx) {
@@ -154,6 +155,7 @@ func TestUnsealingGivesTheViewsOfTheLog(t *testing.T) {
 }
 
 func TestUnsealingFailsOnADamagedRecord(t *testing.T) {
+	t.Parallel()
 	r := newReplicas(t, 1)
 	r.fill()
 	_ = r.nodes[0].SetDeriver(nil)
@@ -184,6 +186,7 @@ func (r *replicas) seal() (unseal func(*Tx)) {
 // A namespace that has its keys again can have a million records. Opening all of them in the entry
 // that brings the keys would keep the whole log waiting, and with it every other namespace.
 func TestLogGoesOnWhileANamespaceIsOpened(t *testing.T) {
+	t.Parallel()
 	r := newReplicas(t, 2)
 	want := r.fill()
 	ahead, behind := r.nodes[0], r.nodes[1]
@@ -247,6 +250,7 @@ func TestLogGoesOnWhileANamespaceIsOpened(t *testing.T) {
 
 // A namespace, or a node, can be sealed again while it is being opened.
 func TestOpeningIsCutShort(t *testing.T) {
+	t.Parallel()
 	r := newReplicas(t, 1)
 	want, n := r.fill(), r.nodes[0]
 	unseal := r.seal()
@@ -303,6 +307,7 @@ func (r *replicas) follow(n *replica) *Deriver {
 // A node that lags can get a snapshot while it opens a namespace. The keyring in it was taken over
 // for that namespace, too, whose keys are not known yet in the new state, and the node stopped.
 func TestSnapshotWhileANamespaceIsOpened(t *testing.T) {
+	t.Parallel()
 	r := newReplicas(t, 1)
 	r.fill()
 	n := r.nodes[0]
@@ -326,6 +331,7 @@ func TestSnapshotWhileANamespaceIsOpened(t *testing.T) {
 // kept the keys of before, and the node stopped at the first record of a key term that had begun
 // meanwhile.
 func TestKeyTermWhileANamespaceIsClosed(t *testing.T) {
+	t.Parallel()
 	r := newReplicas(t, 1)
 	want, n := r.fill(), r.nodes[0]
 	r.follow(n)

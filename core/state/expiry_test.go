@@ -25,6 +25,7 @@ func (v *View) overdue(now int64) (found []string) {
 }
 
 func TestWhatExpiresIsInOrder(t *testing.T) {
+	t.Parallel()
 	r := newReplicas(t, 2)
 	root := r.nodes[0].view("")
 	r.commit(func(tx *Tx) { tx.Put(KeysPrefix+large, &engine.Record{Value: make([]byte, 32)}) })
@@ -63,6 +64,7 @@ func TestWhatExpiresIsInOrder(t *testing.T) {
 }
 
 func TestHoldersEndWithTheirRecords(t *testing.T) {
+	t.Parallel()
 	r := newReplicas(t, 1)
 	holder := r.nodes[0].view("").Holder("core/tokens/t", HolderSelf)
 	r.commit(func(tx *Tx) {
