@@ -56,6 +56,7 @@ func shows(ctx context.Context, config client.Config, address string) error {
 // its key. One that ends in the middle goes on, and a new one that has never seen the old
 // authorities gets the state, though some of it was signed by them.
 func TestNodesThatMissANewAuthority(t *testing.T) {
+	t.Parallel()
 	cluster := start(t, t.TempDir(), 3)
 	config := client.Config{Addresses: cluster.Config.Addresses, CA: cluster.Config.CA, Token: cluster.RootToken}
 	k := clienttest.Connect(t, config)
@@ -123,6 +124,7 @@ func TestNodesThatMissANewAuthority(t *testing.T) {
 // A cluster for trying things out starts again after its first authority has ended, and the
 // certificate of its operator with it.
 func TestDevClusterOutlivesItsAuthority(t *testing.T) {
+	t.Parallel()
 	options := devcluster.Options{Dir: t.TempDir(), Nodes: clienttest.Addresses(1), Logger: slog.New(slog.NewJSONHandler(t.Output(), nil))}
 	for range 2 {
 		c, err := devcluster.Start(t.Context(), options)

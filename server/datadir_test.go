@@ -11,6 +11,7 @@ import (
 
 // A node that went back to an earlier version would misread what the others have written since.
 func TestEarlierVersionDoesNotStart(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if err := new(identity).adopt(dir, member.NewestFormat+1); err != nil {
 		t.Fatal(err)

@@ -42,6 +42,7 @@ func gossipKey(t *testing.T, dir, node string) []byte {
 // A removed node keeps its disk, and with it the key of the gossip. So the others change theirs,
 // and who was down does so when it is back.
 func TestRemovalChangesTheKeyOfTheGossip(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 5)
 	old := gossipKey(t, dir, "n1")
@@ -76,6 +77,7 @@ func TestRemovalChangesTheKeyOfTheGossip(t *testing.T) {
 
 // A node ended when its gossip could not listen, though that is a hint only.
 func TestNodeGoesOnWithoutGossip(t *testing.T) {
+	t.Parallel()
 	at := clienttest.Addresses(1)
 	taken, err := net.Listen("tcp", at[0].Listen.Gossip)
 	if err != nil {

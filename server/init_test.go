@@ -23,6 +23,7 @@ import (
 // A node whose operator never got the shares belonged to a cluster that nobody could open, and took
 // no other.
 func TestClusterLastsOnceItsSharesAreHeld(t *testing.T) {
+	t.Parallel()
 	at := clienttest.Addresses(1)[0]
 	cfg := &server.Config{NodeID: "n1", DataDir: filepath.Join(t.TempDir(), "n1"), Advertise: at.Host, Listen: &at.Listen}
 	if err := cfg.Check(); err != nil {

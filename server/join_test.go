@@ -64,6 +64,7 @@ func lossy(t *testing.T, to string, cut func() bool) string {
 // A node whose join was answered into a broken connection was a member that could never start, and
 // its token was used.
 func TestLostAnswerToAJoin(t *testing.T) {
+	t.Parallel()
 	k := clienttest.Connect(t, start(t, t.TempDir(), 1).Config)
 	members := func() int {
 		r, err := k.Sys().ListMembers(t.Context(), &conclavev1.ListMembersRequest{})

@@ -38,6 +38,7 @@ func requestRestart(t *testing.T, dir string) error {
 }
 
 func TestNodeHasASocketForAsLongAsItRuns(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 1)
 	file := filepath.Join(dir, "n1", server.LocalSocket)
@@ -52,6 +53,7 @@ func TestNodeHasASocketForAsLongAsItRuns(t *testing.T) {
 
 // Neither of two nodes can lead alone, and the one that has stayed still has the keys.
 func TestOneOfTwoNodesRestarts(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 2)
 	if err := requestRestart(t, filepath.Join(dir, "n1")); err != nil {
@@ -68,6 +70,7 @@ func TestOneOfTwoNodesRestarts(t *testing.T) {
 // Machines that updated at the same time restarted all nodes at once. Then nobody had the keys, and
 // the cluster stayed sealed.
 func TestNodesRestartOneAtATime(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 3)
 	node := func(i int) string { return filepath.Join(dir, []string{"n1", "n2", "n3"}[i]) }

@@ -18,6 +18,7 @@ import (
 // A load balancer has come in front of a cluster that is years old: its name is written into the
 // configuration of a node, and is in the certificate soon after.
 func TestNameThatIsConfiguredLater(t *testing.T) {
+	t.Parallel()
 	dir, nodes := t.TempDir(), clienttest.Addresses(3)
 	c, err := devcluster.Start(t.Context(), devcluster.Options{Dir: dir, Nodes: nodes, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

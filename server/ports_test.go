@@ -10,6 +10,7 @@ import (
 
 // A node whose machine had a new address ended without a word of what to do about it.
 func TestErrorsOfPortsSayWhatToChange(t *testing.T) {
+	t.Parallel()
 	for errno, want := range map[syscall.Errno]string{
 		syscall.EADDRNOTAVAIL: "change listen and advertise", syscall.EADDRINUSE: "stop the other program",
 	} {

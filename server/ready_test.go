@@ -23,6 +23,7 @@ import (
 // A node that had been away called itself ready as soon as it was unsealed. Load balancers sent it
 // calls, whose reads then waited for all that it had missed.
 func TestNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 3)
 	k := clienttest.Connect(t, c.Config)

@@ -11,6 +11,7 @@ import (
 // A node of the first release, which does not know the question, was taken for lost. What it alone
 // had would have been lost with it.
 func TestHindrance(t *testing.T) {
+	t.Parallel()
 	own := cluster.Position{Term: 2, Index: 10}
 	for name, c := range map[string]struct {
 		other *conclavev1.RecoveryPlan_Member

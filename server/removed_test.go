@@ -71,6 +71,7 @@ func forward(t *testing.T, from, to string) (cut func()) {
 // others refuse its connections, and did not recognise the refusal, or opened none, as one without
 // a vote has no reason to.
 func TestNodeRemovedWhileCutOffForgetsTheKeys(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name  string
 		nodes int
@@ -120,6 +121,7 @@ func TestNodeRemovedWhileCutOffForgetsTheKeys(t *testing.T) {
 // Each removal was judged by who voted, and those that were leaving still did: so all nodes could
 // be removed in a row, and nobody could open the cluster again.
 func TestTheLastNodeStays(t *testing.T) {
+	t.Parallel()
 	c, err := devcluster.Start(t.Context(), devcluster.Options{Dir: t.TempDir(), Nodes: clienttest.Addresses(3), Logger: slog.New(slog.NewJSONHandler(t.Output(), nil))})
 	if err != nil {
 		t.Fatal(err)

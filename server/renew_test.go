@@ -11,6 +11,7 @@ import (
 // A node that could not renew its certificate asked and logged every second, for as long as the
 // cluster was sealed.
 func TestRenewalsThatFail(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const sealed, failing = 3 * 24 * time.Hour, 24 * time.Hour
 		began := time.Now()

@@ -19,6 +19,7 @@ import (
 )
 
 func TestReplicaAnswersStaleReadsAlone(t *testing.T) {
+	t.Parallel()
 	c := start(t, t.TempDir(), 2)
 	k := clienttest.Connect(t, c.Config)
 	call := func(path string, input map[string]any) {

@@ -23,8 +23,10 @@ func smallDisk(t *testing.T, dir string) (fill func() (empty func())) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=192m,mode=0700"); err != nil {
-		t.Skip("only root makes file systems:", err)
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=192m,mode=0700"); errors.Is(err, os.ErrPermission) {
+		t.Skip("needs root")
+	} else if err != nil {
+		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
@@ -51,6 +53,7 @@ func smallDisk(t *testing.T, dir string) (fill func() (empty func())) {
 // A full disk ended the node: nothing may be answered without an audit record. Now there is time,
 // and a way, to make room.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	fill := smallDisk(t, filepath.Join(dir, "n1"))
 	k := clienttest.Connect(t, start(t, dir, 1).Config)
@@ -107,6 +110,7 @@ func TestFullDisk(t *testing.T) {
 
 // The cluster refused all writes when the disk of its leader was full.
 func TestLeadersFullDisk(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	fill := smallDisk(t, filepath.Join(dir, "n1"))
 	k := clienttest.Connect(t, start(t, dir, 3).Config)

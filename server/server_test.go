@@ -46,6 +46,7 @@ func start(t *testing.T, dir string, nodes int) *devcluster.Cluster {
 // too late to refuse, since it takes a while to miss a node; then it must go on with the removed
 // one until the lost one is gone.
 func TestRemovalOfTheWrongNode(t *testing.T) {
+	t.Parallel()
 	c := start(t, t.TempDir(), 3)
 	k := clienttest.Connect(t, c.Config)
 	remove := func(node string) {
@@ -75,6 +76,7 @@ func TestRemovalOfTheWrongNode(t *testing.T) {
 // could elect a leader that lacks it too. Its identity is in another file, which has to say that
 // there was a log.
 func TestNodeWithoutItsLog(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 3)
 	c.StopNode(2)
@@ -143,6 +145,7 @@ func setupOf(t *testing.T, dir string) conclavev1.SetupClient {
 // A start without the small file of the node's identity deleted the Raft log beside it, which was
 // the only copy of all secrets.
 func TestNodeWithoutItsIdentity(t *testing.T) {
+	t.Parallel()
 	o := devcluster.Options{Dir: t.TempDir(), Nodes: clienttest.Addresses(1), Logger: slog.New(slog.NewJSONHandler(t.Output(), nil))}
 	c, err := devcluster.Start(t.Context(), o)
 	if err != nil {
@@ -178,6 +181,7 @@ func TestNodeWithoutItsIdentity(t *testing.T) {
 // An init that ends with the process leaves an audit log of a cluster that never was. The next one
 // must work, and throw nothing away.
 func TestInitAfterAnInterruptedOne(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "n1"), 0o700); err != nil {
 		t.Fatal(err)
@@ -198,6 +202,7 @@ func TestInitAfterAnInterruptedOne(t *testing.T) {
 
 // When anything after the audit log could not be opened, the node panicked instead of saying why.
 func TestNodeWithADamagedLog(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 1)
 	c.StopNode(0)

@@ -19,6 +19,7 @@ import (
 
 // The address of a socket has room for 107 bytes, and the folder's name was part of it.
 func TestSetupInALongFolder(t *testing.T) {
+	t.Parallel()
 	s := &setup{cfg: &Config{DataDir: filepath.Join(t.TempDir(), strings.Repeat("long", 50))}, logger: slog.New(slog.DiscardHandler)}
 	if err := os.Mkdir(s.cfg.DataDir, 0o700); err != nil {
 		t.Fatal(err)

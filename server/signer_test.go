@@ -39,6 +39,7 @@ func signerOf(t *testing.T, a *ca.Authority, former ...ca.Former) *signer {
 // A snapshot outlives the authority of its maker, and may reach a node that has not heard of the
 // next one.
 func TestSnapshotsOutliveAuthorities(t *testing.T) {
+	t.Parallel()
 	first, err := ca.New("test", time.Now())
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 )
 
 func TestMetricsTellOfTheRaftLog(t *testing.T) {
+	t.Parallel()
 	nodes := clienttest.Addresses(1)
 	c, err := devcluster.Start(t.Context(), devcluster.Options{Dir: t.TempDir(), Nodes: nodes, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -48,6 +49,7 @@ func readMetrics(t *testing.T, address string) string {
 // Alerts and panels of metrics that no node has never show anything, and nobody looks at a metric
 // that no page explains.
 func TestMetricsAreDocumented(t *testing.T) {
+	t.Parallel()
 	nodes := clienttest.Addresses(1)
 	c, err := devcluster.Start(t.Context(), devcluster.Options{Dir: t.TempDir(), Nodes: nodes, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -100,9 +102,10 @@ func TestMetricsAreDocumented(t *testing.T) {
 }
 
 func TestAlertRules(t *testing.T) {
+	t.Parallel()
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
-		t.Skip("this needs promtool, which is in Debian's package prometheus")
+		t.Skip("needs promtool (Debian package prometheus)")
 	}
 	for _, args := range [][]string{{"check", "rules", "conclave.rules.yml"}, {"test", "rules", "conclave.test.yml"}} {
 		c := exec.CommandContext(t.Context(), promtool, args...)

@@ -13,6 +13,7 @@ import (
 )
 
 func TestAuditSearchAsksEveryNode(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	var nodes []*client.Client
 	for _, address := range cluster.Config.Addresses {

@@ -152,6 +152,7 @@ func awaitRenewal(t testing.TB, c *client.Client) {
 // the former one has ended, what it has signed is refused on all nodes and ports, also on
 // connections that stand.
 func TestAuthorityRotatesUnderLoad(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	old := cluster.Config
 	admin := clienttest.Connect(t, client.Config{Addresses: old.Addresses, CA: old.CA, Token: cluster.RootToken})

@@ -13,6 +13,7 @@ import (
 )
 
 func TestEveryNodeAnswers(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	for i, address := range cluster.Config.Addresses {
 		config := cluster.Config
@@ -33,6 +34,7 @@ func TestEveryNodeAnswers(t *testing.T) {
 }
 
 func TestWatchTellsOfEachVersion(t *testing.T) {
+	t.Parallel()
 	kv := clienttest.New(t).KV("secret")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -59,6 +61,7 @@ func TestWatchTellsOfEachVersion(t *testing.T) {
 }
 
 func TestErrorsHaveReasons(t *testing.T) {
+	t.Parallel()
 	kv := clienttest.New(t).KV("secret")
 	if _, err := kv.Get(t.Context(), "missing"); !errors.Is(err, client.ErrNotFound) {
 		t.Fatalf("got %v", err)
@@ -68,6 +71,7 @@ func TestErrorsHaveReasons(t *testing.T) {
 // A batch of large secrets does not fit into one answer. Nodes built it all the same, whatever its
 // size, and clients refused it.
 func TestBatchesNeedNotFitIntoAnAnswer(t *testing.T) {
+	t.Parallel()
 	kv := clienttest.New(t).KV("")
 	if _, err := kv.Put(t.Context(), "large", client.Bytes(make([]byte, 1<<20))); err != nil {
 		t.Fatal(err)

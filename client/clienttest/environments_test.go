@@ -15,6 +15,7 @@ import (
 // An identity of development reaches no secret of production, by none of the ways that there are,
 // although its policy names all paths.
 func TestDevelopmentNeverReadsProduction(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)
 	for _, c := range []struct {

@@ -107,6 +107,7 @@ func password(db *client.Latest) (string, error) {
 }
 
 func TestLoad(t *testing.T) {
+	t.Parallel()
 	kv := clienttest.New(t).KV("secret")
 	if err := store(t.Context(), kv); err != nil {
 		t.Fatal(err)
@@ -117,6 +118,7 @@ func TestLoad(t *testing.T) {
 }
 
 func TestExamples(t *testing.T) {
+	t.Parallel()
 	kv := clienttest.New(t).KV("secret")
 	if _, err := load(t.Context(), kv); !errors.Is(err, client.ErrNotFound) {
 		t.Fatalf("got %v", err)
@@ -144,6 +146,9 @@ func TestExamples(t *testing.T) {
 
 // verifyInPython does so by the example of the document.
 func verifyInPython(t *testing.T, key string, header http.Header, body []byte) bool {
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip("needs python3 (Debian package python3)")
+	}
 	text, err := os.ReadFile("../../docs/webhooks.md")
 	if err != nil {
 		t.Error(err)
@@ -168,6 +173,7 @@ func verifyInPython(t *testing.T, key string, header http.Header, body []byte) b
 }
 
 func TestSignaturesOfWebhooks(t *testing.T) {
+	t.Parallel()
 	var header http.Header
 	var body []byte
 	service := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -186,18 +192,17 @@ func TestSignaturesOfWebhooks(t *testing.T) {
 	if _, err := cluster.Call(t.Context(), "write", "sys/webhooks/ops/test", nil); err != nil {
 		t.Fatal(err)
 	}
-	languages := map[string]func() bool{"Go": func() bool { return verify(made.Key, header, body) }}
-	if _, err := exec.LookPath("python3"); err == nil {
-		languages["Python"] = func() bool { return verifyInPython(t, made.Key, header, body) }
-	}
-	for language, verifies := range languages {
-		before := body
-		if !verifies() {
-			t.Errorf("%s refuses what the cluster has sent", language)
-		}
-		if body = append([]byte(" "), before...); verifies() {
-			t.Errorf("%s takes what the cluster has not sent", language)
-		}
-		body = before
+	for language, verifies := range map[string]func(t *testing.T, body []byte) bool{
+		"Go":     func(_ *testing.T, body []byte) bool { return verify(made.Key, header, body) },
+		"Python": func(t *testing.T, body []byte) bool { return verifyInPython(t, made.Key, header, body) },
+	} {
+		t.Run(language, func(t *testing.T) {
+			if !verifies(t, body) {
+				t.Error("the example rejects what the cluster has sent")
+			}
+			if verifies(t, append([]byte(" "), body...)) {
+				t.Error("the example accepts what the cluster has not sent")
+			}
+		})
 	}
 }

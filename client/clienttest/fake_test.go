@@ -92,6 +92,7 @@ func transcript(t *testing.T, c *client.Client) (lines []string) {
 }
 
 func TestFakeAnswersAsAClusterDoes(t *testing.T) {
+	t.Parallel()
 	if diff := cmp.Diff(transcript(t, clienttest.New(t)), transcript(t, faketest.New(t))); diff != "" {
 		t.Errorf("-cluster +fake:\n%s", diff)
 	}

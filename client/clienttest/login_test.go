@@ -81,6 +81,7 @@ func failOver(t *testing.T, cluster *devcluster.Cluster, operator *client.Client
 }
 
 func TestAppRoleAndLockoutSurviveFailover(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator, nodes := clienttest.Connect(t, cluster.Config), strangers(t, cluster)
 	call(t, operator, "write", "secret/data/app", fields{"data": fields{"k": "v"}})
@@ -145,6 +146,7 @@ func passcode(t *testing.T, secret string, steps int64) string {
 }
 
 func TestPasscodeCountsOnceOnAllNodesAndAfterFailover(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator, nodes := clienttest.Connect(t, cluster.Config), strangers(t, cluster)
 	const password = "violet sofa in the rain"

@@ -15,6 +15,7 @@ import (
 // Nothing is kept while a person is at their identity provider, so the node that sent them there
 // may be gone when they come back.
 func TestPeopleComeBackAfterAFailover(t *testing.T) {
+	t.Parallel()
 	const back = "http://localhost:8250/oidc/callback"
 	cluster, idp := clienttest.Start(t, 3), testidp.New(t)
 	operator, nodes := clienttest.Connect(t, cluster.Config), strangers(t, cluster)

@@ -14,6 +14,7 @@ import (
 
 // The leader must hear that a call overtakes another, whichever node gets it.
 func TestOvertakenAttemptIsShutOutThroughEachNode(t *testing.T) {
+	t.Parallel()
 	config := clienttest.Start(t, 3).Config
 	for i, address := range config.Addresses {
 		one, name := config, string(rune('a'+i))

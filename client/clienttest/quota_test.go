@@ -4,42 +4,37 @@ package clienttest_test
 
 import (
 	"errors"
-	"os"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/encoding/protojson"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// near reports whether as many requests have passed as may. Nodes share a budget by telling each
-// other what they have spent, which they do late on a busy machine: only the acceptance in full,
-// which has the machine for itself, holds them to a tenth.
-func near(passed, may float64) bool {
-	slack := .5
-	if os.Getenv("CONCLAVE_REPORT") != "" && os.Getenv("SHORT") == "" {
-		slack = .1
-	}
-	return passed >= (1-slack)*may && passed <= (1+slack)*may
-}
+// near reports whether the number of requests that passed is within a tenth of the quota. That
+// holds only on an idle machine, because nodes report late on a busy one. Package quota checks the
+// same in virtual time.
+func near(passed, may float64) bool { return passed >= .9*may && passed <= 1.1*may }
 
 // TestNodesShareAQuota asks three nodes at once for much more than a quota allows, and counts what
 // passes.
 func TestNodesShareAQuota(t *testing.T) {
+	testsize.FullOnly(t, "it measures a rate in real time")
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)
 	if _, err := operator.KV("secret").Put(t.Context(), "app", client.Bytes([]byte("v"))); err != nil {
 		t.Fatal(err)
 	}
-	const rate = 50
-	lasts := 10 * time.Second
-	if os.Getenv("SHORT") != "" {
-		lasts = 4 * time.Second
-	}
+	const rate, lasts = 50, 10 * time.Second
 	quota := map[string]any{"path": "secret", "rate": rate, "interval": 1}
 	if _, err := operator.Call(t.Context(), "write", "sys/quotas/rate-limit/secret", quota); err != nil {
 		t.Fatal(err)
@@ -71,7 +66,7 @@ func TestNodesShareAQuota(t *testing.T) {
 	group.Wait()
 	may := rate * (1 + time.Since(began).Seconds())
 	t.Logf("%d requests have passed and %d were refused; %.0f may pass", passed.Load(), refused.Load(), may)
-	if n := float64(passed.Load()); refused.Load() > 200 && !near(n, may) {
+	if n := float64(passed.Load()); !near(n, may) {
 		t.Errorf("%.0f requests have passed, and %.0f may", n, may)
 	}
 	// Who has time waits instead of failing.
@@ -82,48 +77,77 @@ func TestNodesShareAQuota(t *testing.T) {
 	}
 }
 
-// TestQuotaSurvivesFailover spends most of an hour's budget, loses the leader and asks for more
-// than the rest.
+// Followers learn through the leader that a budget is spent, and it stays spent under the next
+// leader. The budget is so large that no follower can use it up alone while the test waits.
 func TestQuotaSurvivesFailover(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)
 	if _, err := operator.KV("secret").Put(t.Context(), "app", client.Bytes([]byte("v"))); err != nil {
 		t.Fatal(err)
 	}
-	const budget = 60
-	quota := map[string]any{"path": "secret", "rate": budget, "interval": "1h", "group_by": "none"}
+	const budget = 1000
+	quota := map[string]any{"path": "secret", "rate": budget, "interval": "24h", "group_by": "none"}
 	if _, err := operator.Call(t.Context(), "write", "sys/quotas/rate-limit/secret", quota); err != nil {
 		t.Fatal(err)
 	}
-	passed := 0
-	ask := func(nodes []string, times int) {
-		for i := range times {
-			config := cluster.Config
-			config.Addresses, config.FailFast = []string{nodes[i%len(nodes)]}, true
-			c, err := client.New(config)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err = c.KV("secret").Get(t.Context(), "app"); err == nil {
-				passed++
-			}
-			_ = c.Close()
-			<-time.After(25 * time.Millisecond) // for the nodes to hear of each other
-		}
-	}
-	ask(cluster.Config.Addresses, 40)
 	status, err := operator.Sys().Status(t.Context(), new(conclavev1.StatusRequest))
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || status.GetLeaderId() == "" {
+		t.Fatal(status, err)
 	}
 	leader := int(status.GetLeaderId()[1] - '1') // n1 to n3
-	rest := slices.Delete(slices.Clone(cluster.Config.Addresses), leader, leader+1)
-	cluster.StopNode(leader)
-	if _, err := operator.Call(t.Context(), "read", "sys/quotas/top", nil); err != nil { // there is a leader again
-		t.Fatal(err)
+	var nodes []*client.KV
+	for _, address := range cluster.Config.Addresses {
+		config := cluster.Config
+		config.Addresses, config.FailFast = []string{address}, true
+		nodes = append(nodes, clienttest.Connect(t, config).KV("secret"))
 	}
-	ask(rest, 160)
-	if !near(float64(passed), budget) {
-		t.Errorf("%d requests have passed, and %d may", passed, budget)
+	passed := 0
+	rejects := func(node *client.KV) bool {
+		_, err := node.Get(t.Context(), "app")
+		if err == nil {
+			passed++
+		}
+		return errors.Is(err, client.ErrExhausted)
+	}
+	for sent := 0; !rejects(nodes[leader]); sent++ {
+		if sent > 2*budget {
+			t.Fatalf("the leader has rejected none of %d requests", sent)
+		}
+	}
+	followers := slices.Delete(nodes, leader, leader+1)
+	for _, follower := range followers {
+		testwait.Eventually(t, func() error {
+			if !rejects(follower) {
+				return errors.New("a follower still accepts requests")
+			}
+			return nil
+		})
+	}
+
+	cluster.StopNode(leader)
+	passed = 0
+	const requests = 200
+	sent := uint64(0)
+	testwait.Eventually(t, func() error { // until the new leader has received reports
+		for range requests / 10 {
+			sent++
+			rejects(followers[sent%2])
+		}
+		var top conclavev1.TopTalkers
+		text, err := operator.Call(t.Context(), "read", "sys/quotas/top", nil)
+		if err == nil {
+			err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, &top)
+		}
+		if err == nil && !slices.ContainsFunc(top.Talkers, func(x *conclavev1.TopTalkers_Talker) bool { return x.Refused >= requests }) {
+			err = fmt.Errorf("the leader knows of too few rejections: %s", text)
+		}
+		return err
+	})
+	for i := range requests {
+		rejects(followers[i%2])
+	}
+	if passed > requests/2 {
+		t.Errorf("%d requests have passed under the new leader", passed)
 	}
 }

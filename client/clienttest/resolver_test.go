@@ -11,6 +11,7 @@ import (
 )
 
 func TestDialOptionsReachACluster(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 1)
 	byToken := client.Config{Addresses: cluster.Config.Addresses, CA: cluster.Config.CA, Token: cluster.RootToken}
 	for name, config := range map[string]client.Config{"certificate": cluster.Config, "token": byToken} {

@@ -14,6 +14,7 @@ import (
 )
 
 func TestRotationFromTheSDK(t *testing.T) {
+	t.Parallel()
 	c, ctx := clienttest.New(t), t.Context()
 	r := c.Rotation()
 	_, err := c.KV("secret").Put(ctx, "db", client.Bytes([]byte("v")))

@@ -15,6 +15,7 @@ import (
 // The first node to be sealed handed leadership to one that was about to be, so key shares went to
 // two leaders.
 func TestSealAndUnsealEverywhere(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	nodes := make([]*client.Client, 3)
 	for i, address := range cluster.Config.Addresses {
@@ -57,6 +58,7 @@ func TestSealAndUnsealEverywhere(t *testing.T) {
 
 // The others closed its connections before it could learn of its removal.
 func TestRemovedNodeForgetsTheKeys(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	config := cluster.Config
 	config.Addresses = config.Addresses[2:]

@@ -17,6 +17,7 @@ import (
 )
 
 func TestTokenSource(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 1)
 	operator := clienttest.Connect(t, cluster.Config)
 	call(t, operator, "write", "sys/policies/acl/app", fields{"policy": `

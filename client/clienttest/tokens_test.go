@@ -3,7 +3,10 @@
 package clienttest_test
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +19,7 @@ import (
 // A token is spent at three nodes at once, and revoked at one: what one node has acknowledged holds
 // on all.
 func TestTokensOnEveryNode(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)
 	create := func(in *conclavev1.CreateTokenRequest) (*conclavev1.LoginResponse, []*client.Client) {
@@ -38,19 +42,37 @@ func TestTokensOnEveryNode(t *testing.T) {
 	}
 
 	const uses = 30
-	_, holders := create(&conclavev1.CreateTokenRequest{NumUses: uses})
-	var used atomic.Int32
+	limited, _ := create(&conclavev1.CreateTokenRequest{NumUses: uses})
+	// The SDK repeats a slow request, which spends a use unseen. An HTTP client does not.
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(cluster.Config.CA)
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	defer web.CloseIdleConnections()
+	var used, unknown atomic.Int32
 	var wg sync.WaitGroup
-	for i := range 4 * len(holders) {
+	for i := range 4 * len(cluster.Vault) {
 		wg.Go(func() {
-			for use(holders[i%len(holders)]) == nil {
-				used.Add(1)
+			for range 2 * uses {
+				request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, cluster.Vault[i%len(cluster.Vault)]+"/v1/auth/token/lookup-self", nil)
+				request.Header.Set("X-Vault-Token", limited.Token)
+				r, err := web.Do(request)
+				if err == nil {
+					_ = r.Body.Close()
+				}
+				switch {
+				case err != nil || r.StatusCode >= http.StatusInternalServerError: // the leader has changed
+					unknown.Add(1)
+				case r.StatusCode == http.StatusOK:
+					used.Add(1)
+				default:
+					return
+				}
 			}
 		})
 	}
 	wg.Wait()
-	if used.Load() != uses {
-		t.Errorf("a token for %d uses was used %d times", uses, used.Load())
+	if used.Load() == 0 || used.Load() > uses || used.Load()+unknown.Load() < uses {
+		t.Errorf("a token for %d uses was used %d times, and %d requests have an unknown outcome", uses, used.Load(), unknown.Load())
 	}
 
 	for i := range 30 {
@@ -73,6 +95,7 @@ func TestTokensOnEveryNode(t *testing.T) {
 
 // A program without any identity logs in, and is somebody from then on.
 func TestLogin(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 1)
 	operator := clienttest.Connect(t, cluster.Config)
 	for _, c := range []struct {

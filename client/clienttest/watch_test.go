@@ -43,6 +43,7 @@ func issue(t *testing.T, operator *client.Client, policy string) (certificate, k
 // A node ends a watch when the identity that it began with ends. The program has a new one by then,
 // with which its other calls go on.
 func TestWatchGoesOnWithARenewedIdentity(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 1)
 	operator := clienttest.Connect(t, cluster.Config)
 	call(t, operator, "write", "sys/policies/acl/app", fields{"policy": `path "secret/*" { capabilities = ["read", "list"] }`})
@@ -63,12 +64,13 @@ func TestWatchGoesOnWithARenewedIdentity(t *testing.T) {
 			}
 		},
 		"login": func(t *testing.T) (*client.Client, func()) {
-			call(t, operator, "write", "sys/auth/userpass", fields{"type": "userpass"})
-			proof := fields{"password": "violet sofa in the rain"}
-			call(t, operator, "write", "auth/userpass/users/ann", fields{"password": proof["password"], "token_policies": "app"})
+			call(t, operator, "write", "sys/auth/approle", fields{"type": "approle"})
+			proof := fields{"role_id": "app", "secret_id": "violet sofa in the rain"}
+			call(t, operator, "write", "auth/approle/role/app", fields{"role_id": proof["role_id"], "token_policies": "app"})
+			call(t, operator, "write", "auth/approle/role/app/custom-secret-id", fields{"secret_id": proof["secret_id"]})
 			c := clienttest.Connect(t, unknown)
 			enter := func() (accessor string) {
-				if err := c.Login(t.Context(), "auth/userpass/login/ann", proof); err != nil {
+				if err := c.Login(t.Context(), "auth/approle/login", proof); err != nil {
 					t.Fatal(err)
 				}
 				return answer[struct{ Accessor string }](t, c, "read", "auth/token/lookup-self", nil).Accessor
@@ -136,6 +138,7 @@ func TestWatchGoesOnWithARenewedIdentity(t *testing.T) {
 // A version can be deleted by its time alone, without a write that a watch could see. And what was
 // deleted before a watch begins is no longer there, though it still has a name.
 func TestWatchTellsOfEachDeletion(t *testing.T) {
+	t.Parallel()
 	kv := clienttest.New(t).KV("")
 	must := func(err error) {
 		t.Helper()

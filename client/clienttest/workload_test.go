@@ -51,6 +51,7 @@ func svid(t *testing.T, authority *testca.Pair, id string) func() (certificate, 
 // token is made. One of the development environment is denied what belongs to production, and the
 // audit log tells why.
 func TestWorkloadsNeedNoToken(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)
 	for _, environment := range []string{"prod", "dev"} {

@@ -11,6 +11,7 @@ import (
 )
 
 func TestWhatTheFakeLacksIsNamed(t *testing.T) {
+	t.Parallel()
 	c := faketest.New(t)
 	if err := c.Login(t.Context(), "auth/approle/login", map[string]string{"role_id": "any"}); err != nil {
 		t.Fatal(err)
@@ -21,6 +22,7 @@ func TestWhatTheFakeLacksIsNamed(t *testing.T) {
 }
 
 func TestLatest(t *testing.T) {
+	t.Parallel()
 	c := faketest.New(t)
 	kv, ctx := c.KV(""), t.Context()
 	if _, err := kv.Latest(ctx, "db"); !errors.Is(err, client.ErrNotFound) {

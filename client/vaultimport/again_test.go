@@ -14,6 +14,7 @@ import (
 // policies that were changed. Users without passwords and roles without secret ids were listed once
 // alone.
 func TestImportAgain(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	source := vault(t, map[string]string{
 		"sys/mounts":                   `{}`,
@@ -54,6 +55,7 @@ func TestImportAgain(t *testing.T) {
 // The copy of an entity without aliases was taken for another one as soon as the cluster had its
 // group, if that denies something. So both were listed as different.
 func TestImportKnowsEntitiesWithoutAliasesAgain(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	answers := map[string]string{
 		"sys/mounts":              `{}`,
@@ -77,6 +79,7 @@ func TestImportKnowsEntitiesWithoutAliasesAgain(t *testing.T) {
 // Times of deletion count in whole seconds here, and were rounded down: what was to last half a
 // second more was gone already, and what was to last half a second stayed for ever.
 func TestImportDeletesNothingEarly(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	now := time.Now().Truncate(time.Second)
 	run(t, vault(t, map[string]string{

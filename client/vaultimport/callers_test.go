@@ -21,6 +21,7 @@ import (
 // Aliases and external groups went to the auth method with the same path, whomever that trusts. So
 // callers of another provider got the entities, groups and policies of their namesakes.
 func TestImportGivesNothingToOtherCallers(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	write := func(path string, input map[string]any) {
 		t.Helper()
@@ -129,6 +130,7 @@ func TestImportGivesNothingToOtherCallers(t *testing.T) {
 // aliases. So they could log in as new entities, without the policies that had denied them
 // something. And whoever had the name of a disabled entity there was disabled, too.
 func TestImportKeepsUsersAndTheirEntitiesTogether(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	write := func(path string, input map[string]any) {
 		t.Helper()
@@ -173,6 +175,7 @@ func TestImportKeepsUsersAndTheirEntitiesTogether(t *testing.T) {
 // An entity without aliases was taken for the copy of one with the same name, so somebody of the
 // source got the rights of its groups in the cluster.
 func TestImportGivesNobodyTheGroupsOfANamesake(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	for path, input := range map[string]map[string]any{"identity/entity": {"name": "ann"}, "identity/group": {"name": "admins"}} {
 		if _, err := to.Call(t.Context(), "write", path, input); err != nil {

@@ -10,6 +10,7 @@ import (
 
 // The answers are those of Vault 2.0.1.
 func TestImportOfDatabases(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	answers := map[string]string{
 		"sys/mounts": `{"database/": {"type": "database", "description": "", "options": null, "config": {"default_lease_ttl": 0, "force_no_cache": false, "max_lease_ttl": 0}}}`,

@@ -18,6 +18,7 @@ import (
 // its owner got a new entity at the next login, which was enabled and lacked all that had denied
 // something.
 func TestImportKeepsDisabledEntitiesOut(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	write := func(path string, input map[string]any) string {
 		t.Helper()
@@ -131,6 +132,7 @@ func TestImportKeepsDisabledEntitiesOut(t *testing.T) {
 
 // Who was disabled in the cluster stays out as well, by whatever alias the source adds.
 func TestImportEnablesNobody(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	answers := map[string]string{
 		"sys/mounts":                  `{}`,
@@ -161,6 +163,7 @@ func TestImportEnablesNobody(t *testing.T) {
 // Whoever is disabled is not known if the token may not read entities. The import reported only
 // that something could not be read.
 func TestImportTellsOfEntitiesThatItCannotRead(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	const folder = "identity/entity/id"
 	answers := map[string]string{

@@ -12,6 +12,7 @@ import (
 // came to another policy of the name got its rights, and one that came to a method which trusts
 // somebody else let their callers in.
 func TestImportIntoAClusterThatHasOtherThings(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	for _, x := range []struct {
 		path  string
@@ -65,6 +66,7 @@ func TestImportIntoAClusterThatHasOtherThings(t *testing.T) {
 
 // Every token has the policy default, so what that denies at the source is denied to each role.
 func TestImportKeepsWhatThePolicyDefaultDenies(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	r := run(t, vault(t, map[string]string{
 		"sys/mounts":               `{}`,
@@ -81,6 +83,7 @@ func TestImportKeepsWhatThePolicyDefaultDenies(t *testing.T) {
 // One folder that the token may not read ended the import, if something else kept its content
 // behind.
 func TestImportGoesOnPastWhatItMayNotRead(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	if _, err := to.Call(t.Context(), "write", "sys/auth/people", map[string]any{"type": "userpass"}); err != nil {
 		t.Fatal(err)

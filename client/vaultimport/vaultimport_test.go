@@ -84,6 +84,7 @@ func held(t *testing.T, c *client.Client) map[string]string {
 }
 
 func TestImportGoesOnWhereItStopped(t *testing.T) {
+	t.Parallel()
 	from, s := source(t)
 	to := clienttest.New(t)
 
@@ -126,6 +127,7 @@ func TestImportGoesOnWhereItStopped(t *testing.T) {
 }
 
 func TestImportOfSomeMounts(t *testing.T) {
+	t.Parallel()
 	_, s := source(t)
 	to := clienttest.New(t)
 	if _, err := to.KV("secret").Put(t.Context(), "app/0/db", client.Bytes([]byte("mine"))); err != nil {
@@ -146,6 +148,7 @@ func TestImportOfSomeMounts(t *testing.T) {
 
 // What the cluster refuses stays behind alone, and what is no part of an import is named.
 func TestImportTellsWhatStaysBehind(t *testing.T) {
+	t.Parallel()
 	from, s := source(t)
 	to := clienttest.New(t)
 	enable := func(c *client.Client, path string) {
@@ -177,6 +180,7 @@ func TestImportTellsWhatStaysBehind(t *testing.T) {
 // What is wrong with source or target shows before anything is copied. What is not found counted as
 // empty, lists of mounts included.
 func TestImportDoesNotBegin(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 1)
 	to := clienttest.Connect(t, cluster.Config)
 	elsewhere := cluster.Config
@@ -204,6 +208,7 @@ func TestImportDoesNotBegin(t *testing.T) {
 
 // What the cluster has is left alone: roles with their ids, and the settings of its methods.
 func TestImportOverwritesNothing(t *testing.T) {
+	t.Parallel()
 	from, s := source(t)
 	to := clienttest.New(t)
 	write := func(c *client.Client, path string, input map[string]any) {
@@ -251,6 +256,7 @@ func TestImportOverwritesNothing(t *testing.T) {
 // A source may be anybody's. Clients of HTTP send headers that they do not know, such as a token's,
 // along to wherever they are redirected.
 func TestHostileSource(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	if _, err := to.Call(t.Context(), "write", "sys/auth/approle", map[string]any{"type": "approle"}); err != nil {
 		t.Fatal(err)
@@ -300,6 +306,7 @@ func TestHostileSource(t *testing.T) {
 
 // A source without namespaces does not look at the one that is named: the import copied its root.
 func TestSourceWithoutNamespaces(t *testing.T) {
+	t.Parallel()
 	source := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"data": {}}`) }))
 	defer source.Close()
 	s := &vaultimport.Source{Address: source.URL, Token: "secret", HTTP: source.Client(), Namespace: "team"}
@@ -375,6 +382,7 @@ const tuned = `{"default_lease_ttl": 2764800, "description": "", "force_no_cache
 // address, and fields that are nowhere else. All of it was passed on to the cluster, which refused
 // it, so most users and roles were missing.
 func TestImportOfRolesAsVaultShowsThem(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	r := run(t, vault(t, map[string]string{
 		"sys/mounts": `{}`,
@@ -428,6 +436,7 @@ func paths(r *vaultimport.Report) (all []string) {
 // A limit that the cluster does not know, or that cannot be read at the source, would be lost on
 // the way, and somebody could do more than before. False and 0 are limits, too.
 func TestImportGivesNobodyMore(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	if _, err := to.Call(t.Context(), "write", "sys/auth/long", map[string]any{"type": "approle"}); err != nil {
 		t.Fatal(err)
@@ -481,6 +490,7 @@ func TestImportGivesNobodyMore(t *testing.T) {
 // Secrets of which there is nothing but metadata go another way than those with versions. It had no
 // place for cas_required and delete_version_after.
 func TestImportOfSecretsWithoutVersions(t *testing.T) {
+	t.Parallel()
 	to := clienttest.New(t)
 	answers := map[string]string{
 		"sys/mounts":    `{"secret/": {"type": "kv", "options": {"version": "2"}, "config": {}}, "old/": {"type": "kv", "config": {"max_lease_ttl": 86400}}}`,

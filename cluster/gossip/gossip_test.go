@@ -70,6 +70,7 @@ func sees(t *testing.T, m *Gossip, peers ...string) {
 }
 
 func TestMembersFindEachOther(t *testing.T) {
+	t.Parallel()
 	g := &group{t: t}
 	a, _ := g.start("n1.1", "127.9.1.1", 'k')
 	b, endB := g.start("n2.2", "127.9.1.2", 'k')
@@ -82,6 +83,7 @@ func TestMembersFindEachOther(t *testing.T) {
 }
 
 func TestWrongKeyStaysOut(t *testing.T) {
+	t.Parallel()
 	g := &group{t: t}
 	a, _ := g.start("n1.1", "127.9.2.1", 'k')
 	stranger, _ := g.start("n2.2", "127.9.2.2", 'x')
@@ -94,6 +96,7 @@ func TestWrongKeyStaysOut(t *testing.T) {
 
 // A member that crashed and comes back elsewhere is found there.
 func TestAddressMayChange(t *testing.T) {
+	t.Parallel()
 	g := &group{t: t}
 	a, _ := g.start("n1.1", "127.9.3.1", 'k')
 	b := g.listen("n2.2", "127.9.3.2", 'k')
@@ -109,6 +112,7 @@ func TestAddressMayChange(t *testing.T) {
 
 // The members change the key while they talk, and whoever has only the old one is out.
 func TestRekey(t *testing.T) {
+	t.Parallel()
 	g := &group{t: t}
 	a, _ := g.start("n1.1", "127.9.4.1", 'k')
 	b, _ := g.start("n2.2", "127.9.4.2", 'k')
@@ -139,6 +143,7 @@ func TestRekey(t *testing.T) {
 // On Debian the name of a machine stands for 127.0.1.1 there, and others called themselves when
 // they called it.
 func TestNameThatStandsForTheLoopback(t *testing.T) {
+	t.Parallel()
 	loopback, link, lan := cidr(t, "127.0.0.1/8"), cidr(t, "fe80::1/64"), cidr(t, "10.1.2.3/24")
 	for _, c := range []struct {
 		named string
@@ -167,6 +172,7 @@ func cidr(t *testing.T, s string) net.Addr {
 }
 
 func TestOptions(t *testing.T) {
+	t.Parallel()
 	good := Options{Name: "n1.1", Bind: "127.0.0.1:0", Key: make([]byte, 32)}
 	for name, spoil := range map[string]func(*Options){
 		"no key":      func(o *Options) { o.Key = nil },

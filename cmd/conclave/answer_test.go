@@ -6,6 +6,7 @@ import (
 )
 
 func TestAnswersForPeople(t *testing.T) {
+	t.Parallel()
 	var fields object
 	answer := `{"since": "now", "none": [], "talkers": [{"id": "a", "requests": 9}, {"id": "b", "requests": 1}], "deep": {"x": {"y": ["\u001b[2J", null]}}}`
 	if err := json.Unmarshal([]byte(answer), &fields); err != nil {

@@ -32,12 +32,16 @@ import (
 // "revoke NAME" ends a certificate. "receive NAME" sets a variable to the address of an HTTP
 // service that takes everything.
 func TestCluster(t *testing.T) {
+	t.Parallel()
 	scripts, err := filepath.Glob("testdata/script/cluster/*.txtar")
 	if err != nil || len(scripts) == 0 {
 		t.Fatal("there are no scripts", err)
 	}
 	for _, script := range scripts {
-		t.Run(filepath.Base(script), func(t *testing.T) { playInCluster(t, script) })
+		t.Run(filepath.Base(script), func(t *testing.T) {
+			t.Parallel()
+			playInCluster(t, script)
+		})
 	}
 }
 
@@ -61,16 +65,21 @@ func playInCluster(t *testing.T, script string) {
 
 // An answer that the cluster gives once was gone when --field had a typing error, or when the disk
 // behind the output was full.
-func TestAnswersGivenOnce(t *testing.T) { playInCluster(t, "testdata/script/loss/answers.txtar") }
+func TestAnswersGivenOnce(t *testing.T) {
+	t.Parallel()
+	playInCluster(t, "testdata/script/loss/answers.txtar")
+}
 
 // A certificate was written over that of another, whose key existed nowhere else.
 func TestKeysAreNotReplacedUnasked(t *testing.T) {
+	t.Parallel()
 	playInCluster(t, "testdata/script/loss/certificates.txtar")
 }
 
 // Text in another encoding, a name that occurs twice, and the empty output of a program that has
 // failed were stored as something else, or in the place of a policy.
 func TestValuesAreStoredAsGiven(t *testing.T) {
+	t.Parallel()
 	playInCluster(t, "testdata/script/loss/values.txtar")
 }
 
@@ -116,6 +125,7 @@ func revoke(c *client.Client, name string) error {
 // RECIPIENT is that of a holder of shares, and "expand FILE" fills in variables. "await PATTERN
 // ARGUMENT..." repeats a command of conclave until its output matches.
 func TestSetup(t *testing.T) {
+	t.Parallel()
 	holder, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
@@ -150,6 +160,7 @@ func TestSetup(t *testing.T) {
 // TestLogin runs scripts with an identity provider besides, at IDP, where alice is logged in. The
 // files token, svid.pem and svid.key are what a workload has.
 func TestLogin(t *testing.T) {
+	t.Parallel()
 	cluster, idp, domain := clienttest.Start(t, 1), testidp.New(t), testca.New(t, "prod.example")
 	svid := domain.SPIFFE("spiffe://prod.example/billing/api")
 	files := map[string]string{

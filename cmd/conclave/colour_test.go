@@ -7,6 +7,7 @@ import (
 )
 
 func TestColoursChangeNoText(t *testing.T) {
+	t.Parallel()
 	text := sections{facts{{"State", "serving"}, {"ALARM", "disk"}}, table{{"NAME", "VERSION"}, {"db", "2 (deleted)"}}, line("Done.")}
 	got := coloured(text)
 	for _, want := range []string{red.paint("ALARM"), bold.paint("NAME  VERSION"), yellow.paint("(deleted)")} {

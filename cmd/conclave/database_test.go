@@ -11,6 +11,7 @@ import (
 
 // The tutorial of docs/databases.md works as it stands there, with a PostgreSQL server of its own.
 func TestDatabases(t *testing.T) {
+	t.Parallel()
 	s := dbtest.PostgreSQL(t)
 	runGuide(t, "databases.md", `
 stdout 'Rotated. Only the cluster knows the password now'

@@ -5,6 +5,7 @@ package main
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 
 // The commands of docs/onboard-an-app.md do what it says, in its order and as they stand there.
 func TestOnboardAnApp(t *testing.T) {
+	t.Parallel()
 	runGuide(t, "onboard-an-app.md", `
 stdout '^[0-9a-f]{48}Yes|^[0-9a-f]{48}PATH'
 stdout 'Yes: "secret/data/billing/\*" \(policy billing, line 1\) allows read'
@@ -26,6 +28,7 @@ stderr 'permission denied: no policy allows read on "secret/data/shop/db"; the n
 
 // So do those of docs/from-vault.md, with the settings that it begins with.
 func TestComeFromVault(t *testing.T) {
+	t.Parallel()
 	runGuide(t, "from-vault.md", `
 stdout '"data":{"user":"app"}'
 stdout '"version":2'
@@ -34,6 +37,7 @@ stdout '^db1$'
 }
 
 func TestWorkWithSecrets(t *testing.T) {
+	t.Parallel()
 	runGuide(t, "secrets.md", `
 stdout 'password +changed'
 stdout '^3 .*first-operator'
@@ -52,6 +56,11 @@ func runGuide(t *testing.T, document, outcome string, here ...string) {
 	for _, block := range strings.Split(string(text), "```sh\n")[1:] {
 		commands, _, _ := strings.Cut(block, "```")
 		steps.WriteString(strings.NewReplacer(here...).Replace(commands))
+	}
+	for _, p := range []struct{ program, pkg string }{{"openssl", "openssl"}, {"curl", "curl"}, {"psql", "postgresql"}} {
+		if _, err := exec.LookPath(p.program); err != nil && strings.Contains(steps.String(), p.program+" ") {
+			t.Skipf("needs %s (Debian package %s)", p.program, p.pkg)
+		}
 	}
 	script := filepath.Join(t.TempDir(), "guide.txtar")
 	if err := os.WriteFile(script, []byte("exec bash -euo pipefail -c $STEPS\n"+outcome), 0o600); err != nil {

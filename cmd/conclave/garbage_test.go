@@ -22,6 +22,7 @@ func TestHeapFitsIntoItsContainer(t *testing.T) {
 }
 
 func TestLargeHeapsGrowNoFasterThanUsual(t *testing.T) {
+	t.Parallel()
 	for live, want := range map[uint64]int{0: 1600, 8 << 20: 800, 15 << 20: 400, 40 << 20: 100, 500 << 20: 100, 1 << 40: 50} {
 		if got := collectAt(live); got != want {
 			t.Errorf("a heap of %d bytes grows by %d%%, want %d%%", live, got, want)

@@ -8,6 +8,7 @@ import (
 
 // Nobody could renew or revoke what `conclave read` had given: it left out the lease.
 func TestAnswersShowTheirLease(t *testing.T) {
+	t.Parallel()
 	lease := &conclavev1.Lease{Id: "db/creds/app/1", Ttl: 3600, Renewable: true}
 	for output, want := range map[string]string{
 		`{"username":"app-1"}`: `{"lease_duration":3600,"lease_id":"db/creds/app/1","lease_renewable":true,"username":"app-1"}`,
@@ -24,6 +25,7 @@ func TestAnswersShowTheirLease(t *testing.T) {
 
 // The advice was the same for every engine, and most take no such write.
 func TestNewMountsAdviseAWriteThatTheyTake(t *testing.T) {
+	t.Parallel()
 	for engine, want := range map[string]string{"kv": " Try `conclave kv put x/first key`.", "kv-v1": " Try `conclave write x/first key`.", "database": ""} {
 		if got := firstWrite(&conclavev1.Mount{Path: "x", Type: engine}); got != want {
 			t.Errorf("%s: %q", engine, got)

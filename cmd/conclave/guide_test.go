@@ -13,6 +13,7 @@ import (
 
 // The company of docs/policies-example.md gets its answers from a cluster as the guide prints them.
 func TestGuideOfPolicies(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Connect(t, clienttest.Start(t, 1).Config)
 	write := func(path string, input any) {
 		t.Helper()

@@ -6,6 +6,7 @@ import (
 )
 
 func TestHintsNameCommandsThatExist(t *testing.T) {
+	t.Parallel()
 	for wrong, right := range elsewhere {
 		for text, exists := range map[string]bool{wrong: false, right: true} {
 			words := strings.Fields(strings.ReplaceAll(text, "|", " "))[1:]

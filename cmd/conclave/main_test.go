@@ -30,6 +30,7 @@ func browser() {
 
 // TestOffline runs the scripts that need no cluster.
 func TestOffline(t *testing.T) {
+	t.Parallel()
 	testscript.Run(t, testscript.Params{Dir: "testdata/script/offline", Setup: home, RequireExplicitExec: true})
 }
 

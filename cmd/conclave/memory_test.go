@@ -16,21 +16,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inChild runs the calling test again in a process of its own, and reports whether this is that
-// process. What it does there lasts.
+// inChild runs the calling test again as root in a process of its own, and reports whether this is
+// that process. What it does there lasts.
 func inChild(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv("CONCLAVE_TEST_CHILD") != "" {
 		return true
 	}
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	t.Parallel()
 	c := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	c.Env = append(os.Environ(), "CONCLAVE_TEST_CHILD=1")
-	out, err := c.CombinedOutput()
-	switch {
+	switch out, err := c.CombinedOutput(); {
 	case err != nil:
 		t.Errorf("%v\n%s", err, out)
 	case bytes.Contains(out, []byte("--- SKIP")):
-		t.Skipf("%s", out)
+		t.Skip("needs root with the capability CAP_IPC_LOCK")
 	}
 	return false
 }
@@ -66,7 +69,7 @@ func TestLockedMemoryHoldsNoFiles(t *testing.T) {
 		return
 	}
 	if err := lockMemory(); err != nil {
-		t.Skip("this takes the right to lock memory:", err)
+		t.Skip(err)
 	}
 	path := filepath.Join(t.TempDir(), "raft.db")
 	if err := os.WriteFile(path, make([]byte, 8<<20), 0o600); err != nil {
@@ -108,7 +111,7 @@ func TestMemoryIsNotLockedUnderALimit(t *testing.T) {
 		}
 	}
 	if err := syscall.Setresuid(0, 65534, 0); err != nil {
-		t.Skip("only root can give up its rights:", err)
+		t.Fatal(err)
 	}
 	defer func() { _ = syscall.Setresuid(0, 0, 0) }()
 	if err := lockMemory(); err == nil {

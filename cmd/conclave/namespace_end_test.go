@@ -12,6 +12,7 @@ import (
 // A namespace whose leases are being taken back is waited for, and what was not waited for is
 // listed.
 func TestEndOfNamespaceIsAwaited(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
 		c := new(cobra.Command)

@@ -17,6 +17,7 @@ import (
 // A replica that had kept the keys while all voters restarted was taken for the cluster: the status
 // was "serving", and unseal sent no share. And votes were taken without a question.
 func TestReplicaOutlivesTheVoters(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	ctx, stop := context.WithCancel(context.Background())
 	var voters sync.WaitGroup

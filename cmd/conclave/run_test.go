@@ -6,6 +6,7 @@ import "testing"
 
 // The commands of docs/inject.md show what stands below them.
 func TestInject(t *testing.T) {
+	t.Parallel()
 	runGuide(t, "inject.md", `
 stdout '^app has a password of 48 characters$'
 stdout '^app 48$'

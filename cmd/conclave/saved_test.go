@@ -15,6 +15,7 @@ import (
 
 // A byte-order mark became a part of passwords, and hid the first block of PEM files.
 func TestFilesAsPeopleSaveThem(t *testing.T) {
+	t.Parallel()
 	windows := strings.NewReplacer("\n", "\r\n").Replace
 	wide := func(order unicode.Endianness) func(string) string {
 		return func(text string) string {

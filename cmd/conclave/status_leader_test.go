@@ -9,6 +9,7 @@ import (
 )
 
 func TestSealedNamespaceIsNoSealedLeader(t *testing.T) {
+	t.Parallel()
 	for message, want := range map[string]bool{state.ErrSealed.Msg: true, state.ErrNamespaceSealed.Msg: false} {
 		s := &conclavev1.StatusResponse{NodeId: "n4", LeaderId: "n1"}
 		if noteSealedLeader(s, &client.Error{Reason: client.ErrSealed, Message: message}); s.GetSealed() != want {
@@ -18,6 +19,7 @@ func TestSealedNamespaceIsNoSealedLeader(t *testing.T) {
 }
 
 func TestMissingLeaderFailsTheStatusOfAnybody(t *testing.T) {
+	t.Parallel()
 	if notServing(&conclavev1.StatusResponse{Leaderless: true}, nil) == nil || notServing(new(conclavev1.StatusResponse), nil) != nil {
 		t.Error("the exit code does not follow the answer")
 	}

@@ -9,6 +9,7 @@ import (
 
 // Vault's tutorials give a key once for each item, which was refused.
 func TestAKeyThatIsGivenAgainMakesAList(t *testing.T) {
+	t.Parallel()
 	got, err := readInput(new(cobra.Command), []string{"metadata=a=1,2", "name=x", "metadata=b=3", "metadata=c=4"})
 	if err != nil {
 		t.Fatal(err)

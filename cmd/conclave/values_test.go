@@ -13,6 +13,7 @@ import (
 )
 
 func TestReadFields(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := func(name, content string) string {
 		name = filepath.Join(dir, name)
@@ -55,6 +56,7 @@ func TestReadFields(t *testing.T) {
 }
 
 func TestTimes(t *testing.T) {
+	t.Parallel()
 	var a period
 	for text, want := range map[string]time.Duration{"90d": 90 * 24 * time.Hour, "12h": 12 * time.Hour, "0s": 0} {
 		if err := a.Set(text); err != nil || time.Duration(a) != want {
@@ -75,6 +77,7 @@ func TestTimes(t *testing.T) {
 // Other programs read YAML 1.1, in which no is false and 12:30:45 a number. And JSON is not read by
 // a parser of YAML, which refuses some of it.
 func TestFormats(t *testing.T) {
+	t.Parallel()
 	data := struct {
 		Name  string   `json:"name"`
 		Text  string   `json:"text"`

@@ -29,6 +29,7 @@ func agreed(t *testing.T) (*Store, *peerv1.CeremonyRecord, holders, func()) {
 // A holder who waits long for the answer gives the share again. The first call then committed the
 // root key of the second one's shares, which nobody had been given.
 func TestSharesThatNobodyGot(t *testing.T) {
+	t.Parallel()
 	s, r, h, agree := agreed(t)
 	agree()
 	first, err := s.split(r, h)
@@ -47,6 +48,7 @@ func TestSharesThatNobodyGot(t *testing.T) {
 
 // A ceremony that nobody ended left shares, and a root key, in memory for as long as the node led.
 func TestShareIsForgottenInTime(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, r, h, agree := agreed(t)
 		agree()

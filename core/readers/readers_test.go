@@ -60,6 +60,7 @@ func BenchmarkSaw(b *testing.B) {
 }
 
 func TestNewsAreHandedOverOnce(t *testing.T) {
+	t.Parallel()
 	s, read := new(Store), reads(t)
 	want := func(n int, now time.Time, when string) {
 		t.Helper()
@@ -92,6 +93,7 @@ func TestNewsAreHandedOverOnce(t *testing.T) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
+	t.Parallel()
 	s, read := new(Store), reads(t)
 	for i := range 2 * shards * room {
 		read(s, start, fmt.Sprint(i), "a", 1)
@@ -118,6 +120,7 @@ func TestMemoryIsBounded(t *testing.T) {
 }
 
 func TestRecordsAreBounded(t *testing.T) {
+	t.Parallel()
 	r := new(peerv1.ReadersRecord)
 	for i := range Most + 20 {
 		if !add(r, &peerv1.Reader{Id: fmt.Sprint(i), Last: start.Unix() + int64(i), Version: 1}) {

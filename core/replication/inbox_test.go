@@ -14,6 +14,7 @@ import (
 // The first piece of a page that was broken off stayed in the inbox. The primary sent the page
 // again without a token that it had revoked meanwhile, and the inbox brought the token back.
 func TestInterruptedPageIsDropped(t *testing.T) {
+	t.Parallel()
 	ctx, ring := t.Context(), keyring.New("test")
 	source, theirs := newStore(t, ring, func(r *peerv1.PairRecord) { r.Role = primary })
 	written := func(prefix string, n int) (changes []*peerv1.SealedChange) {

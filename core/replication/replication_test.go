@@ -14,6 +14,7 @@ import (
 
 // Messages of the link can arrive late, or from a former leader. None of them may undo a newer one.
 func TestLateMessagesChangeNoRole(t *testing.T) {
+	t.Parallel()
 	type says = peerv1.PairStanding
 	r := &peerv1.PairRecord{Role: primary}
 	for i, step := range []struct {
@@ -38,6 +39,7 @@ func TestLateMessagesChangeNoRole(t *testing.T) {
 }
 
 func TestWindow(t *testing.T) {
+	t.Parallel()
 	name := func(b byte) fsm.Name { return fsm.Sealed([32]byte{b}) }
 	var w window
 	w.reset(10)
@@ -85,12 +87,14 @@ func FuzzParseToken(f *testing.F) {
 }
 
 func TestInboxIsBounded(t *testing.T) {
+	t.Parallel()
 	if overflows(1_000_000, 1_000_000, 10) || overflows(2_000_000, 1_000_000, 1_000_000) || !overflows(100_000, 1000, 1000) {
 		t.Error("a full copy is to fit, and changes without end are not")
 	}
 }
 
 func TestAddressesOfThePartnerAreChecked(t *testing.T) {
+	t.Parallel()
 	for _, addresses := range [][]string{nil, {"nowhere"}, slices.Repeat([]string{"a:1"}, maxAddresses+1)} {
 		if checkStanding(&peerv1.PairStanding{Addresses: addresses}) == nil {
 			t.Errorf("%v are taken", addresses)

@@ -49,6 +49,7 @@ func visit(t *testing.T, s *Store, seed []byte) (served func() bool) {
 
 // While a pairing token was valid, anybody could hold any number of connections for ever.
 func TestGuestsAreLimitedInNumberAndTime(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		partnerKey, guestKey := random(ed25519.SeedSize), random(ed25519.SeedSize)
 		s, _ := newStore(t, keyring.New("test"), func(r *peerv1.PairRecord) { r.Role, r.PartnerKey = primary, publicOf(partnerKey) })

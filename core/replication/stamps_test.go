@@ -13,6 +13,7 @@ import (
 
 // Only the cursor was compared, which a follower drops with a copy that it has given up.
 func TestAnotherHistoryIsRefused(t *testing.T) {
+	t.Parallel()
 	s, h := newStore(t, keyring.New("test"), func(r *peerv1.PairRecord) { r.Role, r.PartnerKey = primary, random(ed25519.PublicKeySize) })
 	pull := func(in *peerv1.PullRequest) (*peerv1.PullPage, error) {
 		in.KeysSum, in.MaxBytes = keysSum(h.view()), pageBytes

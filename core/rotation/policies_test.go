@@ -14,6 +14,7 @@ import (
 // A password keeps the expiry that a person has given it when it is rotated. So from the first
 // renewal on it was due again at once, for ever.
 func TestRenewalsComeToAnEnd(t *testing.T) {
+	t.Parallel()
 	r := &rule{RotationPolicy: &conclavev1.RotationPolicy{RenewBeforeSeconds: uint64(30 * day / time.Second)}}
 	written := time.Unix(1_700_000_000, 0)
 	expires := written.Add(365 * day)
@@ -32,6 +33,7 @@ func TestRenewalsComeToAnEnd(t *testing.T) {
 
 // The survey does not look at a secret until the time that quietUntil names.
 func TestNothingChangesWhileASecretIsQuiet(t *testing.T) {
+	t.Parallel()
 	written := time.Unix(1_700_000_000, 0)
 	for _, r := range []*rule{
 		nil,
@@ -61,6 +63,7 @@ func TestNothingChangesWhileASecretIsQuiet(t *testing.T) {
 
 // A stored policy that did not parse stopped all rotations of its namespace, and no report said so.
 func TestABrokenPolicyIsReported(t *testing.T) {
+	t.Parallel()
 	r := newRule(&conclavev1.RotationPolicy{Name: "old", MaxAgeSeconds: 1, Rotator: byGenerate, Schedule: "CRON_TZ=No/Where 0 3 * * *"})
 	x := &secret{rule: r, index: new(engine.Index), written: time.Unix(1, 0), now: time.Unix(100, 0)}
 	if x.begins() || !strings.Contains(x.failure(), "the policy old") {
@@ -70,6 +73,7 @@ func TestABrokenPolicyIsReported(t *testing.T) {
 
 // The calendar showed the day on which a secret is due, up to a month after its rotation.
 func TestPlannedIsWhenARotationBegins(t *testing.T) {
+	t.Parallel()
 	written := time.Unix(1_700_000_000, 0).Truncate(time.Hour)
 	for _, schedule := range []string{"", "0 3 * * SAT", "0 3 1 * *", "0 * * * MON", "0 3 1 3 *"} {
 		r := newRule(&conclavev1.RotationPolicy{MaxAgeSeconds: 40 * 86400, Rotator: byGenerate, Schedule: schedule})

@@ -31,6 +31,7 @@ func sent(l *lane, events []string, takes func(event string, at time.Duration) b
 }
 
 func TestEventsKeepTheirOrder(t *testing.T) {
+	t.Parallel()
 	events := strings.Fields("a b c d")
 	attempts, _ := sent(new(lane), events, func(_ string, at time.Duration) bool { return at > 5*time.Second }, time.Hour)
 	if got := slices.Compact(attempts); !slices.Equal(got, events) {
@@ -40,6 +41,7 @@ func TestEventsKeepTheirOrder(t *testing.T) {
 
 // One event that a webhook never took would have kept all others for three days.
 func TestRefusedEventLetsOthersPass(t *testing.T) {
+	t.Parallel()
 	attempts, when := sent(new(lane), strings.Fields("a b c"), func(event string, _ time.Duration) bool { return event != "a" }, 24*time.Hour)
 	if !slices.Contains(attempts, "b") || when[slices.Index(attempts, "c")] > time.Minute {
 		t.Errorf("the attempts are %v at %v", attempts, when)
@@ -51,6 +53,7 @@ func TestRefusedEventLetsOthersPass(t *testing.T) {
 
 // Events that come while a webhook is down must not have it asked more and more often.
 func TestWebhookThatIsDownIsAskedRarely(t *testing.T) {
+	t.Parallel()
 	var events []string
 	for range 1000 {
 		events = append(events, strings.Repeat("e", len(events)+1))

@@ -12,6 +12,7 @@ import (
 
 // The example is that of the libraries of Standard Webhooks.
 func TestSignature(t *testing.T) {
+	t.Parallel()
 	key, err := base64.StdEncoding.DecodeString("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
 	if err != nil {
 		t.Fatal(err)
@@ -34,6 +35,7 @@ func TestSignature(t *testing.T) {
 }
 
 func TestPatterns(t *testing.T) {
+	t.Parallel()
 	for pattern, ok := range map[string]bool{
 		"*": true, "rotation.*": true, "rotation.failed": true, "secret.expires-soon": true, "a.b.c.*": true,
 		"": false, "rotation*": false, "*.failed": false, "Rotation": false, "rotation.": false, "a b": false, "**": false,

@@ -11,6 +11,7 @@ import (
 
 // The package had two pages, whose links led to others that it lacked.
 func TestShippedPagesLinkToShippedFiles(t *testing.T) {
+	t.Parallel()
 	manifest, err := os.ReadFile("nfpm.yaml")
 	if err != nil {
 		t.Fatal(err)

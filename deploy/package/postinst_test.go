@@ -10,6 +10,7 @@ import (
 // When the directory for archives was that of another machine, which lets nobody change its owner,
 // or when the service did not start, the upgrade of all packages of the machine was broken off.
 func TestPostinstNeverFailsAnUpgrade(t *testing.T) {
+	t.Parallel()
 	for _, fails := range []string{"chown", "systemctl", "conclave"} {
 		commands := t.TempDir() // the script finds no others, and these do nothing
 		for _, name := range []string{"getent", "useradd", "install", "chown", "stat", "systemctl", "sed", "tail", "cat", "conclave"} {

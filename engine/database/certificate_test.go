@@ -21,6 +21,7 @@ import (
 )
 
 func TestCertificatesOfAccounts(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	ca := testca.New(t, "database")
 	now := time.Now().Truncate(time.Second)
@@ -57,6 +58,7 @@ func TestCertificatesOfAccounts(t *testing.T) {
 }
 
 func TestSizesOfKeys(t *testing.T) {
+	t.Parallel()
 	ca := testca.New(t, "database")
 	for _, tt := range []struct{ kind, bits, want string }{
 		{"rsa", "3072", ""}, {"", "0", ""}, {"ec", "384", ""}, {"ed25519", "2048", ""}, {"rsa", "1024", "2048 3072 4096"}, {"ec", "2048", "224 256 384 521"}, {"dsa", "", "key_type"},
@@ -70,6 +72,7 @@ func TestSizesOfKeys(t *testing.T) {
 
 // Real servers let an account in by its certificate, and by no other.
 func TestCertificatesLogIn(t *testing.T) {
+	t.Parallel()
 	ca := testca.New(t, "clients")
 	t.Run("PostgreSQL", func(t *testing.T) {
 		s := dbtest.PostgreSQL(t, dbtest.ClientCA(ca.PEM()))

@@ -42,6 +42,7 @@ func call(t *testing.T, m *enginetest.Mount, verb engine.Verb, path string, inpu
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	f := newFake()
 	f.accounts["root"] = fakeAccount{password: canary}
 	withSecret := proto.CloneOf(settings)
@@ -57,6 +58,7 @@ func TestConformance(t *testing.T) {
 }
 
 func TestAccountLivesAsLongAsItsLease(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	m.From.Caller = "userpass-alice"
 	out, lease, err := m.Lease(engine.Read, "creds/app", none)
@@ -92,6 +94,7 @@ func staleRecords(m *enginetest.Mount) (n int) {
 }
 
 func TestRotation(t *testing.T) {
+	t.Parallel()
 	for _, alternate := range []string{"", "app2"} {
 		m, f := mounted(t)
 		now := m.Now()
@@ -122,6 +125,7 @@ func TestRotation(t *testing.T) {
 
 // While the database may have either password, both are shown, and one of them works.
 func TestPasswordIsKnownBeforeItIsSet(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	call(t, m, engine.Write, "static-roles/web", static)
 	before := call(t, m, engine.Read, "static-creds/web", none).(*conclavev1.DatabaseStaticCredentials)
@@ -145,6 +149,7 @@ func TestPasswordIsKnownBeforeItIsSet(t *testing.T) {
 
 // A change of the root password can end anywhere: the connection logs in with either one.
 func TestRootPassword(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	works := func(when string) {
 		t.Helper()
@@ -177,6 +182,7 @@ func TestRootPassword(t *testing.T) {
 // An archive that was saved during a rotation knows the new password as one that may count. The
 // next rotation after its restore forgot that one, and the connection was locked out.
 func TestRootPasswordAfterARestore(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	r := m.Try(engine.Write, "rotate-root/db", new(conclavev1.DatabaseRotateRootRequest))
 	if r.Err != nil || !m.State.Commit(r.Tx) {
@@ -198,6 +204,7 @@ func TestRootPasswordAfterARestore(t *testing.T) {
 // The same restore can leave a static role whose rotation nobody finishes. It was never rotated
 // again.
 func TestRotationAfterARestore(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	now := m.Now()
 	m.Now = func() time.Time { return now }
@@ -217,6 +224,7 @@ func TestRotationAfterARestore(t *testing.T) {
 
 // A rotation whose statements the database refuses went on with them after they were mended.
 func TestRotationByTheStatementsOfToday(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	call(t, m, engine.Write, "static-roles/web", static)
 	r := m.Try(engine.Write, "rotate-role/web", none)
@@ -231,6 +239,7 @@ func TestRotationByTheStatementsOfToday(t *testing.T) {
 
 // Two leases on one name would each end the account of the other.
 func TestOneLeaseForAName(t *testing.T) {
+	t.Parallel()
 	m, _ := mounted(t)
 	call(t, m, engine.Write, "config/db", &conclavev1.DatabaseConfig{UsernameTemplate: "{{.RoleName}}-{{unix_time}}"})
 	now := m.Now()
@@ -245,6 +254,7 @@ func TestOneLeaseForAName(t *testing.T) {
 
 // The form of PostgreSQL's own documentation was taken for a password.
 func TestPasswordMayHaveQuotes(t *testing.T) {
+	t.Parallel()
 	m, _ := mounted(t)
 	c := proto.CloneOf(settings)
 	c.ConnectionUrl = "host=db user='{{username}}' password='{{password}}'"
@@ -252,6 +262,7 @@ func TestPasswordMayHaveQuotes(t *testing.T) {
 }
 
 func TestConnectionsAreClosed(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	open := func(want int) {
 		t.Helper()
@@ -285,6 +296,7 @@ func TestConnectionsAreClosed(t *testing.T) {
 }
 
 func TestBadInput(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	call(t, m, engine.Write, "static-roles/web", static)
 	config := func(change func(*conclavev1.DatabaseConfig)) proto.Message {
@@ -339,6 +351,7 @@ func TestBadInput(t *testing.T) {
 }
 
 func TestFailingDatabasesAreCounted(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	want := func(n int) {
 		t.Helper()
@@ -359,6 +372,7 @@ func TestFailingDatabasesAreCounted(t *testing.T) {
 
 // A restore can forget accounts that were given out after the archive.
 func TestUnknownAccountsAreListed(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	if _, _, err := m.Lease(engine.Read, "creds/app", none); err != nil {
 		t.Fatal(err)

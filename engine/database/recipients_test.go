@@ -16,6 +16,7 @@ import (
 // Who may write settings could lead a connection to a server of theirs, and had its password sent
 // there. No server is asked here.
 func TestPasswordStaysWithItsServer(t *testing.T) {
+	t.Parallel()
 	one, other := testca.New(t, "one").PEM(), testca.New(t, "other").PEM()
 	const url = "postgresql://{{username}}:{{password}}@db.example:5432/shop"
 	postgresql := &conclavev1.DatabaseConfig{PluginName: "postgresql", ConnectionUrl: url, TlsCa: one + other}
@@ -81,6 +82,7 @@ func TestPasswordStaysWithItsServer(t *testing.T) {
 // The password of a rotation under way is tried whenever the other one is refused, and so a new
 // server was told it.
 func TestPendingPasswordStaysWithItsServer(t *testing.T) {
+	t.Parallel()
 	m, f := mounted(t)
 	r := m.Try(engine.Write, "rotate-root/db", &conclavev1.DatabaseRotateRootRequest{WithoutBackup: true})
 	if r.Err != nil || !m.State.Commit(r.Tx) {
@@ -101,6 +103,7 @@ func TestPendingPasswordStaysWithItsServer(t *testing.T) {
 
 // Vault's clients name no TLS for Redis, and then passwords can be read on the way.
 func TestPlainConnectionsAreNamed(t *testing.T) {
+	t.Parallel()
 	for host, want := range map[string]int{"db.example": 1, "127.0.0.1": 0, "localhost": 0} {
 		c := &engine.Call{Path: "db", Tx: new(enginetest.State).Begin()}
 		d := &databases{drivers: drivers, pools: newPools()}

@@ -8,6 +8,7 @@ import (
 )
 
 func TestSchedules(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ schedule, after, want string }{
 		{"0 3 * * SAT", "2026-12-24T00:00:00Z", "2026-12-26T03:00:00Z"},
 		{"CRON_TZ=Europe/Berlin 0 3 * * *", "2026-12-24T00:00:00Z", "2026-12-24T02:00:00Z"},

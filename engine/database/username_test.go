@@ -8,6 +8,7 @@ import (
 )
 
 func TestUserNames(t *testing.T) {
+	t.Parallel()
 	now := time.Unix(1_700_000_000, 0)
 	for text, want := range map[string]string{
 		`{{.RoleName}}-{{.DisplayName | uppercase}}`:                                      `^read-only-ALICE$`,

@@ -38,6 +38,7 @@ func value(in *conclavev1.PutRequest) string {
 }
 
 func TestRunFindsDefects(t *testing.T) {
+	t.Parallel()
 	ok := &conclavev1.PutResponse{}
 	calls := 0
 	for _, tt := range []struct {
@@ -102,6 +103,7 @@ func TestRunFindsDefects(t *testing.T) {
 }
 
 func TestRunFindsBadRoutes(t *testing.T) {
+	t.Parallel()
 	route := func(verb engine.Verb, pattern, summary string) engine.Route {
 		return engine.Handle(verb, pattern, summary, func(context.Context, *engine.Call, *conclavev1.PutRequest) (*conclavev1.PutResponse, error) {
 			return nil, nil
@@ -132,6 +134,7 @@ func TestRunFindsBadRoutes(t *testing.T) {
 }
 
 func TestCallsThatRaceRunAgain(t *testing.T) {
+	t.Parallel()
 	m := New(engineOf(engine.Write, func(_ context.Context, c *engine.Call, _ *conclavev1.PutRequest) (*conclavev1.PutResponse, error) {
 		n := uint32(0)
 		if r, ok, _ := c.Tx.Get("n"); ok {
@@ -157,6 +160,7 @@ func TestCallsThatRaceRunAgain(t *testing.T) {
 }
 
 func TestTxSeesItsChanges(t *testing.T) {
+	t.Parallel()
 	s := new(State)
 	setup := s.Begin()
 	for _, path := range []string{"a", "b/1", "b/2", "c"} {

@@ -35,6 +35,7 @@ func follow(kind, subject, end string) handler {
 }
 
 func TestLease(t *testing.T) {
+	t.Parallel()
 	accounts := map[string]int{}
 	m := New(bank(accounts, follow("open", "ann", "ann")))
 	_, lease, err := m.Lease(engine.Read, "a/x", new(conclavev1.PutRequest))
@@ -47,6 +48,7 @@ func TestLease(t *testing.T) {
 }
 
 func TestRunFindsDefectsOutside(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		open handler

@@ -42,6 +42,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestCodes(t *testing.T) {
+	t.Parallel()
 	for script, want := range map[string]int{"true": 0, "exit 7": 7, "kill -TERM $$": 143, "kill -KILL $$": 137} {
 		p, err := Start("sh", []string{"-c", script}, os.Environ(), nil)
 		if err != nil {

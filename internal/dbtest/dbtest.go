@@ -293,6 +293,6 @@ func find(t testing.TB, pkg string, names ...string) string {
 			return found[len(found)-1]
 		}
 	}
-	t.Skipf("this needs the Debian package %s", pkg)
+	t.Skipf("needs %s (Debian package %s)", filepath.Base(names[0]), pkg)
 	return ""
 }

@@ -9,6 +9,7 @@ import (
 )
 
 func TestParse(t *testing.T) {
+	t.Parallel()
 	got, err := Parse("# top\r\n\r\nexport A=b c # why\r\nB = 'x $y #z\nmore'\nC=\"1\\n\\$2 5$\" # why\nD=\nE= # none\nF=a=b")
 	want := []Variable{{"A", "b c"}, {"B", "x $y #z\nmore"}, {"C", "1\n$2 5$"}, {"D", ""}, {"E", ""}, {"F", "a=b"}}
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
@@ -17,6 +18,7 @@ func TestParse(t *testing.T) {
 }
 
 func TestRefusalsNameTheLineAndNoValue(t *testing.T) {
+	t.Parallel()
 	for line, want := range map[string]string{
 		"B=hunter#2": "single quotes", "B=hunter$2": "single quotes", `B="hunter${X}"`: "single quotes", `B="hunter\2"`: "single quotes",
 		`B="hunter\temp"`: "single quotes", `B="hunter$$"`: "single quotes", "B=hunter\rC=2": "carriage return",
@@ -32,6 +34,7 @@ func TestRefusalsNameTheLineAndNoValue(t *testing.T) {
 var values = []string{"", "plain", "it's $HOME `id` \"x\" \\n \\", "a\nb\n", " # ", "$(id)"}
 
 func TestAShellReadsWhatFormatWrites(t *testing.T) {
+	t.Parallel()
 	for _, value := range values {
 		text, err := Format([]Variable{{"A", value}})
 		if err != nil {

@@ -27,6 +27,7 @@ func many(fields int) string {
 }
 
 func TestCheck(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name, doc string
 		// want is a part of the message; empty accepts the document.
@@ -99,6 +100,7 @@ func TestCheckIsCheap(t *testing.T) {
 }
 
 func TestFields(t *testing.T) {
+	t.Parallel()
 	doc := ` { "a" : 1.50 , "b\u0020c":"x\ny", "d": [ "]" , {"}":"\"}"} ] ,"e":{ } ,"f":null}`
 	if err := Check([]byte(doc)); err != nil {
 		t.Fatal(err)
@@ -116,6 +118,7 @@ func TestFields(t *testing.T) {
 
 // The first cases are those of RFC 7396, appendix A, whose documents are objects.
 func TestMerge(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ target, patch, want string }{
 		{`{"a":"b"}`, `{"a":"c"}`, `{"a":"c"}`},
 		{`{"a":"b"}`, `{"b":"c"}`, `{"a":"b","b":"c"}`},

@@ -18,6 +18,7 @@ import (
 // Metadata services have addresses in IPv6, too, and those in IPv4 can be written for 6to4 and
 // local NAT64.
 func TestPlaces(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		ip                       string
 		usual, loopback, without bool // over TLS; with loopback; with loopback and without TLS
@@ -71,6 +72,7 @@ func TestPlaces(t *testing.T) {
 }
 
 func TestServers(t *testing.T) {
+	t.Parallel()
 	mux := http.NewServeMux()
 	mux.HandleFunc("/good", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("yes")) })
 	mux.Handle("/away", http.RedirectHandler("/good", http.StatusFound))
@@ -102,6 +104,7 @@ func TestServers(t *testing.T) {
 
 // A database is dialled by the same rules, and loopback is not for tenants.
 func TestDial(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -130,6 +133,7 @@ func TestDial(t *testing.T) {
 // Each login may ask a provider, so with a slow one strangers could take all file descriptors of a
 // node.
 func TestFewRequestsAtOnce(t *testing.T) {
+	t.Parallel()
 	var now, most atomic.Int32
 	open := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {

@@ -59,6 +59,7 @@ func render(t *testing.T, name string, r *conclavev1.RotationReport) []byte {
 }
 
 func TestFiles(t *testing.T) {
+	t.Parallel()
 	for name := range formats {
 		t.Run(name, func(t *testing.T) {
 			got, path := render(t, name, sample()), "testdata/"+name
@@ -80,6 +81,7 @@ func TestFiles(t *testing.T) {
 
 // TestNoFormulas reads the file as spreadsheets do that split cells at commas, semicolons or tabs.
 func TestNoFormulas(t *testing.T) {
+	t.Parallel()
 	file := bytes.TrimPrefix(render(t, "report.csv", sample()), []byte(byteOrderMark))
 	for _, comma := range ",;\t" {
 		in := csv.NewReader(bytes.NewReader(file))
@@ -100,6 +102,7 @@ func TestNoFormulas(t *testing.T) {
 
 // TestCalendarLines joins the folded lines again.
 func TestCalendarLines(t *testing.T) {
+	t.Parallel()
 	file := string(render(t, "report.ics", sample()))
 	for line := range strings.SplitSeq(strings.TrimSuffix(file, "\r\n"), "\r\n") {
 		if len(line) > 75 || strings.ContainsAny(line, "\r\n\x07") {
@@ -118,6 +121,7 @@ func TestCalendarLines(t *testing.T) {
 }
 
 func TestWorstFirst(t *testing.T) {
+	t.Parallel()
 	var got []string
 	for _, s := range WorstFirst(sample().Secrets) {
 		got = append(got, strings.Join(append(s.Notes, "-"), " "))

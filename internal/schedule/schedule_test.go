@@ -11,6 +11,7 @@ const layout = "2006-01-02T15:04Z"
 
 // TestTimes holds the schedules against a table that was worked out without this package.
 func TestTimes(t *testing.T) {
+	t.Parallel()
 	table, err := os.ReadFile("testdata/times.tsv")
 	if err != nil {
 		t.Fatal(err)
@@ -52,6 +53,7 @@ func TestTimes(t *testing.T) {
 }
 
 func TestOpen(t *testing.T) {
+	t.Parallel()
 	s, err := Parse("0 3 * * *")
 	if err != nil {
 		t.Fatal(err)
@@ -75,6 +77,7 @@ func TestOpen(t *testing.T) {
 }
 
 func TestInvalid(t *testing.T) {
+	t.Parallel()
 	for _, text := range []string{
 		"", "0 3 * *", "0 3 * * * *", "60 3 * * *", "0 24 * * *", "0 3 32 * *", "0 3 * 13 *", "0 3 * * 8", "0 3 * * someday", "@daily",
 		", 3 * * *", "0 3 30 2 *", "0 3 31 4,6,9,11 *", "0 3 L * *", strings.Repeat("0,", 200) + "0 3 * * *",

@@ -18,6 +18,7 @@ import (
 // Callers with tokens share the room of those without a certificate. Whoever has to give way hears
 // that it helps to try again.
 func TestCrowdWithTokens(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	var group sync.WaitGroup
 	for range 4 {

@@ -76,6 +76,7 @@ func serve(t testing.TB) *edge {
 // Requests that never arrive in full cost memory. Only the latest of them may stay, and they must
 // not be in the way of others. A request is in memory before it is known whose it is.
 func TestUnfinishedRequests(t *testing.T) {
+	t.Parallel()
 	e := serve(t)
 	for name, certificates := range map[string][]tls.Certificate{
 		"of strangers":     nil,
@@ -118,6 +119,7 @@ func leaveUnfinished(t *testing.T, address string, certificates []tls.Certificat
 
 // A crowd with one certificate loses no request that does arrive.
 func TestCrowdWithOneCertificate(t *testing.T) {
+	t.Parallel()
 	e := serve(t)
 	conn, err := grpc.NewClient(e.address, grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{
 		InsecureSkipVerify: true, Certificates: []tls.Certificate{e.certificate(ca.Subject{Cluster: "test", Role: ca.Client, Name: "app"})},

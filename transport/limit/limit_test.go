@@ -12,6 +12,7 @@ import (
 )
 
 func TestListen(t *testing.T) {
+	t.Parallel()
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -87,6 +88,7 @@ func (v *visitors) Accept() (net.Conn, error) {
 
 // A machine with IPv6 has more addresses than there are places.
 func TestAddressesOfOneNetworkAreOne(t *testing.T) {
+	t.Parallel()
 	l := Listen(&visitors{from: []string{"[2001:db8::1]:1", "[2001:db8::2]:1", "[2001:db8::3]:1", "[2001:db8:0:1::1]:1"}}, 2, 100)
 	var taken []string
 	for {

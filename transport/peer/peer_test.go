@@ -15,6 +15,7 @@ import (
 // A member that is down is dialled now and then, not as fast as the processor can. gRPC dials again
 // without any delay when its settings name a timeout for connecting and no backoff.
 func TestMemberThatIsDown(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const most = 100
 		var dials atomic.Int64
@@ -39,6 +40,7 @@ func TestMemberThatIsDown(t *testing.T) {
 
 // The goroutines of a connection stayed for each member that had ever been.
 func TestRemovedMembersLeaveNoConnection(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &Client{Net: raftnet.New(raftnet.Options{Logger: slog.New(slog.DiscardHandler), Addresses: func(string) []string { return nil }})}
 		defer c.Close()

@@ -64,6 +64,7 @@ func network(t *testing.T, authority *ca.Authority, name string, addresses func(
 // Silent connections held all places for handshakes until their time was up. Now the oldest gives
 // way.
 func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
+	t.Parallel()
 	authority, err := ca.New("test", time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -92,6 +93,7 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 // Addresses come from gossip too, which may be wrong. A machine that never answers must not use up
 // the time for the right one.
 func TestWrongAddress(t *testing.T) {
+	t.Parallel()
 	authority, err := ca.New("test", time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -118,6 +120,7 @@ func TestWrongAddress(t *testing.T) {
 // What a member says of this node counts, and nothing that whoever listens at its address can say
 // as well. TLS alerts that are received have a type of their own.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	authority, err := ca.New("test", time.Now())
 	if err != nil {
 		t.Fatal(err)

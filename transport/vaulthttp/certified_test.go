@@ -13,6 +13,7 @@ import (
 )
 
 func TestPortForCertifiedClients(t *testing.T) {
+	t.Parallel()
 	at := clienttest.Addresses(1)
 	at[0].Listen.HTTPCertificate = true
 	c, err := devcluster.Start(t.Context(), devcluster.Options{Dir: t.TempDir(), Nodes: at, Logger: slog.New(slog.DiscardHandler)})

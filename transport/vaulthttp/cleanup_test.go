@@ -8,6 +8,7 @@ import (
 
 // Clean-up that ran a second time failed. What may have left something standing must still fail.
 func TestCleanUpIsRepeatable(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
 	eventually(t, u, 200)
@@ -48,6 +49,7 @@ func TestCleanUpIsRepeatable(t *testing.T) {
 
 // A token was looked for in the called namespace alone, so revoking it in another one succeeded.
 func TestRevokeTokenOfAnotherNamespace(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	root := newUser(t, c, c.RootToken)
 	eventually(t, root, 200)

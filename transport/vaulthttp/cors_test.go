@@ -9,6 +9,7 @@ import (
 )
 
 func TestCORS(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
 	expect := func(method, origin string, status int, allowed bool) http.Header {

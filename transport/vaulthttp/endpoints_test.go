@@ -109,6 +109,7 @@ func played(t *testing.T, all []*endpoint) map[*endpoint]bool {
 // is not served answers an error in Vault's form. docs/compatibility.md is made from the table, by
 // -rewrite.
 func TestEndpoints(t *testing.T) {
+	t.Parallel()
 	all := endpoints(t)
 	shown := played(t, all)
 	c := clienttest.Start(t, 1)

@@ -51,6 +51,7 @@ type exchange struct {
 // TestExchanges plays every exchange in testdata. After a change on purpose, -rewrite writes the
 // answers anew: read the difference with Vault's documentation at hand.
 func TestExchanges(t *testing.T) {
+	t.Parallel()
 	files, err := filepath.Glob("testdata/exchanges/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatal("there are no exchanges", err)

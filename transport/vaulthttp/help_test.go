@@ -10,6 +10,7 @@ import (
 
 // The inputs that help shows are taken.
 func TestExamplesInHelp(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
 	example := regexp.MustCompile(`(write|patch) \S+\n.*\n(?: +needs .*\n)? +input like (.*)`)

@@ -9,6 +9,7 @@ import (
 // Clients find a lease under the names that Vault has for its parts, and renew and revoke it in
 // each of Vault's spellings.
 func TestLeasesOverHTTP(t *testing.T) {
+	t.Parallel()
 	e := newEdge(t)
 	e.write(time.Minute, "sys/mounts/lend", `{"type":"lender"}`)
 	e.call(http.MethodGet, time.Minute, "lend/book", "")
@@ -49,6 +50,7 @@ func TestLeasesOverHTTP(t *testing.T) {
 // A namespace that is deleted while it has leases answers as one that Vault is deleting, and lists
 // by force what remains.
 func TestNamespaceWithLeasesOverHTTP(t *testing.T) {
+	t.Parallel()
 	e := newEdge(t)
 	e.write(time.Minute, "sys/namespaces/team", "")
 	e.write(time.Minute, "team/sys/mounts/lend", `{"type":"lender"}`)

@@ -114,6 +114,7 @@ func (e *edge) call(method string, wait time.Duration, path, body string) (statu
 // Clients of Vault repeat what a 5xx answers, as it did a write whose leader was lost. So the edge
 // itself finds out what has become of it.
 func TestWriteOfALostLeaderTakesEffectOnce(t *testing.T) {
+	t.Parallel()
 	e := newEdge(t)
 	e.node.lost = true
 	if status, a := e.write(time.Minute, "secret/data/app", `{"data":{"a":"b"}}`); status != http.StatusOK || at(a, "data.version") != "1" {
@@ -127,6 +128,7 @@ func TestWriteOfALostLeaderTakesEffectOnce(t *testing.T) {
 // A read that gives a lease answered 503 then. So clients asked again, and nobody knew of the first
 // lease.
 func TestReadOfALostLeaderGivesOneLease(t *testing.T) {
+	t.Parallel()
 	e := newEdge(t)
 	e.write(time.Minute, "sys/mounts/lend", `{"type":"lender"}`)
 	e.node.lost = true
@@ -143,6 +145,7 @@ func TestReadOfALostLeaderGivesOneLease(t *testing.T) {
 // because the token was for one use, and the refusal of the second attempt says nothing of the
 // first.
 func TestUnknownOutcomeIsNotRepeated(t *testing.T) {
+	t.Parallel()
 	e := newEdge(t)
 	_, a := e.write(time.Minute, "auth/token/create", `{"num_uses":1}`)
 	for _, c := range []struct {
@@ -165,6 +168,7 @@ func TestUnknownOutcomeIsNotRepeated(t *testing.T) {
 // writes that were under way. They came twenty times a second, also from those who were told when
 // to come back.
 func TestUnknownOutcomeIsSeldomAskedFor(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		after *fault.Error
 		most  int

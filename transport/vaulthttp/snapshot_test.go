@@ -31,6 +31,7 @@ func (u *user) send(method, path string, body []byte) (int, []byte) {
 }
 
 func TestArchivesOverHTTP(t *testing.T) {
+	t.Parallel()
 	c, other := clienttest.Start(t, 1), clienttest.Start(t, 1)
 	u, stranger := newUser(t, c, c.RootToken), newUser(t, other, other.RootToken)
 	u.do("POST", "secret/data/app", `{"data": {"a": "b"}}`)

@@ -39,6 +39,7 @@ func (e *unexpected) Error() string {
 // A load balancer and a holder of a share know nothing but HTTP. Each share is given to another
 // node.
 func TestUnsealOverHTTP(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
 	eventually(t, u, 200)
@@ -76,6 +77,7 @@ func TestUnsealOverHTTP(t *testing.T) {
 
 // Every node tells the same leader, and one of them that it is it.
 func TestLeaderOverHTTP(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
 	testwait.Eventually(t, func() error {
@@ -113,6 +115,7 @@ func TestLeaderOverHTTP(t *testing.T) {
 // Metrics and the description of the API are no JSON of ours. Neither tells a token without rights
 // anything.
 func TestDocumentsOverHTTP(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
 	get := func(path, token string) (int, string) {
@@ -161,6 +164,7 @@ func TestDocumentsOverHTTP(t *testing.T) {
 // Load balancers may want to hear 204, which never has a body. Clients such as curl take a length
 // for a breach of HTTP/2.
 func TestHealthWithoutBody(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, "")
 	u.http.Transport.(*http.Transport).ForceAttemptHTTP2 = true
@@ -177,6 +181,7 @@ func TestHealthWithoutBody(t *testing.T) {
 
 // Neither the status nor the text nor the headers tell others which namespaces there are.
 func TestNamespacesAreHiddenOverHTTP(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	root := newUser(t, c, c.RootToken)
 	if status, a := root.do("POST", "sys/namespaces/acme", "{}"); status != 200 {

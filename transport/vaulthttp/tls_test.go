@@ -13,6 +13,7 @@ import (
 
 // Older runtimes have no TLS 1.3. They get the suites with ECDHE and AEAD, on this port alone.
 func TestTLS12(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(c.Config.CA)

@@ -84,6 +84,7 @@ func at(answer any, path string) string {
 }
 
 func TestSecretsOverHTTP(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
 	if status, a := u.do("POST", "secret/data/app/db", `{"data":{"password":"s3cret","ports":[1,2]},"options":{"cas":0}}`); status != 200 || at(a, "data.version") != "1" {
@@ -109,6 +110,7 @@ func TestSecretsOverHTTP(t *testing.T) {
 
 // Whoever asks why a call has failed names its id, by which the audit log knows it.
 func TestEveryAnswerHasAnID(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
 	seen := map[string]bool{}
@@ -133,6 +135,7 @@ func TestEveryAnswerHasAnID(t *testing.T) {
 
 // A follower passes writes on to the leader, and its answers are as whole as the leader's.
 func TestForwardedAnswersAreWhole(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
 	for range c.Config.Addresses {
@@ -158,6 +161,7 @@ func TestForwardedAnswersAreWhole(t *testing.T) {
 // A path may begin with a namespace. Endpoints that are spelt differently here are found there,
 // too, and every node answers the same.
 func TestNamespacesInPaths(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
 	if status, a := u.do("POST", "sys/namespaces/team", ""); status != 200 {
@@ -189,6 +193,7 @@ func TestNamespacesInPaths(t *testing.T) {
 // What is not there is no failure to Vault's clients, but a namespace that is not there is: nothing
 // was revoked or deleted in it.
 func TestMissingNamespaces(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
 	for _, path := range []string{"auth/token/revoke", "auth/token/lookup", "identity/lookup/entity", "secret/data/app", "sys/policies/acl/app"} {
@@ -207,6 +212,7 @@ func TestMissingNamespaces(t *testing.T) {
 // Who asks for a wrapped answer never gets it open, however long it is to last and whichever node
 // they ask. Times went to the leader in whole seconds, and 0 means not to wrap.
 func TestWrappedForOddTimes(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
 	u.do("POST", "secret/data/app", `{"data": {"a": "b"}}`)
@@ -225,6 +231,7 @@ func TestWrappedForOddTimes(t *testing.T) {
 // What is kept as it came must be one object with fields, or a writer could add to the answer that
 // a reader gets.
 func TestDataIsOneObject(t *testing.T) {
+	t.Parallel()
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
 	if status, a := u.do("POST", "sys/mounts/one", `{"type": "kv"}`); status != 204 {

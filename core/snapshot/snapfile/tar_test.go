@@ -33,6 +33,7 @@ func unpackAll(b []byte) ([]byte, error) {
 }
 
 func TestPackedArchives(t *testing.T) {
+	t.Parallel()
 	for _, size := range []int{0, 1, partSize, 2*partSize + 17} {
 		text := bytes.Repeat([]byte("x"), size)
 		if got, err := unpackAll(packed(t, text)); err != nil || !bytes.Equal(got, text) {
@@ -43,6 +44,7 @@ func TestPackedArchives(t *testing.T) {
 
 // A file of 1 MB filled 1 GB of the leader's memory before its sum was known to be wrong.
 func TestPackedArchivesDoNotSwell(t *testing.T) {
+	t.Parallel()
 	small := packed(t, make([]byte, 4*swelling))
 	if got, err := unpackAll(small); !fault.Is(err, fault.Invalid) || len(got) > 2*swelling {
 		t.Errorf("%d bytes become %d, %v", len(small), len(got), err)
@@ -50,6 +52,7 @@ func TestPackedArchivesDoNotSwell(t *testing.T) {
 }
 
 func TestForeignTarsAreRefused(t *testing.T) {
+	t.Parallel()
 	make := func(change func(h *tar.Header), sum string) []byte {
 		var out bytes.Buffer
 		z := gzip.NewWriter(&out)

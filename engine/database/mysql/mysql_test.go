@@ -26,6 +26,7 @@ func kind(s *dbtest.Server) *drivertest.Kind {
 }
 
 func TestConfigure(t *testing.T) {
+	t.Parallel()
 	const password = `p@ss:w/r?d#%'\ "` + "é"
 	tests := map[string]struct {
 		url  string
@@ -68,6 +69,7 @@ func TestConfigure(t *testing.T) {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	s := dbtest.MariaDB(t, dbtest.TLS, dbtest.With("general-log", "general-log-file=queries"))
 	s.Exec("CREATE USER maker@'%' IDENTIFIED BY 'maker'", "GRANT CREATE USER, PROCESS, CONNECTION ADMIN ON *.* TO maker@'%'", "GRANT SELECT ON mysql.* TO maker@'%'",
 		"CREATE TABLE test.fruit AS SELECT 'apple' AS name")
@@ -99,6 +101,7 @@ func sleeping(seconds int) string {
 }
 
 func TestServer(t *testing.T) {
+	t.Parallel()
 	s := dbtest.MariaDB(t)
 	k := kind(s)
 	t.Run("texts", func(t *testing.T) { texts(t, s) })

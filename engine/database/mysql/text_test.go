@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine/database/statement"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // texts puts names that are hard to quote into templates, and asks the server what it has got.
@@ -20,8 +21,8 @@ func texts(t *testing.T, s *dbtest.Server) {
 		"identifier":    "SELECT `a{{name}}b` FROM (SELECT '{{name}}' AS `a{{name}}b`) t",
 		"no quotes":     "SELECT CONCAT({{password}})",
 	}
-	r := rand.New(rand.NewPCG(1, 2))
-	for range 200 {
+	r := rand.New(rand.NewPCG(testsize.Seed(t), 2))
+	for range testsize.Rounds(5000, 200) {
 		name := dbtest.Text(r, 32)
 		for at, place := range places {
 			templates, err := statement.Parse(statement.MySQL, statement.Step{Values: []string{"name", "password"}}, []string{place})

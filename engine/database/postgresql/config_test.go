@@ -80,6 +80,7 @@ func TestTheNodeHasNoAccount(t *testing.T) {
 
 // Words that no server could do as a part of a transaction are refused when a role is written.
 func TestCheckStatements(t *testing.T) {
+	t.Parallel()
 	tests := map[string]struct{ statement, want string }{
 		"Vault's":       {`CREATE ROLE "{{name}}" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; GRANT SELECT ON ALL TABLES IN SCHEMA public TO "{{name}}";`, ""},
 		"a transaction": {`BEGIN; CREATE ROLE "{{name}}"; COMMIT`, "leave out BEGIN"},

@@ -35,6 +35,7 @@ func limited(t *testing.T, limit time.Duration) context.Context {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	s := dbtest.PostgreSQL(t, dbtest.TLS, dbtest.With("log_statement=all"))
 	s.Exec("CREATE ROLE maker LOGIN CREATEROLE PASSWORD 'maker'", "CREATE DATABASE second", "GRANT CREATE ON DATABASE second TO PUBLIC", "GRANT ALL ON SCHEMA public TO PUBLIC",
 		"CREATE TABLE fruit AS SELECT 'apple' AS name")
@@ -77,6 +78,7 @@ func ownsThings(t *testing.T, s *dbtest.Server, a *driver.Account) func(*testing
 }
 
 func TestServer(t *testing.T) {
+	t.Parallel()
 	s := dbtest.PostgreSQL(t)
 	k := kind(s)
 	t.Run("group role", func(t *testing.T) { groupRole(t, k) })

@@ -3,8 +3,6 @@ package postgresql
 import (
 	"context"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -15,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/statement"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // place is a template whose server answers with the value that was put in.
@@ -48,7 +47,7 @@ var places = map[string]place{
 }
 
 // FuzzText puts names into templates, in every place where one can stand, and asks a real server
-// what it has got. SEEDS is how many are tried without fuzzing.
+// what it has got.
 func FuzzText(f *testing.F) {
 	s := dbtest.PostgreSQL(f)
 	s.Exec("CREATE TABLE canary(a int)")
@@ -57,12 +56,8 @@ func FuzzText(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Cleanup(func() { _ = c.Close(context.Background()) })
-	seeds, err := strconv.Atoi(os.Getenv("SEEDS"))
-	if err != nil {
-		seeds = 100
-	}
-	r := rand.New(rand.NewPCG(1, 1))
-	for range seeds {
+	r := rand.New(rand.NewPCG(testsize.Seed(f), 1))
+	for range testsize.Rounds(5000, 300) {
 		f.Add(dbtest.Text(r, maxName))
 	}
 	f.Fuzz(func(t *testing.T, name string) {

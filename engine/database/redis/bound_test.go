@@ -11,6 +11,7 @@ import (
 )
 
 func TestAnswersAreBounded(t *testing.T) {
+	t.Parallel()
 	tests := map[string]struct {
 		answer string
 		fits   bool
@@ -48,6 +49,7 @@ func TestAnswersAreBounded(t *testing.T) {
 
 // The client made room for whatever length a server announced, and the node ended.
 func TestHugeAnswer(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

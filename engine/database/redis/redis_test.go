@@ -28,6 +28,7 @@ func kind(s *dbtest.Server) *drivertest.Kind {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	s := dbtest.Redis(t, dbtest.TLS)
 	s.Exec("SET app:a apple", "ACL SETUSER maker on >maker +acl +client +info +ping")
 	k := kind(s)
@@ -40,6 +41,7 @@ func TestConformance(t *testing.T) {
 }
 
 func TestUsersAreSaved(t *testing.T) {
+	t.Parallel()
 	s := dbtest.Redis(t)
 	k := kind(s)
 	db := k.Open(t, k.Settings())
@@ -56,6 +58,7 @@ func TestUsersAreSaved(t *testing.T) {
 
 // Redis copies no users to replicas, and clients that read there could not log in.
 func TestReplicas(t *testing.T) {
+	t.Parallel()
 	first := dbtest.Redis(t)
 	replication := []string{"masteruser " + first.User, `masterauth "` + first.Password + `"`}
 	second := dbtest.Redis(t, dbtest.With(append(replication, "replicaof "+first.Host+" "+strconv.Itoa(first.Port))...))
@@ -127,6 +130,7 @@ func passwordWithoutAReplica(t *testing.T, first, second *dbtest.Server) {
 }
 
 func TestServer(t *testing.T) {
+	t.Parallel()
 	s := dbtest.Redis(t)
 	k := kind(s)
 	db := k.Open(t, k.Settings())
@@ -160,6 +164,7 @@ func TestServer(t *testing.T) {
 }
 
 func TestCheckStatements(t *testing.T) {
+	t.Parallel()
 	tests := map[string]struct {
 		statement string
 		ok        bool

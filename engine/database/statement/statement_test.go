@@ -9,6 +9,7 @@ import (
 const odd = `a"b'c\d$$e` + "`f*/--\n;"
 
 func TestRender(t *testing.T) {
+	t.Parallel()
 	safe := &Values{Name: "v-token-app-x1", Password: "pass", Expiration: "2026-12-24 07:35:00+0000"}
 	wild := &Values{Name: odd, Password: odd, Expiration: safe.Expiration}
 	tests := map[string]struct {
@@ -60,6 +61,7 @@ func TestRender(t *testing.T) {
 }
 
 func TestParseRefuses(t *testing.T) {
+	t.Parallel()
 	tests := map[string]struct {
 		step     Step
 		template string
@@ -90,6 +92,7 @@ func TestParseRefuses(t *testing.T) {
 
 // A string in a body may be a statement of its own, whose quotes nobody knows.
 func TestRenderRefuses(t *testing.T) {
+	t.Parallel()
 	tests := map[string]struct {
 		template string
 		values   *Values
