@@ -10,7 +10,7 @@ import (
 // Advice is what 'conclave status' tells operators. A missing schedule is not an alarm, because
 // alarms stop 'conclave operator upgrade-check' and snapshots may be saved by other means.
 func Advice(root *state.View) []string {
-	if r, err := read(root.Begin(false)); err == nil && r.Schedule == nil {
+	if r, err := read(root.Begin(false)); err == nil && r.Schedule == nil && r.Paused == nil {
 		return []string{"no snapshots are scheduled; run 'conclave operator snapshot schedule set'"}
 	}
 	return nil

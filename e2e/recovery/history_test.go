@@ -5,23 +5,19 @@ package recovery
 import (
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 // Nodes that were given up for lost come back, with all their data and with a majority of what they
 // know. They elect a leader among themselves, and the holders' shares are right for it.
 func TestOldMembersStayShut(t *testing.T) {
-	w := begin(t, day{options: harness.Options{}})
-	w.run(`printf before | conclave kv put secret/app password=-`)
+	t.Parallel()
+	w := begin(t, procedure{})
 	w.run("conclave operator transfer n1")
 	old := w.Nodes[1:]
 	for _, n := range old {
 		n.Kill()
 	}
-	testwait.Within(t, time.Minute, func() error {
+	eventually(t, func() error {
 		_, err := w.try(`cat "$DIR"/shares/share-[135] | conclave operator recover --data-dir "$DIR/n1" --yes`)
 		return err
 	})
@@ -29,7 +25,7 @@ func TestOldMembersStayShut(t *testing.T) {
 		n.Start()
 	}
 	unseal := `cat "$DIR"/shares/share-[135] | CONCLAVE_ADDR=$NET.2 conclave operator unseal`
-	testwait.Within(t, time.Minute, func() error {
+	eventually(t, func() error {
 		_, err := w.try(unseal)
 		if err == nil {
 			t.Fatal("the old members are open beside the node that has gone on without them")

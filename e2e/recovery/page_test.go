@@ -1,40 +1,43 @@
 //go:build accept && linux
 
-// Package recovery brings about bad days, and gets over them by what the documentation says.
+// Package recovery causes outages, and ends them with the commands of the manual.
 package recovery
 
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 )
 
-// section is a bad day of docs/recover.md.
+// section is a procedure of the manual.
 type section struct {
 	title string
 	steps []step
 }
 
-// step is a block of code: a script that is typed, or a command and what it shows.
+// step is one command, with what it shows if the page has that.
 type step struct {
 	script string
 	// shows are lines of the output, in their order. Dots stand for what is left out.
 	shows []string
 }
 
-// readPage returns the sections of a page that have code. A block "console" has commands after "$
-// ", with lines that they print; a block "sh" is typed as it stands.
+// command matches one command of a script: a line, with the indented lines and the "done" below it.
+var command = regexp.MustCompile(`(?m)^\S.*(?:\n(?: .*|done$))*`)
+
+// readPage returns the sections of a page that have code. A "console" block has commands after a
+// dollar sign, with lines that they print. An "sh" block has only commands.
 func readPage(t testing.TB, name string) (all []section) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(harness.Root(), "docs", name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	parts := strings.Split(string(text), "\n## ")
-	for _, part := range parts[1:] {
+	for part := range strings.SplitSeq(strings.TrimPrefix(string(text), "# "), "\n## ") {
 		title, rest, _ := strings.Cut(part, "\n")
 		s := section{title: title}
 		for {
@@ -50,11 +53,13 @@ func readPage(t testing.TB, name string) (all []section) {
 			language, code, _ := strings.Cut(block, "\n")
 			switch language {
 			case "sh":
-				s.steps = append(s.steps, step{script: code})
+				for _, script := range command.FindAllString(code, -1) {
+					s.steps = append(s.steps, step{script: script})
+				}
 			case "console":
 				for _, shown := range strings.Split("\n"+code, "\n$ ")[1:] {
-					command, output, _ := strings.Cut(shown, "\n")
-					s.steps = append(s.steps, step{command, strings.Split(output, "\n")})
+					script, output, _ := strings.Cut(shown, "\n")
+					s.steps = append(s.steps, step{script, strings.Split(output, "\n")})
 				}
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/tests3"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -49,6 +50,7 @@ func names(t *testing.T, directory string) (all []string) {
 // A schedule goes on under load when the leader is killed, keeps as many archives as it should, and
 // one of them restores.
 func TestSchedule(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	directory := filepath.Join(c.Dir, "archives") // which all nodes share
 	if err := os.Mkdir(directory, 0o700); err != nil {
@@ -57,22 +59,19 @@ func TestSchedule(t *testing.T) {
 	c.Run("", "login", "--addr", strings.Join(c.Config().Addresses, ","))
 	c.Run("", "mount", "enable", "load")
 	writers := c.Client().KV("load")
-	l := load.Start(4, func(ctx context.Context, worker, i int) error {
+	l := load.Start(4, paced(func(ctx context.Context, worker, i int) error {
 		_, err := writers.Put(ctx, fmt.Sprintf("%d/%d", worker, i%1000), client.Object(map[string]string{"a": "value"}))
 		return err
-	})
+	}))
 	defer l.Stop()
-	set := func(every string) {
-		c.Run("", "operator", "snapshot", "schedule", "set", "--every", every, "--keep", "4", "--dir", directory)
-	}
-	set("1s")
+	c.Run("", "operator", "snapshot", "schedule", "set", "--every", "1s", "--keep", "4", "--dir", directory)
 	first, err := archives(c)
 	if err != nil || len(first) == 0 {
 		t.Fatalf("after the schedule is set there is %v, %v", first, err)
 	}
 	goesOn := func(by func(listed) bool) {
 		t.Helper()
-		testwait.Eventually(t, func() error {
+		eventually(t, func() error {
 			all, err := archives(c)
 			if err != nil || len(all) < 4 || slices.ContainsFunc(all, func(a listed) bool { return a.Name == first[0].Name }) || !by(all[0]) {
 				return fmt.Errorf("the archives are %v, %w", all, err)
@@ -92,9 +91,9 @@ func TestSchedule(t *testing.T) {
 	}
 	alarm := func(want bool) {
 		t.Helper()
-		testwait.Eventually(t, func() error {
+		eventually(t, func() error {
 			out, err := c.Try("", "operator", "status")
-			if strings.Contains(out, "archives cannot be kept in "+directory) != want {
+			if strings.Contains(out, "cannot keep snapshots in "+directory) != want {
 				return fmt.Errorf("the status is %s, %w", out, err)
 			}
 			return nil
@@ -106,22 +105,26 @@ func TestSchedule(t *testing.T) {
 	}
 	alarm(false)
 
-	set("1h")
-	testwait.Eventually(t, func() error {
-		all, err := archives(c)
-		files := names(t, directory)
-		if err != nil || len(all) != 4 || len(files) != 4 || files[3] != all[0].Name {
-			return fmt.Errorf("the list has %v, and the directory %v, %w", all, files, err)
+	// A schedule with a bucket deletes the files, too, when they expire. The rehearsal downloads.
+	store := tests3.Start(t, tests3.Settings{Versioned: true})
+	flags := strings.Fields(storeFlags(t, store))
+	l.Stop()
+	c.Run("", append([]string{"operator", "snapshot", "schedule", "set", "--every", "1s", "--keep", "1", "--yes"}, flags...)...)
+	eventually(t, func() error {
+		if files := names(t, directory); len(files) > 0 {
+			return fmt.Errorf("the directory still has %v", files)
 		}
 		return nil
 	})
-	l.Stop()
+	c.Run("", append([]string{"operator", "snapshot", "schedule", "set", "--every", "1h"}, flags...)...)
+	fetched := filepath.Join(c.Dir, "fetched.archive")
+	c.Run("", "operator", "snapshot", "fetch", "--out", fetched)
 	out := c.Run(strings.Join(c.Shares[:3], "\n"), "operator", "snapshot", "rehearse")
-	if !strings.Contains(out, "Everything in the snapshot was restored") {
+	if !strings.Contains(out, "Restored in") || !strings.Contains(out, store.URL) {
 		t.Errorf("the rehearsal says %s", out)
 	}
 	t.Logf("%d writes succeeded; the rehearsal:\n%s", l.Done(), out)
-	endRehearsal(t, c, filepath.Join(directory, names(t, directory)[0]))
+	endRehearsal(t, c, fetched)
 }
 
 // endRehearsal ends a rehearsal while it waits for key shares. Nothing of it remains.

@@ -22,6 +22,7 @@ import (
 
 // TestSnapshot saves a cluster of three nodes under load and restores it into an empty one.
 func TestSnapshot(t *testing.T) {
+	t.Parallel()
 	a := harness.Start(t, harness.Options{})
 	a.Run("", "login", "--addr", strings.Join(a.Config().Addresses, ","))
 	a.Run(`path "secret/data/*" { capabilities = ["read"] }`, "policy", "write", "dev", "-")

@@ -14,6 +14,7 @@ import (
 
 // TestSnapshotByVault saves and restores by Vault's command line.
 func TestSnapshotByVault(t *testing.T) {
+	t.Parallel()
 	program := harness.VaultProgram(t)
 	c := harness.Start(t, harness.Options{Nodes: 1})
 	authority := filepath.Join(c.Dir, "ca.crt")

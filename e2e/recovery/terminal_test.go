@@ -4,6 +4,7 @@ package recovery
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -14,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -25,12 +28,17 @@ type terminal struct {
 	scripts io.Writer
 	codes   *bufio.Reader
 	count   int
+	// jobs are the ids of background processes that scripts have started.
+	jobs []string
+	// exports precede every script.
+	exports string
 }
 
-// The processes are of one group, which is that of the shell alone.
+// The processes are of one group, which is that of the shell alone. The file of a script gets two
+// companions: its output, and the ids of the processes that it has left running.
 const shell = `trap 'kill -9 0' EXIT
 while read -r script; do
-  (set -eo pipefail; . "$script") >"$script.out" 2>&1 </dev/null
+  (trap 'jobs -p >"$script.jobs"' EXIT; set -eo pipefail; . "$script") >"$script.out" 2>&1 </dev/null
   echo $?
 done`
 
@@ -64,7 +72,7 @@ func (x *terminal) try(script string) (output string, err error) {
 	x.t.Helper()
 	x.count++
 	file := filepath.Join(x.dir, fmt.Sprint(x.count))
-	if err := os.WriteFile(file, []byte(script+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(x.exports+script+"\n"), 0o600); err != nil {
 		x.t.Fatal(err)
 	}
 	if _, err := fmt.Fprintln(x.scripts, file); err != nil {
@@ -74,11 +82,21 @@ func (x *terminal) try(script string) (output string, err error) {
 	if err != nil {
 		x.t.Fatal(err)
 	}
+	jobs, err := os.ReadFile(file + ".jobs")
+	if err != nil {
+		x.t.Fatal(err)
+	}
+	x.jobs = append(x.jobs, strings.Fields(string(jobs))...)
 	b, err := os.ReadFile(file + ".out")
 	if err == nil && code != "0\n" {
 		err = fmt.Errorf("it ended with %s:\n%s\n%s", strings.TrimSpace(code), script, b)
 	}
 	return string(b), err
+}
+
+// export sets a variable for all later scripts.
+func (x *terminal) export(name, value string) {
+	x.exports += fmt.Sprintf("export %s='%s'\n", name, value)
 }
 
 // run is try for what must succeed.
@@ -91,20 +109,39 @@ func (x *terminal) run(script string) string {
 	return out
 }
 
-// follow does what a page says. What it shows may take a moment to be so.
-func (x *terminal) follow(steps []step) {
+// do runs a step once, and compares its output with the page.
+func (x *terminal) do(s step) error {
 	x.t.Helper()
-	for _, s := range steps {
-		if s.shows == nil {
-			x.t.Logf("typed:\n%s\n%s", s.script, x.run(s.script))
-			continue
+	out, err := x.try(s.script)
+	if s.shows == nil {
+		x.t.Logf("$ %s\n%s", s.script, out)
+		return err
+	}
+	if missing := s.lacks(out); missing != "" { // a status exits with code 2 when the cluster does not serve
+		return fmt.Errorf("%s does not show %q:\n%s", s.script, missing, out)
+	}
+	return nil
+}
+
+// eventually is testwait.Within for checks that start processes, which are too costly to run ten
+// times a second.
+func eventually(t testing.TB, check func() error) {
+	t.Helper()
+	testwait.Within(t, 2*time.Minute, func() error {
+		err := check()
+		if err != nil {
+			time.Sleep(400 * time.Millisecond)
 		}
-		testwait.Within(x.t, time.Minute, func() error {
-			out, _ := x.try(s.script) // a status ends with 2 when the cluster does not serve
-			if missing := s.lacks(out); missing != "" {
-				return fmt.Errorf("%s does not show %q:\n%s", s.script, missing, out)
-			}
-			return nil
-		})
+		return err
+	})
+}
+
+// paced leaves the processor to other tests between the requests of a load, in the short size.
+func paced(do func(context.Context, int, int) error) func(context.Context, int, int) error {
+	return func(ctx context.Context, worker, i int) error {
+		if testsize.Short() && !sleep.For(ctx, 50*time.Millisecond) {
+			return ctx.Err()
+		}
+		return do(ctx, worker, i)
 	}
 }

@@ -80,11 +80,11 @@ func call(t *testing.T, c *harness.Cluster, address string, repeats int) *client
 		repeat = send
 	}
 	w.loads = []*load.Load{
-		load.Start(4, w.writes.Do), load.Start(4, read),
-		load.Start(2, func(ctx context.Context, _, _ int) error { return repeat(ctx, http.MethodGet, "secret/data/app", "") }),
-		load.Start(2, func(ctx context.Context, worker, _ int) error {
+		load.Start(4, paced(w.writes.Do)), load.Start(4, paced(read)),
+		load.Start(2, paced(func(ctx context.Context, _, _ int) error { return repeat(ctx, http.MethodGet, "secret/data/app", "") })),
+		load.Start(2, paced(func(ctx context.Context, worker, _ int) error {
 			return repeat(ctx, http.MethodPost, fmt.Sprintf("secret/data/http/%d", worker), `{"data":{"a":"b"}}`)
-		}),
+		})),
 	}
 	return w
 }
@@ -121,6 +121,7 @@ func (w *clients) check(t *testing.T, c *harness.Cluster, excused func(error) bo
 // minute, while clients call it. Before, all nodes had forgotten the keys after that, and nodes
 // that stopped refused or cut off what they were asked.
 func TestUpgrade(t *testing.T) {
+	t.Parallel()
 	var o harness.Options
 	if !testsize.Short() {
 		o.Build.Commit = release

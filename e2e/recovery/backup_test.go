@@ -1,0 +1,48 @@
+//go:build accept && linux
+
+package recovery
+
+import (
+	"os"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
+)
+
+// Each loss of docs/backup.md happens, and the commands of its section undo it.
+func TestBackupPage(t *testing.T) {
+	t.Parallel()
+	nodes := harness.Options{Nodes: testsize.Rounds(3, 1)}
+	afterSaving := func(script string) func(*testing.T, *world) {
+		return func(_ *testing.T, w *world) { w.run(saveSnapshot + "\n" + script) }
+	}
+	followPage(t, "backup.md", map[string][]procedure{
+		"Backup and restore":          {{options: nodes, fail: func(*testing.T, *world) {}, restartBefore: "snapshot verify"}},
+		"Restoring one secret":        {{options: nodes, fail: afterSaving("conclave kv metadata purge secret/app/db --yes"), restartBefore: "kv restore"}},
+		"Restoring many secrets":      {{options: nodes, fail: afterSaving("conclave mount disable secret --yes"), restartBefore: "--yes"}},
+		"After the loss of all nodes": {{options: nodes, fail: replaceCluster, restartBefore: "operator confirm"}},
+	})
+}
+
+const saveSnapshot = `conclave operator snapshot save "$DIR/monday.archive"`
+
+// replaceCluster leaves an empty cluster, and of the old one a snapshot, the shares and a copy of
+// one audit log.
+func replaceCluster(t *testing.T, w *world) {
+	time.Sleep(2 * time.Second) // --audit leaves out a user who was written in the second of the snapshot
+	w.run(saveSnapshot)
+	stopAll(t, w)
+	w.run(`mkdir "$DIR/old-audit" && mv "$DIR/n1/audit" "$DIR/old-audit/n1" && mv "$DIR/shares" "$DIR/old-shares" && rm -r "$HOME/.config/conclave"`)
+	destroy(t, w.Nodes...)
+	for _, n := range w.Nodes {
+		if err := os.Mkdir(n.Dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		n.Start()
+		n.AwaitSetup()
+	}
+	w.Shares = nil
+	initialize(t, w.Cluster)
+}

@@ -1,0 +1,187 @@
+//go:build accept && linux
+
+package recovery
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/tests3"
+	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// Each outage of docs/recover.md happens, and the commands of its section end it.
+func TestRecoverPage(t *testing.T) {
+	t.Parallel()
+	clock := harness.Options{Build: harness.Build{Instrumented: true}}
+	quorum := []procedure{{fail: loseQuorum, restartBefore: "operator recover"}}
+	if !testsize.Short() {
+		quorum = append(quorum, procedure{options: harness.Options{Nodes: 5}, fail: loseQuorum, restartBefore: "operator recover"})
+	}
+	followPage(t, "recover.md", map[string][]procedure{
+		"A node is lost":                   {{fail: loseNode, restartBefore: "operator join"}},
+		"The majority is lost":             quorum,
+		"A holder has left":                {{fail: loseShares, restartBefore: "rekey verify", resume: repeatRekey}},
+		"All nodes were restarted at once": {{fail: func(_ *testing.T, w *world) { w.restart() }, restartBefore: "operator unseal"}},
+		"All disks are lost":               {{fail: loseAllDisks, restartBefore: "operator confirm"}},
+		"All addresses have changed":       {{fail: stopAll, restartBefore: "conclave login"}},
+		"Certificates have expired":        {{options: clock, fail: restartInAYear, restartBefore: "cert issue"}},
+		"A disk is full":                   {{prepare: shrinkDisk, fail: fillDisk, restartBefore: "mkdir"}},
+		"Clocks were wrong":                {{options: clock, fail: goAhead, restartBefore: "grep", resume: lastStep}},
+	})
+}
+
+// loseNode makes sure that the node that responds is not the leader. Only the leader has alarms
+// about other nodes, and the status of a follower once lacked them.
+func loseNode(t *testing.T, w *world) {
+	w.run("conclave operator transfer n2")
+	destroy(t, w.Nodes[2])
+}
+
+func destroy(t *testing.T, nodes ...*harness.Node) {
+	for _, n := range nodes {
+		n.Kill()
+		if err := os.RemoveAll(n.Dir); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// loseQuorum leaves two nodes of five, or one of three. While two are left, neither may recover.
+func loseQuorum(t *testing.T, w *world) {
+	w.run("conclave operator transfer n1") // so that no other log is newer
+	left := len(w.Nodes) / 2
+	destroy(t, w.Nodes[left:]...)
+	if left == 2 {
+		eventually(t, func() error {
+			_, err := w.try(`cat "$DIR"/shares/share-[135] | conclave operator recover --data-dir "$DIR/n1" --yes`)
+			if err == nil || !strings.Contains(err.Error(), "n2 still answers") {
+				return fmt.Errorf("while another node is left: %v", err)
+			}
+			return nil
+		})
+		w.Nodes[1].Kill()
+		w.Nodes = w.Nodes[:3] // as many as the page adds again
+	}
+}
+
+func loseShares(_ *testing.T, w *world) { w.run(`rm "$DIR"/shares/share-[35]`) }
+
+// repeatRekey does what the page says about a restart before the verification: the holders give
+// their shares again, with another directory for the new ones.
+func repeatRekey(steps []step, next int) (rest []step) {
+	if !strings.Contains(steps[next].script, "rekey verify") {
+		return steps[next:]
+	}
+	for _, s := range steps[next-1:] {
+		rest = append(rest, step{script: strings.ReplaceAll(s.script, "new-shares", "newer-shares")})
+	}
+	return rest
+}
+
+func stopAll(_ *testing.T, w *world) {
+	for _, n := range w.Nodes {
+		n.Kill()
+	}
+}
+
+// loseAllDisks leaves a scheduled snapshot in a bucket with Object Lock.
+func loseAllDisks(t *testing.T, w *world) {
+	w.export("STORE", storeFlags(t, tests3.Start(t, tests3.Settings{LockedUntil: time.Now().Add(time.Hour)})))
+	w.run("conclave operator snapshot schedule set $STORE")
+	destroy(t, w.Nodes...)
+}
+
+// storeFlags returns the flags that name the bucket of a store.
+func storeFlags(t *testing.T, store *tests3.Store) string {
+	dir := t.TempDir()
+	write(t, filepath.Join(dir, "ca.crt"), store.CA)
+	write(t, filepath.Join(dir, "key"), tests3.SecretKey)
+	return fmt.Sprintf("--endpoint %s --region %s --bucket %s --prefix conclave/ --key-id %s --secret-key-file %s/key --ca %[5]s/ca.crt --allow-loopback",
+		store.URL, tests3.Region, tests3.Bucket, tests3.KeyID, dir)
+}
+
+func restartInAYear(t *testing.T, w *world) {
+	stopAll(t, w)
+	for _, n := range w.Nodes {
+		n.SetClock(400 * 24 * time.Hour)
+		n.Start()
+	}
+}
+
+// goAhead sets all clocks ahead until the cluster believes them, and then right.
+func goAhead(t *testing.T, w *world) {
+	for _, n := range w.Nodes {
+		n.SetClock(time.Hour)
+	}
+	eventually(t, func() error {
+		var token struct{ Expires time.Time }
+		err := json.Unmarshal([]byte(w.run("conclave operator join-token n4 -o json")), &token)
+		if err == nil && time.Until(token.Expires) < 90*time.Minute {
+			err = errors.New("the time of the cluster is still right")
+		}
+		return err
+	})
+	for _, n := range w.Nodes {
+		n.SetClock(0)
+	}
+}
+
+// lastStep skips to the check, because a restart of all nodes has corrected the time.
+func lastStep(steps []step, _ int) []step { return steps[len(steps)-1:] }
+
+// shrinkDisk gives the second node a disk of its own.
+func shrinkDisk(t *testing.T, c *harness.Cluster) {
+	n := c.Nodes[1]
+	n.Stop()
+	if err := syscall.Mount("tmpfs", n.Dir, "tmpfs", 0, "size=320m,mode=0700"); err != nil {
+		t.Skipf("needs root, to mount a file system: %v", err)
+	}
+	t.Cleanup(func() {
+		if err := syscall.Unmount(n.Dir, syscall.MNT_DETACH); err != nil {
+			t.Error(err)
+		}
+	})
+	n.Start()
+	n.AwaitSetup()
+}
+
+// fillDisk makes the audit log of the second node begin another file, and fills up the disk.
+func fillDisk(t *testing.T, w *world) {
+	n := w.Nodes[1]
+	kv := w.Client(n).KV("")
+	paths := make([]string, 256)
+	for i := range paths {
+		paths[i] = strings.Repeat("a", 1000) + fmt.Sprint(i)
+	}
+	calls := load.Start(4, func(ctx context.Context, _, _ int) error {
+		_, err := kv.BatchGet(ctx, paths...)
+		return err
+	})
+	testwait.Within(t, 2*time.Minute, func() error {
+		files, err := os.ReadDir(filepath.Join(n.Dir, "audit"))
+		if err == nil && len(files) < 2 {
+			err = errors.Join(append(calls.Failures(), errors.New("the audit log still has a single file"))...)
+		}
+		return err
+	})
+	calls.Stop()
+	f, err := os.Create(filepath.Join(n.Dir, "other"))
+	for err == nil {
+		_, err = f.Write(make([]byte, 64<<10))
+	}
+	if _ = f.Close(); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatal(err)
+	}
+}
