@@ -123,10 +123,15 @@ func readSchedule(c *cobra.Command, cluster *client.Client) (s scheduleStatus, e
 func awaitArchive(c *cobra.Command, cluster *client.Client) (scheduleStatus, error) {
 	busy.start("waiting for the first archive")
 	limit, _ := c.Flags().GetDuration("timeout")
+	var set time.Time // the cluster's time just after the schedule was set
 	for end := time.Now().Add(limit); ; time.Sleep(200 * time.Millisecond) {
 		s, err := readSchedule(c, cluster)
+		if set.IsZero() {
+			set = s.Next
+		}
 		switch {
-		case err != nil || !s.Due:
+		// If saving takes longer than the interval, a snapshot is always due.
+		case err != nil || !s.Due || s.Newest != nil && s.Newest.Created.After(set):
 			return s, err
 		case s.Failure != "":
 			return s, fmt.Errorf("the schedule is set, and its first archive has failed: %s", s.Failure)
