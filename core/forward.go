@@ -93,6 +93,11 @@ func (c *Core) relay(ctx context.Context, r *Request, k *keys.Keys) (*peerv1.For
 	return c.send(ctx, leader, r, k)
 }
 
+// sealGrace is how long a node that is being sealed still waits for forwarded requests. One of them
+// may be the request that seals it, whose entry arrives before its response. Without a limit, a
+// hung leader would keep the keys in memory.
+const sealGrace = 5 * time.Second
+
 // send brings a member a request.
 func (c *Core) send(ctx context.Context, server string, r *Request, k *keys.Keys) (*peerv1.ForwardResponse, error) {
 	wire := &peerv1.Call{
@@ -123,9 +128,9 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *keys.Keys
 	if k != nil {
 		message.Proof = k.Proof(b)
 	}
-	if k != nil { // or a hung leader would keep the keys in memory
+	if k != nil {
 		var done func()
-		ctx, done = k.Until(ctx)
+		ctx, done = k.Linger(ctx, sealGrace)
 		defer done()
 	}
 	w, err := c.cfg.Peers.Forward(ctx, server, message)

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 // Forward implements core.Peers.
@@ -149,6 +150,38 @@ func TestSealingWaitsForNoHungLeader(t *testing.T) {
 	}
 	if err := <-answered; err == nil {
 		t.Error("the call that was ended has succeeded")
+	}
+}
+
+// A follower applied the entry of a seal request before the leader's response arrived, and canceled
+// that very request.
+func TestSealingWaitsForTheLeadersResponse(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	s.node.hung = make(chan struct{}, 1)
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	sealed := make(chan error, 1)
+	s.node.forwarded = func(ctx context.Context, _ *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
+		go func() { sealed <- s.core.Run(ended) }() // seals at its end
+		testwait.Eventually(t, func() error {
+			if !s.core.Sealed() {
+				return errors.New("the node is not sealed")
+			}
+			return nil
+		})
+		select {
+		case <-ctx.Done():
+			return nil, fault.New(fault.Unknown, "the connection broke")
+		case <-time.After(100 * time.Millisecond):
+			return nil, fault.New(fault.Precondition, "the leader's response")
+		}
+	}
+	if _, err := s.do(s.request(engine.Write, "sys/seal", &conclavev1.SealRequest{})); !fault.Is(err, fault.Precondition) {
+		t.Errorf("got %v, want the leader's response", err)
+	}
+	if err := <-sealed; err != nil {
+		t.Error(err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"hash"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
@@ -101,6 +102,16 @@ func (k *Keys) Closed() bool { return k == nil || k.life.Err() != nil }
 func (k *Keys) Until(ctx context.Context) (until context.Context, done func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(k.life, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
+// Linger is Until, but the context ends only some time after the keys are closed.
+func (k *Keys) Linger(ctx context.Context, grace time.Duration) (until context.Context, done func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(k.life, func() { time.AfterFunc(grace, cancel) })
 	return ctx, func() {
 		stop()
 		cancel()
