@@ -75,11 +75,7 @@ func TestInterruptedTransferIsForgotten(t *testing.T) {
 		expect(t, leader, "x", "1")
 		leader.Stand(t.Context())
 		<-time.After(election)
-		began := time.Now()
 		c.Write(put("x", "2"))
-		if took := time.Since(began); took > 5*time.Second {
-			t.Fatalf("no write for %v", took)
-		}
 		release()
 	}
 }

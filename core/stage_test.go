@@ -90,6 +90,7 @@ func setUpCluster(t testing.TB, id string, methods ...engine.Engine) *stage {
 		Full:        func() bool { return s.node.full },
 	})
 	s.core.Join(s.node)
+	t.Cleanup(s.checkKinds)
 	authority, err := ca.New(id, time.Now())
 	if err != nil {
 		t.Fatal(err)

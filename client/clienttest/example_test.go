@@ -107,7 +107,6 @@ func password(db *client.Latest) (string, error) {
 }
 
 func TestLoad(t *testing.T) {
-	t.Parallel()
 	kv := clienttest.New(t).KV("secret")
 	if err := store(t.Context(), kv); err != nil {
 		t.Fatal(err)

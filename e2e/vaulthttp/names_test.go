@@ -87,7 +87,7 @@ func byGRPC(t *testing.T, sdk *client.Client) way {
 		if err != nil {
 			return verdictOf(err), err.Error()
 		}
-		return "ok", fmt.Sprintf("%s", out)
+		return "ok", string(out)
 	}
 }
 

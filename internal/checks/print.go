@@ -91,8 +91,10 @@ func (r *results) finish(out io.Writer) error {
 	var failures []string
 	for _, x := range r.inOrder {
 		switch {
+		case x.outcome == failed && x.name == "":
+			failures = append(failures, "package "+x.dir)
 		case x.outcome == failed:
-			failures = append(failures, strings.TrimSuffix(x.String(), "."))
+			failures = append(failures, "  "+x.String())
 		case x.outcome == skipped && x.name != "":
 			skips[x.skipReason()] = append(skips[x.skipReason()], x.String())
 		}

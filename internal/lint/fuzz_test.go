@@ -29,6 +29,8 @@ var notFuzzed = map[string]string{
 	"crypto/ca.parsePKCS8":        "FuzzFiles reaches it",
 	"crypto/ca.provenKey":         "FuzzRequests of e2e/attacks reaches it",
 	"fsm.decode":                  "FuzzDecode reaches it",
+	"internal/checks.parseRow":    "a file of this repository",
+	"internal/checks.parseTable":  "a file of this repository",
 	"internal/fault.ParseKind":    "compares",
 	"seal.parseShare":             "FuzzShare reaches it",
 }

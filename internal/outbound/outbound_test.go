@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -110,6 +111,11 @@ func TestDial(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
+	socket, err := net.Listen("unix", filepath.Join(t.TempDir(), "socket"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
 	for _, tt := range []struct {
 		name, network, address string
 		terms                  Terms
@@ -118,7 +124,7 @@ func TestDial(t *testing.T) {
 		{"loopback of an operator", "tcp", l.Addr().String(), Terms{Loopback: true}, true},
 		{"loopback of a tenant", "tcp", l.Addr().String(), Terms{}, false},
 		{"loopback by name", "tcp", strings.Replace(l.Addr().String(), "127.0.0.1", "localhost", 1), Terms{}, false},
-		{"a socket in the file system", "unix", "/run/postgresql/.s.PGSQL.5432", Terms{Loopback: true}, false},
+		{"a socket in the file system", "unix", socket.Addr().String(), Terms{Loopback: true}, false},
 	} {
 		c, err := tt.terms.Dial(t.Context(), tt.network, tt.address)
 		if (err == nil) != tt.dials {
@@ -131,9 +137,8 @@ func TestDial(t *testing.T) {
 }
 
 // Each login may ask a provider, so with a slow one strangers could take all file descriptors of a
-// node.
+// node. The test is not parallel, because the package has one set of queues.
 func TestFewRequestsAtOnce(t *testing.T) {
-	t.Parallel()
 	var now, most atomic.Int32
 	open := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
