@@ -166,6 +166,7 @@ func New(cfg Config) *Core {
 	c.backups = backup.New(c.host, cfg.ID, c.saveArchive)
 	hash := func(value []byte) []byte { return c.keys.Load().Hash(value) }
 	c.cutoffs = cutoff.NewGate(c.tokens)
+	c.tokens.LeastTerm = c.cutoffs.LeastTerm
 	c.sharing = sharing.New(c.mounts, c.identities, c.tokens, c.cutoffs)
 	c.mounts.Received = c.sharing.Received
 	c.wrapped = wrapping.New(hash, c.cutoffs.AdmitUnwrap)
@@ -183,7 +184,7 @@ func New(cfg Config) *Core {
 	rotations := rotation.New(c.host, c.mounts, c.intents, webhooks, c.readers)
 	c.domains = []domain.Domain{
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
-		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), share.Domain(), lockout.Domain(),
+		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), share.Domain(c.ceremonies.Shown), lockout.Domain(),
 		c.intents.Domain(), c.leases.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts, backup.Resume),
 		breakglass.New(breakglass.Parts{
 			Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,

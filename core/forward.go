@@ -3,7 +3,6 @@ package core
 import (
 	"cmp"
 	"context"
-	"crypto/hmac"
 	"crypto/x509"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/keys"
 	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -119,6 +119,9 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *keys.Keys
 			return nil, err
 		}
 		wire.Ops[i] = &peerv1.Call_Op{Verb: string(op.Verb), Path: op.Path, Input: input}
+		if op.Alias != nil {
+			wire.Ops[i].AliasVerb, wire.Ops[i].AliasPath = string(op.Alias.Verb), op.Alias.Path
+		}
 	}
 	b, err := proto.Marshal(wire)
 	if err != nil {
@@ -126,7 +129,11 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *keys.Keys
 	}
 	message := &peerv1.ForwardRequest{Call: b}
 	if k != nil {
-		message.Proof = k.Proof(b)
+		term, err := c.proofTerm(k)
+		if err != nil {
+			return nil, err
+		}
+		message.Proof = k.Proof(term, b)
 	}
 	if k != nil {
 		var done func()
@@ -183,14 +190,8 @@ func (c *Core) Forwarded(ctx context.Context, message *peerv1.ForwardRequest) (*
 		out, err := c.Unseal(ctx, r)
 		return c.respond([]Result{{Output: out, Err: err}}), nil
 	}
-	k, done, err := c.use()
-	if err != nil {
+	if err := c.checkProof(ctx, message); err != nil {
 		return nil, err
-	}
-	authentic := hmac.Equal(k.Proof(message.Call), message.Proof)
-	done()
-	if !authentic {
-		return nil, fault.New(fault.Denied, "a forwarded call without the proof of an unsealed member is refused")
 	}
 	if answer := domain.Answer(ctx, c.domains, r.Ops[0].Input); answer != nil {
 		return c.respond([]Result{{Output: answer}}), nil
@@ -250,6 +251,9 @@ func fromPeer(w *peerv1.Call) (*Request, error) {
 			return nil, fault.Wrap(err, fault.Invalid, "a forwarded message is of an unknown type: upgrade all nodes to one version")
 		}
 		r.Ops[i] = Op{Verb: engine.Verb(op.Verb), Path: op.Path, Input: input}
+		if op.AliasVerb != "" {
+			r.Ops[i].Alias = &mount.Alias{Verb: engine.Verb(op.AliasVerb), Path: op.AliasPath}
+		}
 	}
 	return r, nil
 }

@@ -91,7 +91,11 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		if len(c.request.Ops) > 1 {
 			return nil, fault.New(fault.Invalid, "a batch is for secrets; call %s by itself", op.Path)
 		}
-		ctx = access.With(ctx, c.identity, access.Called{From: a.from, Path: op.Path, Token: c.request.Token, Depth: a.depth, Certificate: c.request.Certificate, Bond: c.bond})
+		called := access.Called{From: a.from, Path: op.Path, Token: c.request.Token, Depth: a.depth, Certificate: c.request.Certificate, Bond: c.bond}
+		if op.Alias != nil {
+			called.Alias = op.Alias.Path
+		}
+		ctx = access.With(ctx, c.identity, called)
 	}
 	input, err := op.decode(target.Route)
 	if err != nil {

@@ -62,7 +62,7 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 			q.Path = c.identity.ACL.Spelling(asked, strings.Count(a.from+role.Before, "/"), role.Taken)
 		}
 		if t.Route.Exists != nil {
-			if err := c.createOrUpdate(a, t, &q); err != nil {
+			if err := c.createOrUpdate(a, t, op, &q); err != nil {
 				return err
 			}
 		}
@@ -70,6 +70,9 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 	pages := found && op.Verb == engine.List
 	if pages {
 		q.Limit = op.names(t.Route, 0)
+	}
+	if found && op.Alias != nil {
+		q = c.core.mounts.Deciding(a.tx.View, c.identity.ACL, t, a.from, op.Alias, q)
 	}
 	d := c.identity.ACL.Decide(&q)
 	if d.Allowed {
@@ -95,20 +98,29 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 // createOrUpdate makes the question one for the capability create if what is written does not exist
 // yet. Who has neither capability, or both, is judged without a look: nobody else learns from a
 // denial whether something is there.
-func (c *call) createOrUpdate(a *attempt, t mount.Target, q *policy.Question) error {
+func (c *call) createOrUpdate(a *attempt, t mount.Target, op *Op, q *policy.Question) error {
 	creates := *q
 	creates.Capability = q.Capability&^policy.Update | policy.Create
-	if c.identity.ACL.Decide(q).Allowed == c.identity.ACL.Decide(&creates).Allowed {
+	updates := c.allows(a, t, op, *q)
+	if updates == c.allows(a, t, op, creates) {
 		return nil
 	}
 	exists, err := t.Route.Exists(c.engineCall(a, t))
 	if a.repeated { // then it is there because of the call itself
-		exists = c.identity.ACL.Decide(q).Allowed
+		exists = updates
 	}
 	if err == nil && !exists {
 		*q = creates
 	}
 	return err
+}
+
+// allows answers a question about an operation, under its alias too.
+func (c *call) allows(a *attempt, t mount.Target, op *Op, q policy.Question) bool {
+	if op.Alias != nil {
+		q = c.core.mounts.Deciding(a.tx.View, c.identity.ACL, t, a.from, op.Alias, q)
+	}
+	return c.identity.ACL.Decide(&q).Allowed
 }
 
 // veiled returns what an operation may read of a mount.

@@ -60,6 +60,8 @@ type Op struct {
 	Verb engine.Verb
 	// Path is the whole path that policies speak of, such as "secret/data/app/db".
 	Path string
+	// Alias is what the client requested, if Route has replaced that. Policies apply to both.
+	Alias *mount.Alias
 	// Input is what the route takes, or a CallRequest or LoginRequest with its JSON.
 	Input    proto.Message
 	decoded  proto.Message

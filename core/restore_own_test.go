@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -213,9 +211,6 @@ func TestSnapshotsFromBeforeARekey(t *testing.T) {
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	s.commitDirectly(func(tx *state.Tx) error { // RETIRE
-		return state.Write(tx, cutoff.TablePath, &peerv1.CutoffTable{LeastTerm: 2}, 0)
-	})
 	current := s.archive()
 	for generation, file := range [][]byte{old, current} {
 		if out := s.mustRestore(&snapshot.Request{Verify: true}, file); !out.Own || out.RetiredKeys != (generation == 0) || out.Generation != uint32(generation+1) {

@@ -26,7 +26,7 @@ func (c *Core) Route(ctx context.Context, r *Request) mount.Endpoint {
 			e, _ = c.endpoint(newest, r)
 		}
 	}
-	op.Verb, op.Path = e.Verb, e.Path
+	op.Verb, op.Path, op.Alias = e.Verb, e.Path, e.Alias
 	return e
 }
 

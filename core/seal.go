@@ -63,6 +63,7 @@ func (c *Core) Run(ctx context.Context) error {
 		case <-retry.C:
 			retry.Reset(sleep.Rounded(250 * time.Millisecond))
 			c.waiting.Check(c.node.Leader())
+			c.ceremonies.RaiseAlarm()
 			if !c.node.IsLeader() {
 				c.namespaces.ForgetShares()
 				c.ceremonies.Forget()
@@ -245,6 +246,7 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 	call.recorded.idle = err != nil || !id.May(policy.Read, "sys/status", now) // they are told what anybody is
 	if !call.recorded.idle {
 		out.ClusterId, out.NodeId, out.LeaderId = c.cluster(), c.cfg.ID, member.NodeID(c.node.Leader())
+		c.ceremonies.RaiseAlarm() // Run may not have seen the last change yet
 		out.Shares, out.Alarms = uint32(params.Shares), c.node.Alarms()
 		out.Revision, out.Format = &conclavev1.Revision{Epoch: s.Epoch(), Index: s.Index()}, state.FormatOf(v)
 		out.ShareChecks, out.FirstRootToken = share.Checks(v, params), token.First(v)
@@ -348,7 +350,15 @@ func (c *Core) gather(ctx context.Context, r *Request, in *conclavev1.UnsealRequ
 		root.Wipe()
 		return nil, err
 	}
-	return out, c.unlock(root)
+	if err := c.unlock(root); err != nil {
+		return out, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if err := c.ceremonies.Unsealed(ctx, params.Generation); err != nil {
+		c.cfg.Logger.Warn("the key shares are not recorded as confirmed; run 'conclave operator share verify'", "reason", fault.Detail(err))
+	}
+	return out, nil
 }
 
 // Ordered reports whether an operator has ordered the cluster to be sealed. Shares are then
@@ -436,6 +446,10 @@ func (c *Core) Handover(ctx context.Context, id string, incarnation uint64, r *p
 
 // NextKey takes the root key of a rekey from the leader.
 func (c *Core) NextKey(server string, in *peerv1.NextKeyRequest) (*peerv1.NextKeyResponse, error) {
+	// The proofs depend on the last rekey. If this node cannot catch up, they fail.
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	_, _, _ = c.node.View(ctx)
 	k, done, err := c.use()
 	if err != nil {
 		return nil, err
@@ -444,7 +458,11 @@ func (c *Core) NextKey(server string, in *peerv1.NextKeyRequest) (*peerv1.NextKe
 	if server != c.node.Leader() {
 		return nil, domain.ErrMoved
 	}
-	return k.Take(in, c.nextInfo(c.self()))
+	term, err := c.proofTerm(k)
+	if err != nil {
+		return nil, err
+	}
+	return k.Take(term, in, c.nextInfo(c.self()))
 }
 
 func (c *Core) nextInfo(server string) []byte {
@@ -458,6 +476,10 @@ func (c *Core) offer(ctx context.Context, root *secret.Bytes) error {
 		return err
 	}
 	defer done()
+	term, err := c.proofTerm(k)
+	if err != nil {
+		return err
+	}
 	var open []string
 	for _, s := range c.node.Servers() {
 		if s.Ready && s.ID != c.self() {
@@ -468,7 +490,7 @@ func (c *Core) offer(ctx context.Context, root *secret.Bytes) error {
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	return k.Offer(ctx, root, open, c.nextInfo, c.cfg.Peers.NextKey)
+	return k.Offer(ctx, term, root, open, c.nextInfo, c.cfg.Peers.NextKey)
 }
 
 // openNamespaces reads the records of namespaces that have their keys again, piece by piece, while

@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// Vault says how Vault's API shows a route, where that differs from the route itself. The HTTP edge
-// alone reads it.
+// Vault says how Vault's API shows a route, where that differs from the route itself.
 type Vault struct {
 	// Also are the other endpoints that the route answers.
 	Also []Spelling
@@ -25,6 +24,7 @@ type Vault struct {
 }
 
 // Spelling is an endpoint of Vault's API whose verb, path or answer differs from the route.
+// Policies apply to both names, see policy.ACL.Deciding.
 type Spelling struct {
 	// Verb is that of the route where it is empty.
 	Verb Verb
@@ -33,6 +33,8 @@ type Spelling struct {
 	Pattern string
 	// Beside is for this endpoint what it is in Vault.
 	Beside bool
+	// WithoutSudo says that Vault asks for no sudo at this endpoint, although the route does.
+	WithoutSudo bool
 	// Form gives the fields of the answer the names that they have at this endpoint; nil keeps
 	// them.
 	Form func(fields map[string]json.RawMessage)

@@ -259,7 +259,7 @@ func drUnpair() *cobra.Command {
 	c := withYes(&cobra.Command{
 		Use: "unpair", Short: "Revoke the pairing, or a pairing token", Args: positional(),
 		Long: `Revoke the pairing, or a pairing token. Both clusters keep their roles, and the follower keeps its copy and the keys to it.
-After a revocation at the primary, "conclave operator rotate" gives new records a key that the follower lacks.`,
+Then run "conclave operator rotate" at the primary. That encrypts records with a key that the follower lacks, and revokes all batch tokens, which the follower could forge.`,
 		Example: "  conclave operator dr unpair",
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := confirm(c, "The follower gets no more changes, and neither cluster can fence the other."); err != nil {

@@ -58,6 +58,8 @@ func rekeyStart() *cobra.Command {
 Each holder then runs "conclave operator rekey share". The last of them gets the new shares; with --recipient they are encrypted to
 their holders. These run "conclave operator rekey verify". Only then do the new shares count, and the old ones end.
 
+A rekey of the cluster revokes all batch tokens. If the shares of a rekey without verification were lost, the holders of the shares before it can agree instead.
+
 With --namespace this is about the shares of a namespace.`,
 		Example: `  conclave operator rekey start --shares 5 --threshold 3
   conclave operator rekey start --threshold 2 --recipient age1alice... --recipient age1bob... --recipient age1carol...`,
@@ -96,6 +98,11 @@ func (v ceremonyView) rekeyFacts() fmt.Stringer {
 	return append(f, [2]string{"State", fmt.Sprintf("%d of %d holders have agreed", v.Progress, v.Required)})
 }
 
+// unconfirmedFacts describes the verification that is left after a rekey without one.
+func (v ceremonyView) unconfirmedFacts() fmt.Stringer {
+	return linef("The last rekey is not confirmed: %d of %d new shares were shown. Their holders run:\n  conclave operator rekey verify --id %s", v.Progress, v.Required, v.ID)
+}
+
 func rekeyStatus() *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Tell how far a rekey is", Args: positional(), Example: "  conclave operator rekey status",
@@ -107,6 +114,13 @@ func rekeyStatus() *cobra.Command {
 			v, err := callCeremony(c, cluster, "read", "sys/rekey/init", nil)
 			if err != nil {
 				return err
+			}
+			if v.Started {
+				return show(c, v, v.rekeyFacts())
+			}
+			// A policy may allow the first request only.
+			if last, err := callCeremony(c, cluster, "read", "sys/rekey/verify", nil); err == nil && last.Started {
+				return show(c, v, sections{v.rekeyFacts(), last.unconfirmedFacts()})
 			}
 			return show(c, v, v.rekeyFacts())
 		},
@@ -136,6 +150,8 @@ type giving struct {
 	status, update string
 	of             string
 	needed         func(v ceremonyView) (id string, describe fmt.Stringer)
+	// late says that update also takes the shares of a rekey that took effect without verification.
+	late bool
 }
 
 func (g *giving) flag(c *cobra.Command) {
@@ -149,7 +165,12 @@ func (g *giving) run(c *cobra.Command) (v ceremonyView, err error) {
 		return v, err
 	}
 	now, err := callCeremony(c, cluster, "read", g.status, nil)
-	switch id, text := g.needed(now); {
+	id, text := g.needed(now)
+	if err == nil && id == "" && g.late {
+		now, err = callCeremony(c, cluster, "read", g.update, nil)
+		id, text = now.ID, now.unconfirmedFacts()
+	}
+	switch {
 	case err == nil && id == "":
 		return v, fmt.Errorf("no share is needed now: `%s status` tells why", c.Parent().CommandPath())
 	case err == nil:
@@ -217,6 +238,9 @@ Whoever gives the last share that it takes gets the new ones, in files with --ou
 // handOut gives the new shares to whoever has given the last of the present ones.
 func (v ceremonyView) handOut(c *cobra.Command, out string) error {
 	next := linef("Give each to its new holder. The present shares count until %d of these are confirmed:\n  %s", v.Threshold, hint(c, "operator rekey verify --id "+v.Confirm))
+	if v.Confirm == "" { // the rekey was started without verification
+		next = linef("The new shares are valid now. Give each to its new holder. Keep the old shares until %d of the new ones are confirmed:\n  %s", v.Threshold, hint(c, "operator rekey verify"))
+	}
 	h := handout{out: out, shares: v.Shares, threshold: v.Threshold, recipients: v.Recipients}
 	files, err := h.prepare()
 	if err == nil && len(files) > 0 {
@@ -237,10 +261,11 @@ func (v ceremonyView) handOut(c *cobra.Command, out string) error {
 }
 
 func rekeyVerify() *cobra.Command {
-	g := giving{status: "sys/rekey/init", update: "sys/rekey/verify", of: "new holders", needed: func(v ceremonyView) (string, fmt.Stringer) { return v.Confirm, v.rekeyFacts() }}
+	g := giving{status: "sys/rekey/init", update: "sys/rekey/verify", of: "new holders", late: true, needed: func(v ceremonyView) (string, fmt.Stringer) { return v.Confirm, v.rekeyFacts() }}
 	c := &cobra.Command{
 		Use: "verify", Short: "Confirm your new key share, so that the new ones count", Args: positional(),
 		Long: `Confirm your new key share. Once as many are confirmed as it takes to open the cluster, the new shares count and the old ones end.
+After a rekey without verification the new shares are valid already; confirming them clears the alarm.
 It asks for the share; in scripts they are lines of standard input.`,
 		Example: `  conclave operator rekey verify
   cat new-shares/share-[123] | conclave operator rekey verify`,
@@ -249,7 +274,7 @@ It asks for the share; in scripts they are lines of standard input.`,
 			if err != nil || !v.Complete {
 				return err
 			}
-			return show(c, v, line("The new shares count from now on. The old ones open old archives and copies of disks only: destroy them once you need none of these."))
+			return show(c, v, line("The new shares count from now on. The old ones open only old snapshots and disk copies: destroy them once you need none of these."))
 		},
 	}
 	g.flag(c)

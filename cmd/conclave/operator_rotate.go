@@ -32,6 +32,7 @@ func operatorRotate() *cobra.Command {
 		Long: `Begin a new key term: from now on everything is sealed under new keys. What the cluster has is sealed anew while everybody works.
 
 The command waits for the end of that. It goes on without the command, too; "conclave read sys/key-status" tells how far it is.
+The first rotation after "conclave operator dr unpair" also revokes all batch tokens, because the former follower could forge them.
 A key term ends by itself after a year. "conclave write sys/rotate/config interval=90d" changes that.`,
 		Example: "  conclave operator rotate",
 		RunE: func(c *cobra.Command, _ []string) error {

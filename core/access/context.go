@@ -13,6 +13,8 @@ import (
 // shown.
 type Called struct {
 	From, Path, Token string
+	// Alias is the path that the client requested, if that is another name of Path.
+	Alias string
 	// Depth is how many namespaces the call goes through below the root.
 	Depth int
 	// Certificate is the one that the caller has shown. Bond is its record in the root namespace,

@@ -49,6 +49,8 @@ type Store struct {
 
 	mu   sync.Mutex
 	open map[string]*gathering // by the id of the ceremony
+	// alarmed is the revision that the alarm describes, 0 without an alarm.
+	alarmed uint64
 }
 
 // gathering is what the leader has in memory of a ceremony.
@@ -56,12 +58,17 @@ type gathering struct {
 	shares *seal.Ceremony
 	// generation is that of the shares.
 	generation uint32
+	// former gathers the shares from before an unconfirmed rekey, which never mix with current
+	// ones. It is nil without such a rekey.
+	former *seal.Ceremony
 	// The rest is there once the holders have agreed to a rekey: the new root key with what its
 	// shares are like, and those that were confirmed.
 	root      *secret.Bytes
 	params    seal.Params
 	confirmed *seal.Ceremony
 	id        string
+	// byFormer says that the former shares have agreed.
+	byFormer bool
 }
 
 // New returns a store.
@@ -109,6 +116,9 @@ func (s *Store) Forget() {
 
 func (g *gathering) forget() {
 	g.shares.Reset()
+	if g.former != nil {
+		g.former.Reset()
+	}
 	if g.root != nil {
 		g.root.Wipe()
 		g.confirmed.Reset()
@@ -169,51 +179,70 @@ type holders struct {
 	scope  string
 	params seal.Params
 	root   bool
+	// unconfirmed is nil unless the last rekey is. Former describes the shares that authorized it.
+	unconfirmed *peerv1.UnconfirmedRekey
+	former      seal.Params
 }
 
 func (s *Store) holders(tx *state.Tx) (h holders, err error) {
-	if h.root = tx.View.Namespace() == ""; !h.root {
-		h.scope, h.params, err = s.namespaces.Holders(tx)
+	if tx.View.Namespace() == "" {
+		return clusterHolders(tx.Open)
+	}
+	var rekey *peerv1.UnconfirmedRekey
+	if h.scope, h.params, rekey, err = s.namespaces.Holders(tx); err != nil {
 		return h, err
 	}
-	b, _ := tx.Open(state.OpenParams)
-	h.scope = state.Cluster(s.host.State())
-	h.params, err = seal.ParseParams(b)
-	return h, err
+	return h, h.note(rekey)
 }
 
-// agree takes a share for a ceremony. It reports whether that was the last one that it took.
+// tally is the state of a ceremony after a share.
+type tally struct {
+	// agreed says that the share was the last one needed, and former that it is from before an
+	// unconfirmed rekey.
+	agreed, former bool
+	progress       int
+	generation     uint32
+}
+
+// agree takes a current share for a ceremony other than a rekey. A threshold of them also confirms
+// the last rekey.
 func (s *Store) agree(ctx context.Context, call *engine.Call, r *peerv1.CeremonyRecord, in *conclavev1.CeremonyShare) (agreed bool, progress int, h holders, err error) {
-	if h, err = s.holders(state.Whole(call.Tx)); err != nil {
+	tx := state.Whole(call.Tx)
+	if h, err = s.holders(tx); err != nil {
 		return false, 0, h, err
 	}
+	t, err := s.take(ctx, call, r, holders{scope: h.scope, params: h.params}, in)
+	if err == nil && t.agreed {
+		err = s.putUnconfirmed(tx, h, nil)
+	}
+	return t.agreed, t.progress, h, err
+}
+
+// take adds a share of the holders to a ceremony.
+func (s *Store) take(ctx context.Context, call *engine.Call, r *peerv1.CeremonyRecord, h holders, in *conclavev1.CeremonyShare) (tally, error) {
 	if err := named(r.Id, in.Nonce); err != nil {
-		return false, 0, h, err
-	}
-	type outcome struct {
-		agreed     bool
-		progress   int
-		generation uint32
+		return tally{}, err
 	}
 	// A share counts once, however often the call is computed.
-	o, err := engine.Ask(ctx, call, "share", func(context.Context) (outcome, error) {
+	t, err := engine.Ask(ctx, call, "share", func(context.Context) (tally, error) {
 		if s.waits(r.Id) && r.Confirm {
-			return outcome{}, fault.New(fault.Precondition, "the holders have agreed, and the new shares wait to be confirmed by theirs")
+			return tally{}, fault.New(fault.Precondition, "the holders have agreed, and the new shares wait to be confirmed by theirs")
 		} else if s.waits(r.Id) {
 			s.drop(r.Id) // the commit has failed
 		}
 		share := secret.Copy([]byte(in.Key))
 		defer share.Wipe()
-		progress, root, err := s.gathering(r.Id, h).Add(share)
+		former := h.isFormer(share)
+		progress, root, err := s.gathering(r.Id, h, former).Add(share)
 		if root != nil {
 			defer root.Wipe()
 		}
-		return outcome{root != nil, progress, h.params.Generation}, err
+		return tally{root != nil, former, progress, h.params.Generation}, err
 	})
-	if err == nil && o.generation != h.params.Generation {
+	if err == nil && (t.generation != h.params.Generation || t.former && h.unconfirmed == nil) {
 		err = fault.New(fault.Precondition, "the shares were replaced by a rekey meanwhile; enter one of generation %d", h.params.Generation)
 	}
-	return o.agreed, o.progress, h, err
+	return t, err
 }
 
 var errNone = fault.New(fault.Precondition, "nothing of the kind is under way: an operator begins it, and tells its id")
@@ -231,9 +260,9 @@ func named(id, nonce string) error {
 	return nil
 }
 
-// gathering returns the shares that were given for a ceremony. Those that a rekey has replaced
-// since count no more.
-func (s *Store) gathering(id string, h holders) *seal.Ceremony {
+// gathering returns the current or the former shares that were given for a ceremony. Those that a
+// rekey has replaced since count no more.
+func (s *Store) gathering(id string, h holders, former bool) *seal.Ceremony {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.open[id]
@@ -246,7 +275,13 @@ func (s *Store) gathering(id string, h holders) *seal.Ceremony {
 		s.open[id] = g
 		time.AfterFunc(lasts, func() { s.drop(id) }) // nobody may come to end it
 	}
-	return g.shares
+	if !former {
+		return g.shares
+	}
+	if g.former == nil {
+		g.former = seal.NewCeremony(h.scope, h.former)
+	}
+	return g.former
 }
 
 // progress returns how many shares were given for a ceremony.

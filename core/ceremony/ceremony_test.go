@@ -20,7 +20,7 @@ func agreed(t *testing.T) (*Store, *peerv1.CeremonyRecord, holders, func()) {
 	root.Wipe()
 	s, r, h := New(nil, nil, nil, nil, nil), &peerv1.CeremonyRecord{Id: "r", Shares: 1, Threshold: 1}, holders{scope: "c", params: params}
 	return s, r, h, func() {
-		if _, _, err := s.gathering(r.Id, h).Add(pieces[0]); err != nil {
+		if _, _, err := s.gathering(r.Id, h, false).Add(pieces[0]); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -32,16 +32,16 @@ func TestSharesThatNobodyGot(t *testing.T) {
 	t.Parallel()
 	s, r, h, agree := agreed(t)
 	agree()
-	first, err := s.split(r, h)
+	first, err := s.split(r, h, false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.drop(r.Id)
 	agree()
-	if _, err := s.split(r, h); err != nil {
+	if _, err := s.split(r, h, false); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.replace(context.Background(), nil, r, h, first.id); !fault.Is(err, fault.Unavailable) {
+	if err := s.replace(context.Background(), nil, r, h, first.id, nil); !fault.Is(err, fault.Unavailable) {
 		t.Errorf("the first shares, in whose place others were made: %v", err)
 	}
 }
@@ -52,7 +52,7 @@ func TestShareIsForgottenInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, r, h, agree := agreed(t)
 		agree()
-		if _, err := s.split(r, h); err != nil {
+		if _, err := s.split(r, h, false); err != nil {
 			t.Fatal(err)
 		}
 		<-time.After(lasts + time.Second)

@@ -43,8 +43,12 @@ func (s *Store) describeRekey(r *peerv1.CeremonyRecord, h holders) *conclavev1.R
 	out.Starter, out.Recipients, out.Progress = r.Starter, r.Recipients, s.progress(r.Id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if g := s.open[r.Id]; g != nil && g.root != nil {
+	switch g := s.open[r.Id]; {
+	case g == nil:
+	case g.root != nil && r.Confirm:
 		out.VerificationNonce, out.Progress = g.id, out.Required
+	case g.former != nil && h.unconfirmed != nil && g.former.Progress() > int(out.Progress):
+		out.Progress, out.Required = uint32(g.former.Progress()), uint32(h.former.Threshold)
 	}
 	return out
 }
@@ -73,25 +77,37 @@ func (s *Store) agreeToRekey(ctx context.Context, call *engine.Call, in *conclav
 	if err != nil {
 		return nil, err
 	}
-	agreed, progress, h, err := s.agree(ctx, call, r, in)
+	h, err := s.holders(tx)
 	if err != nil {
 		return nil, err
 	}
-	if !agreed {
+	t, err := s.take(ctx, call, r, h, in)
+	if err != nil {
+		return nil, err
+	}
+	authorizing := h.params
+	if t.former {
+		authorizing = h.former
+	}
+	if !t.agreed {
 		out := s.describeRekey(r, h)
-		out.Progress = uint32(progress)
+		out.Progress, out.Required = uint32(t.progress), uint32(authorizing.Threshold)
 		return out, nil
 	}
-	made, err := engine.Ask(ctx, call, "new shares", func(context.Context) (newShares, error) { return s.split(r, h) })
+	made, err := engine.Ask(ctx, call, "new shares", func(context.Context) (newShares, error) { return s.split(r, h, t.former) })
 	if err != nil {
 		return nil, err
 	}
 	out := s.describeRekey(r, h)
 	out.Complete, out.Progress, out.Keys, out.KeysBase64 = true, 0, made.texts, made.texts
-	if r.Confirm {
+	switch {
+	case !r.Confirm:
+		rekey := &peerv1.UnconfirmedRekey{Generation: h.params.Generation + 1, FormerParams: authorizing.Marshal()}
+		return out, s.replace(ctx, call, r, h, made.id, rekey)
+	case t.former:
 		return out, nil
 	}
-	return out, s.replace(ctx, call, r, h, made.id)
+	return out, s.putUnconfirmed(tx, h, nil)
 }
 
 // waits reports whether new shares are made, and not confirmed yet.
@@ -108,7 +124,7 @@ type newShares struct {
 }
 
 // split makes the new root key and its shares.
-func (s *Store) split(r *peerv1.CeremonyRecord, h holders) (made newShares, err error) {
+func (s *Store) split(r *peerv1.CeremonyRecord, h holders, byFormer bool) (made newShares, err error) {
 	root, params, pieces, err := seal.Split(h.scope, h.params.Generation+1, int(r.Shares), int(r.Threshold))
 	if err != nil {
 		return made, err
@@ -130,6 +146,7 @@ func (s *Store) split(r *peerv1.CeremonyRecord, h holders) (made newShares, err 
 		return made, errLost
 	}
 	g.root, g.params, g.confirmed, g.id = root, params, seal.NewCeremony(h.scope, params), made.id
+	g.byFormer = byFormer
 	return made, nil
 }
 
@@ -146,8 +163,19 @@ func (s *Store) next(ceremony, shares string) (*secret.Bytes, seal.Params, error
 	return secret.Copy(g.root.Expose()), g.params, nil
 }
 
-// replace puts new shares in the place of the present ones. It can be computed several times.
-func (s *Store) replace(ctx context.Context, call *engine.Call, r *peerv1.CeremonyRecord, h holders, shares string) error {
+// restsOnFormer reports whether shares from before an unconfirmed rekey have authorized a rekey.
+func (s *Store) restsOnFormer(id string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.open[id] != nil && s.open[id].byFormer
+}
+
+// replace puts new shares in the place of the present ones. Rekey is nil if the new shares are
+// verified. It can be computed several times.
+func (s *Store) replace(ctx context.Context, call *engine.Call, r *peerv1.CeremonyRecord, h holders, shares string, rekey *peerv1.UnconfirmedRekey) error {
+	if h.unconfirmed == nil && s.restsOnFormer(r.Id) {
+		return fault.New(fault.Precondition, "replaced shares authorized this rekey, and the current shares have been confirmed since; run 'conclave operator rekey cancel' and destroy the new shares")
+	}
 	root, params, err := s.next(r.Id, shares)
 	if err != nil {
 		return err
@@ -165,6 +193,9 @@ func (s *Store) replace(ctx context.Context, call *engine.Call, r *peerv1.Ceremo
 			return err
 		}
 	} else if err := s.namespaces.ReplaceHolders(tx, root, params); err != nil {
+		return err
+	}
+	if err := s.putUnconfirmed(tx, h, rekey); err != nil {
 		return err
 	}
 	tx.Delete(rekeyPath)
@@ -194,6 +225,9 @@ func (s *Store) confirmShare(ctx context.Context, call *engine.Call, in *conclav
 	if err != nil {
 		return nil, err
 	}
+	if h.unconfirmed != nil && in.Nonce == h.describeUnconfirmed().Nonce {
+		return s.confirmCurrent(tx, h, in)
+	}
 	type outcome struct {
 		confirmed bool
 		progress  int
@@ -212,7 +246,7 @@ func (s *Store) confirmShare(ctx context.Context, call *engine.Call, in *conclav
 		return out, nil
 	}
 	out.Started, out.Complete = false, true
-	return out, s.replace(ctx, call, r, h, in.Nonce)
+	return out, s.replace(ctx, call, r, h, in.Nonce, nil)
 }
 
 // has reports whether a share is one of the present ones.
@@ -245,7 +279,8 @@ func (s *Store) confirm(id string, in *conclavev1.CeremonyShare) (confirmed bool
 }
 
 func (s *Store) confirmStatus(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.RekeyStatus, error) {
-	r, err := read(state.Whole(call.Tx), rekeyPath, call.Now)
+	tx := state.Whole(call.Tx)
+	r, err := read(tx, rekeyPath, call.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -253,6 +288,9 @@ func (s *Store) confirmStatus(_ context.Context, call *engine.Call, _ *conclavev
 	defer s.mu.Unlock()
 	g := s.open[r.Id]
 	if g == nil || g.root == nil {
+		if h, err := s.holders(tx); err == nil && h.unconfirmed != nil { // a namespace may have no shares
+			return h.describeUnconfirmed(), nil
+		}
 		return new(conclavev1.RekeyStatus), nil
 	}
 	return &conclavev1.RekeyStatus{Nonce: g.id, Started: true, N: r.Shares, T: r.Threshold, Progress: uint32(g.confirmed.Progress()), Required: r.Threshold}, nil

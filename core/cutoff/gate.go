@@ -82,10 +82,7 @@ type Call struct {
 	Target mount.Target
 }
 
-var (
-	errOldTerm = fault.New(fault.Unauthenticated, "the batch token is revoked, because a node was compromised; log in again")
-	errNoChild = fault.New(fault.Denied, "permission denied: a token for emergency access creates no other tokens")
-)
+var errNoChild = fault.New(fault.Denied, "permission denied: a token for emergency access creates no other tokens")
 
 // Admit refuses an operation that an order forbids.
 func (g *Gate) Admit(c Call) error {
@@ -93,8 +90,6 @@ func (g *Gate) Admit(c Call) error {
 	switch {
 	case err != nil:
 		return err
-	case c.Caller != nil && c.Caller.Term != 0 && c.Caller.Term < t.LeastTerm:
-		return errOldTerm
 	case accessOf(c.Caller) != "" && c.createsToken():
 		return errNoChild
 	case !t.concerns(c.Caller) || c.isCeremony():

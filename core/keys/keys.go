@@ -44,16 +44,17 @@ func New(root *secret.Bytes, ring *keyring.Keyring) *Keys {
 	return k
 }
 
-// purposes are derived from the permanent part of the keyring. They change only when the cluster
-// takes over the keyring of a primary.
+// purposes are derived from the keyring. They are replaced when the cluster takes over the keyring
+// of a primary.
 type purposes struct {
-	hashes  sync.Pool // of hash.Hash, for audit
-	tokens  sync.Pool // of *tokenMAC
-	forward *secret.Bytes
+	hashes sync.Pool // of hash.Hash, for audit
+	tokens sync.Pool // of *tokenMAC
+	proofs atomic.Pointer[proofKey]
 }
 
 func purposesOf(ring *keyring.Keyring) *purposes {
-	k := &purposes{forward: ring.Derive(keyring.PeerProofs)}
+	k := new(purposes)
+	k.proofs.Store(&proofKey{0, ring.Derive(keyring.PeerProofs)})
 	auditKey := ring.Derive(keyring.AuditHashes)
 	k.hashes.New = func() any { return hmac.New(sha256.New, auditKey.Expose()) }
 	tokenKey := ring.Derive(keyring.TokenNames)
@@ -130,7 +131,7 @@ func (k *Keys) Close(forget func()) {
 	k.root.Wipe()
 	k.next.Wipe()
 	k.receiver = nil
-	k.purposes.Load().forward.Wipe()
+	k.purposes.Load().proofs.Load().key.Wipe()
 	k.ring.Wipe()
 }
 
@@ -167,12 +168,4 @@ func (k *Keys) TokenPath(of string) string {
 	copy(path[:], token.Prefix)
 	hex.Encode(path[len(token.Prefix):], m.sum[:16])
 	return string(path[:])
-}
-
-// Proof shows that the sender is unsealed: whoever has stolen a node's certificate cannot speak for
-// clients.
-func (k *Keys) Proof(call []byte) []byte {
-	h := hmac.New(sha256.New, k.purposes.Load().forward.Expose())
-	_, _ = h.Write(call)
-	return h.Sum(nil)
 }

@@ -2,7 +2,6 @@ package keys
 
 import (
 	"context"
-	"crypto/hmac"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -67,8 +66,8 @@ func (k *Keys) expect(root *secret.Bytes) {
 // Ask is a call to another member.
 type Ask func(ctx context.Context, server string, in *peerv1.NextKeyRequest) (*peerv1.NextKeyResponse, error)
 
-// Offer gives the next root key to other members and to this one.
-func (k *Keys) Offer(ctx context.Context, root *secret.Bytes, members []string, info func(member string) []byte, ask Ask) error {
+// Offer gives the next root key to other members and to this one. Term is that of proofs.
+func (k *Keys) Offer(ctx context.Context, term uint32, root *secret.Bytes, members []string, info func(member string) []byte, ask Ask) error {
 	var all errgroup.Group
 	for _, m := range members {
 		all.Go(func() error {
@@ -76,12 +75,12 @@ func (k *Keys) Offer(ctx context.Context, root *secret.Bytes, members []string, 
 			if err != nil {
 				return err
 			}
-			if !hmac.Equal(asked.Proof, k.proveNext(asked.PublicKey)) {
+			if k.Verify(term, aboutNext(asked.PublicKey), asked.Proof) != keyring.Current {
 				return fault.New(fault.Denied, "a member did not prove that it is unsealed")
 			}
 			sealed, err := seal.HandOver(root, asked.PublicKey, info(m))
 			if err == nil {
-				_, err = ask(ctx, m, &peerv1.NextKeyRequest{SealedRootKey: sealed, Proof: k.proveNext(sealed)})
+				_, err = ask(ctx, m, &peerv1.NextKeyRequest{SealedRootKey: sealed, Proof: k.Proof(term, aboutNext(sealed))})
 			}
 			return err
 		})
@@ -94,22 +93,22 @@ func (k *Keys) Offer(ctx context.Context, root *secret.Bytes, members []string, 
 }
 
 // Take takes the next root key from the leader, which asks first for a public key to seal it to.
-func (k *Keys) Take(in *peerv1.NextKeyRequest, info []byte) (*peerv1.NextKeyResponse, error) {
+func (k *Keys) Take(term uint32, in *peerv1.NextKeyRequest, info []byte) (*peerv1.NextKeyResponse, error) {
 	if len(in.SealedRootKey) == 0 {
 		r, err := seal.NewReceiver()
 		if err != nil {
 			return nil, err
 		}
 		k.changing.Lock()
-		defer k.changing.Unlock()
 		k.receiver = r
-		return &peerv1.NextKeyResponse{PublicKey: r.PublicKey(), Proof: k.proveNext(r.PublicKey())}, nil
+		k.changing.Unlock()
+		return &peerv1.NextKeyResponse{PublicKey: r.PublicKey(), Proof: k.Proof(term, aboutNext(r.PublicKey()))}, nil
 	}
 	k.changing.Lock()
 	r := k.receiver
 	k.receiver = nil
 	k.changing.Unlock()
-	if r == nil || !hmac.Equal(in.Proof, k.proveNext(in.SealedRootKey)) {
+	if r == nil || k.Verify(term, aboutNext(in.SealedRootKey), in.Proof) != keyring.Current {
 		return nil, fault.New(fault.Denied, "nobody has asked for this key")
 	}
 	root, err := r.Open(info, in.SealedRootKey)
@@ -120,6 +119,5 @@ func (k *Keys) Take(in *peerv1.NextKeyRequest, info []byte) (*peerv1.NextKeyResp
 	return new(peerv1.NextKeyResponse), nil
 }
 
-func (k *Keys) proveNext(what []byte) []byte {
-	return k.Proof(slices.Concat([]byte("next root key "), what))
-}
+// aboutNext keeps the proofs of a rekey apart from those of forwarded requests.
+func aboutNext(what []byte) []byte { return slices.Concat([]byte("next root key "), what) }

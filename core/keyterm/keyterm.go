@@ -65,7 +65,7 @@ func (s *Store) Domain() domain.Domain {
 }
 
 // Begin begins a new key term in a transaction. A new root key takes the place of the present one
-// with it.
+// with it, and retires all earlier terms.
 func (s *Store) Begin(tx *state.Tx, now time.Time, root *secret.Bytes) error {
 	if state.FormatOf(tx.View) < 2 {
 		return fault.New(fault.Precondition, "nodes of an earlier version cannot follow a new key term; upgrade all nodes first")
@@ -76,12 +76,16 @@ func (s *Store) Begin(tx *state.Tx, now time.Time, root *secret.Bytes) error {
 			return passive
 		}
 		// The key terms are the primary's. Only the shares that open them here change.
+		NoteExposed(tx, s.Term())
 		wrapped, err := s.ring().Wrap(nil, root)
 		tx.PutOpen(state.OpenKeyring, wrapped)
 		return err
 	}
 	wrapped, err := s.ring().Rotated(root)
 	if err != nil {
+		return err
+	}
+	if err := s.retire(tx, root != nil); err != nil {
 		return err
 	}
 	r, err := state.Read(tx, termPath, new(peerv1.KeyTermRecord))
@@ -211,7 +215,11 @@ func (s *Store) beginIfDue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if off, age, most := limits(r); off || now.Sub(began) < age && writes < most {
+	exposed, err := isExposed(tx)
+	if err != nil {
+		return err
+	}
+	if off, age, most := limits(r); !exposed && (off || now.Sub(began) < age && writes < most) {
 		return nil
 	}
 	if err := s.Begin(tx, now, nil); err != nil {

@@ -41,8 +41,7 @@ func (s *Store) find(ctx context.Context, call *engine.Call, id string) (*found,
 	}
 	tx := state.Whole(call.Tx)
 	tx, way, err := s.enter(tx, id)
-	caller, called := access.CallerOf(ctx), access.CalledBy(ctx)
-	if fault.Is(err, fault.NotFound) && caller.May(policy.Update, called.From+way+called.Path, call.Now) {
+	if fault.Is(err, fault.NotFound) && mayCallAt(ctx, call, way, id, id) {
 		return nil, errOutOfReach // others do not learn that there is such a namespace
 	}
 	if err != nil {
@@ -56,17 +55,30 @@ func (s *Store) find(ctx context.Context, call *engine.Call, id string) (*found,
 		return nil, errNone
 	}
 	if now := s.idOf(tx.View, f.at); way != "" || now != id {
-		own, _ := s.tokens.Holder(tx.View, caller)
-		path, inPath := strings.CutSuffix(called.Path, "/"+id)
-		if inPath {
-			path += "/" + now
-		}
-		if f.holder() != own && !caller.May(policy.Update, called.From+way+path, call.Now) {
+		own, _ := s.tokens.Holder(tx.View, access.CallerOf(ctx))
+		if f.holder() != own && !mayCallAt(ctx, call, way, id, now) {
 			return nil, errOutOfReach
 		}
 	}
 	f.r, err = state.Read(tx, f.at, new(peerv1.LeaseRecord))
 	return f, err
+}
+
+// mayCallAt reports whether the caller may make the same request in the namespace at way, where the
+// lease with an id has the id there.
+func mayCallAt(ctx context.Context, call *engine.Call, way, id, there string) bool {
+	caller, called := access.CallerOf(ctx), access.CalledBy(ctx)
+	question := func(path string) policy.Question {
+		if before, inPath := strings.CutSuffix(path, "/"+id); inPath {
+			path = before + "/" + there
+		}
+		return policy.Question{Path: called.From + way + path, Capability: policy.Update, Now: call.Now}
+	}
+	q := question(called.Path)
+	if called.Alias != "" {
+		q = caller.ACL.Deciding(q, question(called.Alias), false)
+	}
+	return caller.May(policy.Update, q.Path, call.Now)
 }
 
 // enter goes into the namespaces that a path begins with, as far as they are open.

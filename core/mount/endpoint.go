@@ -13,9 +13,10 @@ type Endpoint struct {
 	Route *engine.Route
 	// Spelling is empty when the endpoint is spelt like the route.
 	Spelling engine.Spelling
-	// Verb and Path are those of the route, by which policies know it.
-	Verb engine.Verb
-	Path string
+	// Verb and Path are those of the route. Alias is nil when the client has requested these.
+	Verb  engine.Verb
+	Path  string
+	Alias *Alias
 	// Namespace is the beginning of Path that names a namespace, with its slash.
 	Namespace string
 }
@@ -37,16 +38,27 @@ func (s *Router) Endpoint(v *state.View, verb engine.Verb, path string) (e Endpo
 	}
 	below := strings.TrimSuffix(e.Path, rest)
 	if r, spelling, own := spelt(m.Engine.Routes, verb, rest); r != nil {
-		return Endpoint{Route: r, Spelling: spelling, Verb: r.Verb, Path: below + own}, true
+		return Endpoint{Route: r, Spelling: spelling, Verb: r.Verb, Path: below + own, Alias: aliasOf(r, verb, below, rest, own)}, true
 	}
 	if t, found := s.Resolve(v, verb, e.Path, func(*engine.Route) bool { return true }); found {
 		if e.Route = t.Route; t.Route.Vault.Fold && t.Rest != "" {
 			e.Path = below + t.Route.Path(t.Rest)
 		}
 	} else if r, _, own := spelt(m.Engine.Routes, "", rest); r != nil {
-		e.Path = below + own // where Do tells that the verb is another
+		e.Path, e.Alias = below+own, aliasOf(r, verb, below, rest, own) // where Do tells that the verb is another
 	}
 	return e, true
+}
+
+// aliasOf returns the alias for a requested path in the mount at below.
+func aliasOf(r *engine.Route, verb engine.Verb, below, requested, own string) *Alias {
+	if r.Vault.Fold { // or another letter case would evade a deny
+		requested = strings.ToLower(requested)
+	}
+	if requested == own {
+		return &Alias{Verb: verb}
+	}
+	return &Alias{verb, below + requested}
 }
 
 func spelt(routes []engine.Route, verb engine.Verb, path string) (*engine.Route, engine.Spelling, string) {

@@ -16,9 +16,9 @@ import (
 
 func (s *Router) methodRoutes() []engine.Route {
 	routes := []engine.Route{
-		engine.Handle(engine.Read, "auth/*/tune", "read the settings of an auth method", s.readMethodConfig).Shaped(engine.Shape{Encode: encodeMethodConfig}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune"}}, Beside: true}),
-		engine.Handle(engine.Write, "auth/*/tune", "change the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Example: tuneExample}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune"}}}),
-		engine.Handle(engine.Read, "auth/*", "describe an auth method", s.readMethod).Shaped(engine.Shape{Encode: encodeMethod}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*"}}, Beside: true}),
+		engine.Handle(engine.Read, "auth/*/tune", "read the settings of an auth method", s.readMethodConfig).Shaped(engine.Shape{Encode: encodeMethodConfig}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune", WithoutSudo: true}}, Beside: true}),
+		engine.Handle(engine.Write, "auth/*/tune", "change the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Example: tuneExample}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune", WithoutSudo: true}}}),
+		engine.Handle(engine.Read, "auth/*", "describe an auth method", s.readMethod).Shaped(engine.Shape{Encode: encodeMethod}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*", WithoutSudo: true}}, Beside: true}),
 		engine.Handle(engine.Write, "auth/*", "enable an auth method at a path", s.enableMethod).Shaped(engine.Shape{Decode: decodeEnableMethod, Fields: enableFields, Example: `{"type": "userpass"}`}),
 		engine.Handle(engine.Delete, "auth/*", "remove an auth method with everything in it", s.disableMethod),
 	}

@@ -235,7 +235,7 @@ func (s *Store) unsealNamespace(ctx context.Context, call *engine.Call, in *conc
 	}
 	tx.After(func(context.Context) error { own.Wipe(); g.root.Wipe(); return nil })
 	tx.Put(state.KeysPrefix+record.Id, &engine.Record{Value: own.Expose()})
-	holders.Secret, holders.Restored, record.Sealed, record.Leases = nil, nil, false, 0
+	holders.Secret, holders.Restored, holders.Rekey, record.Sealed, record.Leases = nil, nil, nil, false, 0
 	if err := putSeal(tx, record.Id, holders, nil); err != nil {
 		return nil, err
 	}
@@ -330,18 +330,28 @@ func (c *ceremonies) reset() {
 // ForgetShares forgets the shares that were given of sealed namespaces.
 func (s *Store) ForgetShares() { s.ceremonies.reset() }
 
-// Holders returns what the shares of the namespace of a transaction are bound to, and what they are
-// like.
-func (s *Store) Holders(tx *state.Tx) (scope string, p seal.Params, err error) {
+// Holders returns what the shares of the namespace of a transaction are bound to, what they are
+// like, and their rekey if it is unconfirmed.
+func (s *Store) Holders(tx *state.Tx) (scope string, p seal.Params, rekey *peerv1.UnconfirmedRekey, err error) {
 	_, r, err := holdersOf(tx)
 	if err == nil && len(r.PublicKey) == 0 {
 		err = fault.New(fault.Precondition, "the namespace has no shares of its own; 'conclave namespace shares' makes them")
 	}
 	if err != nil {
-		return "", p, err
+		return "", p, nil, err
 	}
 	p, err = seal.ParseParams(r.Params)
-	return s.scopeOf(tx.View.Namespace(), r), p, err
+	return s.scopeOf(tx.View.Namespace(), r), p, r.Rekey, err
+}
+
+// SetUnconfirmed stores the unconfirmed rekey of the namespace of a transaction. Nil removes it.
+func (s *Store) SetUnconfirmed(tx *state.Tx, rekey *peerv1.UnconfirmedRekey) error {
+	above, r, err := holdersOf(tx)
+	if err != nil {
+		return err
+	}
+	r.Rekey = rekey
+	return state.Write(above, state.SealsPrefix+tx.View.Namespace(), r, 0)
 }
 
 // holdersOf reads the record of the shares, which lies in the namespace above.

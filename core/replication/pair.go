@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/hold"
+	"github.com/conclave-secrets/conclave/core/keyterm"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -275,13 +276,16 @@ func (s *Store) unpair(_ context.Context, call *engine.Call, in *conclavev1.Unpa
 	if err := s.revokeToken(call, r); err != nil {
 		return nil, err
 	}
-	forgetPartner(r)
+	forgetPartner(tx, r)
 	r.Promote = r.Promote && r.Force
 	tx.After(s.wake)
 	return new(conclavev1.Nothing), save(tx, r)
 }
 
-func forgetPartner(r *peerv1.PairRecord) {
+func forgetPartner(tx *state.Tx, r *peerv1.PairRecord) {
+	if len(r.PartnerKey) > 0 {
+		keyterm.NoteUnpaired(tx)
+	}
 	r.Key, r.Untold = nil, false
 	r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = "", nil, nil, nil
 }

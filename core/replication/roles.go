@@ -7,6 +7,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/keyterm"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -31,7 +32,7 @@ var errUnpaired = fault.New(fault.Denied, "the other cluster has revoked the pai
 // message. Messages may arrive late, so only counts that have grown change a role.
 func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.PairStanding) error {
 	now := s.host.Node().Now().UnixMilli()
-	err := s.change(ctx, func(_ *state.Tx, r *peerv1.PairRecord) error {
+	err := s.change(ctx, func(tx *state.Tx, r *peerv1.PairRecord) error {
 		if !key.Equal(ed25519.PublicKey(r.PartnerKey)) {
 			return errUnpaired
 		}
@@ -41,6 +42,9 @@ func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.
 		r.PartnerAddresses, r.PartnerApi = theirs.Addresses, theirs.Api
 		r.PartnerEpoch = max(r.PartnerEpoch, theirs.Epoch)
 		react(r, theirs, now)
+		if r.Role == primary && theirs.LagMs != nil { // only a follower with a copy has this keyring
+			keyterm.NoteExposed(tx, theirs.ExposedTerm)
+		}
 		return nil
 	})
 	if err == nil {
@@ -104,7 +108,7 @@ func (s *Store) promote(ctx context.Context) error {
 			epoch, r.Position = epoch+epochStep, tx.View.Position()
 		}
 		if r.Retained && r.CopyOf != r.Partner { // it must neither fence that cluster nor send it these keys
-			forgetPartner(r)
+			forgetPartner(tx, r)
 		}
 		r.Role, r.Promoted, r.Planned, r.Untold = primary, epoch, !r.Force, len(r.PartnerKey) > 0
 		r.Promote, r.Force, r.Switches, r.StoppedFor, r.Cursor, r.CurrentAsOf = false, false, 0, 0, nil, 0

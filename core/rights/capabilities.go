@@ -111,7 +111,7 @@ func (s *Store) capabilitiesAt(id *access.Caller, path string, call *engine.Call
 			return nil, err
 		}
 	}
-	words := id.ACL.Capabilities(path, call.Now, q.Environments...).Words()
+	words := s.request(id, path, call).capabilities(q.Environments).Words()
 	if len(words) == 0 || id.IsDisabled() {
 		words = []string{"deny"}
 	}

@@ -35,7 +35,9 @@ func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.Why
 	if err := engine.CheckPath(in.Path); err != nil {
 		return nil, err
 	}
-	q := &policy.Question{Path: in.Path, Capability: capability, Now: call.Now}
+	r := s.request(id, in.Path, call)
+	deciding, _ := r.question(capability)
+	q := &deciding
 	if id.ACL.Pinned(q) {
 		v, _ := state.Whole(call.Tx).View.In(id.Namespace)
 		verb := access.VerbOf(capability)
@@ -50,7 +52,10 @@ func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.Why
 	d := id.ACL.Decide(q)
 	out := &conclavev1.WhyResponse{
 		Allowed: d.Allowed, Explanation: id.ACL.Explain(q), Policies: id.AllPolicies(),
-		Capabilities: id.ACL.Capabilities(in.Path, call.Now, q.Environments...).Words(),
+		Capabilities: r.capabilities(q.Environments).Words(),
+	}
+	if q.Path != in.Path {
+		out.Explanation = "the request is authorized as " + q.Path + ": " + out.Explanation
 	}
 	out.Policy, out.Line = d.Policy, uint32(d.Line)
 	if id.IsDisabled() {

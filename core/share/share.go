@@ -22,14 +22,19 @@ const checksPath = "core/share-checks"
 
 var recordKinds = engine.DeclareLocal(checksPath)
 
-// Domain has the route for holders, who need no identity: the share proves who they are.
-func Domain() domain.Domain {
-	verify := engine.Handle(engine.Write, "share/verify", "tell whether a key share of the cluster still counts", verify)
+// Domain has the route for holders, who need no identity: the share proves who they are. Shown
+// is told the number of each valid share.
+func Domain(shown func(tx *state.Tx, number int) error) domain.Domain {
+	verify := engine.Handle(engine.Write, "share/verify", "tell whether a key share of the cluster still counts", verifier{shown}.verify)
 	verify.Anonymous, verify.RootNamespace = true, true
 	return domain.Domain{Records: recordKinds, Sys: []engine.Route{verify}}
 }
 
-func verify(_ context.Context, call *engine.Call, in *conclavev1.VerifyShareRequest) (*conclavev1.VerifyShareResponse, error) {
+type verifier struct {
+	shown func(tx *state.Tx, number int) error
+}
+
+func (v verifier) verify(_ context.Context, call *engine.Call, in *conclavev1.VerifyShareRequest) (*conclavev1.VerifyShareResponse, error) {
 	tx := state.Whole(call.Tx)
 	b, _ := tx.Open(state.OpenParams)
 	params, err := seal.ParseParams(b)
@@ -41,6 +46,9 @@ func verify(_ context.Context, call *engine.Call, in *conclavev1.VerifyShareRequ
 	cluster, _ := tx.Open(state.OpenCluster)
 	number, err := seal.Verify(string(cluster), params, piece)
 	if err != nil {
+		return nil, err
+	}
+	if err := v.shown(tx, number); err != nil {
 		return nil, err
 	}
 	out := &conclavev1.VerifyShareResponse{Number: uint32(number), Shares: uint32(params.Shares), Threshold: uint32(params.Threshold)}

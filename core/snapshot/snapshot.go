@@ -37,6 +37,9 @@ const (
 // VaultPaths are where Vault's command line sends archives, and whether it gets some there.
 var VaultPaths = map[string]bool{"sys/storage/raft/snapshot": true, "sys/storage/raft/snapshot-force": false}
 
+// inVault makes policies apply to VaultPaths. The first one also serves reads.
+var inVault = []engine.Spelling{{Pattern: "storage/raft/snapshot", WithoutSudo: true}, {Pattern: "storage/raft/snapshot-force", WithoutSudo: true}}
+
 // Parts are what a store works with.
 type Parts struct {
 	Host   domain.Host
@@ -73,9 +76,9 @@ func (s *Store) Domain() domain.Domain {
 		return &conclavev1.SnapshotPermit{Name: access.CallerOf(ctx).Name}, nil
 	}
 	return domain.Domain{Answer: s.answer, Sys: domain.ForOperators(
-		engine.Handle(engine.Read, "snapshot/save", "save the state to an archive", permit),
+		engine.Handle(engine.Read, "snapshot/save", "save the state to an archive", permit).InVault(engine.Vault{Also: inVault[:1]}),
 		engine.Handle(engine.Write, "snapshot/verify", "verify a snapshot", permit),
-		engine.Handle(engine.Write, "snapshot/restore", "restore from a snapshot", permit),
+		engine.Handle(engine.Write, "snapshot/restore", "restore from a snapshot", permit).InVault(engine.Vault{Also: inVault}),
 	)}
 }
 

@@ -101,16 +101,16 @@ func homeOf(value []byte) string {
 
 // Seal encrypts what is given away and will come back, by the keys of the namespace. The purpose is
 // part of the seal.
-func (v *View) Seal(purpose string, plain []byte) []byte {
-	return v.home.seal(fsm.Open(purpose), plain)
+func (v *View) Seal(purpose keyring.Purpose, plain []byte) []byte {
+	return v.home.seal(fsm.Open(purpose.String()), plain)
 }
 
 // Unseal is the inverse of Seal. It returns false for what this namespace has not sealed.
-func (v *View) Unseal(purpose string, value []byte) ([]byte, bool) {
+func (v *View) Unseal(purpose keyring.Purpose, value []byte) ([]byte, bool) {
 	if homeOf(value) != v.home.id {
 		return nil, false
 	}
-	plain, err := v.home.open(fsm.Open(purpose), value)
+	plain, err := v.home.open(fsm.Open(purpose.String()), value)
 	return plain, err == nil
 }
 

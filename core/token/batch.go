@@ -2,6 +2,7 @@ package token
 
 import (
 	"encoding/base64"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -32,10 +34,8 @@ func (s *Store) issueBatch(tx *state.Tx, now time.Time, r *peerv1.TokenRecord, m
 	if err := prepare(tx, now, r); err != nil {
 		return nil, err
 	}
-	for _, name := range r.Policies {
-		if name == access.Root {
-			return nil, fault.New(fault.Invalid, "a batch token cannot have the policy root")
-		}
+	if slices.Contains(r.Policies, access.Root) {
+		return nil, fault.New(fault.Invalid, "a batch token cannot have the policy root")
 	}
 	r.Expires = min(lifetime(r, r.TtlSeconds, most, now), now.Add(MaxTTL).Unix())
 	r.TtlSeconds = uint64(r.Expires - now.Unix())
@@ -43,7 +43,7 @@ func (s *Store) issueBatch(tx *state.Tx, now time.Time, r *peerv1.TokenRecord, m
 	if err != nil {
 		return nil, err
 	}
-	token := BatchPrefix + base64.RawURLEncoding.EncodeToString(tx.View.Seal(BatchPrefix, plain))
+	token := BatchPrefix + base64.RawURLEncoding.EncodeToString(tx.View.Seal(keyring.BatchTokens, plain))
 	if len(token) > maxBatch {
 		return nil, fault.New(fault.Invalid, "the policies and metadata are too much for a batch token; use a service token")
 	}
@@ -58,6 +58,22 @@ func (s *Store) issueBatch(tx *state.Tx, now time.Time, r *peerv1.TokenRecord, m
 // Batch finds whom a batch token stands for, and which of the namespaces that it may belong to is
 // its own. Their record path is that of no record, and only names them.
 func (s *Store) Batch(views []*state.View, token string) (id *access.Caller, of int, err error) {
+	if id, of, err = s.openBatch(views, token); err != nil {
+		return nil, 0, err
+	}
+	least, err := s.LeastTerm(views[of])
+	if err != nil {
+		return nil, 0, err
+	}
+	if id.Term < least {
+		return nil, 0, errRetired
+	}
+	return id, of, nil
+}
+
+var errRetired = fault.New(fault.Unauthenticated, "the batch token is revoked, because the cluster has replaced its keys; log in again")
+
+func (s *Store) openBatch(views []*state.View, token string) (id *access.Caller, of int, err error) {
 	name := s.path(token)
 	for i, v := range views {
 		if id, ok := s.callers.Get(v.Key(name), stampOf(v, 0)); ok && s.isCurrent(v, id) {
@@ -69,12 +85,12 @@ func (s *Store) Batch(views []*state.View, token string) (id *access.Caller, of 
 		return nil, 0, ErrUnknown
 	}
 	for i, v := range views {
-		plain, ok := v.Unseal(BatchPrefix, sealed)
+		plain, ok := v.Unseal(keyring.BatchTokens, sealed)
 		if !ok {
 			continue
 		}
 		r := new(peerv1.TokenRecord)
-		if proto.Unmarshal(plain, r) != nil {
+		if proto.Unmarshal(plain, r) != nil || slices.Contains(access.Lower(r.Policies), access.Root) { // never issued
 			return nil, 0, ErrUnknown
 		}
 		older(r, v.Older(r.Issued+1))

@@ -28,6 +28,10 @@ import (
 
 // Store finds, makes and ends tokens. Make it with New.
 type Store struct {
+	// LeastTerm returns the oldest key term that is not retired. It is set before the first
+	// request.
+	LeastTerm func(*state.View) (uint32, error)
+
 	mounts     *mount.Router
 	access     *access.Policies
 	identities *identity.Store
@@ -88,7 +92,7 @@ func (s *Store) engine() *engine.Engine {
 	}
 	for i := range routes {
 		routes[i].Sudo = routes[i].Pattern == "accessors" || routes[i].Pattern == "revoke-orphan"
-		if routes[i].Pattern == "roles/*" {
+		if routes[i].Pattern == "roles/*" && routes[i].Verb == engine.Write {
 			routes[i].Exists = roleExists
 		}
 	}

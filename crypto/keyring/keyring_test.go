@@ -47,7 +47,7 @@ func TestStoredFormats(t *testing.T) {
 	}
 	sealed, _ := hex.DecodeString(wantSealed)
 	mustOpen(t, n, name[:], sealed, "value")
-	if got := hex.EncodeToString(k.Derive("audit").Expose()); got != wantPurpose {
+	if got := hex.EncodeToString(k.Derive(AuditHashes).Expose()); got != wantPurpose {
 		t.Errorf("purpose key %s, want %s", got, wantPurpose)
 	}
 	wrapped, _ := hex.DecodeString(wantWrapped)
@@ -102,7 +102,7 @@ func TestRotation(t *testing.T) {
 	if n1.Name("a/b") != n2.Name("a/b") {
 		t.Error("rotation changed a name")
 	}
-	if !k1.Derive("p").Equal(k2.Derive("p")) {
+	if !k1.Derive(TokenNames).Equal(k2.Derive(TokenNames)) {
 		t.Error("rotation changed a derived key")
 	}
 	old, fresh := n1.Seal([]byte("n"), []byte("v")), n2.Seal([]byte("n"), []byte("v"))
@@ -182,8 +182,8 @@ func TestWrap(t *testing.T) {
 func TestPurposesDiffer(t *testing.T) {
 	t.Parallel()
 	k := New("c1")
-	a, b := k.Derive("a"), k.Derive("b")
-	if a.Len() != 32 || a.Equal(b) || a.Equal(New("c1").Derive("a")) {
+	a, b := k.Derive(TokenNames), k.Derive(PeerProofs)
+	if a.Len() != 32 || a.Equal(b) || a.Equal(New("c1").Derive(TokenNames)) {
 		t.Error("derived keys are not their own")
 	}
 }
@@ -197,7 +197,7 @@ func TestWipedKeyringSealsNothing(t *testing.T) {
 	for name, use := range map[string]func(){
 		"Namespace": func() { k.Namespace("") },
 		"Rotate":    func() { k.Rotate() },
-		"Derive":    func() { k.Derive("p") },
+		"Derive":    func() { k.Derive(TokenNames) },
 		"Wrap":      func() { _, _ = k.Wrap(root(1)) },
 	} {
 		func() {

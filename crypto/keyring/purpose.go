@@ -13,16 +13,22 @@ import (
 // An old snapshot and the key shares of its time yield the permanent bytes and all key terms up to
 // then. So whatever the live cluster accepts as authentic must be authenticated under a key term,
 // which a rekey retires.
-type Purpose string
+type Purpose int
 
-// The values are inputs of the key derivation and cannot change.
+// A test in core requires each purpose to say how a rekey retires it.
 const (
-	AuditHashes Purpose = "audit"
-	TokenNames  Purpose = "tokens"
-	PeerProofs  Purpose = "forward"
-	Snapshots   Purpose = "archive"
-	BatchTokens Purpose = "cvb_"
+	AuditHashes Purpose = iota
+	TokenNames
+	PeerProofs
+	Snapshots
+	BatchTokens
+	NumPurposes
 )
+
+// purposeNames are inputs of the key derivation and cannot change.
+var purposeNames = [NumPurposes]string{AuditHashes: "audit", TokenNames: "tokens", PeerProofs: "forward", Snapshots: "archive", BatchTokens: "cvb_"}
+
+func (p Purpose) String() string { return purposeNames[p] }
 
 // Derive returns 32 bytes for a purpose, the same on every unsealed node. Neither a rotation nor a
 // rekey changes them.
@@ -31,7 +37,7 @@ func (k *Keyring) Derive(p Purpose) *secret.Bytes { return k.DeriveAt(p, 0) }
 // DeriveAt returns 32 bytes for a purpose under a key term, which is at most Term. Term 0 is the
 // permanent bytes, the only ones that versions before format 3 use.
 func (k *Keyring) DeriveAt(p Purpose, term uint32) *secret.Bytes {
-	return secret.Own(expand(k.exposed()[int(term)*keySize:][:keySize], "purpose", k.cluster, string(p)))
+	return secret.Own(expand(k.exposed()[int(term)*keySize:][:keySize], "purpose", k.cluster, p.String()))
 }
 
 // MAC returns the HMAC-SHA-256 of a message under the key that DeriveAt returns.

@@ -60,11 +60,11 @@ var layers = map[string]string{
 	"core/lockout":           "core/state core/domain core/mount engine",
 	"core/namespace":         "core/state core/access core/domain core/mount core/authority engine audit seal cluster crypto",
 	"core/sys":               "core/state core/access core/domain core/mount core/identity core/token core/authority core/member engine",
-	"core/keyterm":           "core/state core/domain core/authority engine audit cluster crypto",
-	"core/ceremony":          "core/state core/access core/domain core/keyterm core/namespace core/token engine seal crypto",
-	"core/replication":       "core/state core/access core/domain core/mount core/hold core/authority core/member core/ceremony engine audit seal cluster fsm crypto",
-	"core/wrapping":          "core/state core/access core/domain core/token engine",
 	"core/cutoff":            "core/state core/policy core/access core/mount core/identity core/token core/trail engine",
+	"core/keyterm":           "core/state core/domain core/authority core/cutoff engine audit cluster crypto",
+	"core/ceremony":          "core/state core/access core/domain core/keyterm core/namespace core/token engine seal fsm crypto",
+	"core/replication":       "core/state core/access core/domain core/mount core/hold core/authority core/member core/keyterm core/ceremony engine audit seal cluster fsm crypto",
+	"core/wrapping":          "core/state core/access core/domain core/token engine",
 	"core/reply":             "core/state crypto",
 	"core/stale":             "core/policy audit",
 	"core/turn":              "",
@@ -178,7 +178,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			}
 			to, _ := layerOf(folder)
 			switch {
-			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster"): // tests use the real thing
+			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster" || from == "transport" && to == "auth"): // tests use the real thing
 			case from == "cmd/conclave" && (to == "server" || to == "audit") && !serverSide[filepath.Base(path)]:
 				t.Errorf("%s imports %s: only the commands that run nodes may", path, folder)
 			case !forTests(path) && from != "server" && from != "client/vaultimport" && engineOf(folder) != "" && engineOf(folder) != engineOf(path):

@@ -39,6 +39,7 @@ func (x *exchange) help(ctx context.Context) (int, any, error) {
 		return 0, nil, err
 	}
 	e := x.Core.Route(ctx, r)
+	r.Ops[0].Alias = nil
 	r.WrapTTL, r.Ops[0].Verb, r.Ops[0].Path = 0, engine.Read, strings.TrimSuffix(e.Namespace+sys.HelpPath+r.Ops[0].Path[len(e.Namespace):], "/")
 	results, _, err := x.Core.Do(ctx, r)
 	if err != nil {

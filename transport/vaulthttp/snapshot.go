@@ -7,6 +7,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/core/snapshot/snapfile"
 	"github.com/conclave-secrets/conclave/engine"
@@ -17,7 +18,7 @@ import (
 const maxArchiving = time.Hour
 
 // archive serves the endpoints whose bodies are archives: too long for a message, and no JSON.
-func (x *exchange) archive(ctx context.Context, gives bool) {
+func (x *exchange) archive(ctx context.Context, path string, gives bool) {
 	r := new(core.Request)
 	x.connection(r)
 	err := x.headers(r)
@@ -36,9 +37,9 @@ func (x *exchange) archive(ctx context.Context, gives bool) {
 	_, _ = control.SetReadDeadline(time.Now().Add(maxArchiving)), control.SetWriteDeadline(time.Now().Add(maxArchiving))
 	switch verb, _ := x.verb(); {
 	case verb == engine.Read && gives:
-		err = x.save(ctx, r)
+		err = x.save(ctx, r, path)
 	case verb == engine.Write:
-		r.Ops = []core.Op{{Verb: engine.Write, Path: snapshot.RestorePath, Input: new(conclavev1.Nothing)}}
+		r.Ops = []core.Op{{Verb: engine.Write, Path: snapshot.RestorePath, Alias: &mount.Alias{Verb: verb, Path: path}, Input: new(conclavev1.Nothing)}}
 		in := &snapshot.Request{Archive: x.r.Body, AllowRetiredKeys: !gives} // Vault's -force also skips a check of the keys
 		if _, err = x.Core.RestoreSnapshot(ctx, r, in); err == nil {
 			x.w.WriteHeader(http.StatusNoContent)
@@ -52,8 +53,8 @@ func (x *exchange) archive(ctx context.Context, gives bool) {
 }
 
 // save answers an archive. Its client sees by the last file whether it is whole.
-func (x *exchange) save(ctx context.Context, r *core.Request) error {
-	r.Ops = []core.Op{{Verb: engine.Read, Path: snapshot.SavePath, Input: new(conclavev1.Nothing)}}
+func (x *exchange) save(ctx context.Context, r *core.Request, path string) error {
+	r.Ops = []core.Op{{Verb: engine.Read, Path: snapshot.SavePath, Alias: &mount.Alias{Verb: engine.Read, Path: path}, Input: new(conclavev1.Nothing)}}
 	begun := &begun{ResponseWriter: x.w}
 	packer := snapfile.NewPacker(begun)
 	err := x.Core.SaveSnapshot(ctx, r, packer)

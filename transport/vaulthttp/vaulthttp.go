@@ -124,8 +124,9 @@ func (x *exchange) answer(ctx context.Context) {
 		o.serve(ctx, x)
 		return
 	}
-	if gives, ok := snapshot.VaultPaths[strings.TrimPrefix(x.r.URL.Path, "/v1/")]; ok {
-		x.archive(ctx, gives)
+	path := strings.TrimSuffix(strings.TrimPrefix(x.r.URL.Path, "/v1/"), "/")
+	if gives, ok := snapshot.VaultPaths[path]; ok {
+		x.archive(ctx, path, gives)
 		return
 	}
 	request, err := x.request(ctx)

@@ -1,0 +1,58 @@
+package core
+
+import (
+	"context"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/keys"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/crypto/keyring"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// proofTerm returns the key term for proofs between nodes. It is 0, the permanent key, until a term
+// is retired, and while the cluster has nodes that know no other key.
+func (c *Core) proofTerm(k *keys.Keys) (uint32, error) {
+	if k.Term() == 1 {
+		return 0, nil
+	}
+	v, ok := state.From(c.cfg.FSM.State())
+	if !ok {
+		return 0, state.ErrSealed
+	}
+	if state.FormatOf(v) < 3 {
+		return 0, nil
+	}
+	least, err := c.cutoffs.LeastTerm(v)
+	return min(least, k.Term()), err
+}
+
+// checkProof rejects a forwarded request unless an unsealed member has sent it.
+func (c *Core) checkProof(ctx context.Context, message *peerv1.ForwardRequest) error {
+	trust, err := c.trustIn(message)
+	if err == nil && trust == keyring.Forged { // the sender may have applied a rekey before this node
+		if _, _, failed := c.node.View(ctx); failed == nil {
+			trust, err = c.trustIn(message)
+		}
+	}
+	switch {
+	case err != nil || trust == keyring.Current:
+		return err
+	case trust == keyring.Retired: // a member catches up and sends the request again, see pass
+		return fault.New(fault.Unavailable, "the node that forwarded the request has not applied the last rekey yet; try again")
+	}
+	return fault.New(fault.Denied, "a forwarded call without the proof of an unsealed member is refused")
+}
+
+func (c *Core) trustIn(message *peerv1.ForwardRequest) (keyring.Trust, error) {
+	k, done, err := c.use()
+	if err != nil {
+		return keyring.Forged, err
+	}
+	defer done()
+	term, err := c.proofTerm(k)
+	if err != nil {
+		return keyring.Forged, err
+	}
+	return k.Verify(term, message.Call, message.Proof), nil
+}

@@ -1,0 +1,37 @@
+package follower
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// A follower has the keyring of its primary, and could make batch tokens with it permanently.
+func TestKeysOfAFollowerAreRetired(t *testing.T) {
+	a, b, _ := paired(t)
+	batch := func() string { return a.token("create", fields{"type": "batch", "policies": []string{"default"}}) }
+	token := batch()
+	a.must("write", "sys/rotate", nil)
+	a.takes(token, true)
+
+	b.catchesUp()
+	b.rekey()
+	testwait.Eventually(t, func() error {
+		if _, err := a.as(token).try("read", "auth/token/lookup-self", nil); err == nil {
+			return errors.New("the primary accepts a key term that the follower's replaced shares open")
+		}
+		return nil
+	})
+	a.takes(token, false)
+
+	token = batch()
+	a.must("delete", "sys/dr/partner", nil)
+	a.takes(token, true)
+	a.must("write", "sys/rotate", nil)
+	a.takes(token, false)
+
+	token = batch()
+	a.must("write", "sys/rotate", nil)
+	a.takes(token, true)
+}
