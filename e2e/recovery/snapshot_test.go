@@ -28,7 +28,7 @@ func TestSnapshot(t *testing.T) {
 	a.Run(`path "secret/data/*" { capabilities = ["read"] }`, "policy", "write", "dev", "-")
 	a.Run("", "auth", "enable", "userpass")
 	for _, name := range []string{"ann", "bob"} {
-		a.Run("correct horse battery", "write", "auth/userpass/users/"+name, "token_policies=dev", "password=-")
+		a.Run(passwordHash(t), "write", "auth/userpass/users/"+name, "token_policies=dev", "password_hash=-")
 	}
 	token := strings.TrimSpace(a.Run("", "token", "create", "--policy", "dev", "--field", "token"))
 	secrets := a.Client().KV("secret")
@@ -65,7 +65,7 @@ func TestSnapshot(t *testing.T) {
 		t.Errorf("the restore says %s", out)
 	}
 	took := time.Since(began)
-	if _, err := b.Try("correct horse battery", "login", "--context", "ann", "--method", "userpass", "username=ann", "password=-"); err == nil {
+	if _, err := b.Try(appPassword, "login", "--context", "ann", "--method", "userpass", "username=ann", "password=-"); err == nil {
 		t.Error("somebody logs in before the confirmation")
 	}
 	b.Run("", "operator", "confirm", "--yes")

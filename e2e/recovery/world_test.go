@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/crypto/bcrypt"
+
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testnet"
@@ -73,6 +75,16 @@ func write(t testing.TB, path, line string) {
 	}
 }
 
+// passwordHash lets a test create a user without hashing on the server. On a starved machine that
+// takes longer than the client waits for an attempt.
+func passwordHash(t testing.TB) string {
+	hash, err := bcrypt.GenerateFromPassword([]byte(appPassword), bcrypt.MinCost+1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(hash)
+}
+
 // onboard creates the login, the policy and the secret of the application.
 func (w *world) onboard() {
 	t, operator := w.terminal.t, w.Client()
@@ -83,7 +95,7 @@ func (w *world) onboard() {
 	}{
 		{"sys/policies/acl/app", map[string]any{"policy": `path "secret/data/app/*" { capabilities = ["read", "create", "update"] }`}},
 		{"sys/auth/userpass", map[string]any{"type": "userpass"}},
-		{"auth/userpass/users/app", map[string]any{"password": appPassword, "token_policies": []string{"app"}}},
+		{"auth/userpass/users/app", map[string]any{"password_hash": passwordHash(t), "token_policies": []string{"app"}}},
 	} {
 		if _, err := operator.Call(t.Context(), "write", request.path, request.input); err != nil {
 			t.Fatal(err)
