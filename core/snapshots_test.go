@@ -199,7 +199,7 @@ func TestArchivesAreRefusedByName(t *testing.T) {
 	s := setUp(t).unseal()
 	change := func(at int, b byte) []byte { c := slices.Clone(archive); c[at] ^= b; return c }
 	newer := slices.Clone(archive)
-	binary.BigEndian.PutUint16(newer[len("conclave archive"):], 2)
+	binary.BigEndian.PutUint16(newer[len("conclave archive"):], 3)
 	for name, test := range map[string]struct {
 		archive []byte
 		shares  [][]byte
@@ -207,7 +207,7 @@ func TestArchivesAreRefusedByName(t *testing.T) {
 	}{
 		"empty":            {nil, old.init.Shares, "not a snapshot"},
 		"something else":   {[]byte(strings.Repeat("x", 1000)), old.init.Shares, "not a snapshot"},
-		"newer":            {newer, old.init.Shares, "has format 2"},
+		"newer":            {newer, old.init.Shares, "has format 3"},
 		"cut short":        {archive[:len(archive)/2], old.init.Shares, "cut short"},
 		"longer":           {append(slices.Clone(archive), 'x'), old.init.Shares, "something follows"},
 		"a bit in a value": {change(len(archive)/2, 1), old.init.Shares, "damaged"},

@@ -88,5 +88,5 @@ func (s *Store) Save(w io.Writer, key *secret.Bytes) error {
 	if _, partial := now.Get(fsm.Open(state.OpenPartial)); partial {
 		return fault.New(fault.Precondition, "this follower cluster has no complete copy at the moment; try again when 'conclave operator dr status' shows its lag")
 	}
-	return snapfile.Write(w, func(w io.Writer) error { return s.WriteState(w, now) }, s.Host.Node().Now(), key)
+	return snapfile.Write(w, now, s.WriteState, s.Host.Node().Now(), key)
 }

@@ -45,14 +45,18 @@ func TestCommandsOfTheRelease(t *testing.T) {
 		if todaysCLI {
 			terminals = append(terminals, newTerminal(t, r, today, today))
 		}
+		corrected := r.corrections(t)
 		var printed [3][]string
 		var runs sync.WaitGroup
 		for i, at := range terminals {
-			runs.Go(func() { printed[i] = at.runAll(lines) })
+			var allowed []correction
+			if i == 1 { // the released CLI with today's nodes
+				allowed = corrected
+			}
+			runs.Go(func() { printed[i] = at.runAll(lines, allowed) })
 		}
 		runs.Wait()
 
-		corrected := r.corrections(t)
 		for i, line := range lines {
 			was := printed[0][i]
 			differs := func(with, is string) {
@@ -129,13 +133,13 @@ func version(b harness.Build) string {
 
 // runAll returns what each line prints, with what differs from cluster to cluster hidden. Errors
 // may be reworded, so a failure is represented by its exit code.
-func (at *terminal) runAll(lines []string) (printed []string) {
+func (at *terminal) runAll(lines []string, corrected []correction) (printed []string) {
 	for _, line := range lines {
 		line, fails := strings.CutPrefix(line, "! ")
 		line, varies := strings.CutPrefix(line, "~ ")
 		out, err := shell(at.t, at.dir, at.env, line)
 		text := gaps.ReplaceAllString(hidden.ReplaceAllString(measured.ReplaceAllString(at.own.Replace(out), ""), "<other>"), "  ")
-		if fails != (err != nil) {
+		if fails != (err != nil) && !slices.ContainsFunc(corrected, func(c correction) bool { return c.allows(line, "status", nil, nil) }) {
 			at.t.Errorf("%s: %s: %v\n%s", at.name, line, err, text)
 		}
 		switch {
@@ -162,7 +166,7 @@ func shell(t testing.TB, dir string, env []string, line string) (string, error) 
 }
 
 var (
-	hidden = regexp.MustCompile(made.String() + `|127\.\d+\.\d+\.\d+|\b[0-9a-f]{16,}\b|\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC|\b(\d+[dhms])+\b|\b1\.\d+\b|incarnation"?: \d+`)
+	hidden = regexp.MustCompile(made.String() + `|127\.\d+\.\d+\.\d+|\b[0-9a-f]{16,}\b|\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC|\b(\d+[dhms])+\b|\b1\.\d+\b|incarnation"?: \d+|(Format +|"format": )\d+`)
 	// measured is missing until the leader has timed a round trip.
 	measured = regexp.MustCompile(`,?\n *"?round_trip_ms"?: [\d.]+`)
 	gaps     = regexp.MustCompile(`   +`) // as wide as what is hidden beside them

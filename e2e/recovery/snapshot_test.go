@@ -126,7 +126,7 @@ func refuse(t *testing.T, c *harness.Cluster, archive, shares string) {
 	}{
 		"torn":                 {whole[:len(whole)/2], "cut short"},
 		"flipped":              {flipped, "damaged"},
-		"newer":                {newer, "has format 2"},
+		"newer":                {newer, "has format 3"},
 		"outside":              {packed("../conclave/00000001", 100), "holds the file"},
 		"larger than declared": {append(bytes.Clone(whole), "more"...), "something follows"},
 		"a huge part":          {packed("conclave/00000001", 1<<40), "a part of it says"},

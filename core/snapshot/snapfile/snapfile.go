@@ -2,7 +2,7 @@
 //
 // A file is
 //
-//	"conclave archive" 0001   magic, format
+//	"conclave archive" 0002   magic, format: 1 if the state has format 2 or less
 //	000000006a8f2b10          when it was made, in Unix seconds
 //	...                       a snapshot of the state, see package fsm
 //	5e1c...(32 bytes)         HMAC-SHA-256 of the SHA-256 of all the above, see keyring.Verify
@@ -34,22 +34,28 @@ import (
 )
 
 const (
-	magic  = "conclave archive"
-	format = 1
+	magic = "conclave archive"
+	// Format 2 has the layout of format 1, but a key term authenticates it. Version 0.2.0 would
+	// take such a file for a forgery, so the number makes it ask for a newer version.
+	newestFormat = 2
 
 	headerSize = len(magic) + 2 + 8
 	macSize    = sha256.Size
 )
 
-// Write writes a file with the state that save writes.
-func Write(w io.Writer, save func(io.Writer) error, now time.Time, key *secret.Bytes) error {
+// Write writes a file with a state, which save encodes.
+func Write(w io.Writer, s *fsm.State, save func(io.Writer, *fsm.State) error, now time.Time, key *secret.Bytes) error {
+	format := uint16(newestFormat)
+	if stored, _ := s.Get(fsm.Open(state.OpenFormat)); state.FormatIn(stored.Value) < 3 {
+		format = 1
+	}
 	sum := sha256.New()
 	out := io.MultiWriter(w, sum)
 	header := binary.BigEndian.AppendUint16([]byte(magic), format)
 	if _, err := out.Write(binary.BigEndian.AppendUint64(header, uint64(now.Unix()))); err != nil {
 		return err
 	}
-	if err := save(out); err != nil {
+	if err := save(out, s); err != nil {
 		return err
 	}
 	mac := hmac.New(sha256.New, key.Expose())
@@ -91,8 +97,8 @@ func scanPlain(r io.Reader, visit func(fsm.Name, []byte) error) (*Summary, error
 	if _, err := io.ReadFull(body, header); err != nil || !bytes.HasPrefix(header, []byte(magic)) {
 		return nil, fault.Wrap(err, fault.Invalid, "this is not a snapshot of a Conclave cluster; 'conclave operator snapshot save' makes one")
 	}
-	if f := binary.BigEndian.Uint16(header[len(magic):]); f != format {
-		return nil, fault.New(fault.Invalid, "the snapshot has format %d, and this version reads format %d; use the version that saved it, or a newer one", f, format)
+	if f := binary.BigEndian.Uint16(header[len(magic):]); f == 0 || f > newestFormat {
+		return nil, fault.New(fault.Invalid, "the snapshot has format %d, and this version reads formats up to %d; use the version that saved it, or a newer one", f, newestFormat)
 	}
 	s := &Summary{Made: time.Unix(int64(binary.BigEndian.Uint64(header[len(magic)+2:])), 0)}
 	var params []byte
