@@ -41,7 +41,7 @@ value was destroyed since. A snapshot of another cluster needs key shares of tha
 			}
 			text := "%s already has its value of %s."
 			if out.GetMissing() > 0 {
-				text = "Restored %s as it was at %s."
+				text = "%s is back as it was at %s."
 			} else if out.GetDifferent() > 0 {
 				text = "%s has its value of %s again."
 			}

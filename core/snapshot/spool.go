@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"sort"
 	"strings"
 
@@ -42,6 +43,7 @@ type spool struct {
 	size, checked int64
 	blocks        []block
 	lookup        cursor
+	garbage       collector
 }
 
 type block struct {
@@ -78,6 +80,7 @@ func (s *spool) add(name fsm.Name, value []byte) error {
 	}
 	head := append(binary.BigEndian.AppendUint32(append(s.out.AvailableBuffer(), byte(len(name))), uint32(len(value))), name...)
 	s.size += int64(len(head) + len(value))
+	s.garbage.read(len(head) + len(value))
 	_, _ = s.out.Write(head) // the next write repeats an error
 	if _, err := s.out.Write(value); err != nil {
 		return spoolError(err)
@@ -115,6 +118,7 @@ func (s *spool) each(visit func(fsm.Name, []byte) error) error {
 		if err != nil || name == nil {
 			return err
 		}
+		s.garbage.read(len(name) + len(value))
 		if err := visit(fsm.Name(name), value); err != nil {
 			return err
 		}
@@ -144,7 +148,8 @@ func (c *cursor) next() (name, value []byte, err error) {
 		return nil, nil, err
 	}
 	n := int(c.head[0])
-	c.record = append(c.record[:0], make([]byte, n+int(binary.BigEndian.Uint32(c.head[1:])))...)
+	size := n + int(binary.BigEndian.Uint32(c.head[1:]))
+	c.record = slices.Grow(c.record[:0], size)[:size]
 	_, err = io.ReadFull(c.in, c.record)
 	return c.record[:n], c.record[n:], err
 }
