@@ -10,6 +10,9 @@ import (
 // Stand makes the node stand for election now.
 func (n *Node) Stand(ctx context.Context) { n.stand(ctx, n.instance.Load()) }
 
+// Raft identifies the instance of Raft, which a repair replaces.
+func (n *Node) Raft() any { return n.instance.Load() }
+
 // Tune changes the configuration of Raft.
 func (c *Config) Tune(f func(*raft.Config)) { c.tune = f }
 

@@ -56,14 +56,14 @@ func TestDivergentTailIsDropped(t *testing.T) {
 
 // hashicorp/raft#696: a transfer to a member that lags is given up while it waits for that member's
 // replication, which then ends with the term. When the leader leads again, it believes that the
-// transfer is still under way. That happens in every second round; it leaves a goroutine behind, so
-// the time here is real.
+// transfer is still under way. Raft gets stuck at random, in every second round, so the test goes on until it has. That leaves a goroutine behind, so the time here is real.
 func TestInterruptedTransferIsForgotten(t *testing.T) {
 	t.Parallel()
 	const election = 300 * time.Millisecond
 	c := clustertest.New(t, 3, func(cfg *cluster.Config) { cfg.Election = election })
-	for range 4 {
+	for range 40 {
 		leader, lagging := c.Leader(), c.Followers()[0]
+		before := leader.Raft()
 		release := c.Net.Hold(wiretest.Lane{From: lagging.ID, To: leader.ID, Protocol: wire.Messages, Kind: wiretest.Answers})
 		c.Write(put("x", "1"))
 		for range 2 {
@@ -77,5 +77,10 @@ func TestInterruptedTransferIsForgotten(t *testing.T) {
 		<-time.After(election)
 		c.Write(put("x", "2"))
 		release()
+		if leader.Raft() != before {
+			expect(t, leader, "x", "2")
+			return
+		}
 	}
+	t.Error("no leader has replaced its stuck Raft")
 }

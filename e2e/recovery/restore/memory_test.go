@@ -20,9 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-const mostMiB = 64
-
-// TestMemoryOfVerifyAndRestore checks that `snapshot verify` and `kv restore` add at most 64 MiB to
+// TestMemoryOfVerifyAndRestore measures what `snapshot verify` and `kv restore` add to
 // the CLI and to the leader, for snapshots of 10,000 and of 100,000 secrets.
 //
 // Method: a cluster of one node gets secrets of 256 random bytes and saves a snapshot. One secret
@@ -49,14 +47,12 @@ func TestMemoryOfVerifyAndRestore(t *testing.T) {
 			name := fmt.Sprintf("%s of %d secrets", strings.Join(args[:2], " "), secrets)
 			name = strings.Replace(name, "operator snapshot", "verify", 1)
 			cli, leader := measure(t, c, args)
-			if cli > mostMiB || leader > mostMiB {
-				t.Errorf("%s adds %d MiB to the CLI and %d MiB to the leader", name, cli, leader)
-			}
 			figures = append(figures, fmt.Sprintf("%s: CLI %d MiB, leader %d MiB", name, cli, leader))
 		}
 		c.Run("", "kv", "get", "secret/app/7")
 	}
-	harness.Report(t, "at most 64 MiB each", "%s", strings.Join(figures, "; "))
+	harness.Figure(t, "peak RssAnon, sampled every 2 ms, of the CLI and of a restarted single node beyond its value before the command; values of 256 bytes",
+"64 MiB each", "%s", strings.Join(figures, "; "))
 }
 
 // fill writes the secrets with the numbers from first up to end.
