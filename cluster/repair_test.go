@@ -56,7 +56,8 @@ func TestDivergentTailIsDropped(t *testing.T) {
 
 // hashicorp/raft#696: a transfer to a member that lags is given up while it waits for that member's
 // replication, which then ends with the term. When the leader leads again, it believes that the
-// transfer is still under way. Raft gets stuck at random, in every second round, so the test goes on until it has. That leaves a goroutine behind, so the time here is real.
+// transfer is still under way. Raft gets stuck at random, in every second round, so the test goes
+// on until it has. That leaves a goroutine behind, so the time here is real.
 func TestInterruptedTransferIsForgotten(t *testing.T) {
 	t.Parallel()
 	const election = 300 * time.Millisecond

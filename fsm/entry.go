@@ -180,8 +180,8 @@ func (d *decoded) txn(r *reader) {
 // reader takes bytes apart. Once something was wrong it is bad and returns nothing but zeros.
 type reader struct {
 	rest []byte
-	// text is a copy of all the bytes: the names are cut from it instead of being copied one by
-	// one.
+	// text, if set, is a copy of all the bytes: the names are cut from it instead of being copied
+	// one by one.
 	text string
 	bad  bool
 }
@@ -222,10 +222,16 @@ func (r *reader) count(most int) int {
 func (r *reader) name(after Name) Name {
 	length := int(r.number(1))
 	start := len(r.text) - len(r.rest)
-	if r.bytes(length); r.bad {
+	b := r.bytes(length)
+	if r.bad {
 		return ""
 	}
-	n := Name(r.text[start : start+length])
+	var n Name
+	if r.text == "" {
+		n = Name(b)
+	} else {
+		n = Name(r.text[start : start+length])
+	}
 	if !n.valid() || n <= after {
 		r.bad = true
 	}

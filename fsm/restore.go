@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"io"
-	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
@@ -165,7 +164,7 @@ func (f *FSM) build(h *header, r io.Reader) (*prepared, error) {
 	err := h.scan(r, &d.sum, func(name Name, record Record) error {
 		i, ok := current.records.Get(newItem(name, nil))
 		if !ok || i.record.Revision != record.Revision || !bytes.Equal(i.record.Value, record.Value) {
-			i = newItem(Name(strings.Clone(string(name))), &Record{bytes.Clone(record.Value), record.Revision})
+			i = newItem(name, &Record{bytes.Clone(record.Value), record.Revision})
 		}
 		d.records.Load(i)
 		d.hasher.add(&d.sum, i.name, i.record)

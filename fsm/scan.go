@@ -51,7 +51,7 @@ type scanner struct {
 }
 
 func (s *scanner) section(b []byte) error {
-	for r := newReader(b); len(r.rest) > 0; s.count++ {
+	for r := (&reader{rest: b}); len(r.rest) > 0; s.count++ {
 		s.last = r.name(s.last)
 		record := Record{Revision: r.number(8), Value: r.value()}
 		if r.bad || record.Value == nil || record.Revision == 0 || record.Revision > s.index {

@@ -43,7 +43,6 @@ type spool struct {
 	size, checked int64
 	blocks        []block
 	lookup        cursor
-	garbage       collector
 }
 
 type block struct {
@@ -80,7 +79,6 @@ func (s *spool) add(name fsm.Name, value []byte) error {
 	}
 	head := append(binary.BigEndian.AppendUint32(append(s.out.AvailableBuffer(), byte(len(name))), uint32(len(value))), name...)
 	s.size += int64(len(head) + len(value))
-	s.garbage.read(len(head) + len(value))
 	_, _ = s.out.Write(head) // the next write repeats an error
 	if _, err := s.out.Write(value); err != nil {
 		return spoolError(err)
@@ -118,7 +116,6 @@ func (s *spool) each(visit func(fsm.Name, []byte) error) error {
 		if err != nil || name == nil {
 			return err
 		}
-		s.garbage.read(len(name) + len(value))
 		if err := visit(fsm.Name(name), value); err != nil {
 			return err
 		}

@@ -52,7 +52,7 @@ func TestMemoryOfVerifyAndRestore(t *testing.T) {
 		c.Run("", "kv", "get", "secret/app/7")
 	}
 	harness.Figure(t, "peak RssAnon, sampled every 2 ms, of the CLI and of a restarted single node beyond its value before the command; values of 256 bytes",
-"64 MiB each", "%s", strings.Join(figures, "; "))
+		"64 MiB each", "%s", strings.Join(figures, "; "))
 }
 
 // fill writes the secrets with the numbers from first up to end.
