@@ -1,6 +1,8 @@
 package core_test
 
 import (
+	"runtime"
+	"sync"
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -43,4 +45,39 @@ func TestAllocationsOfARequest(t *testing.T) {
 			t.Errorf("%s allocates %v times, want at most %v", c.name, got, c.most)
 		}
 	}
+}
+
+// The test is not parallel, because it measures the heap of the whole process.
+func TestMemoryOfAToken(t *testing.T) {
+	s := setUp(t).unseal()
+	s.policy("service", `path "secret/data/service/*" { capabilities = ["read"] }`)
+	const tokens = 10_000
+	before := liveHeap()
+	s.serviceTokens(tokens, 3600)
+	if each := (liveHeap() - before) / tokens; each > 1536 {
+		t.Errorf("a token takes %d bytes, want at most 1,536", each)
+	}
+}
+
+func liveHeap() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+// serviceTokens creates tokens with typical metadata. The count is a multiple of 200.
+func (s *stage) serviceTokens(count int, ttl uint64) {
+	in := &conclavev1.CreateTokenRequest{
+		Policies: []string{"service"}, DisplayName: "billing-7d4f9c", TtlSeconds: ttl, Meta: map[string]string{"role": "billing", "node": "k8s-worker-17"},
+	}
+	var wg sync.WaitGroup
+	for range 200 {
+		wg.Go(func() {
+			for range count / 200 {
+				s.token(in)
+			}
+		})
+	}
+	wg.Wait()
 }

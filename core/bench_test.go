@@ -2,8 +2,6 @@ package core_test
 
 import (
 	"fmt"
-	"runtime"
-	"sync"
 	"testing"
 	"time"
 
@@ -74,31 +72,11 @@ func BenchmarkTokens(b *testing.B) {
 	tokens := testsize.Rounds(1_000_000, expiring)
 	s := setUp(b).unseal()
 	s.policy("service", `path "secret/data/service/*" { capabilities = ["read"] }`)
-	heap := func() uint64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return m.HeapAlloc
-	}
 	for b.Loop() {
-		before := heap()
-		create := func(n int, ttl uint64) {
-			in := &conclavev1.CreateTokenRequest{
-				Policies: []string{"service"}, DisplayName: "billing-7d4f9c", TtlSeconds: ttl, Meta: map[string]string{"role": "billing", "node": "k8s-worker-17"},
-			}
-			var wg sync.WaitGroup
-			for range 200 {
-				wg.Go(func() {
-					for range n / 200 {
-						s.token(in)
-					}
-				})
-			}
-			wg.Wait()
-		}
-		create(tokens-expiring, 24*3600)
-		create(expiring, 3600)
-		b.ReportMetric(float64(heap()-before)/float64(tokens), "B/token")
+		empty := liveHeap()
+		s.serviceTokens(tokens-expiring, 24*3600)
+		s.serviceTokens(expiring, 3600)
+		b.ReportMetric(float64(liveHeap()-empty)/float64(tokens), "B/token")
 
 		s.node.clock = s.node.clock.Add(time.Hour)
 		before, began := uint64(s.node.fsm.State().Len()), time.Now()

@@ -106,7 +106,10 @@ func TestKills(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "strike")
 	s := newSite(t, harness.Options{Build: faults, Env: []string{"CONCLAVE_STRIKE=" + file}}).withApprovers().withCI().withDatabase()
-	all, looks := pairs[:testsize.Rounds(len(pairs), 1)], 0
+	all, looks := pairs, 0
+	if testsize.Short() { // a kill in each stage of an order
+		all = [][2]string{pairs[0], pairs[1], pairs[5], pairs[9]}
+	}
 	for i, pair := range all {
 		as := s.runner()
 		s.ok(os.WriteFile(file, []byte(pair[0]+" kill\n"+pair[1]+" kill"), 0o600))

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,9 +35,10 @@ var effects = map[string]string{
 	"policy": "set-password",
 }
 
-// strikes are all of them, those of one change far apart: its next one waits for the last.
+// strikes are all of them, those of one change far apart: its next one waits for the last. A short
+// run has each step once, with the changes in turn.
 func strikes(changes ...string) (all []strike) {
-	for _, step := range []strike{
+	for i, step := range []strike{
 		{step: "begun", how: "kill"},
 		{step: "saved", how: "kill"},
 		{step: "prepared", how: "kill"},
@@ -52,8 +52,9 @@ func strikes(changes ...string) (all []strike) {
 		{step: "request", how: "pause"},
 		{step: "changed", how: "pause"},
 	} {
-		for _, change := range changes {
-			if (step.step == "saved" || step.step == "set") && change != "root" {
+		rootOnly := step.step == "saved" || step.step == "set"
+		for j, change := range changes {
+			if rootOnly && change != "root" || !rootOnly && testsize.Short() && j != i%len(changes) {
 				continue
 			}
 			step.change = change
@@ -257,10 +258,6 @@ func TestKills(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)
 	all := strikes("create", "rotate", "renew", "alternate", "revoke", "root", "due")
-	if testsize.Short() {
-		rand.New(rand.NewPCG(testsize.Seed(t), 0)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-		all = all[:3]
-	}
 	watched := k.watch(t, "web", "pair", "timed")
 	for _, s := range all {
 		k.round(s)
@@ -289,7 +286,7 @@ func TestRotatorKills(t *testing.T) {
 	k.must("write", "sys/rotation/policies/web", map[string]any{"path": "database/static-roles/web", "max_age": "1d", "rotator": "database"})
 	all := strikes("policy")
 	if testsize.Short() {
-		all = all[:1]
+		all = []strike{all[0], all[len(all)-1]} // a kill and a pause; TestKills has the steps between
 	}
 	password := func() string {
 		var got account

@@ -24,10 +24,9 @@ func TestClocks(t *testing.T) {
 		end   time.Time
 	}
 	var worstEarly, worstLate time.Duration
-	rounds := 0
 	for _, of := range []string{"leader", "follower"} {
 		for _, jump := range []time.Duration{time.Hour, -time.Hour, 0} {
-			if rounds++; testsize.Short() && rounds > 1 {
+			if testsize.Short() && (of == "follower") != (jump == 0) { // each kind of jump once
 				continue
 			}
 			node := l.Leader()

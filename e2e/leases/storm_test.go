@@ -172,6 +172,12 @@ func TestFailoverWithManyLeases(t *testing.T) {
 		}
 	}
 	l.mu.Unlock()
+	if late := first.Sub(elected); late > testsize.Deadline(5*time.Second) {
+		t.Errorf("the next leader revoked the first lease %v after its election", late)
+	}
+	if each > 1500 && !testsize.Short() { // with few leases, fixed costs dominate
+		t.Errorf("a lease takes %.0f bytes, want at most 1,500", each)
+	}
 	harness.Figure(t, fmt.Sprintf("%d live leases on three nodes; memory is the growth of the leader's live heap", n), "1,500 bytes, 3 s",
 		"a lease takes %.0f bytes; the next leader revokes the first due lease %.1f s after its election, %.1f s after the kill",
 		each, max(first.Sub(elected), 0).Seconds(), first.Sub(killed).Seconds())

@@ -122,17 +122,11 @@ func (w *clients) check(t *testing.T, c *harness.Cluster, excused func(error) bo
 // that stopped refused or cut off what they were asked.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	var o harness.Options
-	if !testsize.Short() {
-		o.Build.Commit = release
-	}
 	harness.Binary(t, harness.Build{}) // before anybody counts requests
-	c := harness.Start(t, o)
-	first, address := "", c.Balanced()
-	if !testsize.Short() {
-		calls, excuses := fromTheRelease(t, c, address)
-		first = fmt.Sprintf("3 nodes of %s upgraded under %d requests, of which %d got an internal error from an old node that stopped; ", release, calls, excuses)
-	}
+	c := harness.Start(t, harness.Options{Build: harness.Build{Commit: release}})
+	address := c.Balanced()
+	calls, excuses := fromTheRelease(t, c, address)
+	first := fmt.Sprintf("3 nodes of %s upgraded under %d requests, of which %d got an internal error from an old node that stopped; ", release, calls, excuses)
 	rounds := testsize.Rounds(5, 1)
 	harness.Report(t, "no unseal by hand, data whole, no failed request but for internal errors of old nodes",
 		"%s%d times all 3 updated at once under %d requests, of which none failed", first, rounds, inTheSameMinute(t, c, address, rounds))

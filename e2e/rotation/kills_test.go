@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -219,16 +218,12 @@ func TestKills(t *testing.T) {
 	k.store("generated", &conclavev1.RotationPolicy{Rotator: "generate"})
 
 	var all []strike
-	for secret, steps := range map[string][]string{"key": {"create", "set", "test", "grace", "undo"}, "generated": {"create", "grace"}} {
-		for _, step := range steps {
-			for _, when := range []string{"before", "after"} {
-				all = append(all, strike{secret, when, step, "kill"}, strike{secret, when, step, "pause"})
+	for i, at := range [][2]string{{"key", "create"}, {"key", "set"}, {"key", "test"}, {"key", "grace"}, {"key", "undo"}, {"generated", "create"}, {"generated", "grace"}} {
+		for j, way := range [][2]string{{"before", "kill"}, {"after", "kill"}, {"before", "pause"}, {"after", "pause"}} {
+			if !testsize.Short() || j == i%4 { // a short run has each step once
+				all = append(all, strike{at[0], way[0], at[1], way[1]})
 			}
 		}
-	}
-	if testsize.Short() {
-		rand.New(rand.NewPCG(testsize.Seed(t), 0)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-		all = all[:1]
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var looks atomic.Int64

@@ -51,7 +51,7 @@ func expect(t *testing.T, command string, succeeds bool, texts ...string) string
 
 func TestPassingProject(t *testing.T) {
 	project(t, "", "", nil)
-	expect(t, "verdicts", false, "run make test first")
+	expect(t, "verdicts", false, "run make test and make accept first")
 	expect(t, "test", true, "1 passed, 0 failed, 0 skipped")
 	expect(t, "accept", true, "PASS    a/both  Both work. (Without its 1 package tests.)")
 	expect(t, "verdicts", true, "PASS    a/both  Both work.\n", "a/long  Runs only in make soak.", "2 passed, 0 failed, 1 skipped")
@@ -59,7 +59,7 @@ func TestPassingProject(t *testing.T) {
 	if out := expect(t, "bench", true, "FIGURE  b/speed", "figure: 3 s"); strings.Contains(out, "PASS") {
 		t.Errorf("a measurement passes:\n%s", out)
 	}
-	expect(t, "accept b", false, `no topic "b"`, "one of: a")
+	expect(t, "accept b", false, `nothing to run for "b"`, "one of: a")
 }
 
 func TestSkippedTestsFailOnlyInCI(t *testing.T) {
@@ -70,9 +70,9 @@ func TestSkippedTestsFailOnlyInCI(t *testing.T) {
 	expect(t, "soak G1", false, "incomplete")
 }
 
-func TestTestThatNoRunCompilesFailsInCI(t *testing.T) {
+func TestTestThatNoRunCompilesFails(t *testing.T) {
 	project(t, "", "", map[string]string{"unit/hidden_test.go": "//go:build never\n\npackage unit\nfunc TestHidden(t *testing.T) {}\n"})
-	expect(t, "test", true)
+	expect(t, "test", false, "unit.TestHidden did not run")
 	expect(t, "accept", true)
 	expect(t, "verdicts", false, "FAIL  unit.TestHidden did not run")
 }
@@ -82,6 +82,14 @@ func TestFailuresArePrinted(t *testing.T) {
 	expect(t, "test", false, "--- FAIL: unit.TestUnit", "wrong value", "0 passed, 1 failed")
 	expect(t, "accept", false, "FAIL    a/both", "panic: crash")
 	expect(t, "verdicts", false, "unit.TestUnit failed", "e2e/flow.TestFlow failed", "e2e/flow.TestLong did not run")
+}
+
+func TestNoFilterHidesAFailure(t *testing.T) {
+	t.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -skip=/bad -run=Other")
+	project(t, `t.Run("bad", func(t *testing.T) { t.Fail() })`, "", map[string]string{
+		"example/example_test.go": "package example\nfunc Example() {\n// Output: something\n}\n",
+	})
+	expect(t, "test", false, "--- FAIL: unit.TestUnit/bad", "--- FAIL: example.Example")
 }
 
 func TestBuildErrorsFail(t *testing.T) {

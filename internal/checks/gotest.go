@@ -16,8 +16,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-// All runs use the same tags, so that each package is compiled once. make lint runs vet.
-var commonFlags = []string{"test", "-tags=accept,faults", "-count=1", "-vet=off"}
+// All runs use the same tags, so that each package is compiled once. make lint runs vet. The empty
+// filters override any in GOFLAGS.
+var commonFlags = []string{"test", "-tags=accept,faults", "-count=1", "-vet=off", "-run=", "-skip="}
 
 // logDir keeps the JSON output of the runs.
 const logDir = "bin/checks"
@@ -56,14 +57,15 @@ var packageSuite, endToEndSuite = suite{"test", false}, suite{"accept", true}
 func (s suite) log() string { return filepath.Join(logDir, s.name+".json") }
 
 func runSuite(out io.Writer, s suite, all []test) (*results, error) {
-	dirs := map[string]bool{}
-	for _, t := range all {
-		if t.endToEnd() == s.endToEnd {
-			dirs["./"+t.dir] = true
-		}
-	}
+	listed, err := exec.Command("go", "list", "-e", "-tags=accept,faults", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}", "./...").Output()
 	r := newResults()
-	return r, r.record(out, s.log(), short.command(append([]string{"-json"}, slices.Sorted(maps.Keys(dirs))...)...))
+	if err != nil {
+		return r, fmt.Errorf("go list: %w", err)
+	}
+	other := func(t test) bool { return t.endToEnd() != s.endToEnd }
+	packages := slices.DeleteFunc(strings.Fields(string(listed)), func(p string) bool { return other(test{dir: strings.TrimPrefix(p, module)}) })
+	err = r.record(out, s.log(), short.command(append([]string{"-json"}, packages...)...))
+	return r, errors.Join(err, r.absent(slices.DeleteFunc(slices.Clone(all), other)))
 }
 
 // runTests runs the tests package by package, because names repeat between packages.
@@ -80,7 +82,8 @@ func runTests(out io.Writer, tests []test, s size) (*results, error) {
 	for _, dir := range slices.Sorted(maps.Keys(names)) {
 		commands = append(commands, s.command("-json", "-run=^("+strings.Join(names[dir], "|")+")$", "./"+dir))
 	}
-	return r, r.record(out, filepath.Join(logDir, "topic.json"), commands...)
+	err := r.record(out, filepath.Join(logDir, "topic.json"), commands...)
+	return r, errors.Join(err, r.absent(tests))
 }
 
 // record runs go test commands, and adds their output to the results and to a new log file.

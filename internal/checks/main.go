@@ -102,7 +102,7 @@ func judgeSuites(out io.Writer, table []promise, all []test) error {
 	for _, s := range []suite{packageSuite, endToEndSuite} {
 		f, err := os.Open(s.log())
 		if err != nil {
-			return fmt.Errorf("%w; run make %s first", err, s.name)
+			return fmt.Errorf("%w; run make test and make accept first", err)
 		}
 		if err := errors.Join(r.read(f, io.Discard), f.Close()); err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 )
@@ -145,4 +146,19 @@ func (x *result) skipReason() string {
 
 func (r *results) failed() bool {
 	return slices.ContainsFunc(r.inOrder, func(x *result) bool { return x.outcome == failed || x.outcome == 0 })
+}
+
+// absent returns an error if tests did not run and no failure explains that. On other systems than
+// Linux, many tests are not compiled.
+func (r *results) absent(tests []test) error {
+	if r.failed() || runtime.GOOS != "linux" {
+		return nil
+	}
+	var problems []error
+	for _, t := range tests {
+		if outcome, why := r.outcome(t); outcome == missing && !t.benchmark() {
+			problems = append(problems, errors.New(why))
+		}
+	}
+	return errors.Join(problems...)
 }

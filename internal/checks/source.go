@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io/fs"
 	"path"
 	"regexp"
@@ -24,7 +25,7 @@ func (t test) top() test {
 	return t
 }
 
-var testFunction = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w*)\(\w+ \*testing\.[TFB]\)`)
+var testFunction = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w*)\(\w* ?\*testing\.[TFB]\)`)
 
 // findTests lists the tests of the module from its sources. It ignores build constraints on
 // purpose: a test that no run compiles must show up as missing.
@@ -40,7 +41,11 @@ func findTests(root fs.FS) (all []test, err error) {
 		}
 		text, err := fs.ReadFile(root, file)
 		for _, m := range testFunction.FindAllSubmatch(text, -1) {
-			all = append(all, test{path.Dir(file), string(m[1])})
+			t := test{path.Dir(file), string(m[1])}
+			if slices.Contains(all, t) {
+				return fmt.Errorf("two tests are named %s, so one would hide the other's result; rename one", t)
+			}
+			all = append(all, t)
 		}
 		return err
 	})

@@ -88,7 +88,7 @@ func choose(table []promise, topic string, when []schedule) (chosen []promise, e
 	}
 	if len(chosen) == 0 {
 		slices.Sort(topics)
-		return nil, fmt.Errorf("this target has no topic %q; use a guarantee such as G1, a row of %s as topic/name, or one of: %s",
+		return nil, fmt.Errorf("this target has nothing to run for %q; use a guarantee such as G1, a row of %s as topic/name, or one of: %s",
 			topic, tablePath, strings.Join(slices.Compact(topics), ", "))
 	}
 	return chosen, nil
