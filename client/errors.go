@@ -54,6 +54,7 @@ type Error struct {
 	cause    error
 	harmless bool // certainly without effect
 	down     bool // the node is sealed or cannot be reached
+	silent   bool // the node cannot be reached or did not respond in time
 	renewed  bool // the caller has a newer certificate than the one that was refused
 }
 
@@ -114,9 +115,10 @@ func fromStatus(address string, err error) *Error {
 	switch s.Code() {
 	case codes.Canceled, codes.DeadlineExceeded:
 		e.Message = address + " did not answer in time"
+		e.silent = true
 	case codes.Unavailable:
 		e.Message = address + " cannot be reached: " + reachability(e.Message)
-		e.down = true
+		e.down, e.silent = true, true
 	case codes.Unimplemented:
 		if strings.Contains(e.Message, "unexpected HTTP status code") { // gRPC's words for a plain 404
 			host, _, _ := net.SplitHostPort(address)

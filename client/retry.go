@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -31,6 +32,7 @@ type retry struct {
 	token    string    // of the last attempt
 	unknown  bool      // an attempt may have taken effect
 	answer   *Error    // the last one of a node that was neither sealed nor out of reach
+	sealed   string    // the last response of a sealed node, with its address
 }
 
 // patience is the limit of the next attempt; 0 means none.
@@ -74,6 +76,7 @@ func (r *retry) judge(ctx context.Context, at *node, e *Error, sent bool) error 
 	if e.down && r.down < count && r.answer != nil {
 		e = r.answer // tells more than that another node is down
 	}
+	e = r.withSealed(e)
 	r.nodes.leave(at)
 	switch {
 	case r.nodes.closed.Load():
@@ -86,11 +89,28 @@ func (r *retry) judge(ctx context.Context, at *node, e *Error, sent bool) error 
 	return nil
 }
 
+// withSealed adds the response of a sealed node to the error of a node that did not respond. The
+// reason stays ErrUnavailable: callers take ErrSealed for the state of the cluster, which a single
+// restarted or removed node does not show.
+func (r *retry) withSealed(e *Error) *Error {
+	if !e.silent || r.sealed == "" {
+		return e
+	}
+	both := *e
+	both.Message = r.sealed + "; " + e.Message
+	return &both
+}
+
 func (r *retry) note(at *node, e *Error, uncertain bool) {
 	if r.began.IsZero() {
 		r.began = time.Now()
 	}
 	r.unknown = r.unknown || uncertain && r.way != login
+	if e.Reason == ErrSealed {
+		r.sealed = at.address + ": " + e.Message
+	} else if strings.HasPrefix(r.sealed, at.address+": ") {
+		r.sealed = ""
+	}
 	if at.extra {
 		return // the nodes of the config have their turn yet
 	}

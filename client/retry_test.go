@@ -150,3 +150,21 @@ func TestCallWaitsUntilItsQuotaHasRoom(t *testing.T) {
 		}
 	})
 }
+
+// The error was that of the last attempt, so it hid a sealed node behind nodes that were down.
+func TestErrorNamesSealedNodeWhenOthersAreUnreachable(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t)
+		sealed := cluster.node(func(context.Context, call) (any, error) {
+			return nil, refusal(codes.Unavailable, "sealed", "the node is sealed")
+		})
+		dead := cluster.node(nil)
+		dead.server.Stop()
+		_, err := cluster.client(client.Config{FailFast: true}, sealed, dead).KV("").Get(t.Context(), "a")
+		want := sealed.address + ": the node is sealed; " + dead.address + " cannot be reached"
+		if !errors.Is(err, client.ErrUnavailable) || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("got %v, want ErrUnavailable with %q", err, want)
+		}
+	})
+}
