@@ -29,7 +29,7 @@ func (v *holdView) text() string {
 		text = append(text, "- "+note)
 	}
 	return strings.Join(append(text, fmt.Sprintf(
-		"After your confirmation everybody is served again. Then count: policies %d, entities %d, auth methods %d, tokens %d.", v.Policies, v.Entities, v.AuthMethods, v.Tokens),
+		"Confirming enables policies (%d), entities (%d), auth methods (%d) and tokens (%d), and all clients are served again.", v.Policies, v.Entities, v.AuthMethods, v.Tokens),
 		fmt.Sprintf("Leases that can expire again: %d. Changes at other systems that are then made: %d.", v.Leases, v.Outside)), "\n")
 }
 

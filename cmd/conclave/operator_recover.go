@@ -40,7 +40,7 @@ standard input. All other nodes are removed for good, and others can join. Only 
 			if plan.GetHindrance() != "" {
 				return errors.New(plan.GetHindrance())
 			}
-			if err := confirm(c, "%s goes on alone. What only the lost nodes had is lost. Never start them with their data again: they would be a second cluster, with old secrets.", plan.GetNodeId()); err != nil {
+			if err := confirm(c, "%s will become the only member of the cluster. Writes that only the other nodes have will be lost. Never start those nodes with their old data: they can form a second cluster with old secrets.", plan.GetNodeId()); err != nil {
 				return err
 			}
 			request := new(conclavev1.RecoverRequest)
@@ -57,13 +57,13 @@ standard input. All other nodes are removed for good, and others can join. Only 
 				request.Shares = append(request.Shares, string(share.Expose()))
 				share.Wipe()
 			}
-			busy.start("going on alone")
+			busy.start("recovering the cluster")
 			out, err := node.Recover(c.Context(), request)
 			if err != nil {
 				return client.FromStatus(err)
 			}
 			return show(c, out, sections{
-				linef("%s is the cluster now. Removed for good: %s.", plan.GetNodeId(), strings.Join(out.GetRemoved(), ", ")),
+				linef("Recovered the cluster with %s as its only member. Permanently removed: %s.", plan.GetNodeId(), strings.Join(out.GetRemoved(), ", ")),
 				line("Look at it, and let it serve everybody with `conclave operator confirm`. Then add nodes: `conclave operator join-token NODE`."),
 			})
 		},

@@ -171,6 +171,8 @@ func (g *giving) run(c *cobra.Command) (v ceremonyView, err error) {
 		id, text = now.ID, now.unconfirmedFacts()
 	}
 	switch {
+	case err == nil && id == "" && g.late:
+		return v, fmt.Errorf("no new shares await verification; if the leader restarted or changed, they are void: repeat `%s`", hint(c, "operator rekey share"))
 	case err == nil && id == "":
 		return v, fmt.Errorf("no share is needed now: `%s status` tells why", c.Parent().CommandPath())
 	case err == nil:

@@ -65,7 +65,7 @@ func verifyLocally(c *cobra.Command, path string, open bool, cause error) error 
 	if err != nil {
 		return errors.New(fault.From(err).Msg)
 	}
-	out, state := file.Response(), "whole, but not authenticated; add --open to do that with its key shares"
+	out, state := file.Response(), "intact, but not authenticated; add --open to do that with its key shares"
 	if open {
 		shares, err := askShares(c, out.Threshold)
 		defer wipeShares(shares)
@@ -77,7 +77,7 @@ func verifyLocally(c *cobra.Command, path string, open bool, cause error) error 
 			return errors.New(fault.From(err).Msg)
 		}
 		ring.Wipe()
-		out.Opened, state = true, "whole and genuine"
+		out.Opened, state = true, "intact and genuine"
 	}
 	out.Notes = []string{"no cluster has checked the snapshot: " + cause.Error()}
 	return show(c, snapshotAnswer(out), sections{snapshotFacts(out, state), snapshotNotes(out)})
@@ -118,12 +118,12 @@ func snapshotFacts(r *conclavev1.RestoreSnapshotResponse, state string) facts {
 func verified(r *conclavev1.RestoreSnapshotResponse) sections {
 	switch {
 	case r.GetOwn() && r.GetRetiredKeys():
-		return sections{snapshotFacts(r, "whole, but authenticated by keys that this cluster has retired; restoring it needs --allow-retired-keys"), line(ownPlan(r)), leftOut(r)}
+		return sections{snapshotFacts(r, "intact, but authenticated by keys that this cluster has retired; restoring it needs --allow-retired-keys"), line(ownPlan(r)), leftOut(r)}
 	case r.GetOwn():
-		return sections{snapshotFacts(r, "whole, and made by this cluster"), line(ownPlan(r)), leftOut(r)}
+		return sections{snapshotFacts(r, "intact, and made by this cluster"), line(ownPlan(r)), leftOut(r)}
 	case !r.GetOpened():
-		return sections{snapshotFacts(r, "whole; with its key shares it can also be shown to be genuine")}
+		return sections{snapshotFacts(r, "intact; with its key shares it can also be shown to be genuine")}
 	}
 	counts := facts{{"Mounts", fmt.Sprint(r.GetMounts())}, {"Namespaces", fmt.Sprint(r.GetNamespaces())}, {"Records", fmt.Sprint(r.GetRecords())}}
-	return sections{append(snapshotFacts(r, "whole and genuine"), counts...), leftOut(r)}
+	return sections{append(snapshotFacts(r, "intact and genuine"), counts...), leftOut(r)}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,11 +31,20 @@ A holder needs no identity, only the address of a node and the cluster's CA, whi
   cat share-1 share-2 share-3 | conclave operator unseal
   CONCLAVE_ADDR=n1.example CONCLAVE_CACERT=ca.crt conclave operator unseal    # on the machine of a holder`,
 		Args: positional(),
-		RunE: func(c *cobra.Command, _ []string) error { return u.run(c) },
+		RunE: func(c *cobra.Command, _ []string) error { return withRecoverHint(u.run(c)) },
 	}
 	c.Flags().BoolVar(&u.expired, "expired", false, "trust nodes whose certificates have expired while the cluster was off")
 	c.Flags().BoolVar(&u.reset, "reset", false, "forget the shares given so far, and begin anew")
 	return c
+}
+
+// withRecoverHint adds the next step to an error that reports a missing leader. Such an error has
+// no reason of its own, so only its message identifies it.
+func withRecoverHint(err error) error {
+	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "leader") || strings.Contains(err.Error(), "operator recover") {
+		return err
+	}
+	return fmt.Errorf("%w\nIf the quorum is permanently lost, run `conclave operator recover` on a surviving node", err)
 }
 
 type unsealing struct {
