@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
@@ -248,5 +249,76 @@ func TestRestoreReportsRecordsWithoutAKind(t *testing.T) {
 	slices.Sort(out.Left)
 	if out.Records != 0 || len(out.Left) != 2 || !strings.HasPrefix(out.Left[0], "core/future:") || !strings.HasPrefix(out.Left[1], "secret/:") {
 		t.Errorf("the restore says %v", out)
+	}
+}
+
+func TestRestoreSkipsWhatWouldLoseAVersion(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	for name, most := range map[string]int{"full": 1000, "single": 1} {
+		s.op(engine.Write, "secret/metadata/"+name, fmt.Sprintf(`{"max_versions": %d}`, most))
+		s.must(engine.Write, "secret/data/"+name, put(name, "a"))
+	}
+	file := s.archive()
+	for range 999 {
+		s.must(engine.Write, "secret/data/full", put("full", "b"))
+	}
+	s.must(engine.Write, "secret/data/single", put("single", "b"))
+	s.op(engine.Delete, "secret/data/single", "")
+	if got := actionsOf(s.mustRestore(&snapshot.Request{MissingOnly: true}, file)); got != "skip secret/single" {
+		t.Errorf("the restore of missing secrets says: %s", got)
+	}
+	s.op(engine.Write, "secret/undelete/single", `{"versions": [2]}`)
+	s.wantVersions("single", "", "b")
+	if got := actionsOf(s.mustRestore(new(snapshot.Request), file)); got != "skip secret/full, replace secret/single" {
+		t.Errorf("the restore says: %s", got)
+	}
+	if out := s.mustRestore(&snapshot.Request{Secret: "secret/full"}, file); out.Different != 1 || !strings.Contains(out.Secrets[0].Reason, "removes the oldest") {
+		t.Errorf("the restore of one secret says: %v", out)
+	}
+}
+
+func TestRestoreReportsExpiredValues(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	for _, name := range []string{"changed", "purged"} {
+		s.op(engine.Write, "secret/metadata/"+name, `{"delete_version_after": "1h"}`)
+		s.must(engine.Write, "secret/data/"+name, put(name, "a"))
+	}
+	file := s.archive()
+	s.tick(2 * time.Hour)
+	s.must(engine.Write, "secret/data/changed", put("changed", "b"))
+	s.op(engine.Delete, "secret/metadata/purged", "")
+	out := s.mustRestore(new(snapshot.Request), file)
+	if actionsOf(out) != "skip secret/changed, skip secret/purged" || !strings.Contains(out.Secrets[0].Reason, "expired") {
+		t.Errorf("the restore says: %v", out)
+	}
+	if out := s.mustRestore(&snapshot.Request{Secret: "secret/purged"}, file); out.Missing != 1 || !strings.Contains(out.Secrets[0].Reason, "undelete") {
+		t.Errorf("the restore of one secret says: %v", out)
+	}
+	s.op(engine.Write, "secret/undelete/purged", `{"versions": [1]}`)
+	s.wantVersions("purged", "a")
+}
+
+func TestRestoreAfterAMountWasMovedAndReplaced(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	for _, name := range []string{"first", "again"} {
+		s.op(engine.Write, "sys/mounts/"+name, `{"type": "kv-v1"}`)
+		s.op(engine.Write, name+"/x", `{"a": "old"}`)
+	}
+	file := s.archive()
+	s.op(engine.Write, "sys/remount", `{"from": "first", "to": "moved"}`)
+	s.op(engine.Write, "moved/x", `{"a": "new"}`)
+	if got := actionsOf(s.mustRestore(&snapshot.Request{Secret: "moved/x"}, file)); got != "replace moved/x" {
+		t.Errorf("the restore into a moved mount says: %s", got)
+	}
+	if got := s.op(engine.Read, "moved/x", ""); got["object"] != s.op(engine.Read, "again/x", "")["object"] {
+		t.Errorf("the secret is %v", got)
+	}
+	s.op(engine.Delete, "sys/mounts/again", "")
+	s.op(engine.Write, "sys/mounts/again", `{"type": "kv-v1"}`)
+	if _, err := s.restoring(&snapshot.Request{Mount: "again"}, file); !fault.Is(err, fault.Precondition) {
+		t.Errorf("the restore of a mount whose path is taken: %v", err)
 	}
 }

@@ -14,7 +14,9 @@ func kvRestore() *cobra.Command {
 		Long: `Restore a secret from a snapshot. You need the permissions to restore snapshots and to write the secret.
 
 A missing secret is restored with all its versions. An existing one gets the newest value of the snapshot as a new version, even if that
-value was destroyed since. A snapshot of another cluster needs key shares of that cluster; in scripts they are lines of standard input.`,
+value was destroyed since. Where no history is kept (kv-v1, or max_versions 1), the current value is replaced and lost.
+
+A snapshot of another cluster needs key shares of that cluster; in scripts they are lines of standard input.`,
 		Example:           "  conclave kv restore --from monday.archive secret/app/db",
 		Args:              positional("PATH"),
 		ValidArgsFunction: completePath,
@@ -40,10 +42,18 @@ value was destroyed since. A snapshot of another cluster needs key shares of tha
 				return err
 			}
 			text := "%s already has its value of %s."
-			if out.GetMissing() > 0 {
-				text = "%s is back as it was at %s."
-			} else if out.GetDifferent() > 0 {
+			switch {
+			case out.GetMissing() > 0:
+				text = "Restored %s from the snapshot of %s."
+			case out.GetReplaced() > 0:
+				text = "Replaced the value of %s with that of %s. The secret keeps no history, so the previous value is lost."
+			case out.GetDifferent() > 0:
 				text = "%s has its value of %s again."
+			}
+			for _, s := range out.GetSecrets() {
+				if s.GetReason() != "" {
+					warn(c, s.GetPath()+": "+s.GetReason())
+				}
 			}
 			return show(c, snapshotAnswer(out), linef(text, printable(args[0]), when(out.GetMade().AsTime())))
 		},

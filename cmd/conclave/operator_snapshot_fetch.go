@@ -14,7 +14,9 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/core/snapshot/snapfile"
 	"github.com/conclave-secrets/conclave/internal/bucket"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 func snapshotFetch() *cobra.Command {
@@ -113,7 +115,7 @@ func (s *snapshots) choose(args []string) (archiveView, error) {
 	return s.all[0], nil
 }
 
-// fetch writes a snapshot to a file, which exists once it is complete.
+// fetch writes a snapshot to a file, which exists once it is complete and verified.
 func (s *snapshots) fetch(ctx context.Context, a archiveView, path string) error {
 	busy.start("downloading the snapshot")
 	files, err := replacing(path)
@@ -122,6 +124,11 @@ func (s *snapshots) fetch(ctx context.Context, a archiveView, path string) error
 	}
 	f := files[0]
 	if err = s.copy(ctx, a, io.NewOffsetWriter(f, 0)); err == nil {
+		if _, err = snapfile.Scan(io.NewSectionReader(f, 0, int64(a.Size)), nil); err != nil {
+			err = fmt.Errorf("%s fails verification: %s", printable(a.Name), fault.From(err).Msg)
+		}
+	}
+	if err == nil {
 		err = errors.Join(f.Truncate(int64(a.Size)), f.Sync(), f.Close())
 	}
 	if err != nil {

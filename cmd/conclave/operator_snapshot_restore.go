@@ -49,6 +49,9 @@ An interrupted restore continues when you run it again.`,
 			if selects && request.Credentials {
 				return usage("--credentials restores only passwords of other systems, and takes no selection of mounts or secrets")
 			}
+			if err := checkRestoreScope(c, request, selects); err != nil {
+				return err
+			}
 			preview := proto.CloneOf(request)
 			preview.Verify, preview.Preview, preview.Credentials = true, true, false
 			plan, err := sendSnapshot(c, args[0], preview)
@@ -74,12 +77,27 @@ An interrupted restore continues when you run it again.`,
 	f.BoolVar(&dryRun, "dry-run", false, "show what would be restored, and change nothing")
 	f.BoolVar(&request.MissingOnly, "missing-only", false, "restore only secrets that have no current value")
 	f.StringVar(&request.Mount, "mount", "", "restore only the mount at this `path`")
-	f.StringVar(&request.OnlyNamespace, "only-namespace", "", "restore only the namespace at this `path`, and those in it")
+	f.StringVar(&request.OnlyNamespace, "only-namespace", "", "restore only the namespace at this full `path`, and those in it")
 	f.BoolVar(&request.IncludeDestroyed, "include-destroyed", false, "also restore values that were destroyed after the snapshot")
 	allowRetiredKeys(c, request)
 	f.StringArrayVar(&logs, "audit", nil, "`directory` or file with an audit log of the old cluster; once for each node")
 	f.BoolVar(&request.Credentials, "credentials", false, "restore only the passwords that were set at other systems")
 	return c
+}
+
+// checkRestoreScope handles a configured namespace, which does not limit a restore. Released
+// scripts may run with one, so only a selection is rejected.
+func checkRestoreScope(c *cobra.Command, request *conclavev1.RestoreSnapshotRequest, selects bool) error {
+	config, err := configuration(c)
+	if err != nil || config.Namespace == "" || request.OnlyNamespace != "" {
+		return err
+	}
+	name := printable(config.Namespace)
+	if selects {
+		return usage("the namespace %s does not limit a restore; add --only-namespace %s, or --namespace / to start at the root namespace", name, name)
+	}
+	warn(c, fmt.Sprintf("the restore covers the whole cluster, not only the namespace %s; --only-namespace %s limits it", name, name))
+	return nil
 }
 
 func allowRetiredKeys(c *cobra.Command, request *conclavev1.RestoreSnapshotRequest) {
@@ -99,8 +117,9 @@ func restoreOwn(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 	if err != nil {
 		return err
 	}
-	done := linef("Restored %d mounts and %d missing secrets. %d changed secrets got a new version, %d were replaced and %d skipped.",
-		out.GetMounts(), out.GetMissing(), out.GetDifferent()-out.GetReplaced(), out.GetReplaced(), out.GetSkipped())
+	done := linef("Restored %s and %s. Added a new version to %s, replaced the value of %d and skipped %d.",
+		quantity(out.GetMounts(), "mount"), quantity(out.GetMissing(), "missing secret"),
+		quantity(out.GetDifferent()-out.GetReplaced(), "changed secret"), out.GetReplaced(), out.GetSkipped())
 	return show(c, snapshotAnswer(out), sections{done, secretPaths(out, pathsAsked), leftOut(out), snapshotNotes(out)})
 }
 
@@ -134,10 +153,21 @@ func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 
 func ownPlan(r *conclavev1.RestoreSnapshotResponse) string {
 	if r.GetRecords() == 0 && r.GetMounts() == 0 && r.GetSkipped() == 0 {
+		if len(r.GetLeft()) > 0 {
+			return "A restore changes nothing, and leaves out the following."
+		}
 		return "Nothing is missing or different."
 	}
-	return fmt.Sprintf("Restoring the snapshot of %s adds %d mounts and %d missing secrets.\n%d changed secrets get a new version, %d lose their current value and %d are skipped.",
-		when(r.GetMade().AsTime()), r.GetMounts(), r.GetMissing(), r.GetDifferent()-r.GetReplaced(), r.GetReplaced(), r.GetSkipped())
+	return fmt.Sprintf("Restoring the snapshot of %s adds %s and %s.\nIt adds a new version to %s, replaces the value of %d and skips %d.",
+		when(r.GetMade().AsTime()), quantity(r.GetMounts(), "mount"), quantity(r.GetMissing(), "missing secret"),
+		quantity(r.GetDifferent()-r.GetReplaced(), "changed secret"), r.GetReplaced(), r.GetSkipped())
+}
+
+func quantity[N uint32 | uint64](n N, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
 }
 
 func previewOf(plan *conclavev1.RestoreSnapshotResponse, most int) sections {

@@ -134,7 +134,8 @@ func awaitArchive(c *cobra.Command, cluster *client.Client) (scheduleStatus, err
 		case err != nil || !s.Due || s.Newest != nil && s.Newest.Created.After(set):
 			return s, err
 		case s.Failure != "":
-			return s, fmt.Errorf("the schedule is set, and its first archive has failed: %s", s.Failure)
+			return s, fmt.Errorf("the schedule is set, and its first snapshot has failed: %s\n"+
+				"It has replaced any previous schedule, so no snapshots are saved until you fix the cause or run `schedule set` with working settings", s.Failure)
 		case time.Now().After(end):
 			return s, errors.New("the schedule is set, and its first archive is not ready yet; `conclave operator snapshot schedule show` tells of it")
 		}

@@ -117,11 +117,7 @@ func (s *Store) writeSchedule(_ context.Context, call *engine.Call, in *conclave
 	if in.SessionToken != "" && state.FormatOf(tx.View) < 3 {
 		return nil, fault.New(fault.Precondition, "a node of the cluster has a version without session tokens; upgrade it first, 'conclave operator members' lists the nodes")
 	}
-	if in.Keep < r.Schedule.GetKeep() || in.IntervalSeconds < r.Schedule.GetIntervalSeconds() {
-		retain(r, call.Now)
-	}
-	r.Schedule, r.Since = in, call.Now.Unix()
-	r.Generation++
+	r.replaceSchedule(in, call.Now)
 	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r.BackupRecord, 0)
 }
 
@@ -142,18 +138,16 @@ func (s *Store) deleteSchedule(_ context.Context, call *engine.Call, _ *conclave
 // prune ends the retention by previous schedules. The job then deletes what has expired.
 func (s *Store) prune(_ context.Context, call *engine.Call, _ *conclavev1.BackupRequest) (*conclavev1.BackupEmpty, error) {
 	tx := state.Whole(call.Tx)
-	r, err := read(tx)
+	r, err := load(tx)
 	if err != nil {
 		return nil, err
 	}
 	if r.Schedule == nil {
 		return nil, errNone
 	}
-	for _, a := range r.Archives {
-		a.RetainedUntil = 0
-	}
+	r.release()
 	tx.After(func(context.Context) error { s.pruned.Store(true); return nil })
-	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r, 0)
+	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r.BackupRecord, 0)
 }
 
 func (s *Store) listArchives(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.BackupArchives, error) {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 )
 
@@ -45,7 +46,7 @@ func fates(r *record, now time.Time) []fate {
 			f.expires, f.surplus = max(f.expires, until), false
 		}
 		switch {
-		case r.Schedule == nil, a == fallback, inBucket(a.Location) && a.Location != locationOf(r.Schedule):
+		case r.Schedule == nil, a == fallback, r.inOtherBucket(a):
 			f = fate{expires: never}
 		case a.Hidden && f.surplus:
 			f.expires = never
@@ -88,6 +89,31 @@ func retain(r *record, now time.Time) {
 			a.RetainedUntil = f.expires
 		}
 	}
+}
+
+// replaceSchedule sets a new schedule. Snapshots in a bucket that it leaves keep their expiry too,
+// because a later schedule can return there with a shorter retention.
+func (r *record) replaceSchedule(next *conclavev1.BackupSchedule, now time.Time) {
+	leavesBucket := r.Schedule.GetBucket() != "" && locationOf(next) != locationOf(r.Schedule)
+	if leavesBucket || next.Keep < r.Schedule.GetKeep() || next.IntervalSeconds < r.Schedule.GetIntervalSeconds() {
+		retain(r, now)
+	}
+	r.Schedule, r.Since = next, now.Unix()
+	r.Generation++
+}
+
+// release undoes retain for the snapshots that the schedule can delete. The operator was not asked
+// about the others.
+func (r *record) release() {
+	for _, a := range r.Archives {
+		if !r.inOtherBucket(a) {
+			a.RetainedUntil = 0
+		}
+	}
+}
+
+func (r *record) inOtherBucket(a *peerv1.BackupRecord_Archive) bool {
+	return inBucket(a.Location) && a.Location != locationOf(r.Schedule)
 }
 
 // maxUnfinished bounds the unfinished snapshots on the list, while a store accepts and deletes

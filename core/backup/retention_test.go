@@ -81,3 +81,25 @@ func TestListStaysWithinATransaction(t *testing.T) {
 		t.Errorf("the record has %d bytes and %d snapshots, and %d are forgotten", size, len(r.Archives), len(forgotten))
 	}
 }
+
+func TestReturnToABucketKeepsSnapshots(t *testing.T) {
+	t.Parallel()
+	schedule := func(bucket string, keep uint32) *conclavev1.BackupSchedule {
+		return &conclavev1.BackupSchedule{IntervalSeconds: 10, Keep: keep, Endpoint: "https://store.example", Bucket: bucket}
+	}
+	r, now := &record{BackupRecord: &peerv1.BackupRecord{Schedule: schedule("backup", 10)}}, time.Unix(35, 0)
+	for i := range int64(4) {
+		r.Archives = append(r.Archives, &peerv1.BackupRecord_Archive{Created: 10 * i, Size: 1, Location: locationOf(r.Schedule)})
+	}
+	r.replaceSchedule(schedule("bakcup", 10), now)
+	r.release()
+	r.replaceSchedule(schedule("backup", 1), now)
+	for i, f := range fates(r, now) {
+		if f.surplus || !f.retained {
+			t.Errorf("snapshot %d: %+v", i, f)
+		}
+	}
+	if r.release(); len(surplus(r, now)) != 3 {
+		t.Errorf("after pruning, %d snapshots are deleted, want 3", len(surplus(r, now)))
+	}
+}

@@ -98,7 +98,7 @@ func (m *merger) record(ctx context.Context, n *namespace, t *target, e *entry) 
 	if t == nil {
 		return nil
 	}
-	if present, _ := t.view.State().Get(e.name); t.since == 0 && bytes.Equal(present.Value, e.value) {
+	if present, _ := t.view.State().Get(e.name); t.since == 0 && bytes.Equal(present.Value, e.value) && !m.expired(&e.record) {
 		return nil
 	}
 	path := e.path[len(t.savedPrefix):]
@@ -133,32 +133,57 @@ func (m *merger) call(tx *state.Tx, t *target, path string) *engine.Call {
 	return &engine.Call{Path: path, Now: m.Host.Node().Now(), Tx: tx.Below(t.prefix), Caller: m.request.By}
 }
 
-// decide returns what to do with a secret, "" for nothing, and why if it is skipped. An operator
-// who names a single secret asks for its saved value, also if that was destroyed or rotated.
+// expired reports whether a value was current in the snapshot, and has expired since.
+func (m *merger) expired(saved *engine.Record) bool {
+	at := saved.Index.GoneAt
+	return !saved.Index.Gone && at > m.out.Made.GetSeconds() && at <= m.Host.Node().Now().Unix()
+}
+
+const hasExpired = "its value in the snapshot has expired since (delete_version_after)"
+
+// decide returns what to do with a secret, "" for nothing, and why it is skipped or what else the
+// operator must know. An operator who names a single secret asks for its saved value, also if that
+// was destroyed or rotated.
 func (m *merger) decide(tx *state.Tx, t *target, path string, saved *engine.Record) (action, reason string) {
-	if !t.has(tx, path) {
+	named, expired := m.request.Secret != "", m.expired(saved)
+	switch {
+	case t.has(tx, path):
+	case !expired:
 		return actionRestore, ""
+	case named:
+		return actionRestore, hasExpired + "; 'conclave kv undelete' makes it readable"
+	default:
+		return actionSkip, hasExpired + "; 'conclave kv restore' restores it as a deleted version"
 	}
 	d, err := t.engine.Restorer.Compare(m.call(tx, t, path), saved)
-	switch named := m.request.Secret != ""; {
+	if fault.Is(err, fault.Exhausted) { // the value fits only in place of an older version
+		reason, err = fault.From(err).Msg, nil
+	}
+	switch {
 	case m.request.MissingOnly && !d.Deleted:
 		return "", ""
 	case err != nil:
 		return actionSkip, fault.From(err).Msg
+	case expired && !d.Same:
+		return actionSkip, hasExpired
 	case d.Empty && named:
 		return actionSkip, "its newest version in the snapshot is deleted or destroyed"
 	case d.Empty, d.Same:
 		return "", ""
 	case d.Destroyed && !named && !m.request.IncludeDestroyed:
-		return actionSkip, "its version in the snapshot was destroyed since; --include-destroyed restores it"
+		return actionSkip, "its version in the snapshot was or may have been destroyed since; --include-destroyed restores it"
 	case d.Rotated && !named:
 		return actionSkip, "it was rotated since, so its target may reject the old value; 'conclave kv restore' restores it"
+	case d.Replaces && m.request.MissingOnly:
+		return actionSkip, "it keeps one version, so its deleted value would be lost; use 'conclave kv undelete' or 'conclave kv restore'"
+	case reason != "" && !named:
+		return actionSkip, reason + "; 'conclave kv restore' restores it"
 	case d.Replaces:
 		return actionReplace, ""
 	case d.Deleted:
-		return actionRestore, ""
+		return actionRestore, reason
 	}
-	return actionNewVersion, ""
+	return actionNewVersion, reason
 }
 
 func (m *merger) count(path, action, reason string) {

@@ -45,6 +45,9 @@ func (m *merger) remount(ctx context.Context, n *namespace) error {
 	if err := plan(preview); err != nil {
 		return err
 	}
+	if m.request.Mount != "" && len(n.mounts) == 0 {
+		return fault.New(fault.Precondition, "cannot restore %s", strings.Join(m.out.Left, "; "))
+	}
 	if preview.Changed() && !m.request.Verify {
 		if err := m.batch.add(ctx, n.id, 0, plan); err != nil {
 			return err

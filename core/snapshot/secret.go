@@ -18,7 +18,7 @@ func (b *restoration) oneSecret(ctx context.Context, root *namespace) error {
 	if err != nil {
 		return err
 	}
-	entry, path, err := mountOf(n, r.Secret)
+	entry, path, err := b.mountOf(n, r.Secret)
 	if err != nil {
 		return err
 	}
@@ -80,11 +80,21 @@ func (b *restoration) namespaceAt(n *namespace, path string) (*namespace, error)
 	return n, nil
 }
 
-// mountOf finds the saved mount that a path lies in.
-func mountOf(n *namespace, path string) (entry *peerv1.MountTable_Entry, inside string, err error) {
+// mountOf finds the saved mount that a path lies in. A mount that was moved since is returned with
+// its present path.
+func (b *restoration) mountOf(n *namespace, path string) (entry *peerv1.MountTable_Entry, inside string, err error) {
 	entries, err := n.table()
 	if err != nil {
 		return nil, "", err
+	}
+	if now, err := b.at(n.path); err == nil && b.out.Own && now.Namespace() == n.id {
+		live, rest := b.Mounts.Of(now, path)
+		for _, e := range entries {
+			if live != nil && live.Prefix == e.Id+"/" && rest != "" && !isMethod(e) {
+				e.Mount.Path = strings.TrimSuffix(path, "/"+rest)
+				return e, rest, nil
+			}
+		}
 	}
 	for _, e := range entries {
 		if rest, in := strings.CutPrefix(path, e.Mount.Path+"/"); in && !isMethod(e) {

@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // A pending value belongs to a rotation in progress, which only a new cluster takes over.
@@ -85,8 +86,17 @@ func compareSaved(call *engine.Call, saved *engine.Record) (d engine.Difference,
 	for i, v := range e.versions {
 		d.Rotated = d.Rotated || v.writer == rotationWriter && (e.number(i) > saved.Index.Version || e.created != s.created)
 	}
-	return d, e.classify(s.newest.kind, s.value, false)
+	if err := e.classify(s.newest.kind, s.value, false); err != nil {
+		return d, err
+	}
+	if len(e.versions) >= MaxVersions && e.versions[0].kind != none {
+		return d, errFullHistory
+	}
+	return d, nil
 }
+
+// errFullHistory comes with a complete Difference: applySaved works, but removes a version.
+var errFullHistory = fault.New(fault.Exhausted, "its history is full, so a new version removes the oldest one")
 
 // destroyed reports whether version n of a saved secret was destroyed, or may have been.
 func (e *edit) destroyed(s *secret, n uint32) (bool, error) {
@@ -101,7 +111,7 @@ func (e *edit) destroyed(s *secret, n uint32) (bool, error) {
 }
 
 // applySaved lets a full history grow past max_versions until the next write, so that a restore
-// removes no version.
+// removes no version below the limit of MaxVersions.
 func applySaved(call *engine.Call, saved *engine.Record) error {
 	e, s, err := beginRestore(call, saved)
 	if err != nil {
