@@ -306,6 +306,16 @@ func TestRekeyOfANamespace(t *testing.T) {
 		}
 	}
 	s.namespace = ""
+	// The response with the new share may have been lost.
+	_, err := s.do(s.request(engine.Write, "sys/namespaces-seal/team", &conclavev1.EndNamespaceRequest{Force: true}))
+	if !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "rekey verify --namespace") {
+		t.Fatalf("sealing before the new share is confirmed: %v", err)
+	}
+	s.namespace = "team"
+	if _, err := s.holder("sys/rekey/verify", []byte(made.Keys[0]), "generation-2"); err != nil {
+		t.Fatal(err)
+	}
+	s.namespace = ""
 	s.seal("team")
 	if _, err := s.share("team", shares[0]); !fault.Is(err, fault.Invalid) {
 		t.Errorf("an old share: %v", err)

@@ -153,6 +153,9 @@ func (s *Store) finishOne(ctx context.Context, above, name string) error {
 			return err
 		}
 		if way == state.Sealing {
+			if err := s.mayClose(tx, record); err != nil { // a rekey may have completed since the request
+				return err
+			}
 			return s.close(tx, name, record)
 		}
 		now := s.host.Node().Now()

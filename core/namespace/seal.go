@@ -139,6 +139,9 @@ func (s *Store) mayClose(tx *state.Tx, record *peerv1.NamespaceRecord) error {
 		return err
 	case holders.Unconfirmed != nil:
 		return fault.New(fault.Precondition, "nobody has confirmed that the shares of the namespace have arrived: make new ones with 'conclave namespace shares'")
+	case holders.Rekey != nil:
+		return fault.New(fault.Precondition, "the new key shares of the namespace are not confirmed: their holders run 'conclave operator rekey verify --namespace NAME'; "+
+			"if they are lost, run 'conclave operator rekey start --namespace NAME' for the previous holders")
 	case len(holders.PublicKey) == 0:
 		return fault.New(fault.Precondition, "nobody could open the namespace again: make shares for it with 'conclave namespace shares' first")
 	}
