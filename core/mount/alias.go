@@ -1,6 +1,8 @@
 package mount
 
 import (
+	"strings"
+
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -29,6 +31,12 @@ func (s *Router) Deciding(v *state.View, acl *policy.ACL, t Target, from string,
 		}
 		spelling, _, found := t.Route.Spelt(alias.Verb, rest)
 		requested.Path, withoutSudo = from+alias.Path, found && spelling.WithoutSudo
+		if lower := strings.ToLower(rest); t.Route.Vault.Fold && lower != rest { // a deny applies in either letter case
+			if q := acl.Deciding(own, requested, withoutSudo); acl.Decide(&q).Reason == policy.Denied {
+				return q
+			}
+			requested.Path = strings.TrimSuffix(requested.Path, rest) + lower
+		}
 	}
 	return acl.Deciding(own, requested, withoutSudo)
 }

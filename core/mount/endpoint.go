@@ -52,10 +52,7 @@ func (s *Router) Endpoint(v *state.View, verb engine.Verb, path string) (e Endpo
 
 // aliasOf returns the alias for a requested path in the mount at below.
 func aliasOf(r *engine.Route, verb engine.Verb, below, requested, own string) *Alias {
-	if r.Vault.Fold { // or another letter case would evade a deny
-		requested = strings.ToLower(requested)
-	}
-	if requested == own {
+	if requested == own || r.Vault.Fold && strings.ToLower(requested) == own {
 		return &Alias{Verb: verb}
 	}
 	return &Alias{verb, below + requested}

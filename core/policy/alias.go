@@ -4,7 +4,10 @@ package policy
 // endpoint. Own asks about the endpoint's own name and alias about the requested one.
 //
 //   - A rule that matches both names yields to a more specific rule for either name.
-//   - Otherwise a deny on either name rejects the request, and an allow on either name permits it.
+//   - Otherwise a deny on either name rejects the request.
+//   - An exact rule for one name takes precedence over a wildcard rule for the other.
+//   - Otherwise an allow on either name permits the request, unless it violates a limit of the rule
+//     for the own name.
 //
 // WithoutSudo waives sudo for rules that match the alias alone. A rule such as "sys/*" needs sudo
 // under both names.
@@ -15,18 +18,29 @@ func (a *ACL) Deciding(own, alias Question, withoutSudo bool) Question {
 	if ownRule != nil && (aliasRule == nil || general && aliasRule != ownRule) {
 		return own
 	}
-	allowed := a.Decide(&own).Allowed
-	if !general && (withoutSudo || allowed) {
+	d := a.Decide(&own)
+	if !general && (withoutSudo || d.Allowed) {
 		alias.Capability &^= Sudo
 	}
 	switch {
 	case aliasAllows&Deny != 0, !general && ownRule.matches(&alias):
 		return alias
-	case ownAllows&Deny != 0, allowed:
+	case ownAllows&Deny != 0, d.Reason.isLimit(), ownRule.isExact() && !aliasRule.isExact():
+		return own
+	case d.Allowed && (ownRule.isExact() || !aliasRule.isExact()):
 		return own
 	}
 	return alias
 }
+
+// isLimit reports whether a rule grants the capability and rejects the request by one of its
+// limits.
+func (r Reason) isLimit() bool {
+	return r == WrappingTTL || r == ParameterMissing || r == ParameterDenied || r == ParameterNotAllowed || r == PageLimit
+}
+
+// isExact reports whether there is a place, and its path has no wildcard.
+func (p *place) isExact() bool { return p != nil && !p.pattern.open && len(p.pattern.wild) == 0 }
 
 // matches reports whether there is a place, and it applies to the path of a question.
 func (p *place) matches(q *Question) bool {

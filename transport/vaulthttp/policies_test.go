@@ -221,6 +221,12 @@ func TestPoliciesApplyToBothNamesAtEveryNode(t *testing.T) {
 	r.expect(probe{verb: engine.Read, path: "sys/policy"}, true, rule("sys/policies/acl", "list"))
 	r.expect(probe{verb: engine.Write, path: "sys/policy/Admin"}, false, everything+rule("sys/policy/admin", "deny"))
 	r.expect(probe{verb: engine.Write, path: "sys/policy/admin"}, false, everything+rule("sys/policies/acl/admin", "read"))
+	r.expect(probe{verb: engine.Write, path: "sys/policy/admin"}, false, rule("sys/policy/*", "create", "update")+rule("sys/policies/acl/admin", "read"))
+	r.expect(probe{verb: engine.Read, path: "sys/policy/Admin"}, false, everything+rule("sys/policy/Admin", "deny"))
+	r.expect(probe{verb: engine.Read, path: "sys/policy/Admin"}, true, rule("sys/policy/admin", "read"))
+	for _, path := range []string{"sys/storage/raft/snapshot", "sys/storage/raft/snapshot-force"} {
+		r.expect(probe{verb: engine.Write, path: path}, false, everything+rule("sys/storage/*", "update", "sudo")+rule("sys/snapshot/restore", "deny"))
+	}
 
 	save := probe{verb: engine.Read, path: "sys/storage/raft/snapshot"}
 	r.expect(save, true, rule(save.path, "read")) // the usual policy of a backup job
