@@ -13,44 +13,56 @@ import (
 // ordinary rotation retires none.
 
 // These records are in the open area, because a passive cluster can write nothing that is
-// replicated.
+// replicated. Each is a key term: 4 bytes, big endian.
 const (
-	// openUnpaired exists from the end of a pairing until the next key term begins.
+	// openUnpaired is the newest term that a former partner has, until this cluster begins another.
 	openUnpaired = "seal/unpaired"
-	// openExposed is the newest term that the replaced shares of a follower cluster open: 4 bytes,
-	// big endian.
+	// openExposed is the newest term that the replaced shares of a follower cluster open.
 	openExposed = "seal/exposed"
 )
 
-// NoteUnpaired makes the next rotation retire the key terms that the former partner has.
-func NoteUnpaired(tx *state.Tx) { tx.PutOpen(openUnpaired, []byte{1}) }
-
-// Exposed returns the newest key term that replaced shares of a follower cluster open, or 0.
-func Exposed(v *state.View) uint32 {
-	if b, _ := v.Open(openExposed); len(b) == 4 {
+func noted(v *state.View, path string) uint32 {
+	if b, _ := v.Open(path); len(b) == 4 {
 		return binary.BigEndian.Uint32(b)
 	}
 	return 0
 }
 
+func note(tx *state.Tx, path string, term uint32) {
+	tx.PutOpen(path, binary.BigEndian.AppendUint32(nil, term))
+}
+
+// NoteUnpaired makes the next rotation retire the key terms that the former partner has.
+func NoteUnpaired(tx *state.Tx) {
+	wrapped, _ := tx.Open(state.OpenKeyring)
+	note(tx, openUnpaired, keyring.TermIn(wrapped))
+}
+
+// Exposed returns the newest key term that replaced shares of a follower cluster open, or 0.
+func Exposed(v *state.View) uint32 { return noted(v, openExposed) }
+
 // NoteExposed makes the cluster retire all key terms up to one as soon as it serves. A term that
 // the cluster does not have is ignored.
 func NoteExposed(tx *state.Tx, term uint32) {
 	if wrapped, _ := tx.View.Open(state.OpenKeyring); term > Exposed(tx.View) && term <= keyring.TermIn(wrapped) {
-		tx.PutOpen(openExposed, binary.BigEndian.AppendUint32(nil, term))
+		note(tx, openExposed, term)
 	}
 }
 
 // LimitExposed is for a transaction that replaces all key terms after the shared ones.
 func LimitExposed(tx *state.Tx, shared uint32) {
-	if Exposed(tx.View) > shared {
-		tx.PutOpen(openExposed, binary.BigEndian.AppendUint32(nil, shared))
+	for _, path := range []string{openExposed, openUnpaired} {
+		if noted(tx.View, path) > shared {
+			note(tx, path, shared)
+		}
 	}
 }
 
 // isExposed reports whether an exposed term is not retired yet.
-func isExposed(tx *state.Tx) (bool, error) {
-	term := Exposed(tx.View)
+func isExposed(tx *state.Tx) (bool, error) { return isInUse(tx, Exposed(tx.View)) }
+
+// isInUse reports whether a term is not 0, and not retired yet.
+func isInUse(tx *state.Tx, term uint32) (bool, error) {
 	if term == 0 {
 		return false, nil
 	}
@@ -60,17 +72,16 @@ func isExposed(tx *state.Tx) (bool, error) {
 
 // retire retires all existing key terms if there is a reason. The transaction begins the next one.
 func (s *Store) retire(tx *state.Tx, rekey bool) error {
-	_, unpaired := tx.Open(openUnpaired)
-	exposed, err := isExposed(tx)
-	if err != nil || !rekey && !unpaired && !exposed {
+	if _, unpaired := tx.Open(openUnpaired); unpaired {
+		tx.PutOpen(openUnpaired, nil)
+	}
+	due, err := isInUse(tx, max(noted(tx.View, openUnpaired), Exposed(tx.View)))
+	if err != nil || !rekey && !due {
 		return err
 	}
 	table, err := cutoff.Load(tx)
 	if err != nil {
 		return err
-	}
-	if unpaired {
-		tx.PutOpen(openUnpaired, nil)
 	}
 	table.LeastTerm = s.Term() + 1
 	return table.Save(tx)

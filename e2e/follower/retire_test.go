@@ -35,3 +35,19 @@ func TestKeysOfAFollowerAreRetired(t *testing.T) {
 	a.must("write", "sys/rotate", nil)
 	a.takes(token, true)
 }
+
+// The unpairing at a follower made it retire keys after a later switch, although its primary had
+// retired those of the former pairing.
+func TestKeysOfAFormerPairingAreRetiredOnce(t *testing.T) {
+	a, b, _ := paired(t)
+	b.must("delete", "sys/dr/partner", nil)
+	a.must("delete", "sys/dr/partner", nil)
+	a.must("write", "sys/rotate", nil)
+	b.follow(a.site)
+	token := a.token("create", fields{"type": "batch", "policies": []string{"default"}})
+	b.catchesUp()
+	b.promote(false)
+	b.takes(token, true)
+	b.must("write", "sys/rotate", nil)
+	b.takes(token, true)
+}
