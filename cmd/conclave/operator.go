@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -101,6 +102,11 @@ func operatorSeal() *cobra.Command {
 			}
 			if status.GetSealed() {
 				return show(c, statusOf(status), line("The cluster is sealed already."))
+			}
+			for _, alarm := range status.GetAlarms() {
+				if strings.Contains(alarm, "the key shares of generation ") { // of an unconfirmed rekey, at every node
+					warn(c, alarm)
+				}
 			}
 			err = confirm(c, "All nodes stop serving until %d key shares are given.", status.GetThreshold())
 			if err != nil {

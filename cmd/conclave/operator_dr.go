@@ -259,13 +259,24 @@ func drUnpair() *cobra.Command {
 	c := withYes(&cobra.Command{
 		Use: "unpair", Short: "Revoke the pairing, or a pairing token", Args: positional(),
 		Long: `Revoke the pairing, or a pairing token. Both clusters keep their roles, and the follower keeps its copy and the keys to it.
-Then run "conclave operator rotate" at the primary. That encrypts records with a key that the follower lacks, and revokes all batch tokens, which the follower could forge.`,
+Unpair at the primary too, and then run "conclave operator rotate" there. That encrypts records with a key that the follower lacks, and revokes all batch tokens, which the follower could forge.`,
 		Example: "  conclave operator dr unpair",
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := confirm(c, "The follower gets no more changes, and neither cluster can fence the other."); err != nil {
 				return err
 			}
-			return changeDR(c, "delete", "sys/dr/partner", map[string]bool{"force": force})
+			cluster, err := connect(c)
+			if err != nil {
+				return err
+			}
+			before, _ := readDR(c.Context(), cluster) // unpairing needs no permission to read the status
+			if err := changeDR(c, "delete", "sys/dr/partner", map[string]bool{"force": force}); err != nil {
+				return err
+			}
+			if before.Partner != "" && (before.Role == "follower" || before.Role == "fenced") {
+				warn(c, "the primary must also run 'conclave operator dr unpair'. Only then does its next key rotation retire the keys that this cluster has")
+			}
+			return nil
 		},
 	})
 	c.Flags().BoolVar(&force, "force", false, "also while a former primary is not fenced yet; nothing fences it afterwards")

@@ -51,7 +51,9 @@ whose successor is lost.`,
 			if err != nil {
 				return err
 			}
-			if !force {
+			if force {
+				warnOfSuccessor(c, cluster)
+			} else {
 				warnOfLink(c, cluster)
 			}
 			return show(c, v, sections{v.promotionFacts(c), linef("%d holders now run:\n  %s", v.Required, hint(c, "operator dr promote share --id "+v.ID))})
@@ -166,5 +168,13 @@ func warnOfLink(c *cobra.Command, cluster *client.Client) {
 	if lag := time.Duration(*v.Lag) * time.Second; !v.Connected || lag > usualLag {
 		warn(c, fmt.Sprintf("the primary may be unreachable (lag %s, link %s), and a planned switch waits for it. If the primary is lost, run '%s' and then '%s'",
 			span.String(lag), v.link(), hint(c, "operator dr promote cancel"), hint(c, "operator dr promote start --force")))
+	}
+}
+
+// warnOfSuccessor warns that the promotion of a fenced cluster would replace a running primary.
+func warnOfSuccessor(c *cobra.Command, cluster *client.Client) {
+	if v, err := readDR(c.Context(), cluster); err == nil && v.Connected && (v.Role == "fenced" || v.Kept) {
+		warn(c, fmt.Sprintf("the successor of this cluster is running. This promotion will fence it and lose its writes. To keep it, run '%s'",
+			hint(c, "operator dr promote cancel")))
 	}
 }
