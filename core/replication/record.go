@@ -82,9 +82,6 @@ func save(tx *state.Tx, r *peerv1.PairRecord) error {
 	if serves(r.Role) == passive {
 		tx.EndComputed() // no write that was judged in the former role commits after this
 	}
-	if !passive && (r.Role == switching || r.Role == fenced) {
-		tx.PutOpen(state.OpenDemoted, []byte{1})
-	}
 	flag(tx, state.OpenPaired, len(r.PartnerKey) > 0)
 	flag(tx, state.OpenPartial, r.Role == follower && (r.Arriving != nil || !isWhole(r)))
 	return state.Write(tx, recordPath, r, 0)

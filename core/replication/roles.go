@@ -41,7 +41,11 @@ func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.
 		}
 		r.PartnerAddresses, r.PartnerApi = theirs.Addresses, theirs.Api
 		r.PartnerEpoch = max(r.PartnerEpoch, theirs.Epoch)
+		served := serves(r.Role)
 		react(r, theirs, now)
+		if served && !serves(r.Role) && (r.Role == switching || hasCopied(theirs, tx.View)) {
+			tx.PutOpen(state.OpenDemoted, []byte{1})
+		}
 		if r.Role == primary && theirs.LagMs != nil { // only a follower with a copy has this keyring
 			keyterm.NoteExposed(tx, theirs.ExposedTerm)
 		}
@@ -53,6 +57,12 @@ func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.
 		})
 	}
 	return err
+}
+
+// hasCopied reports whether the partner has completed a copy of this cluster since this cluster was
+// last promoted. A partner that was promoted with its former data has not.
+func hasCopied(theirs *peerv1.PairStanding, v *state.View) bool {
+	return state.PromotedIn(theirs.Position) >= state.PromotedIn(v.Position())
 }
 
 func checkStanding(theirs *peerv1.PairStanding) error {
@@ -129,7 +139,7 @@ func promotable(r *peerv1.PairRecord) bool {
 }
 
 // kept returns the names of the records that the primary has no say in: this cluster's own, and
-// the certificates that it has issued while it did not serve, by which its operators reach it.
+// the certificates that it has issued and no partner has copied, by which its operators reach it.
 func kept(v *state.View) map[fsm.Name]bool {
 	names := v.Own()
 	for name := range v.Names(access.CertificatesPrefix) {

@@ -17,7 +17,7 @@ const (
 	OpenPaired = "paired"
 	// OpenPassive exists while the cluster does not serve. It holds what callers are told.
 	OpenPassive = "passive"
-	// OpenDemoted is written when a primary stops serving.
+	// OpenDemoted is written when a primary that its partner has copied stops serving.
 	OpenDemoted = "passive/since"
 	// OpenPartial exists while the records of a follower are no state that its primary has had.
 	OpenPartial = "passive/partial"
@@ -154,7 +154,7 @@ func Origin(s *fsm.State) string {
 }
 
 // WrittenPassive reports whether a passive cluster has written a stored record itself, and not as
-// a primary. Its primary does not have the record then.
+// a primary that was copied. Its primary does not have the record then.
 func (v *View) WrittenPassive(r fsm.Record) bool {
 	demoted, _ := v.state.Get(fsm.Open(OpenDemoted))
 	return !IsCopy(r.Value) && r.Revision > demoted.Revision

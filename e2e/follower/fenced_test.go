@@ -2,6 +2,7 @@ package follower
 
 import (
 	"crypto/rand"
+	"crypto/tls"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -65,6 +68,39 @@ func TestFencedClusterIsPromotedByItsKeyHolders(t *testing.T) {
 	b.must("delete", "sys/dr/partner", nil)
 	b.promote(true)
 	b.has("successor", "b")
+}
+
+// A cluster lost its own certificates when it followed a partner that had never copied them.
+func TestFencedClusterKeepsOnlyCertificatesThatWereNeverCopied(t *testing.T) {
+	a, b, l := paired(t)
+	replace(a, b, l)
+	a.promote(true)
+	b.becomes("fenced")
+	b.must("write", "sys/dr/follow", fields{"discard": true})
+	b.catchesUp()
+
+	b.promote(false)
+	a.becomes("follower")
+	a.catchesUp() // now it has the certificates of b, and decides about them
+	l.cut(false)
+	a.promote(true)
+	primarys := b.with(func(c *client.Config) { c.Certificate, c.Key = a.config.Certificate, a.config.Key })
+	a.must("delete", "sys/certificates/"+b.serial(), nil)
+	l.heal()
+	b.becomes("fenced")
+	b.must("write", "sys/dr/follow", fields{"discard": true})
+	primarys.catchesUp()
+	b.refuses("revoked", "read", "sys/dr/status", nil)
+}
+
+// serial returns the serial number of the caller's certificate.
+func (s *site) serial() string {
+	s.t.Helper()
+	pair, err := tls.X509KeyPair(s.config.Certificate, s.config.Key)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return ca.Serial(pair.Leaf)
 }
 
 // A fenced cluster gave up its data when it was told to follow, and deleted what the keys of its

@@ -55,7 +55,14 @@ var procedures = map[string]procedure{
 		c.fence()
 		c.east.becomes("fenced")
 		c.west.node().Kill()
-	}, func(c *clusters) remote { return c.east }, 1},
+	}, func(c *clusters) remote {
+		c.west.restart() // it was not lost after all
+		c.west.becomes("fenced")
+		c.run(step{command: "conclave operator dr follow --discard --context west"})
+		c.west.catchesUp()
+		c.run(step{command: "conclave operator dr status --context west"})
+		return c.east
+	}, 1},
 }
 
 // Each procedure of the page runs as it is written, also when all running nodes are killed and
@@ -252,4 +259,14 @@ func (c *clusters) run(s step) {
 		}
 		return err
 	})
+}
+
+func TestCommandsWarnAboutTheOtherCluster(t *testing.T) {
+	t.Parallel()
+	c := newClusters(t)
+	c.fence()
+	c.east.await("fenced and connected", func(s status) bool { return s.Role == "fenced" && s.Connected })
+	c.run(step{"conclave operator dr promote cancel --context east; conclave operator dr promote start --force --context east", []string{"the successor of this cluster is running"}})
+	c.run(step{command: "conclave operator dr promote cancel --context east && conclave operator dr follow --discard --context east"})
+	c.run(step{command: "conclave operator dr unpair --yes --context east 2>&1 | grep 'the primary must also run'"})
 }
