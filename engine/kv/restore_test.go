@@ -8,7 +8,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 )
 
-// The target of a rotated secret accepts only the newest value, so a restore must know of rotations.
+// The target of a rotated secret accepts only the newest value, so a restore must know of
+// rotations.
 func TestRestorerNoticesRotations(t *testing.T) {
 	t.Parallel()
 	m := enginetest.New(Engine())
