@@ -28,7 +28,7 @@ func TestMoreInstancesThanWatches(t *testing.T) {
 	var watches sync.WaitGroup
 	defer watches.Wait()
 	defer cancel()
-	full := make(chan error)
+	full := make(chan error, 129) // more than one watch can be rejected
 	for range 129 {
 		watches.Go(func() {
 			for _, err := range kv.Watch(ctx, "app", client.WatchOptions{Existing: true, Values: true}) {
