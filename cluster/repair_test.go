@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,6 +21,17 @@ import (
 // sets its time.
 func TestDivergentTailIsDropped(t *testing.T) {
 	t.Parallel()
+	// A tail that does not reach the index of the snapshot is harmless, as in every second round.
+	for dropped, round := false, 0; !dropped && !t.Failed(); round++ {
+		if round == 20 {
+			t.Fatal("no node has dropped its divergent tail")
+		}
+		t.Run(fmt.Sprint(round), func(t *testing.T) { dropped = returnWithATail(t) })
+	}
+}
+
+// returnWithATail reports whether the former leader had to repair its log.
+func returnWithATail(t *testing.T) (dropped bool) {
 	var keeps atomic.Value // the node that keeps its log, which asks all the time
 	keeps.Store("")
 	c := clustertest.New(t, 3, func(cfg *cluster.Config) {
@@ -36,6 +48,7 @@ func TestDivergentTailIsDropped(t *testing.T) {
 	c.Start(old)
 	testwait.Eventually(t, func() error { _, err := c.Leader().Transfer(t.Context(), old.ID); return err })
 
+	before := old.Raft()
 	c.Net.Isolate(old.ID)
 	for range 2 { // as many entries as a new leader begins with
 		go old.Propose(t.Context(), put("x", "never"))
@@ -52,6 +65,7 @@ func TestDivergentTailIsDropped(t *testing.T) {
 	if got := old.FSM.State().Digest(); got != leader.FSM.State().Digest() {
 		t.Error("the states differ")
 	}
+	return old.Raft() != before
 }
 
 // hashicorp/raft#696: a transfer to a member that lags is given up while it waits for that member's
