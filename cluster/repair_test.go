@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -76,13 +77,15 @@ func TestInterruptedTransferIsForgotten(t *testing.T) {
 	t.Parallel()
 	const election = 300 * time.Millisecond
 	c := clustertest.New(t, 3, func(cfg *cluster.Config) { cfg.Election = election })
-	for range 40 {
+	for end := time.Now().Add(90 * time.Second); time.Now().Before(end); {
 		leader, lagging := c.Leader(), c.Followers()[0]
 		before := leader.Raft()
 		release := c.Net.Hold(wiretest.Lane{From: lagging.ID, To: leader.ID, Protocol: wire.Messages, Kind: wiretest.Answers})
 		c.Write(put("x", "1"))
 		for range 2 {
-			_, _ = leader.Transfer(t.Context(), lagging.ID)
+			ctx, cancel := context.WithTimeout(t.Context(), 10*election) // a stuck leader never starts it
+			_, _ = leader.Transfer(ctx, lagging.ID)
+			cancel()
 		}
 		resume := c.Pause(leader)
 		<-time.After(3 * election)

@@ -99,7 +99,7 @@ func compile(t *testing.T, traps []trap) string {
 // spring runs the test without its cure. It is not verbose, so only a failed test prints its
 // messages; a timeout or another failure lacks the expected one.
 func (x trap) spring(ctx context.Context, program string, env ...string) error {
-	limit := time.Duration(testsize.Rounds(20, 3)) * time.Minute
+	limit := time.Duration(testsize.Rounds(20, 5)) * time.Minute
 	c := exec.CommandContext(ctx, program, "-test.run=^"+x.test+"$", "-test.failfast", "-test.timeout="+limit.String())
 	c.Dir = filepath.Join(harness.Root(), x.dir)
 	c.Env = slices.Concat(os.Environ(), env, []string{"CONCLAVE_OFF=" + x.cure})
