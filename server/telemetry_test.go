@@ -68,7 +68,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		}
 		return string(b)
 	}
-	page, rules, dashboard := read("docs/monitor.md"), read("deploy/prometheus/conclave.rules.yml"), read("deploy/grafana/conclave.json")
+	page, rules, dashboard := read("docs/operate/monitoring.md"), read("deploy/prometheus/conclave.rules.yml"), read("deploy/grafana/conclave.json")
 	if !json.Valid([]byte(dashboard)) {
 		t.Error("the dashboard is no JSON")
 	}

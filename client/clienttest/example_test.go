@@ -148,7 +148,7 @@ func verifyInPython(t *testing.T, key string, header http.Header, body []byte) b
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("needs python3 (Debian package python3)")
 	}
-	text, err := os.ReadFile("../../docs/webhooks.md")
+	text, err := os.ReadFile("../../docs/deliver/webhooks.md")
 	if err != nil {
 		t.Error(err)
 	}

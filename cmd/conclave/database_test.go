@@ -9,11 +9,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/dbtest"
 )
 
-// The tutorial of docs/databases.md works as it stands there, with a PostgreSQL server of its own.
+// The tutorial of docs/secrets/databases.md works as it stands there, with a PostgreSQL server of
+// its own.
 func TestDatabases(t *testing.T) {
 	t.Parallel()
 	s := dbtest.PostgreSQL(t)
-	runGuide(t, "databases.md", `
+	runGuide(t, "secrets/databases.md", `
 stdout 'Rotated. Only the cluster knows the password now'
 stdout 'lease_duration +3600'
 stdout ' number \n-+\n +42\n'

@@ -12,7 +12,7 @@ import (
 )
 
 // The files of deploy/three-sites pass --check-config, and make the layout that
-// docs/datacenters.md describes.
+// docs/operate/multi-datacenter.md describes.
 func TestExampleOfThreeSites(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("../../deploy/three-sites/*.hcl")

@@ -15,10 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 )
 
-// The commands of docs/onboard-an-app.md do what it says, in its order and as they stand there.
+// The commands of docs/get-started/quickstart.md do what it says, in its order and as they stand
+// there.
 func TestOnboardAnApp(t *testing.T) {
 	t.Parallel()
-	runGuide(t, "onboard-an-app.md", `
+	runGuide(t, "get-started/quickstart.md", `
 stdout '^[0-9a-f]{48}Yes|^[0-9a-f]{48}PATH'
 stdout 'Yes: "secret/data/billing/\*" \(policy billing, line 1\) allows read'
 stdout 'It ends in 1h |It ends in 59m'
@@ -26,10 +27,10 @@ stderr 'permission denied: no policy allows read on "secret/data/shop/db"; the n
 `)
 }
 
-// So do those of docs/from-vault.md, with the settings that it begins with.
+// So do those of docs/get-started/migrate-from-vault.md, with the settings that it begins with.
 func TestComeFromVault(t *testing.T) {
 	t.Parallel()
-	runGuide(t, "from-vault.md", `
+	runGuide(t, "get-started/migrate-from-vault.md", `
 stdout '"data":{"user":"app"}'
 stdout '"version":2'
 stdout '^db1$'
@@ -38,7 +39,7 @@ stdout '^db1$'
 
 func TestWorkWithSecrets(t *testing.T) {
 	t.Parallel()
-	runGuide(t, "secrets.md", `
+	runGuide(t, "secrets/kv.md", `
 stdout 'password +changed'
 stdout '^3 .*first-operator'
 stdout 'secret/app/env is now at version 1'

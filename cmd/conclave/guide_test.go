@@ -11,7 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testguide"
 )
 
-// The company of docs/policies-example.md gets its answers from a cluster as the guide prints them.
+// The company of docs/access/policy-examples.md gets its answers from a cluster as the guide prints
+// them.
 func TestGuideOfPolicies(t *testing.T) {
 	t.Parallel()
 	cluster := clienttest.Connect(t, clienttest.Start(t, 1).Config)

@@ -4,10 +4,10 @@ package main
 
 import "testing"
 
-// The commands of docs/inject.md show what stands below them.
+// The commands of docs/deliver/run.md show what stands below them.
 func TestInject(t *testing.T) {
 	t.Parallel()
-	runGuide(t, "inject.md", `
+	runGuide(t, "deliver/run.md", `
 stdout '^app has a password of 48 characters$'
 stdout '^app 48$'
 stdout '^48 /dev/shm/app/PASSWORD$'

@@ -1,4 +1,4 @@
-# Configuration of this node. `conclave server --check-config` reports all problems of it at once; docs/operate.md, which lies in
+# Configuration of this node. `conclave server --check-config` reports all problems of it at once; docs/operate/deploy.md, which lies in
 # /usr/share/doc/conclave, takes you from here to a cluster.
 
 # The name of this node, different on each.

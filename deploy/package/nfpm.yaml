@@ -22,7 +22,15 @@ contents:
   # The manual keeps the folders of the repository, so that its links work.
   - {src: "*.md", dst: /usr/share/doc/conclave/, file_info: {mode: 0644}}
   - {src: "docs/*.md", dst: /usr/share/doc/conclave/docs/, file_info: {mode: 0644}}
-  - {src: "docs/adr/*.md", dst: /usr/share/doc/conclave/docs/adr/, file_info: {mode: 0644}}
+  - {src: "docs/get-started/*.md", dst: /usr/share/doc/conclave/docs/get-started/, file_info: {mode: 0644}}
+  - {src: "docs/secrets/*.md", dst: /usr/share/doc/conclave/docs/secrets/, file_info: {mode: 0644}}
+  - {src: "docs/access/*.md", dst: /usr/share/doc/conclave/docs/access/, file_info: {mode: 0644}}
+  - {src: "docs/deliver/*.md", dst: /usr/share/doc/conclave/docs/deliver/, file_info: {mode: 0644}}
+  - {src: "docs/govern/*.md", dst: /usr/share/doc/conclave/docs/govern/, file_info: {mode: 0644}}
+  - {src: "docs/operate/*.md", dst: /usr/share/doc/conclave/docs/operate/, file_info: {mode: 0644}}
+  - {src: "docs/reference/*.md", dst: /usr/share/doc/conclave/docs/reference/, file_info: {mode: 0644}}
+  - {src: "docs/internals/*.md", dst: /usr/share/doc/conclave/docs/internals/, file_info: {mode: 0644}}
+  - {src: "docs/internals/adr/*.md", dst: /usr/share/doc/conclave/docs/internals/adr/, file_info: {mode: 0644}}
   - {src: "api/conclave/v1/*.proto", dst: /usr/share/doc/conclave/api/conclave/v1/, file_info: {mode: 0644}}
   - {src: deploy/package/conclave.hcl, dst: /usr/share/doc/conclave/deploy/package/conclave.hcl, file_info: {mode: 0644}}
   - {src: "deploy/three-sites/*.hcl", dst: /usr/share/doc/conclave/deploy/three-sites/, file_info: {mode: 0644}}

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/monitor.md explains them, and says what each metric means.
+# Alert rules for Prometheus. docs/operate/monitoring.md explains them, and says what each metric means.
 groups:
   - name: conclave
     rules:
@@ -8,7 +8,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: "Start it, or replace it if it is lost: docs/recover.md, A node is lost."
+          description: "Start it, or replace it if it is lost: docs/operate/troubleshooting.md, A node is lost."
       - alert: ConclaveNoLeader
         expr: max by (job) (conclave_leader) == 0
         for: 1m
@@ -64,7 +64,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
-          description: "Move old files of the audit log elsewhere: docs/recover.md, A disk is full."
+          description: "Move old files of the audit log elsewhere: docs/operate/troubleshooting.md, A disk is full."
       - alert: ConclaveCertificateExpires
         expr: conclave_certificate_expiry_timestamp_seconds{of="node"} - time() < 5 * 86400
         for: 1h
@@ -85,7 +85,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} and the time of the cluster differ by {{ $value | humanizeDuration }}"
-          description: "Set the clock right (NTP). If all nodes say so: docs/recover.md, Clocks were wrong."
+          description: "Set the clock right (NTP). If all nodes say so: docs/operate/troubleshooting.md, Clocks were wrong."
       - alert: ConclaveMemberLags
         expr: conclave_member_lag_entries > 10000
         for: 5m

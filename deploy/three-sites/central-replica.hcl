@@ -1,4 +1,4 @@
-# /etc/conclave/conclave.hcl of the replica central-replica. See docs/datacenters.md.
+# /etc/conclave/conclave.hcl of the replica central-replica. See docs/operate/multi-datacenter.md.
 node_id    = "central-replica"
 data_dir   = "/var/lib/conclave"
 advertise  = "10.2.0.13"

@@ -1,4 +1,4 @@
-# /etc/conclave/conclave.hcl of the replica east-replica. See docs/datacenters.md.
+# /etc/conclave/conclave.hcl of the replica east-replica. See docs/operate/multi-datacenter.md.
 node_id    = "east-replica"
 data_dir   = "/var/lib/conclave"
 advertise  = "10.1.0.13"

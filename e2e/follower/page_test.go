@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// procedure is what a section of docs/disaster-recovery.md starts from and leads to.
+// procedure is what a section of docs/operate/disaster-recovery.md starts from and leads to.
 type procedure struct {
 	before func(*clusters)
 	// after checks the result, and returns the cluster that applications use then.
@@ -115,7 +115,7 @@ var codeBlock = regexp.MustCompile("(?s)\n```(sh|console)\n(.*?)\n```")
 // readSections returns the steps by heading. Each line of an sh block is a step; a console block
 // has one command.
 func readSections(t *testing.T) map[string][]step {
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "disaster-recovery.md"))
+	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "operate/disaster-recovery.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

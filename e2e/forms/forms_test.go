@@ -177,7 +177,7 @@ func TestLooseForms(t *testing.T) {
 		case ours == theirs:
 			t.Errorf("line %d: %s is no difference", r.line, r.body)
 		case !entries[r.difference]:
-			t.Errorf("line %d: docs/compatibility.md lacks the difference %q", r.line, r.difference)
+			t.Errorf("line %d: docs/reference/vault-compatibility.md lacks the difference %q", r.line, r.difference)
 		default:
 			different++
 			shown[r.difference] = true

@@ -68,7 +68,7 @@ func table(t *testing.T) (rows []row) {
 
 // documented returns the entries of the table of differences in the documentation.
 func documented(t *testing.T) map[string]bool {
-	text, err := os.ReadFile("../../docs/compatibility.md")
+	text, err := os.ReadFile("../../docs/reference/vault-compatibility.md")
 	if err != nil {
 		t.Fatal(err)
 	}

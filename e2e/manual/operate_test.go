@@ -10,7 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testnet"
 )
 
-// The commands of docs/operate.md, and no others, turn three processes into a cluster.
+// The commands of docs/operate/deploy.md, and no others, turn three processes into a cluster.
 func TestOperateCommands(t *testing.T) {
 	t.Parallel()
 	s := newShell(t)
@@ -24,7 +24,7 @@ for _ in {1..300}; do serving && exit; sleep 0.2; done
 conclave operator members
 exit 1`
 	)
-	stdout, trace, code := s.try(before + strings.Join(blocks(t, "docs/operate.md"), "\n") + after)
+	stdout, trace, code := s.try(before + strings.Join(blocks(t, "docs/operate/deploy.md"), "\n") + after)
 	if code != 0 {
 		logs, _, _ := s.try("tail -n 5 n?.log")
 		t.Fatalf("exit code %d\n%s\n%s\n%s", code, stdout, trace, logs)

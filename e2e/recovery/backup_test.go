@@ -11,14 +11,14 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-// Each loss of docs/backup.md happens, and the commands of its section undo it.
+// Each loss of docs/operate/backup-and-restore.md happens, and the commands of its section undo it.
 func TestBackupPage(t *testing.T) {
 	t.Parallel()
 	nodes := harness.Options{Nodes: testsize.Rounds(3, 1)}
 	afterSaving := func(script string) func(*testing.T, *world) {
 		return func(_ *testing.T, w *world) { w.run(saveSnapshot + "\n" + script) }
 	}
-	followPage(t, "backup.md", map[string][]procedure{
+	followPage(t, "operate/backup-and-restore.md", map[string][]procedure{
 		"Backup and restore":          {{options: nodes, fail: func(*testing.T, *world) {}, restartBefore: "snapshot verify"}},
 		"Restoring one secret":        {{options: nodes, fail: afterSaving("conclave kv metadata purge secret/app/db --yes"), restartBefore: "kv restore"}},
 		"Restoring many secrets":      {{options: nodes, fail: afterSaving("conclave mount disable secret --yes"), restartBefore: "--yes"}},

@@ -27,7 +27,8 @@ type procedure struct {
 	resume func(steps []step, next int) []step
 }
 
-// restartSection is the section of docs/recover.md that says how to continue after a restart.
+// restartSection is the section of docs/operate/troubleshooting.md that says how to continue after
+// a restart.
 const restartSection = "Nodes restart during a procedure"
 
 // noRestart is the restart point of a run in which the nodes stay up.
@@ -41,7 +42,7 @@ var clusters = make(chan struct{}, 5)
 // restart, and once for a restart before each of its commands.
 func followPage(t *testing.T, page string, procedures map[string][]procedure) {
 	isRestart := func(s section) bool { return s.title == restartSection }
-	manual := readPage(t, "recover.md")
+	manual := readPage(t, "operate/troubleshooting.md")
 	unseal := manual[slices.IndexFunc(manual, isRestart)].steps
 	sections := slices.DeleteFunc(readPage(t, page), isRestart)
 	if len(sections) != len(procedures) {

@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// Each outage of docs/recover.md happens, and the commands of its section end it.
+// Each outage of docs/operate/troubleshooting.md happens, and the commands of its section end it.
 func TestRecoverPage(t *testing.T) {
 	t.Parallel()
 	clock := harness.Options{Build: harness.Build{Instrumented: true}}
@@ -29,7 +29,7 @@ func TestRecoverPage(t *testing.T) {
 	if !testsize.Short() {
 		quorum = append(quorum, procedure{options: harness.Options{Nodes: 5}, fail: loseQuorum, restartBefore: "operator recover"})
 	}
-	followPage(t, "recover.md", map[string][]procedure{
+	followPage(t, "operate/troubleshooting.md", map[string][]procedure{
 		"A node is lost":                   {{fail: loseNode, restartBefore: "operator join"}},
 		"The majority is lost":             quorum,
 		"A holder has left":                {{fail: loseShares, restartBefore: "rekey verify", resume: repeatRekey}},

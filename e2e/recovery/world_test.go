@@ -24,7 +24,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// world is a cluster as docs/operate.md makes it, with an application and its operator's terminal.
+// world is a cluster as docs/operate/deploy.md makes it, with an application and its operator's
+// terminal.
 type world struct {
 	*harness.Cluster
 	*terminal
@@ -52,7 +53,8 @@ func begin(t *testing.T, p procedure) *world {
 	return &world{c, openTerminal(t, filepath.Join(c.Dir, "terminal"), environment), map[*harness.Node]int{}}
 }
 
-// initialize makes a cluster of new nodes, and puts its shares where docs/operate.md has them.
+// initialize makes a cluster of new nodes, and puts its shares where docs/operate/deploy.md has
+// them.
 func initialize(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	c.Init()

@@ -58,7 +58,8 @@ func (b *bed) elections() (count int) {
 	return count
 }
 
-// TestDistances prints the table of docs/datacenters.md: the longest gap between two writes.
+// TestDistances prints the table of docs/operate/multi-datacenter.md: the longest gap between two
+// writes.
 func TestDistances(t *testing.T) {
 	t.Parallel()
 	needsNamespaces(t)

@@ -49,7 +49,8 @@ func newTarget(b *bed) *target {
 	return s
 }
 
-// rotate is a step of a rotation. It refuses requests that are late, as docs/rotation.md asks.
+// rotate is a step of a rotation. It refuses requests that are late, as docs/secrets/rotation.md
+// asks.
 func (s *target) rotate(w http.ResponseWriter, r *http.Request) {
 	var in struct {
 		Step             string

@@ -14,7 +14,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-// TestLayouts prints the tables of the three layouts in docs/datacenters.md. The leader is in east.
+// TestLayouts prints the tables of the three layouts in docs/operate/multi-datacenter.md. The
+// leader is in east.
 func TestLayouts(t *testing.T) {
 	testsize.FullOnly(t, "it is a measurement")
 	needsNamespaces(t)

@@ -1,7 +1,7 @@
 //go:build accept && linux
 
 // Package speed measures clusters of real processes: beside empty servers, beside Vault, on a slow
-// disk, and with many secrets. docs/performance.md describes the method.
+// disk, and with many secrets. docs/reference/performance.md describes the method.
 package speed
 
 import (

@@ -25,7 +25,7 @@ func startVault(t *testing.T) *system {
 }
 
 // TestAgainstVault sends the same requests to the leaders of both, and prints the table of
-// docs/performance.md.
+// docs/reference/performance.md.
 func TestAgainstVault(t *testing.T) {
 	testsize.FullOnly(t, "it is a measurement")
 	vault := startVault(t)

@@ -13,7 +13,7 @@ func TestCodeInDocumentsRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	documents, err := filepath.Glob(filepath.Join(root(t), "docs/*.md"))
+	documents, err := filepath.Glob(filepath.Join(root(t), "docs/*/*.md"))
 	if err != nil || len(documents) == 0 {
 		t.Fatalf("no documents: %v", err)
 	}

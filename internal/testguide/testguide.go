@@ -1,5 +1,5 @@
-// Package testguide reads the company of docs/policies-example.md, so that tests can try what the
-// guide says of it.
+// Package testguide reads the company of docs/access/policy-examples.md, so that tests can try what
+// the guide says of it.
 package testguide
 
 import (
@@ -40,7 +40,7 @@ func Text(t testing.TB) string {
 		t.Fatal(err)
 	}
 	var both []byte
-	for _, page := range []string{"policies.md", "policies-example.md"} {
+	for _, page := range []string{"access/policies.md", "access/policy-examples.md"} {
 		text, err := os.ReadFile(filepath.Join(filepath.Dir(string(module)), "docs", page))
 		if err != nil {
 			t.Fatal(err)

@@ -106,8 +106,8 @@ func played(t *testing.T, all []*endpoint) map[*endpoint]bool {
 }
 
 // TestEndpoints holds the table against the server: what it calls served has an exchange, and what
-// is not served answers an error in Vault's form. docs/compatibility.md is made from the table, by
-// -rewrite.
+// is not served answers an error in Vault's form. docs/reference/vault-compatibility.md is made
+// from the table, by -rewrite.
 func TestEndpoints(t *testing.T) {
 	t.Parallel()
 	all := endpoints(t)
@@ -145,7 +145,7 @@ func TestEndpoints(t *testing.T) {
 }
 
 const (
-	compatibility = "../../docs/compatibility.md"
+	compatibility = "../../docs/reference/vault-compatibility.md"
 	readme        = "../../README.md"
 )
 

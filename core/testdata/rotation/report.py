@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes report.tsv: 1,000 secrets of all classes with what the report of rotation has to say of each.
 
-The rules are written down here anew, from docs/rotation.md, so that the product does not judge itself. Times are in days: how long ago a value
+The rules are written down here anew, from docs/secrets/rotation.md, so that the product does not judge itself. Times are in days: how long ago a value
 was written, and in how many days it expires. Policies, the most specific first:
 
   single    path secret/r/0007            max_age 1
