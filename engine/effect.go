@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -38,10 +39,48 @@ type Lease struct {
 	Renew string
 }
 
-// Effect reads what an intent needs of its mount, and returns what makes the change. Call.Expires
-// is when the lease on it ends. A creation fails with fault.AlreadyExists if somebody else has
-// something of that name: then nothing is taken back.
+// Target is the external system that an intent changes. Each target has its own queue and backoff,
+// so an outage of one target does not delay the others.
+type Target struct {
+	// Name identifies the target within its mount.
+	Name string
+	// Serial marks a change that can collide with other serial changes of the target. They run one
+	// at a time. A change that is stuck loses its turn after a few seconds, and a former leader may
+	// still be running one, so the effect must also survive a collision.
+	Serial bool
+}
+
+// Effect reads what an intent needs from its mount, and returns the function that makes the change.
+// Call.Expires is when the lease on it expires. The function has three outcomes:
+//
+//   - Done: it returns nil. It may call Call.Warn first. The warning goes to the caller who waits
+//     for the change, and otherwise to the log.
+//   - Rejected: it returns an error from Reject.
+//   - Unknown: it returns any other error. Core repeats the change with the same data.
+//
+// A creation fails with fault.AlreadyExists if the name belongs to somebody else. Core then revokes
+// nothing.
 type Effect func(call *Call, data []byte) (func(ctx context.Context, f Fence) error, error)
+
+// Reject marks the error of an effect as a rejection: the target is working, it declined this
+// change, and no part of a new value took effect. A timeout, a lost connection and a failed login
+// are not rejections. The kind and message of err are kept, and Reject(nil) is nil.
+//
+// Core withdraws a rejected rotation, undoes a rejected creation, and retries a rejected revocation
+// without delaying the other changes of the target.
+func Reject(err error) error {
+	if err == nil {
+		return nil
+	}
+	return rejection{err}
+}
+
+// IsRejected reports whether err is or wraps an error from Reject.
+func IsRejected(err error) bool { return errors.As(err, new(rejection)) }
+
+type rejection struct{ error }
+
+func (r rejection) Unwrap() error { return r.error }
 
 // Fence orders the changes of a target, which may see one late: its sender was paused, or the
 // network was slow. A target that can remember the highest fence of a subject, in one transaction

@@ -74,6 +74,9 @@ type Engine struct {
 	// Effects make the changes outside of the cluster that routes announce, by the kind of the
 	// intent.
 	Effects map[string]Effect
+	// Target names the target of an intent, or of the End of a lease. It must also accept those
+	// that earlier releases stored. Nil means that the mount is one target without serial changes.
+	Target func(in *Intent) Target
 	// Compare is set by engines with Effects. After the state was set back, an operator has to know
 	// how the targets differ from it before changes there go on: credentials that are refused,
 	// accounts that the engine has made and no lease covers, and leases whose account is gone.

@@ -47,6 +47,7 @@ func newEngine(drivers []*driver.Driver) engine.Engine {
 		Effects: map[string]engine.Effect{
 			createAccount: d.create, renewAccount: d.renew, dropAccount: d.drop, setPassword: d.set, setRoot: d.setRoot,
 		},
+		Target:     queueOf,
 		Plugins:    plugins,
 		Records:    recordKinds,
 		Compare:    d.compare,

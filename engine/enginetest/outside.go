@@ -24,6 +24,11 @@ func (m *Mount) Settle(in *engine.Intent) error { return m.change(in) }
 // End revokes a lease.
 func (m *Mount) End(l *engine.Lease) error { return m.change(&l.End) }
 
+// EndWithWarnings is End, and also returns the warnings of the effect.
+func (m *Mount) EndWithWarnings(l *engine.Lease) ([]string, error) {
+	return m.attempt(&l.End, time.Time{})
+}
+
 // change makes a change outside of the cluster, and once more: core does that whenever an earlier
 // attempt may be late. The engine notes each time that it is made.
 func (m *Mount) change(in *engine.Intent) error {
@@ -33,19 +38,28 @@ func (m *Mount) change(in *engine.Intent) error {
 // changeUntil is change with the end of the lease on what is made, which is the same in each
 // attempt.
 func (m *Mount) changeUntil(in *engine.Intent, expires time.Time) error {
+	_, err := m.attempt(in, expires)
+	return err
+}
+
+func (m *Mount) attempt(in *engine.Intent, expires time.Time) (warnings []string, err error) {
 	for last := range 2 {
-		apply, err := m.prepare(in, expires)
+		call := m.effectCall(expires)
+		apply, err := m.prepare(call, in)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if err := apply(context.Background(), engine.Fence{Epoch: 1, Index: m.attempts.Add(1), Term: 1}); err != nil {
-			return err
+			return nil, err
 		}
 		if err := m.settled(in, last == 1); err != nil {
-			return err
+			return nil, err
+		}
+		if last == 0 {
+			warnings = call.Warnings
 		}
 	}
-	return nil
+	return warnings, nil
 }
 
 func (m *Mount) settled(in *engine.Intent, last bool) error {
@@ -81,12 +95,16 @@ func (m *Mount) Due() (n int, err error) {
 	return n, nil
 }
 
-func (m *Mount) prepare(in *engine.Intent, expires time.Time) (func(context.Context, engine.Fence) error, error) {
+func (m *Mount) effectCall(expires time.Time) *engine.Call {
+	return &engine.Call{Now: m.Now(), Expires: expires, Options: m.Options, Tx: m.State.Begin()}
+}
+
+func (m *Mount) prepare(call *engine.Call, in *engine.Intent) (func(context.Context, engine.Fence) error, error) {
 	effect := m.Engine.Effects[in.Kind]
 	if effect == nil {
 		return nil, fault.New(fault.Internal, "Engine.Effects has nothing for intents of the kind %q", in.Kind)
 	}
-	return effect(&engine.Call{Now: m.Now(), Expires: expires, Options: m.Options, Tx: m.State.Begin()}, in.Data)
+	return effect(call, in.Data)
 }
 
 // checkOutside judges the intent and the lease of a call that is committed. It makes no change.
@@ -106,7 +124,7 @@ func (s *suite) checkOutside(t testing.TB, name string, r *Trace) {
 		if in.Subject == "" {
 			t.Errorf("%s has an intent without a subject: changes of different things would wait for each other", name)
 		}
-		if _, err := s.m.prepare(in, time.Time{}); err != nil && !s.damaged {
+		if _, err := s.m.prepare(s.m.effectCall(time.Time{}), in); err != nil && !s.damaged {
 			t.Errorf("%s succeeds, and then its effect %q fails: %v; let the route check what that needs", name, in.Kind, err)
 		}
 	}
