@@ -220,6 +220,15 @@ func (c *Core) use() (k *keys.Keys, done func(), err error) {
 	return nil, nil, state.ErrSealed
 }
 
+// servable returns the view that a request is served from. The node may have applied its own
+// removal while the request waited for s, and it wipes the keys only after the request is done.
+func (c *Core) servable(s *fsm.State) (*state.View, error) {
+	if c.dismissed.Load() {
+		return nil, state.ErrSealed
+	}
+	return state.Unsealed(s)
+}
+
 // tokenPath is where a token is kept.
 func (c *Core) tokenPath(of string) string { return c.keys.Load().TokenPath(of) }
 

@@ -290,7 +290,7 @@ func (c *call) unanswered(a *attempt) bool {
 // compute authenticates, authorises and runs every operation on one state.
 func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, writes bool) *attempt {
 	a := &attempt{call: c, index: s.Index(), now: now, results: make([]Result, len(c.request.Ops)), writes: writes}
-	v, err := state.Unsealed(s)
+	v, err := c.core.servable(s)
 	if err != nil {
 		a.err = err
 		return a

@@ -5,10 +5,15 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -79,5 +84,26 @@ func TestRemovalNeedsAMajority(t *testing.T) {
 		if _, err := s.do(r); (tt.want == 0) != (err == nil) || err != nil && !fault.Is(err, tt.want) {
 			t.Errorf("%s: %v", tt.name, err)
 		}
+	}
+}
+
+// A read that began after the removal was committed learned of it while catching up, and was
+// served.
+func TestRemovedNodeRejectsAWaitingRead(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	s.must(engine.Write, "secret/data/a", put("a", "1"))
+	removed, err := proto.Marshal(&peerv1.RemovedRecord{Incarnation: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.node.view = func() {
+		change := fsm.Change{Name: fsm.Open(state.OpenRemoved + "n1"), Value: removed}
+		if _, err := s.node.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{change}}); err != nil {
+			t.Error(err)
+		}
+	}
+	if _, err := s.get("a"); !fault.Is(err, fault.Sealed) {
+		t.Errorf("got %v, want a sealed node", err)
 	}
 }

@@ -157,7 +157,7 @@ func (c *call) judgeOnce(ctx context.Context) (at engine.Revision, t *mount.Targ
 	if err != nil {
 		return at, nil, err
 	}
-	v, err := state.Unsealed(s)
+	v, err := c.core.servable(s)
 	if err != nil {
 		return at, nil, err
 	}
