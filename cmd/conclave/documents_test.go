@@ -13,7 +13,23 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testguide"
 )
+
+// The commands of each page that names no test of its own work in order on a new cluster, and print
+// what the page shows.
+func TestManual(t *testing.T) {
+	t.Parallel()
+	for _, page := range testguide.Pages(t) {
+		if page.TestedBy() == "" && len(testguide.Scripts(page.Text)) > 0 {
+			name := strings.TrimPrefix(page.Path, "docs/")
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				runGuide(t, name, "")
+			})
+		}
+	}
+}
 
 // The commands of docs/get-started/quickstart.md do what it says, in its order and as they stand
 // there.
@@ -47,15 +63,18 @@ stdout 'secret/app/env is now at version 1'
 }
 
 // runGuide runs the blocks of shell commands in a document, and what a script says of their output.
-// What is different here, such as an address, is replaced: old, new and so on.
+// What is different here, such as an address, is replaced: old, new and so on. The page's script in
+// testdata/manual, if there is one, first creates what the page assumes to exist.
 func runGuide(t *testing.T, document, outcome string, here ...string) {
 	text, err := os.ReadFile("../../docs/" + document)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var steps strings.Builder
-	for _, block := range strings.Split(string(text), "```sh\n")[1:] {
-		commands, _, _ := strings.Cut(block, "```")
+	if fixture, err := os.ReadFile("testdata/manual/" + strings.TrimSuffix(document, ".md") + ".sh"); err == nil {
+		steps.Write(fixture)
+	}
+	for _, commands := range testguide.Scripts(string(text)) {
 		steps.WriteString(strings.NewReplacer(here...).Replace(commands))
 	}
 	for _, p := range []struct{ program, pkg string }{{"openssl", "openssl"}, {"curl", "curl"}, {"psql", "postgresql"}} {

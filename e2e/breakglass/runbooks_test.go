@@ -39,7 +39,7 @@ func (s *site) holder(folder string) (as client.Config) {
 func TestProcedure(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, harness.Options{})
-	t.Log(s.shell(testguide.Blocks(document(t, "docs/govern/break-glass.md"), "sh")...))
+	t.Log(s.shell(testguide.Scripts(document(t, "docs/govern/break-glass.md"))...))
 	s.refuses(s.holder("runner"))
 	s.hasVersion("ci/deploy", 3) // by the order, and after the emergency access
 }
@@ -98,7 +98,7 @@ var incidents = map[string]func(s *site, follow func()){
 
 func TestRunbooks(t *testing.T) {
 	t.Parallel()
-	prepare, _, _ := strings.Cut(testguide.Blocks(document(t, "docs/govern/break-glass.md"), "sh")[0], "conclave breakglass drill")
+	prepare, _, _ := strings.Cut(testguide.Scripts(document(t, "docs/govern/break-glass.md"))[0], "conclave breakglass drill")
 	for _, section := range strings.Split(document(t, "docs/govern/incident-response.md"), "\n## ")[1:] {
 		title, _, _ := strings.Cut(section, "\n")
 		if incidents[title] == nil {
@@ -107,7 +107,7 @@ func TestRunbooks(t *testing.T) {
 		t.Run(title, func(t *testing.T) {
 			s := newSite(t, harness.Options{}).withCI()
 			s.shell("conclave login --addr "+strings.Join(s.Config().Addresses, ","), prepare)
-			incidents[title](s, func() { s.shell(testguide.Blocks(section, "sh")...) })
+			incidents[title](s, func() { s.shell(testguide.Scripts(section)...) })
 		})
 	}
 }

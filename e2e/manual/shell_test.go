@@ -167,5 +167,5 @@ func blocks(t *testing.T, page string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return testguide.Blocks(string(text), "sh")
+	return testguide.Scripts(string(text))
 }

@@ -1,5 +1,5 @@
-// Package testguide reads the company of docs/access/policy-examples.md, so that tests can try what
-// the guide says of it.
+// Package testguide reads the manual for tests: the commands of its pages, and the example company
+// of docs/access/policy-examples.md.
 package testguide
 
 import (
@@ -32,16 +32,21 @@ type Question struct {
 	Answer                string
 }
 
-// Text returns the guide, followed by its example.
-func Text(t testing.TB) string {
+func root(t testing.TB) string {
 	t.Helper()
 	module, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
+	return filepath.Dir(string(module))
+}
+
+// Text returns the guide, followed by its example.
+func Text(t testing.TB) string {
+	t.Helper()
 	var both []byte
 	for _, page := range []string{"access/policies.md", "access/policy-examples.md"} {
-		text, err := os.ReadFile(filepath.Join(filepath.Dir(string(module)), "docs", page))
+		text, err := os.ReadFile(filepath.Join(root(t), "docs", page))
 		if err != nil {
 			t.Fatal(err)
 		}
