@@ -14,7 +14,7 @@ import (
 func (n *node) keepAuthorities(ctx context.Context) error {
 	for seen := uint64(0); ; {
 		if err := n.followAuthorities(&seen); err != nil {
-			n.logger.Error("the cluster's certificate authorities cannot be followed", "reason", fault.Detail(err))
+			n.logger.Error("cannot update the cluster's CAs", "reason", fault.Detail(err))
 		}
 		if !sleep.About(ctx, time.Second) {
 			return nil

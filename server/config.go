@@ -19,63 +19,72 @@ import (
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
-// Config is the configuration file of a node.
+// Config is the configuration file of a node. The comments of its fields, and those of Listen, are
+// the text of docs/reference/configuration.md.
 //
 //	node_id   = "n1"
 //	data_dir  = "/var/lib/conclave"
-//	advertise = "10.0.0.1"            # the host name or address that others reach this node by
-//	names     = ["vault.example.com"] # optional, what else clients call it, such as the name of a load balancer
-//	peers     = ["10.0.0.2"]          # optional, where other nodes are if all have moved while the cluster was down
-//	datacenter = "dc1"                # optional labels
-//	zone       = "a"
-//	replica    = true                 # optional, it joins as a node that never votes
-//	listen {                          # optional, these are the defaults
-//	  http      = ":8200"             # with http_certificate = true only for those who have a certificate of the cluster
-//	  api       = ":8210"
-//	  peer      = ":8211"
-//	  gossip    = ":8212"
-//	  telemetry = "127.0.0.1:8213"
+//	advertise = "10.0.0.1"
+//	listen {
+//	  http = ":8200"
 //	}
 type Config struct {
-	NodeID    string `hcl:"node_id"`
-	DataDir   string `hcl:"data_dir"`
+	// NodeID is the name of this node. It must be unique in the cluster.
+	NodeID string `hcl:"node_id"`
+	// DataDir is the absolute path of the data directory. The directory must be owned by the
+	// server's user and be inaccessible to other users.
+	DataDir string `hcl:"data_dir"`
+	// Advertise is the hostname or IP address, without a port, at which other nodes and clients
+	// reach this node. Default: the machine's hostname.
 	Advertise string `hcl:"advertise,optional"`
-	// Names are further host names and IP addresses that the node's certificate is to have.
+	// Names are additional hostnames and IP addresses for the node certificate, such as the name of
+	// a load balancer. Default: none.
 	Names []string `hcl:"names,optional"`
-	// Peers are host names or addresses of other nodes, with the port of their gossip unless it is
-	// the same as here. A node asks them as long as it has no leader, besides the addresses that it
-	// remembers.
-	Peers      []string `hcl:"peers,optional"`
-	Datacenter string   `hcl:"datacenter,optional"`
-	Zone       string   `hcl:"zone,optional"`
-	// Replica makes the node join as one that never votes. After the join its role is a record of
-	// the cluster, which 'conclave operator role' changes.
+	// Peers are hostnames or IP addresses of other nodes, with the gossip port if it differs from
+	// this node's. While it has no leader, the node contacts them in addition to the addresses that
+	// it remembers. They are needed only if all nodes changed their addresses while the cluster was
+	// down. Default: none.
+	Peers []string `hcl:"peers,optional"`
+	// Datacenter is the datacenter label of this node. The cluster spreads voters across
+	// datacenters. Default: none.
+	Datacenter string `hcl:"datacenter,optional"`
+	// Zone is the zone label of this node. The cluster spreads voters across the zones of a
+	// datacenter. Default: none.
+	Zone string `hcl:"zone,optional"`
+	// Replica makes the node join as a read replica, which never votes. After the join, use
+	// `conclave operator role` to change the role. Default: `false`.
 	Replica bool `hcl:"replica,optional"`
-	// CertificateTTL is how long the certificates of nodes are valid; they renew themselves.
-	// Default: 720h.
+	// CertificateTTL is the validity period of node certificates, at least `30s`. A node renews its
+	// certificate when a third of the period is left. Default: `"720h"`.
 	CertificateTTL string `hcl:"certificate_ttl,optional"`
-	// ElectionTimeout is how long a leader may be silent before the others elect a new one.
-	// Default: 2s. A third of it outlasts a round trip between any two nodes.
+	// ElectionTimeout is how long the leader may be silent before the other nodes elect a new one,
+	// from `1s` to `1m`. Use at least three times the longest round trip between nodes. Default:
+	// `"2s"`.
 	ElectionTimeout string `hcl:"election_timeout,optional"`
-	// CatchUpMbps bounds what this node, as the leader, sends to members in other datacenters while
-	// they catch up, in megabits a second. Default: no bound.
+	// CatchUpMbps limits the rate, in megabits per second, at which this node as the leader sends
+	// data to nodes in other datacenters that are catching up. The maximum is 10000, and 0 means no
+	// limit. Default: `0`.
 	CatchUpMbps int     `hcl:"catch_up_mbps,optional"`
 	Listen      *Listen `hcl:"listen,block"`
 
 	certificateTTL, electionTimeout time.Duration
 }
 
-// Listen names the addresses of a node's ports.
+// Listen configures the ports of a node.
 type Listen struct {
-	// HTTP is for clients of Vault's API, and API for those of gRPC.
+	// HTTP is the address of Vault's HTTP API. Default: `":8200"`.
 	HTTP string `hcl:"http,optional"`
-	// HTTPCertificate lets nobody connect to HTTP without a certificate of the cluster. Besides,
-	// callers need a token or a login as always.
+	// HTTPCertificate requires a client certificate issued by the cluster on the HTTP port. Clients
+	// still need a token or a login. Default: `false`.
 	HTTPCertificate bool `hcl:"http_certificate,optional"`
-
-	API       string `hcl:"api,optional"`
-	Peer      string `hcl:"peer,optional"`
-	Gossip    string `hcl:"gossip,optional"`
+	// API is the address of the gRPC API, which the CLI and the Go SDK use. Default: `":8210"`.
+	API string `hcl:"api,optional"`
+	// Peer is the address for Raft and other traffic between nodes. Default: `":8211"`.
+	Peer string `hcl:"peer,optional"`
+	// Gossip is the TCP and UDP address on which nodes discover each other. Default: `":8212"`.
+	Gossip string `hcl:"gossip,optional"`
+	// Telemetry is the address of `/metrics`, `/healthz` and `/readyz`, which use plain HTTP
+	// without authentication. Default: `"127.0.0.1:8213"`.
 	Telemetry string `hcl:"telemetry,optional"`
 }
 
@@ -117,14 +126,14 @@ func (c *Config) Check() error {
 		add("node_id: %w", err)
 	}
 	if !filepath.IsAbs(c.DataDir) {
-		add("data_dir is an absolute path")
+		add("data_dir must be an absolute path")
 	}
 	if c.Advertise == "" {
 		c.Advertise, _ = os.Hostname()
 	}
 	ip := net.ParseIP(c.Advertise)
 	if c.Advertise == "" || ip.IsUnspecified() || ip == nil && strings.ContainsAny(c.Advertise, ":/") {
-		add("advertise is the host name or address that the other nodes and the clients reach this node by, without a port")
+		add("advertise must be the hostname or IP address at which other nodes and clients reach this node, without a port")
 	}
 	if err := ca.CheckHosts(c.Names); err != nil {
 		add("names: %w", err)
@@ -133,7 +142,7 @@ func (c *Config) Check() error {
 	if c.CertificateTTL != "" {
 		d, err := time.ParseDuration(c.CertificateTTL)
 		if err != nil || d < 30*time.Second {
-			add("certificate_ttl is a duration of 30s at least, such as 720h")
+			add("certificate_ttl must be a duration of at least 30s, such as 720h")
 		}
 		c.certificateTTL = d
 	}
@@ -141,12 +150,12 @@ func (c *Config) Check() error {
 	if c.ElectionTimeout != "" {
 		d, err := time.ParseDuration(c.ElectionTimeout)
 		if err != nil || d < time.Second || d > time.Minute {
-			add("election_timeout is a duration from 1s to 1m, such as 5s")
+			add("election_timeout must be a duration from 1s to 1m, such as 5s")
 		}
 		c.electionTimeout = d
 	}
 	if c.CatchUpMbps < 0 || c.CatchUpMbps > 10_000 {
-		add("catch_up_mbps is a number of megabits a second from 1 to 10000, or 0 for no limit")
+		add("catch_up_mbps must be from 1 to 10000 megabits per second, or 0 for no limit")
 	}
 	if c.Listen == nil {
 		c.Listen = new(Listen)
@@ -167,12 +176,12 @@ func (c *Config) Check() error {
 		}
 		_, port, err := net.SplitHostPort(*l.value)
 		if n, wrong := strconv.ParseUint(port, 10, 16); err != nil || wrong != nil || n == 0 {
-			add("listen.%s is an address with a port, such as %q", l.name, l.usual)
+			add("listen.%s must be an address with a port, such as %q", l.name, l.usual)
 		}
 	}
 	for _, p := range c.Peers {
 		if host, port, err := net.SplitHostPort(c.gossipOf(p)); err != nil || host == "" || port == "" || strings.ContainsAny(host, "/ ") {
-			add("peers: %q is no host name or address of a node", p)
+			add("peers: %q is not a valid hostname or IP address", p)
 		}
 	}
 	return errors.Join(problems...)

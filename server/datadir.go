@@ -59,18 +59,18 @@ const identityFile = "node.json"
 // openDir makes sure that the data directory is ours alone, and holds it until release.
 func openDir(dir string) (release func(), err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("the data directory cannot be made: %w", err)
+		return nil, fmt.Errorf("cannot create the data directory: %w", err)
 	}
 	info, err := os.Lstat(filepath.Clean(dir)) // with a slash behind, a link would be followed
 	switch {
 	case err != nil:
 		return nil, err
 	case !info.IsDir():
-		return nil, fmt.Errorf("%s is a link or a file; data_dir must be the directory itself", dir)
+		return nil, fmt.Errorf("%s is a symbolic link or a file; data_dir must be the directory itself", dir)
 	case info.Mode().Perm()&0o077 != 0:
-		return nil, fmt.Errorf("%s can be read by others; run: chmod 700 %s", dir, dir)
+		return nil, fmt.Errorf("%s is accessible to other users; run: chmod 700 %s", dir, dir)
 	case info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid()):
-		return nil, fmt.Errorf("%s belongs to another user than the one this server runs as", dir)
+		return nil, fmt.Errorf("%s is not owned by the user that runs this server", dir)
 	}
 	lock, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -78,7 +78,7 @@ func openDir(dir string) (release func(), err error) {
 	}
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		_ = lock.Close()
-		return nil, fmt.Errorf("another server uses %s", dir)
+		return nil, fmt.Errorf("another server is using %s", dir)
 	}
 	return func() { _ = lock.Close() }, nil
 }
@@ -94,15 +94,15 @@ func loadIdentity(dir string) (*identity, error) {
 	}
 	i := new(identity)
 	if err := json.Unmarshal(b, i); err != nil {
-		return nil, fmt.Errorf("%s is damaged: put a copy of it back, or remove this node from the cluster and let it join anew", identityFile)
+		return nil, fmt.Errorf("%s is damaged: restore it from a copy, or remove this node from the cluster and join it again", identityFile)
 	}
 	if i.Format > member.NewestFormat {
-		return nil, fmt.Errorf("the data directory has format %d, and version %s of Conclave knows formats up to %d: install version %s or a later one",
+		return nil, fmt.Errorf("the data directory has format %d, but Conclave %s supports formats up to %d: install version %s or later",
 			i.Format, Version, member.NewestFormat, i.Version)
 	}
 	authorities, err := ca.ParseCertificates([]byte(i.CA))
 	if err != nil {
-		return nil, fmt.Errorf("the authority in %s does not load: %w", identityFile, err)
+		return nil, fmt.Errorf("cannot load the CA in %s: %w", identityFile, err)
 	}
 	i.succession = &ca.Succession{Current: authorities[0], Former: i.Former}
 	return i, nil
@@ -161,7 +161,7 @@ func (i *identity) raiseFormat(dir string, logger *slog.Logger) (lower func()) {
 		}
 		i.Format, i.Raised = to, raised
 		if err := i.save(dir); err != nil {
-			logger.Warn("the format of the data directory is not saved", "reason", err)
+			logger.Warn("cannot save the format of the data directory", "reason", err)
 		}
 	}
 	set(true, 1, 2)
@@ -189,8 +189,8 @@ func (i *identity) logDir(data string) (dir string, err error) {
 		return dir, writeFile(filepath.Join(dir, unconfirmed), nil)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "raft.db")); errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("the Raft log of this node is gone from %s, and a node that has forgotten what it said could make the cluster lose data: "+
-			"run 'conclave operator remove %s', empty the data directory except for the folder audit, and let the node join anew", dir, i.ID)
+		return "", fmt.Errorf("the Raft log of this node is missing from %s, and starting without it could make the cluster lose data: "+
+			"run 'conclave operator remove %s', empty the data directory except for the audit directory, and join the node again", dir, i.ID)
 	}
 	return dir, unmark(dir)
 }
@@ -206,8 +206,8 @@ func setLog(data string) error {
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(dir, unconfirmed)); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s is missing, but %s holds the data of a node: put the file back from where the data directory was copied or mounted. "+
-			"To begin anew without this data, move %[2]s elsewhere", filepath.Join(data, identityFile), dir)
+		return fmt.Errorf("%s is missing, but %s contains node data: restore the file from where the data directory was copied or mounted. "+
+			"To start without this data, move %[2]s elsewhere", filepath.Join(data, identityFile), dir)
 	} else if err != nil {
 		return err
 	}
@@ -265,7 +265,7 @@ func (i *identity) succeed(all *ca.Succession) {
 func (i *identity) tls() (tls.Certificate, error) {
 	c, err := tls.X509KeyPair([]byte(i.Certificate), []byte(i.Key))
 	if err != nil {
-		return c, fmt.Errorf("the node's certificate in %s does not load: %w", identityFile, err)
+		return c, fmt.Errorf("cannot load the node certificate in %s: %w", identityFile, err)
 	}
 	c.Certificate = append(c.Certificate, i.succession.Shown()...)
 	return c, nil

@@ -24,7 +24,7 @@ func TestEarlierVersionDoesNotStart(t *testing.T) {
 	if err := os.WriteFile(file, []byte(strings.Replace(string(b), Version, "7.8.9", 1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := loadIdentity(dir); err == nil || !strings.Contains(err.Error(), "install version 7.8.9 or a later one") {
+	if _, err := loadIdentity(dir); err == nil || !strings.Contains(err.Error(), "install version 7.8.9 or later") {
 		t.Error(err)
 	}
 }

@@ -26,7 +26,7 @@ func (n *node) runGossip(ctx context.Context) error {
 			n.gossip.Store(g)
 			return g.Run(ctx)
 		}
-		n.cluster.Alarm("gossip", "the gossip of "+id.ID+" does not run, so members that move may not be found: "+fault.Detail(err)+"; free the port, or change listen.gossip")
+		n.cluster.Alarm("gossip", "gossip on "+id.ID+" is not running, so nodes that change their address may not be found: "+fault.Detail(err)+"; free the port, or change listen.gossip")
 		select {
 		case <-ctx.Done():
 			return nil
@@ -46,7 +46,7 @@ func (n *node) keepGossipKey(ctx context.Context) error {
 		if g == nil || key == nil || bytes.Equal(key, n.identity.GossipKey) {
 			continue
 		}
-		n.logger.Info("the key of the gossip changes")
+		n.logger.Info("changing the gossip key")
 		err := g.Rekey(ctx, key)
 		if err == nil {
 			err = n.identity.change(n.cfg.DataDir, func() error {
@@ -55,7 +55,7 @@ func (n *node) keepGossipKey(ctx context.Context) error {
 			})
 		}
 		if err != nil && ctx.Err() == nil {
-			n.logger.Error("the new key of the gossip cannot be used", "reason", err)
+			n.logger.Error("cannot use the new gossip key", "reason", err)
 		}
 	}
 }

@@ -77,7 +77,7 @@ func (n *node) keepMembers(ctx context.Context) error {
 			return nil
 		})
 		if err != nil {
-			n.logger.Error("the addresses of the other members cannot be written down", "reason", err)
+			n.logger.Error("cannot save the addresses of the other nodes", "reason", err)
 			continue
 		}
 		written = now
@@ -105,6 +105,6 @@ func (n *node) moved() bool {
 func (n *node) checkRole() {
 	m := member.All(n.state.State())[member.ServerID(n.identity.ID, n.identity.Incarnation)]
 	if m != nil && n.cfg.Replica && !m.Replica {
-		n.logger.Warn("this node may vote: replica in its config counts only at the join", "next", "conclave operator role "+m.Id+" replica")
+		n.logger.Warn("this node may vote: the replica setting applies only when a node joins", "next", "conclave operator role "+m.Id+" replica")
 	}
 }

@@ -213,7 +213,7 @@ func (n *node) run(ctx context.Context, api, web net.Listener, settle func(conte
 		case <-lasting.Done():
 			return context.Cause(lasting)
 		case <-n.audit.Failed():
-			return errors.New("the audit log cannot be written; this node stops, because nothing may be answered without it")
+			return errors.New("cannot write the audit log; this node is stopping, because every request must be audited")
 		}
 	})
 	err := inner.Wait()
@@ -243,7 +243,7 @@ func (n *node) allowed(subject ca.Subject, certificate *x509.Certificate) error 
 	}
 	s := n.state.State()
 	if !member.IsMember(s, subject, certificate.RawSubjectPublicKeyInfo) && !n.tls.Signed(certificate) {
-		return fault.New(fault.Denied, "the certificate authority that has let the node %s in has ended", subject.Name)
+		return fault.New(fault.Denied, "the CA that signed the certificate of node %s is no longer trusted", subject.Name)
 	}
 	return member.CheckMember(s, subject, certificate.RawSubjectPublicKeyInfo)
 }

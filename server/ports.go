@@ -17,9 +17,9 @@ func openPort(address string) (net.Listener, error) {
 func explain(err error) error {
 	switch {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return fmt.Errorf("%w: if the machine has a new address, change listen and advertise in the configuration of the node", err)
+		return fmt.Errorf("%w: if the machine has a new address, change listen and advertise in the node configuration", err)
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("%w: stop the other program, or change listen in the configuration of the node", err)
+		return fmt.Errorf("%w: stop the other program, or change listen in the node configuration", err)
 	}
 	return err
 }

@@ -96,11 +96,11 @@ func (n *node) hindrance(members []*conclavev1.RecoveryPlan_Member, own cluster.
 	}
 	switch {
 	case silent != "":
-		return fmt.Sprintf("%s runs, but does not tell how far its log goes, which may be newer: start it with the version of this node, and repeat this. If its data is lost, stop it", silent)
+		return fmt.Sprintf("%s is running but does not report its log position, which may be newer: start it with the same version as this node and try again. If its data is lost, stop it", silent)
 	case newest != "":
-		return fmt.Sprintf("the log of %s is newer than that of this node: stop all nodes but %[1]s, and recover there. If %[1]s is lost, too, restart this node first", newest)
+		return fmt.Sprintf("the log of %s is newer than this node's log: stop all nodes except %[1]s, and recover there. If %[1]s is also lost, restart this node first", newest)
 	case len(answering) > 0:
-		return fmt.Sprintf("%s still answers: if most nodes are lost for good, stop it, and repeat this", strings.Join(answering, ", "))
+		return fmt.Sprintf("%s still responds: if quorum is permanently lost, stop it and try again", strings.Join(answering, ", "))
 	}
 	return ""
 }
@@ -120,7 +120,7 @@ func (n *node) sealParams(whole *fsm.State) (seal.Params, error) {
 func (l *local) Recover(ctx context.Context, in *conclavev1.RecoverRequest) (*conclavev1.RecoverResponse, error) {
 	n := l.node
 	if !n.survivor.alone.TryLock() {
-		return nil, fault.New(fault.Precondition, "this node is being recovered already")
+		return nil, fault.New(fault.Precondition, "a recovery of this node is already in progress")
 	}
 	defer n.survivor.alone.Unlock()
 	whole, end, err := n.cluster.Replay(ctx)
@@ -141,17 +141,17 @@ func (l *local) Recover(ctx context.Context, in *conclavev1.RecoverRequest) (*co
 	if err != nil {
 		return nil, err
 	}
-	held, err := hold.Recovered("the majority was lost, and "+n.identity.ID+" has gone on alone", time.Now())
+	held, err := hold.Recovered("quorum was lost, and "+n.identity.ID+" was recovered as a single-node cluster", time.Now())
 	if err != nil {
 		return nil, err
 	}
-	n.logger.Warn("going on without the other nodes", "removed", removed)
+	n.logger.Warn("recovering without the other nodes", "removed", removed)
 	if err := n.cluster.Recover(ctx, end, fsm.Txn{Changes: append(changes, held)}); err != nil {
 		return nil, err
 	}
 	// From here on the node is the cluster, also if this fails and the operator unseals it by hand.
 	if err := n.openAlone(ctx, in.Shares); err != nil {
-		return nil, fault.Wrap(err, fault.Unavailable, "this node is the cluster now, but is not open yet: run 'conclave operator unseal'")
+		return nil, fault.Wrap(err, fault.Unavailable, "this node is now a single-node cluster, but is still sealed: run 'conclave operator unseal'")
 	}
 	return &conclavev1.RecoverResponse{Removed: removed}, n.core.Members().EndRecovery(ctx)
 }
@@ -176,7 +176,7 @@ func (n *node) checkShares(whole *fsm.State, shares []string) error {
 			return nil
 		}
 	}
-	return fault.New(fault.Invalid, "it takes %d key shares, and %d were given", params.Threshold, len(shares))
+	return fault.New(fault.Invalid, "%d key shares are required, but %d were given", params.Threshold, len(shares))
 }
 
 // openAlone waits until this node leads, and unseals it.
@@ -185,7 +185,7 @@ func (n *node) openAlone(ctx context.Context, shares []string) error {
 	defer cancel()
 	for !n.cluster.IsLeader() {
 		if !sleep.For(ctx, 50*time.Millisecond) {
-			return errors.New("it does not lead yet")
+			return errors.New("the node is not the leader yet")
 		}
 	}
 	for _, share := range shares {

@@ -19,8 +19,8 @@ func TestHindrance(t *testing.T) {
 	}{
 		"lost":                  {&conclavev1.RecoveryPlan_Member{}, ""},
 		"newer":                 {&conclavev1.RecoveryPlan_Member{Answers: true, Term: 2, Index: 11}, "recover there"},
-		"older":                 {&conclavev1.RecoveryPlan_Member{Answers: true, Term: 1, Index: 11}, "still answers"},
-		"of an earlier version": {&conclavev1.RecoveryPlan_Member{Answers: true}, "does not tell"},
+		"older":                 {&conclavev1.RecoveryPlan_Member{Answers: true, Term: 1, Index: 11}, "still responds"},
+		"of an earlier version": {&conclavev1.RecoveryPlan_Member{Answers: true}, "does not report"},
 	} {
 		c.other.NodeId = "n2"
 		n := &node{identity: &identity{ID: "n1"}, cluster: new(cluster.Node)}

@@ -28,7 +28,7 @@ func (n *node) renew(ctx context.Context) error {
 		renew: func() error {
 			err := n.renewNow(ctx)
 			if err != nil && ctx.Err() == nil {
-				n.logger.Warn("the node's certificate is not renewed yet", "expires", n.tls.Certificate().Leaf.NotAfter, "reason", fault.Detail(err))
+				n.logger.Warn("the node certificate has not been renewed yet", "expires", n.tls.Certificate().Leaf.NotAfter, "reason", fault.Detail(err))
 			}
 			return err
 		},
@@ -91,13 +91,13 @@ func (n *node) renewNow(ctx context.Context) error {
 	}
 	err = n.certify(func() error {
 		if leaf.CheckSignatureFrom(n.identity.succession.Current) != nil {
-			return fault.New(fault.Unavailable, "the cluster has a new certificate authority, which this node has not heard of yet")
+			return fault.New(fault.Unavailable, "the cluster has a new CA that this node has not received yet")
 		}
 		n.identity.Certificate = string(ca.EncodeCertificates(out.Certificate))
 		return nil
 	})
 	if err == nil && !out.Moved && n.moved() {
-		err = fault.New(fault.Unavailable, "the leader runs an earlier version, which does not take new addresses of members")
+		err = fault.New(fault.Unavailable, "the leader runs an earlier version that does not accept node address changes")
 	}
 	return err
 }

@@ -101,7 +101,7 @@ func TestReplicaAnswersStaleReadsAlone(t *testing.T) {
 	}
 	r, body := get(c.Vault[1]+"/v1/secret/data/app", "1h")
 	age, _ := time.ParseDuration(r.Header.Get("X-Conclave-Stale-Age") + "s")
-	if r.StatusCode != http.StatusOK || age < least || !strings.Contains(body, "stale read: the answer is up to") {
+	if r.StatusCode != http.StatusOK || age < least || !strings.Contains(body, "stale read: the response is up to") {
 		t.Errorf("over HTTP: %d, age %v, %s", r.StatusCode, age, body)
 	}
 	if r, body := get(c.Vault[1]+"/v1/secret/data/app", "2h"); r.StatusCode != http.StatusBadRequest {

@@ -48,7 +48,7 @@ func openReserve(node, dir string, logger *slog.Logger) (*reserve, error) {
 	case err == nil && info.Mode().IsRegular():
 		r.left = min(info.Size(), info.Sys().(*syscall.Stat_t).Blocks*512) // a copy of the file may be hollow
 	case !errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("%s must be a file of the node's own: remove it", r.path())
+		return nil, fmt.Errorf("%s must be a regular file owned by the node: remove it", r.path())
 	}
 	if r.look(); r.full.Load() {
 		r.release() // for what a start writes
@@ -80,7 +80,7 @@ func (r *reserve) release() bool {
 	r.full.Store(true)
 	r.left = max(0, r.left-reservePiece)
 	if err := os.Truncate(r.path(), r.left); err != nil {
-		r.logger.Error("the disk is full, and the space set aside cannot be used", "reason", err)
+		r.logger.Error("the disk is full, and the reserved space cannot be released", "reason", err)
 		return false
 	}
 	return true
@@ -98,13 +98,13 @@ func (r *reserve) space() (free, size int64, err error) {
 func (r *reserve) look() (alarm string) {
 	free, size, err := r.space()
 	if err != nil {
-		return fmt.Sprintf("nobody can tell how full the disk of %s (%s) is: %v", r.node, r.dir, err)
+		return fmt.Sprintf("cannot determine the free disk space of %s (%s): %v", r.node, r.dir, err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if missing := reserveBytes - r.left; missing > 0 && free > missing+2*margin {
 		if err := r.fill(); err != nil {
-			return fmt.Sprintf("no space can be set aside on the disk of %s (%s): %v", r.node, r.dir, err)
+			return fmt.Sprintf("cannot reserve space on the disk of %s (%s): %v", r.node, r.dir, err)
 		}
 		r.left, free = reserveBytes, free-missing
 	}
@@ -115,10 +115,10 @@ func (r *reserve) look() (alarm string) {
 	r.full.Store(r.left < reserveBytes || free < enough)
 	switch {
 	case r.full.Load():
-		return fmt.Sprintf("the disk of %s (%s) is full: writes need a majority of nodes with room, and this node stops once its last %d MiB are used up. "+
-			"Make room, such as by moving old files of the audit log elsewhere", r.node, r.dir, (free+r.left)>>20)
+		return fmt.Sprintf("the disk of %s (%s) is full: writes need a quorum of nodes with free space, and this node stops when its last %d MiB are used. "+
+			"Free up space, for example by moving old audit log files elsewhere", r.node, r.dir, (free+r.left)>>20)
 	case free < min(spaceLow, size/10):
-		return fmt.Sprintf("the disk of %s (%s) has %d MiB left; make room, such as by moving old files of the audit log elsewhere", r.node, r.dir, free>>20)
+		return fmt.Sprintf("the disk of %s (%s) has %d MiB left; free up space, for example by moving old audit log files elsewhere", r.node, r.dir, free>>20)
 	}
 	return ""
 }

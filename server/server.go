@@ -46,7 +46,7 @@ func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 		}
 	}
 	n, err := newNode(cfg, b.identity, registry, logger, func(err error) {
-		logger.Error("this node must not go on", "reason", fault.Detail(err))
+		logger.Error("fatal error, stopping the node", "reason", fault.Detail(err))
 		os.Exit(3)
 	})
 	if err != nil {
@@ -78,7 +78,7 @@ func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 	if b.init == nil { // a new cluster has no earlier version to go back to, nor an identity on disk
 		defer b.identity.raiseFormat(cfg.DataDir, logger)()
 	}
-	logger.Info("the node runs", "api", cfg.reach(cfg.Listen.API))
+	logger.Info("node started", "api", cfg.reach(cfg.Listen.API))
 	return n.run(ctx, api, web, func(ctx context.Context) error {
 		defer stopSetup()
 		return n.settle(ctx, b)
@@ -102,7 +102,7 @@ func awaitBirth(ctx context.Context, cfg *Config, logger *slog.Logger) (*birth, 
 	if err != nil {
 		return nil, nil, err
 	}
-	logger.Info("this node belongs to no cluster yet: run 'conclave operator init' or 'conclave operator join' with its data directory")
+	logger.Info("this node is not initialized: run 'conclave operator init' or 'conclave operator join' with its data directory")
 	select {
 	case b := <-s.born:
 		return b, stop, nil
@@ -151,7 +151,7 @@ func (b *birth) awaitHolders(ctx context.Context) error {
 	case <-b.held:
 		return nil
 	case <-time.After(time.Minute):
-		return errors.New("nobody has confirmed that they hold the shares of the new cluster, so it is forgotten; start the node again and repeat 'conclave operator init'")
+		return errors.New("receipt of the key shares was not confirmed, so the new cluster is discarded; restart the node and run 'conclave operator init' again")
 	case <-ctx.Done():
 		return nil
 	}
@@ -164,7 +164,7 @@ func (n *node) found(ctx context.Context, b *birth) error {
 	for !n.cluster.IsLeader() {
 		select {
 		case <-ctx.Done():
-			return fault.New(fault.Unavailable, "the first node did not become leader; its log has the cause")
+			return fault.New(fault.Unavailable, "the first node did not become the leader; see its log for the cause")
 		case <-time.After(10 * time.Millisecond):
 		}
 	}

@@ -93,7 +93,7 @@ func (s *setup) Init(ctx context.Context, in *conclavev1.InitRequest) (*conclave
 		b.response = nil // nobody else has the shares and the root token
 		return out, err
 	case <-ctx.Done():
-		return nil, fault.New(fault.Unknown, "the answer with the shares was lost, so the node forgets the cluster: start it again, and then anew")
+		return nil, fault.New(fault.Unknown, "the response with the key shares was lost, so the node discards the cluster: restart the node and initialize it again")
 	}
 }
 
@@ -102,7 +102,7 @@ func (s *setup) Init(ctx context.Context, in *conclavev1.InitRequest) (*conclave
 func (s *setup) ConfirmInit(_ context.Context, in *conclavev1.ConfirmInitRequest) (*conclavev1.ConfirmInitResponse, error) {
 	b := s.decided.Load()
 	if b == nil || b.init == nil || b.identity.Cluster != in.ClusterId {
-		return nil, fault.New(fault.Precondition, "this node has not made the cluster that is confirmed")
+		return nil, fault.New(fault.Precondition, "this node did not initialize the cluster being confirmed")
 	}
 	if err := b.identity.start(s.cfg.DataDir); err != nil {
 		return nil, err
@@ -130,7 +130,7 @@ func (s *setup) decide(how func() (*birth, error)) (*birth, error) {
 // found makes the identities of a new cluster and of its first node.
 func (s *setup) found(in *conclavev1.InitRequest) (*birth, error) {
 	if s.cfg.Replica {
-		return nil, fault.New(fault.Precondition, "the first node of a cluster has to vote; take replica out of its config, or begin on another node")
+		return nil, fault.New(fault.Precondition, "the first node of a cluster must be a voter; remove replica from its configuration, or initialize another node")
 	}
 	now := time.Now()
 	name := make([]byte, 10)
@@ -203,7 +203,7 @@ func (s *setup) join(ctx context.Context, text string) (*birth, error) {
 		return nil, err
 	}
 	if token.Node != s.cfg.NodeID {
-		return nil, fault.New(fault.Invalid, "the join token is for the node %s, this one is %s", token.Node, s.cfg.NodeID)
+		return nil, fault.New(fault.Invalid, "the join token is for node %s, but this node is %s", token.Node, s.cfg.NodeID)
 	}
 	i := &identity{Cluster: token.Cluster, ID: s.cfg.NodeID}
 	request, err := s.joiningKey(i)
@@ -278,7 +278,7 @@ func (s *setup) ask(ctx context.Context, token member.JoinToken, in *conclavev1.
 			return nil, err
 		}
 	}
-	return nil, fault.Wrap(err, fault.Unavailable, "no member of the cluster took this node in: %s", err)
+	return nil, fault.Wrap(err, fault.Unavailable, "no cluster member accepted this node: %s", err)
 }
 
 // trust accepts only a node whose authority has the fingerprint in the token.
@@ -291,11 +291,11 @@ func trust(token member.JoinToken) *tls.Config {
 				return bytes.Equal(sum[:], token.CA)
 			})
 			if named < 0 {
-				return errors.New("the server at this address belongs to another cluster, or its authority has changed: make a new join token")
+				return errors.New("the server at this address belongs to another cluster, or its CA has changed: create a new join token")
 			}
 			node, _, err := ca.NewTrust(s.PeerCertificates[named]).Verify(s.PeerCertificates, time.Now())
 			if err == nil && (node.Role != ca.Node || node.Cluster != token.Cluster) {
-				err = errors.New("the server at this address is no node of the cluster")
+				err = errors.New("the server at this address is not a node of the cluster")
 			}
 			return err
 		},

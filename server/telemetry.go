@@ -39,7 +39,7 @@ func serveTelemetry(address string, registry prometheus.Gatherer, current *atomi
 		case err != nil:
 			http.Error(w, err.Error(), http.StatusBadRequest)
 		case n == nil:
-			http.Error(w, "this node belongs to no cluster yet", http.StatusServiceUnavailable)
+			http.Error(w, "this node is not initialized", http.StatusServiceUnavailable)
 		case n.core.Sealed():
 			http.Error(w, "sealed", http.StatusServiceUnavailable)
 		case !n.ready() && !n.readyStale(maxAge):
@@ -74,26 +74,26 @@ func (n *node) readyStale(maxAge time.Duration) bool {
 type metrics struct{ current *atomic.Pointer[node] }
 
 var (
-	sealedMetric  = prometheus.NewDesc("conclave_sealed", "1 while the node lacks the keys", nil, nil)
-	readyMetric   = prometheus.NewDesc("conclave_ready", "1 while the node answers requests", nil, nil)
-	leaderMetric  = prometheus.NewDesc("conclave_leader", "1 while the node leads the cluster", nil, nil)
-	votersMetric  = prometheus.NewDesc("conclave_voters", "nodes that vote, as the leader knows", nil, nil)
-	healthyMetric = prometheus.NewDesc("conclave_unsealed_voters", "nodes that vote, answer the leader and are unsealed", nil, nil)
-	lagMetric     = prometheus.NewDesc("conclave_member_lag_entries", "changes that a node has not received from the leader yet", []string{"member"}, nil)
-	ageMetric     = prometheus.NewDesc("conclave_state_age_seconds", "how old the state of the node is at most; infinite while that is not known", nil, nil)
-	indexMetric   = prometheus.NewDesc("conclave_applied_index", "newest change that the node has applied", nil, nil)
-	recordsMetric = prometheus.NewDesc("conclave_records", "records in the replicated state", nil, nil)
-	alarmsMetric  = prometheus.NewDesc("conclave_alarms", "conditions that an operator should look at", nil, nil)
-	logMetric     = prometheus.NewDesc("conclave_raft_log_bytes", "size of the file of the Raft log", nil, nil)
-	freeMetric    = prometheus.NewDesc("conclave_raft_log_free_pages", "pages that the file of the Raft log holds for later use", nil, nil)
-	freeingMetric = prometheus.NewDesc("conclave_raft_log_freelist_bytes", "what each write to the Raft log costs to remember its free pages", nil, nil)
-	diskMetric    = prometheus.NewDesc("conclave_disk_free_bytes", "room on the disk of the data directory", nil, nil)
-	sizeMetric    = prometheus.NewDesc("conclave_disk_size_bytes", "size of the disk of the data directory", nil, nil)
-	expiryMetric  = prometheus.NewDesc("conclave_certificate_expiry_timestamp_seconds", "when the certificate of the node or of the cluster's authority expires",
+	sealedMetric  = prometheus.NewDesc("conclave_sealed", "1 if the node is sealed or not initialized, otherwise 0.", nil, nil)
+	readyMetric   = prometheus.NewDesc("conclave_ready", "1 if the node serves requests, otherwise 0.", nil, nil)
+	leaderMetric  = prometheus.NewDesc("conclave_leader", "1 if the node is the leader, otherwise 0.", nil, nil)
+	votersMetric  = prometheus.NewDesc("conclave_voters", "Number of voters. Only the leader reports it.", nil, nil)
+	healthyMetric = prometheus.NewDesc("conclave_unsealed_voters", "Number of voters that are unsealed and respond to the leader. Only the leader reports it.", nil, nil)
+	lagMetric     = prometheus.NewDesc("conclave_member_lag_entries", "Number of Raft log entries that a member has not received yet. Only the leader reports it.", []string{"member"}, nil)
+	ageMetric     = prometheus.NewDesc("conclave_state_age_seconds", "Upper bound on the age of the node's state. Infinite while the age is unknown.", nil, nil)
+	indexMetric   = prometheus.NewDesc("conclave_applied_index", "Index of the newest Raft log entry that the node has applied.", nil, nil)
+	recordsMetric = prometheus.NewDesc("conclave_records", "Number of records in the replicated state.", nil, nil)
+	alarmsMetric  = prometheus.NewDesc("conclave_alarms", "Number of active alarms that the node knows of.", nil, nil)
+	logMetric     = prometheus.NewDesc("conclave_raft_log_bytes", "Size of the Raft log file.", nil, nil)
+	freeMetric    = prometheus.NewDesc("conclave_raft_log_free_pages", "Number of free pages in the Raft log file.", nil, nil)
+	freeingMetric = prometheus.NewDesc("conclave_raft_log_freelist_bytes", "Size of the Raft log's freelist, which each write stores again.", nil, nil)
+	diskMetric    = prometheus.NewDesc("conclave_disk_free_bytes", "Free space on the disk of the data directory.", nil, nil)
+	sizeMetric    = prometheus.NewDesc("conclave_disk_size_bytes", "Size of the disk of the data directory.", nil, nil)
+	expiryMetric  = prometheus.NewDesc("conclave_certificate_expiry_timestamp_seconds", "Expiration time of the node certificate (of=node) or the cluster CA (of=authority), in Unix seconds.",
 		[]string{"of"}, nil)
-	failingMetric = prometheus.NewDesc("conclave_failing_targets", "databases that the node could not use at its last try", []string{"engine"}, nil)
-	clockMetric   = prometheus.NewDesc("conclave_clock_offset_seconds", "how far the clock of the node is ahead of the time of the cluster", nil, nil)
-	auditMetric   = prometheus.NewDesc("conclave_audit_records_total", "records in the node's audit log", nil, nil)
+	failingMetric = prometheus.NewDesc("conclave_failing_targets", "Number of databases for which the node's last attempt failed.", []string{"engine"}, nil)
+	clockMetric   = prometheus.NewDesc("conclave_clock_offset_seconds", "How far the node's clock is ahead of the cluster time.", nil, nil)
+	auditMetric   = prometheus.NewDesc("conclave_audit_records_total", "Number of records in the node's audit log.", nil, nil)
 )
 
 // Describe says nothing, because what there is to tell depends on the node: it is checked at each

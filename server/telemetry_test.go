@@ -46,8 +46,8 @@ func readMetrics(t *testing.T, address string) string {
 	return string(b)
 }
 
-// Alerts and panels of metrics that no node has never show anything, and nobody looks at a metric
-// that no page explains.
+// Alerts and panels of metrics that no node has never show anything. The reference is generated
+// from the source, so the types that it gives are compared with those that a node serves.
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
 	nodes := clienttest.Addresses(1)
@@ -56,10 +56,14 @@ func TestMetricsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Stop() }()
-	served := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^# TYPE (\S+)`).FindAllStringSubmatch(readMetrics(t, nodes[0].Listen.Telemetry), -1) {
+	served, declared := map[string]bool{}, declaredMetrics(t)
+	for _, m := range regexp.MustCompile(`(?m)^# TYPE (\S+) (\S+)`).FindAllStringSubmatch(readMetrics(t, nodes[0].Listen.Telemetry), -1) {
 		served[m[1]] = true
+		if kind := declared[m[1]].kind; strings.HasPrefix(m[1], "conclave_") && kind != m[2] {
+			t.Errorf("%s is a %s, and the reference says %q", m[1], m[2], kind)
+		}
 	}
+	exists := func(name string) bool { return served[name] || declared[name].kind != "" }
 	read := func(path string) string {
 		t.Helper()
 		b, err := os.ReadFile(filepath.Join("..", path))
@@ -76,15 +80,15 @@ func TestMetricsAreDocumented(t *testing.T) {
 	for where, text := range map[string]string{"the page": page, "the rules": rules, "the dashboard": dashboard} {
 		named := map[string]bool{}
 		for _, m := range name.FindAllString(text, -1) {
-			if !served[m] {
+			if !exists(m) {
 				m = regexp.MustCompile(`_(bucket|count|sum)$`).ReplaceAllString(m, "")
 			}
-			if named[m] = true; !served[m] {
+			if named[m] = true; !exists(m) {
 				t.Errorf("%s: no node has the metric %s", where, m)
 			}
 		}
 		for m := range served {
-			if strings.HasPrefix(m, "conclave_") && !named[m] && where != "the rules" {
+			if strings.HasPrefix(m, "conclave_") && !named[m] && where == "the dashboard" {
 				t.Errorf("%s does not have the metric %s", where, m)
 			}
 		}

@@ -47,7 +47,7 @@ func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 		t.route, _ = routeAt(t.of, t.within)
 	}
 	if t.route == nil {
-		i.left(t.path, "there is no place for it here")
+		i.left(t.path, "Conclave has no matching endpoint")
 		return behind, nil
 	}
 	known, ok := i.known(t)
@@ -170,7 +170,7 @@ func called(name string) string {
 	if plainName.MatchString(name) {
 		return name
 	}
-	return "field of such a name"
+	return "(unprintable name)"
 }
 
 // lacks names a policy of a role that is in neither place.
@@ -209,7 +209,7 @@ func routeAt(e *engine.Engine, path string) (route *engine.Route, rest string) {
 func refusal(ctx context.Context, e *engine.Engine, o engine.Options, path string, input json.RawMessage) error {
 	r, rest := routeAt(e, path)
 	if r == nil {
-		return errors.New("there is no place for it here")
+		return errors.New("Conclave has no matching endpoint")
 	}
 	in, err := r.Decode(input)
 	if err != nil {

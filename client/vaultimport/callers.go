@@ -42,12 +42,12 @@ func (i *importer) otherCallers(ctx context.Context, at string, m, there *method
 		if there.Config.ImportedFrom == m.Accessor {
 			return "", nil
 		}
-		return fmt.Sprintf("%s was not taken over from this source, and may know somebody else by the same name: if its names mean the same, write imported_from=%q to sys/%s/tune, and run the import again",
+		return fmt.Sprintf("%s was not imported from this source, so the same name may identify somebody else: if the names match, write imported_from=%q to sys/%s/tune and run the import again",
 			at, m.Accessor, at), nil
 	case "cert":
 		return i.otherRole(ctx, at+"/certs", "certificate", "move it to another auth method")
 	case "token", "ns_token":
-		return i.otherRole(ctx, at+"/roles", "allowed_entity_aliases", "give it those of one of them, or delete it")
+		return i.otherRole(ctx, at+"/roles", "allowed_entity_aliases", "set the field to match a source role, or delete the role")
 	}
 	e := methodKinds[m.Type].engine
 	ours, err := i.have(ctx, at+"/config")
@@ -61,7 +61,7 @@ func (i *importer) otherCallers(ctx context.Context, at string, m, there *method
 	if same, err := i.config(ctx, at, &e); same || err != nil {
 		return "", err
 	}
-	return at + " may trust somebody else in the cluster: make " + at + "/config the same, and run the import again", nil
+	return at + " may trust a different identity provider in the cluster: make " + at + "/config match the source and run the import again", nil
 }
 
 // otherRole names a role of the cluster that trusts somebody whom no role of the source does. The
@@ -92,7 +92,7 @@ func (i *importer) otherRole(ctx context.Context, folder, field, next string) (s
 			return "", err
 		}
 		if !trusted[fieldOf(data, field)] {
-			return fmt.Sprintf("the role %s/%s has another %s than those of the source, and may let in somebody else by the same name: %s, and run the import again", folder, name, field, next), nil
+			return fmt.Sprintf("the role %s/%s has a different %s than the source's roles, so it may authenticate somebody else under the same name: %s, and run the import again", folder, name, field, next), nil
 		}
 	}
 	return "", nil

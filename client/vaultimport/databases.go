@@ -48,7 +48,7 @@ func (i *importer) databases(ctx context.Context, mount string) error {
 		return err
 	}
 	return i.all(ctx, mount+"/static-roles", 1, func(_ context.Context, name string) error {
-		i.left(mount+"/static-roles/"+name, "the source rotates its password, and both would change it: delete the role there, and write it here")
+		i.left(mount+"/static-roles/"+name, "the source rotates its password, and only one system can do that: delete the role at the source, then create it here")
 		return nil
 	})
 }

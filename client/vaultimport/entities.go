@@ -46,14 +46,14 @@ func (i *importer) entity(ctx context.Context, theirs *entity, barred string) er
 		return err
 	}
 	if ours == nil && gone && len(free) > 0 {
-		i.open(path, "it is disabled at the source, and can log in here, because the cluster has refused it: run the import again")
+		i.open(path, "it is disabled at the source but can log in here, because the cluster rejected the entity: run the import again")
 	}
 	if ours != nil {
 		if err := i.keepOut(ctx, path, ours, gone, barred); err != nil {
 			return err
 		}
 		if doubt != "" {
-			i.left(path, "it stays out as the disabled entity %s, which belongs to no group: %s", cmp.Or(ours.Name, "entity_ID"), doubt)
+			i.left(path, "it is imported as the disabled entity %s, which belongs to no group: %s", cmp.Or(ours.Name, "entity_ID"), doubt)
 		} else {
 			i.mu.Lock()
 			i.entities[theirs.ID] = ours.ID
@@ -64,11 +64,11 @@ func (i *importer) entity(ctx context.Context, theirs *entity, barred string) er
 	for _, id := range slices.Sorted(maps.Keys(owners)) {
 		switch owner := owners[id]; {
 		case gone && !owner.Disabled:
-			i.open(path, "it is disabled at the source, and can log in here as the entity %q: if that is the same person, write disabled=true to identity/entity/id/%s", owner.Name, id)
+			i.open(path, "it is disabled at the source but can log in here as the entity %q: if that is the same person, write disabled=true to identity/entity/id/%s", owner.Name, id)
 		case owner.Name == theirs.Name:
 			i.left(path, differs)
 		default:
-			i.left(path, "the cluster knows an alias of it as another entity, %q, which is left as it is", owner.Name)
+			i.left(path, "one of its aliases belongs to another entity in the cluster, %q, which is left unchanged", owner.Name)
 		}
 	}
 	for _, a := range free {
@@ -76,7 +76,7 @@ func (i *importer) entity(ctx context.Context, theirs *entity, barred string) er
 			break
 		}
 		if err := identity.CheckMetadata(a.Custom); err != nil {
-			i.left(path, "custom_metadata of an alias stay behind: %s", err)
+			i.left(path, "the custom_metadata of an alias is not imported: %s", err)
 			a.Custom = nil
 		}
 		_, _, err := i.write(ctx, "identity/entity-alias", map[string]any{
@@ -90,7 +90,7 @@ func (i *importer) entity(ctx context.Context, theirs *entity, barred string) er
 		return nil
 	}
 	more := &entity{ID: theirs.ID + "-2", Name: "entity_" + theirs.ID + "-2", Disabled: gone, Aliases: surplus}
-	return i.entity(ctx, more, "an entity has one alias of each auth method here; merge it or give it policies")
+	return i.entity(ctx, more, "an entity can have only one alias per auth method; merge it or give it policies")
 }
 
 // ownAliases leaves an entity the aliases of auth methods that the cluster has, one of each. It
@@ -101,17 +101,17 @@ func (i *importer) ownAliases(path string, theirs *entity) (surplus []alias, dou
 		accessor, stranger := i.accessors[a.Accessor], i.strangers[a.Accessor]
 		if there := i.here[strings.TrimPrefix(a.Path, "auth/")]; accessor == "" && theirs.Disabled && there != nil && there.Type == a.Type {
 			accessor = there.Accessor // the method has other settings, and may let the same people in
-			stranger = a.Path + " stays behind, and may know somebody else by the same name here: see what is listed for it, and run the import again"
+			stranger = a.Path + " is not imported, and the same name may identify somebody else here: fix what is reported for that auth method and run the import again"
 		}
 		kind, possible := methodKinds[a.Type]
 		_, unnamed := engine.UserName(a.Name)
 		switch {
 		case kind.engine.UserNames && unnamed != nil: // nobody can log in by this name here
 		case accessor == "" && theirs.Disabled && possible:
-			i.left(path, "it is disabled, and has an alias of %s, which stays behind: once you have enabled that here, run the import again before anybody logs in", a.Path)
+			i.left(path, "it is disabled and has an alias of %s, which is not imported: after you enable that auth method here, run the import again before anybody logs in", a.Path)
 		case accessor == "":
 		case stranger != "" && !theirs.Disabled:
-			i.left(path, "an alias stays behind: %s", stranger)
+			i.left(path, "an alias is not imported: %s", stranger)
 		case slices.ContainsFunc(own, func(b alias) bool { return b.Accessor == accessor }):
 			surplus = append(surplus, a)
 		default:
@@ -175,12 +175,12 @@ func (i *importer) settle(ctx context.Context, path string, theirs *entity, free
 	if err != nil || !made {
 		return nil, err
 	}
-	switch reason := cmp.Or(refusal, "its own is taken"); {
+	switch reason := cmp.Or(refusal, "its original name is already in use"); {
 	case bareOnly: // the caller reports it, each time
 	case fresh == &renamed:
-		i.left(path, "it has the name %s here: %s", fresh.Name, reason)
+		i.left(path, "it is imported as %s: %s", fresh.Name, reason)
 	case fresh == bare:
-		i.left(path, "it has the name %s here, and no policies and metadata: %s", cmp.Or(fresh.Name, "entity_ID"), reason)
+		i.left(path, "it is imported as %s, without policies and metadata: %s", cmp.Or(fresh.Name, "entity_ID"), reason)
 	}
 	return &ours, nil
 }
@@ -190,14 +190,14 @@ func (i *importer) settle(ctx context.Context, path string, theirs *entity, free
 func (i *importer) keepOut(ctx context.Context, path string, ours *entity, gone bool, barred string) error {
 	switch {
 	case gone && !ours.Disabled:
-		i.left(path, "it is disabled at the source and was enabled here, so the import disables it here, too")
+		i.left(path, "it is disabled at the source but was enabled here, so the import disables it")
 		_, _, err := i.write(ctx, "identity/entity/id/"+ours.ID, map[string]any{"disabled": true})
 		return err
 	case gone || !ours.Disabled:
 	case barred != "":
 		i.left(path, "it is disabled here: %s, and then write disabled=false to identity/entity/name/%s", barred, ours.Name)
 	default:
-		i.left(path, "it is disabled here, and not at the source: write disabled=false to identity/entity/name/%s if it may log in", ours.Name)
+		i.left(path, "it is disabled here but not at the source: to let it log in, write disabled=false to identity/entity/name/%s", ours.Name)
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (i *importer) identities(ctx context.Context) error {
 		}
 		barred := ""
 		if name := cmp.Or(i.absentOf(theirs.Policies), held[id]); name != "" {
-			barred = fmt.Sprintf("it may lack the policy %s, which could deny something; see that it has the policy", name)
+			barred = fmt.Sprintf("it may lack the policy %s, which could contain deny rules; make sure that it has the policy", name)
 		}
 		return i.entity(ctx, theirs, barred)
 	})
@@ -189,7 +189,7 @@ func (i *importer) group(ctx context.Context, id string, done map[string]bool) e
 	}
 	alias.Accessor = i.accessors[alias.Accessor]
 	if external && alias.Accessor == "" {
-		i.left(path, "its members are those of an auth method that stays behind")
+		i.left(path, "its members come from an auth method that is not imported")
 		return nil
 	}
 	var entities, groups []string

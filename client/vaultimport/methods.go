@@ -113,10 +113,10 @@ func (i *importer) authMethod(ctx context.Context, at string, m *method, ours ma
 	switch {
 	case m.Type == "token" || m.Type == "ns_token": // every server has it
 	case !known:
-		i.left(at, "there is no auth method of type %.64q yet", m.Type)
+		i.left(at, "auth methods of type %.64q are not supported yet", m.Type)
 		return nil
 	case there != nil && there.Type != m.Type:
-		i.left(at, "the cluster has another auth method here")
+		i.left(at, "the cluster has a different auth method at this path")
 		return nil
 	}
 	// These are the settings in effect: what a method does not say itself can be a setting of the
@@ -126,7 +126,7 @@ func (i *importer) authMethod(ctx context.Context, at string, m *method, ours ma
 		return err
 	}
 	if data == nil && there == nil {
-		i.left(at, "the source does not tell its settings")
+		i.left(at, "the source does not return its settings")
 		return nil
 	}
 	config := chosen(data)
@@ -139,7 +139,7 @@ func (i *importer) authMethod(ctx context.Context, at string, m *method, ours ma
 		return i.compareTuned(ctx, at, m, config)
 	}
 	if above := overlap(at, ours); above != "" {
-		i.left(at, "the cluster has the auth method %s above or below it", above)
+		i.left(at, "its path overlaps the cluster's auth method %s", above)
 		return nil
 	}
 	if m.Accessor != "" {
@@ -224,7 +224,7 @@ func (i *importer) compareTuned(ctx context.Context, at string, m *method, their
 	i.left(at, differs+": %s", strings.Join(other, ", "))
 	for _, name := range []string{"default_lease_ttl", "max_lease_ttl"} {
 		if seconds(theirs[name]) < seconds(ours[name]) {
-			m.stays = fmt.Sprintf("tokens would live longer than at the source: set %s of sys/%s/tune, and run the import again", name, at)
+			m.stays = fmt.Sprintf("tokens would have a longer TTL than at the source: set %s in sys/%s/tune and run the import again", name, at)
 		}
 	}
 	return nil
@@ -278,7 +278,7 @@ func (i *importer) secondFactors(ctx context.Context) error {
 			m.factor = m.factor || hidden || len(rule.Entities)+len(rule.Groups) > 0 ||
 				slices.Contains(rule.Accessors, m.Accessor) || slices.Contains(rule.Types, m.Type)
 		}
-		i.left(folder+"/"+name, "second factors cannot be read: users with a password set one up here before their next login")
+		i.left(folder+"/"+name, "MFA secrets cannot be read: userpass users must enroll here before their next login")
 	}
 	return nil
 }

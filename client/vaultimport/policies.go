@@ -29,7 +29,7 @@ func (i *importer) policies(ctx context.Context) error {
 				i.note(i.denies, name)
 			}
 			if err == nil && name != "default" && slices.ContainsFunc(p.Rules, speaksOfIDs) {
-				i.left(path, "it speaks of ids of entities or groups, which have new ones here: move what lies at the old ones")
+				i.left(path, "it refers to entity or group IDs, which change on import: move the secrets stored under the old IDs")
 			}
 			return text, err
 		})
@@ -74,9 +74,9 @@ func (i *importer) policy(ctx context.Context, path string, read func(text strin
 	case found && name == "default" && isUsualDefault(text):
 		return nil
 	case found && isACL && unreadable == nil && allowsMore(name, ours.Policy, text):
-		i.left(path, "the cluster has another policy of this name, which may allow more")
+		i.left(path, "the cluster has a different policy with this name, which may allow more")
 	case found: // one that cannot be read here was written anew
-		i.left(path, "the cluster has another policy of this name")
+		i.left(path, "the cluster has a different policy with this name")
 		return nil
 	case !ok:
 	case unreadable != nil:

@@ -37,7 +37,7 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 		}
 	}
 	if m.factor && m.Type != "userpass" {
-		m.stays = "logins need a second factor at the source, and there is none for this auth method here"
+		m.stays = "the source requires MFA for these logins, and Conclave has no MFA for this auth method"
 	}
 	if m.Type == "cert" && m.stays == "" {
 		var err error
@@ -61,7 +61,7 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 	err := i.all(ctx, folder, few, func(ctx context.Context, name string) error {
 		path := folder + "/" + name
 		if strings.Contains(name, "/") { // it would be something else here, such as the secret id of a role
-			i.left(path, "the name of a role has no slash")
+			i.left(path, "a role name cannot contain a slash")
 			return nil
 		}
 		data, err := i.from.read(ctx, path, "")
@@ -76,7 +76,7 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 		case "token", "ns_token":
 			t.of, t.route = nil, tokenRoute
 			if err := policy.CheckName(name); err != nil {
-				i.left(path, "the name of a token role has small letters, digits and - _ . : @ alone")
+				i.left(path, "a token role name can contain only lowercase letters, digits and - _ . : @")
 				return nil
 			}
 		case "approle":
@@ -102,7 +102,7 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 	case n > 0 && m.Type == "userpass":
 		i.left(folder, "passwords (%d) cannot be read: write new ones before these users log in, with `conclave write %s/NAME password`", n, folder)
 	case n > 0:
-		i.left(folder, "secret ids (%d) cannot be read: create new ones with `conclave write %s/NAME/secret-id`", n, folder)
+		i.left(folder, "secret IDs (%d) cannot be read: create new ones with `conclave write %s/NAME/secret-id`", n, folder)
 	}
 	return err
 }
@@ -203,7 +203,7 @@ func (i *importer) revocations(ctx context.Context, at string) (string, error) {
 	}
 	for _, name := range lists {
 		if ours, err := i.have(ctx, at+"/crls/"+name); err != nil || ours == nil {
-			return "certificates that are revoked would count: write the list " + called(name) + " to " + at + "/crls, and run the import again", err
+			return "revoked certificates would be accepted: write the CRL " + called(name) + " to " + at + "/crls and run the import again", err
 		}
 	}
 	return "", nil
@@ -235,8 +235,8 @@ var quotaRoute = routeOf(new(conclavev1.RateLimitQuota))
 // others names what has no place in the cluster, apart from mounts and auth methods.
 func (i *importer) others(ctx context.Context) error {
 	for folder, reason := range map[string]string{
-		"identity/oidc/client": "the cluster is no provider of OpenID Connect",
-		"identity/oidc/role":   "the cluster gives no identity tokens",
+		"identity/oidc/client": "Conclave is not an OIDC provider",
+		"identity/oidc/role":   "Conclave does not issue identity tokens",
 	} {
 		names, err := i.from.list(ctx, folder)
 		if err != nil && !i.forbidden(folder, err) {
@@ -251,7 +251,7 @@ func (i *importer) others(ctx context.Context) error {
 		return ctx.Err() // a server without namespaces may answer anything here
 	}
 	for _, name := range names {
-		i.left(name, "namespaces are imported one by one: make this one here, and run the import with --from-namespace and --namespace")
+		i.left(name, "namespaces are imported one at a time: create this one here, and run the import with --from-namespace and --namespace")
 	}
 	return nil
 }

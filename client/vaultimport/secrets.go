@@ -72,7 +72,7 @@ func (i *importer) wants(path string, m mount) bool {
 func (i *importer) engine(ctx context.Context, path string, m, ours mount) error {
 	isDatabase := m.Type == "database"
 	if m.Type != "kv" && m.Type != "generic" && !isDatabase {
-		i.left(path, "there is no engine for mounts of type %.64q yet", m.Type)
+		i.left(path, "secrets engines of type %.64q are not supported yet", m.Type)
 		return nil
 	}
 	config := chosen(m.Config)
@@ -93,7 +93,7 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 			return err
 		}
 	case isDatabase && ours.Type != m.Type, !isDatabase && (ours.Type != "kv" || ours.version() != m.version()):
-		i.left(path, "the cluster has another kind of mount here; disable it if it is empty, or move it")
+		i.left(path, "the cluster has a different type of mount at this path; disable it if it is empty, or move it")
 		return nil
 	default:
 		i.present("mounts", 1)
@@ -121,7 +121,7 @@ func (i *importer) each(ctx context.Context, folder string, each func(ctx contex
 	var walk func(below string) error
 	walk = func(below string) error {
 		if len(below) > maxPath {
-			i.left(folder+below, "no path here is as long")
+			i.left(folder+below, "the path is too long")
 			return nil
 		}
 		names, err := i.from.list(ctx, folder+below)
@@ -174,7 +174,7 @@ func (i *importer) object(ctx context.Context, mount, name string) error {
 	case err != nil:
 		i.left(path, "%s", err)
 	case !same(ours, theirs):
-		i.left(path, "the cluster has something else here")
+		i.left(path, "the cluster has a different value at this path")
 	default:
 		i.present("secrets", 1)
 	}

@@ -71,18 +71,18 @@ func (s *Source) checkNamespace(ctx context.Context) error {
 	}
 	nowhere := &Source{Address: s.Address, Token: s.Token, HTTP: s.HTTP, Namespace: strings.Trim(s.Namespace, "/") + "/" + strings.ToLower(rand.Text())}
 	if mounts, _ := nowhere.read(ctx, "sys/mounts", ""); mounts != nil {
-		return errors.New("the source has no namespaces, and answers as if none was named: leave out --from-namespace and VAULT_NAMESPACE")
+		return errors.New("the source does not support namespaces and ignores the one given: omit --from-namespace and unset VAULT_NAMESPACE")
 	}
 	return nil
 }
 
 // errForbidden is the source's refusal.
-var errForbidden = errors.New("the token may not read this at the source")
+var errForbidden = errors.New("the source token has no permission to read this")
 
 func (s *Source) try(ctx context.Context, path string) (data json.RawMessage, again bool, err error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(s.Address, "/")+path, http.NoBody)
 	if err != nil {
-		return nil, false, errors.New("the address of the source is a URL like https://vault.example.com:8200")
+		return nil, false, errors.New("the source address must be a URL such as https://vault.example.com:8200")
 	}
 	r.Header.Set("X-Vault-Token", s.Token)
 	r.Header.Set("X-Vault-Request", "true")
@@ -93,7 +93,7 @@ func (s *Source) try(ctx context.Context, path string) (data json.RawMessage, ag
 	caller.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // the token would go along
 	a, err := caller.Do(r)
 	if untrusted := new(tls.CertificateVerificationError); errors.As(err, &untrusted) {
-		return nil, false, fmt.Errorf("the source's certificate is not trusted; name its authority's with --ca-cert or VAULT_CACERT: %w", untrusted.Err)
+		return nil, false, fmt.Errorf("the source's certificate is not trusted; specify its CA certificate with --ca-cert or VAULT_CACERT: %w", untrusted.Err)
 	}
 	if err != nil {
 		return nil, true, fmt.Errorf("the source cannot be reached: %w", err)
@@ -103,19 +103,19 @@ func (s *Source) try(ctx context.Context, path string) (data json.RawMessage, ag
 	body, err := io.ReadAll(io.LimitReader(a.Body, maxAnswer))
 	switch {
 	case err != nil:
-		return nil, true, fmt.Errorf("the answer of the source breaks off: %w", err)
+		return nil, true, fmt.Errorf("the source's response is incomplete: %w", err)
 	case a.StatusCode == http.StatusNotFound:
 		return nil, false, nil
 	case a.StatusCode == http.StatusForbidden:
 		return nil, false, errForbidden
 	case a.StatusCode/100 == 3:
-		return nil, false, fmt.Errorf("the source sends its callers to %q; if that is its leader, name the leader with --addr", a.Header.Get("Location"))
+		return nil, false, fmt.Errorf("the source redirects to %q; if that is its leader, specify the leader with --addr", a.Header.Get("Location"))
 	case a.StatusCode/100 != 2:
-		return nil, a.StatusCode == http.StatusTooManyRequests || a.StatusCode >= 500, fmt.Errorf("the source answers %d for %s", a.StatusCode, path)
+		return nil, a.StatusCode == http.StatusTooManyRequests || a.StatusCode >= 500, fmt.Errorf("the source returned status %d for %s", a.StatusCode, path)
 	}
 	var envelope struct{ Data json.RawMessage }
 	if json.Unmarshal(body, &envelope) != nil {
-		return nil, false, errors.New("the source does not speak Vault's API at this address")
+		return nil, false, errors.New("the source does not serve Vault's API at this address")
 	}
 	if string(envelope.Data) == "null" {
 		return nil, false, nil

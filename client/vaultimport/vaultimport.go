@@ -118,7 +118,7 @@ func (i *importer) run(ctx context.Context) error {
 	if errors.Is(err, errForbidden) {
 		// Vault refuses a token that it does not know as it refuses one without the right.
 		if _, own := i.from.read(ctx, "auth/token/lookup-self", ""); errors.Is(own, errForbidden) {
-			return errors.New("the source does not take the token: it is wrong, has expired or was revoked; check VAULT_TOKEN, or unset it to be asked")
+			return errors.New("the source rejected the token: it is invalid, expired or revoked; check VAULT_TOKEN, or unset it to be prompted")
 		}
 		return fmt.Errorf("sys/mounts: %w", err)
 	}
@@ -176,7 +176,7 @@ func (i *importer) forbidden(path string, err error) bool {
 		return false
 	}
 	if strings.HasPrefix(path, entityFolder) {
-		i.open(path, "%s, so whoever is disabled there can log in here: let it read and list identity/*, and run the import again", err)
+		i.open(path, "%s, so entities that are disabled at the source can log in here: grant the token read and list on identity/*, and run the import again", err)
 	} else {
 		i.left(path, "%s", err)
 	}
@@ -208,10 +208,10 @@ func (i *importer) all(ctx context.Context, folder string, few int, each func(ct
 
 // Reasons that many things have to stay behind.
 const (
-	differs = "the cluster has this already, with other settings, which are left as they are"
-	lacking = "it would grant more than at the source, because the policy %s stays behind: write it here, and run the import again"
-	wider   = "it would grant more than at the source, because there is no %s here"
-	lesser  = "there is no %s here; the rest is taken over"
+	differs = "it already exists in the cluster with different settings, which are left unchanged"
+	lacking = "it would grant more than at the source, because the policy %s is not imported: create the policy here and run the import again"
+	wider   = "it would grant more than at the source, because Conclave does not support %s"
+	lesser  = "Conclave does not support %s; the other settings are imported"
 )
 
 // write changes the cluster. What the cluster refuses stays behind; other errors end the import.

@@ -195,7 +195,7 @@ func TestImportDoesNotBegin(t *testing.T) {
 	}{
 		"address":     {&vaultimport.Source{Address: "https://127.0.0.1:1", HTTP: s.HTTP}, to, "cannot be reached", nil},
 		"certificate": {&vaultimport.Source{Address: s.Address, HTTP: http.DefaultClient}, to, "--ca-cert", nil},
-		"token":       {&vaultimport.Source{Address: s.Address, HTTP: s.HTTP, Token: "wrong"}, to, "does not take the token", nil},
+		"token":       {&vaultimport.Source{Address: s.Address, HTTP: s.HTTP, Token: "wrong"}, to, "rejected the token", nil},
 		"namespace":   {s, clienttest.Connect(t, elsewhere), "no such namespace", nil},
 		"mount":       {s, to, "no mount none", []string{"secret", "none"}},
 	} {
@@ -310,7 +310,7 @@ func TestSourceWithoutNamespaces(t *testing.T) {
 	source := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"data": {}}`) }))
 	defer source.Close()
 	s := &vaultimport.Source{Address: source.URL, Token: "secret", HTTP: source.Client(), Namespace: "team"}
-	if _, err := vaultimport.Run(t.Context(), s, nil, vaultimport.Options{}); err == nil || !strings.Contains(err.Error(), "has no namespaces") {
+	if _, err := vaultimport.Run(t.Context(), s, nil, vaultimport.Options{}); err == nil || !strings.Contains(err.Error(), "does not support namespaces") {
 		t.Errorf("the import answers %v", err)
 	}
 }

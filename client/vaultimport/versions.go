@@ -85,7 +85,7 @@ func (m *versionedMount) bounded(path string, k *keeping) bool {
 		return false
 	}
 	k.MaxVersions = kv.MaxVersions
-	m.left(path, "max_versions is %d here, which is the most", kv.MaxVersions)
+	m.left(path, "max_versions is reduced to the limit of %d", kv.MaxVersions)
 	return true
 }
 
@@ -137,14 +137,14 @@ func (m *versionedMount) secret(ctx context.Context, name string) error {
 		t, ok := theirs.Versions[n]
 		same := t.Created.Truncate(time.Millisecond).Equal(v.Created.Truncate(time.Millisecond))
 		if ok && !same || !ok && n > theirs.newest() {
-			m.left(path, "the cluster has another secret here")
+			m.left(path, "the cluster has a different secret at this path")
 			return nil
 		}
 	}
 	missing := slices.Sorted(maps.Keys(theirs.Versions))
 	missing = slices.DeleteFunc(missing, func(n uint32) bool { return n <= ours.newest() })
 	if kept := int(cmp.Or(theirs.MaxVersions, m.kept, 10)); !found && len(missing) > kept {
-		m.left(path, "of its versions the newest %d are taken over: max_versions keeps no others", kept)
+		m.left(path, "only the newest %d versions are imported, because of max_versions", kept)
 		missing = missing[len(missing)-kept:]
 	}
 	switch {
@@ -248,7 +248,7 @@ func (m *versionedMount) version(ctx context.Context, name string, n uint32, the
 		entry.Version.Destroyed = false
 		entry.Value = &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: answer.Data}}
 	} else {
-		m.left(fmt.Sprintf("%s?version=%d", path, n), "the version is deleted, so its value cannot be read; if you need it, undelete it at the source, delete the secret here with its metadata, and import it again")
+		m.left(fmt.Sprintf("%s?version=%d", path, n), "the version is deleted, so its value cannot be read; if you need it, undelete it at the source, delete the secret and its metadata here, and import it again")
 	}
 	return entry, nil
 }

@@ -41,8 +41,8 @@ func TestDataDirectories(t *testing.T) {
 		make func(dir string) (use string, err error)
 		want string
 	}{
-		"for the group":     {func(dir string) (string, error) { return dir, os.Chmod(dir, 0o750) }, "can be read by others"},
-		"for everybody":     {func(dir string) (string, error) { return dir, os.Chmod(dir, 0o777) }, "can be read by others"},
+		"for the group":     {func(dir string) (string, error) { return dir, os.Chmod(dir, 0o750) }, "accessible to other users"},
+		"for everybody":     {func(dir string) (string, error) { return dir, os.Chmod(dir, 0o777) }, "accessible to other users"},
 		"a link":            {func(dir string) (string, error) { return dir + "-link", os.Symlink(dir, dir+"-link") }, "a link"},
 		"a link and a dash": {func(dir string) (string, error) { return dir + "-link/", os.Symlink(dir, dir+"-link") }, "a link"},
 		"a link and a dot":  {func(dir string) (string, error) { return dir + "-link/.", os.Symlink(dir, dir+"-link") }, "a link"},
@@ -50,7 +50,7 @@ func TestDataDirectories(t *testing.T) {
 		"a lock that is a link": {func(dir string) (string, error) {
 			return dir, os.Symlink("/etc/hostname", filepath.Join(dir, "lock"))
 		}, "too many levels of symbolic links"},
-		"of somebody else": {func(dir string) (string, error) { return dir, os.Chown(dir, 12345, 12345) }, "belongs to another user"},
+		"of somebody else": {func(dir string) (string, error) { return dir, os.Chown(dir, 12345, 12345) }, "is not owned by the user"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data")
@@ -84,7 +84,7 @@ func TestCopiedDataDirectory(t *testing.T) {
 	w := newWorld(t, start(t, 3), 0)
 	ended, stop := runs(t, "n2", w.data(1), new(journal))
 	defer stop()
-	if err := <-ended; err == nil || !strings.Contains(err.Error(), "another server uses") {
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "another server is using") {
 		t.Errorf("a second server on a data directory: %v", err)
 	}
 	dir, logs := filepath.Join(t.TempDir(), "copy"), new(journal)
@@ -93,7 +93,7 @@ func TestCopiedDataDirectory(t *testing.T) {
 	}
 	ended, stop = runs(t, "n2", dir, logs)
 	defer func() { stop(); <-ended }()
-	w.logged(t, "runs elsewhere")
+	w.logged(t, "running elsewhere")
 	for range 20 {
 		w.secret()
 	}

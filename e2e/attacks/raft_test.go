@@ -195,5 +195,5 @@ func TestReplayOfRecordedStreams(t *testing.T) {
 	if _, err := io.Copy(io.Discard, replay); err != nil && strings.Contains(err.Error(), "timeout") {
 		t.Error("a replayed stream stays open")
 	}
-	w.logged(t, "a peer connection is refused")
+	w.logged(t, "rejected a peer connection")
 }

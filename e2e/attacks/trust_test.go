@@ -123,7 +123,7 @@ func TestStolenIdentity(t *testing.T) {
 			}
 		}
 	}
-	w.logged(t, "runs elsewhere already")
+	w.logged(t, "already running elsewhere")
 }
 
 // Over gRPC too, a member gets nothing by speaking for another, and nothing that it says ends a

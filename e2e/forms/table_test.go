@@ -72,7 +72,7 @@ func documented(t *testing.T) map[string]bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, _ := strings.Cut(string(text), "| input | Vault | Conclave |\n|---|---|---|\n")
+	_, rest, _ := strings.Cut(string(text), "| Input | Vault | Conclave |\n|---|---|---|\n")
 	rest, _, _ = strings.Cut(rest, "\n\n")
 	entries := map[string]bool{}
 	for line := range strings.Lines(rest) {

@@ -43,14 +43,14 @@ func TestTutorials(t *testing.T) {
 	to := api(t, c)
 
 	mustLeave(t, r, map[string]string{
-		"auth/approle/role":               "secret ids",
-		"auth/github":                     "no auth method",
+		"auth/approle/role":               "secret IDs",
+		"auth/github":                     "not supported yet",
 		"auth/userpass-qa/users":          "passwords",
 		"auth/userpass-test/users":        "passwords",
 		"auth/userpass/users":             "passwords",
-		"identity/group/name/education":   "stays behind",
+		"identity/group/name/education":   "not imported",
 		"kv/data/customer/acme?version=3": "deleted",
-		"transit":                         "no engine",
+		"transit":                         "not supported yet",
 	})
 	mustBeAlike(
 		t, from, to,
@@ -160,10 +160,10 @@ func TestUsersAndRolesInBothSpellings(t *testing.T) {
 		"auth/guests/users":                  "passwords",
 		"auth/people/users":                  "passwords",
 		"auth/pods/role/selected":            "bound_service_account_namespace_selector",
-		"auth/robots/role":                   "second factor",
+		"auth/robots/role":                   "MFA",
 		"auth/services/role/payer":           "consent",
 		"identity/entity/name/payer":         "disabled",
-		"identity/mfa/login-enforcement/two": "second factor",
+		"identity/mfa/login-enforcement/two": "MFA",
 		"sys/policies/acl/consent":           "control_group",
 	})
 	if want := 200 + 2; r.Copied["roles"] != want { // with those of devices and guests
@@ -176,7 +176,7 @@ func TestUsersAndRolesInBothSpellings(t *testing.T) {
 	if to.must(t, "GET", "identity/entity/name/gone", nil)["disabled"] != true {
 		t.Error("an entity that was disabled is not any more")
 	}
-	if again := run(t, c, from); len(again.Copied) > 0 || strings.Contains(fmt.Sprint(again.Left), "other settings") || strings.Contains(fmt.Sprint(again.Left), "by the same name") {
+	if again := run(t, c, from); len(again.Copied) > 0 || strings.Contains(fmt.Sprint(again.Left), "different settings") || strings.Contains(fmt.Sprint(again.Left), "same name") {
 		t.Errorf("a repetition copies %v, and takes what was copied for something else: %v", again.Copied, again.Left)
 	}
 	harness.Report(t, "all that has a meaning here, the rest is listed", "%d users and roles in old and new spelling and the objects of Vault's tutorials are the same after an import", len(paths))

@@ -235,7 +235,7 @@ func unseal(ctx context.Context, sys conclavev1.SysClient, shares [][]byte) erro
 			return err
 		}
 	}
-	return errors.New("the shares do not unseal the cluster")
+	return errors.New("the key shares did not unseal the cluster")
 }
 
 func join(ctx context.Context, sys conclavev1.SysClient, dir, node string) error {

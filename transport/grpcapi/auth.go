@@ -95,7 +95,7 @@ func (s *generic) Call(ctx context.Context, in *conclavev1.CallRequest) (*concla
 	switch verb {
 	case engine.Read, engine.List, engine.Write, engine.Patch, engine.Delete:
 	default:
-		return nil, fault.New(fault.Invalid, "a verb is read, list, write, patch or delete")
+		return nil, fault.New(fault.Invalid, "the verb must be read, list, write, patch or delete")
 	}
 	r, err := request(ctx, core.Op{Verb: verb, Path: in.Path, Input: &conclavev1.CallRequest{Input: in.Input, IgnoreUnknown: in.IgnoreUnknown}})
 	if err != nil {

@@ -179,7 +179,7 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 	if r.Token != "" {
 		token, ok := strings.CutPrefix(r.Token, "Bearer ")
 		if !ok {
-			return nil, fault.New(fault.Unauthenticated, `the header authorization has the form "Bearer TOKEN"`)
+			return nil, fault.New(fault.Unauthenticated, `the authorization header must have the form "Bearer TOKEN"`)
 		}
 		r.Token = token
 	}
@@ -217,7 +217,7 @@ func one[Out proto.Message](ctx context.Context, s *Server, verb engine.Verb, pa
 	}
 	out, ok := results[0].Output.(Out)
 	if !ok {
-		return out, fault.New(fault.Invalid, "this path answers something else than was asked for; 'conclave read' and 'conclave write' take any answer")
+		return out, fault.New(fault.Invalid, "this path returns a different response type; use 'conclave read' or 'conclave write', which accept any response")
 	}
 	return out, nil
 }

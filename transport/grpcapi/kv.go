@@ -144,7 +144,7 @@ func (s *kv) BatchWrite(ctx context.Context, in *conclavev1.BatchWriteRequest) (
 			return nil, fault.New(fault.Invalid, "write %d of the batch is empty", i+1)
 		}
 		if paths[ops[i].Path] {
-			return nil, fault.New(fault.Invalid, "write %d of the batch names a path for the second time", i+1)
+			return nil, fault.New(fault.Invalid, "write %d of the batch repeats the path of an earlier write", i+1)
 		}
 		paths[ops[i].Path] = true
 	}
@@ -206,7 +206,7 @@ func (s *kv) pump(out grpc.ServerStreamingServer[conclavev1.WatchEvent], w *core
 		case err := <-sent:
 			return err
 		case <-time.After(patience):
-			return fault.New(fault.Exhausted, "the watcher does not read; watch again from the last revision seen")
+			return fault.New(fault.Exhausted, "the watcher is not reading its events; watch again from the last revision seen")
 		}
 	})
 }

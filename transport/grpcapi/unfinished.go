@@ -48,7 +48,7 @@ type receiptOf struct{}
 
 // errCrowd is for whoever had to give way. Nobody has looked at the request, so it can be made
 // again.
-var errCrowd = fault.New(fault.Unavailable, "too many requests arrive at once; try again")
+var errCrowd = fault.New(fault.Unavailable, "too many concurrent requests; try again")
 
 // admit is called for each request, before any of its message is read.
 func (u *unfinished) admit(ctx context.Context, _ *tap.Info) (context.Context, error) {

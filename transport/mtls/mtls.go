@@ -76,7 +76,7 @@ func (i *Identity) Certified(protocols ...string) *tls.Config {
 			return err
 		}
 		if now, leaf := time.Now(), s.PeerCertificates[0]; !i.Own(s) || now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
-			return fault.New(fault.Unauthenticated, "this port takes clients with a certificate of the cluster only")
+			return fault.New(fault.Unauthenticated, "this port requires a client certificate issued by the cluster")
 		}
 		return nil
 	}
@@ -130,7 +130,7 @@ func small(s tls.ConnectionState) error {
 		size += len(c.Raw)
 	}
 	if size > maxChain || len(s.PeerCertificates) > 10 {
-		return fault.New(fault.Invalid, "the client's certificates are too large")
+		return fault.New(fault.Invalid, "the client's certificate chain is too large")
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (i *Identity) Peer(protocols []string, check Check) *tls.Config {
 // cluster knows the key: who was off for long must find the others again.
 func (i *Identity) Member(s tls.ConnectionState) (ca.Subject, error) {
 	if len(s.PeerCertificates) == 0 {
-		return ca.Subject{}, fault.New(fault.Unauthenticated, "the peer port takes members of the cluster only")
+		return ca.Subject{}, fault.New(fault.Unauthenticated, "the peer port accepts only cluster members")
 	}
 	leaf, trust := s.PeerCertificates[0], i.trust.Load()
 	i.mu.Lock()
@@ -191,7 +191,7 @@ func (i *Identity) Member(s tls.ConnectionState) (ca.Subject, error) {
 		return ca.Subject{}, err
 	}
 	if node.Role != ca.Node {
-		return ca.Subject{}, fault.New(fault.Denied, "the peer port takes members of the cluster only, not %s certificates", node.Role)
+		return ca.Subject{}, fault.New(fault.Denied, "the peer port accepts only cluster members, not %s certificates", node.Role)
 	}
 	if next != trust { // the others have gone on to another authority while this node was away
 		i.trust.CompareAndSwap(trust, next)

@@ -59,7 +59,7 @@ func (s *Server) caller(ctx context.Context) (ca.Subject, error) {
 	p, _ := peer.FromContext(ctx)
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok {
-		return ca.Subject{}, fault.New(fault.Unauthenticated, "this is for members only")
+		return ca.Subject{}, fault.New(fault.Unauthenticated, "only cluster members may send this request")
 	}
 	node, err := s.Identity.Member(info.State)
 	if err == nil {
@@ -71,7 +71,7 @@ func (s *Server) caller(ctx context.Context) (ca.Subject, error) {
 // Forward implements peerv1.PeerServer.
 func (s *Server) Forward(ctx context.Context, in *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
 	if _, err := s.caller(ctx); err != nil {
-		return nil, fault.Wrap(err, fault.Unavailable, "%s; ask another one", err) // it is not the client who is refused
+		return nil, fault.Wrap(err, fault.Unavailable, "%s; try another node", err) // it is not the client who is refused
 	}
 	return s.Core.Forwarded(ctx, in)
 }

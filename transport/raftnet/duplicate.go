@@ -51,7 +51,7 @@ func refuses(err error) bool {
 func (n *Net) checkDuplicate(s *stream) error {
 	for other := range n.open {
 		if other.node == s.node && !bytes.Equal(other.boot[:], s.boot[:]) && established(other.Conn) {
-			return fault.New(fault.Denied, "the node %s runs elsewhere already: one of the two has a copy of the other's data directory", s.node.Name)
+			return fault.New(fault.Denied, "node %s is already running elsewhere: one of the two has a copy of the other's data directory", s.node.Name)
 		}
 	}
 	return nil

@@ -126,7 +126,7 @@ func (n *Net) dismiss(ctx context.Context) {
 		n.mu.Lock()
 		for s := range n.open {
 			if err := n.Allowed(s.node, s.cert); err != nil {
-				n.Logger.Warn("a connection is closed", "node", s.node.Name, "reason", err)
+				n.Logger.Warn("closing a peer connection", "node", s.node.Name, "reason", err)
 				go func() { _ = s.Close() }()
 			}
 		}
@@ -155,7 +155,7 @@ func (n *Net) receive(ctx context.Context, c net.Conn, done func()) {
 	config := n.Identity.Peer([]string{GRPC}, n.Allowed)
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if len(hello.SupportedProtos) != 1 {
-			return nil, errors.New("a peer connection names one protocol")
+			return nil, errors.New("a peer connection must specify exactly one protocol")
 		}
 		if protocol = hello.SupportedProtos[0]; n.isGuest(protocol) {
 			return n.Guest.TLS()
@@ -174,7 +174,7 @@ func (n *Net) receive(ctx context.Context, c net.Conn, done func()) {
 	s, err := n.greet(ctx, conn)
 	done()
 	if err != nil {
-		n.Logger.Warn("a peer connection is refused", "remote", c.RemoteAddr().String(), "reason", fault.Detail(err))
+		n.Logger.Warn("rejected a peer connection", "remote", c.RemoteAddr().String(), "reason", fault.Detail(err))
 		return
 	}
 	if protocol == prefix+epoch {
@@ -277,7 +277,7 @@ func (n *Net) Dial(ctx context.Context, server, protocol string) (net.Conn, erro
 			attempts <- attempt{s, err}
 		}()
 	}
-	var err error = fault.New(fault.Unavailable, "the address of node %s is not known", server)
+	var err error = fault.New(fault.Unavailable, "the address of node %s is unknown", server)
 	for left := len(addresses) - 1; left >= 0; left-- {
 		a := <-attempts
 		if a.err != nil {
@@ -303,7 +303,7 @@ func (n *Net) dial(ctx context.Context, server, protocol, address string) (*stre
 	}
 	config := n.Identity.Peer([]string{protocol}, func(node ca.Subject, cert *x509.Certificate) error {
 		if member.ServerID(node.Name, node.Incarnation) != server {
-			return fault.New(fault.Denied, "another node than %s listens at its address", server)
+			return fault.New(fault.Denied, "a different node is listening at the address of %s", server)
 		}
 		return n.Allowed(node, cert)
 	})

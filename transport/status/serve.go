@@ -35,7 +35,7 @@ func caught(p any, err error, logger *slog.Logger, method string) error {
 		return err
 	}
 	err = fault.Caught(p)
-	logger.Error("a call has met a bug", "method", method, "cause", fault.Detail(err))
+	logger.Error("internal error while handling a request", "method", method, "cause", fault.Detail(err))
 	return err
 }
 
@@ -69,7 +69,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, in any) error {
 
 func check(in any, err error) error {
 	if err == nil && string(in.(proto.Message).ProtoReflect().GetUnknown()) == broken {
-		return fault.New(fault.Invalid, "the request does not decode: it is damaged, or a text in it is not valid UTF-8")
+		return fault.New(fault.Invalid, "cannot decode the request: it is malformed, or contains a string that is not valid UTF-8")
 	}
 	return err
 }

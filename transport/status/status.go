@@ -53,7 +53,7 @@ func Fault(err error) error {
 		}
 	}
 	if status.Code(err) == codes.Unimplemented {
-		return fault.Wrap(err, fault.Unimplemented, "the version of the other node does not know this call: upgrade all nodes to one version")
+		return fault.Wrap(err, fault.Unimplemented, "the other node's version does not support this request: upgrade all nodes to the same version")
 	}
-	return fault.Wrap(err, fault.Unknown, "the connection to the leader broke; the call may or may not have taken effect: read before you repeat it")
+	return fault.Wrap(err, fault.Unknown, "the connection to the leader was lost; the request may or may not have taken effect: check before you retry it")
 }

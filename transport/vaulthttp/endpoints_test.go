@@ -151,6 +151,36 @@ const (
 
 var figure = regexp.MustCompile(`of \d+ documented endpoints \d+ are served`)
 
+// area is a section of the compatibility page. An endpoint belongs to the first area that matches.
+type area struct {
+	name  string
+	paths *regexp.Regexp
+}
+
+var areas = []area{
+	{"KV and cubbyhole", regexp.MustCompile(`^/(:kv-v1-mount|:secret-mount-path|cubbyhole)/`)},
+	{"Databases", regexp.MustCompile(`^/database/`)},
+	{"PKI", regexp.MustCompile(`^/pki/`)},
+	{"SSH", regexp.MustCompile(`^/ssh/`)},
+	{"Transit", regexp.MustCompile(`^/transit/`)},
+	{"Other secrets engines", regexp.MustCompile(`^/(kubernetes|ldap|rabbitmq|totp)/`)},
+	{"Tokens", regexp.MustCompile(`^/auth/token/`)},
+	{"AppRole auth", regexp.MustCompile(`^/auth/approle/`)},
+	{"Certificate auth", regexp.MustCompile(`^/auth/cert/`)},
+	{"JWT and OIDC auth", regexp.MustCompile(`^/auth/jwt/`)},
+	{"Kubernetes auth", regexp.MustCompile(`^/auth/kubernetes/`)},
+	{"Userpass auth", regexp.MustCompile(`^/auth/userpass/`)},
+	{"Other auth methods", regexp.MustCompile(`^/auth/`)},
+	{"Login MFA and OIDC provider", regexp.MustCompile(`^/(identity/(mfa|oidc)|sys/mfa)`)},
+	{"Entities and groups", regexp.MustCompile(`^/identity/`)},
+	{"Policies and quotas", regexp.MustCompile(`^/sys/(polic|capabilities|quotas)`)},
+	{"Mounts and namespaces", regexp.MustCompile(`^/sys/(mounts|auth|remount|namespaces|plugins)`)},
+	{"Leases and response wrapping", regexp.MustCompile(`^/sys/(leases|renew|revoke|wrapping)`)},
+	{"Seal and keys", regexp.MustCompile(`^/sys/(init|seal|unseal|rekey|rotate|generate-|key-status|external-keys)`)},
+	{"Cluster and storage", regexp.MustCompile(`^/sys/(storage|health|leader|ha-status|step-down|replication)`)},
+	{"Other system endpoints", regexp.MustCompile(`^/sys/`)},
+}
+
 func document(t *testing.T, all []*endpoint) {
 	t.Helper()
 	count := map[string]int{}
@@ -161,24 +191,53 @@ func document(t *testing.T, all []*endpoint) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var b strings.Builder
-	fmt.Fprintf(&b, `# Vault's HTTP API, endpoint by endpoint
-
-Port 8200 of every node speaks Vault's HTTP API: point VAULT_ADDR at one, and VAULT_CACERT at the certificate of the cluster's authority.
-Of %d endpoints that Vault and OpenBao document, %d answer the same, %d differ as told here, %d are not there yet and %d never will be.
-The exchanges in transport/vaulthttp/testdata/exchanges show a request and its answer for each that is served. What is not there yet answers "not available yet".
-A write with a field that is unknown here is refused if the field could be a limit; the error names the field to use instead. Other unknown fields are ignored with a warning.
-
-%s
-| endpoint | | |
-|---|---|---|
-`, len(all), count["same"], count["differs"], count["not yet"], count["never"], input)
+	byArea := map[string][]*endpoint{}
 	slices.SortStableFunc(all, func(a, b *endpoint) int {
 		return cmp.Or(strings.Compare(a.path, b.path), strings.Compare(a.method, b.method))
 	})
 	for _, e := range all {
-		fmt.Fprintf(&b, "| %s `%s` | %s | %s |\n", e.method, e.path, e.verdict, e.remark)
+		at := slices.IndexFunc(areas, func(a area) bool { return a.paths.MatchString(e.path) })
+		if at < 0 {
+			t.Fatalf("%s belongs to no area", e.path)
+		}
+		byArea[areas[at].name] = append(byArea[areas[at].name], e)
 	}
+	var b, details strings.Builder
+	fmt.Fprintf(&b, `# Vault compatibility
+
+<!-- Generated from transport/vaulthttp/testdata by: go test ./transport/vaulthttp -run TestEndpoints -rewrite -->
+
+Every node serves Vault's HTTP API on port 8200. Set VAULT_ADDR to a node's address and VAULT_CACERT to the cluster's CA certificate.
+
+## Summary
+
+Vault and OpenBao document %d endpoints. Conclave serves %d of them.
+
+| Area | Same | Differs | Not yet | Not planned |
+|---|--:|--:|--:|--:|
+`, len(all), count["same"]+count["differs"])
+	for _, a := range areas {
+		n := map[string]int{}
+		fmt.Fprintf(&details, "\n### %s\n\n| Endpoint | Status | Notes |\n|---|---|---|\n", a.name)
+		for _, e := range byArea[a.name] {
+			n[e.verdict]++
+			fmt.Fprintf(&details, "| %s `%s` | %s | %s |\n", e.method, e.path, strings.Replace(e.verdict, "never", "not planned", 1), e.remark)
+		}
+		anchor := strings.ToLower(strings.ReplaceAll(a.name, " ", "-"))
+		fmt.Fprintf(&b, "| [%s](#%s) | %d | %d | %d | %d |\n", a.name, anchor, n["same"], n["differs"], n["not yet"], n["never"])
+	}
+	fmt.Fprintf(&b, `| Total | %d | %d | %d | %d |
+
+- **Same**: the endpoint behaves as in Vault.
+- **Differs**: the endpoint is served, with the difference given in its notes.
+- **Not yet**: the endpoint returns the error "not available yet".
+- **Not planned**: the endpoint returns an error. Its notes give the reason.
+
+The directory transport/vaulthttp/testdata/exchanges has a tested request and response for each served endpoint.
+
+%s
+## Endpoints
+%s`, count["same"], count["differs"], count["not yet"], count["never"], input, &details)
 	front, err := os.ReadFile(readme)
 	if err != nil {
 		t.Fatal(err)

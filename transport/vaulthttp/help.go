@@ -28,10 +28,10 @@ func (x *exchange) help(ctx context.Context) (int, any, error) {
 	}
 	path = strings.TrimSuffix(path, "/")
 	if o, ok := open["/v1/"+path]; ok {
-		return ownHelp(path, o.summary+"; needs no token")
+		return ownHelp(path, o.summary+"; requires no token")
 	}
 	if _, ok := snapshot.VaultPaths[path]; ok {
-		return ownHelp(path, "save or restore an archive of the cluster, as 'vault operator raft snapshot' does")
+		return ownHelp(path, "save or restore a snapshot of the cluster, as 'vault operator raft snapshot' does")
 	}
 	r := &core.Request{Ops: []core.Op{{Verb: engine.Read, Path: path, Input: new(conclavev1.CallRequest)}}}
 	x.connection(r)

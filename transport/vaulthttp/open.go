@@ -19,11 +19,11 @@ import (
 // open are the endpoints that answer whoever asks, also while the node is sealed. Some monitors
 // read their fields, so they are all there.
 var open = map[string]opened{
-	"/v1/sys/health":      {[]string{"GET", "HEAD"}, "answer 200 if this node serves requests, 472 in a follower or fenced cluster, and otherwise 503", health},
+	"/v1/sys/health":      {[]string{"GET", "HEAD"}, "return 200 if this node serves requests, 472 in a follower or fenced cluster, and otherwise 503", health},
 	"/v1/sys/seal-status": {[]string{"GET"}, "report whether this node is sealed", sealStatus},
-	"/v1/sys/leader":      {[]string{"GET"}, "report which node leads", leader},
+	"/v1/sys/leader":      {[]string{"GET"}, "report which node is the leader", leader},
 	"/v1/sys/init":        {[]string{"GET", "PUT", "POST"}, "report that the cluster is initialized", initialized},
-	"/v1/sys/unseal":      {[]string{"PUT", "POST"}, `take a key share, like {"key": "..."}`, unseal},
+	"/v1/sys/unseal":      {[]string{"PUT", "POST"}, `submit a key share, as in {"key": "..."}`, unseal},
 }
 
 type opened struct {
@@ -69,7 +69,7 @@ func health(_ context.Context, x *exchange) (int, any, error) {
 	if wanted := x.r.URL.Query().Get(name); wanted != "" {
 		code, err := strconv.Atoi(wanted)
 		if err != nil || code < 200 || code > 599 {
-			return 0, nil, fault.New(fault.Invalid, "%s is a status of HTTP, from 200 to 599", name)
+			return 0, nil, fault.New(fault.Invalid, "%s must be an HTTP status code from 200 to 599", name)
 		}
 		status = code
 	}
@@ -126,7 +126,7 @@ func sealStatus(_ context.Context, x *exchange) (int, any, error) {
 // initialized answers like a server that has its cluster, as every node does that can be reached.
 func initialized(_ context.Context, x *exchange) (int, any, error) {
 	if x.r.Method != http.MethodGet {
-		return 0, nil, fault.New(fault.Invalid, "Vault is already initialized; 'conclave operator init', beside a new node, makes another cluster")
+		return 0, nil, fault.New(fault.Invalid, "Vault is already initialized; to create another cluster, run 'conclave operator init' on a new node")
 	}
 	return http.StatusOK, map[string]bool{"initialized": true}, nil
 }

@@ -49,7 +49,7 @@ func (x *exchange) request(ctx context.Context) (*core.Request, error) {
 func (x *exchange) below() (string, error) {
 	path, ok := strings.CutPrefix(x.r.URL.Path, "/v1/")
 	if !ok {
-		return "", fault.New(fault.NotFound, "the API lies below /v1/")
+		return "", fault.New(fault.NotFound, "API paths start with /v1/")
 	}
 	return path, nil
 }
@@ -88,7 +88,7 @@ func (x *exchange) verb() (engine.Verb, error) {
 
 var errPatch = fault.New(fault.Invalid, "PATCH requires Content-Type of application/merge-patch+json")
 
-var errMethod = fault.New(fault.Unimplemented, "this method is not for this path")
+var errMethod = fault.New(fault.Unimplemented, "this path does not support this HTTP method")
 
 // headers reads what Vault's headers and our own say; others are ignored.
 func (x *exchange) headers(r *core.Request) (err error) {
@@ -109,7 +109,7 @@ func (x *exchange) headers(r *core.Request) (err error) {
 		return err
 	}
 	if format := x.r.Header.Get("X-Vault-Wrap-Format"); format != "" {
-		return fault.New(fault.Invalid, "wrapping tokens have one format; leave out the header X-Vault-Wrap-Format")
+		return fault.New(fault.Invalid, "wrapping tokens have only one format; omit the X-Vault-Wrap-Format header")
 	}
 	wrap, err := x.header("X-Vault-Wrap-Ttl")
 	if err != nil || wrap == "" {
@@ -117,7 +117,7 @@ func (x *exchange) headers(r *core.Request) (err error) {
 	}
 	seconds, ok := engine.Seconds(wrap)
 	if !ok || seconds < 0 || seconds > math.MaxUint32 {
-		return fault.New(fault.Invalid, "a duration is a number of seconds, or a text such as 30s or 5m")
+		return fault.New(fault.Invalid, "X-Vault-Wrap-TTL must be a number of seconds or a duration such as 30s or 5m")
 	}
 	r.WrapTTL = time.Duration(seconds) * time.Second
 	return nil
@@ -166,11 +166,11 @@ func (x *exchange) input() ([]byte, error) {
 	// Tools such as curl call every body a form. What begins like JSON is JSON.
 	if len(body) > 0 && body[0] != '{' && strings.HasPrefix(x.r.Header.Get("Content-Type"), "application/x-www-form-urlencoded") {
 		if len(body) > maxForm {
-			return nil, fault.New(fault.Invalid, "a form has at most %d bytes; send JSON instead", maxForm)
+			return nil, fault.New(fault.Invalid, "a form body is limited to %d bytes; send JSON instead", maxForm)
 		}
 		form, err := url.ParseQuery(string(body))
 		if err != nil {
-			return nil, fault.New(fault.Invalid, "the form in the body does not parse")
+			return nil, fault.New(fault.Invalid, "cannot parse the form in the request body")
 		}
 		return fields(form)
 	}
@@ -196,7 +196,7 @@ func fields(form url.Values) ([]byte, error) {
 func (x *exchange) wrapping(r *core.Request) error {
 	vault := &x.endpoint.Route.Vault
 	if vault.Wraps && r.WrapTTL == 0 {
-		return fault.New(fault.Invalid, "endpoint requires response wrapping to be used: give the header X-Vault-Wrap-TTL")
+		return fault.New(fault.Invalid, "endpoint requires response wrapping to be used: set the X-Vault-Wrap-TTL header")
 	}
 	in := r.Ops[0].Input.(*conclavev1.CallRequest)
 	if r.Token == "" || len(in.Input) > maxHeader || !vault.Bearer {

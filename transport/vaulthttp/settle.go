@@ -19,14 +19,14 @@ const (
 	firstPause, longestPause = 50 * time.Millisecond, time.Second
 )
 
-var errUnread = fault.New(fault.Unavailable, "the leader was lost meanwhile; try again")
+var errUnread = fault.New(fault.Unavailable, "the leader was lost during the request; try again")
 
 // unsettled has a status that clients of Vault do not repeat.
 func unsettled(last error) error {
 	if fault.Is(last, fault.Unknown) { // says itself what is unknown
 		return last
 	}
-	return fault.Wrap(last, fault.Unknown, "the write may or may not have taken effect: read before you repeat it (%s)", fault.From(last).Msg)
+	return fault.Wrap(last, fault.Unknown, "the write may or may not have taken effect: check before you retry it (%s)", fault.From(last).Msg)
 }
 
 // do has core answer a request. When the leader is lost meanwhile, nobody knows whether a change
@@ -46,7 +46,7 @@ func (x *exchange) do(ctx context.Context, r *core.Request) ([]core.Result, erro
 		x.w.Header().Set("X-Conclave-Stale-Age", stale.Seconds(r.Age))
 	}
 	if err == nil && r.Age > 0 { // Vault's clients show no headers
-		results[0].Warnings = append(results[0].Warnings, "stale read: the answer is up to "+r.Age.String()+" old")
+		results[0].Warnings = append(results[0].Warnings, "stale read: the response is up to "+r.Age.String()+" old")
 	}
 	if err == nil {
 		lease.Name(results[0].Output, asked, r.Ops[0].Path)

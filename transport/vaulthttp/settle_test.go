@@ -158,7 +158,7 @@ func TestUnknownOutcomeIsNotRepeated(t *testing.T) {
 	} {
 		e.token, e.node.lost, e.node.after = c.token, true, c.after
 		status, a := e.write(c.wait, "secret/data/app", `{"data":{"a":"b"}}`)
-		if status != http.StatusConflict || !strings.Contains(at(a, "errors.0"), "read before you repeat it") {
+		if status != http.StatusConflict || !strings.Contains(at(a, "errors.0"), "check before you retry it") {
 			t.Errorf("a write without a known outcome answers %d %v", status, a)
 		}
 	}

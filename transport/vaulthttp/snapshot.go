@@ -23,7 +23,7 @@ func (x *exchange) archive(ctx context.Context, path string, gives bool) {
 	x.connection(r)
 	err := x.headers(r)
 	if r.WrapTTL != 0 {
-		err = fault.New(fault.Invalid, "an archive is not wrapped")
+		err = fault.New(fault.Invalid, "a snapshot cannot be response-wrapped")
 	}
 	if err != nil {
 		x.fail(err)
@@ -62,7 +62,7 @@ func (x *exchange) save(ctx context.Context, r *core.Request, path string) error
 		err = packer.Close()
 	}
 	if err != nil && begun.has {
-		x.Logger.Warn("an archive was not sent to its end", "id", x.id, "cause", fault.Detail(err))
+		x.Logger.Warn("a snapshot download was interrupted", "id", x.id, "cause", fault.Detail(err))
 		return nil
 	}
 	return err

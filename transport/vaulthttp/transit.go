@@ -128,7 +128,7 @@ func (w weighed) Read(b []byte) (int, error) {
 
 var past = time.Unix(1, 0)
 
-var errTooLarge = fault.New(fault.Invalid, "a request has at most %d bytes", maxBody)
+var errTooLarge = fault.New(fault.Invalid, "a request is limited to %d bytes", maxBody)
 
 // receive reads the body.
 func (x *exchange) receive() ([]byte, error) {
@@ -143,9 +143,9 @@ func (x *exchange) receive() ([]byte, error) {
 	case tooLong:
 		return nil, errTooLarge
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, fault.Wrap(err, fault.Exhausted, "the body of the request takes too long to arrive; send it again")
+		return nil, fault.Wrap(err, fault.Exhausted, "timed out reading the request body; send the request again")
 	case err != nil:
-		return nil, fault.Wrap(err, fault.Invalid, "the body of the request breaks off")
+		return nil, fault.Wrap(err, fault.Invalid, "the request body is incomplete")
 	}
 	return body, nil
 }

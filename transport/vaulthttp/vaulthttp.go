@@ -93,7 +93,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer func() {
 		if p := recover(); p != nil {
 			err := fault.Caught(p)
-			s.Logger.Error("a request has met a bug", "id", x.id, "cause", fault.Detail(err))
+			s.Logger.Error("internal error while handling a request", "id", x.id, "cause", fault.Detail(err))
 			x.fail(err)
 		}
 	}()
