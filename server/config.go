@@ -19,8 +19,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
-// Config is the configuration file of a node. The comments of its fields, and those of Listen, are
-// the text of docs/reference/configuration.md.
+// Config is the configuration file of a node. The comments of its fields, and those of its blocks,
+// are the text of docs/reference/configuration.md.
 //
 //	node_id   = "n1"
 //	data_dir  = "/var/lib/conclave"
@@ -68,6 +68,7 @@ type Config struct {
 	Listen      *Listen `hcl:"listen,block"`
 
 	certificateTTL, electionTimeout time.Duration
+	proxies                         proxies
 }
 
 // Listen configures the ports of a node.
@@ -86,6 +87,25 @@ type Listen struct {
 	// Telemetry is the address of `/metrics`, `/healthz` and `/readyz`, which use plain HTTP
 	// without authentication. Default: `"127.0.0.1:8213"`.
 	Telemetry string `hcl:"telemetry,optional"`
+
+	Proxy *Proxy `hcl:"proxy,block"`
+}
+
+// Proxy names the proxies that a node trusts to report the addresses of clients.
+type Proxy struct {
+	// ForwardedForAddrs are the IP addresses or CIDR blocks of the proxies whose `X-Forwarded-For`
+	// header is trusted on the HTTP port. See [Proxies](../operate/proxies.md). Default: none.
+	ForwardedForAddrs []string `hcl:"x_forwarded_for_authorized_addrs,optional"`
+	// ForwardedForHopSkips is the number of addresses to skip at the end of `X-Forwarded-For`: one
+	// for each proxy in a chain after the first. Default: `0`.
+	ForwardedForHopSkips int `hcl:"x_forwarded_for_hop_skips,optional"`
+	// ProtocolAddrs are the IP addresses or CIDR blocks of the proxies that use the PROXY protocol,
+	// version 1 or 2. Every connection from these addresses must start with a PROXY header.
+	// Default: none.
+	ProtocolAddrs []string `hcl:"proxy_protocol_authorized_addrs,optional"`
+	// ProtocolPorts are the ports on which those proxies use the PROXY protocol: `"http"`, `"api"`
+	// or both. Default: both.
+	ProtocolPorts []string `hcl:"proxy_protocol_ports,optional"`
 }
 
 // ReadConfig reads and checks a file. The error names all problems.
@@ -179,6 +199,9 @@ func (c *Config) Check() error {
 			add("listen.%s must be an address with a port, such as %q", l.name, l.usual)
 		}
 	}
+	var wrong []error
+	c.proxies, wrong = c.Listen.Proxy.check()
+	problems = append(problems, wrong...)
 	for _, p := range c.Peers {
 		if host, port, err := net.SplitHostPort(c.gossipOf(p)); err != nil || host == "" || port == "" || strings.ContainsAny(host, "/ ") {
 			add("peers: %q is not a valid hostname or IP address", p)

@@ -226,12 +226,13 @@ func (n *node) run(ctx context.Context, api, web net.Listener, settle func(conte
 func (n *node) serve(ctx context.Context, api, web net.Listener) error {
 	edges, ctx := errgroup.WithContext(ctx)
 	edges.Go(func() error {
-		return (&grpcapi.Server{Core: n.core, Identity: n.tls, Ready: n.ready, Logger: n.logger}).Run(ctx, api)
+		return (&grpcapi.Server{Core: n.core, Identity: n.tls, Ready: n.ready, Logger: n.logger}).Run(ctx, n.cfg.proxies.listen("api", api, n.logger))
 	})
 	edges.Go(func() error {
 		return (&vaulthttp.Server{
 			Core: n.core, Identity: n.tls, Ready: n.ready, Logger: n.logger, Certified: n.cfg.Listen.HTTPCertificate,
-		}).Run(ctx, web)
+			ForwardedFor: n.cfg.proxies.forwardedFor,
+		}).Run(ctx, n.cfg.proxies.listen("http", web, n.logger))
 	})
 	return edges.Wait()
 }

@@ -72,14 +72,18 @@ func TestConfigurationReference(t *testing.T) {
 A node reads one HCL file at startup: ` + "`conclave server --config FILE`. Add `--check-config`" + ` to list all problems in the file without starting the node.
 Restart the node to apply a change. The Debian package installs a [commented example](../../deploy/package/conclave.hcl).
 `)
-	describeSettings(t, &page, "Top-level settings", reflect.ValueOf(defaults).Elem(), comments)
+	describeSettings(t, &page, "", reflect.ValueOf(defaults).Elem(), comments)
 	checkPage(t, "configuration.md", page.String())
 }
 
 // describeSettings writes the table of a block, and then those of the blocks in it.
-func describeSettings(t *testing.T, page *strings.Builder, title string, block reflect.Value, comments map[string]string) {
+func describeSettings(t *testing.T, page *strings.Builder, path string, block reflect.Value, comments map[string]string) {
 	t.Helper()
 	typeNames := map[string]string{"string": "string", "bool": "boolean", "int": "number", "[]string": "list of strings"}
+	title := "Top-level settings"
+	if path != "" {
+		title = "The `" + path[1:] + "` block"
+	}
 	fmt.Fprintf(page, "\n## %s\n\n| Setting | Type | Default | Description |\n|---|---|---|---|\n", title)
 	var nested []func()
 	for field, value := range block.Fields() {
@@ -92,7 +96,7 @@ func describeSettings(t *testing.T, page *strings.Builder, title string, block r
 			if value.IsNil() {
 				inner = reflect.Zero(field.Type.Elem())
 			}
-			nested = append(nested, func() { describeSettings(t, page, "The `"+name+"` block", inner, comments) })
+			nested = append(nested, func() { describeSettings(t, page, path+"."+name, inner, comments) })
 			continue
 		}
 		text, described := strings.CutPrefix(comments[block.Type().Name()+"."+field.Name], field.Name+" ")

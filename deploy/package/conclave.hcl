@@ -38,4 +38,12 @@ data_dir = "/var/lib/conclave"
 #   peer      = ":8211"           # other nodes
 #   gossip    = ":8212"           # other nodes, TCP and UDP
 #   telemetry = "127.0.0.1:8213"  # /metrics, /healthz, /readyz
+#
+#   # Proxies that are trusted to report the client's address. See docs/operate/proxies.md.
+#   proxy {
+#     x_forwarded_for_authorized_addrs = ["10.0.0.10"]      # proxies that terminate TLS and set X-Forwarded-For
+#     x_forwarded_for_hop_skips        = 0                  # one for each proxy in a chain after the first
+#     proxy_protocol_authorized_addrs  = ["10.0.1.0/28"]    # proxies that start every connection with a PROXY header
+#     proxy_protocol_ports             = ["http", "api"]    # the ports on which they do
+#   }
 # }

@@ -73,7 +73,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 		s.watchHealth(ctx, h)
 		finish(g)
 	}()
-	err := g.Serve(limit.Listen(l, maxFromOne, maxConnections))
+	err := g.Serve(limit.Listen(l, maxFromOne, maxConnections, nil))
 	stopped := ctx.Err() != nil
 	cancel()
 	<-done

@@ -13,14 +13,16 @@ import (
 )
 
 // Listen returns a listener that closes at once what would be more than each connections of one
-// address, or more than all connections.
-func Listen(l net.Listener, each, all int) net.Listener {
-	return &listener{l, &Places{Each: each, All: all}}
+// address, or more than all connections. Addresses for which shared, if it is not nil, reports true
+// stand for many clients, and have only the second limit.
+func Listen(l net.Listener, each, all int, shared func(remote string) bool) net.Listener {
+	return &listener{l, &Places{Each: each, All: all}, shared}
 }
 
 type listener struct {
 	net.Listener
 	places *Places
+	shared func(remote string) bool
 }
 
 func (l *listener) Accept() (net.Conn, error) {
@@ -29,7 +31,11 @@ func (l *listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if leave := l.places.Enter(access.Origin(c.RemoteAddr().String())); leave != nil {
+		who := c.RemoteAddr().String()
+		if l.shared == nil || !l.shared(who) { // with its port, each connection is counted separately
+			who = access.Origin(who)
+		}
+		if leave := l.places.Enter(who); leave != nil {
 			return &conn{c, leave}, nil
 		}
 		_ = c.Close()

@@ -17,7 +17,7 @@ func TestListen(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := Listen(inner, 2, 3)
+	l := Listen(inner, 2, 3, nil)
 	defer l.Close()
 	accepted := make(chan net.Conn, 10)
 	go func() {
@@ -89,7 +89,7 @@ func (v *visitors) Accept() (net.Conn, error) {
 // A machine with IPv6 has more addresses than there are places.
 func TestAddressesOfOneNetworkAreOne(t *testing.T) {
 	t.Parallel()
-	l := Listen(&visitors{from: []string{"[2001:db8::1]:1", "[2001:db8::2]:1", "[2001:db8::3]:1", "[2001:db8:0:1::1]:1"}}, 2, 100)
+	l := Listen(&visitors{from: []string{"[2001:db8::1]:1", "[2001:db8::2]:1", "[2001:db8::3]:1", "[2001:db8:0:1::1]:1"}}, 2, 100, nil)
 	var taken []string
 	for {
 		c, err := l.Accept()

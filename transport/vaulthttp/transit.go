@@ -136,7 +136,7 @@ func (x *exchange) receive() ([]byte, error) {
 		return nil, errTooLarge
 	}
 	control := http.NewResponseController(x.w)
-	p := x.transit.begin(x.r.RemoteAddr, func() { _ = control.SetReadDeadline(past) })
+	p := x.transit.begin(x.remote, func() { _ = control.SetReadDeadline(past) })
 	defer p.done()
 	body, err := io.ReadAll(weighed{http.MaxBytesReader(x.w, x.r.Body, maxBody), p})
 	switch _, tooLong := errors.AsType[*http.MaxBytesError](err); {
@@ -162,7 +162,7 @@ func (x *exchange) send(text []byte) {
 		return
 	}
 	control := http.NewResponseController(x.w)
-	p := x.transit.begin(x.r.RemoteAddr, func() { _ = control.SetWriteDeadline(past) })
+	p := x.transit.begin(x.remote, func() { _ = control.SetWriteDeadline(past) })
 	defer p.done()
 	p.add(len(text))
 	if _, err := x.w.Write(text); err == nil && x.r.ProtoMajor == 2 {

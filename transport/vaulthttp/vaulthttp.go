@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/transport/limit"
 	"github.com/conclave-secrets/conclave/transport/mtls"
+	"github.com/conclave-secrets/conclave/transport/proxy"
 )
 
 // The limits of the edge are those of the gRPC edge.
@@ -48,14 +49,19 @@ type Server struct {
 	Logger *slog.Logger
 	// Certified lets only those connect who have a certificate of the cluster.
 	Certified bool
+	// ForwardedFor names the proxies whose X-Forwarded-For header is read.
+	ForwardedFor proxy.ForwardedFor
 
-	transit transit
+	// forwarded counts the requests in progress of clients behind those proxies.
+	forwarded limit.Places
+	transit   transit
 	// ending asks clients to use another connection for their next request.
 	ending atomic.Bool
 }
 
 // Run serves until ctx ends. Requests in progress get a moment to finish.
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
+	s.forwarded.Each, s.forwarded.All = maxFromOne, maxConnections*maxStreams
 	settings := s.Identity.API
 	if s.Certified {
 		settings = s.Identity.Certified
@@ -69,7 +75,9 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	open := connections{unused: map[net.Conn]bool{}}
 	h.ConnState = open.note
 	served := make(chan error, 1)
-	go func() { served <- h.ServeTLS(limit.Listen(l, maxFromOne, maxConnections), "", "") }()
+	go func() {
+		served <- h.ServeTLS(limit.Listen(l, maxFromOne, maxConnections, s.ForwardedFor.Trusted.Has), "", "")
+	}()
 	select {
 	case err := <-served:
 		return err
@@ -97,6 +105,12 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			x.fail(err)
 		}
 	}()
+	done, err := x.identify()
+	if err != nil {
+		x.fail(err)
+		return
+	}
+	defer done()
 	ctx, cancel := context.WithTimeout(r.Context(), maxTime)
 	defer cancel()
 	x.answer(ctx)
@@ -108,6 +122,8 @@ type exchange struct {
 	w  http.ResponseWriter
 	r  *http.Request
 	id string
+	// remote is the address of the client.
+	remote string
 	// endpoint is what answers, and tells how Vault's API shows it.
 	endpoint mount.Endpoint
 }
@@ -147,7 +163,7 @@ func (x *exchange) answer(ctx context.Context) {
 
 // connection tells who is at the other end.
 func (x *exchange) connection(r *core.Request) {
-	r.ID, r.Edge, r.Remote = x.id, "http", x.r.RemoteAddr
+	r.ID, r.Edge, r.Remote = x.id, "http", x.remote
 	if shown := x.r.TLS.PeerCertificates; len(shown) > 0 {
 		r.Certificate, r.Chain = shown[0], shown[1:]
 	}
