@@ -15,7 +15,16 @@ func (c *Core) SaveSnapshot(ctx context.Context, r *Request, w io.Writer) error 
 	if _, _, err := c.node.View(ctx); err != nil { // or a follower would save what it had when the leader answered
 		return err
 	}
-	return c.saveArchive(w)
+	needed := c.backups.Needed()
+	if err := c.saveArchive(w); err != nil || needed == nil {
+		return err
+	}
+	if c.node.IsLeader() {
+		c.backups.Saved(ctx, needed)
+	} else {
+		c.report(ctx, needed)
+	}
+	return nil
 }
 
 // saveArchive writes an archive of the state.

@@ -267,6 +267,8 @@ type Call struct {
 	Path string
 	// Remote is where the call comes from. Only anonymous routes and core's own know it.
 	Remote netip.Addr
+	// VaultAPI says that the request came over Vault's HTTP API.
+	VaultAPI bool
 	// Now is the cluster's time, the same for every run of the call.
 	Now time.Time
 	// Options are the settings of the mount.

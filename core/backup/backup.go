@@ -50,7 +50,8 @@ func New(host domain.Host, node string, save func(io.Writer) error) *Store {
 	return &Store{host: host, node: node, save: save, saving: turns{turn: make(chan struct{}, 1)}}
 }
 
-var recordKinds = engine.Kinds{{Pattern: recordPath, Restore: engine.RestoreWithCluster, Promotion: engine.Local, Adapt: restoreSchedule}}
+var recordKinds = append(engine.DeclareLocal(neededPath),
+	engine.Kind{Pattern: recordPath, Restore: engine.RestoreWithCluster, Promotion: engine.Local, Adapt: restoreSchedule})
 
 // Domain has the routes of the schedule and the jobs that follow it.
 func (s *Store) Domain() domain.Domain {
@@ -58,6 +59,7 @@ func (s *Store) Domain() domain.Domain {
 	read.Leader = true
 	return domain.Domain{
 		Records: recordKinds,
+		Answer:  s.answer,
 		Sys: domain.ForOperators(
 			read,
 			engine.Handle(engine.Write, "snapshots/schedule", "save the state at an interval", s.writeSchedule),
@@ -66,7 +68,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Write, "snapshots/prune", "apply the current retention to snapshots of previous schedules", s.prune),
 			engine.Handle(engine.Read, "snapshot/fetch", "get a URL to download a snapshot from the bucket", presign),
 		),
-		Jobs: []cluster.Job{{Name: "backup", Run: s.follow}, {Name: "backup-age", Run: s.watchAge}},
+		Jobs: []cluster.Job{{Name: "backup", Run: s.follow}, {Name: "backup-age", Run: s.watchAge}, {Name: neededAlarm, Run: s.watchNeeded}},
 	}
 }
 

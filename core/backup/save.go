@@ -71,6 +71,7 @@ func (s *Store) saveOne(ctx context.Context, term uint64) error {
 	if err != nil {
 		return err
 	}
+	needed := s.Needed()
 	if err := s.whileCurrent(ctx, r, func(ctx context.Context) error { return s.put(ctx, r, a) }); err != nil {
 		return err
 	}
@@ -85,6 +86,7 @@ func (s *Store) saveOne(ctx context.Context, term uint64) error {
 	if err != nil {
 		return err
 	}
+	s.Saved(ctx, needed)
 	return s.host.Note("snapshot/saved", audit.Field{Name: "archive", Value: a.Name}, audit.Field{Name: "location", Value: a.Location},
 		audit.Field{Name: "bytes", Value: strconv.FormatUint(a.Size, 10)})
 }

@@ -38,7 +38,15 @@ func (d *databases) credentials(ctx context.Context, call *engine.Call, _ *concl
 	if err != nil {
 		return nil, err
 	}
-	end := &peerv1.DatabaseChange{Connection: t.id, Username: out.Username, Revocation: r.RevocationStatements, Renewal: r.RenewStatements}
+	if r.ConnectionDetails {
+		if err := t.addDetails(out); err != nil {
+			return nil, err
+		}
+	}
+	end := &peerv1.DatabaseChange{
+		Connection: t.id, Username: out.Username, Role: call.Path,
+		Revocation: r.RevocationStatements, Renewal: r.RenewStatements, ReassignOwnedTo: r.ReassignOwnedTo,
+	}
 	begin := &peerv1.DatabaseChange{Connection: t.id, Username: out.Username, Password: out.Password, Creation: r.CreationStatements, Rollback: r.RollbackStatements}
 	call.Intent = intentOf(createAccount, begin)
 	call.Lease = &engine.Lease{
@@ -71,6 +79,21 @@ func (d *databases) account(ctx context.Context, call *engine.Call, r *conclavev
 		err = certify(ctx, call, r, out)
 	}
 	return out, err
+}
+
+// addDetails adds where the account logs in.
+func (t *target) addDetails(out *conclavev1.DatabaseCredentials) error {
+	s, err := settingsOf(t.Config, &peerv1.DatabaseLogin{Username: t.Current.Username}, t.options)
+	if err != nil {
+		return err
+	}
+	at, err := t.kind.Details(s)
+	if err != nil {
+		return err
+	}
+	out.Host, out.Port, out.Database = at.Host, uint32(at.Port), at.Database
+	out.DatabaseUrl = at.URLFor(&driver.Account{Name: out.Username, Password: out.Password})
+	return nil
 }
 
 // targetOf finds the connection of the role that a call is about.

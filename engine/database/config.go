@@ -3,7 +3,6 @@ package database
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -35,6 +34,9 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	}
 	if _, err := d.check(c.Config); err != nil {
 		return nil, err
+	}
+	if c.Config.PasswordAuthentication == sendPassword && engine.FormatBelow(call.Tx, 3) {
+		call.Warn("password_authentication has no effect on nodes that are not upgraded yet")
 	}
 	t, err := d.target(c, call.Options)
 	if err != nil {
@@ -74,7 +76,7 @@ func (c *connection) checkRoot(tx engine.Tx, kind *driver.Driver) error {
 	if err != nil || role != "" {
 		return orNone(err, fault.New(fault.Invalid, "the static role %s changes the password of this account; give the connection one of its own", role))
 	}
-	if err := normalise(&c.Config.RootRotationStatements); err != nil {
+	if err := normalize(tx, &c.Config.RootRotationStatements); err != nil {
 		return err
 	}
 	return kind.CheckStatements(&driver.Statements{Rotation: c.Config.RootRotationStatements})
@@ -92,7 +94,7 @@ func (c *connection) update(in *conclavev1.DatabaseConfig) error {
 	if c.Config.Username != before || in.Password != "" {
 		c.Current = &peerv1.DatabaseLogin{Username: c.Config.Username, Password: in.Password}
 	}
-	c.Config.Password, c.Config.VerifyConnection = "", nil
+	c.Config.Password, c.Config.VerifyConnection = "", in.VerifyConnection
 	if c.Config.TlsCertificate != "" && c.Config.TlsCertificateKey != "" {
 		return fault.New(fault.Invalid, "tls_certificate_key has both the certificate and the key; leave tls_certificate and private_key out, or write these two alone")
 	}
@@ -125,38 +127,6 @@ func (t *target) look(ctx context.Context, do func(context.Context, driver.Serve
 	}
 	defer server.Close()
 	return explain(do(ctx, server))
-}
-
-func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequest) (*conclavev1.DatabaseConfig, error) {
-	c, err := connectionNamed(call.Tx, call.Path)
-	if err != nil {
-		return nil, err
-	}
-	out := proto.CloneOf(c.Config)
-	out.PrivateKey, out.TlsCertificateKey = "", ""
-	return out, nil
-}
-
-// details are the fields that Vault shows inside of connection_details.
-var details = []string{
-	"connection_url", "username", "username_template", "max_open_connections", "max_idle_connections", "max_connection_lifetime",
-	"tls_ca", "tls_certificate", "tls_server_name", "tls_skip_verify", "host", "port", "tls",
-}
-
-func configForm(fields map[string]any) {
-	inside := map[string]any{}
-	for _, name := range details {
-		if value := fmt.Sprint(fields[name]); value != "" && value != "0" && value != "false" {
-			inside[name] = fields[name]
-		}
-		delete(fields, name)
-	}
-	for _, secret := range []string{"password", "private_key", "tls_certificate_key", "verify_connection"} {
-		delete(fields, secret)
-	}
-	fields["connection_details"] = inside
-	fields["root_credentials_rotate_statements"] = fields["root_rotation_statements"]
-	delete(fields, "root_rotation_statements")
 }
 
 // deleteConfig hides a connection. It goes once no account needs it.

@@ -82,7 +82,7 @@ func (d *databases) routes() []engine.Route {
 		engine.Handle(engine.Read, rolePath+"+", "show a role", readRole).Shaped(engine.Changed(roleForm)),
 		engine.Handle(engine.Delete, rolePath+"+", "delete a role; accounts that it has given out stay until their lease ends", deleteRole).Freeing(),
 		engine.Handle(engine.List, "roles", "list roles", list(rolePath)),
-		engine.Handle(engine.Read, "creds/+", "get an account for a while", d.credentials).Shaped(engine.Changed(withoutEmpty)).InVault(unknownRole),
+		engine.Handle(engine.Read, "creds/+", "get an account for a while", d.credentials).Shaped(engine.Changed(credentialsForm)).InVault(unknownRole),
 		static,
 		engine.Handle(engine.Read, staticPath+"+", "show a static role", readStatic).Shaped(engine.Changed(staticForm)),
 		engine.Handle(engine.Delete, staticPath+"+", "rotate the password of an account no more", deleteStatic).Freeing(),

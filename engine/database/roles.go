@@ -2,12 +2,9 @@ package database
 
 import (
 	"context"
-	"encoding/base64"
-	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -23,45 +20,6 @@ const (
 
 func noRole(name string) error {
 	return fault.New(fault.NotFound, "there is no role %q; 'conclave database role' lists those there are, and 'conclave database role NAME db_name=...' writes one", name)
-}
-
-// maxStatements bounds the text of a role: its end travels with each lease.
-const maxStatements = 16 << 10
-
-// statements takes them as Vault does: each text can also be a list in JSON, or either in Base64.
-func statements(given []string) ([]string, error) {
-	var out []string
-	size := 0
-	for _, text := range given {
-		text = strings.TrimSpace(text)
-		if plain, err := base64.StdEncoding.DecodeString(text); err == nil && utf8.Valid(plain) {
-			text = strings.TrimSpace(string(plain))
-		}
-		var list []string
-		if json.Unmarshal([]byte(text), &list) != nil {
-			list = []string{text}
-		}
-		for _, one := range list {
-			if one = strings.TrimSpace(one); one != "" {
-				out = append(out, one)
-				size += len(one)
-			}
-		}
-	}
-	if size > maxStatements {
-		return nil, fault.New(fault.Invalid, "statements have up to %d bytes together", maxStatements)
-	}
-	return out, nil
-}
-
-func normalise(all ...*[]string) error {
-	for _, s := range all {
-		var err error
-		if *s, err = statements(*s); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (d *databases) writeRole(_ context.Context, call *engine.Call, in *conclavev1.DatabaseRole) (*conclavev1.DatabaseEmpty, error) {
@@ -84,7 +42,7 @@ func (d *databases) writeRole(_ context.Context, call *engine.Call, in *conclave
 	if r.DefaultTtl > engine.Century || r.MaxTtl > engine.Century || r.MaxTtl != 0 && r.DefaultTtl > r.MaxTtl {
 		return nil, fault.New(fault.Invalid, "default_ttl is at most max_ttl, and both are up to 100 years")
 	}
-	if err := normalise(&r.CreationStatements, &r.RevocationStatements, &r.RollbackStatements, &r.RenewStatements); err != nil {
+	if err := normalize(call.Tx, &r.CreationStatements, &r.RevocationStatements, &r.RollbackStatements, &r.RenewStatements); err != nil {
 		return nil, err
 	}
 	if err := checkCredential(call, r.CredentialType, r.CredentialConfig); err != nil {
@@ -93,7 +51,12 @@ func (d *databases) writeRole(_ context.Context, call *engine.Call, in *conclave
 	if r.CredentialType == byCertificate && r.DefaultTtl == 0 {
 		return nil, fault.New(fault.Invalid, "a role with certificates has a default_ttl: they cannot be renewed")
 	}
-	s := &driver.Statements{Creation: r.CreationStatements, Renewal: r.RenewStatements, Revocation: r.RevocationStatements, Rollback: r.RollbackStatements}
+	if (r.ConnectionDetails || r.ReassignOwnedTo != "") && engine.FormatBelow(call.Tx, 3) {
+		return nil, fault.New(fault.Precondition, "connection_details and reassign_owned_to require that all nodes are upgraded; run 'conclave operator members' to list their versions")
+	}
+	s := &driver.Statements{
+		Creation: r.CreationStatements, Renewal: r.RenewStatements, Revocation: r.RevocationStatements, Rollback: r.RollbackStatements, NewOwner: r.ReassignOwnedTo,
+	}
 	if err := d.checkStatements(call, r.DbName, s); err != nil {
 		return nil, err
 	}
@@ -120,6 +83,13 @@ func (d *databases) checkStatements(call *engine.Call, connection string, s *dri
 	t, err := d.target(c, call.Options)
 	if err != nil {
 		return err
+	}
+	switch {
+	case s.NewOwner == "":
+	case !t.kind.Reassigns:
+		return fault.New(fault.Invalid, "reassign_owned_to is supported only for PostgreSQL")
+	case s.NewOwner == c.Current.Username:
+		return fault.New(fault.Invalid, "reassign_owned_to must not be the account of the connection, because functions of revoked accounts would run with its privileges; name an application role")
 	}
 	return t.kind.CheckStatements(s)
 }
@@ -167,13 +137,8 @@ func readRole(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseReques
 		return nil, orNone(err, noRole(call.Path))
 	}
 	delete(r.CredentialConfig, "ca_private_key")
+	showStatements(call, &r.CreationStatements, &r.RevocationStatements, &r.RollbackStatements, &r.RenewStatements)
 	return r, nil
-}
-
-func roleForm(fields map[string]any) {
-	if config, _ := fields["credential_config"].(map[string]any); len(config) == 0 {
-		delete(fields, "credential_config")
-	}
 }
 
 func deleteRole(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequest) (*conclavev1.DatabaseEmpty, error) {

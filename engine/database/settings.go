@@ -15,6 +15,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/outbound"
 )
 
+// The values of password_authentication.
+const sendPassword, sendVerifier = "password", "scram-sha-256"
+
 // settingsOf turns the settings of a connection into those of its driver.
 func settingsOf(c *conclavev1.DatabaseConfig, login *peerv1.DatabaseLogin, options engine.Options) (*driver.Settings, error) {
 	secure, err := tlsOf(c)
@@ -23,8 +26,9 @@ func settingsOf(c *conclavev1.DatabaseConfig, login *peerv1.DatabaseLogin, optio
 	}
 	s := &driver.Settings{
 		URL: c.ConnectionUrl, Username: login.Username, Password: login.Password, Fields: map[string]string{}, TLS: secure,
-		Dial:    outbound.Terms{Loopback: !options.Tenant}.Dial,
-		MaxOpen: int(c.MaxOpenConnections), MaxIdle: int(c.MaxIdleConnections), MaxLifetime: time.Duration(c.MaxConnectionLifetime) * time.Second,
+		SendPasswords: c.PasswordAuthentication == sendPassword,
+		Dial:          outbound.Terms{Loopback: !options.Tenant}.Dial,
+		MaxOpen:       int(c.MaxOpenConnections), MaxIdle: int(c.MaxIdleConnections), MaxLifetime: time.Duration(c.MaxConnectionLifetime) * time.Second,
 	}
 	if c.Host != "" {
 		s.Fields["host"] = c.Host
@@ -73,8 +77,11 @@ func (d *databases) check(c *conclavev1.DatabaseConfig) (*driver.Driver, error) 
 	}
 	for _, found := range written.FindAllStringSubmatch(c.ConnectionUrl, -1) {
 		if found[1]+found[2] != "{{password}}" {
-			return nil, fault.New(fault.Invalid, "connection_url has no password: write {{username}} and {{password}} there, and the values as fields of their own")
+			return nil, fault.New(fault.Invalid, "connection_url must not contain a password; use {{username}} and {{password}} in the URL, and set the fields username and password")
 		}
+	}
+	if how := c.PasswordAuthentication; how != "" && how != sendPassword && how != sendVerifier {
+		return nil, fault.New(fault.Invalid, "password_authentication must be %s or %s", sendVerifier, sendPassword)
 	}
 	if c.MaxOpenConnections < 0 || c.MaxOpenConnections > 1000 || c.MaxIdleConnections > 1000 || c.MaxConnectionLifetime > engine.Century {
 		return nil, fault.New(fault.Invalid, "a connection has up to 1000 connections to its server, and they last up to 100 years")

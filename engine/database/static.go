@@ -122,7 +122,7 @@ func checkStatic(call *engine.Call, r *conclavev1.DatabaseStaticRole) (*plan, er
 	if err := checkCredential(call, r.CredentialType, r.CredentialConfig); err != nil {
 		return nil, err
 	}
-	if err := normalise(&r.RotationStatements); err != nil {
+	if err := normalize(call.Tx, &r.RotationStatements); err != nil {
 		return nil, err
 	}
 	return planOf(r)
@@ -259,6 +259,7 @@ func readStatic(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequ
 		return nil, err
 	}
 	out := r.Role
+	showStatements(call, &out.RotationStatements)
 	out.LastVaultRotation, out.NextVaultRotation = moment(r.Rotated), moment(r.Next)
 	return out, nil
 }

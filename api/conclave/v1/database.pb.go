@@ -48,6 +48,11 @@ type DatabaseConfig struct {
 	MaxOpenConnections    int32  `protobuf:"varint,10,opt,name=max_open_connections,json=maxOpenConnections,proto3" json:"max_open_connections,omitempty"`
 	MaxIdleConnections    int32  `protobuf:"varint,11,opt,name=max_idle_connections,json=maxIdleConnections,proto3" json:"max_idle_connections,omitempty"`
 	MaxConnectionLifetime uint64 `protobuf:"varint,12,opt,name=max_connection_lifetime,json=maxConnectionLifetime,proto3" json:"max_connection_lifetime,omitempty"`
+	// How passwords are sent to PostgreSQL: "scram-sha-256" (the default) sends a verifier, and "password" sends the password itself.
+	PasswordAuthentication string `protobuf:"bytes,13,opt,name=password_authentication,json=passwordAuthentication,proto3" json:"password_authentication,omitempty"`
+	// Stored for Vault's clients, and without effect: drivers are built in, and values are always escaped.
+	PluginVersion   string `protobuf:"bytes,14,opt,name=plugin_version,json=pluginVersion,proto3" json:"plugin_version,omitempty"`
+	DisableEscaping bool   `protobuf:"varint,15,opt,name=disable_escaping,json=disableEscaping,proto3" json:"disable_escaping,omitempty"`
 	// The authorities that vouch for the server, and the client's certificate with its key, in PEM.
 	TlsCa          string `protobuf:"bytes,20,opt,name=tls_ca,json=tlsCa,proto3" json:"tls_ca,omitempty"`
 	TlsCertificate string `protobuf:"bytes,21,opt,name=tls_certificate,json=tlsCertificate,proto3" json:"tls_certificate,omitempty"`
@@ -180,6 +185,27 @@ func (x *DatabaseConfig) GetMaxConnectionLifetime() uint64 {
 	return 0
 }
 
+func (x *DatabaseConfig) GetPasswordAuthentication() string {
+	if x != nil {
+		return x.PasswordAuthentication
+	}
+	return ""
+}
+
+func (x *DatabaseConfig) GetPluginVersion() string {
+	if x != nil {
+		return x.PluginVersion
+	}
+	return ""
+}
+
+func (x *DatabaseConfig) GetDisableEscaping() bool {
+	if x != nil {
+		return x.DisableEscaping
+	}
+	return false
+}
+
 func (x *DatabaseConfig) GetTlsCa() string {
 	if x != nil {
 		return x.TlsCa
@@ -267,9 +293,13 @@ type DatabaseRole struct {
 	CredentialType string `protobuf:"bytes,8,opt,name=credential_type,json=credentialType,proto3" json:"credential_type,omitempty"`
 	// For passwords: password_policy. For certificates: common_name_template, ca_cert, ca_private_key, key_type and key_bits.
 	CredentialConfig map[string]string `protobuf:"bytes,9,rep,name=credential_config,json=credentialConfig,proto3" json:"credential_config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Given            []string          `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Whether credentials also have host, port, database and database_url.
+	ConnectionDetails bool `protobuf:"varint,10,opt,name=connection_details,json=connectionDetails,proto3" json:"connection_details,omitempty"`
+	// The PostgreSQL role that receives the objects of a revoked account. Without it, an account that owns objects stays locked.
+	ReassignOwnedTo string   `protobuf:"bytes,11,opt,name=reassign_owned_to,json=reassignOwnedTo,proto3" json:"reassign_owned_to,omitempty"`
+	Given           []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DatabaseRole) Reset() {
@@ -365,6 +395,20 @@ func (x *DatabaseRole) GetCredentialConfig() map[string]string {
 	return nil
 }
 
+func (x *DatabaseRole) GetConnectionDetails() bool {
+	if x != nil {
+		return x.ConnectionDetails
+	}
+	return false
+}
+
+func (x *DatabaseRole) GetReassignOwnedTo() string {
+	if x != nil {
+		return x.ReassignOwnedTo
+	}
+	return ""
+}
+
 func (x *DatabaseRole) GetGiven() []string {
 	if x != nil {
 		return x.Given
@@ -381,8 +425,13 @@ type DatabaseCredentials struct {
 	ClientCertificate string `protobuf:"bytes,3,opt,name=client_certificate,json=clientCertificate,proto3" json:"client_certificate,omitempty"`
 	PrivateKey        string `protobuf:"bytes,4,opt,name=private_key,json=privateKey,proto3" json:"private_key,omitempty"`
 	PrivateKeyType    string `protobuf:"bytes,5,opt,name=private_key_type,json=privateKeyType,proto3" json:"private_key_type,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set for roles with connection_details. The URL contains the username and password of this account.
+	Host          string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
+	Port          uint32 `protobuf:"varint,7,opt,name=port,proto3" json:"port,omitempty"`
+	Database      string `protobuf:"bytes,8,opt,name=database,proto3" json:"database,omitempty"`
+	DatabaseUrl   string `protobuf:"bytes,9,opt,name=database_url,json=databaseUrl,proto3" json:"database_url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DatabaseCredentials) Reset() {
@@ -446,6 +495,34 @@ func (x *DatabaseCredentials) GetPrivateKey() string {
 func (x *DatabaseCredentials) GetPrivateKeyType() string {
 	if x != nil {
 		return x.PrivateKeyType
+	}
+	return ""
+}
+
+func (x *DatabaseCredentials) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *DatabaseCredentials) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *DatabaseCredentials) GetDatabase() string {
+	if x != nil {
+		return x.Database
+	}
+	return ""
+}
+
+func (x *DatabaseCredentials) GetDatabaseUrl() string {
+	if x != nil {
+		return x.DatabaseUrl
 	}
 	return ""
 }
@@ -973,7 +1050,7 @@ var File_conclave_v1_database_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_database_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/database.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x96\b\n" +
+	"\x1aconclave/v1/database.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xe0\b\n" +
 	"\x0eDatabaseConfig\x12\x1f\n" +
 	"\vplugin_name\x18\x01 \x01(\tR\n" +
 	"pluginName\x12+\n" +
@@ -988,7 +1065,10 @@ const file_conclave_v1_database_proto_rawDesc = "" +
 	"\x14max_open_connections\x18\n" +
 	" \x01(\x05R\x12maxOpenConnections\x120\n" +
 	"\x14max_idle_connections\x18\v \x01(\x05R\x12maxIdleConnections\x126\n" +
-	"\x17max_connection_lifetime\x18\f \x01(\x04R\x15maxConnectionLifetime\x12\"\n" +
+	"\x17max_connection_lifetime\x18\f \x01(\x04R\x15maxConnectionLifetime\x127\n" +
+	"\x17password_authentication\x18\r \x01(\tR\x16passwordAuthentication\x12%\n" +
+	"\x0eplugin_version\x18\x0e \x01(\tR\rpluginVersion\x12)\n" +
+	"\x10disable_escaping\x18\x0f \x01(\bR\x0fdisableEscaping\x12\"\n" +
 	"\x06tls_ca\x18\x14 \x01(\tB\v\x92\xb2\x19\aca_certR\x05tlsCa\x12'\n" +
 	"\x0ftls_certificate\x18\x15 \x01(\tR\x0etlsCertificate\x12%\n" +
 	"\vprivate_key\x18\x16 \x01(\tB\x04\x88\xb2\x19\x01R\n" +
@@ -999,8 +1079,8 @@ const file_conclave_v1_database_proto_rawDesc = "" +
 	"\x04host\x18\x1e \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x1f \x01(\rR\x04port\x12\x10\n" +
 	"\x03tls\x18  \x01(\bR\x03tls\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given:W\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x10disable_escaping\x9a\xb2\x19\x17password_authentication\x9a\xb2\x19\x12connection_detailsB\x14\n" +
-	"\x12_verify_connection\"\xa3\x04\n" +
+	"\x05given\x18d \x03(\tR\x05given:\x16\x9a\xb2\x19\x12connection_detailsB\x14\n" +
+	"\x12_verify_connection\"\xfe\x04\n" +
 	"\fDatabaseRole\x12\x17\n" +
 	"\adb_name\x18\x01 \x01(\tR\x06dbName\x12\x1f\n" +
 	"\vdefault_ttl\x18\x02 \x01(\x04R\n" +
@@ -1011,18 +1091,25 @@ const file_conclave_v1_database_proto_rawDesc = "" +
 	"\x13rollback_statements\x18\x06 \x03(\tB\x04\xa0\xb2\x19\x01R\x12rollbackStatements\x12/\n" +
 	"\x10renew_statements\x18\a \x03(\tB\x04\xa0\xb2\x19\x01R\x0frenewStatements\x12'\n" +
 	"\x0fcredential_type\x18\b \x01(\tR\x0ecredentialType\x12b\n" +
-	"\x11credential_config\x18\t \x03(\v2/.conclave.v1.DatabaseRole.CredentialConfigEntryB\x04\x88\xb2\x19\x01R\x10credentialConfig\x12\x14\n" +
+	"\x11credential_config\x18\t \x03(\v2/.conclave.v1.DatabaseRole.CredentialConfigEntryB\x04\x88\xb2\x19\x01R\x10credentialConfig\x12-\n" +
+	"\x12connection_details\x18\n" +
+	" \x01(\bR\x11connectionDetails\x12*\n" +
+	"\x11reassign_owned_to\x18\v \x01(\tR\x0freassignOwnedTo\x12\x14\n" +
 	"\x05given\x18d \x03(\tR\x05given\x1aC\n" +
 	"\x15CredentialConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd3\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc0\x02\n" +
 	"\x13DatabaseCredentials\x12\x1a\n" +
 	"\busername\x18\x01 \x01(\tR\busername\x12 \n" +
 	"\bpassword\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12-\n" +
 	"\x12client_certificate\x18\x03 \x01(\tR\x11clientCertificate\x12%\n" +
 	"\vprivate_key\x18\x04 \x01(\tB\x04\x88\xb2\x19\x01R\n" +
 	"privateKey\x12(\n" +
-	"\x10private_key_type\x18\x05 \x01(\tR\x0eprivateKeyType\"\xd0\x05\n" +
+	"\x10private_key_type\x18\x05 \x01(\tR\x0eprivateKeyType\x12\x12\n" +
+	"\x04host\x18\x06 \x01(\tR\x04host\x12\x12\n" +
+	"\x04port\x18\a \x01(\rR\x04port\x12\x1a\n" +
+	"\bdatabase\x18\b \x01(\tR\bdatabase\x12'\n" +
+	"\fdatabase_url\x18\t \x01(\tB\x04\x88\xb2\x19\x01R\vdatabaseUrl\"\xd0\x05\n" +
 	"\x12DatabaseStaticRole\x12\x17\n" +
 	"\adb_name\x18\x01 \x01(\tR\x06dbName\x12\x1a\n" +
 	"\busername\x18\x02 \x01(\tR\busername\x12-\n" +

@@ -244,13 +244,16 @@ type DatabaseChange struct {
 	// Empty for accounts with a certificate.
 	Password string `protobuf:"bytes,3,opt,name=password,proto3" json:"password,omitempty"`
 	// The static role whose account it is.
-	StaticRole    string   `protobuf:"bytes,4,opt,name=static_role,json=staticRole,proto3" json:"static_role,omitempty"`
-	Creation      []string `protobuf:"bytes,5,rep,name=creation,proto3" json:"creation,omitempty"`
-	Renewal       []string `protobuf:"bytes,6,rep,name=renewal,proto3" json:"renewal,omitempty"`
-	Revocation    []string `protobuf:"bytes,7,rep,name=revocation,proto3" json:"revocation,omitempty"`
-	Rollback      []string `protobuf:"bytes,8,rep,name=rollback,proto3" json:"rollback,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StaticRole string   `protobuf:"bytes,4,opt,name=static_role,json=staticRole,proto3" json:"static_role,omitempty"`
+	Creation   []string `protobuf:"bytes,5,rep,name=creation,proto3" json:"creation,omitempty"`
+	Renewal    []string `protobuf:"bytes,6,rep,name=renewal,proto3" json:"renewal,omitempty"`
+	Revocation []string `protobuf:"bytes,7,rep,name=revocation,proto3" json:"revocation,omitempty"`
+	Rollback   []string `protobuf:"bytes,8,rep,name=rollback,proto3" json:"rollback,omitempty"`
+	// The role that issued the account. Empty in leases of release 0.2.0.
+	Role            string `protobuf:"bytes,9,opt,name=role,proto3" json:"role,omitempty"`
+	ReassignOwnedTo string `protobuf:"bytes,10,opt,name=reassign_owned_to,json=reassignOwnedTo,proto3" json:"reassign_owned_to,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DatabaseChange) Reset() {
@@ -339,6 +342,20 @@ func (x *DatabaseChange) GetRollback() []string {
 	return nil
 }
 
+func (x *DatabaseChange) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *DatabaseChange) GetReassignOwnedTo() string {
+	if x != nil {
+		return x.ReassignOwnedTo
+	}
+	return ""
+}
+
 var File_peer_v1_database_proto protoreflect.FileDescriptor
 
 const file_peer_v1_database_proto_rawDesc = "" +
@@ -360,7 +377,7 @@ const file_peer_v1_database_proto_rawDesc = "" +
 	"\acurrent\x18\x03 \x01(\v2\x16.peer.v1.DatabaseLoginR\acurrent\x120\n" +
 	"\apending\x18\x04 \x01(\v2\x16.peer.v1.DatabaseLoginR\apending\x12\x18\n" +
 	"\arotated\x18\x05 \x01(\x03R\arotated\x12\x12\n" +
-	"\x04next\x18\x06 \x01(\x03R\x04next\"\xfb\x01\n" +
+	"\x04next\x18\x06 \x01(\x03R\x04next\"\xbb\x02\n" +
 	"\x0eDatabaseChange\x12\x1e\n" +
 	"\n" +
 	"connection\x18\x01 \x01(\tR\n" +
@@ -374,7 +391,10 @@ const file_peer_v1_database_proto_rawDesc = "" +
 	"\n" +
 	"revocation\x18\a \x03(\tR\n" +
 	"revocation\x12\x1a\n" +
-	"\brollback\x18\b \x03(\tR\brollbackB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\brollback\x18\b \x03(\tR\brollback\x12\x12\n" +
+	"\x04role\x18\t \x01(\tR\x04role\x12*\n" +
+	"\x11reassign_owned_to\x18\n" +
+	" \x01(\tR\x0freassignOwnedToB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_database_proto_rawDescOnce sync.Once

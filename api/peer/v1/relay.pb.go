@@ -191,6 +191,52 @@ func (x *UploadPart) GetFailed() bool {
 	return false
 }
 
+// SnapshotSaved tells the leader that a snapshot holds the credentials that were rotated without one.
+type SnapshotSaved struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The revision of the record that asked for the snapshot.
+	Needed        uint64 `protobuf:"varint,1,opt,name=needed,proto3" json:"needed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotSaved) Reset() {
+	*x = SnapshotSaved{}
+	mi := &file_peer_v1_relay_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotSaved) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotSaved) ProtoMessage() {}
+
+func (x *SnapshotSaved) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_relay_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotSaved.ProtoReflect.Descriptor instead.
+func (*SnapshotSaved) Descriptor() ([]byte, []int) {
+	return file_peer_v1_relay_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SnapshotSaved) GetNeeded() uint64 {
+	if x != nil {
+		return x.Needed
+	}
+	return 0
+}
+
 var File_peer_v1_relay_proto protoreflect.FileDescriptor
 
 const file_peer_v1_relay_proto_rawDesc = "" +
@@ -206,7 +252,9 @@ const file_peer_v1_relay_proto_rawDesc = "" +
 	"UploadPart\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\bR\x04last\x12\x16\n" +
-	"\x06failed\x18\x03 \x01(\bR\x06failedB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x06failed\x18\x03 \x01(\bR\x06failed\"'\n" +
+	"\rSnapshotSaved\x12\x16\n" +
+	"\x06needed\x18\x01 \x01(\x04R\x06neededB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_relay_proto_rawDescOnce sync.Once
@@ -220,15 +268,16 @@ func file_peer_v1_relay_proto_rawDescGZIP() []byte {
 	return file_peer_v1_relay_proto_rawDescData
 }
 
-var file_peer_v1_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_peer_v1_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_peer_v1_relay_proto_goTypes = []any{
 	(*RelayedRestore)(nil),            // 0: peer.v1.RelayedRestore
 	(*UploadPartRequest)(nil),         // 1: peer.v1.UploadPartRequest
 	(*UploadPart)(nil),                // 2: peer.v1.UploadPart
-	(*v1.RestoreSnapshotRequest)(nil), // 3: conclave.v1.RestoreSnapshotRequest
+	(*SnapshotSaved)(nil),             // 3: peer.v1.SnapshotSaved
+	(*v1.RestoreSnapshotRequest)(nil), // 4: conclave.v1.RestoreSnapshotRequest
 }
 var file_peer_v1_relay_proto_depIdxs = []int32{
-	3, // 0: peer.v1.RelayedRestore.request:type_name -> conclave.v1.RestoreSnapshotRequest
+	4, // 0: peer.v1.RelayedRestore.request:type_name -> conclave.v1.RestoreSnapshotRequest
 	1, // [1:1] is the sub-list for method output_type
 	1, // [1:1] is the sub-list for method input_type
 	1, // [1:1] is the sub-list for extension type_name
@@ -247,7 +296,7 @@ func file_peer_v1_relay_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_relay_proto_rawDesc), len(file_peer_v1_relay_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

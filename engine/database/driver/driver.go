@@ -25,6 +25,10 @@ type Driver struct {
 	// Check finds what is wrong with a connection before it is stored, and returns who would get
 	// its password. It asks no server.
 	Check func(s *Settings) (Recipients, error)
+	// Details returns where applications find the database. It asks no server.
+	Details func(s *Settings) (*Details, error)
+	// Reassigns says that the driver supports Statements.NewOwner.
+	Reassigns bool
 	// CheckStatements finds what is wrong with the statements of a role before they are stored.
 	CheckStatements func(s *Statements) error
 	// Open connects to a server and logs in once. It fails with fault.Unauthenticated when the
@@ -35,9 +39,11 @@ type Driver struct {
 // Statements are templates in the language of the database, in which {{name}}, {{password}} and
 // {{expiration}} stand for an account. The driver puts the values in so that they stay values,
 // whatever characters they have and however the template quotes them. Without statements for a
-// step the default ones of the driver hold.
+// step the default ones of the driver hold. Drivers read the strings through Expand.
 type Statements struct {
 	Creation, Renewal, Revocation, Rollback, Rotation []string
+	// NewOwner receives the objects of an account that is removed.
+	NewOwner string
 }
 
 // Settings are those of a connection.
@@ -48,6 +54,8 @@ type Settings struct {
 	Username, Password string
 	// Fields are what only this driver knows, such as "host" and "port" of Redis.
 	Fields map[string]string
+	// SendPasswords has the driver send new passwords themselves where it would send a hash.
+	SendPasswords bool
 	// TLS holds the authorities, the name of the server and the client's certificate. Nil leaves
 	// all that to the URL.
 	TLS *tls.Config

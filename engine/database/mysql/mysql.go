@@ -35,6 +35,13 @@ func Driver() *driver.Driver {
 			}
 			return driver.Recipients{c.Addr: c.TLS}, nil
 		},
+		Details: func(s *driver.Settings) (*driver.Details, error) {
+			c, err := configure(s)
+			if err != nil {
+				return nil, err
+			}
+			return driver.NewDetails("mysql", c.Addr, c.DBName), nil
+		},
 		CheckStatements: func(s *driver.Statements) error { return statement.Check(s, parse) },
 		Open: func(ctx context.Context, s *driver.Settings) (driver.Server, error) {
 			return open(ctx, s)

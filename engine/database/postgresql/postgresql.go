@@ -35,6 +35,8 @@ func Driver() *driver.Driver {
 			}
 			return recipients(c), nil
 		},
+		Details:         details,
+		Reassigns:       true,
 		CheckStatements: func(s *driver.Statements) error { return statement.Check(s, parse) },
 		Open: func(ctx context.Context, s *driver.Settings) (driver.Server, error) {
 			return open(ctx, s)

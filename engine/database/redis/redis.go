@@ -6,7 +6,6 @@ package redis
 
 import (
 	"context"
-	"encoding/json"
 	"net"
 	"regexp"
 	"strings"
@@ -28,6 +27,13 @@ func Driver() *driver.Driver {
 		Check: func(s *driver.Settings) (driver.Recipients, error) {
 			address, err := addressOf(s)
 			return driver.Recipients{address: s.TLS}, err
+		},
+		Details: func(s *driver.Settings) (*driver.Details, error) {
+			address, err := addressOf(s)
+			if s.TLS != nil {
+				return driver.NewDetails("rediss", address, "0"), err
+			}
+			return driver.NewDetails("redis", address, "0"), err
 		},
 		CheckStatements: checkStatements,
 		Open: func(ctx context.Context, s *driver.Settings) (driver.Server, error) {
@@ -69,19 +75,11 @@ func rulesOf(texts []string) ([]string, error) {
 	if len(texts) == 0 {
 		texts = []string{`["~*", "+@read"]`}
 	}
-	var all []string
-	for _, text := range texts {
-		text = strings.TrimSpace(text)
-		list := []string{text}
-		if strings.HasPrefix(text, "[") {
-			list = nil
-			if json.Unmarshal([]byte(text), &list) != nil {
-				return nil, fault.New(fault.Invalid, `creation_statements are a list of ACL rules, such as ["~app:*", "+@read"]`)
-			}
-		}
-		all = append(all, list...)
-	}
+	all := driver.Expand(texts)
 	for i, one := range all {
+		if strings.HasPrefix(one, "[") {
+			return nil, fault.New(fault.Invalid, `creation_statements must be a JSON list of ACL rules, such as ["~app:*", "+@read"]`)
+		}
 		if !rule.MatchString(one) {
 			return nil, fault.New(fault.Invalid, "creation_statements, rule %d: rules are about keys (~app:*), channels (&news), commands (+get, +@read) "+
 				"and selectors (~app:* +get), without quotes or placeholders", i+1)

@@ -58,6 +58,7 @@ func (t *Template) Is(words ...string) bool {
 func Parse(d Dialect, step Step, texts []string) ([]*Template, error) {
 	var all []*Template
 	used := map[string]bool{}
+	texts = driver.Expand(texts)
 	for i, text := range texts {
 		s := &scanner{dialect: d, text: text, known: step.Values, used: used}
 		if err := s.scan(); err != nil {
