@@ -54,7 +54,7 @@ func Run(ctx context.Context, config client.Config, databases ...string) (report
 	defer func() {
 		for _, undo := range slices.Backward(d.undo) {
 			if failed := undo(context.WithoutCancel(ctx)); failed != nil && !errors.Is(failed, client.ErrNotFound) {
-				err = errors.Join(err, fmt.Errorf("a part of %s is left, remove it by hand: %w", d.name, failed))
+				err = errors.Join(err, fmt.Errorf("failed to clean up part of %s; remove it manually: %w", d.name, failed))
 			}
 		}
 	}()
@@ -75,9 +75,9 @@ func DryRun(ctx context.Context, operator *client.Client, selector []string) (*c
 		return nil, err
 	}
 	manual := order.Count(plan.Counts, order.Manual)
-	d.check("Approvers", "enough can act, also after the order", plan.Obstacle == "", "%s", cmp.Or(plan.Obstacle, fmt.Sprintf("%d are needed", plan.Required)))
-	d.check("Rotation", "every secret has a rotator", manual == 0, "without one: %d", manual)
-	d.report.Counts, d.report.Omitted = plan.Counts, append(plan.Warnings, "The order was planned and not carried out, so no cut-off was measured.")
+	d.check("Approvers", "enough approvers are available, also after the order", plan.Obstacle == "", "%s", cmp.Or(plan.Obstacle, fmt.Sprintf("%d approvals required", plan.Required)))
+	d.check("Rotation", "every secret has a rotator", manual == 0, "secrets without a rotator: %d", manual)
+	d.report.Counts, d.report.Omitted = plan.Counts, append(plan.Warnings, "The order was planned but not run, so no cut-off was measured.")
 	return operator.BreakGlass().SignReport(ctx, d.report)
 }
 
@@ -100,7 +100,7 @@ func (d *drill) plan(ctx context.Context, selector []string) (*conclavev1.Plan, 
 	began := time.Now()
 	plan, err := d.operator.BreakGlass().Plan(ctx, &conclavev1.PlanRequest{Selector: selector})
 	took, n := time.Since(began), order.Count(plan.GetCounts())
-	d.check("Plan", "finds targets within "+span.String(planWithin), n > 0 && took <= planWithin, "%d after %v", n, rounded(took))
+	d.check("Plan", "finds targets within "+span.String(planWithin), n > 0 && took <= planWithin, "%d targets found in %v", n, rounded(took))
 	return plan, err
 }
 
@@ -148,18 +148,18 @@ func (d *drill) rehearse(ctx context.Context) error {
 	stop()
 	for _, n := range nodes {
 		calls, watches, problem := n.cutOff(acknowledged)
-		d.judge("Cut-off on "+n.id, "no later call succeeds, and all ends within "+span.String(cutOffWithin), problem, "calls after %v, the watch after %v", calls, watches)
+		d.judge("Cut-off on "+n.id, "no later request succeeds, and all access is blocked within "+span.String(cutOffWithin), problem, "requests blocked in %v, watch closed in %v", calls, watches)
 	}
-	d.judge("Logins", "are refused", canary.refusesLogin(ctx), "refused")
-	d.judge("Outside the scope", "nothing is touched", errors.Join(d.checkTargets(ctx, canary), control.untouched(ctx)), "all targets are the drill's, and a twin of its scope works as before")
+	d.judge("Logins", "are rejected", canary.refusesLogin(ctx), "login rejected")
+	d.judge("Outside the scope", "nothing is affected", errors.Join(d.checkTargets(ctx, canary), control.untouched(ctx)), "all targets belong to the drill, and the control namespace still works")
 	problem := checkAudit(ctx, nodes, o)
 	for again := 0; problem != nil && again < 3 && sleep.For(ctx, time.Second); again++ { // the last event follows its commit
 		problem = checkAudit(ctx, nodes, o)
 	}
-	d.judge("Audit", "has every event, target and read", problem, "%d events and %d targets", len(o.Timeline), order.Count(o.Counts))
+	d.judge("Audit", "records every event, target and read", problem, "%d events and %d targets recorded", len(o.Timeline), order.Count(o.Counts))
 	began := time.Now()
 	problem = d.recover(ctx, canary)
-	d.judge("Recovery", "after undo a new login reads new values within "+span.String(recoverWithin), problem, "after %v", rounded(time.Since(began)))
+	d.judge("Recovery", "after undo, a new login reads the rotated values within "+span.String(recoverWithin), problem, "access restored in %v", rounded(time.Since(began)))
 	return ctx.Err()
 }
 
@@ -169,7 +169,7 @@ func (d *drill) checkApprovers(ctx context.Context) error {
 		return err
 	}
 	if r.Settings == nil {
-		d.report.Omitted = append(d.report.Omitted, "No approvers are named, so no real order can be given yet: see 'conclave breakglass setup'.")
+		d.report.Omitted = append(d.report.Omitted, "No approvers are configured, so real orders are not possible yet; see 'conclave breakglass setup'.")
 		return nil
 	}
 	able := len(r.Settings.Approvers) - len(r.Unable)
@@ -177,8 +177,8 @@ func (d *drill) checkApprovers(ctx context.Context) error {
 	for _, rule := range r.Settings.Rules {
 		needed = max(needed, rule.Threshold)
 	}
-	d.check("Approvers", fmt.Sprintf("%d can act", needed), able >= int(needed), "%d of %d", able, len(r.Settings.Approvers))
-	d.report.Omitted = append(d.report.Omitted, "One operator has signed the order; the other approvers were not asked.")
+	d.check("Approvers", fmt.Sprintf("at least %d available", needed), able >= int(needed), "%d of %d available", able, len(r.Settings.Approvers))
+	d.report.Omitted = append(d.report.Omitted, "One operator signed the order; the other approvers were not involved.")
 	return nil
 }
 
@@ -197,11 +197,11 @@ func (d *drill) await(ctx context.Context, since time.Time, accounts int) (o *co
 		}
 	}
 	done, all := order.Count(o.Counts, order.Done), order.Count(o.Counts)
-	d.check("Order", "all targets are done within "+span.String(doneWithin), o.State == order.Done && done == all, "%d of %d after %v", done, all, rounded(time.Since(since)))
+	d.check("Order", "all targets are done within "+span.String(doneWithin), o.State == order.Done && done == all, "%d of %d completed in %v", done, all, rounded(time.Since(since)))
 	if accounts == 0 {
-		d.report.Omitted = append(d.report.Omitted, "No database was named, so no account outside of the cluster was dropped.")
+		d.report.Omitted = append(d.report.Omitted, "No database was specified, so no dynamic credentials were revoked.")
 	} else {
-		d.check("Database accounts", "the database confirms to the cluster that they are dropped, within "+span.String(doneWithin), gone == accounts, "%d of %d after %v", gone, accounts, rounded(goneAfter))
+		d.check("Database accounts", "the database confirms that the accounts are dropped within "+span.String(doneWithin), gone == accounts, "%d of %d completed in %v", gone, accounts, rounded(goneAfter))
 	}
 	return o, nil
 }
@@ -210,7 +210,7 @@ func (d *drill) checkTargets(ctx context.Context, canary *scope) error {
 	all, err := d.operator.BreakGlass().Targets(ctx, d.report.Order)
 	for _, t := range all {
 		if t.Namespace != d.name && t.Name != d.name && !slices.Contains(canary.leases, t.Id) {
-			return fmt.Errorf("the order has hit the %s %s", t.Kind, t.Id)
+			return fmt.Errorf("the order affected the %s %s", t.Kind, t.Id)
 		}
 	}
 	return err
@@ -224,7 +224,7 @@ func checkAudit(ctx context.Context, nodes []*node, o *conclavev1.Order) error {
 			return fmt.Errorf("%s: %w", n.id, err)
 		}
 		if int(found.Reads) < n.reads() {
-			return fmt.Errorf("%s has answered %d reads, and its log has %d", n.id, n.reads(), found.Reads)
+			return fmt.Errorf("%s served %d reads, but its audit log has %d", n.id, n.reads(), found.Reads)
 		}
 		for _, i := range found.Events {
 			events[i] = true
@@ -245,7 +245,7 @@ func (d *drill) recover(ctx context.Context, canary *scope) error {
 	}
 	for kind, config := range canary.callers {
 		if _, err := canary.read(ctx, config); !isRefusal(err) {
-			return fmt.Errorf("the revoked %s is not refused after undo", kind)
+			return fmt.Errorf("the revoked %s is accepted after undo", kind)
 		}
 	}
 	token, err := canary.login(ctx)
@@ -254,7 +254,7 @@ func (d *drill) recover(ctx context.Context, canary *scope) error {
 	}
 	value, err := canary.read(ctx, canary.bearing(token))
 	if err == nil && value == canary.value {
-		err = errors.New("the secret has the value of before")
+		err = errors.New("the secret still has its old value")
 	}
 	return err
 }

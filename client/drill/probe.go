@@ -115,11 +115,11 @@ func (p *probe) cutOff(acknowledged time.Time) (time.Duration, error) {
 	case p.served.After(acknowledged):
 		return 0, fmt.Errorf("the %s was still served %v after the order", p.kind, rounded(p.served.Sub(acknowledged)))
 	case p.reads == 0:
-		return 0, fmt.Errorf("the %s was not served before the order: %w", p.kind, cmp.Or(p.failure, errors.New("no answer, or a refusal")))
+		return 0, fmt.Errorf("the %s was not served before the order: %w", p.kind, cmp.Or(p.failure, errors.New("no response, or access was denied")))
 	case p.refused.IsZero():
-		return 0, fmt.Errorf("the %s was never refused", p.kind)
+		return 0, fmt.Errorf("the %s was never blocked", p.kind)
 	case after > cutOffWithin:
-		return 0, fmt.Errorf("the %s was refused only after %v", p.kind, after)
+		return 0, fmt.Errorf("the %s was blocked only after %v", p.kind, after)
 	}
 	return after, nil
 }

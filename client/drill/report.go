@@ -68,13 +68,13 @@ func Verify(file []byte, authorities client.PEM) (*conclavev1.DrillReport, error
 		err = cmp.Or(damaged, proto.Unmarshal(signed, r))
 	}
 	if err != nil || r.Report == nil {
-		return nil, errors.New("this is no report in the JSON or HTML that a drill writes; use the file as it was written")
+		return nil, errors.New("the file is not a JSON or HTML drill report; use the file exactly as the drill wrote it")
 	}
 	if err := client.VerifyDrillReport(r, textfile.Lines(authorities)); err != nil {
 		return nil, err
 	}
 	if shown, err := HTML(r); inPage != nil && (err != nil || !bytes.Equal(bytes.TrimSpace(textfile.Lines(shown)), file)) {
-		return nil, errors.New("the page does not show the report that is signed in it: it was altered, or written by another version; verify the JSON file")
+		return nil, errors.New("the page does not match its signed report: it was modified, or written by another version; verify the JSON file instead")
 	}
 	return r.Report, nil
 }

@@ -54,7 +54,7 @@ func (d *drill) removeLater(path string) {
 }
 
 func (d *drill) build(ctx context.Context, name string) (s *scope, err error) {
-	if _, err := d.operator.Call(ctx, "write", "sys/namespaces/"+name, fields{"description": "of a break-glass drill; it can be deleted after an hour"}); err != nil {
+	if _, err := d.operator.Call(ctx, "write", "sys/namespaces/"+name, fields{"description": "created by a break-glass drill; safe to delete after an hour"}); err != nil {
 		return nil, err
 	}
 	d.removeLater("sys/namespaces/" + name)
@@ -160,7 +160,7 @@ func (s *scope) lease(ctx context.Context, certified client.Config) error {
 	for _, path := range s.drill.databases {
 		out, err := holder.Generic().Call(ctx, &conclavev1.CallRequest{Verb: "read", Path: path})
 		if err == nil && out.Lease == nil {
-			err = errors.New("it gives no lease; name a path such as database/creds/ro")
+			err = errors.New("the path returns no lease; specify one such as database/creds/ro")
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
@@ -190,7 +190,7 @@ func isRefusal(err error) bool {
 // refusesLogin wants the order itself to refuse: the secret id is revoked besides.
 func (s *scope) refusesLogin(ctx context.Context) error {
 	if _, err := s.loginAgain(ctx); !isRefusal(err) || !strings.Contains(err.Error(), s.drill.report.Order) {
-		return cmp.Or(err, errors.New("a login has succeeded"))
+		return cmp.Or(err, errors.New("a login succeeded"))
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func showAnswer(c *cobra.Command, what string, output json.RawMessage, field str
 	case ok:
 		return writeValue(c, []byte(plain(value)))
 	}
-	missing := fmt.Errorf("%s has no field %q; there are: %s", what, field, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
+	missing := fmt.Errorf("%s has no field %q; available fields: %s", what, field, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
 	if !isGivenOnce(c) {
 		return missing
 	}
@@ -39,7 +39,7 @@ func showAnswer(c *cobra.Command, what string, output json.RawMessage, field str
 func showFields(c *cobra.Command, fields object) error {
 	text := answerText(fields, c.Name() == "read")
 	if len(text) == 0 {
-		return show(c, fields, line("Done."))
+		return show(c, fields, line("The response is empty."))
 	}
 	return show(c, fields, text)
 }
@@ -71,7 +71,7 @@ func showNames(c *cobra.Command, output json.RawMessage) error {
 		return err
 	}
 	if len(answer.Keys) == 0 {
-		return show(c, output, line("There is nothing here."))
+		return show(c, output, line("No entries found."))
 	}
 	var rows []object
 	for _, key := range answer.Keys {

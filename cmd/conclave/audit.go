@@ -13,27 +13,29 @@ import (
 
 // auditCommand holds the commands on audit logs.
 func auditCommand() *cobra.Command {
-	return group("audit", "Search and check audit logs", auditSearch(), auditVerify())
+	return group("audit", "Search and verify audit logs", auditSearch(), auditVerify())
 }
 
 func auditVerify() *cobra.Command {
 	var v verification
 	c := &cobra.Command{
 		Use:   "verify DIR|FILE",
-		Short: "Find out whether an audit log was changed",
-		Long: `Find out whether an audit log was changed. It needs neither a cluster nor keys, and ends with code 2 when something is wrong.
+		Short: "Verify the integrity of an audit log",
+		Long: `Verify the integrity of an audit log. The command works offline and needs no
+keys. It exits with code 2 if verification fails.
 
-A node's log is the folder audit in its data directory. By itself a log can only show that it agrees with itself, which finds
-whatever was changed by hand. Who can write its files can also make them up anew; that is found by a checkpoint taken earlier and
-kept elsewhere.`,
+Each node writes its log to the audit directory under its data directory. The
+hash chain detects edited, inserted and reordered records. An attacker with
+write access can still rewrite the whole chain. To detect that, save a
+checkpoint with --save, store it elsewhere, and pass it to later runs.`,
 		Example: `  conclave audit verify /var/lib/conclave/audit --save monday.checkpoint
   conclave audit verify /var/lib/conclave/audit --checkpoint monday.checkpoint`,
 		Args: positional("DIR|FILE"),
 		RunE: func(c *cobra.Command, args []string) error { return v.run(c, args[0]) },
 	}
-	c.Flags().StringArrayVar(&v.checkpoints, "checkpoint", nil, "`file` with a checkpoint that the log must match; several tell better where it was changed")
-	c.Flags().StringVar(&v.signer, "signer", "", "`file` with the certificate of the node that must have signed the checkpoints")
-	c.Flags().StringVar(&v.save, "save", "", "`file` to write a checkpoint to if nothing is wrong")
+	c.Flags().StringArrayVar(&v.checkpoints, "checkpoint", nil, "checkpoint `file` that the log must match; repeat it to narrow down a change")
+	c.Flags().StringVar(&v.signer, "signer", "", "certificate `file` of the node that must have signed the checkpoints")
+	c.Flags().StringVar(&v.save, "save", "", "write a checkpoint to this `file` if verification succeeds")
 	return c
 }
 
@@ -106,15 +108,15 @@ func (v *verification) read() (against []*audit.Checkpoint, err error) {
 		against = append(against, checkpoint)
 	}
 	if v.signer != "" && len(against) == 0 {
-		return nil, usage("--signer needs a --checkpoint whose signature it can check")
+		return nil, usage("--signer requires --checkpoint")
 	}
 	return against, nil
 }
 
 func verdict(r *audit.Report) facts {
-	result, place, last, repairs := "nothing is wrong", "", "", ""
+	result, place, last, repairs := "intact", "", "", ""
 	if r.First > 0 {
-		result = fmt.Sprintf("nothing is wrong with what is here; records 0 to %d are not here: make sure that you have them", r.First-1)
+		result = fmt.Sprintf("intact, but records 0 to %d are absent; check that they are archived elsewhere", r.First-1)
 	}
 	if r.Bad != nil {
 		result = "CHANGED: " + r.Bad.Error()
@@ -126,24 +128,24 @@ func verdict(r *audit.Report) facts {
 	if r.Next > r.First {
 		records = fmt.Sprintf("%d to %d", r.First, r.Next-1)
 	}
-	proven := fmt.Sprintf("the first %d records are as a checkpoint saw them", r.Proven)
+	proven := fmt.Sprintf("the first %d records match a checkpoint", r.Proven)
 	if r.Proven == 0 {
-		proven = "nothing: by itself a log only shows that it agrees with itself; compare it with a checkpoint kept elsewhere (see --help)"
+		proven = "no records; without a checkpoint, a full rewrite cannot be ruled out"
 	}
 	if r.Unfinished {
-		last = "unfinished: it is being written, or a crash has torn it"
+		last = "incomplete (still being written, or truncated by a crash)"
 	}
 	if len(r.Repairs) > 0 {
-		repairs = fmt.Sprintf("records %d tell of ends that were set aside", r.Repairs)
+		repairs = fmt.Sprintf("records %d report incomplete log tails that were set aside", r.Repairs)
 	}
 	return facts{
-		{"Result", result},
+		{"Hash chain", result},
 		{"Found at", place},
 		{"Node", r.Node},
 		{"Cluster", r.Cluster},
 		{"Records", records},
 		{"Files", number(r.Files)},
-		{"Proven", proven},
+		{"Anchored", proven},
 		{"Last line", last},
 		{"Repairs", repairs},
 	}

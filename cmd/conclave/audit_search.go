@@ -19,11 +19,15 @@ func auditSearch() *cobra.Command {
 	since := past(time.Now().Add(-7 * 24 * time.Hour))
 	c := &cobra.Command{
 		Use:   "search [PATH]",
-		Short: "Show who read or changed what, from the audit logs of all nodes",
-		Long: `Show who read or changed what, from the audit logs of all nodes, the oldest first.
+		Short: "Search the audit logs of all nodes",
+		Long: `Search the audit logs of all nodes. Requests are listed oldest first.
 
-PATH is a secret or a folder, as for 'conclave kv', or any path of the API. Only calls in the current namespace are found. The search needs
-the capabilities read and sudo on sys/audit-search/PATH. If a node does not answer, the calls of the others are shown and the exit code is 2.`,
+PATH is a secret or directory, as for "conclave kv", or any API path. The search
+covers the current namespace only. It requires the read and sudo capabilities on
+sys/audit-search/PATH.
+
+If a node does not respond, the command shows the results of the other nodes and
+exits with code 2.`,
 		Example: `  conclave audit search secret/app/db --since 7d
   conclave audit search --by alice --since 2027-01-31
   conclave audit search secret/app --by billing -o json`,
@@ -34,7 +38,7 @@ the capabilities read and sudo on sys/audit-search/PATH. If a node does not answ
 				q.Path = strings.TrimSuffix(args[0], "/*")
 			}
 			if q.Path = trimSlash(q.Path); q.Path == "" && q.By == "" {
-				return usage("name a PATH, or a caller with --by")
+				return usage("specify a PATH, or a caller with --by")
 			}
 			if q.Since, q.Until = time.Time(since), time.Time(until); !q.Until.IsZero() && !c.Flags().Changed("since") {
 				q.Since = q.Until.Add(-7 * 24 * time.Hour)
@@ -52,16 +56,16 @@ the capabilities read and sudo on sys/audit-search/PATH. If a node does not answ
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&q.By, "by", "", "only the calls of `who`: a name, the accessor of a token, or an entity")
-	f.Var(&since, "since", "how far back to search: a duration such as 12h, a day, or a time")
+	f.StringVar(&q.By, "by", "", "only requests by this `caller`: a name, token accessor or entity")
+	f.Var(&since, "since", "start of the search: a duration such as 12h, a date or an RFC 3339 time")
 	f.Lookup("since").DefValue = "7d"
-	f.Var(&until, "until", "leave out the calls from this time on")
-	f.Uint32Var(&q.Limit, "limit", 100, "show this `number` of the newest calls, at most 1000")
+	f.Var(&until, "until", "end of the search (exclusive), in the same forms as --since")
+	f.Uint32Var(&q.Limit, "limit", 100, "maximum `number` of requests to show, up to 1000; the newest are kept")
 	return c
 }
 
 func showCalls(c *cobra.Command, q client.AuditQuery, found *conclavev1.AuditSearchResponse) error {
-	t := newTable("TIME", "WHO", "VERB", "PATH", "RESULT", "SHARED BY", "FROM", "NODE")
+	t := newTable("TIME", "CALLER", "VERB", "PATH", "RESULT", "SHARED BY", "FROM", "NODE")
 	for _, e := range found.Entries {
 		who := cmp.Or(e.IdentityName, e.IdentityId, "unauthenticated")
 		t.add(when(e.Time.AsTime()), who, e.Verb, e.Path, e.Result, e.SharedBy, e.Remote, e.Node)
@@ -70,17 +74,17 @@ func showCalls(c *cobra.Command, q client.AuditQuery, found *conclavev1.AuditSea
 	if found.NextUntil != nil {
 		searched = found.NextUntil.AsTime()
 	}
-	if err := showMessage(c, found, t.or(linef("No such call was found since %s.", when(searched)))); err != nil {
+	if err := showMessage(c, found, t.or(linef("No matching requests since %s.", when(searched)))); err != nil {
 		return err
 	}
 	if found.NextUntil != nil {
-		fmt.Fprintf(c.ErrOrStderr(), "For older calls, repeat the search with --until %s\n", searched.Format(time.RFC3339Nano))
+		fmt.Fprintf(c.ErrOrStderr(), "For older requests, repeat the search with --until %s\n", searched.Format(time.RFC3339Nano))
 	}
 	var failed error
 	for _, gap := range found.Gaps {
-		missing := "calls"
+		missing := "requests"
 		if gap.Before != nil {
-			missing = "calls before " + when(gap.Before.AsTime())
+			missing = "requests before " + when(gap.Before.AsTime())
 		} else {
 			failed = errReported
 		}
@@ -102,7 +106,7 @@ func (p *past) Set(text string) error {
 		return nil
 	}
 	if (*instant)(p).Set(text) != nil {
-		return errors.New("write how long ago, such as 7d or 12h, a day such as 2027-01-31, or a time such as 2027-01-31T12:00:00Z")
+		return errors.New("expected a duration such as 7d or 12h, a date such as 2027-01-31, or a time such as 2027-01-31T12:00:00Z")
 	}
 	return nil
 }

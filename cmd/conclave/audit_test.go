@@ -12,8 +12,8 @@ import (
 // as if all of it was there.
 func TestVerdictNamesRecordsThatAreNotThere(t *testing.T) {
 	t.Parallel()
-	for first, want := range map[uint64]string{0: "nothing is wrong", 42: "records 0 to 41 are not here"} {
-		if got := fmt.Sprint(verdict(&audit.Report{First: first, Next: 50, Proven: 42})[0]); !strings.Contains(got, want) || strings.Contains(got, "not here") != (first > 0) {
+	for first, want := range map[uint64]string{0: "intact", 42: "records 0 to 41 are absent"} {
+		if got := fmt.Sprint(verdict(&audit.Report{First: first, Next: 50, Proven: 42})[0]); !strings.Contains(got, want) || strings.Contains(got, "absent") != (first > 0) {
 			t.Errorf("with a log that begins at record %d: %s", first, got)
 		}
 	}

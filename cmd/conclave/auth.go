@@ -10,20 +10,25 @@ import (
 )
 
 func authCommand() *cobra.Command {
-	c := group("auth", "Enable, disable and list auth methods", authEnable(), authDisable(), authList())
-	c.Long = `Enable, disable and list auth methods.
+	c := group("auth", "Manage auth methods", authEnable(), authDisable(), authList())
+	c.Long = `Manage auth methods.
 
-A method is then set up at its paths, which are those of Vault: ` + "`conclave write auth/approle/role/billing token_policies=billing`" + `.
-How long its tokens live, and when names are locked out after failed logins, is at sys/auth/PATH/tune.`
+Configure a method at the same API paths as in Vault. Token TTLs and user
+lockout are set at sys/auth/PATH/tune. To see the paths and fields of an enabled
+method, run "conclave path-help auth/PATH".`
 	return c
 }
+
+var authTypes = []string{"approle", "cert", "jwt", "kubernetes", "oidc", "userpass"}
 
 func authEnable() *cobra.Command {
 	var path, description string
 	c := &cobra.Command{
 		Use: "enable TYPE", Short: "Enable an auth method", Args: positional("TYPE"),
+		Long:      "Enable an auth method.\n\nTYPE is one of: " + strings.Join(authTypes, ", ") + ".",
+		ValidArgs: authTypes,
 		Example: `  conclave auth enable approle
-  conclave auth enable userpass --path people --description "Everybody with a badge"`,
+  conclave auth enable userpass --path people --description "Employees"`,
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -37,17 +42,17 @@ func authEnable() *cobra.Command {
 			if _, err := cluster.Call(c.Context(), "write", "sys/auth/"+path, fields); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"path": path, "type": args[0]}, linef("Enabled at auth/%s/.", printable(path)))
+			return show(c, map[string]string{"path": path, "type": args[0]}, linef("Enabled the %s auth method at auth/%s/.", printable(args[0]), printable(path)))
 		},
 	}
-	c.Flags().StringVar(&path, "path", "", "where it is, below auth/; as a rule its type")
-	c.Flags().StringVar(&description, "description", "", "a text for people")
+	c.Flags().StringVar(&path, "path", "", "mount path under auth/ (default: the type)")
+	c.Flags().StringVar(&description, "description", "", "human-readable description")
 	return c
 }
 
 func authDisable() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "disable PATH", Short: "Disable an auth method, with its roles and users", Args: positional("PATH"),
+		Use: "disable PATH", Short: "Disable an auth method and delete its roles and users", Args: positional("PATH"),
 		Example: "  conclave auth disable people",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -55,13 +60,13 @@ func authDisable() *cobra.Command {
 				return err
 			}
 			path := strings.TrimPrefix(trimSlash(args[0]), "auth/")
-			if err := confirm(c, "The auth method auth/%s with its roles and users will be gone for good.", printable(path)); err != nil {
+			if err := confirm(c, "This permanently deletes the auth method at auth/%s/ with its roles and users.", printable(path)); err != nil {
 				return err
 			}
 			if _, err := cluster.Call(c.Context(), "delete", "sys/auth/"+path, nil); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"path": path}, line("Gone."))
+			return show(c, map[string]string{"path": path}, linef("Disabled the auth method at auth/%s/.", printable(path)))
 		},
 	})
 }

@@ -15,19 +15,20 @@ import (
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
-const selectorHelp = `A selector is "all", or terms that all have to hold:
+const selectorHelp = `A selector is "all", or a list of terms that must all match:
+  scope     namespace=team/api (includes child namespaces)
+  callers   entity=NAME, group=NAME, alias=LOGIN, spiffe=PREFIX,
+            certificate=SERIAL|NAME|PATTERN, token=ACCESSOR, network=CIDR,
+            role=auth/approle/role/ci, read=PATH since=TIME|AGE
+  secrets   path=secret/app, mount=PATH, class=, owner=, environment=,
+            sensitivity=
+  node      node=ID
 
-  where     namespace=team/api, with the namespaces in it
-  callers   entity=NAME  group=NAME  alias=LOGIN  spiffe=PREFIX  certificate=SERIAL|NAME|PATTERN
-            token=ACCESSOR  network=CIDR  role=auth/approle/role/ci  read=PATH since=TIME|AGE
-  secrets   path=secret/app  mount=PATH  class=  owner=  environment=  sensitivity=
-  a node    node=ID
-
-Callers come with the tokens made from theirs, their leases, and the secrets that they can read or have
-read. Terms about secrets narrow the secrets, not the callers.`
+Selecting a caller also selects its child tokens, its leases, and the secrets
+that it can read or has read. Secret terms filter the secrets, not the callers.`
 
 func breakGlassCommand() *cobra.Command {
-	c := group("breakglass", "Revoke all that a selector matches by one approved order, and rehearse that",
+	c := group("breakglass", "Run emergency revocations and drills",
 		breakGlassSetup(), breakGlassPlan(), breakGlassOrder(), breakGlassApprove(), breakGlassWithdraw(), breakGlassUndo(), breakGlassAccess(), breakGlassClaim(),
 		breakGlassList(), breakGlassStatus(), breakGlassResume(), breakGlassTargets(), breakGlassTimeline(), breakGlassDrill(), breakGlassVerify())
 	c.Aliases = []string{"break-glass"}
@@ -44,7 +45,7 @@ func breakGlassCommand() *cobra.Command {
 func rootConfiguration(c *cobra.Command) (client.Config, error) {
 	config, err := configuration(c)
 	if err == nil && config.Namespace != "" {
-		err = usage("orders are given in the root namespace: add --namespace '', and select the tenant with namespace=%s", config.Namespace)
+		err = usage("break-glass orders run in the root namespace; add --namespace '' and use the selector namespace=%s", config.Namespace)
 	}
 	return config, err
 }
@@ -84,8 +85,10 @@ func selectorOf(args []string) []string {
 func breakGlassPlan() *cobra.Command {
 	request := new(conclavev1.PlanRequest)
 	c := &cobra.Command{
-		Use: "plan SELECTOR...", Short: "List what an order would hit, and whom else it concerns", Args: positional("SELECTOR..."),
-		Long:    "List what an order would hit, and whom else it concerns. Nothing changes.\n\n" + selectorHelp,
+		Use: "plan SELECTOR...", Short: "Preview the targets and impact of an order", Args: positional("SELECTOR..."),
+		Long: `Preview the targets and impact of an order. Nothing is changed.
+
+` + selectorHelp,
 		Example: "  conclave breakglass plan group=ci environment=prod\n  conclave breakglass plan read=secret/app/db since=7d --do revoke --limit 500",
 		RunE: responding(func(r responder, args []string) error {
 			request.Selector = selectorOf(args)
@@ -96,8 +99,8 @@ func breakGlassPlan() *cobra.Command {
 			return showMessage(r.Command, plan, planText(plan))
 		}),
 	}
-	c.Flags().StringSliceVar(&request.Actions, "do", nil, "the `actions` of the order (default revoke,disable,rotate)")
-	c.Flags().Uint32Var(&request.Limit, "limit", 20, "list at most this `number` of each kind")
+	c.Flags().StringSliceVar(&request.Actions, "do", nil, "`actions` to plan: revoke, disable, rotate, quarantine, lock, read-only, seal (default revoke,disable,rotate)")
+	c.Flags().Uint32Var(&request.Limit, "limit", 20, "maximum `number` of targets to list per kind")
 	return c
 }
 
@@ -107,11 +110,12 @@ func breakGlassSetup() *cobra.Command {
 	var drills period
 	p := newProposal(order.Configure)
 	c := &cobra.Command{
-		Use: "setup", Short: "Name who approves orders, or show that", Args: positional(),
-		Long: `Name who approves orders, or show that. What is not named stays as it is.
+		Use: "setup", Short: "Configure or show the approvers of orders", Args: positional(),
+		Long: `Configure or show the approvers of orders. Settings that you omit are unchanged.
 
-Approvers are operators with certificates of their own. The first settings take effect at once. A change is an
-order that the present approvers sign, and needs --incident and --reason.`,
+Approvers are operators, each with their own certificate. The initial
+configuration takes effect immediately. A later change is itself an order: it
+requires --incident, --reason and the approval of the current approvers.`,
 		Example: `  conclave breakglass setup --approvers alice,bob,carol --threshold 2 --drill-every 90d
   conclave breakglass setup --rule 3:environment=prod --incident CHG-7 --reason 'three for production'
   conclave breakglass setup`,
@@ -152,10 +156,10 @@ order that the present approvers sign, and needs --incident and --reason.`,
 			return showMessage(r.Command, now, readinessText(now))
 		}),
 	}
-	c.Flags().StringSliceVar(&approvers, "approvers", nil, "the `names` of their certificates, or NAME:SERIAL")
-	c.Flags().Uint32Var(&threshold, "threshold", 0, "the `number` of them that has to approve an order")
-	c.Flags().StringArrayVar(&rules, "rule", nil, "more approvals for orders that hit something of a selector, as `N:SELECTOR`; '' removes all rules")
-	c.Flags().Var(&drills, "drill-every", "raise an alarm when no drill has passed for so long")
+	c.Flags().StringSliceVar(&approvers, "approvers", nil, "certificate `names` of the approvers, or NAME:SERIAL")
+	c.Flags().Uint32Var(&threshold, "threshold", 0, "`number` of approvals that an order requires")
+	c.Flags().StringArrayVar(&rules, "rule", nil, "require N approvals for orders that match a selector, as `N:SELECTOR`; '' removes all rules")
+	c.Flags().Var(&drills, "drill-every", "raise an alarm if no drill has passed within this period")
 	return p.flags(c)
 }
 
@@ -175,7 +179,7 @@ func rulesOf(texts []string) (all []*conclavev1.BreakGlassSettings_Rule, err err
 		count, selector, _ := strings.Cut(text, ":")
 		n, err := strconv.ParseUint(count, 10, 32)
 		if err != nil {
-			return nil, usage("a rule is a number of approvals and a selector, such as --rule '3:environment=prod class=api-key'")
+			return nil, usage("--rule must be N:SELECTOR, such as '3:environment=prod class=api-key'")
 		}
 		all = append(all, &conclavev1.BreakGlassSettings_Rule{Threshold: uint32(n), Selector: strings.Fields(selector)})
 	}

@@ -19,15 +19,20 @@ func breakGlassDrill() *cobra.Command {
 	var dry bool
 	var folder string
 	c := &cobra.Command{
-		Use: "drill [--dry-run SELECTOR...]", Short: "Rehearse an order on a scope of its own, and write a signed report", Args: positional("[SELECTOR]..."),
-		Long: `Rehearse an order on a scope of its own, and write a signed report as JSON and HTML.
+		Use: "drill [--dry-run SELECTOR...]", Short: "Run a revocation drill and write a signed report", Args: positional("[SELECTOR]..."),
+		Long: `Run a revocation drill and write a signed report. The report is written as JSON
+and HTML.
 
-The drill creates two namespaces, revokes one of them for real while its callers read at every node, and removes
-both. It ends with code 2 if an objective is missed. A dry run plans an order on a live scope and changes nothing.`,
+The drill creates two temporary namespaces, revokes access in one of them while
+test clients read from every node, and then deletes both. It exits with code 2
+if an objective is missed.
+
+With --dry-run, the command plans an order for a real selector and changes
+nothing.`,
 		Example: "  conclave breakglass drill --database database/creds/ro\n  conclave breakglass drill --dry-run environment=prod",
 		RunE: responding(func(r responder, args []string) error {
 			if dry != (len(args) > 0) || dry && len(databases) > 0 {
-				return usage("a drill builds its own scope; --dry-run takes a selector, and no --database")
+				return usage("a selector and --dry-run must be used together, and cannot be combined with --database")
 			}
 			config, err := configuration(r.Command)
 			if err = cmp.Or(err, os.MkdirAll(folder, 0o700)); err != nil {
@@ -35,7 +40,7 @@ both. It ends with code 2 if an objective is missed. A dry run plans an order on
 			}
 			ctx, stop := signal.NotifyContext(r.Context(), os.Interrupt, syscall.SIGTERM) // so that it cleans up
 			defer stop()
-			busy.start("the drill runs")
+			busy.start("running the drill")
 			var signed *conclavev1.SignedDrillReport
 			if dry {
 				signed, err = drill.DryRun(ctx, r.cluster, selectorOf(args))
@@ -52,9 +57,9 @@ both. It ends with code 2 if an objective is missed. A dry run plans an order on
 			return err
 		}),
 	}
-	c.Flags().StringSliceVar(&databases, "database", nil, "get real accounts at these `paths`, such as database/creds/ro")
-	c.Flags().BoolVar(&dry, "dry-run", false, "only check that an order with the selector could be carried out")
-	c.Flags().StringVar(&folder, "out", ".", "the `folder` for the report")
+	c.Flags().StringSliceVar(&databases, "database", nil, "include dynamic credentials from these `paths`, such as database/creds/ro")
+	c.Flags().BoolVar(&dry, "dry-run", false, "only check that an order with the selector could run")
+	c.Flags().StringVar(&folder, "out", ".", "output `directory` for the report")
 	return c
 }
 
@@ -78,7 +83,7 @@ func keepDrill(c *cobra.Command, folder string, r *conclavev1.SignedDrillReport)
 func breakGlassVerify() *cobra.Command {
 	var authority string
 	c := &cobra.Command{
-		Use: "verify FILE", Short: "Check the signature of a drill's report, offline", Args: positional("FILE"),
+		Use: "verify FILE", Short: "Verify the signature of a drill report offline", Args: positional("FILE"),
 		Example: "  conclave breakglass verify drill-20270131-030000.000.html --ca ca.crt",
 		RunE: func(c *cobra.Command, args []string) error {
 			file, err := readAll(c, args[0])
@@ -90,15 +95,15 @@ func breakGlassVerify() *cobra.Command {
 				return err
 			}
 			if len(trusted) == 0 {
-				return usage("name the certificate of the cluster's authority with --ca")
+				return usage("specify the cluster's CA certificate with --ca")
 			}
 			r, err := drill.Verify(file, trusted)
 			if err != nil {
 				return err
 			}
-			return showMessage(c, r, append(drillText(r), line("The report is signed by the cluster, and unchanged.")))
+			return showMessage(c, r, append(drillText(r), line("The report is signed by the cluster and has not been modified.")))
 		},
 	}
-	c.Flags().StringVar(&authority, "ca", "", "`file` with the certificate of the cluster's authority (default that of your context)")
+	c.Flags().StringVar(&authority, "ca", "", "CA certificate `file` of the cluster (default: the CA of your context)")
 	return c
 }

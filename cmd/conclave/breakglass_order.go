@@ -28,20 +28,20 @@ func newProposal(actions ...string) *proposal {
 }
 
 func (p *proposal) flags(c *cobra.Command) *cobra.Command {
-	c.Flags().StringVar(&p.Incident, "incident", "", "the `id` of the incident or change, under which all is audited")
-	c.Flags().StringVar(&p.Reason, "reason", "", "why the order is given")
-	c.Flags().Var(&p.expires, "expires", "how long the order waits for its approvals")
+	c.Flags().StringVar(&p.Incident, "incident", "", "incident or change `ID` to record in the audit log")
+	c.Flags().StringVar(&p.Reason, "reason", "", "reason for the order")
+	c.Flags().Var(&p.expires, "expires", "how long the order stays open for approval")
 	return withYes(c)
 }
 
 func (p *proposal) emergencyFlag(c *cobra.Command) {
-	c.Flags().BoolVar(&p.Emergency, "emergency", false, "one approver is enough; raises an alarm")
+	c.Flags().BoolVar(&p.Emergency, "emergency", false, "require only one approval, and raise an alarm")
 }
 
 // give proposes the order, and signs it if the caller is an approver.
 func (p *proposal) give(r responder) error {
 	if p.Incident == "" || p.Reason == "" {
-		return usage("this takes an order, and an order needs --incident and --reason")
+		return usage("this operation creates an order, which requires --incident and --reason")
 	}
 	p.Expires = timestamppb.New(time.Now().Add(time.Duration(p.expires)).Truncate(time.Second))
 	o, err := r.Propose(r.Context(), p.OrderStatement)
@@ -74,9 +74,9 @@ func (r responder) confirm(o *conclavev1.Order) error {
 		if err != nil {
 			return err
 		}
-		text = append(text, facts{{"It lifts", order.Summary(undone.Statement) + " (" + undone.Statement.Incident + ")"}})
+		text = append(text, facts{{"Undoes", order.Summary(undone.Statement) + " (" + undone.Statement.Incident + ")"}})
 	}
-	return confirm(r.Command, "%s\nYou sign this order with your certificate.", text)
+	return confirm(r.Command, "%s\nThis signs the order with your certificate.", text)
 }
 
 func (r responder) sign(o *conclavev1.Order) error {
@@ -104,7 +104,7 @@ func (r responder) named(name string) ([]*conclavev1.Order, error) {
 	}
 	found := slices.DeleteFunc(all.Orders, func(o *conclavev1.Order) bool { return o.Statement.Incident != name })
 	if len(found) == 0 {
-		return nil, errors.New("not found: there is no such order or incident; `conclave breakglass list` shows them")
+		return nil, errors.New("not found: no such order or incident; run `conclave breakglass list`")
 	}
 	return found, nil
 }
@@ -119,7 +119,7 @@ func withOrder(fits func(*conclavev1.Order) bool, run func(responder, *conclavev
 		}
 		fitting := slices.DeleteFunc(slices.Clone(all), func(o *conclavev1.Order) bool { return !fits(o) })
 		if len(fitting) > 1 {
-			return fmt.Errorf("the incident has several such orders; name one by its id:\n%s", ordersText(fitting))
+			return fmt.Errorf("the incident has several matching orders; specify an order ID:\n%s", ordersText(fitting))
 		}
 		return run(r, append(fitting, all...)[0])
 	})
@@ -127,7 +127,7 @@ func withOrder(fits func(*conclavev1.Order) bool, run func(responder, *conclavev
 
 func oneOrder(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
-		return errors.New("name an order or its incident; `conclave breakglass list` shows them")
+		return errors.New("specify an order or incident; run `conclave breakglass list` to see them")
 	}
 	return positional("ORDER")(c, args)
 }
@@ -137,37 +137,42 @@ func isPending(o *conclavev1.Order) bool { return o.State == order.Pending }
 func breakGlassOrder() *cobra.Command {
 	p := newProposal()
 	c := &cobra.Command{
-		Use: "order SELECTOR... --do ACTIONS", Short: "Propose an order, and sign it", Args: positional("SELECTOR..."),
-		Long: `Propose an order, and sign it if you are an approver. It takes effect with its last approval.
+		Use: "order SELECTOR... --do ACTIONS", Short: "Propose and sign an emergency order", Args: positional("SELECTOR..."),
+		Long: `Propose an emergency order, and sign it if you are an approver. The order takes
+effect when it has enough approvals.
 
-  revoke       tokens, certificates, leases, secret ids and wrapped answers, for good
-  disable      callers, roles, auth methods and mounts, until undo
-  rotate       secrets and static credentials, without grace
-  quarantine   deny these callers these secrets, whatever policies say, until undo
-  lock         serve only approvers in the namespace or cluster, until undo
-  read-only    let only approvers write there, until undo
-  seal         the cluster, after the other actions or a minute
+Actions:
+  revoke       permanently revoke tokens, certificates, leases, SecretIDs
+               and wrapping tokens
+  disable      disable callers, roles, auth methods and mounts
+  rotate       rotate secrets and static credentials without a grace period
+  quarantine   deny the callers access to the secrets, overriding policies
+  lock         serve only approvers in the namespace or cluster
+  read-only    allow only approvers to write in the namespace or cluster
+  seal         seal the cluster after the other actions, or after a minute
+
+"conclave breakglass undo" lifts disable, quarantine, lock and read-only.
 
 ` + selectorHelp,
 		Example: `  conclave breakglass order group=ci environment=prod --do revoke,disable,rotate --incident INC-42 --reason 'runner compromised'
   conclave breakglass order namespace=shop --do lock --emergency --incident INC-43 --reason 'data is leaving'`,
 		RunE: responding(func(r responder, args []string) error {
 			if len(p.Actions) == 0 {
-				return usage("say what to do, such as --do revoke,disable,rotate")
+				return usage("--do is required, such as --do revoke,disable,rotate")
 			}
 			p.Selector = selectorOf(args)
 			return p.give(r)
 		}),
 	}
-	c.Flags().StringSliceVar(&p.Actions, "do", nil, "the `actions`")
-	c.Flags().Uint32Var(&p.Bound, "bound", 0, "refuse the order if it has more than this `number` of targets by its approval (default twice the plan, and 1000)")
+	c.Flags().StringSliceVar(&p.Actions, "do", nil, "`actions` to run: revoke, disable, rotate, quarantine, lock, read-only, seal")
+	c.Flags().Uint32Var(&p.Bound, "bound", 0, "reject the order if it has more than this `number` of targets when approved (default: twice the plan, plus 1000)")
 	p.emergencyFlag(c)
 	return p.flags(c)
 }
 
 func breakGlassApprove() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "approve ORDER|INCIDENT", Short: "Show an order, and sign it with your certificate", Args: oneOrder,
+		Use: "approve ORDER|INCIDENT", Short: "Review and approve an order", Args: oneOrder,
 		Example: "  conclave breakglass approve INC-42",
 		RunE: withOrder(isPending, func(r responder, o *conclavev1.Order) error {
 			if err := r.confirm(o); err != nil {
@@ -180,7 +185,7 @@ func breakGlassApprove() *cobra.Command {
 
 func breakGlassWithdraw() *cobra.Command {
 	return &cobra.Command{
-		Use: "withdraw ORDER|INCIDENT", Short: "Take back an order of yours that is not approved yet", Args: oneOrder,
+		Use: "withdraw ORDER|INCIDENT", Short: "Withdraw your pending order", Args: oneOrder,
 		Example: "  conclave breakglass withdraw INC-42",
 		RunE: withOrder(isPending, func(r responder, o *conclavev1.Order) error {
 			o, err := r.Withdraw(r.Context(), o.Statement.Id)
@@ -195,10 +200,12 @@ func breakGlassWithdraw() *cobra.Command {
 func breakGlassUndo() *cobra.Command {
 	p := newProposal(order.Undo)
 	return p.flags(&cobra.Command{
-		Use: "undo ORDER|INCIDENT", Short: "Propose to lift what an order has in force", Args: oneOrder,
-		Long: `Propose to lift what an order has in force: disable, quarantine, locks and emergency access.
+		Use: "undo ORDER|INCIDENT", Short: "Propose to undo the restrictions of an order", Args: oneOrder,
+		Long: `Propose to undo the restrictions of an order. This lifts disable, quarantine,
+locks and emergency access.
 
-It needs as many approvals as the order did. What is revoked or rotated stays so.`,
+An undo requires as many approvals as the original order. Revocations and
+rotations cannot be undone.`,
 		Example: "  conclave breakglass undo INC-42 --reason 'the runners are rebuilt'",
 		RunE: withOrder((*conclavev1.Order).GetInForce, func(r responder, o *conclavev1.Order) error {
 			p.Undoes, p.Drill, p.Incident = o.Statement.Id, o.Statement.Drill, cmp.Or(p.Incident, o.Statement.Incident)
@@ -210,18 +217,20 @@ It needs as many approvals as the order did. What is revoked or rotated stays so
 func breakGlassAccess() *cobra.Command {
 	p, ttl := newProposal(order.Access), period(time.Hour)
 	c := &cobra.Command{
-		Use: "access ROLE", Short: "Ask for emergency access by a token role", Args: positional("ROLE"),
-		Long: `Ask for emergency access with the policies that a token role allows.
+		Use: "access ROLE", Short: "Request emergency access through a token role", Args: positional("ROLE"),
+		Long: `Request emergency access through a token role. The access has the policies that
+the role allows.
 
-Once it is approved, "conclave breakglass claim" prints the token. An alarm lasts as long as the access, and
-every secret that the token has read is rotated afterwards.`,
+After approval, run "conclave breakglass claim" to get the token. An alarm stays
+raised for the duration of the access. Afterward, every secret that the token
+read is rotated.`,
 		Example: "  conclave breakglass access dba --for 30m --incident INC-44 --reason 'the shop database is down'",
 		RunE: responding(func(r responder, args []string) error {
 			p.Role, p.TtlSeconds = args[0], ttl.seconds()
 			return p.give(r)
 		}),
 	}
-	c.Flags().Var(&ttl, "for", "how long it lasts from its approval, a day at most")
+	c.Flags().Var(&ttl, "for", "duration of the access from approval, at most 1d")
 	p.emergencyFlag(c)
 	return p.flags(c)
 }
@@ -238,7 +247,7 @@ func breakGlassClaim() *cobra.Command {
 	}
 	granted := func(o *conclavev1.Order) bool { return o.InForce && o.Statement.Role != "" }
 	return givenOnce(&cobra.Command{
-		Use: "claim ORDER|INCIDENT", Short: "Print the token of your approved emergency access, once", Args: oneOrder,
+		Use: "claim ORDER|INCIDENT", Short: "Claim the token for approved emergency access (once)", Args: oneOrder,
 		Example: "  export CONCLAVE_TOKEN=$(conclave breakglass claim INC-44)",
 		RunE: func(c *cobra.Command, args []string) error {
 			if orderID.MatchString(args[0]) { // it takes no right to list orders

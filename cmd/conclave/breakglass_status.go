@@ -21,7 +21,7 @@ func hasTargets(o *conclavev1.Order) bool {
 
 func breakGlassList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the orders, the newest first", Args: positional(), Example: "  conclave breakglass list",
+		Use: "list", Short: "List orders, newest first", Args: positional(), Example: "  conclave breakglass list",
 		RunE: responding(func(r responder, _ []string) error {
 			all, err := r.Orders(r.Context())
 			if err != nil {
@@ -35,7 +35,7 @@ func breakGlassList() *cobra.Command {
 func breakGlassStatus() *cobra.Command {
 	var wait bool
 	c := &cobra.Command{
-		Use: "status ORDER|INCIDENT", Short: "Show how far an order is", Args: oneOrder,
+		Use: "status ORDER|INCIDENT", Short: "Show the progress of an order", Args: oneOrder,
 		Example: "  conclave breakglass status INC-42 --wait",
 		RunE: withOrder(isUnfinished, func(r responder, o *conclavev1.Order) error {
 			if wait {
@@ -44,7 +44,7 @@ func breakGlassStatus() *cobra.Command {
 			return r.show(o)
 		}),
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "follow the order to its end; fail if it is not carried out, or a target fails")
+	c.Flags().BoolVar(&wait, "wait", false, "wait for the order to finish; exit with code 2 if it does not run or a target fails")
 	return c
 }
 
@@ -56,7 +56,7 @@ func (r responder) await(o *conclavev1.Order) error {
 		progress := fmt.Sprintf("%s, %d of %d targets left", o.State, order.Count(o.Counts, order.Planned, order.Waiting), order.Count(o.Counts))
 		for _, c := range o.Counts {
 			if ask := forPeople[c.Kind]; ask != "" && c.Status != order.Done && !isPending(o) {
-				progress += "; it waits for `" + ask + "`"
+				progress += "; waiting for `" + ask + "`"
 			}
 		}
 		if progress != told {
@@ -67,7 +67,7 @@ func (r responder) await(o *conclavev1.Order) error {
 		case err == nil:
 			o = now
 		case errors.Is(err, client.ErrSealed) && slices.Contains(o.Statement.Actions, order.Seal):
-			return showMessage(r.Command, o, line("The cluster is sealed. What is left of the order follows after `conclave operator unseal`."))
+			return showMessage(r.Command, o, line("The cluster is sealed. The order continues after `conclave operator unseal`."))
 		default:
 			return err
 		}
@@ -80,11 +80,12 @@ func (r responder) await(o *conclavev1.Order) error {
 
 func breakGlassResume() *cobra.Command {
 	return &cobra.Command{
-		Use: "resume ORDER|INCIDENT", Short: "Try again now what an order has not achieved", Args: oneOrder,
-		Long: `Try again now what an order has not achieved.
+		Use: "resume ORDER|INCIDENT", Short: "Retry the unfinished targets of an order", Args: oneOrder,
+		Long: `Retry the unfinished targets of an order.
 
-An order goes on by itself, also after the loss of a node. This asks databases again without a pause, repeats
-rotations that have failed, and notes the secrets that people have replaced.`,
+Orders continue automatically, even after a node fails. This command retries
+databases immediately, repeats failed rotations, and detects secrets that were
+replaced manually.`,
 		Example: "  conclave breakglass resume INC-42",
 		RunE: withOrder(hasTargets, func(r responder, o *conclavev1.Order) error {
 			o, err := r.Resume(r.Context(), o.Statement.Id)
@@ -99,7 +100,7 @@ rotations that have failed, and notes the secrets that people have replaced.`,
 func breakGlassTargets() *cobra.Command {
 	var open bool
 	c := &cobra.Command{
-		Use: "targets ORDER|INCIDENT", Short: "List all targets of an order, each with its status", Args: oneOrder,
+		Use: "targets ORDER|INCIDENT", Short: "List the targets of an order and their status", Args: oneOrder,
 		Example: "  conclave breakglass targets INC-42 --open",
 		RunE: withOrder(hasTargets, func(r responder, o *conclavev1.Order) error {
 			all, err := r.Targets(r.Context(), o.Statement.Id)
@@ -112,7 +113,7 @@ func breakGlassTargets() *cobra.Command {
 			return showMessage(r.Command, &conclavev1.OrderTargets{Targets: all}, targetsText(all))
 		}),
 	}
-	c.Flags().BoolVar(&open, "open", false, "only those that are not done")
+	c.Flags().BoolVar(&open, "open", false, "list only unfinished targets")
 	return c
 }
 
@@ -125,7 +126,7 @@ func breakGlassTimeline() *cobra.Command {
 		Detail   string    `json:"detail"`
 	}
 	return &cobra.Command{
-		Use: "timeline ORDER|INCIDENT", Short: "Show what happened when, over all orders of an incident", Args: oneOrder,
+		Use: "timeline ORDER|INCIDENT", Short: "Show the timeline of an incident", Args: oneOrder,
 		Example: "  conclave breakglass timeline INC-42 -o json > INC-42.json",
 		RunE: responding(func(r responder, args []string) error {
 			orders, err := r.named(args[0])

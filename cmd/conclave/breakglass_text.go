@@ -46,15 +46,15 @@ func targetsText(all []*conclavev1.OrderTarget) fmt.Stringer {
 		}
 		t.add(x.Kind, x.Namespace, x.Id, x.Name, x.Status, late, x.Detail)
 	}
-	return t.or(line("There are no such targets."))
+	return t.or(line("No matching targets."))
 }
 
 func planText(p *conclavev1.Plan) fmt.Stringer {
 	text := sections{targetsText(p.Targets)}
 	if more := order.Count(p.Counts) - len(p.Targets); more > 0 {
-		text = append(text, linef("%d more are not listed; --limit shows them.", more))
+		text = append(text, linef("%d more targets are not shown; raise --limit to see them.", more))
 	}
-	readers, leases := newTable("HAS READ", "KIND", "ID", "SECRETS", "SELECTED"), newTable("LEASES OF", "LIVE")
+	readers, leases := newTable("READER", "KIND", "ID", "SECRETS", "SELECTED"), newTable("LEASE PATH", "ACTIVE")
 	for _, r := range p.Readers {
 		readers.add(r.Name, r.Kind, r.Id, number(r.Secrets), strconv.FormatBool(r.Selected))
 	}
@@ -62,8 +62,8 @@ func planText(p *conclavev1.Plan) fmt.Stringer {
 		leases.add(path, number(p.Leases[path]))
 	}
 	return append(text, countsText(p.Counts), leases.or(facts{}), readers.or(facts{}), slices.Concat(
-		labelled("Policies that read", strings.Join(p.Policies, ", ")), labelled("Consequence", p.Consequences...),
-		labelled("Approvals needed", number(p.Required)), labelled("WARNING", p.Warnings...), labelled("WOULD BE REFUSED", p.Obstacle)))
+		labelled("Policies with read access", strings.Join(p.Policies, ", ")), labelled("Consequence", p.Consequences...),
+		labelled("Approvals needed", number(p.Required)), labelled("WARNING", p.Warnings...), labelled("WOULD BE REJECTED", p.Obstacle)))
 }
 
 func settingsFacts(s *conclavev1.BreakGlassSettings) facts {
@@ -82,13 +82,13 @@ func settingsFacts(s *conclavev1.BreakGlassSettings) facts {
 
 func readinessText(r *conclavev1.BreakGlassReadiness) fmt.Stringer {
 	if r.Settings == nil {
-		return line("There are no approvers yet. Name them with --approvers and --threshold.")
+		return line("No approvers are configured. Set them with --approvers and --threshold.")
 	}
 	last := "never"
 	if r.LastDrill != nil {
 		last = when(r.LastDrill.AsTime())
 	}
-	return append(settingsFacts(r.Settings), facts{{"Last drill", last}, {"CANNOT ACT", strings.Join(r.Unable, ", ")}}...)
+	return append(settingsFacts(r.Settings), facts{{"Last drill", last}, {"UNABLE TO APPROVE", strings.Join(r.Unable, ", ")}}...)
 }
 
 func orderState(o *conclavev1.Order) string {
@@ -115,9 +115,9 @@ func orderText(o *conclavev1.Order) sections {
 		{"Incident", s.Incident},
 		{"Reason", s.Reason},
 		{"Proposed by", s.Proposer},
-		{"Does", order.Summary(s)},
+		{"Actions", order.Summary(s)},
 		{"Policies", strings.Join(s.Policies, ", ")},
-		{"Bound", number(s.Bound)},
+		{"Target limit", number(s.Bound)},
 		{"State", orderState(o)},
 		{"Approvals", approvals},
 		{"New since the plan", number(o.Late)},
@@ -126,7 +126,7 @@ func orderText(o *conclavev1.Order) sections {
 		f = append(f, [2]string{"Expires", when(s.Expires.AsTime())})
 	}
 	if s.Emergency {
-		f = append(f, [2]string{"EMERGENCY", "one approval puts it in force, and raises an alarm"})
+		f = append(f, [2]string{"EMERGENCY", "takes effect with one approval, and raises an alarm"})
 	}
 	return sections{f, settingsFacts(s.Settings), countsText(o.Counts), labelled("WARNING", o.Warnings...)}
 }
@@ -137,19 +137,19 @@ func nextSteps(o *conclavev1.Order) (all facts) {
 			all = append(all, [2]string{what, "conclave breakglass " + command + " " + o.Statement.Id})
 		}
 	}
-	add(isPending(o), "Approvers run", "approve")
-	add(o.Statement.Role != "" && (isPending(o) || o.InForce), "For the token", "claim")
-	add(o.State == order.Running, "To follow it", "status --wait")
-	add(order.Count(o.Counts, order.Waiting, order.Manual, order.Failed) > 0, "What is left", "targets --open")
+	add(isPending(o), "To approve", "approve")
+	add(o.Statement.Role != "" && (isPending(o) || o.InForce), "To claim the token", "claim")
+	add(o.State == order.Running, "To follow progress", "status --wait")
+	add(order.Count(o.Counts, order.Waiting, order.Manual, order.Failed) > 0, "To list open targets", "targets --open")
 	return all
 }
 
 func ordersText(all []*conclavev1.Order) fmt.Stringer {
-	t := newTable("ORDER", "INCIDENT", "PROPOSED", "STATE", "DOES")
+	t := newTable("ORDER", "INCIDENT", "PROPOSED", "STATE", "ACTIONS")
 	for _, o := range all {
 		t.add(o.Statement.Id, o.Statement.Incident, when(o.Timeline[0].Time.AsTime()), orderState(o), order.Summary(o.Statement))
 	}
-	return t.or(line("There are no orders."))
+	return t.or(line("No orders found."))
 }
 
 func drillText(r *conclavev1.DrillReport) sections {

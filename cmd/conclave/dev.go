@@ -26,11 +26,14 @@ func devCommand() *cobra.Command {
 	var env bool
 	c := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a cluster to try things out",
-		Long: `Run a real cluster of three nodes in this terminal, ready to use, until Ctrl-C. Its keys lie beside its data: it is for
-trying things out, never for real secrets.
+		Short: "Start a local development cluster",
+		Long: `Start a three-node development cluster in this terminal. The cluster is
+initialized and unsealed, and runs until you press Ctrl-C.
 
-Where its usual ports are in use, it takes free ones. A second dev cluster gets a context of its own, and prints its name.`,
+The keys are stored next to the data. Never use this cluster for real secrets.
+
+If the default ports are in use, the cluster picks free ports. A second dev
+cluster gets its own context and prints the context name.`,
 		Example: `  conclave dev
   eval "$(conclave dev --env)"      # in a second terminal
   conclave dev --data-dir ~/conclave-dev`,
@@ -42,8 +45,8 @@ Where its usual ports are in use, it takes free ones. A second dev cluster gets 
 			return dev(c, dir)
 		},
 	}
-	c.Flags().StringVar(&dir, "data-dir", "", "keep the data in this `folder`; by default it is gone at the end")
-	c.Flags().BoolVar(&env, "env", false, "print what a second terminal needs to use the running cluster")
+	c.Flags().StringVar(&dir, "data-dir", "", "keep the data in this `directory` (default: a temporary one, deleted on exit)")
+	c.Flags().BoolVar(&env, "env", false, "print the environment variables for the running dev cluster")
 	return c
 }
 
@@ -51,7 +54,7 @@ Where its usual ports are in use, it takes free ones. A second dev cluster gets 
 func dev(c *cobra.Command, dir string) (err error) {
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	c.PrintErrln("Starting a cluster of three nodes...")
+	c.PrintErrln("Starting a three-node cluster...")
 	if dir == "" {
 		if dir, err = os.MkdirTemp("", "conclave-dev-"); err != nil {
 			return err
@@ -86,7 +89,7 @@ func dev(c *cobra.Command, dir string) (err error) {
 	cancel()
 	busy.stop()
 	if err != nil {
-		return fmt.Errorf("the cluster did not start: %w\nIts log is %s", err, log.Name())
+		return fmt.Errorf("the cluster failed to start: %w\nSee the log at %s", err, log.Name())
 	}
 	defer func() { _ = cluster.Stop() }()
 	name := freeDevContext(c, cluster.Config.Cluster)
@@ -103,7 +106,7 @@ func dev(c *cobra.Command, dir string) (err error) {
 	case <-ctx.Done():
 		return nil
 	case err := <-ended:
-		return fmt.Errorf("the cluster has ended: %w\nIts log is %s", err, log.Name())
+		return fmt.Errorf("the cluster stopped: %w\nSee the log at %s", err, log.Name())
 	}
 }
 
@@ -116,7 +119,7 @@ func greet(out io.Writer, c *devcluster.Cluster, context string) error {
 		choice = " --context " + context
 	}
 	_, err := fmt.Fprintf(out, `
-A cluster of three nodes is ready, with the mount "secret/":
+A three-node cluster is ready, with a KV mount at "secret/":
 
 %s
 In a second terminal:
@@ -125,11 +128,11 @@ In a second terminal:
   %[2]s kv put secret/app/db user=app password
   %[2]s kv get secret/app/db
 
-The first line also sets VAULT_ADDR and VAULT_CACERT. Tools that speak Vault's API need a token besides:
+The first line also sets VAULT_ADDR and VAULT_CACERT. Vault clients also need a token:
 
   export VAULT_TOKEN=$(%[2]s token create --field token)
 
-Data and log are in %[4]s. Ctrl-C ends it.
+Data and logs are in %[4]s. Press Ctrl-C to stop.
 `, nodes, program(), choice, c.Dir)
 	return err
 }

@@ -50,7 +50,7 @@ func devEnv(c *cobra.Command) error {
 	name := cmp.Or(c.Flag("context").Value.String(), devContext)
 	exports, err := os.ReadFile(exportsFile(name))
 	if err != nil || !devRuns(c, name) {
-		return fmt.Errorf("no dev cluster runs; start one with `%s dev`", program())
+		return fmt.Errorf("no dev cluster is running; start one with `%s dev`", program())
 	}
 	_, err = c.OutOrStdout().Write(exports)
 	return err

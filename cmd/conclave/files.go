@@ -24,7 +24,7 @@ func (n *newFiles) add(f *os.File, err error) error {
 	*n = append(*n, f)
 	_, err = f.Write(make([]byte, fileSpace))
 	if err = errors.Join(err, f.Sync()); err != nil {
-		return errors.Join(fmt.Errorf("there is no room for new files: %w", err), n.discard())
+		return errors.Join(fmt.Errorf("cannot allocate space for the output files: %w", err), n.discard())
 	}
 	return nil
 }
@@ -72,7 +72,7 @@ func replacing(paths ...string) (files newFiles, err error) {
 		}
 		old, err := os.Stat(path)
 		if err == nil && !old.Mode().IsRegular() {
-			return nil, errors.Join(fmt.Errorf("%s is not a file that could be replaced", path), files.discard())
+			return nil, errors.Join(fmt.Errorf("cannot replace %s: not a regular file", path), files.discard())
 		}
 		f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+besides+"*") // with mode 0600
 		if err := files.add(f, err); err != nil {

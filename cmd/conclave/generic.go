@@ -11,19 +11,21 @@ import (
 
 const genericHelp = `
 
-Every part of Conclave answers at a path: engines at their mounts, auth methods below auth/, the cluster below sys/. These commands reach
-all of them, with the names of Vault's documentation. The path and its verb are also what policies speak of.`
+The read, write, list and delete commands work on any API path: secrets engines
+at their mount paths, auth methods under auth/, and the system backend under
+sys/. Paths and fields are the same as in Vault. Run "conclave path-help PATH"
+to see them.`
 
 // genericCommands reach every path, also those that have no command of their own.
 func genericCommands() []*cobra.Command {
-	read := generic("read", "PATH", "Read what a path answers", `  conclave read auth/approle/role/billing
+	read := generic("read", "PATH", "Read data from an API path", `  conclave read auth/approle/role/billing
   ROLE_ID=$(conclave read auth/approle/role/billing/role-id --field role_id)`)
-	list := generic("list", "PATH", "List the names below a path", "  conclave list auth/approle/role")
-	write := generic("write", "PATH [VALUE]...", "Write fields to a path", `  conclave write auth/approle/role/billing token_policies=billing token_ttl=1h
+	list := generic("list", "PATH", "List the keys under an API path", "  conclave list auth/approle/role")
+	write := generic("write", "PATH [VALUE]...", "Write data to an API path", `  conclave write auth/approle/role/billing token_policies=billing token_ttl=1h
   conclave write auth/jwt/config jwks_url=https://issuer.example/keys bound_issuer=https://issuer.example
-  conclave write auth/userpass/users/alice password           # asks for the password`)
-	write.Long += "\n\n" + valuesHelp + "\nLists are written as a,b and maps as k=v,k=v. If values hold commas, give the key again for each: metadata=a=1,2 metadata=b=3."
-	remove := generic("delete", "PATH", "Delete what is at a path", "  conclave delete auth/approle/role/billing --yes")
+  conclave write auth/userpass/users/alice password           # prompts for the password`)
+	write.Long += "\n\n" + valuesHelp + "\n\nWrite lists as a,b and maps as k=v,k=v. If a value contains a comma, repeat the key instead: metadata=a=1,2 metadata=b=3."
+	remove := generic("delete", "PATH", "Delete data at an API path", "  conclave delete auth/approle/role/billing --yes")
 	return []*cobra.Command{withStale(read), withStale(list), givenOnce(write), givenOnce(withYes(remove))}
 }
 
@@ -40,7 +42,7 @@ func generic(verb, use, short, example string) *cobra.Command {
 			}
 			path := trimSlash(args[0])
 			if verb == "delete" {
-				if err := confirm(c, "What is at %s will be gone.", printable(path)); err != nil {
+				if err := confirm(c, "This deletes the data at %s.", printable(path)); err != nil {
 					return err
 				}
 			}
@@ -72,11 +74,15 @@ func generic(verb, use, short, example string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return showAnswer(c, "the answer of "+path, output, field)
+			if field == "" && verb != "read" && (len(output) == 0 || string(output) == "{}") {
+				done := map[string]string{"write": "Wrote data to %s.", "delete": "Deleted the data at %s."}[verb]
+				return show(c, object{}, linef(done, printable(path)))
+			}
+			return showAnswer(c, "the response from "+path, output, field)
 		},
 	}
 	if verb != "delete" {
-		c.Flags().StringVar(&field, "field", "", "print only the value of this `field`")
+		c.Flags().StringVar(&field, "field", "", "print only this `field`")
 		wrapFlag(c, &wrap)
 	}
 	return c

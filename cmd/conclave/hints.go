@@ -34,10 +34,10 @@ var elsewhere = map[string]string{
 
 // noCommand answers words that a group has no command for.
 func noCommand(c *cobra.Command, words []string) error {
-	problem := fmt.Sprintf("there is no command %q", c.CommandPath()+" "+words[0])
+	problem := fmt.Sprintf("unknown command %q", c.CommandPath()+" "+words[0])
 	for n := len(words); n > 0; n-- {
 		if here := elsewhere[c.CommandPath()+" "+strings.Join(words[:n], " ")]; here != "" {
-			return usage("%s; here it is `%s`", problem, here)
+			return usage("%s; use `%s`", problem, here)
 		}
 	}
 	var similar []string
@@ -49,7 +49,7 @@ func noCommand(c *cobra.Command, words []string) error {
 	case similar != nil:
 		problem += "; did you mean " + strings.Join(similar, " or ") + "?"
 	case c.HasParent():
-		problem += "; there are:"
+		problem += "; available commands:"
 	}
 	for _, sub := range c.Commands() {
 		if slices.Contains(similar, sub.Name()) || similar == nil && c.HasParent() {
@@ -69,12 +69,12 @@ func flagError(c *cobra.Command, err error) error {
 
 // otherFlags answer flags that people look for, by command or for all commands.
 var otherFlags = map[string]string{
-	"format":                        "the format is chosen with -o, such as -o json",
-	"address":                       "the address comes from CONCLAVE_ADDR or --context",
-	"conclave mount enable version": "a mount without versions is made with --type kv-v1",
-	"conclave token create path":    "a token gets its rights from --policy; for temporary access to one path use `conclave share PATH --with NAME --for 1h`",
-	"conclave write f":              "-f is not needed: a write may go without values",
-	"conclave write force":          "-force is not needed: a write may go without values",
+	"format":                        "select the format with -o, such as -o json",
+	"address":                       "set the address with CONCLAVE_ADDR or --context",
+	"conclave mount enable version": "for an unversioned mount, use --type kv-v1",
+	"conclave token create path":    "tokens get their permissions from --policy; for temporary access to one path, use `conclave share PATH --with NAME --for 1h`",
+	"conclave write f":              "-f is not needed: write accepts a request without data",
+	"conclave write force":          "-force is not needed: write accepts a request without data",
 }
 
 // flagHints names all flags in args that are written as for Vault, so that the next try succeeds.

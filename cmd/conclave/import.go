@@ -21,7 +21,7 @@ import (
 )
 
 func importCommand() *cobra.Command {
-	return group("import", "Take over secrets from elsewhere", importVaultCommand(), importEnvCommand())
+	return group("import", "Import secrets from Vault, OpenBao or .env files", importVaultCommand(), importEnvCommand())
 }
 
 func importVaultCommand() *cobra.Command {
@@ -30,30 +30,34 @@ func importVaultCommand() *cobra.Command {
 	var o vaultimport.Options
 	c := &cobra.Command{
 		Use:   "vault",
-		Short: "Copy secrets, policies, users and roles from a running Vault or OpenBao",
-		Long: `Copy secrets with their versions and metadata, mounts, policies, auth methods, users, roles, entities, groups and quotas from a running Vault or
-OpenBao, whose data stay as they are.
+		Short: "Import secrets and configuration from Vault or OpenBao",
+		Long: `Import secrets with their versions and metadata, mounts, policies, auth methods,
+users, roles, entities, groups and quotas from a running Vault or OpenBao
+server. The source is not modified.
 
-What is there already is left alone, so an import that was interrupted goes on when it is run again. What cannot be taken over is listed with the
-reason, also by --dry-run, and the command then ends with code 2. Nobody gets more rights than at the source, and who is disabled there stays out.
+Existing items are skipped, so you can rerun an interrupted import. Items that
+cannot be imported are listed with a reason, also with --dry-run, and the
+command exits with code 2. No identity gains permissions, and identities that
+are disabled at the source stay disabled.
 
-The source's token is asked for, or taken from VAULT_TOKEN or standard input. It may read and list what is to be copied.`,
+The source token comes from VAULT_TOKEN, a prompt or standard input. It needs
+the read and list capabilities on everything to import.`,
 		Example: `  conclave import vault --addr https://vault.example.com:8200 --dry-run
   conclave import vault --addr https://vault.example.com:8200 --mount secret --mount team/kv`,
 		Args: positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if from.Address == "" {
-				return usage("name the server with --addr, or set VAULT_ADDR")
+				return usage("specify the source with --addr or VAULT_ADDR")
 			}
 			if at, err := url.Parse(from.Address); err != nil || at.Scheme != "https" && at.Scheme != "http" || at.Host == "" {
-				return usage("--addr (VAULT_ADDR) takes a URL, such as https://vault.example.com:8200")
+				return usage("--addr (VAULT_ADDR) must be a URL, such as https://vault.example.com:8200")
 			}
 			var err error
 			if from.HTTP, err = trusting(authority); err != nil {
 				return err
 			}
 			if from.Token = os.Getenv("VAULT_TOKEN"); from.Token == "" {
-				token, err := hiddenOrLine(c, "Token of the source")
+				token, err := hiddenOrLine(c, "Source token")
 				if err != nil {
 					return err
 				}
@@ -75,26 +79,26 @@ The source's token is asked for, or taken from VAULT_TOKEN or standard input. It
 				return shown
 			}
 			if ctx.Err() != nil {
-				return errors.New("the import was interrupted, and goes on from there when it is run again")
+				return errors.New("the import was interrupted; run it again to continue")
 			}
 			if err != nil {
-				return fmt.Errorf("the import has stopped, and goes on from there when it is run again: %w", err)
+				return fmt.Errorf("the import failed; run it again to continue: %w", err)
 			}
 			if n := urgent(report); n > 0 {
-				return fmt.Errorf("disabled at the source, and can log in here: %d; do what is said at the top of the list above", n)
+				return fmt.Errorf("identities that are disabled at the source can log in here (%d); follow the instructions at the top of the list", n)
 			}
 			if n := len(report.Left); n > 0 {
-				return fmt.Errorf("not everything can be taken over; what is left behind is listed above, with the reasons: %d", n)
+				return fmt.Errorf("some items cannot be imported (%d); see the reasons above", n)
 			}
 			return nil
 		},
 	}
 	flags := c.Flags()
-	flags.StringVar(&from.Address, "addr", os.Getenv("VAULT_ADDR"), "the `URL` of the source (VAULT_ADDR)")
-	flags.StringVar(&from.Namespace, "from-namespace", os.Getenv("VAULT_NAMESPACE"), "the `namespace` of the source (VAULT_NAMESPACE)")
-	flags.StringVar(&authority, "ca-cert", os.Getenv("VAULT_CACERT"), "a `file` with the certificate of the authority that the source has its own from (VAULT_CACERT)")
-	flags.StringArrayVar(&o.Mounts, "mount", nil, "copy only the secrets of this `mount`; can be repeated")
-	flags.BoolVar(&o.DryRun, "dry-run", false, "change nothing, and tell what would be copied")
+	flags.StringVar(&from.Address, "addr", os.Getenv("VAULT_ADDR"), "`URL` of the source server (VAULT_ADDR)")
+	flags.StringVar(&from.Namespace, "from-namespace", os.Getenv("VAULT_NAMESPACE"), "source `namespace` (VAULT_NAMESPACE)")
+	flags.StringVar(&authority, "ca-cert", os.Getenv("VAULT_CACERT"), "CA certificate `file` of the source server (VAULT_CACERT)")
+	flags.StringArrayVar(&o.Mounts, "mount", nil, "import only the secrets of this `mount` (repeatable)")
+	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be imported, and change nothing")
 	return c
 }
 
@@ -107,7 +111,7 @@ func trusting(file string) (*http.Client, error) {
 			return nil, err
 		}
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("%s holds no certificate in PEM", file)
+			return nil, fmt.Errorf("%s contains no PEM certificate", file)
 		}
 	}
 	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxIdleConnsPerHost: 16}, Timeout: time.Minute}, nil
@@ -143,23 +147,23 @@ func describeImport(r *vaultimport.Report, dry bool, namespace string) fmt.Strin
 		}
 	}
 	if dry {
-		tell("Would be copied", r.Copied)
+		tell("Would import", r.Copied)
 	} else {
-		tell("Copied", r.Copied)
+		tell("Imported", r.Copied)
 	}
-	tell("There already", r.Present)
+	tell("Already present", r.Present)
 	open := urgent(r)
 	for n, l := range r.Left {
 		switch {
 		case n == 0 && open > 0:
-			b.WriteString("\nDisabled at the source, and can log in here:\n")
+			b.WriteString("\nDisabled at the source, but able to log in here:\n")
 		case n == open:
-			b.WriteString("\nLeft behind:\n")
+			b.WriteString("\nNot imported:\n")
 		}
 		fmt.Fprintf(&b, "  %s: %s\n", printable(l.Path), printable(l.Reason))
 	}
 	if namespace != "" && len(r.Left) > 0 {
-		fmt.Fprintf(&b, "\nCommands for these need --namespace %s.\n", printable(namespace))
+		fmt.Fprintf(&b, "\nAdd --namespace %s to commands for these items.\n", printable(namespace))
 	}
 	return &b
 }

@@ -11,7 +11,7 @@ import (
 func TestDescribeImport(t *testing.T) {
 	t.Parallel()
 	open, other := vaultimport.Left{Path: "a", Reason: "b", Urgent: true}, vaultimport.Left{Path: "c", Reason: "d"}
-	const first, rest = "\nDisabled at the source, and can log in here:\n  a: b\n", "\nLeft behind:\n  c: d\n"
+	const first, rest = "\nDisabled at the source, but able to log in here:\n  a: b\n", "\nNot imported:\n  c: d\n"
 	for want, left := range map[string][]vaultimport.Left{"": nil, first: {open}, rest: {other}, first + rest: {open, other}} {
 		if d := cmp.Diff(want, describeImport(&vaultimport.Report{Left: left}, false, "").String()); d != "" {
 			t.Error(d)

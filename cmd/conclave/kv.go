@@ -17,15 +17,16 @@ import (
 )
 
 func kvCommand() *cobra.Command {
-	c := group("kv", "Read and write versioned secrets",
+	c := group("kv", "Read and write key/value secrets",
 		kvPut(), kvPatch(), kvGenerate(), withStale(kvGet()), kvEdit(), kvHistory(), kvDiff(), kvRollback(), kvCopy(), kvMove(), kvDelete(), kvUndelete(), kvDestroy(), kvRestore(), withStale(kvList()), withStale(kvSearch()), kvReaders(), kvWatch(), kvMetadata())
-	c.Long = `Read and write versioned secrets.
+	c.Long = `Read and write key/value secrets.
 
-A path begins with the mount that holds the secret: secret/app/db is app/db in the mount secret. Mounts with a slash in
-their name need --mount.
+A path starts with the mount: secret/app/db is the secret app/db in the mount
+"secret". If the mount path contains a slash, pass it with --mount.
 
-At a mount of version 1, put, get, edit, list, copy, move and delete work. Nothing brings back what is deleted there.`
-	c.PersistentFlags().String("mount", "", "the mount, if it is not the first part of the path")
+KV version 1 mounts support put, get, edit, list, copy, move and delete.
+Deletions there are permanent.`
+	c.PersistentFlags().String("mount", "", "mount path, if it is not the first segment of PATH")
 	return c
 }
 
@@ -36,8 +37,11 @@ func kvPut() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "put PATH VALUE...",
 		Short: "Write a new version of a secret",
-		Long:  "Write a new version of a secret. It replaces all fields; patch changes some.\n\n" + valuesHelp,
-		Example: `  conclave kv put secret/app/db user=app password             # asks for the password
+		Long: `Write a new version of a secret. The new version replaces all fields. To change
+only some fields, use "conclave kv patch".
+
+` + valuesHelp,
+		Example: `  conclave kv put secret/app/db user=app password             # prompts for the password
   conclave kv put secret/app/db user=app password=@pass.txt
   pwgen 32 1 | conclave kv put secret/app/db user=app password=-
   conclave kv put secret/web/tls certificate=@site.crt private_key=@site.key --class tls-cert --owner web
@@ -62,8 +66,8 @@ func kvPut() *cobra.Command {
 			return showVersion(c, args[0], version, err)
 		},
 	}
-	c.Flags().StringVar(&bytesFrom, "bytes", "", "store the bytes of this `file` instead of fields; - is standard input")
-	c.Flags().Uint32Var(&cas, "cas", 0, "write only if this `version` is the current one; 0: if there is no secret")
+	c.Flags().StringVar(&bytesFrom, "bytes", "", "store the raw bytes of this `file` instead of fields; - reads standard input")
+	c.Flags().Uint32Var(&cas, "cas", 0, "check-and-set: write only if this is the current `version`; 0 requires that the secret does not exist")
 	metadata.register(c)
 	return c
 }
@@ -71,20 +75,20 @@ func kvPut() *cobra.Command {
 func readValue(c *cobra.Command, args []string, bytesFrom string) (client.Value, error) {
 	if bytesFrom == "" {
 		if len(args) == 0 {
-			return client.Value{}, usage("VALUE is missing: write key to be asked, key=@file or key=-")
+			return client.Value{}, usage("VALUE is missing; use key to be prompted, key=@file or key=-")
 		}
 		fields, err := readSecretFields(c, args)
 		return client.Object(fields), err
 	}
 	if len(args) > 0 {
-		return client.Value{}, usage("--bytes stores one value without keys: leave out all that follows the path")
+		return client.Value{}, usage("--bytes cannot be combined with key/value arguments")
 	}
 	if bytesFrom != "-" {
 		bytesFrom = "@" + bytesFrom
 	}
 	content, err := (&fieldReader{command: c}).content(bytesFrom)
 	if err == nil && len(content) == 0 {
-		err = errors.New("there is nothing to store, so nothing is changed")
+		err = errors.New("the input is empty; nothing was written")
 	}
 	return client.Bytes(content), err
 }
@@ -96,9 +100,9 @@ func readSecretFields(c *cobra.Command, args []string) (fields, error) {
 	switch {
 	case err != nil:
 	case f.isEnvelope():
-		err = usage("this is the whole output of `kv get -o json`; `kv get --raw` prints the value alone, and `kv copy` copies a secret")
+		err = usage("the input is the full output of `kv get -o json`; use `kv get --raw` for the value, or `kv copy` to copy a secret")
 	case has("request_id") && has("lease_id") && has("lease_duration") && has("renewable") && has("data"):
-		err = usage("this is a whole answer of Vault's API; `vault kv get -field=data -format=json` prints the value alone")
+		err = usage("the input is a full Vault API response; use `vault kv get -field=data -format=json` for the value")
 	}
 	return f, err
 }
@@ -116,7 +120,7 @@ func showVersion(c *cobra.Command, path string, version client.Version, err erro
 		warn(c, version.Warning)
 	}
 	if version.Number == 0 {
-		return show(c, written{path, version}, linef("%s is stored.", printable(path)))
+		return show(c, written{path, version}, linef("Wrote %s.", printable(path)))
 	}
 	return show(c, written{path, version}, linef("%s is now at version %d.", printable(path), version.Number))
 }
@@ -126,16 +130,19 @@ func kvPatch() *cobra.Command {
 	var remove []string
 	c := &cobra.Command{
 		Use:   "patch PATH [VALUE]...",
-		Short: "Change some fields of a secret and keep the others",
-		Long:  "Change some fields of a secret and keep the others. The result is a new version.\n\n" + valuesHelp,
-		Example: `  conclave kv patch secret/app/db password        # asks for the new password
+		Short: "Update some fields of a secret",
+		Long: `Update some fields of a secret. Other fields are kept. The result is a new
+version.
+
+` + valuesHelp,
+		Example: `  conclave kv patch secret/app/db password        # prompts for the new password
   conclave kv patch secret/app/db password=@pass.txt
   conclave kv patch secret/app/db --remove old_password`,
 		Args:              positional("PATH", "[VALUE]..."),
 		ValidArgsFunction: completePath,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 1 && len(remove) == 0 {
-				return usage("there is nothing to change: write key, key=@file or key=-, or --remove key")
+				return usage("no changes given; use key, key=@file, key=- or --remove key")
 			}
 			fields, err := readSecretFields(c, args[1:])
 			if err != nil {
@@ -159,7 +166,7 @@ func kvPatch() *cobra.Command {
 			return showVersion(c, args[0], version, err)
 		},
 	}
-	c.Flags().Uint32Var(&cas, "cas", 0, "write only if this `version` is the current one")
+	c.Flags().Uint32Var(&cas, "cas", 0, "check-and-set: write only if this is the current `version`")
 	c.Flags().StringSliceVar(&remove, "remove", nil, "remove this `key`")
 	must(c.RegisterFlagCompletionFunc("remove", completeField))
 	return c
@@ -184,7 +191,7 @@ func known(c *cobra.Command, kv *client.KV, name, path string, keys []string) er
 }
 
 func noField(name, key string) error {
-	return fmt.Errorf("%s has no field %q; `conclave kv get %s` shows those it has", name, key, name)
+	return fmt.Errorf("%s has no field %q; run `conclave kv get %s` to see its fields", name, key, name)
 }
 
 func kvGet() *cobra.Command {
@@ -209,7 +216,7 @@ func kvGet() *cobra.Command {
 			var s *client.Secret
 			switch {
 			case stage != "" && version != 0:
-				return usage("--version and --stage exclude each other")
+				return usage("--version and --stage cannot be combined")
 			case stage != "":
 				s, err = kv.GetStage(c.Context(), path, client.Stage(stage))
 			default:
@@ -217,7 +224,7 @@ func kvGet() *cobra.Command {
 			}
 			switch {
 			case errors.Is(err, client.ErrNotFound) && strings.HasPrefix(path, "data/"):
-				return fmt.Errorf("%w; is it at %s? Paths have data/ behind the mount only in policies and over HTTP", err, strings.Replace(args[0], "data/", "", 1))
+				return fmt.Errorf("%w; did you mean %s? Only policies and HTTP paths have data/ after the mount", err, strings.Replace(args[0], "data/", "", 1))
 			case err != nil:
 				return err
 			case raw:
@@ -234,11 +241,11 @@ func kvGet() *cobra.Command {
 			return show(c, viewOf(args[0], s), secretText(args[0], s))
 		},
 	}
-	c.Flags().Uint32Var(&version, "version", 0, "read this `version` instead of the newest")
-	c.Flags().StringVar(&stage, "stage", "", "current, pending or previous: `which` value of a secret that is rotated")
+	c.Flags().Uint32Var(&version, "version", 0, "`version` to read (default: the latest)")
+	c.Flags().StringVar(&stage, "stage", "", "rotation `stage` to read: current, pending or previous")
 	c.Flags().StringVar(&field, "field", "", "print only the value of this `key`")
 	must(c.RegisterFlagCompletionFunc("field", completeField))
-	c.Flags().BoolVar(&raw, "raw", false, "print only the value, byte for byte")
+	c.Flags().BoolVar(&raw, "raw", false, "print only the raw value, byte for byte")
 	return c
 }
 
@@ -305,7 +312,7 @@ func kvList() *cobra.Command {
 	var recursive bool
 	c := &cobra.Command{
 		Use:   "list PATH",
-		Short: "List the secrets in a folder",
+		Short: "List the secrets in a directory",
 		Example: `  conclave kv list secret
   conclave kv list secret/app --recursive`,
 		Args:              positional("PATH"),
@@ -321,7 +328,7 @@ func kvList() *cobra.Command {
 			return showEntries(c, args[0], kv.List(c.Context(), trimSlash(folder)))
 		},
 	}
-	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "the secrets of all folders below")
+	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "include all subdirectories")
 	return c
 }
 
@@ -351,7 +358,7 @@ func showEntries(c *cobra.Command, folder string, entries iter.Seq2[client.Entry
 		text.add(listed(e.Name), version, string(m.Class), m.Owner, m.Environment, when(m.Expires), m.Description)
 	}
 	if len(found) == 0 {
-		return show(c, found, line("There are no secrets here."))
+		return show(c, found, line("No secrets found."))
 	}
 	return show(c, found, text)
 }
@@ -362,7 +369,7 @@ func kvSearch() *cobra.Command {
 	var expires instant
 	c := &cobra.Command{
 		Use:   "search PATH [TEXT]",
-		Short: "Find secrets by a part of their path and by metadata",
+		Short: "Search secrets by path and labels",
 		Example: `  conclave kv search secret postgres
   conclave kv search secret/app --class tls-cert --expires-before 30d
   conclave kv search secret --owner payments --env production -o json`,
@@ -384,10 +391,10 @@ func kvSearch() *cobra.Command {
 		},
 	}
 	registerClass(c, &class)
-	c.Flags().StringVar(&query.Owner, "owner", "", "the owner of the secret")
-	c.Flags().StringVar(&query.Environment, "env", "", "where it is used")
-	c.Flags().StringVar(&query.Sensitivity, "sensitivity", "", "how bad a leak would be")
-	c.Flags().Var(&expires, "expires-before", "a day, or a duration from now such as 30d")
+	c.Flags().StringVar(&query.Owner, "owner", "", "owner label, such as a team name")
+	c.Flags().StringVar(&query.Environment, "env", "", "environment label, such as production")
+	c.Flags().StringVar(&query.Sensitivity, "sensitivity", "", "sensitivity label, such as low or high")
+	c.Flags().Var(&expires, "expires-before", "only secrets that expire before this date, or within a duration such as 30d")
 	return c
 }
 

@@ -11,14 +11,14 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
-var errTaken = errors.New("there is a secret at the new path, perhaps a deleted one; `conclave kv metadata purge` removes it")
+var errTaken = errors.New("a secret already exists at the destination, possibly a deleted one; remove it with `conclave kv metadata delete`")
 
 func kvCopy() *cobra.Command {
-	return copyCommand("copy", "cp", "Copy a secret with its metadata to a new path", false)
+	return copyCommand("copy", "cp", "Copy a secret and its metadata", false)
 }
 
 func kvMove() *cobra.Command {
-	return withYes(copyCommand("move", "mv", "Copy a secret to a new path, and delete it at the old one; in a versioned mount, undelete brings it back", true))
+	return withYes(copyCommand("move", "mv", "Move a secret; on a versioned mount, the source can be undeleted", true))
 }
 
 func copyCommand(name, alias, short string, moves bool) *cobra.Command {
@@ -55,30 +55,30 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 			case !target.Unversioned():
 				written, err = writeCopy(c.Context(), target, to, known.Metadata, values)
 			case history:
-				return usage("the mount of %s keeps no versions: leave out --all-versions", printable(args[1]))
+				return usage("the mount of %s is not versioned; omit --all-versions", printable(args[1]))
 			default:
 				if err = createUnversioned(c, there, values[0]); err == nil && len(metadataFacts(known.Metadata).String()) > 0 {
-					warn(c, "the copy has no metadata, because its mount keeps none")
+					warn(c, "metadata was not copied, because the destination mount does not support it")
 				}
 			}
 			if err != nil {
 				if written.Number > 0 { // nobody may take an old value for the current one
-					err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("before another try, remove the partial copy with `conclave kv metadata purge`"))
+					err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("remove the partial copy with `conclave kv metadata delete` before you retry"))
 				}
-				return fmt.Errorf("%s is not copied: %w", printable(args[0]), err)
+				return fmt.Errorf("failed to copy %s: %w", printable(args[0]), err)
 			}
 			if moves {
 				if err := source.DeleteVersions(c.Context(), from, readable); err != nil {
-					return fmt.Errorf("the secret is copied, and still at %s, too: %w", printable(args[0]), err)
+					return fmt.Errorf("the secret was copied, but %s was not deleted: %w", printable(args[0]), err)
 				}
 				if now, err := source.Describe(c.Context(), from); err == nil && now.Current != known.Current {
-					return fmt.Errorf("version %d is moved, but somebody has written version %d meanwhile, which stays at %s", known.Current, now.Current, printable(args[0]))
+					return fmt.Errorf("moved version %d, but version %d was written concurrently and remains at %s", known.Current, now.Current, printable(args[0]))
 				}
 			}
 			return showVersion(c, args[1], written, nil)
 		},
 	}
-	c.Flags().BoolVar(&history, "all-versions", false, "all versions that can be read, numbered from 1, instead of the newest")
+	c.Flags().BoolVar(&history, "all-versions", false, "include all readable versions, renumbered from 1 (default: only the latest)")
 	return c
 }
 

@@ -29,7 +29,7 @@ func versionsCommand(use, short, done string, act func(c *cobra.Command, on *cho
 			on := &chosen{name: args[0], versions: []uint32{}, done: done}
 			for _, v := range versions {
 				if v == 0 || v > math.MaxUint32 {
-					return usage("--versions takes numbers such as 2,3")
+					return usage("--versions must be a list of version numbers, such as 2,3")
 				}
 				on.versions = append(on.versions, uint32(v))
 			}
@@ -43,13 +43,13 @@ func versionsCommand(use, short, done string, act func(c *cobra.Command, on *cho
 			return show(c, map[string]any{"path": on.name, "versions": on.versions}, linef(on.done, printable(on.name)))
 		},
 	}
-	c.Flags().UintSliceVar(&versions, "versions", nil, "these `versions` instead of the newest")
+	c.Flags().UintSliceVar(&versions, "versions", nil, "`versions` to act on (default: the latest)")
 	return c
 }
 
 func kvDelete() *cobra.Command {
-	c := versionsCommand("delete", "Delete versions of a secret; undelete brings them back",
-		"Deleted. `conclave kv undelete %s` brings it back.",
+	c := versionsCommand("delete", "Soft-delete versions of a secret",
+		"Deleted %s. Run `conclave kv undelete` to restore it.",
 		func(c *cobra.Command, on *chosen) error {
 			err := on.kv.Delete(c.Context(), on.path, on.versions...)
 			if errors.Is(err, client.ErrUnversioned) && len(on.versions) == 0 {
@@ -58,7 +58,7 @@ func kvDelete() *cobra.Command {
 			return err
 		})
 	c.Example += "\n  conclave kv delete -r secret/old-app"
-	one, recursive := c.RunE, c.Flags().BoolP("recursive", "r", false, "the newest version of every secret below a folder; shows them and asks")
+	one, recursive := c.RunE, c.Flags().BoolP("recursive", "r", false, "delete the latest version of every secret in a directory, after confirmation")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *recursive {
 			return deleteBelow(c, trimSlash(args[0]))
@@ -87,12 +87,12 @@ func deleteBelow(c *cobra.Command, name string) error {
 		}
 	}
 	if len(found) == 0 {
-		return fmt.Errorf("there is nothing to delete below %s; for a single secret leave out -r", printable(name))
+		return fmt.Errorf("no secrets to delete under %s; omit -r to delete a single secret", printable(name))
 	}
-	effect, way := "The newest version of each will be deleted.", " `conclave kv undelete` brings each back."
+	effect, way := "This deletes the latest version of each secret.", " Run `conclave kv undelete` to restore one."
 	remove := func(path string, version uint32) error { return kv.Delete(c.Context(), path, version) }
 	if kv.Unversioned() {
-		effect, way = "Each will be gone for good: the mount keeps no versions.", ""
+		effect, way = "This permanently deletes each secret, because the mount is not versioned.", ""
 		remove = func(path string, _ uint32) error { return kv.Purge(c.Context(), path) }
 	}
 	if err := confirm(c, "%s%s", shown, effect); err != nil {
@@ -100,20 +100,20 @@ func deleteBelow(c *cobra.Command, name string) error {
 	}
 	for i, below := range found {
 		if err := remove(strings.TrimPrefix(folder+"/"+below, "/"), versions[i]); err != nil {
-			return fmt.Errorf("%d of %d are deleted, and then %s has failed: %w", i, len(found), printable(below), err)
+			return fmt.Errorf("deleted %d of %d secrets, then failed at %s: %w", i, len(found), printable(below), err)
 		}
 	}
-	return show(c, map[string]any{"path": name, "deleted": found}, linef("Secrets deleted: %d.%s", len(found), way))
+	return show(c, map[string]any{"path": name, "deleted": found}, linef("Deleted %s under %s/.%s", quantity(len(found), "secret"), printable(name), way))
 }
 
 func kvUndelete() *cobra.Command {
-	return versionsCommand("undelete", "Bring back deleted versions of a secret", "%s is back.",
+	return versionsCommand("undelete", "Restore soft-deleted versions of a secret", "Undeleted %s.",
 		func(c *cobra.Command, on *chosen) error { return on.kv.Undelete(c.Context(), on.path, on.versions...) })
 }
 
 func kvDestroy() *cobra.Command {
-	return withYes(versionsCommand("destroy", "Remove the values of versions for good",
-		"Destroyed. `conclave kv metadata purge %s` removes the rest.",
+	return withYes(versionsCommand("destroy", "Permanently destroy versions of a secret",
+		"Destroyed the selected versions of %s. Run `conclave kv metadata delete` to remove the whole secret.",
 		func(c *cobra.Command, on *chosen) error {
 			known, err := on.kv.Describe(c.Context(), on.path)
 			if err != nil {
@@ -122,7 +122,7 @@ func kvDestroy() *cobra.Command {
 			if len(on.versions) == 0 {
 				on.versions = []uint32{known.Current} // what is shown now, even if a newer one comes meanwhile
 			}
-			err = confirm(c, "The values of these versions of %s will be gone for good: %s. The newest is %d.",
+			err = confirm(c, "This permanently destroys these versions of %s: %s. The latest version is %d.",
 				printable(on.name), strings.Trim(fmt.Sprint(on.versions), "[]"), known.Current)
 			if err != nil {
 				return err

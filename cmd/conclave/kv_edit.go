@@ -24,11 +24,12 @@ import (
 
 func kvEdit() *cobra.Command {
 	return &cobra.Command{
-		Use: "edit PATH", Short: "Change a secret in your editor", Args: positional("PATH"), ValidArgsFunction: completePath,
-		Long: `Change a secret in the editor that VISUAL or EDITOR names, on Linux.
+		Use: "edit PATH", Short: "Edit a secret in a text editor", Args: positional("PATH"), ValidArgsFunction: completePath,
+		Long: `Edit a secret in the editor set in VISUAL or EDITOR (Linux only).
 
-The file lies in a private folder in memory, which is removed afterwards. Your editor may keep a history of its
-own elsewhere. If somebody else writes the secret meanwhile, nothing is changed.`,
+The temporary file is kept in a private in-memory directory and deleted
+afterward. Your editor may keep its own history elsewhere. If the secret changes
+while you edit it, your edit is not saved.`,
 		Example: "  conclave kv edit secret/app/db\n  EDITOR='code --wait' conclave kv edit secret/app/db",
 		RunE: func(c *cobra.Command, args []string) error {
 			kv, path, err := secretAt(c, args[0])
@@ -48,7 +49,7 @@ own elsewhere. If somebody else writes the secret meanwhile, nothing is changed.
 					return err
 				}
 				if text = withoutAdditions(before, text); len(text) == 0 || bytes.Equal(text, before) {
-					return show(c, written{args[0], versionOf(s)}, line("Nothing was changed."))
+					return show(c, written{args[0], versionOf(s)}, line("No changes to save."))
 				}
 				value := client.Bytes(text)
 				if s.IsObject() {
@@ -58,7 +59,7 @@ own elsewhere. If somebody else writes the secret meanwhile, nothing is changed.
 				if err == nil {
 					version, err = replace(c, kv, s, value)
 				}
-				if err == nil || !interactive() || confirm(c, "%v. The editor opens again with your text.", err) != nil {
+				if err == nil || !interactive() || confirm(c, "%v. The editor will reopen with your changes.", err) != nil {
 					return showVersion(c, args[0], version, err)
 				}
 			}
@@ -73,7 +74,7 @@ func editable(s *client.Secret) (name string, text []byte, err error) {
 		return "value.json", indented.Bytes(), err
 	}
 	if !utf8.Valid(s.Bytes()) || bytes.ContainsRune(s.Bytes(), 0) {
-		return "", nil, errors.New("the value is no text, and an editor would damage it; replace it with `conclave kv put PATH --bytes FILE`")
+		return "", nil, errors.New("the value is binary and cannot be edited; replace it with `conclave kv put PATH --bytes FILE`")
 	}
 	return "value", s.Bytes(), nil
 }
@@ -110,7 +111,7 @@ func inEditor(name string, text []byte) ([]byte, error) {
 	editor := exec.CommandContext(ctx, "sh", "-c", "exec "+cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), "vi")+` "$1"`, "editor", file)
 	editor.Stdin, editor.Stdout, editor.Stderr = os.Stdin, os.Stdout, os.Stderr
 	if err := editor.Run(); err != nil {
-		return nil, fmt.Errorf("the editor has failed, so nothing is changed: %w", err)
+		return nil, fmt.Errorf("the editor failed; nothing was written: %w", err)
 	}
 	return os.ReadFile(file)
 }

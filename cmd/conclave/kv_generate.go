@@ -20,13 +20,14 @@ var generated = password.Rules{Length: 32, Charsets: []password.Charset{
 func kvGenerate() *cobra.Command {
 	return &cobra.Command{
 		Use: "generate PATH KEY...", Short: "Set fields of a secret to random passwords", Args: positional("PATH", "KEY..."), ValidArgsFunction: completePath,
-		Long:    "Set fields of a secret to random passwords of 32 letters and digits, without showing them. Other fields stay.",
+		Long: `Set fields of a secret to random passwords. Each password has 32 letters and
+digits and is not printed. Other fields are kept.`,
 		Example: "  conclave kv generate secret/app/cache password",
 		RunE: func(c *cobra.Command, args []string) error {
 			made := fields{values: map[string]any{}}
 			for _, key := range args[1:] {
 				if key == "" || strings.Contains(key, "=") {
-					return usage("name keys without values; `conclave kv patch` sets a value of your own")
+					return usage("specify keys without values; use `conclave kv patch` to set your own value")
 				}
 				value, err := generated.Generate()
 				if err != nil {

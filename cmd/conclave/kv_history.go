@@ -16,7 +16,7 @@ import (
 
 func kvHistory() *cobra.Command {
 	return &cobra.Command{
-		Use: "history PATH", Aliases: []string{"log"}, Short: "List the versions of a secret, and who wrote them", Args: positional("PATH"), ValidArgsFunction: completePath,
+		Use: "history PATH", Aliases: []string{"log"}, Short: "List the versions of a secret and their authors", Args: positional("PATH"), ValidArgsFunction: completePath,
 		Example: "  conclave kv history secret/app/db",
 		RunE: func(c *cobra.Command, args []string) error {
 			kv, path, err := secretAt(c, args[0])
@@ -32,7 +32,7 @@ func kvHistory() *cobra.Command {
 				all = append(all, written{args[0], v})
 				t.add(number(v.Number), when(v.Created), v.CreatedBy, stateOf(v))
 			}
-			return show(c, all, t.or(line("The secret has metadata, and no version yet.")))
+			return show(c, all, t.or(line("The secret has metadata but no versions.")))
 		},
 	}
 }
@@ -40,7 +40,7 @@ func kvHistory() *cobra.Command {
 func kvRollback() *cobra.Command {
 	var version uint32
 	c := &cobra.Command{
-		Use: "rollback PATH", Short: "Write an earlier value as a new version", Args: positional("PATH"), ValidArgsFunction: completePath,
+		Use: "rollback PATH", Short: "Restore an earlier version as a new version", Args: positional("PATH"), ValidArgsFunction: completePath,
 		Example: "  conclave kv rollback secret/app/db\n  conclave kv rollback secret/app/db --version 3",
 		RunE: func(c *cobra.Command, args []string) error {
 			kv, path, err := secretAt(c, args[0])
@@ -59,7 +59,7 @@ func kvRollback() *cobra.Command {
 			return showVersion(c, args[0], written, err)
 		},
 	}
-	c.Flags().Uint32Var(&version, "version", 0, "the `version` to go back to (default the one before the newest)")
+	c.Flags().Uint32Var(&version, "version", 0, "`version` to restore (default: the previous one)")
 	return c
 }
 
@@ -109,9 +109,9 @@ func kvDiff() *cobra.Command {
 			return show(c, all, t.or(linef("Versions %d and %d have the same value.", before.Version, after.Version)))
 		},
 	}
-	c.Flags().Uint32Var(&from, "from", 0, "the older `version` (default the one before --to)")
-	c.Flags().Uint32Var(&to, "to", 0, "the newer `version` (default the newest)")
-	c.Flags().BoolVar(&values, "show", false, "print the values, too")
+	c.Flags().Uint32Var(&from, "from", 0, "older `version` (default: the one before --to)")
+	c.Flags().Uint32Var(&to, "to", 0, "newer `version` (default: the latest)")
+	c.Flags().BoolVar(&values, "show", false, "also print the values")
 	return c
 }
 

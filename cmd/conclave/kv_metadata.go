@@ -15,7 +15,7 @@ import (
 )
 
 func kvMetadata() *cobra.Command {
-	return group("metadata", "Read and change what is known of a secret besides its value", withStale(metadataGet()), metadataPut(), metadataPurge())
+	return group("metadata", "Manage the metadata of secrets", withStale(metadataGet()), metadataPut(), metadataPurge())
 }
 
 // descriptionView has "version" and "metadata" as get and list have them, beside the fields that
@@ -28,7 +28,7 @@ type descriptionView struct {
 
 func metadataGet() *cobra.Command {
 	return &cobra.Command{
-		Use: "get PATH", Short: "Show metadata and versions", Args: positional("PATH"), ValidArgsFunction: completePath,
+		Use: "get PATH", Short: "Show the metadata and versions of a secret", Args: positional("PATH"), ValidArgsFunction: completePath,
 		Example: "  conclave kv metadata get secret/app/db",
 		RunE: func(c *cobra.Command, args []string) error {
 			kv, path, err := secretAt(c, args[0])
@@ -57,7 +57,7 @@ func stateOf(v client.Version) string {
 	case v.Deleted.IsZero():
 		return ""
 	case v.Deleted.After(time.Now()):
-		return "until " + when(v.Deleted)
+		return "to be deleted " + when(v.Deleted)
 	}
 	return "deleted " + when(v.Deleted)
 }
@@ -70,13 +70,13 @@ func metadataFacts(m client.Metadata) facts {
 		{"Sensitivity", m.Sensitivity},
 		{"Description", m.Description},
 		{"Expires", when(m.Expires)},
-		{"Versions kept", number(m.MaxVersions)},
+		{"Max versions", number(m.MaxVersions)},
 	}
 	if m.DeleteVersionAfter > 0 {
-		f = append(f, [2]string{"Versions deleted after", span.String(m.DeleteVersionAfter)})
+		f = append(f, [2]string{"Delete versions after", span.String(m.DeleteVersionAfter)})
 	}
 	if m.CASRequired {
-		f = append(f, [2]string{"Writes", "need --cas"})
+		f = append(f, [2]string{"Check-and-set", "required"})
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.Custom)) {
 		f = append(f, [2]string{name, m.Custom[name]})
@@ -88,7 +88,7 @@ func metadataPut() *cobra.Command {
 	var flags metadataFlags
 	c := &cobra.Command{
 		Use:   "put PATH",
-		Short: "Change metadata; what is not named stays",
+		Short: "Update the metadata of a secret; omitted fields are unchanged",
 		Example: `  conclave kv metadata put secret/app/db --owner payments --env production
   conclave kv metadata put secret/app/db --max-versions 50 --delete-version-after 90d
   conclave kv metadata put secret/app/db --custom team=payments,tier=1`,
@@ -97,7 +97,7 @@ func metadataPut() *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			fields := flags.fields(c)
 			if len(fields) == 0 {
-				return usage("there is nothing to change: name a field, such as --owner")
+				return usage("no changes given; specify a flag such as --owner")
 			}
 			kv, path, err := secretAt(c, args[0])
 			if err != nil {
@@ -106,19 +106,19 @@ func metadataPut() *cobra.Command {
 			if err := kv.SetMetadata(c.Context(), path, fields...); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"path": args[0]}, line("Changed."))
+			return show(c, map[string]string{"path": args[0]}, linef("Updated the metadata of %s.", printable(args[0])))
 		},
 	}
 	flags.register(c)
-	c.Flags().Uint32Var(&flags.maxVersions, "max-versions", 0, "how many versions are kept; 0 means 10")
-	c.Flags().Var(&flags.deleteAfter, "delete-version-after", "delete versions of this age; 0s means never")
-	c.Flags().BoolVar(&flags.casRequired, "cas-required", false, "demand --cas with every write")
+	c.Flags().Uint32Var(&flags.maxVersions, "max-versions", 0, "number of versions to keep; 0 means 10")
+	c.Flags().Var(&flags.deleteAfter, "delete-version-after", "soft-delete versions at this age; 0s means never")
+	c.Flags().BoolVar(&flags.casRequired, "cas-required", false, "require --cas on every write")
 	return c
 }
 
 func metadataPurge() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "purge PATH", Short: "Remove a secret with all its versions", Args: positional("PATH"), ValidArgsFunction: completePath,
+		Use: "purge PATH", Short: "Permanently delete a secret with all versions and metadata", Args: positional("PATH"), ValidArgsFunction: completePath,
 		Example: "  conclave kv metadata purge secret/app/old",
 		RunE: func(c *cobra.Command, args []string) error {
 			kv, path, err := secretAt(c, args[0])
@@ -133,14 +133,14 @@ func metadataPurge() *cobra.Command {
 			if d.Owner != "" {
 				owner = ", owned by " + printable(d.Owner)
 			}
-			err = confirm(c, "%s%s with its %d versions (newest: %d) will be gone for good.", printable(args[0]), owner, len(d.Versions), d.Current)
+			err = confirm(c, "This permanently deletes %s%s (%s, latest: %d).", printable(args[0]), owner, quantity(len(d.Versions), "version"), d.Current)
 			if err != nil {
 				return err
 			}
 			if err := kv.Purge(c.Context(), path); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"path": args[0]}, line("Gone."))
+			return show(c, map[string]string{"path": args[0]}, linef("Deleted %s and its %s.", printable(args[0]), quantity(len(d.Versions), "version")))
 		},
 	})
 }
@@ -158,13 +158,13 @@ type metadataFlags struct {
 func (m *metadataFlags) register(c *cobra.Command) {
 	f := c.Flags()
 	registerClass(c, &m.class)
-	f.StringVar(&m.owner, "owner", "", "the owner of the secret")
-	f.StringVar(&m.environment, "env", "", "where it is used, such as production")
-	f.StringVar(&m.sensitivity, "sensitivity", "", "how bad a leak would be")
-	f.StringVar(&m.description, "description", "", "a text for people")
-	f.StringToStringVar(&m.custom, "custom", nil, "any other facts, as `name=text`; an empty text removes one")
+	f.StringVar(&m.owner, "owner", "", "owner label, such as a team name")
+	f.StringVar(&m.environment, "env", "", "environment label, such as production")
+	f.StringVar(&m.sensitivity, "sensitivity", "", "sensitivity label, such as low or high")
+	f.StringVar(&m.description, "description", "", "human-readable description")
+	f.StringToStringVar(&m.custom, "custom", nil, "custom metadata as `key=value`; an empty value removes the key")
 	f.Lookup("custom").DefValue = ""
-	f.Var(&m.expires, "expires", "when the secret expires: a day, or a duration from now such as 90d")
+	f.Var(&m.expires, "expires", "expiration: a date, or a duration from now such as 90d")
 }
 
 // fields are the flags that were given.
@@ -213,7 +213,7 @@ func (classValue) Type() string { return "class" }
 
 func (v classValue) Set(name string) error {
 	if !slices.Contains(client.Classes, client.Class(name)) {
-		return errors.New("it is one of " + strings.Join(classNames(), ", "))
+		return errors.New("must be one of " + strings.Join(classNames(), ", "))
 	}
 	*v.name = name
 	return nil
@@ -228,6 +228,6 @@ func classNames() []string {
 }
 
 func registerClass(c *cobra.Command, name *string) {
-	c.Flags().Var(classValue{name}, "class", "kind of the secret: "+strings.Join(classNames(), ", "))
+	c.Flags().Var(classValue{name}, "class", "secret class: "+strings.Join(classNames(), ", "))
 	must(c.RegisterFlagCompletionFunc("class", cobra.FixedCompletions(classNames(), cobra.ShellCompDirectiveNoFileComp)))
 }

@@ -9,10 +9,12 @@ import (
 func kvReaders() *cobra.Command {
 	return &cobra.Command{
 		Use:   "readers PATH",
-		Short: "List who reads a secret, and which version they have",
-		Long: `List who reads a secret, the last one first, and which version they have.
+		Short: "List the readers of a secret and the versions they use",
+		Long: `List the readers of a secret and the versions they use. The most recent reader
+is listed first.
 
-Reads of the last seconds may be missing. A reader that confirms versions, as 'conclave run' does, counts by that alone.`,
+Reads from the last few seconds may be missing. For a reader that acknowledges
+versions, as "conclave run" does, only the acknowledged version is shown.`,
 		Example:           "  conclave kv readers secret/app/db",
 		Args:              positional("PATH"),
 		ValidArgsFunction: completePath,
@@ -31,9 +33,9 @@ Reads of the last seconds may be missing. A reader that confirms versions, as 'c
 			}
 			about := facts{{"Current version", number(all.Current)}}
 			if all.Forgotten > 0 {
-				about = append(about, [2]string{"Less recent readers", fmt.Sprint(all.Forgotten)})
+				about = append(about, [2]string{"Older readers not shown", fmt.Sprint(all.Forgotten)})
 			}
-			return show(c, all, sections{about, t.or(line("No reader is known. A read shows here within 10 seconds."))})
+			return show(c, all, sections{about, t.or(line("No readers found. A read appears here within 10 seconds."))})
 		},
 	}
 }

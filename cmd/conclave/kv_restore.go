@@ -11,19 +11,23 @@ func kvRestore() *cobra.Command {
 	request := new(conclavev1.RestoreSnapshotRequest)
 	c := &cobra.Command{
 		Use: "restore PATH", Short: "Restore a secret from a snapshot",
-		Long: `Restore a secret from a snapshot. You need the permissions to restore snapshots and to write the secret.
+		Long: `Restore a secret from a snapshot. You need permission to restore snapshots and
+to write the secret.
 
-A missing secret is restored with all its versions. An existing one gets the newest value of the snapshot as a new version, even if that
-value was destroyed since. Where no history is kept (kv-v1, or max_versions 1), the current value is replaced and lost.
+A missing secret is restored with all its versions. An existing secret gets the
+snapshot's latest value as a new version, even if that value has since been
+destroyed. Where no history is kept (kv-v1, or max_versions 1), the current
+value is overwritten.
 
-A snapshot of another cluster needs key shares of that cluster; in scripts they are lines of standard input.`,
+A snapshot of another cluster requires that cluster's key shares. In scripts,
+pass them on standard input, one per line.`,
 		Example:           "  conclave kv restore --from monday.archive secret/app/db",
 		Args:              positional("PATH"),
 		ValidArgsFunction: completePath,
 		RunE: func(c *cobra.Command, args []string) error {
 			mount, path := splitPath(c, args[0])
 			if from == "" || path == "" {
-				return usage("name a snapshot with --from, and a secret such as secret/app/db")
+				return usage("specify a snapshot with --from, and a secret such as secret/app/db")
 			}
 			config, err := configuration(c)
 			if err != nil {
@@ -41,14 +45,14 @@ A snapshot of another cluster needs key shares of that cluster; in scripts they 
 			if err != nil {
 				return err
 			}
-			text := "%s already has its value of %s."
+			text := "%s already matches the snapshot of %s."
 			switch {
 			case out.GetMissing() > 0:
 				text = "Restored %s from the snapshot of %s."
 			case out.GetReplaced() > 0:
-				text = "Replaced the value of %s with that of %s. The secret keeps no history, so the previous value is lost."
+				text = "Overwrote %s with its value from the snapshot of %s. The secret keeps no history, so the previous value is lost."
 			case out.GetDifferent() > 0:
-				text = "%s has its value of %s again."
+				text = "Restored the value of %s from the snapshot of %s."
 			}
 			for _, s := range out.GetSecrets() {
 				if s.GetReason() != "" {
@@ -58,7 +62,7 @@ A snapshot of another cluster needs key shares of that cluster; in scripts they 
 			return show(c, snapshotAnswer(out), linef(text, printable(args[0]), when(out.GetMade().AsTime())))
 		},
 	}
-	c.Flags().StringVar(&from, "from", "", "the snapshot `file`")
+	c.Flags().StringVar(&from, "from", "", "snapshot `file` to restore from")
 	allowRetiredKeys(c, request)
 	return c
 }

@@ -13,10 +13,10 @@ import (
 // and nothing brings back what was deleted.
 
 func deleteUnversioned(c *cobra.Command, on *chosen) error {
-	if err := confirm(c, "%s will be gone for good: its mount keeps no versions.", printable(on.name)); err != nil {
+	if err := confirm(c, "This permanently deletes %s, because its mount is not versioned.", printable(on.name)); err != nil {
 		return err
 	}
-	on.done = "%s is gone."
+	on.done = "Permanently deleted %s."
 	return on.kv.Purge(c.Context(), on.path)
 }
 
@@ -35,7 +35,7 @@ func replace(c *cobra.Command, kv *client.KV, old *client.Secret, value client.V
 func unchanged(c *cobra.Command, kv *client.KV, old *client.Secret) error {
 	now, err := kv.Get(c.Context(), old.Path)
 	if err == nil && string(now.Bytes()) != string(old.Bytes()) {
-		err = errors.New("somebody has written the secret meanwhile")
+		err = errors.New("the secret was modified concurrently")
 	}
 	return err
 }
@@ -47,7 +47,7 @@ func copyUnversioned(c *cobra.Command, from, to *chosen, moves bool) error {
 		return err
 	}
 	if moves {
-		if err := confirm(c, "%s will be gone for good once it is copied: its mount keeps no versions.", printable(from.name)); err != nil {
+		if err := confirm(c, "This permanently deletes %s after copying it, because its mount is not versioned.", printable(from.name)); err != nil {
 			return err
 		}
 	}
@@ -63,7 +63,7 @@ func copyUnversioned(c *cobra.Command, from, to *chosen, moves bool) error {
 			err = from.kv.Purge(c.Context(), from.path)
 		}
 		if err != nil {
-			return fmt.Errorf("the secret is copied, and still at %s, too: %w", printable(from.name), err)
+			return fmt.Errorf("the secret was copied, but %s was not deleted: %w", printable(from.name), err)
 		}
 	}
 	return showVersion(c, to.name, version, err)
@@ -74,7 +74,7 @@ func createUnversioned(c *cobra.Command, to *chosen, value client.Value) error {
 	_, err := to.kv.Get(c.Context(), to.path)
 	switch {
 	case err == nil:
-		return errors.New("there is a secret at the new path; `conclave kv delete` removes it")
+		return errors.New("a secret already exists at the destination; remove it with `conclave kv delete`")
 	case errors.Is(err, client.ErrNotFound):
 		_, err = to.kv.Put(c.Context(), to.path, value)
 	}

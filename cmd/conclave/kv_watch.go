@@ -16,10 +16,10 @@ func kvWatch() *cobra.Command {
 	var options client.WatchOptions
 	c := &cobra.Command{
 		Use:   "watch PATH",
-		Short: "Print changes as they happen",
-		Long: `Print changes of a secret as they happen, or of everything below a folder if the path ends with a slash.
-
-With -o json each event is a line. It ends when it is interrupted.`,
+		Short: "Stream changes to secrets",
+		Long: `Stream changes to a secret until interrupted. If PATH ends with a slash, the
+command watches every secret in that directory. With -o json, each event is one
+line.`,
 		Example: `  conclave kv watch secret/app/db
   conclave kv watch secret/app/ -o json | while read -r event; do ./reload "$event"; done`,
 		Args:              positional("PATH"),
@@ -47,8 +47,8 @@ With -o json each event is a line. It ends when it is interrupted.`,
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&options.Existing, "existing", false, "begin with what is there")
-	c.Flags().BoolVar(&options.Values, "values", false, "print the new values too")
+	c.Flags().BoolVar(&options.Existing, "existing", false, "list the existing secrets first")
+	c.Flags().BoolVar(&options.Values, "values", false, "also print the new values")
 	return c
 }
 
@@ -92,7 +92,7 @@ func eventText(v eventView) string {
 	what := fmt.Sprintf("version %d", v.Version)
 	switch {
 	case v.Event == client.Listing.String():
-		return "What is there:\n"
+		return "Existing secrets:\n"
 	case v.Event == client.Listed.String():
 		return "Changes:\n"
 	case v.Version == 0:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -17,28 +18,32 @@ func loginCommand() *cobra.Command {
 	var l login
 	c := &cobra.Command{
 		Use:   "login [VALUE]...",
-		Short: "Keep a cluster and an identity, so that other commands need no settings",
-		Long: `Keep a cluster and an identity as a context, in a file that only you may read.
+		Short: "Log in and save a context",
+		Long: `Log in and save a context. A context is a private file that stores the cluster
+addresses, the CA and your credentials for other commands.
 
-Give a certificate with its key, or be asked for a token. With --method an auth method makes the token: "oidc" by your browser, others from
-the values that they need. What is not given stays as it was; a new context begins with the cluster that
-is in use. With --addr or --namespace alone the identity stays too.`,
+Log in with a client certificate (--cert and --key), with an auth method
+(--method), or with a token, which the command prompts for. The oidc method
+opens a browser. Other methods take their fields as arguments.
+
+Settings that you omit are unchanged, and a new context starts with the current
+cluster. Passing only --addr or --namespace keeps your credentials.`,
 		Example: `  conclave login --addr n1.example,n2.example --ca ca.crt --cert alice.crt --key alice.key
-  conclave login --context staging --addr s1.example --ca staging.crt    # asks for a token
-  conclave login --context emergency < root-token                        # the same cluster as someone else
-  conclave login --addr n1.example,n2.example,n3.example                 # the same identity, more nodes
-  conclave login --method oidc role=developer                            # with your browser
-  conclave login --method userpass username=alice                        # asks for the password`,
+  conclave login --context staging --addr s1.example --ca staging.crt    # prompts for a token
+  conclave login --context emergency < root-token                        # same cluster, different identity
+  conclave login --addr n1.example,n2.example,n3.example                 # same identity, more nodes
+  conclave login --method oidc role=developer                            # opens a browser
+  conclave login --method userpass username=alice                        # prompts for the password`,
 		RunE: func(c *cobra.Command, args []string) error { return l.run(c, args) },
 	}
 	f := c.Flags()
-	f.StringSliceVar(&l.addresses, "addr", nil, "the nodes, as `host:port`")
-	f.StringVar(&l.ca, "ca", "", "`file` with the cluster's CA")
-	f.StringVar(&l.certificate, "cert", "", "`file` with your certificate")
-	f.StringVar(&l.key, "key", "", "`file` with its key")
-	f.StringVar(&l.namespace, "namespace", "", "the tenant")
-	f.StringVar(&l.method, "method", "", "the `type` of an auth method")
-	f.StringVar(&l.path, "path", "", "where it is, below auth/; as a rule its type")
+	f.StringSliceVar(&l.addresses, "addr", nil, "node addresses, as `host:port`")
+	f.StringVar(&l.ca, "ca", "", "CA certificate `file` of the cluster")
+	f.StringVar(&l.certificate, "cert", "", "client certificate `file`")
+	f.StringVar(&l.key, "key", "", "client key `file`")
+	f.StringVar(&l.namespace, "namespace", "", "namespace to save in the context")
+	f.StringVar(&l.method, "method", "", "auth method `type`: "+strings.Join(authTypes, ", "))
+	f.StringVar(&l.path, "path", "", "mount path under auth/ (default: the type)")
 	return givenOnce(withYes(c))
 }
 
@@ -50,10 +55,10 @@ type login struct {
 
 func (l *login) run(c *cobra.Command, args []string) error {
 	if l.method == "" && (len(args) > 0 || l.path != "") {
-		return usage("values are for an auth method: name it with --method")
+		return usage("key/value arguments require --method")
 	}
 	if (l.certificate == "") != (l.key == "") {
-		return usage("--cert and --key belong together")
+		return usage("--cert and --key must be used together")
 	}
 	name := contextName(c)
 	config, err := l.config(name)
@@ -88,7 +93,7 @@ func (l *login) run(c *cobra.Command, args []string) error {
 	default:
 		return undelivered{err} // the proof may have been good for one login
 	}
-	return show(c, map[string]any{"context": file, "addresses": config.Addresses}, linef("Logged in. The context is kept in %s.", file))
+	return show(c, map[string]any{"context": file, "addresses": config.Addresses}, linef("Logged in. Saved the context to %s.", file))
 }
 
 func keepLogin(c *cobra.Command, name string, config client.Config) (file string, err error) {
@@ -106,7 +111,7 @@ func spareKey(c *cobra.Command, name string, config client.Config) error {
 	if holder == "" || holder == holderOf(config) && bytes.Equal(old.CA, config.CA) {
 		return nil
 	}
-	return confirm(c, "The context holds the key of %s, which will be replaced; --context NAME keeps both.", holder)
+	return confirm(c, "This replaces the key of %s in the context. Use --context NAME to keep both.", holder)
 }
 
 func holderOf(config client.Config) string {
@@ -150,7 +155,7 @@ func (l *login) config(name string) (client.Config, error) {
 		*content = text
 	}
 	if len(config.Addresses) == 0 || len(config.CA) == 0 {
-		return config, usage("a new context needs --addr and --ca")
+		return config, usage("a new context requires --addr and --ca")
 	}
 	return config, nil
 }
@@ -184,7 +189,7 @@ func contextName(c *cobra.Command) string {
 
 func logoutCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "logout", Short: "Forget the context with its identity", Args: positional(),
+		Use: "logout", Short: "Delete a saved context and its credentials", Args: positional(),
 		Example: "  conclave logout\n  conclave logout --context staging",
 		RunE: func(c *cobra.Command, _ []string) error {
 			name := contextName(c)
@@ -194,14 +199,14 @@ func logoutCommand() *cobra.Command {
 			}
 			old, err := client.ReadContext(name)
 			if errors.Is(err, client.ErrNotFound) {
-				return show(c, map[string]string{}, linef("There is no context %s.", file))
+				return show(c, map[string]string{}, linef("No context exists at %s.", file))
 			}
 			if err := client.RemoveContext(name); err != nil {
 				return err
 			}
-			text := file + " is gone."
+			text := "Deleted the context " + file + "."
 			if len(old.Certificate) > 0 {
-				text += " The certificate in it stays valid: `conclave operator cert revoke` ends that."
+				text += " Its certificate is still valid; revoke it with `conclave operator cert revoke`."
 			}
 			return show(c, map[string]string{"context": file}, line(text))
 		},

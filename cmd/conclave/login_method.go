@@ -43,7 +43,7 @@ func (l *login) exchange(c *cobra.Command, cluster *client.Client, at string, fi
 	path := loginPath(at, fields)
 	if l.method == "userpass" {
 		if path == at+"/login" {
-			return nil, usage("name yourself: username=NAME")
+			return nil, usage("the userpass method requires username=NAME")
 		}
 		if fields["password"] == nil {
 			password, err := hiddenOrLine(c, "Password")

@@ -56,7 +56,7 @@ func loginByBrowser(c *cobra.Command, cluster *client.Client, at string, fields 
 	if err := json.Unmarshal(output, &page); err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
-	fmt.Fprintf(c.ErrOrStderr(), "Log in with your browser. If none opens, visit:\n\n    %s\n\n", page.Address)
+	fmt.Fprintf(c.ErrOrStderr(), "Complete the login in your browser. If it does not open, visit:\n\n    %s\n\n", page.Address)
 	if fields["skip_browser"] != "true" {
 		openBrowser(page.Address)
 	}
@@ -77,11 +77,11 @@ func loginByBrowser(c *cobra.Command, cluster *client.Client, at string, fields 
 func listenForBrowser(c *cobra.Command, port string, named bool) (net.Listener, error) {
 	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", port))
 	if err != nil && !named {
-		warn(c, "port "+port+" is in use, so the browser comes back to a free one; if the identity provider refuses that, name one it knows with port=PORT")
+		warn(c, "port "+port+" is in use, so the callback uses a free port; if the identity provider rejects it, pass an allowed port with port=PORT")
 		l, err = net.Listen("tcp", "127.0.0.1:0")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the browser could not come back, as another program listens at port %s; choose one with port=PORT: %w", port, err)
+		return nil, fmt.Errorf("cannot listen for the OIDC callback on port %s; choose another with port=PORT: %w", port, err)
 	}
 	return l, nil
 }
@@ -102,9 +102,9 @@ func comeBack(ctx context.Context, l net.Listener, address string) (code, state 
 			http.NotFound(w, r)
 			return
 		}
-		text := "You can close this page and go on in the terminal."
+		text := "You can close this page and return to the terminal."
 		if q.Get("code") == "" {
-			text = "The identity provider has refused the login. The terminal tells more."
+			text = "The identity provider rejected the login. See the terminal for details."
 		}
 		_, _ = fmt.Fprintf(w, "<!doctype html><title>Conclave</title><p>%s</p>", html.EscapeString(text))
 		select {
@@ -119,7 +119,7 @@ func comeBack(ctx context.Context, l net.Listener, address string) (code, state 
 	select {
 	case q := <-back:
 		if code = q.Get("code"); code == "" {
-			err = fmt.Errorf("the identity provider has refused the login: %s", printable(strings.TrimSpace(q.Get("error")+" "+q.Get("error_description"))))
+			err = fmt.Errorf("the identity provider rejected the login: %s", printable(strings.TrimSpace(q.Get("error")+" "+q.Get("error_description"))))
 		}
 		ending, end := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer end()
@@ -127,7 +127,7 @@ func comeBack(ctx context.Context, l net.Listener, address string) (code, state 
 		<-failed
 	case err = <-failed:
 	case <-ctx.Done():
-		err = errors.Join(errors.New("nobody has logged in with the browser"), server.Close())
+		err = errors.Join(errors.New("timed out waiting for the browser login"), server.Close())
 		<-failed
 	}
 	return code, state, err

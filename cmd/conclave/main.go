@@ -65,30 +65,35 @@ func execute(root *cobra.Command, args []string) (*cobra.Command, error) {
 }
 
 func rootCommand() *cobra.Command {
-	root := group("conclave", "Manage secrets",
-		kvCommand(), policyCommand(), tokenCommand(), leaseCommand(), shareSecretCommand(), unwrapCommand(), mountCommand(), namespaceCommand(), authCommand(), loginCommand(), logoutCommand(), whoamiCommand(), statusCommand(),
-		runCommand(), databaseCommand(), rotationCommand(), webhookCommand(), breakGlassCommand(), importCommand(), operatorCommand(), auditCommand(), serverCommand(), devCommand())
-	root.AddCommand(genericCommands()...)
+	root := group("conclave", "Manage secrets")
+	addGroup(root, "Common commands", kvCommand(), runCommand(), loginCommand(), logoutCommand(), whoamiCommand(), statusCommand(), devCommand())
+	addGroup(root, "API commands", append(genericCommands(), unwrapCommand())...)
+	addGroup(root, "Secrets", mountCommand(), databaseCommand(), leaseCommand(), rotationCommand(), shareSecretCommand(), importCommand(), webhookCommand())
+	addGroup(root, "Access control", authCommand(), policyCommand(), tokenCommand(), namespaceCommand())
+	addGroup(root, "Operations", serverCommand(), operatorCommand(), auditCommand(), breakGlassCommand())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.
 
-Try it:            conclave dev
-Store a secret:    conclave kv put secret/app/db user=app password
-Read it:           conclave kv get secret/app/db
+Get started:
+  conclave dev
+  conclave kv put secret/app/db user=app password
+  conclave kv get secret/app/db
 
-Commands find the cluster by the context that ` + "`conclave login`" + ` has written, or by CONCLAVE_ADDR, CONCLAVE_CACERT,
-CONCLAVE_CLIENT_CERT with CONCLAVE_CLIENT_KEY, or CONCLAVE_TOKEN.
+Commands connect with the context saved by "conclave login", or with
+CONCLAVE_ADDR, CONCLAVE_CACERT, and either CONCLAVE_TOKEN or
+CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY.
 
-They end with code 0, with 1 when the command line is wrong, or with 2 for what was refused, not found or failed.`
+Exit codes: 0 success, 1 usage error, 2 request denied, not found or failed.`
 	root.Version = version.String()
 	root.SilenceErrors, root.SilenceUsage = true, true
+	root.SetHelpFunc(func(c *cobra.Command, _ []string) { fmt.Fprint(c.OutOrStdout(), helpText(c)) })
 	root.SetFlagErrorFunc(flagError)
 	root.SetOut(results{quiet{os.Stdout}})
 	root.SetErr(quiet{os.Stderr})
 	flags := root.PersistentFlags()
-	flags.StringP("output", "o", "table", "format of the output: table, json or yaml")
-	flags.String("context", "", "the `name` that a login was kept under, for its cluster and identity (CONCLAVE_CONTEXT)")
-	flags.String("namespace", "", "the tenant, such as team/api, instead of that of the context (CONCLAVE_NAMESPACE)")
-	flags.Duration("timeout", defaultTimeout, "how long to try when the cluster is not ready")
+	flags.StringP("output", "o", "table", "output format: table, json or yaml")
+	flags.String("context", "", "`name` of the saved context to use (CONCLAVE_CONTEXT)")
+	flags.String("namespace", "", "namespace, such as team/api; overrides the context (CONCLAVE_NAMESPACE)")
+	flags.Duration("timeout", defaultTimeout, "how long to retry while the cluster is unavailable")
 	must(root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)))
 	must(root.RegisterFlagCompletionFunc("context", completeContext))
 	markFailures(root)
@@ -148,9 +153,9 @@ func markFailures(c *cobra.Command) {
 
 // next are steps for errors whose message names none.
 var next = map[client.Reason]string{
-	client.ErrSealed:        "Give key shares with `conclave operator unseal`.",
-	client.ErrUnavailable:   "Check that the nodes run, and the addresses in CONCLAVE_ADDR or the context; `conclave status` asks them.",
-	client.ErrUnimplemented: "The cluster may be older than this command: compare `conclave status` and `conclave --version`.",
+	client.ErrSealed:        "Run `conclave operator unseal` to unseal it.",
+	client.ErrUnavailable:   "Check that the nodes are running and that CONCLAVE_ADDR or the context has the right addresses, then run `conclave status`.",
+	client.ErrUnimplemented: "The server may be older than this command: compare `conclave status` and `conclave version`.",
 }
 
 const denial = "permission denied"

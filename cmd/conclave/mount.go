@@ -12,7 +12,7 @@ import (
 )
 
 func mountCommand() *cobra.Command {
-	return group("mount", "Enable, disable and list secrets engines", mountEnable(), mountDisable(), mountList())
+	return group("mount", "Manage secrets engine mounts by path", mountEnable(), mountDisable(), mountList())
 }
 
 type mountView struct {
@@ -26,10 +26,10 @@ func mountEnable() *cobra.Command {
 	var m conclavev1.Mount
 	c := &cobra.Command{
 		Use:   "enable PATH",
-		Short: "Mount a secrets engine",
+		Short: "Mount a secrets engine at a path",
 		Example: `  conclave mount enable team
   conclave mount enable payments --require class,owner --description "Card payments"
-  conclave mount enable old --type kv-v1      # for programs that know no versions`,
+  conclave mount enable old --type kv-v1      # unversioned`,
 		Args: positional("PATH"),
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -40,12 +40,12 @@ func mountEnable() *cobra.Command {
 			if _, err := cluster.Sys().EnableMount(c.Context(), &conclavev1.EnableMountRequest{Mount: &m}); err != nil {
 				return err
 			}
-			return show(c, mountView{m.Path, m.Type, m.Description, m.RequiredMetadata}, line("Enabled."+firstWrite(&m)))
+			return show(c, mountView{m.Path, m.Type, m.Description, m.RequiredMetadata}, linef("Enabled the %s secrets engine at %s/.%s", printable(m.Type), printable(m.Path), firstWrite(&m)))
 		},
 	}
-	c.Flags().StringVar(&m.Type, "type", "kv", "the engine")
-	c.Flags().StringVar(&m.Description, "description", "", "a text for people")
-	c.Flags().StringSliceVar(&m.RequiredMetadata, "require", nil, "metadata that each new secret must have: class, owner, environment")
+	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv, kv-v1 or database")
+	c.Flags().StringVar(&m.Description, "description", "", "human-readable description")
+	c.Flags().StringSliceVar(&m.RequiredMetadata, "require", nil, "labels that every new secret must have: class, owner, environment")
 	return c
 }
 
@@ -69,7 +69,7 @@ func required(metadata []string) (flags string) {
 
 func mountDisable() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "disable PATH", Short: "Remove a mount with everything in it", Args: positional("PATH"), ValidArgsFunction: completeMounts,
+		Use: "disable PATH", Short: "Disable a secrets engine and delete its data", Args: positional("PATH"), ValidArgsFunction: completeMounts,
 		Example: "  conclave mount disable team",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -81,13 +81,13 @@ func mountDisable() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := confirm(c, "The mount %s with %s will be gone for good.", printable(path), content); err != nil {
+			if err := confirm(c, "This permanently deletes the mount %s/ and %s.", printable(path), content); err != nil {
 				return err
 			}
 			if _, err := cluster.Sys().DisableMount(c.Context(), &conclavev1.DisableMountRequest{Path: path}); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"path": path}, line("Gone."))
+			return show(c, map[string]string{"path": path}, linef("Disabled the secrets engine at %s/.", printable(path)))
 		},
 	})
 }
@@ -98,7 +98,7 @@ func countSecrets(c *cobra.Command, kv *client.KV) (string, error) {
 	n := 0
 	for _, err := range kv.ListAll(c.Context(), "") {
 		if errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrUnimplemented) { // no mount of versioned secrets
-			return "all that it holds", nil
+			return "all its data", nil
 		}
 		if err != nil {
 			return "", err
@@ -115,7 +115,7 @@ func countSecrets(c *cobra.Command, kv *client.KV) (string, error) {
 
 func mountList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the mounts", Args: positional(),
+		Use: "list", Short: "List the enabled secrets engines", Args: positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {

@@ -14,13 +14,16 @@ import (
 )
 
 func namespaceCommand() *cobra.Command {
-	c := group("namespace", "Make, lock, seal and delete tenants",
+	c := group("namespace", "Manage namespaces",
 		namespaceCreate(), namespaceList(), namespaceRead(), namespaceLock(), namespaceUnlock(), namespaceShares(), namespaceSeal(), namespaceUnseal(),
 		namespaceDelete(), verifyReceipt())
-	c.Long = `Make, lock, seal and delete tenants.
+	c.Long = `Manage namespaces.
 
-A namespace has mounts, policies, identities and keys of its own. What is in it cannot be reached from beside it. Commands work in it with
---namespace, and these work on the namespaces inside of that one.`
+Each namespace has its own mounts, policies, identities and encryption keys. An
+identity cannot access sibling or parent namespaces.
+
+Pass --namespace to run any command in a namespace. The commands below then
+manage its child namespaces.`
 	return c
 }
 
@@ -54,7 +57,7 @@ func (n *namespaceView) holders() string {
 	if n.Shares == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("%d, of which any %d unseal it", n.Shares, n.Threshold)
+	return fmt.Sprintf("%d, threshold %d", n.Shares, n.Threshold)
 }
 
 // callNamespace makes a call that answers with a namespace.
@@ -77,18 +80,18 @@ func callNamespace(c *cobra.Command, verb, path string, input any, text func(*na
 func namespaceCreate() *cobra.Command {
 	var description string
 	c := &cobra.Command{
-		Use: "create NAME", Short: "Make a namespace, with keys of its own", Args: positional("NAME"),
+		Use: "create NAME", Short: "Create a namespace", Args: positional("NAME"),
 		Example: `  conclave namespace create team --description "Payments"
   conclave mount enable secret --namespace team
   conclave namespace create team/api`,
 		RunE: func(c *cobra.Command, args []string) error {
 			name := trimSlash(args[0])
 			return callNamespace(c, "write", namespacePath("namespaces", name), map[string]string{"description": description}, func(*namespaceView) sections {
-				return sections{linef("Made. It is empty: begin with `conclave mount enable secret --namespace %s`.", printable(inside(c, name)))}
+				return sections{linef("Created the namespace %s. Next, run `conclave mount enable secret --namespace %[1]s`.", printable(inside(c, name)))}
 			})
 		},
 	}
-	c.Flags().StringVar(&description, "description", "", "a text for people")
+	c.Flags().StringVar(&description, "description", "", "human-readable description")
 	return c
 }
 
@@ -109,10 +112,10 @@ func inside(c *cobra.Command, name string) string {
 
 func namespaceRead() *cobra.Command {
 	return &cobra.Command{
-		Use: "read NAME", Short: "Describe a namespace", Args: positional("NAME"),
+		Use: "read NAME", Short: "Show a namespace", Args: positional("NAME"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return callNamespace(c, "read", namespacePath("namespaces", trimSlash(args[0])), nil, func(n *namespaceView) sections {
-				return sections{facts{{"Name", n.Name}, {"Id", n.ID}, {"Description", n.Description}, {"State", n.state()}, {"Shares", n.holders()}, {"Made", when(n.Created)}}}
+				return sections{facts{{"Name", n.Name}, {"ID", n.ID}, {"Description", n.Description}, {"State", n.state()}, {"Key shares", n.holders()}, {"Created", when(n.Created)}}}
 			})
 		},
 	}
@@ -120,10 +123,10 @@ func namespaceRead() *cobra.Command {
 
 func namespaceLock() *cobra.Command {
 	return &cobra.Command{
-		Use: "lock NAME", Short: "Refuse everything in a namespace until it is unlocked", Args: positional("NAME"),
+		Use: "lock NAME", Short: "Lock a namespace to reject all requests", Args: positional("NAME"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return callNamespace(c, "write", namespacePath("namespaces-lock", trimSlash(args[0])), nil, func(*namespaceView) sections {
-				return sections{line("Locked. Nobody in it or above it reads or writes what it holds; `conclave namespace unlock` opens it again.")}
+				return sections{linef("Locked the namespace %s. All requests to it are rejected until `conclave namespace unlock`.", printable(inside(c, trimSlash(args[0]))))}
 			})
 		},
 	}
@@ -131,10 +134,10 @@ func namespaceLock() *cobra.Command {
 
 func namespaceUnlock() *cobra.Command {
 	return &cobra.Command{
-		Use: "unlock NAME", Short: "Let a locked namespace answer again", Args: positional("NAME"),
+		Use: "unlock NAME", Short: "Unlock a namespace", Args: positional("NAME"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return callNamespace(c, "write", namespacePath("namespaces-unlock", trimSlash(args[0])), nil, func(*namespaceView) sections {
-				return sections{line("Unlocked.")}
+				return sections{linef("Unlocked the namespace %s.", printable(inside(c, trimSlash(args[0]))))}
 			})
 		},
 	}
@@ -142,7 +145,7 @@ func namespaceUnlock() *cobra.Command {
 
 func namespaceList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the namespaces", Args: positional(),
+		Use: "list", Short: "List namespaces", Args: positional(),
 		Example: "  conclave namespace list\n  conclave namespace list --namespace team",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -160,7 +163,7 @@ func namespaceList() *cobra.Command {
 			if err := json.Unmarshal(output, &found); err != nil {
 				return err
 			}
-			all, text := []*namespaceView{}, newTable("NAME", "STATE", "MADE", "DESCRIPTION")
+			all, text := []*namespaceView{}, newTable("NAME", "STATE", "CREATED", "DESCRIPTION")
 			for _, key := range found.Keys {
 				n := found.Info[key]
 				all = append(all, n)
@@ -175,13 +178,16 @@ func namespaceDelete() *cobra.Command {
 	var file string
 	var force bool
 	c := &cobra.Command{
-		Use: "delete NAME", Short: "Destroy the keys of a namespace, and with them all that it holds", Args: positional("NAME"),
-		Long: `Destroy the keys of a namespace, and with them all that it holds: secrets, identities, and the namespaces in it.
+		Use: "delete NAME", Short: "Delete a namespace and destroy its encryption keys", Args: positional("NAME"),
+		Long: `Delete a namespace and destroy its encryption keys. This permanently deletes its
+secrets, identities and child namespaces.
 
-Nobody is served in the namespace from then on. If its mounts have given something that has to be taken back, such as accounts in databases, that
-comes first, and this command waits for it. The cluster goes on if it is interrupted, and the same command then waits again.
+The namespace stops serving requests immediately. Its leases, such as dynamic
+database credentials, are revoked first, and the command waits for that. If you
+interrupt the command, the deletion continues; run it again to keep waiting.
 
-The cluster signs a receipt that says so. Keep it with --receipt, or it is printed; anybody can check it offline.`,
+The cluster signs a deletion receipt that anyone can verify offline. The receipt
+is printed, or saved with --receipt.`,
 		Example: "  conclave namespace delete team --receipt team.receipt\n  conclave namespace verify-receipt team.receipt",
 		RunE: func(c *cobra.Command, args []string) error {
 			name := trimSlash(args[0])
@@ -197,7 +203,7 @@ The cluster signs a receipt that says so. Keep it with --receipt, or it is print
 				}
 			}
 			if err == nil { // of one that is gone there may be a receipt
-				if err := confirm(c, "The namespace %s will be gone for good, with all secrets, identities and namespaces in it.", printable(inside(c, name))); err != nil {
+				if err := confirm(c, "This permanently deletes the namespace %s with all its secrets, identities and child namespaces.", printable(inside(c, name))); err != nil {
 					return err
 				}
 			}
@@ -214,15 +220,15 @@ The cluster signs a receipt that says so. Keep it with --receipt, or it is print
 			if err != nil {
 				return err
 			}
-			text := append(sections{line("Gone. Its keys are destroyed.")}, ending.remains()...)
+			text := append(sections{linef("Deleted the namespace %s and destroyed its keys.", printable(inside(c, name)))}, ending.remains()...)
 			if file == "" {
-				text = append(text, line("The receipt, for `conclave namespace verify-receipt`:"), line(receipt))
+				text = append(text, line("Deletion receipt (verify it with `conclave namespace verify-receipt`):"), line(receipt))
 			}
 			return show(c, json.RawMessage(receipt), text)
 		},
 	}
-	c.Flags().StringVar(&file, "receipt", "", "a new `file` for the receipt")
-	c.Flags().BoolVar(&force, "force", false, "do not wait for the targets: list the accounts that remain there")
+	c.Flags().StringVar(&file, "receipt", "", "write the receipt to this new `file`")
+	c.Flags().BoolVar(&force, "force", false, "do not wait for lease revocation; list the accounts left in external systems")
 	return givenOnce(withYes(c))
 }
 
@@ -249,10 +255,11 @@ func keepReceipt(file string, destroy func() ([]byte, error)) ([]byte, error) {
 func verifyReceipt() *cobra.Command {
 	var authority string
 	c := &cobra.Command{
-		Use: "verify-receipt FILE", Short: "Check the receipt of a deleted namespace, offline", Args: positional("FILE"),
-		Long: `Check the receipt of a deleted namespace. No cluster is asked.
+		Use: "verify-receipt FILE", Short: "Verify a namespace deletion receipt offline", Args: positional("FILE"),
+		Long: `Verify a namespace deletion receipt offline.
 
-The signature must be that of the cluster's authority, which --ca names; as a rule it is the one of your context.`,
+The receipt must be signed by the cluster's CA. By default, the CA comes from
+your context.`,
 		Example: "  conclave namespace verify-receipt team.receipt --ca ca.crt",
 		RunE: func(c *cobra.Command, args []string) error {
 			receipt, err := readAll(c, args[0])
@@ -269,21 +276,21 @@ The signature must be that of the cluster's authority, which --ca names; as a ru
 			}
 			text := sections{facts{
 				{"Namespace", s.GetNamespace()},
-				{"Id", s.GetNamespaceId()},
+				{"ID", s.GetNamespaceId()},
 				{"Cluster", s.GetCluster()},
 				{"Destroyed", when(s.GetDestroyed().AsTime())},
 				{"Covered", s.GetCovers()},
 				{"Not covered", s.GetDoesNotCover()},
-			}, line("The receipt is signed by the cluster's authority.")}
+			}, line("The receipt is signed by the cluster's CA.")}
 			if len(trusted) == 0 {
-				text[1] = line("The receipt is whole, but nothing tells whose it is: name the cluster's authority with --ca.")
+				text[1] = line("The receipt is intact, but its issuer is not verified. Pass the cluster's CA with --ca.")
 			}
 			archives := []archiveView{}
 			for _, a := range s.GetArchives() {
 				archives = append(archives, archiveOf(a))
 			}
 			if len(archives) > 0 {
-				text = append(text, line("These archives had the keys when the namespace was deleted:"), archiveTable(archives))
+				text = append(text, line("These snapshots contained the keys when the namespace was deleted:"), archiveTable(archives))
 			}
 			return show(c, map[string]any{
 				"namespace": s.GetNamespace(), "id": s.GetNamespaceId(), "cluster": s.GetCluster(), "destroyed": s.GetDestroyed().AsTime(),
@@ -291,6 +298,6 @@ The signature must be that of the cluster's authority, which --ca names; as a ru
 			}, text)
 		},
 	}
-	c.Flags().StringVar(&authority, "ca", "", "`file` with the cluster's CA")
+	c.Flags().StringVar(&authority, "ca", "", "CA certificate `file` of the cluster")
 	return c
 }

@@ -46,12 +46,12 @@ func (v *endView) await(c *cobra.Command, output []byte, again func() ([]byte, e
 			return output, nil
 		}
 		if !told {
-			c.PrintErrln("Nobody is served in the namespace any more. Its keys go once its leases are taken back at their targets.")
+			c.PrintErrln("The namespace no longer serves requests. Its keys are removed once its leases are revoked.")
 			told = true
 		}
-		busy.start(fmt.Sprintf("leases to take back: %d", v.Left))
+		busy.start(fmt.Sprintf("leases left to revoke: %d", v.Left))
 		if !sleep.For(c.Context(), time.Second) {
-			return nil, errors.New("the cluster goes on by itself; the same command waits again")
+			return nil, errors.New("the operation continues on the cluster; run the command again to keep waiting")
 		}
 		var err error
 		if output, err = again(); err != nil {
@@ -65,11 +65,11 @@ func (v *endView) remains() sections {
 	if len(v.Accounts) == 0 {
 		return nil
 	}
-	text := newTable("REMAINS", "MOUNT")
+	text := newTable("ACCOUNT", "MOUNT")
 	for _, a := range v.Accounts {
 		text.add(a.Subject, path.Join(a.Namespace, a.Mount))
 	}
-	all := sections{line("This remains at the targets:"), text}
+	all := sections{line("These accounts remain in external systems:"), text}
 	if more := v.Left - uint64(len(v.Accounts)); v.Left > uint64(len(v.Accounts)) {
 		all = append(all, linef("And up to %d more.", more))
 	}

@@ -34,7 +34,7 @@ func TestEndOfNamespaceIsAwaited(t *testing.T) {
 		if err != nil || string(output) != answers[2] {
 			t.Errorf("the last answer is %s, %v", output, err)
 		}
-		if strings.Count(said.String(), "\n") != 1 || !strings.Contains(said.String(), "once its leases are taken back") {
+		if strings.Count(said.String(), "\n") != 1 || !strings.Contains(said.String(), "once its leases are revoked") {
 			t.Errorf("meanwhile it says %q", said.String())
 		}
 		if text := v.remains().String(); !strings.Contains(text, "v-app") || !strings.Contains(text, "api/db") {

@@ -14,11 +14,13 @@ import (
 func namespaceShares() *cobra.Command {
 	var h handout
 	c := &cobra.Command{
-		Use: "shares NAME", Short: "Make the shares that open a namespace once it is sealed", Args: positional("NAME"),
-		Long: `Make the shares that open a namespace once it is sealed. That works once for each namespace; if
-the shares could not be written, they do not count, and it works again.
+		Use: "shares NAME", Short: "Generate the key shares that unseal a namespace", Args: positional("NAME"),
+		Long: `Generate the key shares that unseal a namespace. You can do this once per
+namespace. If the shares cannot be saved, they are discarded and you can run the
+command again.
 
-The answer holds the only copy. With --recipient nobody but the holders sees them, not even who runs this.`,
+The output is the only copy of the shares. With --recipient, each share is
+encrypted to its holder, so the operator never sees it.`,
 		Example: `  conclave namespace shares team --threshold 2 --recipient age1alice... --recipient age1bob... --recipient age1carol...
   conclave namespace shares team --out /media/usb`,
 		RunE: func(c *cobra.Command, args []string) error { return h.share(c, trimSlash(args[0])) },
@@ -60,28 +62,28 @@ func (h *handout) share(c *cobra.Command, name string) error {
 		return errors.Join(err, files.discard())
 	}
 	v := sharesView{Threshold: h.threshold}
-	text := sections{linef("Any %d of these %d shares open the namespace %s once it is sealed.", h.threshold, h.shares, printable(inside(c, name)))}
+	text := sections{linef("Any %d of these %d key shares unseal the namespace %s.", h.threshold, h.shares, printable(inside(c, name)))}
 	if len(files) > 0 {
 		var contents [][]byte
 		for i, share := range made.Shares {
 			contents = append(contents, []byte(share))
 			v.Files = append(v.Files, files[i].Name())
 		}
-		text = append(text, linef("They are in %s. Give each to another person, and delete the files.", h.out))
+		text = append(text, linef("Wrote the shares to %s. Give each share to a different person, then delete the files.", h.out))
 		err = files.write(contents...)
 	} else {
 		v.Shares = made.Shares
-		text = append(text, line("This is the only time that they are shown. Give each to another person."))
+		text = append(text, line("The shares are shown only once. Give each share to a different person."))
 		for n, share := range made.Shares {
 			text = append(text, linef("Share %d:\n%s", n+1, share))
 		}
 		err = errors.Join(show(c, v, text), flushed())
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("the shares could not be kept, so they do not count; run this again for others: %w", err), files.discard())
+		return errors.Join(fmt.Errorf("the shares could not be saved and are not valid; run the command again: %w", err), files.discard())
 	}
 	if _, err := cluster.Call(c.Context(), "write", path, map[string]string{"confirmation": made.Confirmation}); err != nil {
-		return fmt.Errorf("the shares may not count: run this again, and destroy them if it makes others (%w)", err)
+		return fmt.Errorf("the shares may not be valid; run the command again, and destroy these shares if it generates new ones (%w)", err)
 	}
 	if len(files) > 0 {
 		return show(c, v, text)
@@ -92,16 +94,18 @@ func (h *handout) share(c *cobra.Command, name string) error {
 func namespaceSeal() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use: "seal NAME", Short: "Close a namespace to everybody until the holders of its shares open it", Args: positional("NAME"),
-		Long: `Close a namespace to everybody until the holders of its shares open it.
+		Use: "seal NAME", Short: "Seal a namespace until its key holders unseal it", Args: positional("NAME"),
+		Long: `Seal a namespace until its key holders unseal it.
 
-Its keys leave the cluster. Nobody reads what it holds then, operators with all disks and with the cluster's own shares included.
+Sealing removes the namespace's keys from the cluster. Its data is then
+unreadable, even to an operator who has every disk and the cluster's key shares.
 
-If its mounts have given something that has to be taken back, such as accounts in databases, that comes first, and this command waits for it. With
---force it comes when the namespace is unsealed.`,
+Its leases, such as dynamic database credentials, are revoked first, and the
+command waits for that. With --force, they are revoked after the namespace is
+unsealed.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			name := trimSlash(args[0])
-			if err := confirm(c, "Nobody opens the namespace %s again without the holders of its shares.", printable(inside(c, name))); err != nil {
+			if err := confirm(c, "This seals the namespace %s. Only its key holders can unseal it.", printable(inside(c, name))); err != nil {
 				return err
 			}
 			cluster, err := connect(c)
@@ -123,21 +127,25 @@ If its mounts have given something that has to be taken back, such as accounts i
 			if err := json.Unmarshal(output, n); err != nil {
 				return err
 			}
-			text := sections{line("Sealed. The holders of its shares open it with `conclave namespace unseal`.")}
+			text := sections{linef("Sealed the namespace %s. Its key holders can unseal it with `conclave namespace unseal`.", printable(inside(c, name)))}
 			return show(c, n, append(text, ending.remains()...))
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "do not wait for the targets: list the accounts that remain there until the namespace is unsealed")
+	c.Flags().BoolVar(&force, "force", false, "do not wait for lease revocation; list the accounts that remain until the namespace is unsealed")
 	return withYes(c)
 }
 
 func namespaceUnseal() *cobra.Command {
 	return &cobra.Command{
-		Use: "unseal NAME", Short: "Open a sealed namespace with its shares", Args: positional("NAME"),
-		Long: `Open a sealed namespace with its shares.
+		Use: "unseal NAME", Short: "Unseal a namespace with its key shares", Args: positional("NAME"),
+		Long: `Unseal a namespace with its key shares.
 
-It asks until enough are given. Holders may run it on different machines, one share each: end it with Ctrl-C after yours. In scripts it reads
-standard input, a share a line. A holder needs no identity. Whose context is in the sealed namespace itself adds --namespace "".`,
+The command prompts for shares until the threshold is reached. Key holders can
+run it on different machines: enter your share, then press Ctrl-C. In scripts,
+pass shares on standard input, one per line.
+
+No login is required. If your context uses the sealed namespace, add --namespace
+"".`,
 		Example: "  conclave namespace unseal team\n  cat share-1 share-2 share-3 | conclave namespace unseal team",
 		RunE:    func(c *cobra.Command, args []string) error { return unsealNamespace(c, trimSlash(args[0])) },
 	}
@@ -160,13 +168,13 @@ func unsealNamespace(c *cobra.Command, name string) error {
 		answer, err := giveShare(c, cluster, name, share)
 		switch {
 		case errors.Is(err, client.ErrInvalid):
-			fmt.Fprintf(c.ErrOrStderr(), "Not accepted: %v\n", err)
+			fmt.Fprintf(c.ErrOrStderr(), "Share rejected: %v\n", err)
 			continue
 		case err != nil:
 			return err
 		}
 		if shares.accepted(c, answer.Sealed, answer.Progress, answer.Threshold); !answer.Sealed {
-			return show(c, answer, line("The namespace is open."))
+			return show(c, answer, linef("Unsealed the namespace %s.", printable(inside(c, name))))
 		}
 	}
 }

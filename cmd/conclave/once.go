@@ -26,7 +26,7 @@ type results struct{ io.Writer }
 func (r results) Write(b []byte) (int, error) {
 	n, err := r.Writer.Write(b)
 	if err != nil {
-		err = undelivered{fmt.Errorf("the answer could not be written: %w", err)}
+		err = undelivered{fmt.Errorf("failed to write the response: %w", err)}
 	}
 	return n, err
 }
@@ -38,7 +38,7 @@ func flushed() error {
 		return nil
 	}
 	if err := os.Stdout.Sync(); err != nil {
-		return undelivered{fmt.Errorf("the answer could not be written: %w", err)}
+		return undelivered{fmt.Errorf("failed to write the response: %w", err)}
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ const keyFlag = "idempotency-key"
 // givenOnce is for commands whose answer the cluster gives a single time, such as a token. It makes
 // their call under a key, and names that key if the answer does not arrive.
 func givenOnce(c *cobra.Command) *cobra.Command {
-	c.Flags().String(keyFlag, "", "get the answer of an earlier call again, by the `key` that its error has named")
+	c.Flags().String(keyFlag, "", "replay the response of an earlier request, using the `key` from its error message")
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		keepRunning()
@@ -66,7 +66,7 @@ func givenOnce(c *cobra.Command) *cobra.Command {
 			err = flushed()
 		}
 		if errors.As(err, new(undelivered)) {
-			err = fmt.Errorf("%w\nFor ten minutes the same command gets the same answer with --%s %s", err, keyFlag, key)
+			err = fmt.Errorf("%w\nTo get the same response, repeat the command within 10 minutes with --%s %s", err, keyFlag, key)
 		}
 		return err
 	}

@@ -10,11 +10,12 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 func operatorCommand() *cobra.Command {
-	return group("operator", "Set up and run a cluster",
+	return group("operator", "Initialize and operate a cluster",
 		operatorInit(), operatorUnseal(), operatorStatus(), operatorMembers(), operatorJoinToken(), operatorJoin(),
 		operatorRemove(), operatorRole(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorSeal(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshotCommand(), drCommand(), certCommand(), caCommand())
 }
@@ -72,7 +73,7 @@ func listMembers(c *cobra.Command, cluster *client.Client) ([]memberView, error)
 
 func operatorMembers() *cobra.Command {
 	return &cobra.Command{
-		Use: "members", Short: "List the nodes and their sites", Args: positional(),
+		Use: "members", Short: "List the cluster's nodes and datacenters", Args: positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -89,8 +90,10 @@ func operatorMembers() *cobra.Command {
 
 func operatorSeal() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "seal", Short: "Make all nodes forget the keys, now", Args: positional(),
-		Long: "Make all nodes forget the keys, now. Nothing is lost; key shares open the cluster again.",
+		Use: "seal", Short: "Seal the cluster", Args: positional(),
+		Long: `Seal the cluster. Every node discards its encryption keys and stops serving
+requests. No data is lost. Run "conclave operator unseal" with the key shares to
+resume.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -101,30 +104,31 @@ func operatorSeal() *cobra.Command {
 				return err
 			}
 			if status.GetSealed() {
-				return show(c, statusOf(status), line("The cluster is sealed already."))
+				return show(c, statusOf(status), line("The cluster is already sealed."))
 			}
 			for _, alarm := range status.GetAlarms() {
-				if strings.Contains(alarm, "the key shares of generation ") { // of an unconfirmed rekey, at every node
+				if strings.Contains(alarm, phrase.UnconfirmedShares) { // of an unconfirmed rekey, at every node
 					warn(c, alarm)
 				}
 			}
-			err = confirm(c, "All nodes stop serving until %d key shares are given.", status.GetThreshold())
+			err = confirm(c, "This seals the cluster. All nodes stop serving requests until %d key shares are provided.", status.GetThreshold())
 			if err != nil {
 				return err
 			}
 			if _, err := cluster.Sys().Seal(c.Context(), new(conclavev1.SealRequest)); err != nil {
 				return err
 			}
-			return show(c, map[string]bool{"sealed": true}, line("Sealed. `conclave operator unseal` opens the cluster again."))
+			return show(c, map[string]bool{"sealed": true}, line("Sealed the cluster. Run `conclave operator unseal` to unseal it."))
 		},
 	})
 }
 
 func operatorRemove() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "remove NODE", Short: "Remove a node for good", Args: positional("NODE"), ValidArgsFunction: completeNode,
-		Long: `Remove a node for good. It is refused from now on, even with its old certificate; to come back it joins anew with an empty data
-directory. Wipe its disk.`,
+		Use: "remove NODE", Short: "Permanently remove a node from the cluster", Args: positional("NODE"), ValidArgsFunction: completeNode,
+		Long: `Permanently remove a node from the cluster. The cluster rejects the node from
+then on, even with its old certificate. Wipe its disk. To rejoin, the node must
+start with an empty data directory.`,
 		Example: "  conclave operator remove n3",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -144,15 +148,15 @@ directory. Wipe its disk.`,
 				}
 			}
 			if node == "" {
-				return fmt.Errorf("there is no node %q; `conclave operator members` lists them", args[0])
+				return fmt.Errorf("no node %q; run `conclave operator members`", args[0])
 			}
-			if err := confirm(c, "The node %s will be removed for good; %d voters stay.", node, rest); err != nil {
+			if err := confirm(c, "This permanently removes the node %s. Remaining voters: %d.", node, rest); err != nil {
 				return err
 			}
 			if _, err := cluster.Sys().RemoveMember(c.Context(), &conclavev1.RemoveMemberRequest{NodeId: args[0]}); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"removed": args[0]}, linef("%s is removed. Stop it and delete its data directory, except for the folder audit.", args[0]))
+			return show(c, map[string]string{"removed": args[0]}, linef("Removed the node %s. Stop it and delete its data directory, except for the audit subdirectory.", args[0]))
 		},
 	})
 }
@@ -178,8 +182,8 @@ func completeNode(c *cobra.Command, args []string, _ string) ([]string, cobra.Sh
 
 func operatorTransfer() *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer [NODE]", Short: "Hand leadership to another node", Args: positional("[NODE]"), ValidArgsFunction: completeNode,
-		Example: "  conclave operator transfer       # before work on the leader\n  conclave operator transfer n2",
+		Use: "transfer [NODE]", Short: "Transfer leadership to another node", Args: positional("[NODE]"), ValidArgsFunction: completeNode,
+		Example: "  conclave operator transfer       # before maintenance on the leader\n  conclave operator transfer n2",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -194,22 +198,25 @@ func operatorTransfer() *cobra.Command {
 				return err
 			}
 			warnOfPreference(c, cluster, r.GetLeaderId())
-			return show(c, map[string]string{"leader": r.GetLeaderId()}, linef("%s leads now.", r.GetLeaderId()))
+			return show(c, map[string]string{"leader": r.GetLeaderId()}, linef("%s is now the leader.", r.GetLeaderId()))
 		},
 	}
 }
 
 func operatorSetTimeBack() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "set-time-back", Short: "Set the time of the cluster back to that of its clocks", Args: positional(),
-		Long: `Set the time of the cluster back to that of its clocks. Use it when an alarm says that the time is ahead, because clocks were wrong for
-a while. Set the clocks of the nodes right first (NTP). Tokens keep the TTL that they have left.`,
+		Use: "set-time-back", Short: "Reset cluster time to the node clocks", Args: positional(),
+		Long: `Reset cluster time to the node clocks.
+
+Use this command when an alarm reports that cluster time is ahead because the
+clocks were wrong. Correct the node clocks first (NTP). Tokens keep their
+remaining TTL.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
 				return err
 			}
-			if err := confirm(c, "The time by which tokens expire will be that of the nodes' clocks."); err != nil {
+			if err := confirm(c, "This resets cluster time, which determines token expiration, to the node clocks."); err != nil {
 				return err
 			}
 			r, err := cluster.Generic().Call(c.Context(), &conclavev1.CallRequest{Verb: "write", Path: "sys/time", Input: []byte("{}")})
@@ -222,7 +229,7 @@ a while. Set the clocks of the nodes right first (NTP). Tokens keep the TTL that
 			if err := json.Unmarshal(r.GetOutput(), &back); err != nil {
 				return err
 			}
-			return show(c, back, linef("The time was set back by %s.", span.String(time.Duration(back.Seconds)*time.Second)))
+			return show(c, back, linef("Set cluster time back by %s.", span.String(time.Duration(back.Seconds)*time.Second)))
 		},
 	})
 }

@@ -16,7 +16,7 @@ import (
 )
 
 func caCommand() *cobra.Command {
-	return group("ca", "Change the cluster's certificate authority", caStatus(), caRotate(), caFinish())
+	return group("ca", "Manage the cluster's certificate authority (CA)", caStatus(), caRotate(), caFinish())
 }
 
 type authorityView struct {
@@ -52,16 +52,16 @@ func readAuthority(c *cobra.Command, cluster *client.Client) (v authorityView, e
 }
 
 func (v authorityView) text() sections {
-	about := facts{{"Authority", v.Serial}, {"Made", when(v.Made)}, {"Expires", when(v.Expires)}}
+	about := facts{{"CA serial", v.Serial}, {"Created", when(v.Made)}, {"Expires", when(v.Expires)}}
 	f := v.Former
 	if f == nil {
 		return sections{about}
 	}
-	about = append(about, [2]string{"Former authority", f.Serial}, [2]string{"Counts until", when(f.Ends)}, [2]string{"Nodes still on it", strings.Join(f.Nodes, ", ")})
+	about = append(about, [2]string{"Previous CA", f.Serial}, [2]string{"Trusted until", when(f.Ends)}, [2]string{"Nodes on previous CA", strings.Join(f.Nodes, ", ")})
 	if len(f.Certificates) == 0 {
-		return sections{about, line("No operator and no client needs it any more: `conclave operator ca finish` ends it.")}
+		return sections{about, line("No operator or client certificate depends on the previous CA. Run `conclave operator ca finish` to retire it.")}
 	}
-	hanging := newTable("NAME", "ROLE", "NEW ONE", "EXPIRES", "SERIAL")
+	hanging := newTable("NAME", "ROLE", "REPLACEMENT", "EXPIRES", "SERIAL")
 	for _, x := range f.Certificates {
 		next := "missing"
 		if x.Renewed {
@@ -69,12 +69,12 @@ func (v authorityView) text() sections {
 		}
 		hanging.add(x.Name, x.Role, next, when(x.Expires), x.Serial)
 	}
-	return sections{about, linef("%d certificates end with the former authority. `conclave operator cert issue` makes new ones.", len(f.Certificates)), hanging}
+	return sections{about, linef("Certificates signed by the previous CA: %d. Replace them with `conclave operator cert issue`.", len(f.Certificates)), hanging}
 }
 
 func caStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show the certificate authority, and what hangs on a former one", Args: positional(),
+		Use: "status", Short: "Show the CA and the certificates signed by the previous CA", Args: positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -92,12 +92,14 @@ func caStatus() *cobra.Command {
 func caRotate() *cobra.Command {
 	var overlap period
 	c := &cobra.Command{
-		Use: "rotate", Short: "Make a new certificate authority; the former one counts for a while", Args: positional(),
-		Long: `Make a new certificate authority, while everybody goes on working. Nodes get new certificates by themselves, and so do you if your login has
-one. Clients learn of the new authority by the old one's signature: no file needs to be carried about.
+		Use: "rotate", Short: "Rotate the CA without downtime", Args: positional(),
+		Long: `Rotate the CA without downtime. Nodes renew their certificates automatically,
+and so does your context if it has one. The old CA cross-signs the new one, so
+you do not need to distribute a new ca.crt.
 
-Certificates that operators and clients have go on counting until ` + "`conclave operator ca finish`" + `, or until the time of --overlap is over.
-Give them new ones before that; ` + "`conclave operator ca status`" + ` shows whose are missing.`,
+Existing operator and client certificates stay valid until you run "conclave
+operator ca finish" or the --overlap period expires. Replace them before then.
+"conclave operator ca status" lists the ones that remain.`,
 		Example: "  conclave operator ca rotate\n  conclave operator ca rotate --overlap 7d",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -109,7 +111,7 @@ Give them new ones before that; ` + "`conclave operator ca status`" + ` shows wh
 			}
 			renewed, err := renewLogin(c, cluster)
 			if err != nil {
-				renewed = line("Your own certificate ends with the former authority, too: " + err.Error())
+				renewed = line("Your certificate was not renewed and expires with the previous CA: " + err.Error())
 			}
 			v, err := awaitNodes(c, cluster)
 			if err != nil {
@@ -118,7 +120,7 @@ Give them new ones before that; ` + "`conclave operator ca status`" + ` shows wh
 			return show(c, v, append(v.text(), renewed))
 		},
 	}
-	c.Flags().Var(&overlap, "overlap", "how long the former authority counts, a year at most (default 30d)")
+	c.Flags().Var(&overlap, "overlap", "how long the previous CA stays trusted, at most 365d (default 30d)")
 	return c
 }
 
@@ -158,7 +160,7 @@ func renewLogin(c *cobra.Command, cluster *client.Client) (line, error) {
 	}
 	i := slices.IndexFunc(all.GetCertificates(), func(x *conclavev1.Certificate) bool { return x.GetSerial() == ca.Serial(own[0]) })
 	if i < 0 {
-		return "", errors.New("it is not among those of the cluster")
+		return "", errors.New("the cluster did not issue it")
 	}
 	old := all.GetCertificates()[i]
 	key, err := ca.NewKey()
@@ -186,15 +188,17 @@ func renewLogin(c *cobra.Command, cluster *client.Client) (line, error) {
 	}
 	kept.Certificate, kept.Key = ca.EncodeCertificates(r.GetCertificate()), text.Expose()
 	file, err := client.WriteContext(config.Context, kept)
-	return linef("You have a new certificate, too. It is kept in %s.", file), err
+	return linef("Renewed your certificate and saved it to %s.", file), err
 }
 
 func caFinish() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "finish", Short: "Refuse what the former certificate authority has signed", Args: positional(),
-		Long: `Refuse from now on, on all nodes, what the former certificate authority has signed. Tokens that were made with such a certificate end with it.
+		Use: "finish", Short: "Finish a CA rotation and stop trusting the previous CA", Args: positional(),
+		Long: `Finish a CA rotation and stop trusting the previous CA. All nodes then reject
+certificates signed by the previous CA, and tokens created with those
+certificates are revoked.
 
-A node that is down now comes back all the same: the others know it by its key.`,
+A node that is down can still rejoin, because its peers recognize its key.`,
 		Example: "  conclave operator ca finish",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -206,15 +210,15 @@ A node that is down now comes back all the same: the others know it by its key.`
 				return err
 			}
 			if v.Former == nil {
-				return errors.New("no former authority counts; `conclave operator ca rotate` makes a new one")
+				return errors.New("no CA rotation is in progress; start one with `conclave operator ca rotate`")
 			}
 			var names []string
 			for _, x := range v.Former.Certificates {
 				names = append(names, x.Name)
 			}
-			what := "No certificate of an operator or client depends on the former authority any more."
+			what := "This retires the previous CA. No operator or client certificate depends on it."
 			if len(names) > 0 {
-				what = fmt.Sprintf("%d certificates will be refused from now on, with the tokens that were made with them: %s.", len(names), strings.Join(names, ", "))
+				what = fmt.Sprintf("This invalidates the remaining certificates (%d) and the tokens created with them: %s.", len(names), strings.Join(names, ", "))
 			}
 			if err := confirm(c, "%s", what); err != nil {
 				return err
@@ -222,7 +226,7 @@ A node that is down now comes back all the same: the others know it by its key.`
 			if _, err := cluster.Call(c.Context(), "write", "sys/ca/finish", nil); err != nil {
 				return err
 			}
-			return show(c, map[string]any{"ended": v.Former.Serial, "refused": len(names)}, line("The former authority has ended."))
+			return show(c, map[string]any{"ended": v.Former.Serial, "refused": len(names)}, line("Retired the previous CA."))
 		},
 	})
 }

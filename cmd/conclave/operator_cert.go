@@ -19,19 +19,22 @@ import (
 )
 
 func certCommand() *cobra.Command {
-	return group("cert", "Issue, list and revoke certificates of operators and clients", certIssue(), certList(), certRevoke())
+	return group("cert", "Manage operator and client certificates", certIssue(), certList(), certRevoke())
 }
 
 func certIssue() *cobra.Command {
 	var i issue
 	c := &cobra.Command{
 		Use:   "issue NAME",
-		Short: "Issue a certificate to an operator or client",
-		Long: `Issue a certificate to an operator or client. Its key is made here and written beside it; nobody else has it.
+		Short: "Issue an operator or client certificate",
+		Long: `Issue an operator or client certificate. The private key is generated locally
+and written next to the certificate.
 
-A client may do what its policies allow (see ` + "`conclave policy`" + `), or what --allow says: read, list, write, patch or delete on a path as in policies. Secrets of the mount
-secret are at secret/data/PATH, their names and metadata at secret/metadata/PATH; to list a folder or to watch it takes list there.
-A trailing * stands for everything that begins so, and + for one folder.`,
+A client gets its permissions from --policy or --allow. --allow grants read,
+list, write, patch or delete on a policy path. For a KV mount named "secret",
+values are at secret/data/PATH, and names and metadata are at
+secret/metadata/PATH. Listing or watching a directory requires list on its
+metadata path. A trailing * matches any suffix, and + matches one path segment.`,
 		Example: `  conclave operator cert issue billing --policy billing --out billing
   conclave operator cert issue billing --allow read:secret/data/billing/* --out billing
   conclave operator cert issue web --allow read:secret/data/web/* --allow list:secret/metadata/web* --out web
@@ -40,11 +43,11 @@ A trailing * stands for everything that begins so, and + for one folder.`,
 		Args: positional("NAME"),
 		RunE: func(c *cobra.Command, args []string) error { return i.run(c, args[0]) },
 	}
-	c.Flags().BoolVar(&i.operator, "operator", false, "for an operator, who may do everything")
-	c.Flags().StringArrayVar(&i.allow, "allow", nil, "what a client may do, as `verbs:path`")
-	c.Flags().StringSliceVar(&i.policies, "policy", nil, "the `policies` of a client")
-	c.Flags().Var(&i.ttl, "ttl", "how long it is valid, a year at most (default 30d)")
-	c.Flags().StringVar(&i.out, "out", "", "`folder` to write certificate, key and CA to")
+	c.Flags().BoolVar(&i.operator, "operator", false, "issue an operator certificate, which has all permissions")
+	c.Flags().StringArrayVar(&i.allow, "allow", nil, "permission to grant, as `verbs:path` (repeatable)")
+	c.Flags().StringSliceVar(&i.policies, "policy", nil, "`policies` to attach to a client certificate")
+	c.Flags().Var(&i.ttl, "ttl", "TTL of the certificate, at most 365d (default 30d)")
+	c.Flags().StringVar(&i.out, "out", "", "output `directory` for the certificate, key and CA")
 	return withYes(c)
 }
 
@@ -62,20 +65,20 @@ func (i *issue) request(name string) (*conclavev1.IssueCertificateRequest, error
 		r.Role = conclavev1.Role_ROLE_OPERATOR
 	}
 	if i.operator == (len(i.allow)+len(i.policies) > 0) {
-		return nil, usage("say what a client may do with --policy or --allow, or use --operator for one who may do everything")
+		return nil, usage("specify either --operator, or client permissions with --policy or --allow")
 	}
 	if len(i.policies) > 0 {
 		r.Policies = append(r.Policies, "default") // as tokens have it
 	}
 	if i.out == "" {
-		return nil, usage("name a folder for certificate and key with --out")
+		return nil, usage("specify an output directory with --out")
 	}
 	for _, text := range i.allow {
 		verbs, path, found := strings.Cut(text, ":")
 		capabilities := strings.Split(verbs, ",")
 		wrong := func(verb string) bool { return !slices.Contains(capabilityNames, verb) }
 		if !found || path == "" || slices.ContainsFunc(capabilities, wrong) {
-			return nil, usage("--allow %q: write verbs:path, such as read,list:secret/data/app/*; verbs are %s", text, strings.Join(capabilityNames, ", "))
+			return nil, usage("--allow %q must be verbs:path, such as read,list:secret/data/app/*; valid verbs: %s", text, strings.Join(capabilityNames, ", "))
 		}
 		r.Grants = append(r.Grants, &conclavev1.Grant{Path: path, Capabilities: capabilities})
 	}
@@ -128,14 +131,14 @@ func (i *issue) run(c *cobra.Command, name string) error {
 	}
 	v.Serial, v.Expires = r.GetSerial(), r.GetExpires().AsTime()
 	if err := files.replace(text.Expose(), ca.EncodeCertificates(r.GetCertificate()), ca.EncodeCertificates(r.GetCa())); err != nil {
-		return fmt.Errorf("the certificate is issued, but could not be kept: run `conclave operator cert revoke %s` (%w)", v.Serial, err)
+		return fmt.Errorf("the certificate was issued but could not be saved; run `conclave operator cert revoke %s` (%w)", v.Serial, err)
 	}
 	addresses := strings.Join(everyNode(c, cluster, config.Addresses), ",")
 	return show(c, v, sections{
-		linef("The certificate %s is valid until %s. Its owner sets", v.Serial, when(v.Expires)),
+		linef("Issued the certificate %s, valid until %s. To use it, set:", v.Serial, when(v.Expires)),
 		linef("export CONCLAVE_ADDR=%s\nexport CONCLAVE_CACERT=%s\nexport CONCLAVE_CLIENT_CERT=%s\nexport CONCLAVE_CLIENT_KEY=%s",
 			addresses, absolute(v.CA), absolute(v.Certificate), absolute(v.Key)),
-		linef("or runs `conclave login --addr %s --ca %s --cert %s --key %s`.", addresses, v.CA, v.Certificate, v.Key),
+		linef("Or run `conclave login --addr %s --ca %s --cert %s --key %s`.", addresses, v.CA, v.Certificate, v.Key),
 	})
 }
 
@@ -145,7 +148,7 @@ func spareOther(c *cobra.Command, cluster *client.Client, at issuedView, in *con
 	if _, err := os.Stat(at.Key); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	holder := "somebody unknown"
+	holder := "an unknown identity"
 	text, _ := textfile.Read(at.Certificate)
 	if certificates, err := ca.ParseCertificates(text); err == nil {
 		old, _ := ca.Identify(certificates[0])
@@ -159,7 +162,7 @@ func spareOther(c *cobra.Command, cluster *client.Client, at issuedView, in *con
 		}
 		holder = certificates[0].Subject.CommonName
 	}
-	return confirm(c, "%s is the key of %s, which will be replaced; another --out keeps both.", at.Key, printable(holder))
+	return confirm(c, "This overwrites %s, the key of %s. Use a different --out to keep both.", at.Key, printable(holder))
 }
 
 // check finds grants that were written like the paths of commands, which would allow nothing.
@@ -174,7 +177,7 @@ func (i *issue) check(c *cobra.Command, cluster *client.Client) error {
 			rest, inside := strings.CutPrefix(path, m.GetPath()+"/")
 			area, _, _ := strings.Cut(rest, "/")
 			if inside && m.GetType() == "kv" && area != "+" && !strings.HasSuffix(area, "*") && !slices.Contains(kvAreas, area) {
-				return usage("--allow %q allows nothing: secrets are at %s/data/..., so write %[3]s:%[2]s/data/%[4]s", text, m.GetPath(), verbs, rest)
+				return usage("--allow %q grants nothing: secrets are at %s/data/..., so use %[3]s:%[2]s/data/%[4]s", text, m.GetPath(), verbs, rest)
 			}
 		}
 	}
@@ -244,7 +247,7 @@ func listCertificates(c *cobra.Command, cluster *client.Client) ([]certificateVi
 
 func certList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the certificates that are valid", Args: positional(),
+		Use: "list", Short: "List valid certificates", Args: positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -265,8 +268,9 @@ func certList() *cobra.Command {
 
 func certRevoke() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "revoke SERIAL", Short: "Revoke a certificate at once", Args: positional("SERIAL"),
-		Long:    "End a certificate at once, on all nodes. `conclave operator cert list` shows the serials.",
+		Use: "revoke SERIAL", Short: "Revoke a certificate", Args: positional("SERIAL"),
+		Long: `Revoke a certificate immediately on all nodes. Run "conclave operator cert list"
+to find its serial number.`,
 		Example: "  conclave operator cert revoke 3f0c...",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -279,16 +283,16 @@ func certRevoke() *cobra.Command {
 			}
 			i := slices.IndexFunc(certificates, func(v certificateView) bool { return v.Serial == args[0] })
 			if i < 0 {
-				return fmt.Errorf("there is no valid certificate %s; `conclave operator cert list` shows them", args[0])
+				return fmt.Errorf("no valid certificate has the serial %s; run `conclave operator cert list`", args[0])
 			}
 			v := certificates[i]
-			if err := confirm(c, "The %s %s will be refused from now on with this certificate (valid until %s).", v.Role, v.Name, when(v.Expires)); err != nil {
+			if err := confirm(c, "This revokes the %s certificate of %s (valid until %s).", v.Role, v.Name, when(v.Expires)); err != nil {
 				return err
 			}
 			if _, err := cluster.Sys().RevokeCertificate(c.Context(), &conclavev1.RevokeCertificateRequest{Serial: v.Serial}); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"revoked": v.Serial}, line("Revoked."))
+			return show(c, map[string]string{"revoked": v.Serial}, linef("Revoked the certificate %s of %s.", v.Serial, printable(v.Name)))
 		},
 	})
 }

@@ -24,22 +24,24 @@ type holdView struct {
 }
 
 func (v *holdView) text() string {
-	text := []string{fmt.Sprintf("%s (%s). Only operators are served since then.", v.Why, when(v.Since))}
+	text := []string{fmt.Sprintf("%s (%s). Since then, the cluster has served only operators.", v.Why, when(v.Since))}
 	for _, note := range v.Notes {
 		text = append(text, "- "+note)
 	}
 	return strings.Join(append(text, fmt.Sprintf(
-		"Confirming enables policies (%d), entities (%d), auth methods (%d) and tokens (%d), and all clients are served again.", v.Policies, v.Entities, v.AuthMethods, v.Tokens),
-		fmt.Sprintf("Leases that can expire again: %d. Changes at other systems that are then made: %d.", v.Leases, v.Outside)), "\n")
+		"Confirming enables policies (%d), entities (%d), auth methods (%d) and tokens (%d), and resumes service for all clients.", v.Policies, v.Entities, v.AuthMethods, v.Tokens),
+		fmt.Sprintf("Leases that resume expiring: %d. Pending changes to external systems: %d.", v.Leases, v.Outside)), "\n")
 }
 
 func operatorConfirm() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "confirm", Short: "Let a restored cluster serve everybody again", Args: positional(),
-		Long: `Let a restored cluster serve everybody again, after a look at what waits for that.
+		Use: "confirm", Short: "Review a restored cluster and resume service", Args: positional(),
+		Long: `Review a restored cluster and resume service.
 
-A restore brings back the rights of an earlier time. Until an operator confirms them, only operators are served: by their certificates, and by
-tokens with the policy root. Leases do not end meanwhile, and nothing is changed at other systems.`,
+A restore reinstates the permissions of an earlier time. Until an operator
+confirms them, the cluster accepts only operator certificates and tokens with
+the root policy. In the meantime, leases do not expire and no external system is
+changed.`,
 		Example: "  conclave operator confirm",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -55,7 +57,7 @@ tokens with the policy root. Leases do not end meanwhile, and nothing is changed
 				return err
 			}
 			if !v.Held {
-				return show(c, v, line("Nothing waits: the cluster serves everybody."))
+				return show(c, v, line("Nothing to confirm. The cluster is serving all clients."))
 			}
 			if err := confirm(c, "%s", v.text()); err != nil {
 				return err
@@ -63,7 +65,7 @@ tokens with the policy root. Leases do not end meanwhile, and nothing is changed
 			if _, err := cluster.Call(c.Context(), "write", "sys/hold/confirm", nil); err != nil {
 				return err
 			}
-			return show(c, map[string]bool{"held": false}, line("Confirmed. The cluster serves everybody again."))
+			return show(c, map[string]bool{"held": false}, line("Confirmed. The cluster is serving all clients again."))
 		},
 	})
 }

@@ -16,7 +16,7 @@ import (
 )
 
 func drCommand() *cobra.Command {
-	return group("dr", "Keep a follower cluster for disaster recovery, and promote it",
+	return group("dr", "Manage disaster recovery replication and failover",
 		drToken(), drFollow(), drStatus(), drLimit(), drPromoteCommand(), drUnreplicated(), drUnpair(), drConsentCommand())
 }
 
@@ -63,14 +63,12 @@ func passiveRole(c *cobra.Command, cluster *client.Client, s *conclavev1.StatusR
 	return v.Role
 }
 
-func toTheSecond(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
-
 func (v drView) text(c *cobra.Command) fmt.Stringer {
 	if v.Role == "none" && v.Consent {
-		return linef("The cluster is not paired. '%s' lets another one follow it, with the key holders' consent.", hint(c, "operator dr token"))
+		return linef("The cluster is not paired. Run '%s' to pair a follower; the key holders must consent.", hint(c, "operator dr token"))
 	}
 	if v.Role == "none" {
-		return linef("The cluster is not paired. '%s' lets another one follow it.", hint(c, "operator dr token"))
+		return linef("The cluster is not paired. Run '%s' to pair a follower.", hint(c, "operator dr token"))
 	}
 	f := facts{{"Role", v.Role}, {"Epoch", fmt.Sprint(v.Epoch)}}
 	add := func(name, format string, args ...any) { f = append(f, [2]string{name, fmt.Sprintf(format, args...)}) }
@@ -82,7 +80,7 @@ func (v drView) text(c *cobra.Command) fmt.Stringer {
 	}
 	switch {
 	case v.Lag != nil:
-		add("Lag", "%s at most: the follower has all writes until %s", span.String(time.Duration(*v.Lag)*time.Second), toTheSecond(*v.AsOf))
+		add("Lag", "%s at most: the follower has all writes until %s", span.String(time.Duration(*v.Lag)*time.Second), when(*v.AsOf))
 	case v.Role == "follower" || v.Role == "primary" && v.Partner != "":
 		add("Lag", "the follower has no complete copy")
 	}
@@ -90,7 +88,7 @@ func (v drView) text(c *cobra.Command) fmt.Stringer {
 		add("Entries behind", "%d", *v.Behind)
 	}
 	if v.Copying {
-		add("Full copy", "under way")
+		add("Full copy", "in progress")
 	}
 	if v.MaxRate != 0 {
 		add("Rate limit", "%d KiB/s", v.MaxRate>>10)
@@ -99,15 +97,15 @@ func (v drView) text(c *cobra.Command) fmt.Stringer {
 		add("Pairing", "needs the key holders' consent")
 	}
 	if v.Promotion != "" {
-		add("Promotion", "%s, agreed and not done yet", v.Promotion)
+		add("Promotion", "%s, approved and pending", v.Promotion)
 	}
 	switch {
 	case v.Unfenced:
-		return sections{f, line("The former primary has not been reached since the promotion. It may still serve whoever reaches it.")}
+		return sections{f, line("The former primary has been unreachable since the promotion. It may still be serving clients.")}
 	case v.Role == "fenced":
 		return sections{
-			f, linef("This cluster serves no requests. '%s' lists what its successor lacks.", hint(c, "operator dr unreplicated")),
-			linef("If the successor is lost, run '%s'.", hint(c, "operator dr promote start --force")),
+			f, linef("This cluster serves no requests. Run '%s' to list the changes that the new primary lacks.", hint(c, "operator dr unreplicated")),
+			linef("If the new primary is lost, run '%s'.", hint(c, "operator dr promote start --force")),
 		}
 	case v.Kept:
 		return sections{f, linef("This cluster keeps its former data until the copy is complete. If the primary is lost, run '%s'.", hint(c, "operator dr promote start --force"))}
@@ -127,11 +125,12 @@ func (v drView) link() string {
 
 func drStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show the role of the cluster in its pair, and the lag of the follower", Args: positional(),
-		Long: `Show the role of the cluster in its pair, and the lag of the follower.
+		Use: "status", Short: "Show the replication role and lag", Args: positional(),
+		Long: `Show the replication role and lag.
 
-The follower has every write that was acknowledged before the time shown. The lag is the time since then, and grows while the
-link is down. A forced promotion loses at most the writes of that period.`,
+The follower has every write that was acknowledged before the time shown. The
+lag is the time since then, and it grows while the link is down. A forced
+promotion loses at most the writes of that period (the RPO).`,
 		Example: "  conclave operator dr status",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return changeDR(c, "", "", nil)
@@ -158,18 +157,20 @@ func changeDR(c *cobra.Command, verb, path string, input any) error {
 }
 
 func addressFlag(c *cobra.Command, addresses *[]string) {
-	c.Flags().StringSliceVar(addresses, "advertise", nil, "`HOST:PORT` at which the other cluster reaches the peer ports of this one (default: the addresses of its nodes)")
+	c.Flags().StringSliceVar(addresses, "advertise", nil, "`HOST:PORT` at which the other cluster reaches this cluster's peer ports (default: the node addresses)")
 }
 
 func drToken() *cobra.Command {
 	var ttl period
 	var addresses []string
 	c := &cobra.Command{
-		Use: "token", Short: "Create a token that lets another cluster follow this one", Args: positional(),
-		Long: `Create a token that lets another cluster follow this one. It works once, and replaces a token that was not used.
+		Use: "token", Short: "Create a pairing token for a follower cluster", Args: positional(),
+		Long: `Create a pairing token for a follower cluster. The token is single-use and
+replaces any unused token.
 
-Whoever uses it gets all data of this cluster and the keys to it. Hand it over like a root token.
-After "conclave operator dr consent enable", a token is valid only once the key holders have consented to it.`,
+The cluster that uses the token receives all data and encryption keys. Protect
+it like a root token. After "conclave operator dr consent enable", a token is
+valid only once the key holders have consented.`,
 		Example: `  conclave operator dr token
   conclave operator dr token --context east | conclave operator dr follow --context west`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -195,7 +196,7 @@ After "conclave operator dr consent enable", a token is valid only once the key 
 			return show(c, v, line(v.Token))
 		},
 	}
-	c.Flags().Var(&ttl, "ttl", "how long it is valid, a day at most (default 1h)")
+	c.Flags().Var(&ttl, "ttl", "TTL of the token, at most 1d (default 1h)")
 	addressFlag(c, &addresses)
 	return c
 }
@@ -204,12 +205,15 @@ func drFollow() *cobra.Command {
 	var discard bool
 	var addresses []string
 	c := &cobra.Command{
-		Use: "follow", Short: "Make this cluster the follower of another", Args: positional(),
-		Long: `Make this cluster the follower of another. It must be new and empty; its key shares and its operators' certificates stay.
-The token comes from "conclave operator dr token" at the primary; it is asked for, or read from standard input.
+		Use: "follow", Short: "Make this cluster a follower of a primary", Args: positional(),
+		Long: `Make this cluster a follower of a primary. This cluster must be new and empty.
+It keeps its own key shares and operator certificates.
 
-A fenced cluster follows its successor with --discard, and needs no token while the two are paired.
-It keeps its data until the new copy is complete.`,
+Create the pairing token with "conclave operator dr token" on the primary. The
+command prompts for the token or reads it from standard input.
+
+A fenced cluster follows the new primary with --discard, and needs no token
+while the two are paired. It keeps its data until the new copy is complete.`,
 		Example: `  conclave operator dr follow < token
   conclave operator dr follow --discard`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -231,23 +235,24 @@ It keeps its data until the new copy is complete.`,
 			if _, err := cluster.Call(c.Context(), "write", "sys/dr/follow", map[string]any{"token": string(token), "addresses": addresses, "discard": discard}); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"role": "follower"}, linef("The cluster follows now. '%s' shows when its copy is complete.", hint(c, "operator dr status")))
+			return show(c, map[string]string{"role": "follower"}, linef("The cluster is now a follower. Run '%s' to see when the initial copy is complete.", hint(c, "operator dr status")))
 		},
 	}
-	c.Flags().BoolVar(&discard, "discard", false, "give up what a fenced cluster, or the follower of another primary, holds")
+	c.Flags().BoolVar(&discard, "discard", false, "discard the data of a fenced cluster, or of a follower of another primary")
 	addressFlag(c, &addresses)
 	return c
 }
 
 func drLimit() *cobra.Command {
 	return &cobra.Command{
-		Use: "limit KIB_PER_SECOND", Short: "Limit the rate at which this cluster pulls while it follows", Args: positional("KIB_PER_SECOND"),
-		Long:    "Limit the rate at which this cluster pulls while it follows. 0 lifts the limit. Below the rate of the writes the lag grows for ever.",
+		Use: "limit KIB_PER_SECOND", Short: "Limit the replication bandwidth of a follower", Args: positional("KIB_PER_SECOND"),
+		Long: `Limit the replication bandwidth of a follower. 0 removes the limit. If the limit
+is below the write rate, the lag grows without bound.`,
 		Example: "  conclave operator dr limit 2048",
 		RunE: func(c *cobra.Command, args []string) error {
 			rate, err := strconv.ParseUint(args[0], 10, 32)
 			if err != nil {
-				return usage("the limit is a whole number of KiB a second, such as 2048")
+				return usage("the limit must be a whole number of KiB per second, such as 2048")
 			}
 			return changeDR(c, "write", "sys/dr/config", map[string]uint64{"max_rate": rate << 10})
 		},
@@ -257,12 +262,16 @@ func drLimit() *cobra.Command {
 func drUnpair() *cobra.Command {
 	var force bool
 	c := withYes(&cobra.Command{
-		Use: "unpair", Short: "Revoke the pairing, or a pairing token", Args: positional(),
-		Long: `Revoke the pairing, or a pairing token. Both clusters keep their roles, and the follower keeps its copy and the keys to it.
-Unpair at the primary too, and then run "conclave operator rotate" there. That encrypts records with a key that the follower lacks, and revokes all batch tokens, which the follower could forge.`,
+		Use: "unpair", Short: "Revoke the pairing or an unused pairing token", Args: positional(),
+		Long: `Revoke the pairing or an unused pairing token. Both clusters keep their roles,
+and the follower keeps its data and keys.
+
+Also unpair on the primary, then run "conclave operator rotate" there. The
+rotation re-encrypts the data with a key that the follower lacks. It also
+revokes all batch tokens, which the follower could forge.`,
 		Example: "  conclave operator dr unpair",
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := confirm(c, "The follower gets no more changes, and neither cluster can fence the other."); err != nil {
+			if err := confirm(c, "This stops replication to the follower. Neither cluster can fence the other afterward."); err != nil {
 				return err
 			}
 			cluster, err := connect(c)
@@ -279,15 +288,16 @@ Unpair at the primary too, and then run "conclave operator rotate" there. That e
 			return nil
 		},
 	})
-	c.Flags().BoolVar(&force, "force", false, "also while a former primary is not fenced yet; nothing fences it afterwards")
+	c.Flags().BoolVar(&force, "force", false, "unpair even if the former primary is not fenced yet; it can never be fenced afterward")
 	return c
 }
 
 func drUnreplicated() *cobra.Command {
 	return &cobra.Command{
-		Use: "unreplicated", Short: "List what a fenced cluster has changed and its successor lacks", Args: positional(),
-		Long: `List what a fenced cluster has changed and its successor lacks. Paths below core/ are tokens, leases, policies and the like.
-The audit log of this cluster tells who made each change.`,
+		Use: "unreplicated", Short: "List changes on a fenced cluster that were not replicated", Args: positional(),
+		Long: `List changes on a fenced cluster that were not replicated. Paths under core/ are
+internal records such as tokens, leases and policies. This cluster's audit log
+shows who made each change.`,
 		Example: "  conclave operator dr unreplicated",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -299,13 +309,13 @@ The audit log of this cluster tells who made each change.`,
 				return err
 			}
 			if !v.DeletionsKnown {
-				warn(c, "deletions are missing from the list until the new primary has answered; see '"+hint(c, "operator dr status")+"'")
+				warn(c, "deletions are not listed until the new primary responds; see '"+hint(c, "operator dr status")+"'")
 			}
 			if v.Sealed > 0 {
 				warn(c, fmt.Sprintf("%d more records are in sealed or deleted namespaces", v.Sealed))
 			}
 			if len(v.Changes) == 0 {
-				return show(c, v, line("No change was found that the new primary lacks."))
+				return show(c, v, line("No unreplicated changes found."))
 			}
 			t := newTable("PATH", "CHANGE")
 			for _, change := range v.Changes {

@@ -15,21 +15,21 @@ func drConsentCommand() *cobra.Command {
 
 func (v ceremonyView) consentFacts(c *cobra.Command) fmt.Stringer {
 	if !v.Started {
-		return linef("No consent is requested. '%s' shows whether pairing needs it.", hint(c, "operator dr status"))
+		return linef("No consent request is pending. Run '%s' to see whether pairing requires consent.", hint(c, "operator dr status"))
 	}
 	request := "pair a follower, which gets all data and keys of this cluster"
 	if v.Purpose == "disable" {
 		request = "allow operators to pair followers without the key holders' consent"
 	}
-	return facts{{"Id", v.ID}, {"Requested by", v.Starter}, {"Request", request}, {"State", fmt.Sprintf("%d of %d holders have consented", v.Progress, v.Required)}}
+	return facts{{"ID", v.ID}, {"Requested by", v.Starter}, {"Request", request}, {"State", fmt.Sprintf("%d of %d holders have consented", v.Progress, v.Required)}}
 }
 
 func consentEnable() *cobra.Command {
 	return &cobra.Command{
-		Use: "enable", Short: "Make pairing tokens need the key holders' consent", Args: positional(),
-		Long: `Make each pairing token of this cluster need the key holders' consent. An unused
-token is revoked; a paired follower stays paired. Only the key holders can turn
-the setting off again. It is not replicated, so enable it on both clusters.`,
+		Use: "enable", Short: "Require the key holders' consent for pairing tokens", Args: positional(),
+		Long: `Require the key holders' consent for pairing tokens. An unused token is revoked,
+but a paired follower stays paired. Only the key holders can turn the setting
+off. The setting is not replicated, so enable it on both clusters.`,
 		Example: "  conclave operator dr consent enable",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return changeDR(c, "write", "sys/dr/config", map[string]bool{"require_consent": true})
@@ -46,14 +46,14 @@ func consentDisable() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return show(c, v, sections{v.consentFacts(c), linef("%d holders now run:\n  %s", v.Required, hint(c, "operator dr consent share --id "+v.ID))})
+			return show(c, v, sections{v.consentFacts(c), linef("Next, %d key holders must run:\n  %s", v.Required, hint(c, "operator dr consent share --id "+v.ID))})
 		},
 	}
 }
 
 func consentStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show what the key holders are asked, and how many have consented", Args: positional(),
+		Use: "status", Short: "Show the pending consent request and its progress", Args: positional(),
 		Example: "  conclave operator dr consent status",
 		RunE: func(c *cobra.Command, _ []string) error {
 			v, err := callConsent(c, "read")
@@ -67,7 +67,7 @@ func consentStatus() *cobra.Command {
 
 func consentCancel() *cobra.Command {
 	return &cobra.Command{
-		Use: "cancel", Short: "Cancel the request for consent, and revoke a token that waits for it", Args: positional(),
+		Use: "cancel", Short: "Cancel the consent request and revoke its pairing token", Args: positional(),
 		Example: "  conclave operator dr consent cancel",
 		RunE: func(c *cobra.Command, _ []string) error {
 			v, err := callConsent(c, "delete")
@@ -88,7 +88,7 @@ func callConsent(c *cobra.Command, verb string) (ceremonyView, error) {
 }
 
 func consentShare() *cobra.Command {
-	g := giving{status: consentPath, update: "sys/dr/consent/update", of: "holders"}
+	g := giving{status: consentPath, update: "sys/dr/consent/update", of: "key holders"}
 	c := &cobra.Command{
 		Use: "share", Short: "Consent with your key share", Args: positional(),
 		Long: `Consent with your key share to a pairing token, or to turning the setting off.

@@ -15,31 +15,33 @@ import (
 const promotionPath = "sys/dr/promote/attempt"
 
 func drPromoteCommand() *cobra.Command {
-	return group("promote", "Make the follower the primary, once its key holders have agreed", promoteStart(), promoteStatus(), promoteShare(), promoteCancel())
+	return group("promote", "Fail over to the follower, with approval by its key holders", promoteStart(), promoteStatus(), promoteShare(), promoteCancel())
 }
 
 func (v ceremonyView) promotionFacts(c *cobra.Command) fmt.Stringer {
 	if !v.Started {
-		return linef("No key share is asked for. '%s' shows a promotion that is agreed.", hint(c, "operator dr status"))
+		return linef("No promotion is waiting for key shares. Run '%s' to see an approved promotion.", hint(c, "operator dr status"))
 	}
-	kind := "planned: the primary hands over, and nothing is lost"
+	kind := "planned: the primary hands over without data loss"
 	if v.Force && v.AsOf != nil {
-		kind = "forced: writes since " + toTheSecond(*v.AsOf) + " may be lost"
+		kind = "forced: writes since " + when(*v.AsOf) + " may be lost"
 	} else if v.Force {
 		kind = "forced: this cluster serves its former data, and all writes at the other cluster are lost"
 	}
-	return facts{{"Id", v.ID}, {"Begun by", v.Starter}, {"Promotion", kind}, {"State", fmt.Sprintf("%d of %d holders have agreed", v.Progress, v.Required)}}
+	return facts{{"ID", v.ID}, {"Started by", v.Starter}, {"Promotion", kind}, {"State", fmt.Sprintf("%d of %d key shares provided", v.Progress, v.Required)}}
 }
 
 func promoteStart() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use: "start", Short: "Ask the key holders of the follower to agree to its promotion", Args: positional(),
-		Long: `Ask the key holders of the follower to agree to its promotion. Each then runs "conclave operator dr promote share".
+		Use: "start", Short: "Start a promotion of the follower", Args: positional(),
+		Long: `Start a promotion of the follower. The follower's key holders then approve it
+with "conclave operator dr promote share".
 
-In a planned switch the primary stops serving, sends what is left, and becomes the follower. With --force the follower is promoted
-with what it has, and the former primary is fenced as soon as the two reach each other. --force also promotes a fenced cluster
-whose successor is lost.`,
+In a planned failover, the primary stops serving, replicates its remaining
+writes and becomes the follower. With --force, the follower is promoted with the
+data that it has, and the former primary is fenced when the clusters reconnect.
+--force also promotes a fenced cluster if the new primary is lost.`,
 		Example: `  conclave operator dr promote start
   conclave operator dr promote start --force`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -56,16 +58,16 @@ whose successor is lost.`,
 			} else {
 				warnOfLink(c, cluster)
 			}
-			return show(c, v, sections{v.promotionFacts(c), linef("%d holders now run:\n  %s", v.Required, hint(c, "operator dr promote share --id "+v.ID))})
+			return show(c, v, sections{v.promotionFacts(c), linef("Next, %d key holders must run:\n  %s", v.Required, hint(c, "operator dr promote share --id "+v.ID))})
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "promote without the primary; writes that have not arrived are lost")
+	c.Flags().BoolVar(&force, "force", false, "promote without the primary; unreplicated writes are lost")
 	return c
 }
 
 func promoteStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Tell how many holders have agreed", Args: positional(), Example: "  conclave operator dr promote status",
+		Use: "status", Short: "Show how many key shares have been provided", Args: positional(), Example: "  conclave operator dr promote status",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -82,19 +84,24 @@ func promoteStatus() *cobra.Command {
 
 func promoteCancel() *cobra.Command {
 	return &cobra.Command{
-		Use: "cancel", Short: "Cancel a promotion that is not done yet", Args: positional(),
-		Long:    "Cancel a promotion that is not done yet. A primary that has stopped for it serves again as soon as the follower reaches it.",
+		Use: "cancel", Short: "Cancel a pending promotion", Args: positional(),
+		Long: `Cancel a pending promotion. If the primary has already stopped serving, it
+resumes as soon as the follower reaches it.`,
 		Example: "  conclave operator dr promote cancel",
 		RunE:    func(c *cobra.Command, _ []string) error { return changeDR(c, "delete", promotionPath, nil) },
 	}
 }
 
 func promoteShare() *cobra.Command {
-	g := giving{status: promotionPath, update: "sys/dr/promote/update", of: "holders"}
+	g := giving{status: promotionPath, update: "sys/dr/promote/update", of: "key holders"}
 	c := &cobra.Command{
-		Use: "share", Short: "Agree to the promotion with your key share of the follower", Args: positional(),
-		Long: `Agree to the promotion with your key share of the follower. It asks for the share; in scripts they are lines of standard input.
-End it with Ctrl-C after yours. It ends with code 2 while shares are missing. After the last one it waits until the cluster is the primary, at most for --timeout.`,
+		Use: "share", Short: "Approve the promotion with a key share of the follower", Args: positional(),
+		Long: `Approve the promotion with a key share of the follower.
+
+Enter your share at the prompt, then press Ctrl-C. In scripts, pass shares on
+standard input, one per line. The command exits with code 2 while more shares
+are needed. After the last share, it waits up to --timeout for the cluster to
+become the primary.`,
 		Example: `  conclave operator dr promote share
   cat share-1 share-2 share-3 | conclave operator dr promote share`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -122,16 +129,16 @@ func awaitPromotion(c *cobra.Command) error {
 		v, err := readDR(c.Context(), cluster)
 		switch {
 		case errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrUnauthenticated):
-			return show(c, map[string]bool{"complete": true}, linef("The holders have agreed. An operator sees the outcome with '%s'.", hint(c, "operator dr status")))
+			return show(c, map[string]bool{"complete": true}, linef("The promotion is approved. An operator can check the result with '%s'.", hint(c, "operator dr status")))
 		case err != nil:
 			return err
 		case v.Role == "primary":
-			return show(c, v, linef("The cluster is the primary, in epoch %d. Point the clients at it.", v.Epoch))
+			return show(c, v, linef("The cluster is now the primary, in epoch %d. Point your clients to it.", v.Epoch))
 		case v.Promotion == "":
-			return fmt.Errorf("the promotion was cancelled; see '%s'", hint(c, "operator dr status"))
+			return fmt.Errorf("the promotion was canceled; see '%s'", hint(c, "operator dr status"))
 		case !told && (v.Promotion == "planned" && !v.Connected || time.Since(began) > 2*time.Second):
 			told = true
-			c.PrintErrf("The holders have agreed. Waiting up to %s for %s.\n", limit, v.awaited())
+			c.PrintErrf("The promotion is approved. Waiting up to %s for %s.\n", limit, v.awaited())
 			busy.start("promoting")
 		case time.Since(began) > limit || !sleep.For(c.Context(), 100*time.Millisecond):
 			return v.stillWaits(c)
@@ -148,7 +155,7 @@ func (v drView) awaited() string {
 }
 
 func (v drView) stillWaits(c *cobra.Command) error {
-	text := fmt.Sprintf("the promotion still waits for %s. It goes on without this command, until '%s' ends it",
+	text := fmt.Sprintf("the promotion is still waiting for %s. It continues in the background; to cancel it, run '%s'",
 		v.awaited(), hint(c, "operator dr promote cancel"))
 	if v.Promotion == "planned" {
 		text += ". If the primary is lost, run '" + hint(c, "operator dr promote start --force") + "'"
@@ -166,7 +173,7 @@ func warnOfLink(c *cobra.Command, cluster *client.Client) {
 		return
 	}
 	if lag := time.Duration(*v.Lag) * time.Second; !v.Connected || lag > usualLag {
-		warn(c, fmt.Sprintf("the primary may be unreachable (lag %s, link %s), and a planned switch waits for it. If the primary is lost, run '%s' and then '%s'",
+		warn(c, fmt.Sprintf("the primary may be unreachable (lag %s, link %s), and a planned failover waits for it. If the primary is lost, run '%s' and then '%s'",
 			span.String(lag), v.link(), hint(c, "operator dr promote cancel"), hint(c, "operator dr promote start --force")))
 	}
 }
@@ -174,7 +181,7 @@ func warnOfLink(c *cobra.Command, cluster *client.Client) {
 // warnOfSuccessor warns that the promotion of a fenced cluster would replace a running primary.
 func warnOfSuccessor(c *cobra.Command, cluster *client.Client) {
 	if v, err := readDR(c.Context(), cluster); err == nil && v.Connected && (v.Role == "fenced" || v.Kept) {
-		warn(c, fmt.Sprintf("the successor of this cluster is running. This promotion will fence it and lose its writes. To keep it, run '%s'",
+		warn(c, fmt.Sprintf("the new primary is running. This promotion will fence it and lose its writes. To keep it, run '%s'",
 			hint(c, "operator dr promote cancel")))
 	}
 }

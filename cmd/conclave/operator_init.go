@@ -20,13 +20,17 @@ func operatorInit() *cobra.Command {
 	var i initialisation
 	c := &cobra.Command{
 		Use:   "init",
-		Short: "Make a new cluster of the node on this machine",
-		Long: `Make a new cluster of the node on this machine. The node runs already and waits.
+		Short: "Initialize a new cluster on the local node",
+		Long: `Initialize a new cluster on the local node. Start the node with "conclave
+server" first.
 
-The answer holds the only copy of the key shares. Give each to another person: a few of them together open the cluster, fewer
-tell nothing. They are shown on a terminal, written to files with --out, or encrypted to their holders with --recipient.
+The output is the only copy of the key shares. Give each share to a different
+person. The threshold number of shares unseals the cluster; fewer reveal
+nothing. The shares are printed to a terminal, written to files with --out, or
+encrypted to their holders with --recipient.
 
-You become the first operator: your key is made here, and kept with its certificate in the context that other commands use.`,
+You become the first operator. Your private key is generated locally and saved
+with its certificate in your context.`,
 		Example: `  conclave operator init --data-dir /var/lib/conclave
   conclave operator init --shares 7 --threshold 4
   conclave operator init --out /media/usb
@@ -53,14 +57,14 @@ type handout struct {
 
 func (h *handout) flags(c *cobra.Command, what string) {
 	h.countFlags(c, what)
-	c.Flags().StringVar(&h.out, "out", "", "`folder` to write the shares to, a file each")
+	c.Flags().StringVar(&h.out, "out", "", "output `directory` for the key shares, one file each")
 }
 
 // countFlags say how many shares there are, and whose.
 func (h *handout) countFlags(c *cobra.Command, what string) {
-	c.Flags().Uint32Var(&h.shares, "shares", 5, "how many key shares are made")
-	c.Flags().Uint32Var(&h.threshold, "threshold", 3, "how many of them open "+what)
-	c.Flags().StringArrayVar(&h.recipients, "recipient", nil, "age recipient or SSH key of a holder, one for each share")
+	c.Flags().Uint32Var(&h.shares, "shares", 5, "number of key shares to generate")
+	c.Flags().Uint32Var(&h.threshold, "threshold", 3, "number of key shares required to unseal "+what)
+	c.Flags().StringArrayVar(&h.recipients, "recipient", nil, "age recipient or SSH public key to encrypt a share to; repeat for each share")
 }
 
 func (h *handout) count(c *cobra.Command) error {
@@ -68,7 +72,7 @@ func (h *handout) count(c *cobra.Command) error {
 		h.shares = uint32(len(h.recipients))
 	}
 	if h.threshold > h.shares {
-		return usage("%d shares are too few when it takes %d of them: change --shares or --threshold", h.shares, h.threshold)
+		return usage("--shares (%d) must not be less than --threshold (%d)", h.shares, h.threshold)
 	}
 	return nil
 }
@@ -78,7 +82,7 @@ func (h *handout) check(c *cobra.Command) error {
 		return err
 	}
 	if h.out == "" && len(h.recipients) == 0 && !term.IsTerminal(int(os.Stdout.Fd())) {
-		return usage("the key shares would end up in a pipe or log: name a folder with --out, or their holders with --recipient")
+		return usage("key shares are not written to a pipe or log in plaintext; use --out DIR or --recipient")
 	}
 	return nil
 }
@@ -108,7 +112,7 @@ func (i *initialisation) run(c *cobra.Command) error {
 		return err
 	}
 	keepRunning()
-	busy.start("making the cluster")
+	busy.start("initializing the cluster")
 	node := conclavev1.NewSetupClient(setup)
 	r, err := node.Init(c.Context(), &conclavev1.InitRequest{
 		Shares: i.shares, Threshold: i.threshold, Recipients: i.recipients, CertificateRequest: request,
@@ -129,17 +133,17 @@ func (i *initialisation) keep(c *cobra.Command, node conclavev1.SetupClient, r *
 	context, failed := i.writeContext(c, r, key)
 	if len(files) == 0 { // then they are shown
 		if failed != nil && !term.IsTerminal(int(os.Stdout.Fd())) { // which alone gets the root token
-			return forgotten(fmt.Errorf("your context could not be kept, and without it nobody could operate the cluster: %w", failed))
+			return forgotten(fmt.Errorf("your context could not be saved, so the cluster would have no operator: %w", failed))
 		}
 		if err := errors.Join(i.show(c, r, files, context), flushed()); err != nil {
 			return forgotten(errors.Join(err, putBack()))
 		}
 	}
 	if failed != nil {
-		failed = fmt.Errorf("the cluster is made, but your context could not be kept (%w): log in with the root token", failed)
+		failed = fmt.Errorf("the cluster is initialized, but your context could not be saved (%w); log in with the root token", failed)
 	}
 	if _, err := node.ConfirmInit(c.Context(), &conclavev1.ConfirmInitRequest{ClusterId: r.GetClusterId()}); err != nil {
-		return fmt.Errorf("the node may have forgotten the cluster, and its shares are then worth nothing; `conclave status` tells: %w", client.FromStatus(err))
+		return fmt.Errorf("the node may have discarded the initialization, which invalidates these shares; check with `conclave status`: %w", client.FromStatus(err))
 	}
 	if len(files) > 0 {
 		return errors.Join(i.show(c, r, files, context), failed)
@@ -149,7 +153,7 @@ func (i *initialisation) keep(c *cobra.Command, node conclavev1.SetupClient, r *
 
 // forgotten is the error of a cluster that is not confirmed.
 func forgotten(err error) error {
-	return fmt.Errorf("%w\nSo the node forgets the cluster within a minute and ends: start it again, and repeat this", err)
+	return fmt.Errorf("%w\nThe node discards the initialization and exits within a minute. Restart it and run this command again", err)
 }
 
 // writeContext makes the caller an operator of the new cluster, and gives the holders of shares
@@ -200,7 +204,7 @@ func (i *initialisation) replaceContext(c *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	return confirm(c, "The context %s, which leads to %v, will be replaced; --context NAME keeps both.", file, old)
+	return confirm(c, "This replaces the context %s, which points to %v. Use --context NAME to keep both.", file, old)
 }
 
 // prepare makes a file for each share, and then those with other names.
@@ -239,32 +243,32 @@ type initView struct {
 
 func (i *initialisation) show(c *cobra.Command, r *conclavev1.InitResponse, files newFiles, context string) error {
 	v := initView{Cluster: r.GetClusterId(), Threshold: i.threshold, Context: context}
-	text := sections{linef("The cluster %s is made. Any %d of its %d key shares open it.", v.Cluster, i.threshold, i.shares)}
+	text := sections{linef("Initialized the cluster %s. Any %d of its %d key shares unseal it.", v.Cluster, i.threshold, i.shares)}
 	for _, f := range files {
 		v.Files = append(v.Files, f.Name())
 	}
 	if len(files) > 0 {
-		text = append(text, linef("The shares are in %s, with the root token for emergencies.\nGive each share to another person, with ca.crt, and delete the files.", i.out))
+		text = append(text, linef("Wrote the key shares, the initial root token and ca.crt to %s.\nAfter unsealing, give each share and ca.crt to a different person, and delete the share files.", i.out))
 	} else {
 		text = append(text, i.shown(r, &v)...)
 	}
 	if context != "" {
-		text = append(text, linef("You are its operator, by the context %s.", context))
+		text = append(text, linef("Saved your operator certificate to the context %s.", context))
 	}
-	return show(c, v, append(text, linef("Next, with the shares:  %s", hint(c, "operator unseal"))))
+	return show(c, v, append(text, linef("Next, unseal the cluster:  %s", hint(c, "operator unseal"))))
 }
 
 // shown are the shares themselves, for a terminal or encrypted. The root token is never encrypted,
 // so only a terminal gets it; an operator's certificate can do the same.
 func (i *initialisation) shown(r *conclavev1.InitResponse, v *initView) sections {
-	text := sections{line("This is the only time that they are shown. Give each to another person.")}
+	text := sections{line("The shares are shown only once. Give each share to a different person.")}
 	for n, share := range r.GetShares() {
 		v.Shares = append(v.Shares, string(share))
 		text = append(text, linef("Share %d:\n%s", n+1, bytes.TrimSpace(share)))
 	}
 	if term.IsTerminal(int(os.Stdout.Fd())) {
 		v.RootToken = r.GetRootToken()
-		text = append(text, linef("Root token, for emergencies; keep it like a share:\n%s", v.RootToken))
+		text = append(text, linef("Initial root token (revoke it once every operator can log in):\n%s", v.RootToken))
 	}
 	return text
 }

@@ -17,8 +17,9 @@ import (
 func operatorJoinToken() *cobra.Command {
 	var ttl period
 	c := &cobra.Command{
-		Use: "join-token NODE", Short: "Make a token that lets a new node join once", Args: positional("NODE"),
-		Long: "Make a token that lets a new node join once. NODE is the node_id in the new node's configuration.",
+		Use: "join-token NODE", Short: "Create a single-use join token for a new node", Args: positional("NODE"),
+		Long: `Create a single-use join token for a new node. NODE is the node_id in the new
+node's configuration.`,
 		Example: `  conclave operator join-token n2
   conclave operator join-token n2 | ssh n2 conclave operator join --data-dir /var/lib/conclave`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -40,16 +41,18 @@ func operatorJoinToken() *cobra.Command {
 			}{args[0], r.GetToken(), expires}, line(r.GetToken()))
 		},
 	}
-	c.Flags().Var(&ttl, "ttl", "how long it is valid, a day at most (default 1h)")
+	c.Flags().Var(&ttl, "ttl", "TTL of the token, at most 1d (default 1h)")
 	return c
 }
 
 func operatorJoin() *cobra.Command {
 	var dir string
 	c := &cobra.Command{
-		Use: "join", Short: "Make the node on this machine join a cluster", Args: positional(),
-		Long: `Make the node on this machine join a cluster. The node runs already and waits. The token comes from
-` + "`conclave operator join-token`" + `; it is asked for, or read from standard input.`,
+		Use: "join", Short: "Join the local node to a cluster", Args: positional(),
+		Long: `Join the local node to a cluster. Start the node with "conclave server" first.
+
+Create the token with "conclave operator join-token". The command prompts for
+the token or reads it from standard input.`,
 		Example: `  conclave operator join --data-dir /var/lib/conclave
   conclave operator join --data-dir /var/lib/conclave < token`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -68,7 +71,7 @@ func operatorJoin() *cobra.Command {
 				return client.FromStatus(err)
 			}
 			return show(c, map[string]string{"node": r.GetNodeId(), "cluster": r.GetClusterId()},
-				linef("%s has joined the cluster %s.", r.GetNodeId(), r.GetClusterId()))
+				linef("%s joined the cluster %s.", r.GetNodeId(), r.GetClusterId()))
 		},
 	}
 	dataDir(c, &dir)
@@ -76,7 +79,7 @@ func operatorJoin() *cobra.Command {
 }
 
 func dataDir(c *cobra.Command, dir *string) {
-	c.Flags().StringVar(dir, "data-dir", "/var/lib/conclave", "`folder` of the node's data, as in its configuration")
+	c.Flags().StringVar(dir, "data-dir", "/var/lib/conclave", "data `directory` of the node (data_dir in its configuration)")
 }
 
 // dialSetup reaches a node that belongs to no cluster yet, by the socket that only its owner can
@@ -88,7 +91,7 @@ func dialSetup(c *cobra.Command, dir string) (*grpc.ClientConn, error) {
 	}
 	busy.start("waiting for the node")
 	if _, err := os.Stat(filepath.Join(dir, "node.json")); err == nil {
-		return nil, fmt.Errorf("the node in %s belongs to a cluster already; to begin anew, stop it and empty the folder, except for audit", dir)
+		return nil, fmt.Errorf("the node in %s already belongs to a cluster; to start over, stop it and empty the directory, except for audit", dir)
 	}
 	limit, _ := c.Flags().GetDuration("timeout")
 	end := time.Now().Add(min(limit, 5*time.Second))
@@ -96,7 +99,7 @@ func dialSetup(c *cobra.Command, dir string) (*grpc.ClientConn, error) {
 		time.Sleep(50 * time.Millisecond)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("no node waits to be set up in %s: start it with `conclave server` first, and run this as the same user (%w)", dir, err)
+		return nil, fmt.Errorf("no uninitialized node is running in %s; start it with `conclave server`, and run this command as the same user (%w)", dir, err)
 	}
 	return socket.Client(file)
 }

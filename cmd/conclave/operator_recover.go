@@ -16,22 +16,28 @@ import (
 func operatorRecover() *cobra.Command {
 	var dir string
 	c := withYes(&cobra.Command{
-		Use: "recover", Short: "Let the last node go on alone after the others are lost for good", Args: positional(),
-		Long: `Let the last node go on alone after most of the nodes that vote are lost for good. Run it on the machine of a node that is left.
+		Use: "recover", Short: "Recover from permanent quorum loss on a surviving node", Args: positional(),
+		Long: `Recover from permanent quorum loss on a surviving node. Run the command on that
+node's machine.
 
-It shows what that node has. If several are left, it names the one with the newest log; stop the others. What the lost nodes alone
-had is lost: the writes of their last moments. Then it asks for key shares, as many as open the cluster; in scripts they are lines of
-standard input. All other nodes are removed for good, and others can join. Only operators are served until "conclave operator confirm".`,
+The command shows the log position of each reachable node. If several nodes
+survive, it names the one with the latest log; stop the others. Recent writes
+that only the lost nodes had are lost.
+
+The command then prompts for the threshold number of key shares. In scripts,
+pass them on standard input, one per line. All other nodes are permanently
+removed, and new nodes can join. The cluster serves only operators until you run
+"conclave operator confirm".`,
 		Example: `  conclave operator recover --data-dir /var/lib/conclave
   cat share-1 share-2 share-3 | conclave operator recover --yes`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			conn, err := socket.Client(filepath.Join(dir, "node.sock"))
 			if err != nil {
-				return fmt.Errorf("no node answers in %s: start the node that is left, and run this as a user who may enter the folder (%w)", dir, err)
+				return fmt.Errorf("no node is responding in %s; start the surviving node, and run this command as a user with access to that directory (%w)", dir, err)
 			}
 			defer conn.Close()
 			node := conclavev1.NewLocalClient(conn)
-			busy.start("asking the other nodes")
+			busy.start("contacting the other nodes")
 			plan, err := node.PlanRecovery(c.Context(), new(conclavev1.PlanRecoveryRequest))
 			if err != nil {
 				return client.FromStatus(err)
@@ -52,7 +58,7 @@ standard input. All other nodes are removed for good, and others can join. Only 
 					return err
 				}
 				if share == nil {
-					return fmt.Errorf("it takes %d key shares, and %d were given", input.needed, input.given)
+					return fmt.Errorf("%d key shares are required, but %d were provided", input.needed, input.given)
 				}
 				request.Shares = append(request.Shares, string(share.Expose()))
 				share.Wipe()
@@ -64,7 +70,7 @@ standard input. All other nodes are removed for good, and others can join. Only 
 			}
 			return show(c, out, sections{
 				linef("Recovered the cluster with %s as its only member. Permanently removed: %s.", plan.GetNodeId(), strings.Join(out.GetRemoved(), ", ")),
-				line("Look at it, and let it serve everybody with `conclave operator confirm`. Then add nodes: `conclave operator join-token NODE`."),
+				line("Review the cluster and resume service with `conclave operator confirm`. Then add nodes with `conclave operator join-token NODE`."),
 			})
 		},
 	})
@@ -73,7 +79,7 @@ standard input. All other nodes are removed for good, and others can join. Only 
 }
 
 func planTable(plan *conclavev1.RecoveryPlan) fmt.Stringer {
-	t := newTable("NODE", "VOTES", "ANSWERS", "TERM", "INDEX")
+	t := newTable("NODE", "VOTER", "REACHABLE", "TERM", "INDEX")
 	for _, m := range plan.GetMembers() {
 		term, index := "", ""
 		if m.GetAnswers() {

@@ -15,7 +15,7 @@ import (
 )
 
 func rekeyCommand() *cobra.Command {
-	return group("rekey", "Put new key shares in the place of the present ones", rekeyStart(), rekeyStatus(), rekeyShare(), rekeyVerify(), rekeyCancel())
+	return group("rekey", "Generate new key shares", rekeyStart(), rekeyStatus(), rekeyShare(), rekeyVerify(), rekeyCancel())
 }
 
 // ceremonyView is a rekey, a promotion, or a root token that is asked for.
@@ -52,15 +52,17 @@ func callCeremony(c *cobra.Command, cluster *client.Client, verb, path string, i
 func rekeyStart() *cobra.Command {
 	var h handout
 	c := &cobra.Command{
-		Use: "start", Short: "Ask the holders of the key shares to agree to new ones", Args: positional(),
-		Long: `Ask the holders of the key shares to agree to new ones: because a holder leaves, a share is lost, or others shall hold them.
+		Use: "start", Short: "Start a rekey", Args: positional(),
+		Long: `Start a rekey to replace the key shares, for example when a key holder leaves or
+a share is lost. With --namespace, the command rekeys that namespace.
 
-Each holder then runs "conclave operator rekey share". The last of them gets the new shares; with --recipient they are encrypted to
-their holders. These run "conclave operator rekey verify". Only then do the new shares count, and the old ones end.
+  1. The current key holders run "conclave operator rekey share". The last
+     one receives the new shares, encrypted if you pass --recipient.
+  2. The new key holders run "conclave operator rekey verify". Only then do
+     the new shares replace the old ones.
 
-A rekey of the cluster revokes all batch tokens. If the shares of a rekey without verification were lost, the holders of the shares before it can agree instead.
-
-With --namespace this is about the shares of a namespace.`,
+Rekeying the cluster revokes all batch tokens. If the shares from an unverified
+rekey were lost, the holders of the previous shares can approve instead.`,
 		Example: `  conclave operator rekey start --shares 5 --threshold 3
   conclave operator rekey start --threshold 2 --recipient age1alice... --recipient age1bob... --recipient age1carol...`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -77,7 +79,7 @@ With --namespace this is about the shares of a namespace.`,
 			if err != nil {
 				return err
 			}
-			return show(c, v, sections{v.rekeyFacts(), linef("%d holders of present shares now run:\n  %s", v.Required, hint(c, "operator rekey share --id "+v.ID))})
+			return show(c, v, sections{v.rekeyFacts(), linef("Next, %d current key holders must run:\n  %s", v.Required, hint(c, "operator rekey share --id "+v.ID))})
 		},
 	}
 	h.countFlags(c, "the cluster")
@@ -86,26 +88,26 @@ With --namespace this is about the shares of a namespace.`,
 
 func (v ceremonyView) rekeyFacts() fmt.Stringer {
 	if !v.Started {
-		return line("No rekey is under way.")
+		return line("No rekey is in progress.")
 	}
-	f := facts{{"Id", v.ID}, {"Begun by", v.Starter}, {"New shares", fmt.Sprintf("%d, of which %d open", v.Shares, v.Threshold)}}
+	f := facts{{"ID", v.ID}, {"Started by", v.Starter}, {"New shares", fmt.Sprintf("%d, threshold %d", v.Shares, v.Threshold)}}
 	if len(v.Recipients) > 0 {
 		f = append(f, [2]string{"Encrypted to", strings.Join(v.Recipients, "\n")})
 	}
 	if v.Confirm != "" {
-		return append(f, [2]string{"State", "the new shares wait to be confirmed: conclave operator rekey verify --id " + v.Confirm})
+		return append(f, [2]string{"State", "the new shares await verification: conclave operator rekey verify --id " + v.Confirm})
 	}
-	return append(f, [2]string{"State", fmt.Sprintf("%d of %d holders have agreed", v.Progress, v.Required)})
+	return append(f, [2]string{"State", fmt.Sprintf("%d of %d key shares provided", v.Progress, v.Required)})
 }
 
 // unconfirmedFacts describes the verification that is left after a rekey without one.
 func (v ceremonyView) unconfirmedFacts() fmt.Stringer {
-	return linef("The last rekey is not confirmed: %d of %d new shares were shown. Their holders run:\n  conclave operator rekey verify --id %s", v.Progress, v.Required, v.ID)
+	return linef("The last rekey is not verified: %d of %d new shares provided. The new key holders must run:\n  conclave operator rekey verify --id %s", v.Progress, v.Required, v.ID)
 }
 
 func rekeyStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Tell how far a rekey is", Args: positional(), Example: "  conclave operator rekey status",
+		Use: "status", Short: "Show the progress of a rekey", Args: positional(), Example: "  conclave operator rekey status",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -129,7 +131,7 @@ func rekeyStatus() *cobra.Command {
 
 func rekeyCancel() *cobra.Command {
 	return &cobra.Command{
-		Use: "cancel", Short: "Cancel a rekey; the present shares stay", Args: positional(), Example: "  conclave operator rekey cancel",
+		Use: "cancel", Short: "Cancel a rekey and keep the current key shares", Args: positional(), Example: "  conclave operator rekey cancel",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -138,7 +140,7 @@ func rekeyCancel() *cobra.Command {
 			if _, err := callCeremony(c, cluster, "delete", "sys/rekey/init", nil); err != nil {
 				return err
 			}
-			return show(c, map[string]bool{"started": false}, line("The present shares stay. Destroy new ones that were made already."))
+			return show(c, map[string]bool{"started": false}, line("Canceled the rekey. The current key shares remain valid. Destroy any new shares."))
 		},
 	}
 }
@@ -155,7 +157,7 @@ type giving struct {
 }
 
 func (g *giving) flag(c *cobra.Command) {
-	c.Flags().StringVar(&g.id, "id", "", "`what` you agree to, as the operator has told you; those with an identity need not name it")
+	c.Flags().StringVar(&g.id, "id", "", "`ID` of the operation to approve; optional if you are logged in")
 }
 
 // run takes shares until they are enough, or a holder has given the only one on their terminal.
@@ -172,9 +174,9 @@ func (g *giving) run(c *cobra.Command) (v ceremonyView, err error) {
 	}
 	switch {
 	case err == nil && id == "" && g.late:
-		return v, fmt.Errorf("no new shares await verification; if the leader restarted or changed, they are void: repeat `%s`", hint(c, "operator rekey share"))
+		return v, fmt.Errorf("no new shares await verification; a leader restart or change discards them, so repeat `%s`", hint(c, "operator rekey share"))
 	case err == nil && id == "":
-		return v, fmt.Errorf("no share is needed now: `%s status` tells why", c.Parent().CommandPath())
+		return v, fmt.Errorf("no key share is needed now; see `%s status`", c.Parent().CommandPath())
 	case err == nil:
 		fmt.Fprintln(c.ErrOrStderr(), text)
 		if g.id == "" {
@@ -183,10 +185,10 @@ func (g *giving) run(c *cobra.Command) (v ceremonyView, err error) {
 	case !errors.Is(err, client.ErrDenied) && !errors.Is(err, client.ErrUnauthenticated):
 		return v, err
 	case g.id == "":
-		return v, usage("name what you agree to with --id; the operator who has begun it knows it")
+		return v, usage("specify the operation with --id; the operator who started it has the ID")
 	}
 	input := newShareInput(c, g.of)
-	input.few = "%d of %d " + g.of + " have given their shares; the others can add theirs"
+	input.few = "%d of %d " + g.of + " have provided their shares; more are required"
 	for {
 		share, err := input.read(c)
 		if err != nil || share == nil {
@@ -197,7 +199,7 @@ func (g *giving) run(c *cobra.Command) (v ceremonyView, err error) {
 		share.Wipe()
 		switch {
 		case errors.Is(err, client.ErrInvalid):
-			fmt.Fprintf(c.ErrOrStderr(), "Not accepted: %v\n", err)
+			fmt.Fprintf(c.ErrOrStderr(), "Share rejected: %v\n", err)
 			continue
 		case err != nil || v.Complete:
 			return v, err
@@ -207,7 +209,7 @@ func (g *giving) run(c *cobra.Command) (v ceremonyView, err error) {
 }
 
 func rekeyShare() *cobra.Command {
-	g := giving{status: "sys/rekey/init", update: "sys/rekey/update", of: "present holders", needed: func(v ceremonyView) (string, fmt.Stringer) {
+	g := giving{status: "sys/rekey/init", update: "sys/rekey/update", of: "current key holders", needed: func(v ceremonyView) (string, fmt.Stringer) {
 		if v.Confirm != "" {
 			return "", nil
 		}
@@ -215,15 +217,17 @@ func rekeyShare() *cobra.Command {
 	}}
 	var out string
 	c := &cobra.Command{
-		Use: "share", Short: "Agree to a rekey with your key share", Args: positional(),
-		Long: `Agree to a rekey with your key share. It asks for the share; in scripts they are lines of standard input. End it with Ctrl-C after yours.
+		Use: "share", Short: "Approve a rekey with your key share", Args: positional(),
+		Long: `Approve a rekey with your key share.
 
-Whoever gives the last share that it takes gets the new ones, in files with --out.`,
+Enter your share at the prompt, then press Ctrl-C. In scripts, pass shares on
+standard input, one per line. The holder who enters the last required share
+receives the new shares.`,
 		Example: `  conclave operator rekey share
   cat share-1 share-2 share-3 | conclave operator rekey share --out new-shares`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if _, err := os.Stat(filepath.Join(out, "share-1")); out != "" && err == nil {
-				return usage("%s has key shares already: name another folder with --out", out)
+				return usage("%s already contains key shares; choose another directory with --out", out)
 			}
 			v, err := g.run(c)
 			if err != nil || !v.Complete {
@@ -233,15 +237,15 @@ Whoever gives the last share that it takes gets the new ones, in files with --ou
 		},
 	}
 	g.flag(c)
-	c.Flags().StringVar(&out, "out", "", "`folder` to write the new shares to, a file each")
+	c.Flags().StringVar(&out, "out", "", "output `directory` for the new key shares, one file each")
 	return c
 }
 
 // handOut gives the new shares to whoever has given the last of the present ones.
 func (v ceremonyView) handOut(c *cobra.Command, out string) error {
-	next := linef("Give each to its new holder. The present shares count until %d of these are confirmed:\n  %s", v.Threshold, hint(c, "operator rekey verify --id "+v.Confirm))
+	next := linef("Give each share to its new holder. The current shares stay valid until %d new shares are verified:\n  %s", v.Threshold, hint(c, "operator rekey verify --id "+v.Confirm))
 	if v.Confirm == "" { // the rekey was started without verification
-		next = linef("The new shares are valid now. Give each to its new holder. Keep the old shares until %d of the new ones are confirmed:\n  %s", v.Threshold, hint(c, "operator rekey verify"))
+		next = linef("The new shares are now valid. Give each share to its new holder. Keep the old shares until %d new shares are verified:\n  %s", v.Threshold, hint(c, "operator rekey verify"))
 	}
 	h := handout{out: out, shares: v.Shares, threshold: v.Threshold, recipients: v.Recipients}
 	files, err := h.prepare()
@@ -252,7 +256,7 @@ func (v ceremonyView) handOut(c *cobra.Command, out string) error {
 		}
 		if err = files.write(contents...); err == nil {
 			v.Keys = nil
-			return show(c, v, sections{linef("The %d new shares are in %s.", v.Shares, out), next})
+			return show(c, v, sections{linef("Wrote %d new key shares to %s.", v.Shares, out), next})
 		}
 	}
 	text := sections{}
@@ -263,12 +267,16 @@ func (v ceremonyView) handOut(c *cobra.Command, out string) error {
 }
 
 func rekeyVerify() *cobra.Command {
-	g := giving{status: "sys/rekey/init", update: "sys/rekey/verify", of: "new holders", late: true, needed: func(v ceremonyView) (string, fmt.Stringer) { return v.Confirm, v.rekeyFacts() }}
+	g := giving{status: "sys/rekey/init", update: "sys/rekey/verify", of: "new key holders", late: true, needed: func(v ceremonyView) (string, fmt.Stringer) { return v.Confirm, v.rekeyFacts() }}
 	c := &cobra.Command{
-		Use: "verify", Short: "Confirm your new key share, so that the new ones count", Args: positional(),
-		Long: `Confirm your new key share. Once as many are confirmed as it takes to open the cluster, the new shares count and the old ones end.
-After a rekey without verification the new shares are valid already; confirming them clears the alarm.
-It asks for the share; in scripts they are lines of standard input.`,
+		Use: "verify", Short: "Verify your new key share to complete a rekey", Args: positional(),
+		Long: `Verify your new key share to complete a rekey. Once the threshold number of new
+shares is verified, they replace the old shares. After a rekey without
+verification, the new shares are already valid, and verifying them clears the
+alarm.
+
+The command prompts for the share. In scripts, pass shares on standard input,
+one per line.`,
 		Example: `  conclave operator rekey verify
   cat new-shares/share-[123] | conclave operator rekey verify`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -276,7 +284,7 @@ It asks for the share; in scripts they are lines of standard input.`,
 			if err != nil || !v.Complete {
 				return err
 			}
-			return show(c, v, line("The new shares count from now on. The old ones open only old snapshots and disk copies: destroy them once you need none of these."))
+			return show(c, v, line("The new key shares are now active. The old shares only decrypt old snapshots and disk copies; destroy them when you no longer need those."))
 		},
 	}
 	g.flag(c)

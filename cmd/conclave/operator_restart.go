@@ -20,12 +20,16 @@ func operatorRestartGrant() *cobra.Command {
 	var dir string
 	var wait time.Duration
 	c := &cobra.Command{
-		Use: "restart-grant", Short: "Ask the cluster whether the node on this machine may restart now", Args: positional(),
-		Long: `Ask the cluster whether the node on this machine may restart now. It may if all other nodes that vote serve and have caught up, and no
-other node is restarting: so the cluster stays unsealed, and this node gets the keys back from the others. A leader hands over first.
+		Use: "restart-grant", Short: "Request permission to restart the local node", Args: positional(),
+		Long: `Request permission to restart the local node. The Debian package runs this
+command before it restarts the service.
 
-The grant ends when the node serves again, or after 5 minutes. The package asks before it restarts the service. The command ends with
-code 2 when the node must not restart, and says why.`,
+The cluster grants the request if all other voters are serving and caught up,
+and no other node is restarting. The cluster then stays unsealed, and its peers
+unseal the node after the restart. A leader transfers leadership first.
+
+The grant expires when the node is serving again, or after 5 minutes. If the
+node must not restart, the command prints the reason and exits with code 2.`,
 		Example: `  conclave operator restart-grant && systemctl restart conclave
   conclave operator restart-grant --wait 2m && systemctl restart conclave`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -43,7 +47,7 @@ code 2 when the node must not restart, and says why.`,
 		},
 	}
 	dataDir(c, &dir)
-	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the node's turn")
+	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the grant")
 	return c
 }
 
@@ -60,8 +64,7 @@ func requestRestart(c *cobra.Command, dir string) error {
 	}
 	file := filepath.Join(dir, "node.sock")
 	if _, err := os.Stat(file); err != nil {
-		return fmt.Errorf("no node answers in %s: it does not run, its version is older than this command, or another user may enter the folder (%w). "+
-			"An older version is restarted by hand, one node after the other", dir, err)
+		return fmt.Errorf("no node is responding in %s: it is not running, it is older than this command, or you lack access to the directory (%w). Restart older nodes manually, one at a time", dir, err)
 	}
 	node, err := socket.Client(file)
 	if err != nil {

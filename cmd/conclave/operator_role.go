@@ -14,13 +14,16 @@ import (
 
 func operatorRole() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "role NODE ROLE", Short: "Make a node a replica, or let it vote again", Args: positional("NODE", "ROLE"),
-		Long: `Make a node a replica, or let it vote again.
+		Use: "role NODE ROLE", Short: "Change a node's role to replica or voter", Args: positional("NODE", "ROLE"),
+		Long: `Change a node's role to replica or voter.
 
-ROLE is replica or voter. A replica has a full copy and answers reads, but never votes or leads. A voter gets a vote when the
-cluster needs one there, and is a standby otherwise. A new node joins as a replica if its config has replica = true.
+A replica has a full copy of the data and serves reads, but never votes or
+leads. A node with the voter role gets a vote when the cluster needs one in its
+location, and is a standby otherwise. A new node joins as a replica if its
+configuration has replica = true.
 
-It asks before it leaves fewer than three nodes that may vote.`,
+The command asks for confirmation if fewer than three nodes would remain
+eligible to vote.`,
 		Example: "  conclave operator role n4 replica\n  conclave operator role n4 voter",
 		ValidArgsFunction: func(c *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
 			if len(args) == 1 {
@@ -31,7 +34,7 @@ It asks before it leaves fewer than three nodes that may vote.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			node, role := args[0], args[1]
 			if role != "replica" && role != "voter" {
-				return usage("ROLE is replica or voter")
+				return usage("ROLE must be replica or voter")
 			}
 			cluster, err := connect(c)
 			if err != nil {
@@ -45,9 +48,9 @@ It asks before it leaves fewer than three nodes that may vote.`,
 			if _, err := cluster.Call(c.Context(), "write", "sys/members/"+node, map[string]string{"role": role}); err != nil {
 				return err
 			}
-			text := linef("%s is a replica.", node)
+			text := linef("%s is now a replica.", node)
 			if role == "voter" {
-				text = linef("%s may vote; `conclave operator members` shows whether it does.", node)
+				text = linef("%s is now eligible to vote. Run `conclave operator members` to see whether it is a voter.", node)
 			} else if err := awaitReplica(c, cluster, node); err != nil {
 				return err
 			}
@@ -74,7 +77,7 @@ func confirmFewVoters(c *cobra.Command, cluster *client.Client, node string) err
 		return nil
 	}
 	rest := strings.Join(slices.Delete(mayVote, i, i+1), " and ")
-	return confirm(c, "With %s as a replica only %s may vote: the loss of one voter then stops the cluster.", node, rest)
+	return confirm(c, "With %s as a replica, only %s can vote. Losing one voter then stops the cluster.", node, rest)
 }
 
 // awaitReplica waits until the leader has taken the vote, which it does after it has stored the
@@ -86,11 +89,11 @@ func awaitReplica(c *cobra.Command, cluster *client.Client, node string) error {
 		members, err := listMembers(c, cluster)
 		switch {
 		case err != nil:
-			return fmt.Errorf("the role of %s is stored, but whether it still votes is unknown: %w", node, err)
+			return fmt.Errorf("saved the role of %s, but cannot tell whether it still votes: %w", node, err)
 		case slices.ContainsFunc(members, func(m memberView) bool { return m.ID == node && m.Role == "replica" }):
 			return nil
 		case time.Now().After(end):
-			return fmt.Errorf("the role of %s is stored, but it is no replica yet; `conclave operator status` shows when it is", node)
+			return fmt.Errorf("saved the role of %s, but it is not a replica yet; check with `conclave operator status`", node)
 		}
 	}
 }

@@ -10,30 +10,33 @@ import (
 )
 
 func rootTokenCommand() *cobra.Command {
-	return group("generate-root", "Make a root token that the holders of the key shares have agreed to", rootStart(), rootStatus(), rootShare(), rootCancel())
+	return group("generate-root", "Generate a root token with approval by the key holders", rootStart(), rootStatus(), rootShare(), rootCancel())
 }
 
 func (v ceremonyView) rootFacts() fmt.Stringer {
 	if !v.Started {
-		return line("No root token is asked for.")
+		return line("No root token generation is in progress.")
 	}
-	return facts{{"Id", v.ID}, {"Begun by", v.Starter}, {"Root token for", v.Operator}, {"State", fmt.Sprintf("%d of %d holders have agreed", v.Progress, v.Required)}}
+	return facts{{"ID", v.ID}, {"Started by", v.Starter}, {"Root token for", v.Operator}, {"State", fmt.Sprintf("%d of %d key shares provided", v.Progress, v.Required)}}
 }
 
 func rootStart() *cobra.Command {
 	var recipient string
 	c := &cobra.Command{
-		Use: "start OPERATOR --recipient KEY", Short: "Ask the holders of the key shares to agree to a root token", Args: positional("OPERATOR"),
-		Long: `Ask the holders of the key shares to agree to a root token for somebody, for an emergency. It ends after a day.
+		Use: "start OPERATOR --recipient KEY", Short: "Start generating a root token", Args: positional("OPERATOR"),
+		Long: `Start generating an emergency root token for an operator. The token expires
+after one day.
 
-Each holder then runs "conclave operator generate-root share". The last of them gets the token, encrypted to the age or SSH key
-of the one it is for, who reads it with "age --decrypt".
+The key holders then run "conclave operator generate-root share". The last one
+receives the token, encrypted to the operator's age or SSH key. The operator
+decrypts it with "age --decrypt".
 
-If no operator has a login any more, a holder can begin: it asks for their key share in place of an identity.`,
+If no operator can log in, a key holder can start the process. The command then
+prompts for a key share instead of a login.`,
 		Example: "  conclave operator generate-root start alice --recipient age1alice...",
 		RunE: func(c *cobra.Command, args []string) error {
 			if recipient == "" {
-				return usage("name the age recipient or SSH key of %s with --recipient, so that nobody else can read the token", args[0])
+				return usage("specify the age recipient or SSH public key of %s with --recipient; the token is encrypted to it", args[0])
 			}
 			cluster, err := connect(c)
 			if err != nil {
@@ -42,7 +45,7 @@ If no operator has a login any more, a holder can begin: it asks for their key s
 			input := map[string]string{"operator": args[0], "recipient": recipient}
 			v, err := callCeremony(c, cluster, "write", "sys/generate-root/attempt", input)
 			if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrUnauthenticated) {
-				fmt.Fprintln(c.ErrOrStderr(), "You are no operator here. A holder of a key share may ask, too: give yours.")
+				fmt.Fprintln(c.ErrOrStderr(), "You are not logged in as an operator. Enter a key share to start as a key holder.")
 				shares := newShareInput(c, "cluster")
 				share, failed := shares.read(c)
 				if failed != nil || share == nil {
@@ -55,16 +58,16 @@ If no operator has a login any more, a holder can begin: it asks for their key s
 			if err != nil {
 				return err
 			}
-			return show(c, v, sections{v.rootFacts(), linef("%d holders now run:\n  conclave operator generate-root share --id %s", v.Required, v.ID)})
+			return show(c, v, sections{v.rootFacts(), linef("Next, %d key holders must run:\n  conclave operator generate-root share --id %s", v.Required, v.ID)})
 		},
 	}
-	c.Flags().StringVar(&recipient, "recipient", "", "age recipient or SSH `key` of the operator")
+	c.Flags().StringVar(&recipient, "recipient", "", "age recipient or SSH public `key` of the operator")
 	return c
 }
 
 func rootStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Tell how many holders have agreed", Args: positional(), Example: "  conclave operator generate-root status",
+		Use: "status", Short: "Show how many key shares have been provided", Args: positional(), Example: "  conclave operator generate-root status",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -81,7 +84,7 @@ func rootStatus() *cobra.Command {
 
 func rootCancel() *cobra.Command {
 	return &cobra.Command{
-		Use: "cancel", Short: "Cancel a root token that is asked for", Args: positional(), Example: "  conclave operator generate-root cancel",
+		Use: "cancel", Short: "Cancel root token generation", Args: positional(), Example: "  conclave operator generate-root cancel",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -90,21 +93,23 @@ func rootCancel() *cobra.Command {
 			if _, err := callCeremony(c, cluster, "delete", "sys/generate-root/attempt", nil); err != nil {
 				return err
 			}
-			return show(c, map[string]bool{"started": false}, line("Cancelled. No token was made."))
+			return show(c, map[string]bool{"started": false}, line("Canceled root token generation. No token was created."))
 		},
 	}
 }
 
 func rootShare() *cobra.Command {
 	g := giving{
-		status: "sys/generate-root/attempt", update: "sys/generate-root/update", of: "holders",
+		status: "sys/generate-root/attempt", update: "sys/generate-root/update", of: "key holders",
 		needed: func(v ceremonyView) (string, fmt.Stringer) { return v.ID, v.rootFacts() },
 	}
 	c := &cobra.Command{
-		Use: "share", Short: "Agree to a root token with your key share", Args: positional(),
-		Long: `Agree to a root token with your key share. It asks for the share; in scripts they are lines of standard input. End it with Ctrl-C after yours.
+		Use: "share", Short: "Approve a root token with your key share", Args: positional(),
+		Long: `Approve a root token with your key share.
 
-Whoever gives the last share that it takes gets the token, which only the operator it is for can read.`,
+Enter your share at the prompt, then press Ctrl-C. In scripts, pass shares on
+standard input, one per line. The holder who enters the last required share
+receives the encrypted token, which only the named operator can decrypt.`,
 		Example: `  conclave operator generate-root share
   cat share-1 share-2 share-3 | conclave operator generate-root share > token.age`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -113,9 +118,9 @@ Whoever gives the last share that it takes gets the token, which only the operat
 				return err
 			}
 			if v.Token == "" {
-				return errors.New("the cluster has made no token")
+				return errors.New("the cluster returned no token")
 			}
-			fmt.Fprintf(c.ErrOrStderr(), "The token for %s follows. They read it with: age --decrypt -i KEY\n", v.Operator)
+			fmt.Fprintf(c.ErrOrStderr(), "The encrypted token for %s follows. Decrypt it with: age --decrypt -i KEY\n", v.Operator)
 			return show(c, v, line(v.Token))
 		},
 	}

@@ -28,12 +28,18 @@ func readKeyTerm(c *cobra.Command, cluster *client.Client) (v keyTermView, err e
 
 func operatorRotate() *cobra.Command {
 	return &cobra.Command{
-		Use: "rotate", Short: "Begin a new key term, and seal all records anew", Args: positional(),
-		Long: `Begin a new key term: from now on everything is sealed under new keys. What the cluster has is sealed anew while everybody works.
+		Use: "rotate", Short: "Rotate the encryption key and re-encrypt stored data", Args: positional(),
+		Long: `Rotate the encryption key and re-encrypt stored data. New writes use the new key
+immediately, and the cluster keeps serving requests.
 
-The command waits for the end of that. It goes on without the command, too; "conclave read sys/key-status" tells how far it is.
-The first rotation after "conclave operator dr unpair" also revokes all batch tokens, because the former follower could forge them.
-A key term ends by itself after a year. "conclave write sys/rotate/config interval=90d" changes that.`,
+The command waits until all data is re-encrypted. If you interrupt it,
+re-encryption continues; "conclave read sys/key-status" shows the progress.
+
+The first rotation after "conclave operator dr unpair" also revokes all batch
+tokens, because the former follower could forge them.
+
+The key rotates automatically once a year. To change the interval, run "conclave
+write sys/rotate/config interval=90d".`,
 		Example: "  conclave operator rotate",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -49,9 +55,9 @@ A key term ends by itself after a year. "conclave write sys/rotate/config interv
 					return err
 				}
 				if v.Outdated == 0 {
-					return show(c, v, linef("Key term %d has begun, and all %d records are sealed under it.", v.Term, v.Records))
+					return show(c, v, linef("Rotated the encryption key to term %d and re-encrypted all %d records.", v.Term, v.Records))
 				}
-				busy.start(fmt.Sprintf("sealing records anew: %d of %d left", v.Outdated, v.Records))
+				busy.start(fmt.Sprintf("re-encrypting records: %d of %d left", v.Outdated, v.Records))
 				select {
 				case <-c.Context().Done():
 					return c.Context().Err()

@@ -13,16 +13,19 @@ import (
 )
 
 func shareCommand() *cobra.Command {
-	return group("share", "Look after the key shares of the cluster", shareVerify())
+	return group("share", "Check the cluster's key shares", shareVerify())
 }
 
 func shareVerify() *cobra.Command {
 	return &cobra.Command{
-		Use: "verify", Short: "Tell whether a key share still counts",
-		Long: `Tell whether a key share still counts, while the cluster is open. It asks for the share, or reads it from standard input.
+		Use: "verify", Short: "Verify that a key share is still valid",
+		Long: `Verify that a key share is still valid. The cluster must be unsealed. The
+command prompts for the share or reads it from standard input. It needs a node
+address and the cluster's CA, but no login.
 
-A holder needs no identity, only the address of a node and the cluster's CA. "conclave operator status" shows when each share
-was last checked. Do it once a year, so that you know of lost shares while enough others are left.`,
+Verify every share once a year, so that you notice lost shares while enough
+others remain. "conclave operator status" shows when each share was last
+verified.`,
 		Example: `  conclave operator share verify
   CONCLAVE_ADDR=n1.example CONCLAVE_CACERT=ca.crt conclave operator share verify < share-2`,
 		Args: positional(),
@@ -33,7 +36,7 @@ was last checked. Do it once a year, so that you know of lost shares while enoug
 				return err
 			}
 			if share == nil {
-				return errors.New("no share was given")
+				return errors.New("no key share was provided")
 			}
 			defer share.Wipe()
 			cluster, err := connect(c)
@@ -48,7 +51,7 @@ was last checked. Do it once a year, so that you know of lost shares while enoug
 			if err := json.Unmarshal(out, &counts); err != nil {
 				return err
 			}
-			return show(c, out, linef("Share %d of %d counts: any %d of them open the cluster.", counts.Number, counts.Shares, counts.Threshold))
+			return show(c, out, linef("Key share %d of %d is valid. The threshold is %d.", counts.Number, counts.Shares, counts.Threshold))
 		},
 	}
 }
@@ -61,7 +64,7 @@ type shareView struct {
 // checkedShares tells when each share was last checked.
 func checkedShares(v statusView) string {
 	if len(v.Checked) == 0 {
-		return "none yet: each holder runs `conclave operator share verify`"
+		return "none; each key holder should run `conclave operator share verify`"
 	}
 	seen := make([]string, len(v.Checked))
 	for i, s := range v.Checked {

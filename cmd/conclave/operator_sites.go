@@ -51,7 +51,7 @@ func readLayout(c *cobra.Command, cluster *client.Client) (layoutView, error) {
 func (v layoutView) text() fmt.Stringer {
 	text := sections{memberTable(v.Members)}
 	if len(v.Sites) > 0 {
-		t := newTable("SITE", "NODES UP", "VOTERS", "WRITE LATENCY", "IF IT IS LOST")
+		t := newTable("LOCATION", "NODES UP", "VOTERS", "WRITE LATENCY", "IF LOST")
 		for _, s := range v.Sites {
 			t.add(s.name(), fmt.Sprintf("%d of %d", s.Reachable, s.Nodes), fmt.Sprint(s.Voters), s.latency(), s.loss())
 		}
@@ -84,12 +84,12 @@ func (s siteView) latency() string {
 }
 
 func (s siteView) loss() string {
-	outcome := "service goes on"
+	outcome := "service continues"
 	switch {
 	case !s.MayBeLost:
-		return "THE CLUSTER STOPS: no majority"
+		return "THE CLUSTER STOPS: no quorum"
 	case s.Reachable == 0:
-		outcome = "it is unreachable now"
+		outcome = "currently unreachable"
 	case s.Leader:
 		outcome += " after an election"
 	}
@@ -105,9 +105,12 @@ func preferenceLine(datacenter string) line {
 
 func operatorPrefer() *cobra.Command {
 	c := &cobra.Command{
-		Use: "prefer [DATACENTER]", Short: "Keep the leader in a datacenter", Args: positional("[DATACENTER]"),
-		Long: `Keep the leader in a datacenter, so that writes from there are fastest. While no voter there can lead, a node elsewhere does, and hands
-leadership back afterwards. Without an argument the command shows the setting.`,
+		Use: "prefer [DATACENTER]", Short: "Set the preferred datacenter for the leader", Args: positional("[DATACENTER]"),
+		Long: `Set the preferred datacenter for the leader. Writes are fastest from the
+leader's datacenter.
+
+While no voter there can lead, a node elsewhere leads and later transfers
+leadership back. Without an argument, the command shows the current setting.`,
 		Example: "  conclave operator prefer fra\n  conclave operator prefer --none",
 		RunE: func(c *cobra.Command, args []string) error {
 			verb, preference := "read", struct {
@@ -116,7 +119,7 @@ leadership back afterwards. Without an argument the command shows the setting.`,
 			var input any
 			switch none, _ := c.Flags().GetBool("none"); {
 			case none && len(args) > 0:
-				return usage("name a datacenter or give --none, not both")
+				return usage("specify either a datacenter or --none")
 			case none:
 				verb = "delete"
 			case len(args) > 0:
@@ -136,7 +139,7 @@ leadership back afterwards. Without an argument the command shows the setting.`,
 			return show(c, preference, preferenceLine(preference.Datacenter))
 		},
 	}
-	c.Flags().Bool("none", false, "let the leader be anywhere")
+	c.Flags().Bool("none", false, "clear the preference")
 	return c
 }
 
@@ -145,6 +148,6 @@ leadership back afterwards. Without an argument the command shows the setting.`,
 func warnOfPreference(c *cobra.Command, cluster *client.Client, leader string) {
 	v, _ := readLayout(c, cluster)
 	if v.Preferred != "" && slices.ContainsFunc(v.Members, func(m memberView) bool { return m.ID == leader && m.Datacenter != v.Preferred }) {
-		warn(c, fmt.Sprintf("leadership returns to %s as soon as a node there can lead; `conclave operator prefer --none` ends that", v.Preferred))
+		warn(c, fmt.Sprintf("leadership returns to %s as soon as a node there can lead; run `conclave operator prefer --none` to prevent that", v.Preferred))
 	}
 }

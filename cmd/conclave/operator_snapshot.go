@@ -12,15 +12,16 @@ import (
 )
 
 func snapshotCommand() *cobra.Command {
-	return group("snapshot", "Save the state of the cluster, and bring secrets back", snapshotSave(), snapshotVerify(), snapshotRestore(), snapshotRehearse(), snapshotList(), snapshotFetch(), scheduleCommand())
+	return group("snapshot", "Back up and restore the cluster", snapshotSave(), snapshotVerify(), snapshotRestore(), snapshotRehearse(), snapshotList(), snapshotFetch(), scheduleCommand())
 }
 
 func snapshotSave() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "save FILE", Short: "Save the state of the cluster to an archive",
-		Long: `Save the state of the cluster to an archive, while everybody works.
+		Use: "save FILE", Short: "Save a snapshot of the cluster",
+		Long: `Save a snapshot of the cluster. The cluster keeps serving requests.
 
-The archive is sealed. It opens with the key shares that the cluster has now, so keep these as long as the archive.`,
+The snapshot is encrypted. Decrypting it requires the current key shares, so
+keep them for as long as you keep the snapshot.`,
 		Example: `  conclave operator snapshot save monday.archive`,
 		Args:    positional("FILE"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -29,16 +30,16 @@ The archive is sealed. It opens with the key shares that the cluster has now, so
 				return err
 			}
 			if old, err := os.Stat(args[0]); err == nil && old.Mode().IsRegular() && old.Size() > 0 {
-				if err := confirm(c, "The file %s of %s will be replaced.", printable(args[0]), when(old.ModTime())); err != nil {
+				if err := confirm(c, "This overwrites the file %s (last modified %s).", printable(args[0]), when(old.ModTime())); err != nil {
 					return err
 				}
 			}
-			busy.start("saving the state")
+			busy.start("saving the snapshot")
 			size, err := saveTo(c, cluster, args[0])
 			if err != nil {
 				return err
 			}
-			return show(c, map[string]any{"file": args[0], "bytes": size}, linef("The archive %s has %d bytes. It opens with the key shares that the cluster has now.", args[0], size))
+			return show(c, map[string]any{"file": args[0], "bytes": size}, linef("Saved the snapshot to %s (%s). Decrypting it requires the current key shares.", args[0], bytesText(uint64(size))))
 		},
 	})
 }

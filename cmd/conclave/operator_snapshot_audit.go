@@ -43,11 +43,11 @@ func readChanges(c *cobra.Command, logs []string, since time.Time) ([]*conclavev
 			return nil, err
 		}
 		if report.Bad != nil {
-			fmt.Fprintf(c.ErrOrStderr(), "The audit log %s is damaged, and what follows was not read: %s\n", path, report.Bad.Reason)
+			fmt.Fprintf(c.ErrOrStderr(), "The audit log %s is damaged, and the rest of it was skipped: %s\n", path, report.Bad.Reason)
 		}
 	}
 	if len(logs) > 0 && newest.Before(since) {
-		return nil, fmt.Errorf("the audit logs end at %s, before the archive was made: take those of all nodes of the old cluster", when(newest))
+		return nil, fmt.Errorf("the audit logs end at %s, before the snapshot was saved; pass the logs of all nodes of the old cluster", when(newest))
 	}
 	var all []*conclavev1.SnapshotChange
 	seen := map[string]bool{}

@@ -24,10 +24,10 @@ func snapshotFetch() *cobra.Command {
 	var out string
 	c := withYes(&cobra.Command{
 		Use: "fetch [NAME]", Short: "Download a scheduled snapshot", Args: positional("[NAME]"),
-		Long: `Download a scheduled snapshot, by default the newest one.
+		Long: `Download a scheduled snapshot, by default the latest one.
 
-The cluster authorizes the download, and this machine must reach the store.
-If the cluster is lost, name the bucket and an access key instead.`,
+The cluster authorizes the download, and this machine must be able to reach the
+object store. If the cluster is lost, specify the bucket and an access key.`,
 		Example: `  conclave operator snapshot fetch --out newest.archive
   conclave operator snapshot fetch --out newest.archive \
     --endpoint https://s3.eu-central-1.amazonaws.com --region eu-central-1 \
@@ -45,7 +45,7 @@ If the cluster is lost, name the bucket and an access key instead.`,
 				out = filepath.Base(a.Name)
 			}
 			if old, err := os.Stat(out); err == nil && old.Mode().IsRegular() && old.Size() > 0 {
-				if err := confirm(c, "The file %s of %s will be replaced.", printable(out), when(old.ModTime())); err != nil {
+				if err := confirm(c, "This overwrites the file %s (last modified %s).", printable(out), when(old.ModTime())); err != nil {
 					return err
 				}
 			}

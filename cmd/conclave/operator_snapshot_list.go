@@ -27,11 +27,11 @@ func (a archiveView) inBucket() bool { return strings.Contains(a.Location, "://"
 func snapshotList() *cobra.Command {
 	var store storeFlags
 	c := &cobra.Command{
-		Use: "list", Short: "List scheduled snapshots, the newest first", Args: positional(),
-		Long: `List scheduled snapshots, the newest first.
+		Use: "list", Short: "List scheduled snapshots, newest first", Args: positional(),
+		Long: `List scheduled snapshots, newest first.
 
-GENERATION is that of the key shares that open a snapshot. Each share shows
-its generation after "-g". If the cluster is lost, name the bucket and an
+GENERATION identifies the key shares that decrypt a snapshot. Each share shows
+its generation after "-g". If the cluster is lost, specify the bucket and an
 access key.`,
 		Example: `  conclave operator snapshot list
   conclave operator snapshot list \
@@ -43,11 +43,11 @@ access key.`,
 			case err != nil:
 				return err
 			case len(found.all) == 0:
-				return show(c, found.all, line("There are none. `conclave operator snapshot schedule set` has them made."))
+				return show(c, found.all, line("No scheduled snapshots found. Run `conclave operator snapshot schedule set` to schedule them."))
 			case store.Bucket == "":
 				return show(c, found.all, archiveTable(found.all))
 			}
-			t := newTable("ARCHIVE", "MADE", "SIZE")
+			t := newTable("SNAPSHOT", "CREATED", "SIZE")
 			for _, a := range found.all {
 				t.add(a.Name, when(a.Created), bytesText(a.Size))
 			}
@@ -59,7 +59,7 @@ access key.`,
 }
 
 func archiveTable(all []archiveView) table {
-	t := newTable("ARCHIVE", "MADE", "SIZE", "NODE", "LOCATION", "EXPIRES", "GENERATION", "KIND")
+	t := newTable("SNAPSHOT", "CREATED", "SIZE", "NODE", "LOCATION", "EXPIRES", "GENERATION", "KIND")
 	for _, a := range all {
 		expires, generation, kind := "never", "unknown", "scheduled"
 		if a.Expires != nil {

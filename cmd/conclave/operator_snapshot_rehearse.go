@@ -28,12 +28,14 @@ import (
 
 func snapshotRehearse() *cobra.Command {
 	return &cobra.Command{
-		Use: "rehearse [ARCHIVE]", Short: "Restore an archive into a cluster that is gone afterwards", Args: positional("[ARCHIVE]"),
-		Long: `Restore an archive into a cluster of one node on this machine, compare what has come back with what the archive holds, and tell how
-long it took. Nothing of it remains, and your own cluster is not touched.
+		Use: "rehearse [FILE]", Short: "Test a snapshot by restoring it to a temporary cluster", Args: positional("[FILE]"),
+		Long: `Test a snapshot by restoring it to a temporary single-node cluster on this
+machine. The command compares the result with the snapshot, reports the restore
+time and deletes the temporary cluster. Your cluster is not affected.
 
-It asks for key shares of the cluster, as they were when the archive was made; in scripts they are lines of standard input. Without a
-name it takes the newest scheduled snapshot, from the bucket or from a directory of this machine.`,
+The command prompts for the key shares that were valid when the snapshot was
+saved. In scripts, pass them on standard input, one per line. Without FILE, it
+uses the latest scheduled snapshot, from the bucket or a local directory.`,
 		Example: `  conclave operator snapshot rehearse
   cat share-1 share-2 share-3 | conclave operator snapshot rehearse monday.archive`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -97,12 +99,12 @@ type rehearsal struct {
 
 func (r *rehearsal) text() sections {
 	all := sections{facts{
-		{"Archive", r.Archive},
+		{"Snapshot", r.Archive},
 		{"Mounts", fmt.Sprint(r.Mounts)},
 		{"Namespaces", fmt.Sprint(r.Namespaces)},
 		{"Records", fmt.Sprint(r.Records)},
 		{"Restored in", fmt.Sprintf("%.1fs", r.Seconds)},
-		{"With a new node", fmt.Sprintf("%.1fs", r.Total)},
+		{"Including node startup", fmt.Sprintf("%.1fs", r.Total)},
 	}}
 	for _, name := range r.Sealed {
 		all = append(all, linef("The namespace %s is sealed: its records were restored, but only its key holders can decrypt them.", printable(name)))
@@ -120,7 +122,7 @@ type inventory struct {
 // compare fails unless everything in a snapshot is in the one that was saved after its restore.
 func (holds inventory) compare(back contents) error {
 	if len(holds.Left) > 0 {
-		return fmt.Errorf("the rehearsal failed, because a restore leaves out:\n%s", strings.Join(holds.Left, "\n"))
+		return fmt.Errorf("the rehearsal failed, because a restore omits:\n%s", strings.Join(holds.Left, "\n"))
 	}
 	if back != holds.contents {
 		return fmt.Errorf("the snapshot has %d records in %d mounts and %d namespaces, but %d in %d and %d were restored: keep it, and save another one",
@@ -134,7 +136,7 @@ func (holds inventory) compare(back contents) error {
 func rehearse(c *cobra.Command, source rehearsalSource) (*rehearsal, error) {
 	ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	busy.start("starting a node to restore into")
+	busy.start("starting a temporary node")
 	began := time.Now()
 	s, err := startSandbox(ctx)
 	if err != nil {
@@ -165,14 +167,14 @@ func rehearse(c *cobra.Command, source rehearsalSource) (*rehearsal, error) {
 	if err := s.answer(&holds, shares, "operator", "snapshot", "verify", archive, "--open"); err != nil {
 		return nil, err
 	}
-	busy.start("restoring the archive")
+	busy.start("restoring the snapshot")
 	began = time.Now()
 	if err := s.answer(new(struct{}), shares, "operator", "snapshot", "restore", archive); err != nil {
 		return nil, err
 	}
 	took := time.Since(began)
 
-	busy.start("comparing what has come back")
+	busy.start("comparing the restored data")
 	var back contents
 	again := filepath.Join(s.dir, "again")
 	if err := s.answer(new(struct{}), nil, "operator", "snapshot", "save", again); err != nil {
@@ -272,7 +274,7 @@ func (s *sandbox) init() error {
 		}
 		if s.ctx.Err() != nil || time.Now().After(end) {
 			log, _ := os.ReadFile(filepath.Join(s.dir, "log"))
-			return fmt.Errorf("the node for the rehearsal does not start: %s", log)
+			return fmt.Errorf("the temporary node failed to start: %s", log)
 		}
 	}
 	var made struct {
@@ -329,7 +331,7 @@ func (s *sandbox) answer(out any, stdin []byte, args ...string) error {
 	x.Stdin, x.Stderr = bytes.NewReader(stdin), &stderr
 	text, err := x.Output()
 	if s.ctx.Err() != nil {
-		return errors.New("the rehearsal was ended, and nothing of it remains")
+		return errors.New("the rehearsal was interrupted; its temporary data was deleted")
 	}
 	if err != nil {
 		return errors.New(strings.TrimPrefix(strings.TrimSpace(stderr.String()), "conclave: "))

@@ -20,21 +20,26 @@ func snapshotRestore() *cobra.Command {
 	var dryRun bool
 	request := new(conclavev1.RestoreSnapshotRequest)
 	c := withYes(&cobra.Command{
-		Use: "restore FILE", Short: "Restore a snapshot into its own cluster or a new one",
-		Long: `Restore a snapshot into its own cluster or a new one.
+		Use: "restore FILE", Short: "Restore a snapshot to its original cluster or a new one",
+		Long: `Restore a snapshot to its original cluster or a new one. If a restore is
+interrupted, run it again to continue.
 
-In its own cluster, missing mounts and secrets are restored, and a changed secret gets the value of the snapshot as a new version. Destroyed
-versions stay destroyed. Where no history is kept, the value is replaced. The command lists the paths and asks first. It needs no key shares,
-and does not change tokens, policies, identities or auth methods.
+In the original cluster, missing mounts and secrets are restored, and a changed
+secret gets the snapshot's value as a new version. Destroyed versions stay
+destroyed. Where no history is kept, the value is overwritten. The command lists
+the paths and asks for confirmation. It needs no key shares, and does not change
+tokens, policies, identities or auth methods.
 
-A new cluster gets secrets, policies, identities, auth methods and settings, but no tokens, secret IDs or leases. The command asks for the key
-shares that the old cluster had when the snapshot was saved; in scripts they are lines of standard input. Only operators are served until one
-of them runs ` + "`conclave operator confirm`" + `. With --audit, access that was revoked after the snapshot stays revoked.
+A new cluster gets secrets, policies, identities, auth methods and settings, but
+no tokens, SecretIDs or leases. The command prompts for the key shares that were
+valid when the snapshot was saved. In scripts, pass them on standard input, one
+per line. The cluster serves only operators until you run "conclave operator
+confirm". With --audit, access that was revoked after the snapshot stays
+revoked.
 
-Databases accept only the newest passwords. After the restore of an older snapshot into a new cluster, --credentials takes those passwords from
-the newest snapshot.
-
-An interrupted restore continues when you run it again.`,
+Databases accept only their latest passwords. After restoring an older snapshot
+to a new cluster, use --credentials to restore those passwords from the latest
+snapshot.`,
 		Example: `  conclave operator snapshot restore monday.archive --dry-run
   conclave operator snapshot restore monday.archive --mount team --missing-only
   cat share-1 share-2 share-3 | conclave operator snapshot restore monday.archive --audit /mnt/n1/audit --audit /mnt/n2/audit
@@ -47,7 +52,7 @@ An interrupted restore continues when you run it again.`,
 			}
 			selects := request.MissingOnly || request.IncludeDestroyed || request.Mount != "" || request.OnlyNamespace != ""
 			if selects && request.Credentials {
-				return usage("--credentials restores only passwords of other systems, and takes no selection of mounts or secrets")
+				return usage("--credentials restores only the passwords of external systems, and cannot be combined with a selection of mounts or secrets")
 			}
 			if err := checkRestoreScope(c, request, selects); err != nil {
 				return err
@@ -59,14 +64,14 @@ An interrupted restore continues when you run it again.`,
 			case err != nil:
 				return err
 			case plan.GetGeneration() == 0 && (selects || plan.GetOwn()):
-				return errors.New("the node has an earlier version, whose restore removes newer versions of secrets and ignores the selection; upgrade it first")
+				return errors.New("the node runs an earlier version, whose restore removes newer versions of secrets and ignores the selection; upgrade it first")
 			case !plan.GetOwn():
 				request.Verify = dryRun
 				return restoreNew(c, args[0], request, plan, logs)
 			case len(logs) > 0:
-				return usage("the snapshot is of this cluster, whose permissions stay as they are: leave --audit out")
+				return usage("omit --audit: the snapshot is from this cluster, so permissions are not changed")
 			case request.Credentials:
-				return usage("the snapshot is of this cluster, which has the newest passwords already: --credentials is for a new cluster, after the restore of an older snapshot")
+				return usage("the snapshot is from this cluster, which already has the latest passwords; use --credentials on a new cluster, after restoring an older snapshot")
 			case dryRun || plan.GetRecords() == 0 && plan.GetMounts() == 0:
 				return show(c, snapshotAnswer(plan), previewOf(plan, len(plan.GetSecrets())))
 			}
@@ -77,11 +82,11 @@ An interrupted restore continues when you run it again.`,
 	f.BoolVar(&dryRun, "dry-run", false, "show what would be restored, and change nothing")
 	f.BoolVar(&request.MissingOnly, "missing-only", false, "restore only secrets that have no current value")
 	f.StringVar(&request.Mount, "mount", "", "restore only the mount at this `path`")
-	f.StringVar(&request.OnlyNamespace, "only-namespace", "", "restore only the namespace at this full `path`, and those in it")
+	f.StringVar(&request.OnlyNamespace, "only-namespace", "", "restore only the namespace at this full `path` and its children")
 	f.BoolVar(&request.IncludeDestroyed, "include-destroyed", false, "also restore values that were destroyed after the snapshot")
 	allowRetiredKeys(c, request)
-	f.StringArrayVar(&logs, "audit", nil, "`directory` or file with an audit log of the old cluster; once for each node")
-	f.BoolVar(&request.Credentials, "credentials", false, "restore only the passwords that were set at other systems")
+	f.StringArrayVar(&logs, "audit", nil, "`directory` or file with an audit log of the old cluster; repeat for each node")
+	f.BoolVar(&request.Credentials, "credentials", false, "restore only the passwords of external systems")
 	return c
 }
 
@@ -125,7 +130,7 @@ func restoreOwn(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 
 func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest, known *conclavev1.RestoreSnapshotResponse, logs []string) (err error) {
 	if request.Credentials && len(logs) > 0 {
-		return usage("--credentials changes no permissions: leave --audit out")
+		return usage("omit --audit: --credentials does not change permissions")
 	}
 	if request.Changes, err = readChanges(c, logs, known.GetMade().AsTime()); err != nil {
 		return err
@@ -139,11 +144,12 @@ func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 		verb = "Would restore"
 	}
 	if request.Credentials {
-		return show(c, snapshotAnswer(out), sections{linef("%s %d records with passwords of other systems.", verb, out.GetRecords()), leftOut(out)})
+		return show(c, snapshotAnswer(out), sections{linef("%s %s with passwords of external systems.", verb, quantity(out.GetRecords(), "record")), leftOut(out)})
 	}
-	all := sections{linef("%s %d records in %d mounts and %d namespaces besides the root namespace.", verb, out.GetRecords(), out.GetMounts(), out.GetNamespaces()), leftOut(out)}
+	all := sections{linef("%s %s in %s and %s (not counting the root namespace).", verb,
+		quantity(out.GetRecords(), "record"), quantity(out.GetMounts(), "mount"), quantity(out.GetNamespaces(), "namespace")), leftOut(out)}
 	for _, name := range out.GetSealedNamespaces() {
-		all = append(all, linef("The namespace %s is sealed. Its key holders open it with `conclave namespace unseal`, now or later.", printable(name)))
+		all = append(all, linef("The namespace %s is sealed. Its key holders can unseal it at any time with `conclave namespace unseal`.", printable(name)))
 	}
 	if all = append(all, snapshotNotes(out)); !request.Verify {
 		all = append(all, line("Only operators are served, and a restored snapshot schedule is paused, until you run `conclave operator confirm`."))
@@ -154,7 +160,7 @@ func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 func ownPlan(r *conclavev1.RestoreSnapshotResponse) string {
 	if r.GetRecords() == 0 && r.GetMounts() == 0 && r.GetSkipped() == 0 {
 		if len(r.GetLeft()) > 0 {
-			return "A restore changes nothing, and leaves out the following."
+			return "A restore would change nothing and omit the following."
 		}
 		return "Nothing is missing or different."
 	}
@@ -163,7 +169,7 @@ func ownPlan(r *conclavev1.RestoreSnapshotResponse) string {
 		quantity(r.GetDifferent()-r.GetReplaced(), "changed secret"), r.GetReplaced(), r.GetSkipped())
 }
 
-func quantity[N uint32 | uint64](n N, noun string) string {
+func quantity[N uint32 | uint64 | int](n N, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}

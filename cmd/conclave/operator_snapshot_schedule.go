@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,7 +16,7 @@ import (
 const schedulePath = "sys/snapshots/schedule"
 
 func scheduleCommand() *cobra.Command {
-	return group("schedule", "Save the state to archives at an interval", scheduleSet(), scheduleShow(), scheduleDelete())
+	return group("schedule", "Manage scheduled snapshots", scheduleSet(), scheduleShow(), scheduleDelete())
 }
 
 // scheduleView is the schedule as the cluster takes and shows it.
@@ -42,16 +43,17 @@ func scheduleSet() *cobra.Command {
 	var every period
 	var store storeFlags
 	c := &cobra.Command{
-		Use: "set", Short: "Save the state at an interval, to a directory or an S3-compatible store", Args: positional(),
-		Long: `Save snapshots at an interval, to a directory or an S3-compatible store. The
-leader saves them, the first one immediately. This replaces the whole schedule.
+		Use: "set", Short: "Schedule snapshots to a directory or an S3-compatible store", Args: positional(),
+		Long: `Schedule snapshots to a directory or an S3-compatible store. This replaces any
+existing schedule. The leader saves the first snapshot immediately.
 
-A directory must exist on each node that can lead, and be writable for the
-node. Under systemd, add it to ReadWritePaths. For a bucket, the command asks
-for the secret key; scripts pass it on standard input or in a file.
+A directory must exist and be writable on every node that can lead. Under
+systemd, add it to ReadWritePaths. For a bucket, the command prompts for the
+secret key; scripts pass it on standard input or in a file.
 
-If the new schedule would delete existing snapshots earlier, the command asks.
-Without a terminal they keep their expiry dates, unless you pass --yes.`,
+If the new schedule would delete existing snapshots sooner, the command asks for
+confirmation. Without a terminal, they keep their expiration dates unless you
+pass --yes.`,
 		Example: `  conclave operator snapshot schedule set --every 6h --keep 28
   conclave operator snapshot schedule set --dir /mnt/backup/conclave
   conclave operator snapshot schedule set --endpoint https://s3.eu-central-1.amazonaws.com --region eu-central-1 \
@@ -83,7 +85,7 @@ Without a terminal they keep their expiry dates, unless you pass --yes.`,
 	}
 	_ = every.Set("1d")
 	f := c.Flags()
-	f.Var(&every, "every", "time between two snapshots")
+	f.Var(&every, "every", "interval between snapshots")
 	f.Uint32Var(&v.Keep, "keep", 14, "number of intervals for which a snapshot is kept")
 	f.StringVar(&v.Directory, "dir", "/var/backups/conclave", "`directory` on the leader's machine")
 	f.BoolP("yes", "y", false, "apply a shorter retention to existing snapshots without asking")
@@ -121,7 +123,7 @@ func readSchedule(c *cobra.Command, cluster *client.Client) (s scheduleStatus, e
 // awaitArchive waits until a new schedule has made an archive, so that a wrong setting is found
 // now.
 func awaitArchive(c *cobra.Command, cluster *client.Client) (scheduleStatus, error) {
-	busy.start("waiting for the first archive")
+	busy.start("waiting for the first snapshot")
 	limit, _ := c.Flags().GetDuration("timeout")
 	var set time.Time // the cluster's time just after the schedule was set
 	for end := time.Now().Add(limit); ; time.Sleep(200 * time.Millisecond) {
@@ -134,10 +136,9 @@ func awaitArchive(c *cobra.Command, cluster *client.Client) (scheduleStatus, err
 		case err != nil || !s.Due || s.Newest != nil && s.Newest.Created.After(set):
 			return s, err
 		case s.Failure != "":
-			return s, fmt.Errorf("the schedule is set, and its first snapshot has failed: %s\n"+
-				"It has replaced any previous schedule, so no snapshots are saved until you fix the cause or run `schedule set` with working settings", s.Failure)
+			return s, fmt.Errorf("the schedule is set, but its first snapshot failed: %s\nIt has replaced any previous schedule, so no snapshots are saved until you fix the cause or run `schedule set` with working settings", s.Failure)
 		case time.Now().After(end):
-			return s, errors.New("the schedule is set, and its first archive is not ready yet; `conclave operator snapshot schedule show` tells of it")
+			return s, errors.New("the schedule is set, but its first snapshot is not ready yet; check with `conclave operator snapshot schedule show`")
 		}
 	}
 }
@@ -158,15 +159,15 @@ func (s scheduleStatus) text() sections {
 	if v.Bucket == "" {
 		f = append(f, [2]string{"Directory", v.Directory})
 	} else {
-		f = append(f, [2]string{"Store", v.Endpoint}, [2]string{"Bucket", v.Bucket}, [2]string{"Prefix", v.Prefix}, [2]string{"Key id", v.KeyID})
+		f = append(f, [2]string{"Store", v.Endpoint}, [2]string{"Bucket", v.Bucket}, [2]string{"Prefix", v.Prefix}, [2]string{"Key ID", v.KeyID})
 	}
 	if s.Paused {
 		return sections{append(f, [2]string{"Next", "paused until `conclave operator confirm`"})}
 	}
 	if s.Newest == nil {
-		f = append(f, [2]string{"Newest archive", "none yet"})
+		f = append(f, [2]string{"Latest snapshot", "none yet"})
 	} else {
-		f = append(f, [2]string{"Newest archive", s.Newest.Name}, [2]string{"Made", when(s.Newest.Created)}, [2]string{"Size", bytesText(s.Newest.Size)})
+		f = append(f, [2]string{"Latest snapshot", s.Newest.Name}, [2]string{"Created", when(s.Newest.Created)}, [2]string{"Size", bytesText(s.Newest.Size)})
 	}
 	return sections{append(f, [2]string{"Next", when(s.Next)}, [2]string{"Last failure", s.Failure})}
 }
@@ -175,12 +176,16 @@ func bytesText(n uint64) string {
 	if n < 1<<20 {
 		return fmt.Sprintf("%d KiB", (n+1023)>>10)
 	}
-	return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+	size, unit := float64(n)/(1<<20), " MiB"
+	if n >= 1<<30 {
+		size, unit = size/1024, " GiB"
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", size), ".0") + unit
 }
 
 func scheduleShow() *cobra.Command {
 	return &cobra.Command{
-		Use: "show", Short: "Show the schedule, its newest archive, and why the last one has failed", Args: positional(),
+		Use: "show", Short: "Show the schedule, its latest snapshot and its last failure", Args: positional(),
 		Example: "  conclave operator snapshot schedule show",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -198,7 +203,7 @@ func scheduleShow() *cobra.Command {
 
 func scheduleDelete() *cobra.Command {
 	return &cobra.Command{
-		Use: "delete", Short: "Make no more archives by schedule; those that there are stay", Args: positional(),
+		Use: "delete", Short: "Delete the schedule and keep existing snapshots", Args: positional(),
 		Example: "  conclave operator snapshot schedule delete",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -208,7 +213,7 @@ func scheduleDelete() *cobra.Command {
 			if _, err := cluster.Call(c.Context(), "delete", schedulePath, nil); err != nil {
 				return err
 			}
-			return show(c, map[string]bool{"deleted": true}, line("No more archives are made. Nobody deletes those that there are but you."))
+			return show(c, map[string]bool{"deleted": true}, line("Deleted the snapshot schedule. Existing snapshots are kept until you delete them."))
 		},
 	}
 }

@@ -41,7 +41,7 @@ func (s *storeFlags) add(c *cobra.Command, bucketUsage string) {
 	f.StringVar(&s.Endpoint, "endpoint", "", "`URL` of the S3-compatible store")
 	f.StringVar(&s.Region, "region", "", "region of the bucket")
 	f.StringVar(&s.Prefix, "prefix", "", "prefix of the object names")
-	f.StringVar(&s.KeyID, "key-id", "", "access key id")
+	f.StringVar(&s.KeyID, "key-id", "", "access key ID")
 	f.StringVar(&s.keyFile, "secret-key-file", "", "`file` with the secret access key")
 	f.StringVar(&s.tokenFile, "session-token-file", "", "`file` with the session token of temporary credentials")
 	f.StringVar(&s.caFile, "ca", "", "`file` with the store's CA, if the system does not trust it")

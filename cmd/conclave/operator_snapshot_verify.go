@@ -17,13 +17,15 @@ import (
 func snapshotVerify() *cobra.Command {
 	var open bool
 	c := &cobra.Command{
-		Use: "verify FILE", Short: "Verify a snapshot and show what it holds",
-		Long: `Verify a snapshot and show what it holds. It changes nothing.
+		Use: "verify FILE", Short: "Verify a snapshot and show its contents",
+		Long: `Verify a snapshot and show its contents. Nothing is changed.
 
-The snapshot's own cluster also authenticates it, and counts what a restore would change. If no cluster is configured or reachable, the
-command verifies the integrity of the file on this machine.
+The snapshot's original cluster also authenticates it and previews a restore. If
+no cluster is configured or reachable, the command checks the file's integrity
+locally.
 
-With --open it asks for the key shares of the snapshot, which authenticate it anywhere. In scripts they are lines of standard input.`,
+With --open, the command prompts for the snapshot's key shares, which
+authenticate it anywhere. In scripts, pass them on standard input, one per line.`,
 		Example: `  conclave operator snapshot verify monday.archive
   cat share-1 share-2 share-3 | conclave operator snapshot verify monday.archive --open`,
 		Args: positional("FILE"),
@@ -41,7 +43,7 @@ With --open it asks for the key shares of the snapshot, which authenticate it an
 			return show(c, snapshotAnswer(out), verified(out))
 		},
 	}
-	c.Flags().BoolVar(&open, "open", false, "open it with its key shares")
+	c.Flags().BoolVar(&open, "open", false, "decrypt and authenticate the snapshot with its key shares")
 	return c
 }
 
@@ -77,7 +79,7 @@ func verifyLocally(c *cobra.Command, path string, open bool, cause error) error 
 			return errors.New(fault.From(err).Msg)
 		}
 		ring.Wipe()
-		out.Opened, state = true, "intact and genuine"
+		out.Opened, state = true, "intact and authentic"
 	}
 	out.Notes = []string{"no cluster has checked the snapshot: " + cause.Error()}
 	return show(c, snapshotAnswer(out), sections{snapshotFacts(out, state), snapshotNotes(out)})
@@ -112,7 +114,7 @@ func snapshotFacts(r *conclavev1.RestoreSnapshotResponse, state string) facts {
 	if r.GetGeneration() != 0 {
 		opens += fmt.Sprintf(" of generation %d", r.GetGeneration())
 	}
-	return facts{{"Cluster", printable(r.GetClusterId())}, {"Made", when(r.GetMade().AsTime())}, {"Opens with", opens}, {"State", state}}
+	return facts{{"Cluster", printable(r.GetClusterId())}, {"Created", when(r.GetMade().AsTime())}, {"Key shares needed", opens}, {"State", state}}
 }
 
 func verified(r *conclavev1.RestoreSnapshotResponse) sections {
@@ -120,10 +122,10 @@ func verified(r *conclavev1.RestoreSnapshotResponse) sections {
 	case r.GetOwn() && r.GetRetiredKeys():
 		return sections{snapshotFacts(r, "intact, but authenticated by keys that this cluster has retired; restoring it needs --allow-retired-keys"), line(ownPlan(r)), leftOut(r)}
 	case r.GetOwn():
-		return sections{snapshotFacts(r, "intact, and made by this cluster"), line(ownPlan(r)), leftOut(r)}
+		return sections{snapshotFacts(r, "intact, and saved by this cluster"), line(ownPlan(r)), leftOut(r)}
 	case !r.GetOpened():
-		return sections{snapshotFacts(r, "intact; with its key shares it can also be shown to be genuine")}
+		return sections{snapshotFacts(r, "intact, but not authenticated; add --open to do that with its key shares")}
 	}
 	counts := facts{{"Mounts", fmt.Sprint(r.GetMounts())}, {"Namespaces", fmt.Sprint(r.GetNamespaces())}, {"Records", fmt.Sprint(r.GetRecords())}}
-	return sections{append(snapshotFacts(r, "intact and genuine"), counts...), leftOut(r)}
+	return sections{append(snapshotFacts(r, "intact and authentic"), counts...), leftOut(r)}
 }

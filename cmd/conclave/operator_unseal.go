@@ -21,20 +21,23 @@ func operatorUnseal() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "unseal",
 		Short: "Unseal the cluster with key shares",
-		Long: `Open the cluster with key shares, for all its nodes at once.
+		Long: `Unseal the cluster with key shares. This unseals all nodes.
 
-It asks until enough shares are given. Their holders may run it on different machines, one share each: end it with Ctrl-C after
-yours, or press Enter to see whether the others have given theirs. In scripts it reads standard input, a share a line.
+The command prompts for shares until the threshold is reached. Key holders can
+run it on different machines: enter your share, then press Ctrl-C, or press
+Enter to check the progress. In scripts, pass shares on standard input, one per
+line.
 
-A holder needs no identity, only the address of a node and the cluster's CA, which "operator init" has put beside the shares.`,
+No login is required, only a node address and the cluster's CA certificate,
+which "conclave operator init" writes next to the shares.`,
 		Example: `  conclave operator unseal
   cat share-1 share-2 share-3 | conclave operator unseal
-  CONCLAVE_ADDR=n1.example CONCLAVE_CACERT=ca.crt conclave operator unseal    # on the machine of a holder`,
+  CONCLAVE_ADDR=n1.example CONCLAVE_CACERT=ca.crt conclave operator unseal    # on a key holder's machine`,
 		Args: positional(),
 		RunE: func(c *cobra.Command, _ []string) error { return withRecoverHint(u.run(c)) },
 	}
-	c.Flags().BoolVar(&u.expired, "expired", false, "trust nodes whose certificates have expired while the cluster was off")
-	c.Flags().BoolVar(&u.reset, "reset", false, "forget the shares given so far, and begin anew")
+	c.Flags().BoolVar(&u.expired, "expired", false, "trust nodes whose certificates expired while the cluster was down")
+	c.Flags().BoolVar(&u.reset, "reset", false, "discard the shares entered so far and start over")
 	return c
 }
 
@@ -64,10 +67,10 @@ type shareInput struct {
 }
 
 // fewAtOnce is for shares that are sent together: nothing keeps those of an earlier run.
-const fewAtOnce = "%d of %d shares are given: run the command again, with all of them"
+const fewAtOnce = "only %d of %d key shares were provided; run the command again with all of them"
 
 func newShareInput(c *cobra.Command, of string) shareInput {
-	s := shareInput{of: of, few: "the " + of + " is still sealed: %d of %d shares are given; others may add theirs"}
+	s := shareInput{of: of, few: "the " + of + " is still sealed: %d of %d key shares provided; other key holders can add theirs"}
 	if !interactive() {
 		s.lines = textfile.NewWords(c.InOrStdin())
 	}
@@ -91,7 +94,7 @@ func (u *unsealing) run(c *cobra.Command) error {
 	u.shareInput = newShareInput(c, "cluster")
 	u.given, u.needed = status.GetProgress(), status.GetThreshold()
 	if !status.GetInitialized() {
-		return errors.New("there is nothing to unseal yet: run `conclave operator init` beside a node")
+		return errors.New("the cluster is not initialized; run `conclave operator init` on a node")
 	}
 	if u.reset {
 		r, err := u.cluster.Sys().Unseal(c.Context(), &conclavev1.UnsealRequest{Reset_: true})
@@ -171,7 +174,7 @@ func (u *unsealing) next(c *cobra.Command) (sealed bool, err error) {
 	r, err := u.cluster.Sys().Unseal(c.Context(), &conclavev1.UnsealRequest{Share: share.Expose()})
 	switch {
 	case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrAlreadyExists):
-		fmt.Fprintf(c.ErrOrStderr(), "Not accepted: %v\n", err)
+		fmt.Fprintf(c.ErrOrStderr(), "Share rejected: %v\n", err)
 		return true, nil
 	case err != nil:
 		return true, err
@@ -182,7 +185,7 @@ func (u *unsealing) next(c *cobra.Command) (sealed bool, err error) {
 
 func (u *shareInput) accepted(c *cobra.Command, sealed bool, progress, threshold uint32) {
 	if sealed && progress <= u.given {
-		fmt.Fprintln(c.ErrOrStderr(), "Another node leads now, and shares are kept in the leader's memory only: give the earlier ones again.")
+		fmt.Fprintln(c.ErrOrStderr(), "The leader changed, which reset the unseal progress. Enter the earlier shares again.")
 	}
 	if u.given, u.needed = progress, threshold; sealed {
 		fmt.Fprintf(c.ErrOrStderr(), "Accepted: %d of %d shares.\n", u.given, u.needed)
@@ -213,7 +216,7 @@ func (u *shareInput) read(c *cobra.Command) (*secret.Bytes, error) {
 			return secret.Copy(bytes.TrimSpace(text)), nil
 		}
 		if errors.Is(err, io.EOF) && u.needed == 0 {
-			return nil, fmt.Errorf("no share was accepted: give those of the %s, a share a line", u.of)
+			return nil, fmt.Errorf("no key share was accepted; provide the key shares of the %s, one per line", u.of)
 		}
 		if errors.Is(err, io.EOF) {
 			return nil, fmt.Errorf(u.few, u.given, u.needed)
@@ -235,7 +238,7 @@ func (u *unsealing) await(c *cobra.Command) error {
 		members, err := listMembers(c, u.cluster)
 		switch {
 		case errors.Is(err, client.ErrDenied), errors.Is(err, client.ErrUnauthenticated):
-			return show(c, map[string]bool{"sealed": false}, line("The cluster is open."))
+			return show(c, map[string]bool{"sealed": false}, line("The cluster is unsealed."))
 		case err != nil:
 			waiting = err.Error()
 		}
@@ -249,10 +252,10 @@ func (u *unsealing) await(c *cobra.Command) error {
 			}
 		}
 		if waiting == "" && serving > 0 {
-			return show(c, members, sections{linef("The cluster is open: %d of %d nodes serve.", serving, len(members)), memberTable(members)})
+			return show(c, members, sections{linef("The cluster is unsealed: %d of %d nodes are serving.", serving, len(members)), memberTable(members)})
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("the cluster is open, but not everywhere: %s; `conclave operator status` shows more", waiting)
+			return fmt.Errorf("the cluster is unsealed, but not on every node: %s; see `conclave operator status`", waiting)
 		}
 	}
 }

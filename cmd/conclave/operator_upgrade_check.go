@@ -10,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // upgradeLag is how many changes a node may lack and still count as caught up: under load there are
@@ -36,11 +37,13 @@ type upgradeNode struct {
 
 func operatorUpgradeCheck() *cobra.Command {
 	return &cobra.Command{
-		Use: "upgrade-check", Short: "Tell whether the cluster is ready for an upgrade", Args: positional(),
-		Long: `Tell whether the cluster is ready for an upgrade: all nodes must serve and have caught up, and no alarm may be raised, such as that a
-disk is full. It asks each node by itself, and shows its version and the format of its records.
+		Use: "upgrade-check", Short: "Check whether the cluster is ready for an upgrade", Args: positional(),
+		Long: `Check whether the cluster is ready for an upgrade. All nodes must be serving and
+caught up, and no alarm may be raised, such as a full disk. The command shows
+the version and storage format of each node, and which nodes do not yet run the
+version of this binary.
 
-It ends with code 2 when something is to be done first, after the same output.`,
+It exits with code 2 if the cluster is not ready.`,
 		Example: "  conclave operator upgrade-check\n  conclave operator upgrade-check && apt-get install conclave",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -59,7 +62,7 @@ It ends with code 2 when something is to be done first, after the same output.`,
 			var v upgradeView
 			for _, m := range members {
 				if err := v.ask(c, config, m); err != nil {
-					v.Problems = append(v.Problems, fmt.Sprintf("%s does not answer at %s: %v", m.ID, m.APIAddress, err))
+					v.Problems = append(v.Problems, fmt.Sprintf("%s is not responding at %s: %v", m.ID, m.APIAddress, err))
 				}
 			}
 			v.judge()
@@ -88,7 +91,7 @@ func (v *upgradeView) ask(c *cobra.Command, config client.Config, m memberView) 
 	n.Version, n.Format, n.Revision, v.threshold = s.GetVersion(), s.GetFormat(), s.GetRevision().GetIndex(), s.GetThreshold()
 	for _, alarm := range s.GetAlarms() {
 		// A pairing is reported as an alarm for an hour, and does not hinder an upgrade.
-		if !slices.Contains(v.Problems, alarm) && !strings.Contains(alarm, " was paired as a follower ") {
+		if !slices.Contains(v.Problems, alarm) && !strings.Contains(alarm, phrase.PairedFollower) {
 			v.Problems = append(v.Problems, alarm)
 		}
 	}
@@ -105,7 +108,7 @@ func (v *upgradeView) judge() {
 		case n.State != "serving":
 			v.Problems = append(v.Problems, fmt.Sprintf("%s is %s", n.ID, n.State))
 		case n.Revision > 0 && n.Revision+upgradeLag < newest:
-			v.Problems = append(v.Problems, fmt.Sprintf("%s lacks %d changes; wait until it has caught up", n.ID, newest-n.Revision))
+			v.Problems = append(v.Problems, fmt.Sprintf("%s is %d changes behind; wait until it has caught up", n.ID, newest-n.Revision))
 		}
 	}
 	v.Ready = len(v.Problems) == 0

@@ -33,9 +33,9 @@ func checkFormat(c *cobra.Command) error {
 	case f == nil || slices.Contains(formats, f.Value.String()):
 		return nil
 	case c.CommandPath() != "conclave kv get":
-		return usage("-o takes table, json or yaml")
+		return usage("-o must be table, json or yaml")
 	case f.Value.String() != "env":
-		return usage("-o takes table, json, yaml or env")
+		return usage("-o must be table, json, yaml or env")
 	}
 	return nil
 }

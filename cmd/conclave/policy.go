@@ -12,17 +12,18 @@ import (
 )
 
 func policyCommand() *cobra.Command {
-	c := group("policy", "Say who may do what, and ask why", policyWrite(), policyRead(), policyList(), policyDelete(), policyWhy(), policyPaths())
-	c.Long = `Say who may do what, and ask why.
+	c := group("policy", "Manage ACL policies", policyWrite(), policyRead(), policyList(), policyDelete(), policyWhy(), policyPaths())
+	c.Long = `Manage ACL policies.
 
-A policy is a text of rules in Vault's language, in HCL or JSON. Nothing is allowed unless a policy of the caller allows it. With a line such as
-environment = "dev" beside its rules, a policy is for secrets of this environment alone.`
+Policies use Vault's policy language, in HCL or JSON. Every request is denied
+unless one of the caller's policies allows it. A policy with a top-level setting
+such as environment = "dev" applies only to secrets with that label.`
 	return c
 }
 
 func policyWrite() *cobra.Command {
 	return &cobra.Command{
-		Use: "write NAME FILE", Short: "Store a policy; it counts for the next call of everyone who has it", Args: positional("NAME", "FILE"),
+		Use: "write NAME FILE", Short: "Create or update a policy, effective immediately", Args: positional("NAME", "FILE"),
 		Example: `  conclave policy write billing billing.hcl
   echo 'path "secret/data/billing/*" { capabilities = ["read"] }' | conclave policy write billing -`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -35,7 +36,7 @@ func policyWrite() *cobra.Command {
 				if source == "-" {
 					source = "standard input"
 				}
-				return fmt.Errorf("%s holds no policy, so nothing is changed; `conclave policy delete` removes one", source)
+				return fmt.Errorf("%s is empty, so nothing was changed; use `conclave policy delete` to remove a policy", source)
 			}
 			cluster, err := connect(c)
 			if err != nil {
@@ -45,7 +46,7 @@ func policyWrite() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			out := sections{linef("The policy %s is stored.", printable(args[0]))}
+			out := sections{linef("Saved the policy %s.", printable(args[0]))}
 			for _, warning := range r.GetWarnings() {
 				out = append(out, linef("Warning: %s", warning))
 			}
@@ -64,7 +65,7 @@ func readAll(c *cobra.Command, file string) ([]byte, error) {
 
 func policyRead() *cobra.Command {
 	return &cobra.Command{
-		Use: "read NAME", Short: "Print a policy as it was written", Args: positional("NAME"), ValidArgsFunction: completePolicies,
+		Use: "read NAME", Short: "Print a policy", Args: positional("NAME"), ValidArgsFunction: completePolicies,
 		Example: "  conclave policy read billing > billing.hcl",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -82,7 +83,7 @@ func policyRead() *cobra.Command {
 
 func policyList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the policies", Args: positional(),
+		Use: "list", Short: "List policies", Args: positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -104,9 +105,9 @@ func policyList() *cobra.Command {
 
 func policyDelete() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "delete NAME", Short: "Remove a policy from everyone who has it", Args: positional("NAME"), ValidArgsFunction: completePolicies,
+		Use: "delete NAME", Short: "Delete a policy", Args: positional("NAME"), ValidArgsFunction: completePolicies,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := confirm(c, "Whoever has the policy %s loses what it allows, from their next call.", printable(args[0])); err != nil {
+			if err := confirm(c, "This deletes the policy %s. Callers that have it lose its permissions immediately.", printable(args[0])); err != nil {
 				return err
 			}
 			cluster, err := connect(c)
@@ -116,7 +117,7 @@ func policyDelete() *cobra.Command {
 			if _, err := cluster.Auth().DeletePolicy(c.Context(), &conclavev1.DeletePolicyRequest{Name: args[0]}); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"name": args[0]}, line("Gone."))
+			return show(c, map[string]string{"name": args[0]}, linef("Deleted the policy %s.", printable(args[0])))
 		},
 	})
 }
@@ -128,22 +129,26 @@ type someone struct {
 }
 
 func (s *someone) register(c *cobra.Command) {
-	c.Flags().BoolVar(&s.self, "self", false, "your own rights, as if nobody is named")
-	c.Flags().StringVar(&s.accessor, "accessor", "", "those of the token with this `accessor`")
-	c.Flags().StringVar(&s.entity, "identity", "", "those of the entity with this `name` or id, without the policies of a single token")
+	c.Flags().BoolVar(&s.self, "self", false, "evaluate your own permissions (default)")
+	c.Flags().StringVar(&s.accessor, "accessor", "", "evaluate the token with this `accessor`")
+	c.Flags().StringVar(&s.entity, "identity", "", "evaluate the entity with this `name` or ID, excluding token policies")
 	c.MarkFlagsMutuallyExclusive("self", "accessor", "identity")
 }
 
-var capabilities = []string{"create", "read", "update", "patch", "delete", "list", "scan", "sudo", "stale"}
+var capabilities = []string{"create", "read", "update", "patch", "delete", "list", "scan", "sudo", "subscribe", "recover", "stale"}
 
 func policyWhy() *cobra.Command {
 	var whose someone
 	c := &cobra.Command{
-		Use: "why CAPABILITY PATH", Short: "Name the rule that decides whether someone may do something, or the one that is missing",
-		Long: `Name the rule that decides whether someone may do something, or the one that is missing.
+		Use: "why CAPABILITY PATH", Short: "Explain why a request is allowed or denied",
+		Long: `Explain why a request is allowed or denied. The command shows the deciding rule,
+or the rule that is missing. It exits with code 2 if the request is denied.
 
-CAPABILITY is one of ` + strings.Join(capabilities, ", ") + `. PATH is that of the call: reading the secret secret/app/db is
-read secret/data/app/db. If the secret is there, its environment counts as well. The command ends with code 2 if the answer is no.`,
+CAPABILITY is one of: ` + strings.Join(capabilities, ", ") + `.
+
+PATH is the API path: reading the secret secret/app/db is "read
+secret/data/app/db". If the secret exists, its environment label is evaluated
+too.`,
 		Example: `  conclave policy why read secret/data/app/db
   conclave policy why update secret/data/app/db --accessor 1c6ac0e4d4a5c6b0e5f1a2b3c4d5e6f7`,
 		Args: positional("CAPABILITY", "PATH"),
@@ -166,7 +171,7 @@ read secret/data/app/db. If the secret is there, its environment counts as well.
 			}
 			text := whyText(r)
 			if whose.entity != "" && !r.GetAllowed() {
-				text = append(text, line("Policies that a role or user of an auth method gives belong to the tokens of its logins: ask for one of these with --accessor."))
+				text = append(text, line("Policies from an auth method's roles or users are attached to tokens, not entities. Use --accessor to check a token."))
 			}
 			if err := show(c, whyView(r), text); err != nil || r.GetAllowed() {
 				return err
@@ -192,7 +197,7 @@ func whyText(r *conclavev1.WhyResponse) sections {
 	}
 	return sections{
 		linef("%s: %s.", answer, r.GetExplanation()),
-		facts{{"Allowed here", strings.Join(r.GetCapabilities(), ", ")}, {"Policies", strings.Join(r.GetPolicies(), ", ")}},
+		facts{{"Capabilities", strings.Join(r.GetCapabilities(), ", ")}, {"Policies", strings.Join(r.GetPolicies(), ", ")}},
 	}
 }
 
@@ -200,7 +205,7 @@ func policyPaths() *cobra.Command {
 	var whose someone
 	var capability string
 	c := &cobra.Command{
-		Use: "paths", Short: "List the paths that you or others may use", Args: positional(),
+		Use: "paths", Short: "List the paths that an identity can access", Args: positional(),
 		Example: "  conclave policy paths --capability read\n  conclave policy paths --accessor 1c6ac0e4d4a5c6b0e5f1a2b3c4d5e6f7",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -227,12 +232,12 @@ type pathView struct {
 
 func listPaths(c *cobra.Command, cluster *client.Client, in *conclavev1.PathsRequest) ([]pathView, table, error) {
 	r, err := cluster.Auth().ListPaths(c.Context(), in)
-	paths, text := []pathView{}, newTable("PATH", "MAY")
+	paths, text := []pathView{}, newTable("PATH", "CAPABILITIES")
 	for _, p := range r.GetPaths() {
 		paths = append(paths, pathView{p.GetPath(), p.GetCapabilities(), p.GetEnvironments()})
 		may := strings.Join(p.GetCapabilities(), ", ")
 		if of := p.GetEnvironments(); len(of) > 0 {
-			may += "; of secrets, those of the environment " + strings.Join(of, " or ")
+			may += "; only secrets in the environment " + strings.Join(of, " or ")
 		}
 		text.add(p.GetPath(), may)
 	}

@@ -15,15 +15,16 @@ import (
 )
 
 func rotationCommand() *cobra.Command {
-	c := group("rotation", "Give secrets new values before they are too old",
+	c := group("rotation", "Manage secret rotation",
 		append(rotationReportCommands(), rotationPolicy(), rotationWhy(), rotationImpact(), rotationNow(), rotationPause("pause", true), rotationPause("resume", false),
 			rotationExcept(), rotationApprove())...)
 	c.Long = c.Short + `.
 
-A rotation policy selects secrets by their path and labels, and says how old they may get and what makes the new value. The former value stays
-readable until all programs that have read it have the new one.`
+A rotation policy selects secrets by path and labels. It sets their maximum age
+and the rotator that creates new values. The previous value stays readable until
+all its readers have the new one, or the grace period expires.`
 	c.Example = `  conclave rotation policy app path='secret/app/*' max_age=90d rotator=generate
-  conclave rotation why secret/app/db       # which policy counts, and when it is due
+  conclave rotation why secret/app/db       # policy and due date
   conclave rotation impact secret/app/db    # who uses the secret
   conclave rotation now secret/app/db
   conclave rotation report`
@@ -34,28 +35,33 @@ func rotationPolicy() *cobra.Command {
 	var remove bool
 	c := &cobra.Command{
 		Use: "policy [NAME [VALUE]...]", Short: "Write, show, list or delete rotation policies", Args: positional("[NAME]", "[VALUE]..."),
-		Long: `Write, show, list or delete rotation policies.
+		Long: `Write, show, list or delete rotation policies. With only NAME, the command shows
+the policy. Without arguments, it lists all policies. Fields that you omit are
+unchanged.
 
-Without values, NAME is shown. Without a name, all are listed. What is not named stays as it is.
-
-Which secrets it is for; what is left out selects all. Of several policies the most specific one counts:
-  path              such as secret/app/db, or secret/app/* for all below
+Selection (an omitted field matches all; the most specific policy applies):
+  path              a secret, or a pattern such as secret/app/*
   class, owner, environment, sensitivity
 
-When they get a new value:
-  max_age           the age that a value reaches at most, such as 90d
-  renew_before      how long before the secret expires, such as 30d for certificates
-  schedule, window  when rotations may begin: '0 3 * * SAT', for an hour; 'CRON_TZ=Europe/Berlin 0 3 * * SAT' has a time zone
-  grace             how long the former value stays readable at most, while programs still use it; as a rule a day
-  alerts            how long before a secret is due or expires people are warned; as a rule 30d,7d,1d
-  paused            true stops the rotations that begin by themselves
+Timing:
+  max_age           maximum age of a value, such as 90d
+  renew_before      time before expiration to rotate, such as 30d
+  schedule, window  when rotations can start: a cron expression such as
+                    '0 3 * * SAT' or 'CRON_TZ=Europe/Berlin 0 3 * * SAT',
+                    and the length of the window (default 1h)
+  grace             maximum time that the previous value stays readable
+                    while it is in use (default 1d)
+  alerts            when to warn before a secret is due or expires
+                    (default 30d,7d,1d)
+  paused            true stops automatic rotation
 
-What makes the new value:
-  rotator           generate: a random one, for secrets that everybody reads from here
-                    webhook: a service of yours sets it at the target; webhook names it
-                    database: the accounts and connections of a database mount
-                    nothing: people do it, and are warned
-  password_policy   how passwords are made`,
+New values:
+  rotator           generate: a random value, for secrets read only from here
+                    webhook: your service sets the value in the target system
+                    database: accounts and connections of a database mount
+                    (empty): manual rotation, with alerts
+  webhook           name of the webhook, for rotator=webhook
+  password_policy   password policy for generated values`,
 		Example: `  conclave rotation policy app path='secret/app/*' max_age=90d rotator=generate
   conclave rotation policy certificates class=tls-cert renew_before=30d
   conclave rotation policy prod-keys path='secret/prod/*' class=api-key environment=prod max_age=30d rotator=webhook webhook=keys schedule='0 3 * * SAT'
@@ -76,15 +82,15 @@ What makes the new value:
 			path := all + "/" + trimSlash(args[0])
 			switch {
 			case remove && len(args) > 1:
-				return usage("--delete takes the name alone")
+				return usage("--delete accepts only a policy name")
 			case remove:
-				if err := confirm(c, "The secrets that the policy selects are not rotated by it any more."); err != nil {
+				if err := confirm(c, "This deletes the rotation policy %s. It will no longer rotate its secrets.", printable(args[0])); err != nil {
 					return err
 				}
 				if _, err := cluster.Call(c.Context(), "delete", path, nil); err != nil {
 					return err
 				}
-				return show(c, map[string]string{"deleted": args[0]}, line("Deleted."))
+				return show(c, map[string]string{"deleted": args[0]}, linef("Deleted the rotation policy %s.", printable(args[0])))
 			case len(args) == 1:
 				output, err := cluster.Call(c.Context(), "read", path, nil)
 				if err != nil {
@@ -99,7 +105,7 @@ What makes the new value:
 			if _, err := cluster.Call(c.Context(), "write", path, input); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"written": args[0]}, line("Written."+selectedBy(c, cluster, args[0])))
+			return show(c, map[string]string{"written": args[0]}, linef("Saved the rotation policy %s.%s", printable(args[0]), selectedBy(c, cluster, args[0], input)))
 		},
 	}
 	c.Flags().BoolVar(&remove, "delete", false, "delete the policy")
@@ -107,16 +113,17 @@ What makes the new value:
 }
 
 // selectedBy says for how many secrets a policy counts, if the caller may know.
-func selectedBy(c *cobra.Command, cluster *client.Client, policy string) string {
+func selectedBy(c *cobra.Command, cluster *client.Client, policy string, input fields) string {
 	report, err := cluster.Rotation().Report(c.Context())
 	if err != nil {
 		return ""
 	}
 	n := len(slices.DeleteFunc(report.Secrets, func(s *conclavev1.RotationState) bool { return s.Policy != policy }))
-	if n == 0 {
-		return " It counts for no secret that you can see. A folder is written as secret/app/*, without data/."
+	text := fmt.Sprintf(" It applies to %s that you can see.", quantity(n, "secret"))
+	if n == 0 && input.values["path"] != nil {
+		text += " To match a directory, use a path such as secret/app/*, without data/."
 	}
-	return fmt.Sprintf(" Secrets that it counts for: %d. `conclave rotation report` shows them.", n)
+	return text
 }
 
 // rotationState is what the cluster says of the rotation of a secret.
@@ -147,11 +154,11 @@ type rotationException struct {
 }
 
 func (e *rotationException) String() string {
-	by := "nobody has approved it yet"
+	by := "not yet approved"
 	if e.ApprovedBy != "" {
 		by = "approved by " + e.ApprovedBy
 	}
-	return fmt.Sprintf("until %s: %s (asked for by %s, %s)", when(e.Expires), printable(e.Reason), printable(e.RequestedBy), printable(by))
+	return fmt.Sprintf("until %s: %s (requested by %s, %s)", when(e.Expires), printable(e.Reason), printable(e.RequestedBy), printable(by))
 }
 
 func moment(t *time.Time) string {
@@ -172,7 +179,7 @@ func (s *rotationState) facts() facts {
 		{"Expires", moment(s.Expires)},
 		{"Notes", strings.Join(s.Notes, ", ")},
 		{"Step", s.Step},
-		{"Former value until", moment(s.FormerUntil)},
+		{"Previous value until", moment(s.FormerUntil)},
 		{"Last failure", s.Failure},
 	}
 	if s.Exception != nil {
@@ -200,7 +207,7 @@ func rotationAsk(c *cobra.Command, cluster *client.Client, verb, what, path stri
 
 func rotationWhy() *cobra.Command {
 	return &cobra.Command{
-		Use: "why PATH", Short: "Say which policy counts for a secret, why, and when it is due", Args: positional("PATH"),
+		Use: "why PATH", Short: "Show which policy applies to a secret and when it is due", Args: positional("PATH"),
 		Example: "  conclave rotation why secret/app/db",
 		RunE: func(c *cobra.Command, args []string) error {
 			var out struct {
@@ -256,7 +263,7 @@ func (v *rotationImpactView) text() sections {
 
 func rotationImpact() *cobra.Command {
 	return &cobra.Command{
-		Use: "impact PATH", Short: "Say whom the rotation of a secret concerns, and what becomes of the former value", Args: positional("PATH"),
+		Use: "impact PATH", Short: "Show who is affected by rotating a secret", Args: positional("PATH"),
 		Example: "  conclave rotation impact secret/app/db",
 		RunE: func(c *cobra.Command, args []string) error {
 			var out rotationImpactView
@@ -274,15 +281,15 @@ func rotationNow() *cobra.Command {
 		DryRun      bool `json:"dry_run"`
 	}
 	c := &cobra.Command{
-		Use: "now PATH", Short: "Rotate a secret now, whatever its policy says of the time", Args: positional("PATH"),
-		Example: "  conclave rotation now secret/app/db --dry-run\n  conclave rotation now secret/app/db\n  conclave rotation now secret/app/db --compromised   # the former value ends at once",
+		Use: "now PATH", Short: "Rotate a secret immediately", Args: positional("PATH"),
+		Example: "  conclave rotation now secret/app/db --dry-run\n  conclave rotation now secret/app/db\n  conclave rotation now secret/app/db --compromised   # no grace period",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
 			if err != nil {
 				return err
 			}
 			if input.Compromised && !input.DryRun {
-				if err := confirm(c, "The former value of %s ends at once. Programs that have not read the new one fail.", printable(args[0])); err != nil {
+				if err := confirm(c, "This immediately invalidates the previous value of %s. Applications that have not read the new value will fail.", printable(args[0])); err != nil {
 					return err
 				}
 			}
@@ -297,11 +304,11 @@ func rotationNow() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return show(c, state, sections{line("Rotated."), state.facts()})
+			return show(c, state, sections{linef("Rotated %s.", printable(args[0])), state.facts()})
 		},
 	}
-	c.Flags().BoolVar(&input.Compromised, "compromised", false, "somebody knows the value: end it without grace")
-	c.Flags().BoolVar(&input.DryRun, "dry-run", false, "only say whom it concerns")
+	c.Flags().BoolVar(&input.Compromised, "compromised", false, "the value has leaked; invalidate it without a grace period")
+	c.Flags().BoolVar(&input.DryRun, "dry-run", false, "show who is affected, and change nothing")
 	return withYes(c)
 }
 
@@ -318,21 +325,21 @@ func awaitRotation(c *cobra.Command, cluster *client.Client, path string, compro
 		}
 		switch s := &out.State; {
 		case s.Failure != "" && s.Step != "" && s.Step != "undo":
-			return nil, fmt.Errorf("the step %s has failed and will be repeated: %s; `conclave rotation why %s` shows how it goes on", s.Step, s.Failure, printable(path))
+			return nil, fmt.Errorf("the step %s failed and will be retried: %s; check with `conclave rotation why %s`", s.Step, s.Failure, printable(path))
 		case s.Failure != "":
-			return nil, fmt.Errorf("the rotation has failed: %s; the present value stays", s.Failure)
+			return nil, fmt.Errorf("the rotation failed: %s; the current value is unchanged", s.Failure)
 		case s.Step == "" || s.Step == "grace" && !compromised:
 			return s, nil
 		case time.Now().After(end):
-			return nil, fmt.Errorf("the rotation goes on, its step is %s; `conclave rotation why %s` tells of it", s.Step, printable(path))
+			return nil, fmt.Errorf("the rotation is still in progress (step %s); check with `conclave rotation why %s`", s.Step, printable(path))
 		}
 	}
 }
 
 func rotationPause(name string, paused bool) *cobra.Command {
-	short, done := "Let the policy rotate a secret again", "Its policy counts again."
+	short, done := "Resume automatic rotation of a secret", "Resumed automatic rotation of %s."
 	if paused {
-		short, done = "Stop the rotations of a secret that would begin by themselves", "Nothing begins by itself until `conclave rotation resume`."
+		short, done = "Pause automatic rotation of a secret", "Paused automatic rotation of %s. Run `conclave rotation resume` to resume it."
 	}
 	return &cobra.Command{
 		Use: name + " PATH", Short: short, Args: positional("PATH"), Example: "  conclave rotation " + name + " secret/app/db",
@@ -340,7 +347,7 @@ func rotationPause(name string, paused bool) *cobra.Command {
 			if err := rotationCall(c, "write", "pause", args[0], map[string]bool{"paused": paused}, nil); err != nil {
 				return err
 			}
-			return show(c, map[string]bool{"paused": paused}, line(done))
+			return show(c, map[string]bool{"paused": paused}, linef(done, printable(args[0])))
 		},
 	}
 }
@@ -350,37 +357,38 @@ func rotationExcept() *cobra.Command {
 	var until instant
 	var end bool
 	c := &cobra.Command{
-		Use: "except PATH", Short: "Ask that a secret may live longer than its policy allows", Args: positional("PATH"),
-		Long: `Ask that a secret may live longer than its policy allows.
+		Use: "except PATH", Short: "Request an exception from a rotation policy", Args: positional("PATH"),
+		Long: `Request an exception from a rotation policy.
 
-That counts once somebody else has approved it, and until it expires. It stays on the report.`,
-		Example: "  conclave rotation except secret/app/legacy --reason 'the vendor changes it by hand' --until 2027-03-31\n  conclave rotation except secret/app/legacy --end",
+The exception takes effect when another person approves it, and lasts until it
+expires. The secret stays in the rotation report.`,
+		Example: "  conclave rotation except secret/app/legacy --reason 'the vendor changes it manually' --until 2027-03-31\n  conclave rotation except secret/app/legacy --end",
 		RunE: func(c *cobra.Command, args []string) error {
 			if end {
 				if err := rotationCall(c, "delete", "exceptions", args[0], nil, nil); err != nil {
 					return err
 				}
-				return show(c, map[string]bool{"ended": true}, line("The policy counts again."))
+				return show(c, map[string]bool{"ended": true}, linef("Removed the exception for %s. Its rotation policy applies again.", printable(args[0])))
 			}
 			if reason == "" || time.Time(until).IsZero() {
-				return usage("an exception has a --reason, and an end: --until")
+				return usage("an exception requires --reason and --until")
 			}
 			var out rotationException
 			if err := rotationCall(c, "write", "exceptions", args[0], map[string]any{"reason": reason, "expires": time.Time(until)}, &out); err != nil {
 				return err
 			}
-			return show(c, out, linef("Somebody else has to approve it: conclave rotation approve %s", printable(args[0])))
+			return show(c, out, linef("Requested an exception. Another person must approve it: conclave rotation approve %s", printable(args[0])))
 		},
 	}
 	c.Flags().StringVar(&reason, "reason", "", "why the secret cannot be rotated")
 	c.Flags().Var(&until, "until", "when the exception expires")
-	c.Flags().BoolVar(&end, "end", false, "end the exception")
+	c.Flags().BoolVar(&end, "end", false, "remove the exception")
 	return c
 }
 
 func rotationApprove() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "approve PATH", Short: "Approve the exception that somebody else has asked for", Args: positional("PATH"),
+		Use: "approve PATH", Short: "Approve another person's exception request", Args: positional("PATH"),
 		Example: "  conclave rotation approve secret/app/legacy",
 		RunE: func(c *cobra.Command, args []string) error {
 			var why struct{ State rotationState }
@@ -389,7 +397,7 @@ func rotationApprove() *cobra.Command {
 			}
 			e := why.State.Exception
 			if e == nil {
-				return errors.New("nobody has asked for an exception for this secret")
+				return errors.New("no exception has been requested for this secret")
 			}
 			if err := confirm(c, "%s will not be rotated %s.", printable(args[0]), e); err != nil {
 				return err
@@ -397,7 +405,7 @@ func rotationApprove() *cobra.Command {
 			if err := rotationCall(c, "write", "approve", args[0], map[string]any{"reason": e.Reason, "expires": e.Expires}, e); err != nil {
 				return err
 			}
-			return show(c, e, linef("The exception counts %s.", e))
+			return show(c, e, linef("Approved the exception %s.", e))
 		},
 	})
 }

@@ -31,25 +31,26 @@ func rotationReport() *cobra.Command {
 	var as, file string
 	var only []string
 	c := &cobra.Command{
-		Use: "report", Short: "Report how old secrets are, when they are due, and what is wrong", Args: positional(),
-		Long: `Report how old secrets are, when they are due, and what is wrong.
+		Use: "report", Short: "Report the age and rotation status of secrets", Args: positional(),
+		Long: `Report the age and rotation status of secrets. The report covers the secrets
+that you have permission to see.
 
-It has the secrets that you may know of. The notes are, the worst first: expired, failed, overdue, expiring, due, exempt, paused, rotating,
-no-owner, no-policy.`,
+Notes, from most to least severe: expired, failed, overdue, expiring, due,
+exempt, paused, rotating, no-owner, no-policy.`,
 		Example: `  conclave rotation report
   conclave rotation report --only overdue,expiring
   conclave rotation report --format html --file report.html
   conclave rotation report --format csv > report.csv`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if !slices.Contains([]string{"table", "csv", "html"}, as) {
-				return usage("the formats are table, csv and html; --output has json and yaml")
+				return usage("--format must be table, csv or html; use --output for json and yaml")
 			}
 			if as == "table" && file != "" {
-				return usage("--file takes the formats csv and html")
+				return usage("--file requires --format csv or html")
 			}
 			for _, note := range only {
 				if !slices.ContainsFunc(rotationreport.Notes, func(n rotationreport.Note) bool { return n.Name == note }) {
-					return usage("there is no such note; --help names them")
+					return usage("unknown note in --only; see --help for the valid notes")
 				}
 			}
 			r, err := readReport(c)
@@ -76,8 +77,8 @@ no-owner, no-policy.`,
 			return writeReport(c, file, b.Bytes())
 		},
 	}
-	c.Flags().StringVar(&as, "format", "table", "table, csv or html")
-	c.Flags().StringVarP(&file, "file", "f", "", "write to this `file` instead of the screen")
+	c.Flags().StringVar(&as, "format", "table", "report format: table, csv or html")
+	c.Flags().StringVarP(&file, "file", "f", "", "write to this `file` instead of standard output")
 	c.Flags().StringSliceVar(&only, "only", nil, "only secrets with one of these `notes`")
 	return c
 }
@@ -90,7 +91,7 @@ func writeReport(c *cobra.Command, file string, content []byte) error {
 	if err := os.WriteFile(file, content, 0o600); err != nil {
 		return err
 	}
-	c.PrintErrln("Written to " + file + ".")
+	c.PrintErrln("Wrote " + file + ".")
 	return nil
 }
 
@@ -107,7 +108,7 @@ func showReport(c *cobra.Command, r *conclavev1.RotationReport) error {
 		return err
 	}
 	if len(views.Secrets) == 0 {
-		return show(c, views, line("There are no such secrets."))
+		return show(c, views, line("No matching secrets."))
 	}
 	of := map[string]*rotationState{}
 	for i := range views.Secrets {
@@ -126,7 +127,7 @@ func rotationCalendar() *cobra.Command {
 	var days int
 	var file string
 	c := &cobra.Command{
-		Use: "calendar", Short: "Show what is rotated and what expires on which day", Args: positional(),
+		Use: "calendar", Short: "Show upcoming rotations and expirations by date", Args: positional(),
 		Example: "  conclave rotation calendar --days 30\n  conclave rotation calendar --ics --file rotation.ics   # for a calendar program",
 		RunE: func(c *cobra.Command, _ []string) error {
 			r, err := readReport(c)
@@ -144,8 +145,8 @@ func rotationCalendar() *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&ics, "ics", false, "write an iCalendar file")
-	c.Flags().IntVar(&days, "days", 90, "how many `days` to look ahead")
-	c.Flags().StringVarP(&file, "file", "f", "", "write the iCalendar file here instead of to the screen")
+	c.Flags().IntVar(&days, "days", 90, "number of `days` to show")
+	c.Flags().StringVarP(&file, "file", "f", "", "write the iCalendar data to this `file` instead of standard output")
 	return c
 }
 

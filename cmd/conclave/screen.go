@@ -80,7 +80,7 @@ var leaving = func() {}
 // way.
 func hidden(c *cobra.Command, question, otherwise string) ([]byte, error) {
 	if !interactive() {
-		return nil, usage("there is no terminal to ask for %s: %s", question, otherwise)
+		return nil, usage("cannot prompt for %s without a terminal: %s", question, otherwise)
 	}
 	fmt.Fprintf(c.ErrOrStderr(), "%s (hidden): ", question)
 	fd := int(os.Stdin.Fd())
@@ -116,7 +116,7 @@ func hiddenOrLine(c *cobra.Command, question string) ([]byte, error) {
 	}
 	line, err := textfile.NewWords(c.InOrStdin()).Next()
 	if err == io.EOF {
-		return nil, usage("standard input holds no %s", strings.ToLower(question))
+		return nil, usage("no %s on standard input", strings.ToLower(question))
 	}
 	return line, err
 }
@@ -128,7 +128,7 @@ func confirm(c *cobra.Command, format string, args ...any) error {
 	}
 	what := fmt.Sprintf(format, args...)
 	if !interactive() {
-		return usage("%s\nThere is no terminal to ask: add --yes if that is meant", what)
+		return usage("%s\nCannot ask for confirmation without a terminal; add --yes to proceed", what)
 	}
 	yes, err := agrees(c, what+"\nContinue?")
 	if err == nil && !yes {
@@ -146,6 +146,6 @@ func agrees(c *cobra.Command, question string) (bool, error) {
 }
 
 func withYes(c *cobra.Command) *cobra.Command {
-	c.Flags().BoolP("yes", "y", false, "do not ask")
+	c.Flags().BoolP("yes", "y", false, "skip the confirmation prompt")
 	return c
 }

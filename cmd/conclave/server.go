@@ -24,17 +24,17 @@ func serverCommand() *cobra.Command {
 	var check bool
 	c := &cobra.Command{
 		Use:   "server",
-		Short: "Run a node",
-		Long: `Run a node until it is told to stop. A new node waits for "conclave operator init" or "conclave operator join".
-
-Logs go to standard error, one JSON object a line.`,
+		Short: "Start a Conclave server",
+		Long: `Start a Conclave server and run it until it receives SIGTERM or SIGINT. A new
+node waits for "conclave operator init" or "conclave operator join". Logs go to
+standard error, one JSON object per line.`,
 		Example: `  conclave server --config /etc/conclave/conclave.hcl
   conclave server --config conclave.hcl --check-config`,
 		Args: positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := server.ReadConfig(file)
 			if errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("there is no configuration %s: write one, or name another with --config", file)
+				return fmt.Errorf("the configuration file %s does not exist; create it, or specify another with --config", file)
 			}
 			if err != nil {
 				return fmt.Errorf("%s is not a valid configuration:\n%w", file, err)
@@ -51,19 +51,19 @@ Logs go to standard error, one JSON object a line.`,
 			defer beside.Wait()
 			defer stop()
 			if err := lockMemory(); err != nil {
-				slog.Warn("memory is not locked and could reach the swap: allow it with LimitMEMLOCK=infinity, or turn swap off", "reason", err)
+				slog.Warn("memory is not locked and could be swapped to disk; set LimitMEMLOCK=infinity or disable swap", "reason", err)
 			} else {
 				beside.Go(func() { releaseFiles(ctx) })
 			}
 			if err := limitMemory(memlimit.FromCgroup); err != nil {
-				slog.Warn("the memory limit of this container is unknown: if it has one, set GOMEMLIMIT to nine tenths of it", "reason", err)
+				slog.Warn("cannot determine the container's memory limit; if it has one, set GOMEMLIMIT to 90% of it", "reason", err)
 			}
 			beside.Go(func() { paceCollector(ctx) })
 			return server.Run(ctx, cfg, slog.New(slog.NewJSONHandler(os.Stderr, nil)))
 		},
 	}
 	c.Flags().StringVar(&file, "config", "/etc/conclave/conclave.hcl", "configuration `file`")
-	c.Flags().BoolVar(&check, "check-config", false, "report all problems of the configuration and end")
+	c.Flags().BoolVar(&check, "check-config", false, "validate the configuration and exit")
 	return c
 }
 
@@ -72,10 +72,10 @@ Logs go to standard error, one JSON object a line.`,
 func harden() error {
 	syscall.Umask(0o077)
 	if err := unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{}); err != nil {
-		return fmt.Errorf("core dumps cannot be forbidden: %w", err)
+		return fmt.Errorf("cannot disable core dumps: %w", err)
 	}
 	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
-		return fmt.Errorf("core dumps cannot be forbidden: %w", err)
+		return fmt.Errorf("cannot disable core dumps: %w", err)
 	}
 	return nil
 }

@@ -8,16 +8,16 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func serverCommand() *cobra.Command { return linuxOnly("server", "Run a node") }
+func serverCommand() *cobra.Command { return linuxOnly("server", "Start a Conclave server") }
 
-func devCommand() *cobra.Command { return linuxOnly("dev", "Run a cluster to try things out") }
+func devCommand() *cobra.Command { return linuxOnly("dev", "Start a local development cluster") }
 
 func snapshotRehearse() *cobra.Command {
-	return linuxOnly("rehearse", "Restore an archive into a cluster that is gone afterwards")
+	return linuxOnly("rehearse", "Test a snapshot by restoring it to a temporary cluster")
 }
 
 func linuxOnly(use, short string) *cobra.Command {
-	return &cobra.Command{Use: use, Short: short + " (on Linux)", RunE: func(*cobra.Command, []string) error {
-		return errors.New("nodes run on Linux; this machine can use a cluster, but not be part of one")
+	return &cobra.Command{Use: use, Short: short + " (Linux only)", RunE: func(*cobra.Command, []string) error {
+		return errors.New("the server runs only on Linux; this platform supports the client commands")
 	}}
 }

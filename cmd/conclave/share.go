@@ -22,11 +22,14 @@ func shareSecretCommand() *cobra.Command {
 	s := shareFlags{ttl: period(time.Hour)}
 	c := &cobra.Command{
 		Use:   "share PATH --with NAME",
-		Short: "Let a colleague read a secret for a while",
-		Long: `Let a colleague read a secret for a while, with their own login. Nothing secret has to be sent to them.
+		Short: "Grant a colleague temporary read access to a secret",
+		Long: `Grant a colleague temporary read access to a secret. They use their own login,
+so you do not send them any secret.
 
-The share ends by itself. It ends earlier when your token or certificate does, as by 'conclave logout', or when you may no longer read the
-secret. The audit log names both of you at each read. You need the capability update on sys/sharing/PATH.`,
+The access expires automatically. It is revoked earlier if your token or
+certificate expires or is revoked, or if you lose read access to the secret. The
+audit log records both of you for each read. You need the update capability on
+sys/sharing/PATH.`,
 		Example: `  conclave share secret/app/db --with bob --for 1h
   conclave share --list
   conclave share secret/app/db --with bob --revoke`,
@@ -35,11 +38,11 @@ secret. The audit log names both of you at each read. You need the capability up
 		RunE:              s.run,
 	}
 	f := c.Flags()
-	f.StringVar(&s.with, "with", "", "the `name` of an entity, of a user of an auth method, or of a client certificate")
-	f.Var(&s.ttl, "for", "how long, at most 30d")
+	f.StringVar(&s.with, "with", "", "`name` of an entity, an auth method user or a client certificate")
+	f.Var(&s.ttl, "for", "duration of the access, at most 30d")
 	f.Lookup("for").DefValue = "1h"
-	f.BoolVar(&s.revoke, "revoke", false, "end the share now")
-	f.BoolVar(&s.list, "list", false, "list the shares of a secret or folder, or all without a PATH")
+	f.BoolVar(&s.revoke, "revoke", false, "revoke the access")
+	f.BoolVar(&s.list, "list", false, "list shared secrets, optionally under PATH")
 	c.MarkFlagsMutuallyExclusive("for", "revoke", "list")
 	c.MarkFlagsMutuallyExclusive("with", "list")
 	return c
@@ -49,9 +52,9 @@ func (s *shareFlags) run(c *cobra.Command, args []string) error {
 	path := strings.Join(args, "")
 	switch {
 	case !s.list && (path == "" || s.with == ""):
-		return usage("name a secret and who receives it: conclave share secret/app/db --with bob")
+		return usage("specify a secret and a recipient: conclave share secret/app/db --with bob")
 	case time.Duration(s.ttl) < time.Second:
-		return usage("--for is at least 1s; --revoke ends a share")
+		return usage("--for must be at least 1s; use --revoke to revoke access")
 	}
 	cluster, err := connect(c)
 	if err != nil {
@@ -66,7 +69,7 @@ func (s *shareFlags) run(c *cobra.Command, args []string) error {
 			return err
 		}
 		showWarnings(c, &conclavev1.CallResponse{Warnings: warnings})
-		return show(c, struct{}{}, linef("%s is not shared with %s any more.", printable(path), printable(s.with)))
+		return show(c, struct{}{}, linef("%s is no longer shared with %s.", printable(path), printable(s.with)))
 	}
 	share, warnings, err := cluster.Share(c.Context(), path, s.with, time.Duration(s.ttl))
 	if err != nil {
@@ -77,7 +80,7 @@ func (s *shareFlags) run(c *cobra.Command, args []string) error {
 	if config, _ := configuration(c); config.Namespace != "" {
 		get += "--namespace " + shellWord(config.Namespace) + " "
 	}
-	return showMessage(c, share, line(fmt.Sprintf("%s can read %s until %s. With their own login, they type:\n\n  %s",
+	return showMessage(c, share, line(fmt.Sprintf("%s can read %s until %s. They can run this with their own login:\n\n  %s",
 		printable(share.With), printable(share.Path), when(share.Expires.AsTime()), get+shellWord(share.Path))))
 }
 
@@ -90,7 +93,7 @@ func listShares(c *cobra.Command, cluster *client.Client, path string) error {
 	for _, s := range all {
 		t.add(s.Path, s.With, s.By, when(s.Expires.AsTime()))
 	}
-	return showMessage(c, &conclavev1.SharedSecrets{Shares: all}, t.or(line("No secret is shared.")))
+	return showMessage(c, &conclavev1.SharedSecrets{Shares: all}, t.or(line("No shared secrets found.")))
 }
 
 var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)

@@ -9,12 +9,12 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
-const errStaleFlag = usageError("--stale takes the greatest age that you accept, a duration of at most 1h: conclave kv get --stale 10m secret/app")
+const errStaleFlag = usageError("--stale must be a duration of at most 1h, such as: conclave kv get --stale 10m secret/app")
 
 // withStale gives a command that only reads the flag --stale. The age of a stale answer goes to
 // standard error, whatever the format of the output.
 func withStale(c *cobra.Command) *cobra.Command {
-	maxAge := c.Flags().Duration("stale", 0, "accept an answer that is up to this `age` old, such as 5s, from a node that does not ask the leader")
+	maxAge := c.Flags().Duration("stale", 0, "allow a stale read up to this `age`, such as 5s, without contacting the leader")
 	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		if text := err.Error(); strings.Contains(text, `"--stale" flag`) || strings.HasSuffix(text, "argument: --stale") {
 			return errStaleFlag
@@ -30,7 +30,7 @@ func withStale(c *cobra.Command) *cobra.Command {
 		c.SetContext(client.WithStaleReport(client.WithStale(c.Context(), *maxAge), func(age time.Duration) { oldest = max(oldest, age) }))
 		err := run(c, args)
 		if busy.stop(); oldest > 0 {
-			c.PrintErrf("Stale read: the answer is up to %v old.\n", oldest)
+			c.PrintErrf("Stale read: the response is up to %v old.\n", oldest)
 		}
 		return err
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
-const statusHelp = "\n\nIt ends with code 2 when the cluster is sealed or has no leader, after the same output."
+const statusHelp = "\n\nThe command exits with code 2 if the cluster is sealed or has no leader."
 
 func statusCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show whether the cluster serves", Args: positional(),
-		Long: "Show whether the cluster serves. It needs no identity." + statusHelp,
+		Use: "status", Short: "Show the seal and leader status of the cluster", Args: positional(),
+		Long: "Show the seal and leader status of the cluster. No login is required." + statusHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -37,8 +37,8 @@ func statusCommand() *cobra.Command {
 
 func operatorStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show the state of the cluster and its nodes", Args: positional(),
-		Long: "Show the state of the cluster and its nodes." + statusHelp,
+		Use: "status", Short: "Show the status of the cluster and its nodes", Args: positional(),
+		Long: "Show the status of the cluster and its nodes." + statusHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -85,7 +85,7 @@ func addAlarms(c *cobra.Command, status *conclavev1.StatusResponse, members []me
 	defer leader.Close()
 	its, err := leader.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
 	if err != nil {
-		status.Alarms = append(status.Alarms, fmt.Sprintf("the leader %s does not tell its alarms: %v", members[i].ID, err))
+		status.Alarms = append(status.Alarms, fmt.Sprintf("cannot read the alarms of the leader %s: %v", members[i].ID, err))
 	}
 	for _, alarm := range its.GetAlarms() {
 		if !slices.Contains(status.Alarms, alarm) {
@@ -135,29 +135,29 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	state := "serving"
 	switch {
 	case !v.Initialized:
-		state = "not initialised: run `conclave operator init` beside a node"
+		state = "not initialized: run `conclave operator init` on a node"
 	case v.Sealed && v.Progress == 0: // only the leader knows of shares
-		state = fmt.Sprintf("sealed, %d shares open it: run `%s`", v.Threshold, hint(c, "operator unseal"))
+		state = fmt.Sprintf("sealed, %d key shares required: run `%s`", v.Threshold, hint(c, "operator unseal"))
 	case v.Sealed:
-		state = fmt.Sprintf("sealed, %d of %d shares given: run `%s`", v.Progress, v.Threshold, hint(c, "operator unseal"))
+		state = fmt.Sprintf("sealed, %d of %d key shares provided: run `%s`", v.Progress, v.Threshold, hint(c, "operator unseal"))
 	case leaderless(s):
-		state = "no leader: a majority of the nodes must run and reach each other; if they are lost for good, see `conclave operator recover`"
+		state = "no leader: a quorum of nodes must be running and connected; if quorum is permanently lost, see `conclave operator recover`"
 	case passiveRole != "":
 		state = fmt.Sprintf("%s, serves no requests: see `%s`", passiveRole, hint(c, "operator dr status"))
 	}
 	if v.Sealed && leaderless(s) {
-		v.Leader = "none: unsealing needs a majority of the nodes; if they are permanently lost, see `conclave operator recover`"
+		v.Leader = "none: unsealing requires a quorum; if quorum is permanently lost, see `conclave operator recover`"
 	}
-	f := facts{{"State", state}, {"Cluster", v.Cluster}, {"Answered by", v.Node}, {"Leader", v.Leader}}
+	f := facts{{"State", state}, {"Cluster", v.Cluster}, {"Node", v.Node}, {"Leader", v.Leader}}
 	if v.Shares > 0 {
-		f = append(f, [2]string{"Seal", fmt.Sprintf("%d of %d shares open it", v.Threshold, v.Shares)}, [2]string{"Shares checked", checkedShares(v)})
+		f = append(f, [2]string{"Key shares", fmt.Sprintf("%d, threshold %d", v.Threshold, v.Shares)}, [2]string{"Shares verified", checkedShares(v)})
 	}
 	f = append(f, [2]string{"Revision", v.Revision}, [2]string{"Version", v.Version})
 	if v.Format > 0 {
-		f = append(f, [2]string{"Format", fmt.Sprint(v.Format)})
+		f = append(f, [2]string{"Storage format", fmt.Sprint(v.Format)})
 	}
 	if v.RootToken != "" && passiveRole == "" { // only the primary revokes it
-		f = append(f, [2]string{"Root token", "that of the first day still counts; once every operator has a login, end it: conclave token revoke " + v.RootToken})
+		f = append(f, [2]string{"Initial root token", "still valid; `conclave operator generate-root` creates one in an emergency, so once every operator can log in, run: conclave token revoke " + v.RootToken})
 	}
 	for _, advice := range v.Advice {
 		f = append(f, [2]string{"Warning", advice})

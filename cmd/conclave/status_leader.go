@@ -31,6 +31,6 @@ func noteSealedLeader(s *conclavev1.StatusResponse, fromLeader error) {
 	sealed := errors.Is(fromLeader, client.ErrSealed) && !strings.Contains(fromLeader.Error(), "namespace") // a sealed one has the same reason
 	if sealed && !s.GetSealed() && s.GetLeaderId() != "" && !answeredByLeader(s) {
 		s.Sealed = true
-		s.Alarms = append(s.Alarms, fmt.Sprintf("the leader %s is sealed; %s still has the keys and answers reads, but only a leader hands them over", s.GetLeaderId(), s.GetNodeId()))
+		s.Alarms = append(s.Alarms, fmt.Sprintf("the leader %s is sealed; %s is unsealed and serves reads, but only a leader can unseal other nodes", s.GetLeaderId(), s.GetNodeId()))
 	}
 }

@@ -22,10 +22,12 @@ import (
 )
 
 func tokenCommand() *cobra.Command {
-	c := group("token", "Create, explain, renew and revoke tokens", tokenCreate(), tokenExplain(), tokenRenew(), tokenRevoke(), tokenList())
-	c.Long = `Create, explain, renew and revoke tokens.
+	c := group("token", "Manage tokens", tokenCreate(), tokenExplain(), tokenRenew(), tokenRevoke(), tokenList())
+	c.Long = `Manage tokens.
 
-A token proves who calls. It is shown once, when it is made; from then on its accessor names it, which is no secret and proves nothing.`
+A token authenticates a client and is shown only once, when it is created. Other
+commands refer to it by its accessor, which is not secret and cannot
+authenticate.`
 	return c
 }
 
@@ -43,30 +45,31 @@ func tokenCreate() *cobra.Command {
 	var t tokenFlags
 	c := &cobra.Command{
 		Use: "create", Short: "Create a token", Args: positional(),
-		Long: `Make a token with some of your policies, or with those that a token role gives. It ends with yours, unless it is an orphan.`,
+		Long: `Create a token with a subset of your policies, or with the policies of a token
+role. Unless it is an orphan, the token is revoked with its parent.`,
 		Example: `  conclave token create --policy billing --ttl 8h
-  conclave token create --policy deploy --uses 1 --field token        # prints the token alone
+  conclave token create --policy deploy --uses 1 --field token        # prints only the token
   conclave token create --role ci
-  conclave token create --policy billing --bind-cert billing.crt      # useless without the key of the certificate`,
+  conclave token create --policy billing --bind-cert billing.crt      # requires the certificate's key`,
 		RunE: t.run,
 	}
 	f := c.Flags()
-	f.StringSliceVar(&t.in.Policies, "policy", nil, "its `policies`; without any it has yours, or those of the role")
-	f.StringVar(&t.in.Role, "role", "", "a token role, at auth/token/roles/`NAME`")
-	f.Var(&t.ttl, "ttl", "its TTL; it expires then unless it is renewed")
-	f.Var(&t.most, "max-ttl", "its maximum TTL, renewals included")
-	f.Var(&t.period, "period", "it has no maximum TTL, and expires unless it is renewed within this time")
-	f.Uint32Var(&t.in.NumUses, "uses", 0, "it ends after this `number` of operations")
-	f.BoolVar(&t.final, "no-renewal", false, "it cannot be renewed")
-	f.BoolVar(&t.in.NoParent, "orphan", false, "it outlives yours")
-	f.BoolVar(&t.in.NoDefaultPolicy, "no-default-policy", false, "leave out the policy default")
-	f.StringVar(&t.in.Type, "type", "", "service, or batch: stored nowhere, for very many short-lived ones")
-	f.StringVar(&t.in.DisplayName, "name", "", "a `name` for people")
-	f.StringToStringVar(&t.in.Meta, "metadata", nil, "what audit records and listings tell of it, as `key=value`")
+	f.StringSliceVar(&t.in.Policies, "policy", nil, "`policies` to attach (default: your own, or those of the role)")
+	f.StringVar(&t.in.Role, "role", "", "create the token from the role at auth/token/roles/`NAME`")
+	f.Var(&t.ttl, "ttl", "initial TTL")
+	f.Var(&t.most, "max-ttl", "maximum TTL, including renewals")
+	f.Var(&t.period, "period", "create a periodic token, which has no maximum TTL but must be renewed within this period")
+	f.Uint32Var(&t.in.NumUses, "uses", 0, "maximum `number` of uses")
+	f.BoolVar(&t.final, "no-renewal", false, "create a token that cannot be renewed")
+	f.BoolVar(&t.in.NoParent, "orphan", false, "create a token with no parent (requires sudo)")
+	f.BoolVar(&t.in.NoDefaultPolicy, "no-default-policy", false, "do not attach the default policy")
+	f.StringVar(&t.in.Type, "type", "", "token type: service, or batch (not stored; for many short-lived tokens)")
+	f.StringVar(&t.in.DisplayName, "name", "", "display `name`")
+	f.StringToStringVar(&t.in.Meta, "metadata", nil, "metadata for audit records and lookups, as `key=value`")
 	f.Lookup("metadata").DefValue = ""
-	f.StringSliceVar(&t.in.BoundCidrs, "cidr", nil, "the `networks` that it works from")
-	f.StringVar(&t.certificate, "bind-cert", "", "`file` with the client certificate that it needs besides")
-	f.StringVar(&t.field, "field", "", "print only the value of this `field`, such as token")
+	f.StringSliceVar(&t.in.BoundCidrs, "cidr", nil, "CIDR `blocks` from which the token can be used")
+	f.StringVar(&t.certificate, "bind-cert", "", "bind the token to the client certificate in this `file`")
+	f.StringVar(&t.field, "field", "", "print only this `field`, such as token")
 	completeFields(c, "token", "accessor", "policies", "ttl_seconds", "renewable", "type")
 	wrapFlag(c, &t.wrap)
 	return givenOnce(c)
@@ -84,7 +87,7 @@ func (t *tokenFlags) run(c *cobra.Command, _ []string) error {
 		}
 		certificates, err := ca.ParseCertificates(text)
 		if err != nil || len(certificates) == 0 {
-			return usage("%s holds no certificate in PEM", t.certificate)
+			return usage("%s contains no PEM certificate", t.certificate)
 		}
 		sum := sha256.Sum256(certificates[0].Raw)
 		t.in.CertificateSha256 = sum[:]
@@ -142,11 +145,11 @@ func showLogin(c *cobra.Command, v loginView, field string) error {
 		}
 		return showAnswer(c, "the token", text, field)
 	}
-	life := "until it is revoked"
+	life := "never expires"
 	if v.TTLSeconds > 0 {
 		life = span.String(time.Duration(v.TTLSeconds) * time.Second)
 	}
-	text := facts{{"Token", v.Token}, {"Accessor", v.Accessor}, {"Policies", strings.Join(v.Policies, ", ")}, {"Lives", life}}
+	text := facts{{"Token", v.Token}, {"Accessor", v.Accessor}, {"Policies", strings.Join(v.Policies, ", ")}, {"TTL", life}}
 	return show(c, v, text)
 }
 
@@ -162,7 +165,7 @@ func tokenExplain() *cobra.Command {
 			}
 			t, err := cluster.Auth().LookupToken(c.Context(), &conclavev1.LookupTokenRequest{Accessor: whose.accessor})
 			if config, _ := configuration(c); err != nil && whose.accessor == "" && config.Token == "" && config.TokenSource == nil && !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrSealed) {
-				return fmt.Errorf("%w; `conclave whoami` shows any identity", err)
+				return fmt.Errorf("%w; run `conclave whoami` if you are not using a token", err)
 			}
 			if err != nil {
 				return err
@@ -174,8 +177,8 @@ func tokenExplain() *cobra.Command {
 			return show(c, tokenView(t, paths), sections{tokenFacts(t), text, line(t.GetEnd())})
 		},
 	}
-	c.Flags().BoolVar(&whose.self, "self", false, "your own token, as if none is named")
-	c.Flags().StringVar(&whose.accessor, "accessor", "", "the token with this `accessor`")
+	c.Flags().BoolVar(&whose.self, "self", false, "show your own token (default)")
+	c.Flags().StringVar(&whose.accessor, "accessor", "", "show the token with this `accessor`")
 	c.MarkFlagsMutuallyExclusive("self", "accessor")
 	return c
 }
@@ -215,17 +218,17 @@ func tokenFacts(t *conclavev1.LookupTokenResponse) facts {
 	slices.Sort(metadata)
 	bound := ""
 	if len(t.GetCertificateSha256()) > 0 {
-		bound = fmt.Sprintf("the client certificate with the SHA-256 %x", t.GetCertificateSha256())
+		bound = fmt.Sprintf("SHA-256 %x", t.GetCertificateSha256())
 	}
 	return facts{
 		{"Accessor", t.GetAccessor()},
 		{"Name", t.GetDisplayName()},
 		{"Entity", t.GetEntityId()},
 		{"Policies", strings.Join(t.GetPolicies(), ", ")},
-		{"Made", when(t.GetCreated().AsTime()) + " at " + t.GetPath()},
+		{"Created", when(t.GetCreated().AsTime()) + " at " + t.GetPath()},
 		{"Metadata", strings.Join(metadata, ", ")},
-		{"Works from", strings.Join(t.GetBoundCidrs(), ", ")},
-		{"Works with", bound},
+		{"Bound CIDRs", strings.Join(t.GetBoundCidrs(), ", ")},
+		{"Bound certificate", bound},
 		{"Uses left", number(t.GetNumUses())},
 	}
 }
@@ -234,7 +237,7 @@ func tokenRenew() *cobra.Command {
 	var accessor string
 	var increment period
 	c := &cobra.Command{
-		Use: "renew", Short: "Extend the TTL of a token", Args: positional(),
+		Use: "renew", Short: "Renew a token", Args: positional(),
 		Example: "  conclave token renew\n  conclave token renew --accessor 1c6ac0e4d4a5c6b0e5f1a2b3c4d5e6f7 --increment 8h",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -249,8 +252,8 @@ func tokenRenew() *cobra.Command {
 			return showLogin(c, loginView{"", r.GetAccessor(), r.GetPolicies(), r.GetTtlSeconds(), r.GetRenewable(), r.GetType()}, "")
 		},
 	}
-	c.Flags().StringVar(&accessor, "accessor", "", "the token with this `accessor` instead of your own")
-	c.Flags().Var(&increment, "increment", "how long from now; as a rule as long as at first")
+	c.Flags().StringVar(&accessor, "accessor", "", "renew the token with this `accessor` instead of your own")
+	c.Flags().Var(&increment, "increment", "requested TTL from now (default: the initial TTL)")
 	return c
 }
 
@@ -258,21 +261,23 @@ func tokenRevoke() *cobra.Command {
 	var self, orphan bool
 	var path string
 	c := &cobra.Command{
-		Use: "revoke [ACCESSOR]...", Short: "Revoke tokens and their child tokens at once, on every node",
-		Long: `Revoke tokens and their child tokens at once, on every node.
+		Use: "revoke [ACCESSOR]...", Short: "Revoke tokens and their child tokens",
+		Long: `Revoke tokens and their child tokens. Revocation takes effect immediately on
+every node.
 
-Name tokens by their accessors, or write - to give a token itself: it is asked for, or read from standard input. With --path all end that have
-come by an auth method, or by one of its roles or users.`,
+Specify tokens by accessor. To revoke a token by its value, pass - and enter it
+at the prompt or on standard input. --path revokes all tokens issued by an auth
+method, role or user.`,
 		Example: `  conclave token revoke 1c6ac0e4d4a5c6b0e5f1a2b3c4d5e6f7
   conclave token revoke - < found-in-a-log
   conclave token revoke --path auth/approle/role/billing`,
 		Args: positional("[ACCESSOR]..."),
 		RunE: func(c *cobra.Command, args []string) error {
 			if ways := len(args) + strings.Count(fmt.Sprint(self, path != ""), "true"); ways == 0 || ways > 1 && len(args) != ways {
-				return usage("name tokens by their accessors, or give --self or --path")
+				return usage("specify either accessors, --self or --path")
 			}
 			if slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "cvs_") || strings.HasPrefix(a, "cvb_") }) {
-				return usage("this is a token, which others can see in a command line; `conclave token revoke -` asks for it, or reads it from standard input")
+				return usage("this argument is a token, which other users can see on a command line; use `conclave token revoke -` to enter it at a prompt or on standard input")
 			}
 			cluster, err := connect(c)
 			if err != nil {
@@ -280,7 +285,7 @@ come by an auth method, or by one of its roles or users.`,
 			}
 			if path != "" {
 				path = trimSlash(path)
-				if err := confirm(c, "All tokens end that have come by %s.", printable(path)); err != nil {
+				if err := confirm(c, "This revokes all tokens issued through %s.", printable(path)); err != nil {
 					return err
 				}
 				_, err = cluster.Call(c.Context(), "write", "sys/leases/revoke-prefix/"+path, nil)
@@ -290,12 +295,12 @@ come by an auth method, or by one of its roles or users.`,
 			if err != nil {
 				return err
 			}
-			return show(c, map[string]any{"revoked": args}, line("Revoked."))
+			return show(c, map[string]any{"revoked": args}, revokedText(args, path))
 		},
 	}
-	c.Flags().BoolVar(&self, "self", false, "your own token")
-	c.Flags().BoolVar(&orphan, "orphan", false, "let those live on that were made with it")
-	c.Flags().StringVar(&path, "path", "", "all tokens that have come by this `path`, such as auth/approle")
+	c.Flags().BoolVar(&self, "self", false, "revoke your own token")
+	c.Flags().BoolVar(&orphan, "orphan", false, "keep the child tokens, as orphans")
+	c.Flags().StringVar(&path, "path", "", "revoke all tokens issued through this `path`, such as auth/approle")
 	return withYes(c)
 }
 
@@ -327,7 +332,8 @@ func tokenList() *cobra.Command {
 	var most int
 	c := &cobra.Command{
 		Use: "list", Short: "List the accessors of all tokens", Args: positional(),
-		Long: "List the accessors of all tokens. `conclave token explain --accessor` tells more of each.",
+		Long: `List the accessors of all tokens. Run "conclave token lookup --accessor
+ACCESSOR" for the details of a token.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -351,6 +357,16 @@ func tokenList() *cobra.Command {
 			return show(c, all, line(strings.Join(all, "\n")))
 		},
 	}
-	c.Flags().IntVar(&most, "limit", 10_000, "list at most this `number`")
+	c.Flags().IntVar(&most, "limit", 10_000, "maximum `number` of accessors to list")
 	return c
+}
+
+func revokedText(accessors []string, path string) line {
+	switch {
+	case path != "":
+		return linef("Revoked all tokens issued through %s.", printable(path))
+	case len(accessors) == 0:
+		return "Revoked your token."
+	}
+	return linef("Revoked %s.", quantity(len(accessors), "token"))
 }

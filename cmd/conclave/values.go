@@ -19,14 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
-const valuesHelp = `Values:
-  key           ask for the value; it is not shown
-  key=@file     the content of a file
-  key=-         standard input
-  key=value     the value itself, which others may see in the shell's history and the process list
-  @file, -      a JSON object with several keys, from a file or standard input
-Files are UTF-8, or UTF-16 with a byte-order mark; the mark is not stored.
-A single line loses the line end that editors and echo add. To begin a value with @, or to write a lone -, put \ before it.`
+const valuesHelp = "Values:\n  key         prompt for the value without echo\n  key=@file   read the value from a file\n  key=-       read the value from standard input\n  key=value   a literal value, visible in the shell history and process list\n  @file, -    read a JSON object from a file or standard input\n\nFiles must be UTF-8, or UTF-16 with a byte-order mark, which is not stored. The trailing newline of a single-line value is removed. To store a literal - or a value that starts with @, prefix it with a backslash."
 
 // positional demands arguments by name. A last name with "..." takes any number, at least one
 // unless it is in brackets.
@@ -43,7 +36,7 @@ func positional(names ...string) cobra.PositionalArgs {
 			return fmt.Errorf("%s is missing", names[len(args)])
 		}
 		if len(args) > len(names) && !many {
-			return fmt.Errorf("%q is one argument too many", args[len(names)])
+			return fmt.Errorf("unexpected argument %q", args[len(names)])
 		}
 		return nil
 	}
@@ -114,16 +107,16 @@ func (r *fieldReader) read(arg string) error {
 	}
 	key, value, given := strings.Cut(arg, "=")
 	if strings.HasPrefix(arg, "{") {
-		return usage("a JSON object comes from a file or standard input: write @file or -")
+		return usage("pass a JSON object as @file, or as - for standard input")
 	}
 	if key == "" {
-		return usage("a value needs a key before the =")
+		return usage("missing key before =")
 	}
 	var text string
 	var err error
 	switch {
 	case !given && strings.ContainsAny(key, "./") && isFile(key):
-		fmt.Fprintf(r.command.ErrOrStderr(), "%s is taken for the name of a key. For the file write key=@%[1]s, @%[1]s if it is JSON, or --bytes %[1]s if it is no text.\n", printable(key))
+		fmt.Fprintf(r.command.ErrOrStderr(), "%s is treated as a key name. To read the file, use key=@%[1]s, @%[1]s for JSON, or --bytes %[1]s for binary data.\n", printable(key))
 		fallthrough
 	case !given:
 		text, err = r.ask(key)
@@ -138,9 +131,9 @@ func (r *fieldReader) read(arg string) error {
 	case err != nil:
 		return err
 	case !utf8.ValidString(key):
-		return usage("the name of a key is not UTF-8 text")
+		return usage("a key name is not valid UTF-8")
 	case !utf8.ValidString(text):
-		return usage("the value of %s is not UTF-8 text: store it alone with `conclave kv put PATH --bytes FILE`, or in base64", key)
+		return usage("the value of %s is not valid UTF-8; store it with `conclave kv put PATH --bytes FILE`, or encode it in base64", key)
 	}
 	return r.set(key, text)
 }
@@ -167,7 +160,7 @@ func (r *fieldReader) set(key string, value any) error {
 }
 
 func (r *fieldReader) ask(key string) (string, error) {
-	answer, err := hidden(r.command, key, fmt.Sprintf("write %s=- for standard input or %s=@file", key, key))
+	answer, err := hidden(r.command, key, fmt.Sprintf("use %s=- for standard input, or %s=@file", key, key))
 	if err == nil && len(answer) == 0 {
 		err = noValue(key)
 	}
@@ -177,7 +170,7 @@ func (r *fieldReader) ask(key string) (string, error) {
 // noValue is for Enter pressed too early and for a generator that has failed: neither may replace a
 // password.
 func noValue(key string) error {
-	return fmt.Errorf("nothing was given for %s, so nothing is changed; write %s= to store an empty value", key, key)
+	return fmt.Errorf("the value of %s is empty, so nothing was changed; use %s= to store an empty value", key, key)
 }
 
 // content reads a source: "-" or "@file".
@@ -226,7 +219,7 @@ func (r *fieldReader) object(source string) error {
 		return err
 	}
 	if err := jsonobject.Check(content); err != nil {
-		return usage("%s holds no JSON object that can be stored: %v\nFor the value of one key write key=%s", source, err, source)
+		return usage("%s is not a valid JSON object: %v\nTo store it as the value of one key, use key=%s", source, err, source)
 	}
 	for f := range jsonobject.Fields(content) {
 		if err := r.set(f.Name(), json.RawMessage(f.Value)); err != nil { // numbers stay as they are written
@@ -266,7 +259,7 @@ func (p *period) Set(text string) error {
 		d += time.Duration(n) * 24 * time.Hour
 	}
 	if err != nil || d < 0 {
-		return errors.New("write a duration such as 90d, 12h or 30m")
+		return errors.New("expected a duration such as 90d, 12h or 30m")
 	}
 	*p = period(d)
 	return nil
@@ -287,7 +280,7 @@ func (i *instant) Set(text string) error {
 	}
 	var after period
 	if after.Set(text) != nil {
-		return errors.New("write a day such as 2027-01-31, a time such as 2027-01-31T12:00:00Z, or a duration from now such as 90d")
+		return errors.New("expected a date such as 2027-01-31, a time such as 2027-01-31T12:00:00Z, or a duration from now such as 90d")
 	}
 	*i = instant(time.Now().Add(time.Duration(after)).Truncate(time.Second))
 	return nil

@@ -69,7 +69,7 @@ func TestTimes(t *testing.T) {
 		}
 	}
 	var i instant
-	if err := i.Set("2027-01-31"); err != nil || when(time.Time(i)) != "2027-01-31 00:00 UTC" {
+	if err := i.Set("2027-01-31"); err != nil || when(time.Time(i)) != "2027-01-31 00:00:00 UTC" {
 		t.Errorf("got %v %v", when(time.Time(i)), err)
 	}
 }

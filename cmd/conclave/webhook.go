@@ -17,11 +17,12 @@ import (
 const webhooksPath = "sys/webhooks"
 
 func webhookCommand() *cobra.Command {
-	c := group("webhook", "Have HTTP services called when something happens", webhookCreate(), webhookList(), webhookTest(), webhookRotate(), webhookDelete())
-	c.Long = `Have HTTP services called when something happens.
+	c := group("webhook", "Manage webhooks", webhookCreate(), webhookList(), webhookTest(), webhookRotate(), webhookDelete())
+	c.Long = `Manage webhooks.
 
-A webhook gets events of its namespace, such as secret.expiring or rotation.failed, each at least once. Requests are signed by the
-scheme of Standard Webhooks, so that the service knows who calls.`
+A webhook receives events from its namespace, such as secret.expiring or
+rotation.failed, with at-least-once delivery. Requests are signed according to
+the Standard Webhooks specification.`
 	return c
 }
 
@@ -48,15 +49,16 @@ func webhookCreate() *cobra.Command {
 	var v webhookView
 	var caFile string
 	c := &cobra.Command{
-		Use: "create NAME URL", Short: "Create a webhook, or change all settings of one", Args: positional("NAME", "URL"),
-		Long: `Create a webhook, or change all settings of one. The key that signs its requests is shown once, when it is created.`,
+		Use: "create NAME URL", Short: "Create a webhook or replace its settings", Args: positional("NAME", "URL"),
+		Long: `Create a webhook or replace its settings. The signing key is shown only once,
+when the webhook is created.`,
 		Example: `  conclave webhook create ops https://hooks.example.com/conclave --event 'rotation.*' --event secret.expiring
-  conclave webhook create rotator https://rotate.example.com/ --ca internal-ca.crt       # gets no events, and is called by its name`,
+  conclave webhook create rotator https://rotate.example.com/ --ca internal-ca.crt       # a rotator; receives no events`,
 		RunE: func(c *cobra.Command, args []string) error {
 			v.URL = args[1]
 			for _, pattern := range v.Events {
 				if prefix, many := strings.CutSuffix(pattern, "*"); !slices.ContainsFunc(events, func(e string) bool { return e == pattern || many && strings.HasPrefix(e, prefix) }) {
-					c.PrintErrf("Warning: this version has no event %s. It has %s.\n", printable(pattern), strings.Join(events, ", "))
+					c.PrintErrf("Warning: unknown event %s. Known events: %s.\n", printable(pattern), strings.Join(events, ", "))
 				}
 			}
 			if caFile != "" {
@@ -74,16 +76,17 @@ func webhookCreate() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringSliceVar(&v.Events, "event", []string{}, "an `event` that it gets, \"rotation.*\" for all that begin so, or \"*\" for all")
-	f.StringVar(&caFile, "ca", "", "`file` with the authorities of the service, if the system does not know them")
-	f.BoolVar(&v.AllowLoopback, "allow-loopback", false, "the service may be on the nodes themselves")
+	f.StringSliceVar(&v.Events, "event", []string{}, "`event` to subscribe to, a prefix such as \"rotation.*\", or \"*\" for all")
+	f.StringVar(&caFile, "ca", "", "CA certificate `file` of the receiver, if the system does not trust it")
+	f.BoolVar(&v.AllowLoopback, "allow-loopback", false, "allow a receiver at a loopback address")
 	return givenOnce(c)
 }
 
 func webhookRotate() *cobra.Command {
 	return givenOnce(&cobra.Command{
-		Use: "rotate NAME", Short: "Give a webhook a new signing key", Args: positional("NAME"),
-		Long:    `Give a webhook a new signing key. For 24 hours requests are signed by both, so that the service can change over.`,
+		Use: "rotate NAME", Short: "Rotate the signing key of a webhook", Args: positional("NAME"),
+		Long: `Rotate the signing key of a webhook. For 24 hours, requests are signed with both
+keys, so that the receiver can switch.`,
 		Example: "  conclave webhook rotate ops",
 		RunE:    func(c *cobra.Command, args []string) error { return showWebhookKey(c, args[0], "/rotate-key", nil) },
 	})
@@ -107,14 +110,14 @@ func showWebhookKey(c *cobra.Command, name, action string, input []byte) error {
 		return err
 	}
 	if made.Key == "" {
-		return show(c, made, linef("The webhook %s is changed. It keeps its key.", made.Name))
+		return show(c, made, linef("Updated the webhook %s. Its signing key is unchanged.", made.Name))
 	}
-	return show(c, made, sections{facts{{"Webhook", made.Name}, {"Signing key", made.Key}}, line("Give the key to the service now: it is not shown again.")})
+	return show(c, made, sections{facts{{"Webhook", made.Name}, {"Signing key", made.Key}}, line("Configure the receiver with this key now. It is not shown again.")})
 }
 
 func webhookList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the webhooks, and what they have not taken", Args: positional(),
+		Use: "list", Short: "List webhooks and their undelivered events", Args: positional(),
 		Example: "  conclave webhook list",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -126,7 +129,7 @@ func webhookList() *cobra.Command {
 				return err
 			}
 			if len(all) == 0 {
-				return show(c, all, line("There are none. `conclave webhook create` makes one."))
+				return show(c, all, line("No webhooks found. Run `conclave webhook create` to add one."))
 			}
 			t := newTable("NAME", "URL", "EVENTS", "WAITING", "LOST", "FAILURE")
 			for _, v := range all {
@@ -166,8 +169,9 @@ func listWebhooks(c *cobra.Command, cluster *client.Client) ([]webhookView, erro
 
 func webhookTest() *cobra.Command {
 	return &cobra.Command{
-		Use: "test NAME", Short: "Send an event to a webhook now", Args: positional("NAME"),
-		Long:    `Send an event of the type webhook.test to a webhook now. If it takes it, events that wait are sent again at once.`,
+		Use: "test NAME", Short: "Send a test event to a webhook", Args: positional("NAME"),
+		Long: `Send a webhook.test event to a webhook. If the receiver accepts it, pending
+events are retried immediately.`,
 		Example: "  conclave webhook test ops",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -184,17 +188,17 @@ func webhookTest() *cobra.Command {
 			if err := json.Unmarshal(output, &answer); err != nil {
 				return err
 			}
-			return show(c, answer, linef("The webhook %s has taken the event, with status %d.", printable(args[0]), answer.Status))
+			return show(c, answer, linef("The webhook %s accepted the event with status %d.", printable(args[0]), answer.Status))
 		},
 	}
 }
 
 func webhookDelete() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "delete NAME", Short: "Delete a webhook and the events that wait for it", Args: positional("NAME"),
+		Use: "delete NAME", Short: "Delete a webhook and its pending events", Args: positional("NAME"),
 		Example: "  conclave webhook delete ops",
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := confirm(c, "The webhook %s is called no more, and events that wait for it are lost.", printable(args[0])); err != nil {
+			if err := confirm(c, "This deletes the webhook %s and discards its pending events.", printable(args[0])); err != nil {
 				return err
 			}
 			cluster, err := connect(c)
@@ -204,7 +208,7 @@ func webhookDelete() *cobra.Command {
 			if _, err := cluster.Call(c.Context(), "delete", webhooksPath+"/"+args[0], nil); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"name": args[0]}, line("Gone."))
+			return show(c, map[string]string{"name": args[0]}, linef("Deleted the webhook %s.", printable(args[0])))
 		},
 	})
 }

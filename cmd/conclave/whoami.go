@@ -85,7 +85,7 @@ func (v *identityView) ofCertificate(config client.Config) (err error) {
 	}
 	chain, err := ca.ParseCertificates(config.Certificate)
 	if err != nil || len(chain) == 0 {
-		return cmp.Or(err, usage("you have no identity: run `conclave login`"))
+		return cmp.Or(err, usage("not logged in; run `conclave login`"))
 	}
 	v.Name, v.Kind, v.Serial, v.Expires = chain[0].Subject.CommonName, "certificate", ca.Serial(chain[0]), chain[0].NotAfter
 	if subject, err := ca.Identify(chain[0]); err == nil {

@@ -11,7 +11,7 @@ import (
 )
 
 func wrapFlag(c *cobra.Command, wrap *period) {
-	c.Flags().Var(wrap, "wrap-ttl", "print a token instead, with which somebody reads the answer by conclave unwrap, once and within this `duration`")
+	c.Flags().Var(wrap, "wrap-ttl", "wrap the response in a single-use wrapping token that is valid for this `duration`")
 }
 
 // showWrapped makes a call whose answer is for somebody else.
@@ -25,24 +25,26 @@ func showWrapped(c *cobra.Command, cluster *client.Client, ttl period, verb, pat
 		if err != nil {
 			return err
 		}
-		return showAnswer(c, "the wrapped answer", text, field)
+		return showAnswer(c, "the wrapped response", text, field)
 	}
 	text := facts{
 		{"Wrapping token", w.Token},
 		{"Accessor", w.Accessor},
-		{"From", w.Path},
-		{"Waits", span.String(time.Duration(w.TTLSeconds) * time.Second)},
+		{"Creation path", w.Path},
+		{"TTL", span.String(time.Duration(w.TTLSeconds) * time.Second)},
 	}
-	return show(c, w, sections{text, line("Give the token to its receiver, who reads the answer once with `conclave unwrap`.")})
+	return show(c, w, sections{text, line("Give the token to the recipient, who can read the response once with `conclave unwrap`.")})
 }
 
 func unwrapCommand() *cobra.Command {
 	var field string
 	c := &cobra.Command{
-		Use: "unwrap", Short: "Read an answer that somebody has wrapped for you, once", Args: positional(),
-		Long: `Read an answer that somebody has wrapped for you with --wrap-ttl. The wrapping token is asked for, or read from standard input.
+		Use: "unwrap", Short: "Unwrap a wrapped response", Args: positional(),
+		Long: `Unwrap a response that was wrapped with --wrap-ttl. The command prompts for the
+wrapping token or reads it from standard input.
 
-It works once. If it was used before you, somebody else has read the answer: have it replaced.`,
+A wrapping token works once. If someone else has already used it, rotate the
+secret.`,
 		Example: `  conclave unwrap
   conclave unwrap --field secret_id < wrapping-token`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -58,9 +60,9 @@ It works once. If it was used before you, somebody else has read the answer: hav
 			if err != nil {
 				return err
 			}
-			return showAnswer(c, "the wrapped answer", output, field)
+			return showAnswer(c, "the wrapped response", output, field)
 		},
 	}
-	c.Flags().StringVar(&field, "field", "", "print only the value of this `field`")
+	c.Flags().StringVar(&field, "field", "", "print only this `field`")
 	return givenOnce(c)
 }

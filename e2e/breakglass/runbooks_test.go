@@ -74,7 +74,7 @@ var incidents = map[string]func(s *site, follow func()){
 		s.Nodes[2].Kill()
 		follow()
 		s.refuses(old)
-		if now := s.shell("conclave --context bob breakglass setup"); strings.Contains(now, "CANNOT ACT") {
+		if now := s.shell("conclave --context bob breakglass setup"); strings.Contains(now, "UNABLE TO APPROVE") {
 			s.Error(now)
 		}
 	},

@@ -54,17 +54,17 @@ var once = []struct {
 		before: "conclave namespace create $N", meanwhile: "! conclave namespace seal $N --yes", after: "conclave namespace seal $N --yes",
 	},
 	{
-		command: "namespace shares", args: "$N --threshold 2 --shares 2 --out $N", files: true, shows: "They are in",
+		command: "namespace shares", args: "$N --threshold 2 --shares 2 --out $N", files: true, shows: "Wrote the shares to",
 		before: "conclave namespace create $N", meanwhile: "! conclave namespace seal $N --yes",
 		after: "conclave namespace seal $N --yes && cat $N/share-1 $N/share-2 | conclave namespace unseal $N",
 	},
 	{command: "namespace delete", args: "$N --yes", shows: "signature", before: "conclave namespace create $N"},
 	{
-		command: "namespace delete", args: "$N --yes --receipt $N", files: true, shows: "Gone",
+		command: "namespace delete", args: "$N --yes --receipt $N", files: true, shows: "Deleted the namespace",
 		before: "conclave namespace create $N", meanwhile: "test ! -e $N", after: "conclave namespace verify-receipt $N",
 	},
 	{
-		command: "operator cert issue", args: "$N --operator --out $N", files: true, shows: "is valid until",
+		command: "operator cert issue", args: "$N --operator --out $N", files: true, shows: "valid until",
 		before: "conclave operator cert issue $N --operator --out $N", meanwhile: asNamed, after: asNamed,
 	},
 	{
@@ -75,7 +75,7 @@ var once = []struct {
 	{command: "webhook rotate", args: "$N", shows: `whsec_\S+`, before: "conclave webhook create $N https://hooks.example/"},
 	{command: "operator join-token", args: "$N", shows: `^\S{40,}\n$`},
 	{
-		command: "audit verify", args: "$AUDIT --save $N", files: true, shows: "nothing is wrong",
+		command: "audit verify", args: "$AUDIT --save $N", files: true, shows: "intact",
 		before: "conclave audit verify $AUDIT --save $N", meanwhile: "conclave audit verify $AUDIT --checkpoint $N", after: "conclave audit verify $AUDIT --checkpoint $N",
 	},
 	{command: "read", args: "sys/policies/acl/default --wrap-ttl 5m", shows: `cvs_\S+`},
@@ -244,7 +244,7 @@ func TestInitOnce(t *testing.T) {
 			}
 			d.must("ssh-keygen -q -t ed25519 -N '' -f holder", "at first")
 			line := `conclave operator init --data-dir ` + d.Nodes[0].Dir + ` --threshold 1 --recipient "$(cat holder.pub)"`
-			if _, err := d.run(line, place); err == nil || !strings.Contains(err.Error(), "start it again") {
+			if _, err := d.run(line, place); err == nil || !strings.Contains(err.Error(), "Restart it") {
 				t.Fatalf("without its output it ends with %v", err)
 			}
 			d.must("test -z \"$(find . -name '*.json')\"", "without a cluster")

@@ -4,6 +4,7 @@ package harness
 
 import (
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,16 +17,20 @@ func Commands(t testing.TB, binary string, of ...string) (all []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, list, more := strings.Cut(string(out), "Available Commands:\n")
-	if !more {
-		return []string{strings.Join(of, " ")}
-	}
-	for line := range strings.Lines(list) {
-		name := strings.Fields(line)
-		if len(name) == 0 {
-			break
+	_, help, _ := strings.Cut(string(out), "\nUsage:\n")
+	for _, section := range strings.Split(help, "\n\n")[1:] {
+		title, list, _ := strings.Cut(section, ":\n")
+		if title == "Aliases" || title == "Examples" {
+			continue
 		}
-		all = append(all, Commands(t, binary, append(slices.Clone(of), name[0])...)...)
+		for _, name := range listedCommand.FindAllStringSubmatch(list, -1) {
+			all = append(all, Commands(t, binary, append(slices.Clone(of), name[1])...)...)
+		}
+	}
+	if all == nil {
+		return []string{strings.Join(of, " ")}
 	}
 	return all
 }
+
+var listedCommand = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) `)

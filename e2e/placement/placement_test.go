@@ -49,17 +49,17 @@ func refused(t *testing.T, c *harness.Cluster, command, why string) {
 func TestSitesAreShown(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
-	if out := c.Run("", "operator", "members"); strings.Contains(out, "SITE") {
+	if out := c.Run("", "operator", "members"); strings.Contains(out, "LOCATION") {
 		t.Errorf("a cluster without labels has sites:\n%s", out)
 	}
 	refused(t, c, "operator prefer fra", "no node has a datacenter")
 	for i, datacenter := range []string{"fra", "fra", "ams"} {
 		label(c.Nodes[i], datacenter)
 	}
-	await(t, c, "operator members", `fra +2 of 2 +2 +[\d.]+ ms \+ disk +THE CLUSTER STOPS`, `ams +1 of 1 +1 +[\d.]+ ms \+ disk +service goes on`)
+	await(t, c, "operator members", `fra +2 of 2 +2 +[\d.]+ ms \+ disk +THE CLUSTER STOPS`, `ams +1 of 1 +1 +[\d.]+ ms \+ disk +service continues`)
 
 	refused(t, c, "operator prefer lon", "may vote: ams, fra")
-	refused(t, c, "operator prefer fra --none", "not both")
+	refused(t, c, "operator prefer fra --none", "either a datacenter or --none")
 	await(t, c, "operator prefer", "No datacenter is preferred")
 	c.Run("", "operator", "prefer", "fra")
 	await(t, c, "operator prefer", "The datacenter fra is preferred")
@@ -87,7 +87,7 @@ func TestStandbyTakesOverAndLeads(t *testing.T) {
 	for i, datacenter := range []string{"fra", "ams", "lon", "lon", "lon"} {
 		label(c.Nodes[i], datacenter)
 	}
-	await(t, c, "operator members", `fra +1 of 1 +1 .*goes on`, `ams +1 of 1 +1 .*goes on`, `lon +3 of 3 +1 .*goes on`)
+	await(t, c, "operator members", `fra +1 of 1 +1 .*continues`, `ams +1 of 1 +1 .*continues`, `lon +3 of 3 +1 .*continues`)
 	c.Run("", "operator", "prefer", "lon")
 	await(t, c, "operator members", `n\d +serving +leader +lon`)
 	c.Run("", "kv", "put", "secret/x", "v=1")

@@ -40,7 +40,7 @@ func TestSnapshotByVault(t *testing.T) {
 		t.Errorf("after the restore the secret is %q", got)
 	}
 	vault("operator", "raft", "snapshot", "restore", "-force", "monday.snap")
-	if out := c.Run("", "operator", "snapshot", "verify", filepath.Join(c.Dir, "monday.snap")); !strings.Contains(out, "made by this cluster") {
+	if out := c.Run("", "operator", "snapshot", "verify", filepath.Join(c.Dir, "monday.snap")); !strings.Contains(out, "saved by this cluster") {
 		t.Errorf("conclave says of the archive: %s", out)
 	}
 }

@@ -107,7 +107,7 @@ func run(t *testing.T, c *harness.Cluster, from *server, args ...string) *report
 		t.Fatal(errors.Join(parsed, err))
 	}
 	failed, _ := errors.AsType[*exec.ExitError](err)
-	if len(r.Left) == 0 && err != nil || len(r.Left) > 0 && (failed == nil || failed.ExitCode() != 2 || !strings.Contains(err.Error(), "left behind")) {
+	if len(r.Left) == 0 && err != nil || len(r.Left) > 0 && (failed == nil || failed.ExitCode() != 2 || !strings.Contains(err.Error(), "cannot be imported")) {
 		t.Fatalf("the command leaves %v behind and ends with %v", r.Left, err)
 	}
 	return r

@@ -24,7 +24,7 @@ func Calendar(w io.Writer, r *conclavev1.RotationReport, source string) error {
 	property(&b, "BEGIN", "VCALENDAR")
 	property(&b, "VERSION", "2.0")
 	property(&b, "PRODID", "-//Conclave//Rotation//EN")
-	property(&b, "X-WR-CALNAME", "Rotation of secrets")
+	property(&b, "X-WR-CALNAME", "Secret rotation")
 	for _, s := range r.GetSecrets() {
 		if s.GetPlanned() != nil {
 			event(&b, r.GetTime(), s, s.GetPlanned(), source, "due", "Rotation: "+s.GetPath())
@@ -56,7 +56,7 @@ func event(b *bytes.Buffer, now *timestamppb.Timestamp, s *conclavev1.RotationSt
 }
 
 func description(s *conclavev1.RotationState, at time.Time) string {
-	lines := []string{at.Format("2006-01-02 15:04 UTC")}
+	lines := []string{at.Format("2006-01-02 15:04:05 UTC")}
 	for _, fact := range [][2]string{
 		{"Class", s.GetClass()}, {"Owner", s.GetOwner()}, {"Environment", s.GetEnvironment()}, {"Policy", s.GetPolicy()}, {"Notes", strings.Join(s.GetNotes(), ", ")},
 	} {

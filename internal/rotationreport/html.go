@@ -44,7 +44,7 @@ func HTML(w io.Writer, r *conclavev1.RotationReport) error {
 		Rest                   []row
 	}
 	now := r.GetTime().AsTime()
-	data.Time, data.Total = now.Format("2006-01-02 15:04 UTC"), count(len(r.GetSecrets()))
+	data.Time, data.Total = now.Format("2006-01-02 15:04:05 UTC"), count(len(r.GetSecrets()))
 	sections := map[string]*section{}
 	for _, s := range WorstFirst(r.GetSecrets()) {
 		for _, name := range s.GetNotes() {
@@ -112,7 +112,7 @@ func (r row) When(t *timestamppb.Timestamp) *moment {
 		return nil
 	}
 	at := t.AsTime()
-	m := &moment{Day: at.Format(time.DateOnly), Full: at.Format("2006-01-02 15:04 UTC"), Past: at.Before(r.now)}
+	m := &moment{Day: at.Format(time.DateOnly), Full: at.Format("2006-01-02 15:04:05 UTC"), Past: at.Before(r.now)}
 	if distance := rough(at.Sub(r.now).Abs()); m.Past {
 		m.Distance = distance + " ago"
 	} else {

@@ -22,15 +22,15 @@ type Note struct {
 // Notes are in the order of their weight, the worst first.
 var Notes = []Note{
 	{"expired", "Expired", "The expiration date has passed."},
-	{"failed", "Rotation failed", "The last attempt to rotate it has failed."},
-	{"overdue", "Overdue", "It is older than its policy allows."},
+	{"failed", "Rotation failed", "The last rotation attempt failed."},
+	{"overdue", "Overdue", "The secret is older than its policy allows."},
 	{"expiring", "Expires soon", "The expiration date is near."},
-	{"due", "Due", "Its policy asks for a new value."},
-	{"exempt", "Exempt", "An approved exception lets it live longer than its policy allows."},
-	{"paused", "Paused", "It is not rotated until somebody resumes its rotation."},
+	{"due", "Due", "The secret is due for rotation."},
+	{"exempt", "Exempt", "The secret has an approved exception from its policy."},
+	{"paused", "Paused", "Automatic rotation is paused."},
 	{"rotating", "Being rotated", "A rotation is in progress."},
-	{"no-owner", "No owner", "Nobody is named as responsible for it."},
-	{"no-policy", "No policy", "No rotation policy selects it."},
+	{"no-owner", "No owner", "The secret has no owner label."},
+	{"no-policy", "No policy", "No rotation policy applies to the secret."},
 }
 
 // noteOf also describes notes of newer servers.

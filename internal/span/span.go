@@ -1,4 +1,4 @@
-// Package span writes durations and dates for people: 32d, 1h30m, 2026-12-23 14:05 UTC.
+// Package span writes durations and dates for people: 32d, 1h30m, 2026-12-23 14:05:09 UTC.
 package span
 
 import (
@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Date writes a time to the minute.
-func Date(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
+// Date writes a time to the second.
+func Date(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
 // String writes the two largest units of a duration. Less than a second is left to Go's own form.
 func String(d time.Duration) string {
