@@ -73,6 +73,14 @@ func (l *Log) Written(ctx context.Context, p Position) error {
 	}
 }
 
+// Flush is Written for all records that have been appended so far.
+func (l *Log) Flush(ctx context.Context) error {
+	l.mu.Lock()
+	p := Position(l.chain.tree.size)
+	l.mu.Unlock()
+	return l.Written(ctx, p)
+}
+
 // write writes what is gathered if nobody else is writing. Else it returns a channel that tells
 // when to look again.
 func (l *Log) write(p uint64) (<-chan struct{}, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"regexp"
 	"time"
 
 	"google.golang.org/grpc"
@@ -53,6 +54,18 @@ var ways = map[string]way{
 	conclavev1.Sys_Join_FullMethodName:             once,
 }
 
+var (
+	loginPath = regexp.MustCompile(`^auth/.+/login(/[^/]+)?$`)
+	// namedLogin matches the paths of a user, role, certificate or group whose name is "login".
+	namedLogin = regexp.MustCompile(`^auth/.+/(users|roles?|certs|groups)/login(/|$)`)
+)
+
+// isLogin reports whether a generic request is a login.
+func isLogin(in any) bool {
+	r, _ := in.(*conclavev1.CallRequest)
+	return r.GetVerb() == "write" && loginPath.MatchString(r.GetPath()) && !namedLogin.MatchString(r.GetPath())
+}
+
 const (
 	leaderHeader = "conclave-leader"
 	keyHeader    = "conclave-idempotency-key"
@@ -92,6 +105,11 @@ type trace struct {
 
 // Invoke makes a call, as often as it takes.
 func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
+	if limit := n.config.RequestTimeout; limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
 	if err := n.prepare(ctx); err != nil {
 		return err
 	}
@@ -103,7 +121,7 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 		t = new(trace)
 		options = append(options[:len(options):len(options)], grpc.Header(&t.header), grpc.Peer(&t.peer))
 	}
-	r := retry{nodes: n, way: w}
+	r := retry{nodes: n, way: w, login: w == login || isLogin(in)}
 	for {
 		if t != nil {
 			*t = trace{}
@@ -113,7 +131,7 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 			return FromError(err)
 		}
 		node := stale.choose(n, w)
-		err = node.attempt(attempt, r.patience(), method, in, out, options)
+		err = node.attempt(attempt, r.patience(), r.whileBusy(ctx), method, in, out, options)
 		if stale.answered(ctx, node, err); err == nil {
 			if t != nil && len(t.header[leaderHeader]) > 0 {
 				n.lead(t.header[leaderHeader][0])
@@ -131,13 +149,13 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 
 // attempt makes a call at one node. The limit is kept by cancelling: a deadline would travel as a
 // header that differs each time and start a timer at the node.
-func (m *node) attempt(ctx context.Context, limit time.Duration, method string, in, out any, options []grpc.CallOption) error {
+func (m *node) attempt(ctx context.Context, limit, whileBusy time.Duration, method string, in, out any, options []grpc.CallOption) error {
 	if limit == 0 {
 		return m.conn.Invoke(ctx, method, in, out, options...)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer m.afterSilence(limit, cancel).stop()
+	defer m.afterSilence(limit, whileBusy, cancel).stop()
 	return m.conn.Invoke(ctx, method, in, out, options...)
 }
 
@@ -146,7 +164,7 @@ func exchange[Out proto.Message](ctx context.Context, c *Client, verb, path stri
 	var none Out
 	input, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(in)
 	if err != nil {
-		return none, invalid("the request has a text that is not valid UTF-8, or a time that is none")
+		return none, invalid("the request contains invalid UTF-8 or an invalid time")
 	}
 	text, err := c.Call(ctx, verb, path, json.RawMessage(input))
 	if err == nil && len(text) > 0 {

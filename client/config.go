@@ -56,6 +56,10 @@ type Config struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error) `json:"-"`
 	// Timeout bounds the repetitions of calls whose context has no deadline; 0 means a minute.
 	Timeout time.Duration `json:"-"`
+	// RequestTimeout bounds each request with all its attempts, including the one in progress, as a
+	// deadline of its context would. It does not apply to streams, such as watches and snapshot
+	// transfers. 0 means no bound.
+	RequestTimeout time.Duration `json:"-"`
 	// Expired takes nodes whose certificates have expired. Nodes cannot renew theirs while the
 	// cluster is sealed, so this is the way to one that was off for long. Whoever has the disk of a
 	// former node could answer instead.

@@ -128,6 +128,8 @@ type fakeNode struct {
 	handle  func(ctx context.Context, c call) (any, error)
 	watch   func(*conclavev1.WatchRequest, grpc.ServerStreamingServer[conclavev1.WatchEvent]) error
 
+	cutOff atomic.Bool // checks of quorumService get no response
+
 	forget bool // keep no calls
 	mu     sync.Mutex
 	calls  []call
@@ -154,6 +156,7 @@ func (f *fakeCluster) nodeAs(subject ca.Subject, handle func(ctx context.Context
 		grpc.Creds(credentials.NewTLS(&tls.Config{
 			Certificates: []tls.Certificate{pair}, ClientCAs: roots, ClientAuth: tls.VerifyClientCertIfGiven, MinVersion: tls.VersionTLS13,
 		})),
+		grpc.InitialWindowSize(512<<10), grpc.InitialConnWindowSize(512<<10), // as real nodes: a growing window sends pings
 		grpc.UnaryInterceptor(n.intercept),
 	)
 	conclavev1.RegisterKVServer(n.server, n)
@@ -174,6 +177,9 @@ func (f *fakeCluster) nodeAs(subject ca.Subject, handle func(ctx context.Context
 
 func (n *fakeNode) intercept(ctx context.Context, in any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	if info.FullMethod == healthv1.Health_Check_FullMethodName {
+		if in.(*healthv1.HealthCheckRequest).Service == quorumService && n.cutOff.Load() {
+			<-ctx.Done()
+		}
 		return next(ctx, in)
 	}
 	c := call{Method: info.FullMethod, Input: in}

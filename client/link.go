@@ -26,6 +26,9 @@ type link struct {
 	// heard is when the node has sent something last, in nanoseconds since start.
 	heard atomic.Int64
 	start time.Time
+	// confirmed is when the node last confirmed that it is alive, in the same unit; 0 means never.
+	confirmed  atomic.Int64
+	confirming atomic.Bool // a confirmation is pending
 }
 
 const (

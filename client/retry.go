@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -13,7 +15,8 @@ import (
 
 const (
 	// patience is how long a node may be silent during the first attempt before it counts as
-	// frozen. It doubles each time all nodes were tried, for calls that are slow rather than lost.
+	// frozen. A busy node is not silent, see silenceTimer. It doubles each time all nodes were
+	// tried, for calls that are slow rather than lost.
 	patience = 2 * time.Second
 	// firstWord is how long a stream may stay silent at its start.
 	firstWord      = 5 * time.Second
@@ -25,13 +28,16 @@ const (
 type retry struct {
 	nodes    *nodes
 	way      way
+	login    bool // a failed attempt leaves nothing behind that the caller must know about
 	failures int
-	began    time.Time // of the first failure
+	started  time.Time // of the last attempt
+	began    time.Time // of the first failure, or when the first attempt became overdue
 	down     int       // failures in a row at nodes that were sealed or could not be reached
 	renewals int       // how often a connection was made anew, or a newer token taken, for this call
 	token    string    // of the last attempt
 	unknown  bool      // an attempt may have taken effect
 	answer   *Error    // the last one of a node that was neither sealed nor out of reach
+	last     *Error    // of the last attempt that the context did not interrupt
 	sealed   string    // the last response of a sealed node, with its address
 }
 
@@ -46,6 +52,17 @@ func (r *retry) patience() time.Duration {
 	return patience << min(r.rounds(), 5)
 }
 
+// whileBusy is how long the next attempt may wait for a node that is busy but alive.
+func (r *retry) whileBusy(ctx context.Context) time.Duration {
+	if _, bounded := ctx.Deadline(); bounded {
+		return math.MaxInt64
+	}
+	if r.began.IsZero() {
+		return r.nodes.config.timeout()
+	}
+	return r.nodes.config.timeout() - time.Since(r.began)
+}
+
 func (r *retry) rounds() int {
 	if r.failures == 0 {
 		return 0 // without the lock of the list
@@ -56,6 +73,7 @@ func (r *retry) rounds() int {
 // next returns the context of an attempt. After one of unknown outcome the token stays, because the
 // cluster keeps idempotency keys by identity.
 func (r *retry) next(ctx context.Context) (attempt context.Context, err error) {
+	r.started = time.Now()
 	if r.unknown {
 		return metadata.AppendToOutgoingContext(bearing(ctx, r.token), overtakesHeader, "true"), nil
 	}
@@ -71,12 +89,17 @@ func (r *retry) judge(ctx context.Context, at *node, e *Error, sent bool) error 
 	if !e.passing() && !uncertain {
 		return r.final(ctx, at, e)
 	}
+	if ctx.Err() != nil && e.silent && r.last != nil { // the interruption does not explain the delay
+		r.nodes.leave(at)
+		return ended(ctx, r.last, r.unknown || uncertain && !r.login)
+	}
 	r.note(at, e, uncertain)
 	count := len(r.nodes.all())
 	if e.down && r.down < count && r.answer != nil {
 		e = r.answer // tells more than that another node is down
 	}
 	e = r.withSealed(e)
+	r.last = e
 	r.nodes.leave(at)
 	switch {
 	case r.nodes.closed.Load():
@@ -104,8 +127,11 @@ func (r *retry) withSealed(e *Error) *Error {
 func (r *retry) note(at *node, e *Error, uncertain bool) {
 	if r.began.IsZero() {
 		r.began = time.Now()
+		if waited := r.began.Sub(r.started); at.link.confirmedWithin(waited) && waited > patience {
+			r.began = r.started.Add(patience) // waiting for a busy node uses up the timeout
+		}
 	}
-	r.unknown = r.unknown || uncertain && r.way != login
+	r.unknown = r.unknown || uncertain && !r.login
 	if e.Reason == ErrSealed {
 		r.sealed = at.address + ": " + e.Message
 	} else if strings.HasPrefix(r.sealed, at.address+": ") {
@@ -148,24 +174,19 @@ func (r *retry) wait(ctx context.Context, after time.Duration) bool {
 	if r.began.IsZero() {
 		r.began = time.Now()
 	}
-	if ends, bounded := ctx.Deadline(); bounded && time.Until(ends) < after || !bounded && time.Since(r.began)+after > r.limit() {
+	if ends, bounded := ctx.Deadline(); bounded && time.Until(ends) < after || !bounded && time.Since(r.began)+after > r.nodes.config.timeout() {
 		return false
 	}
 	return sleep.For(ctx, after+rand.N(after/4+time.Millisecond))
 }
 
-func (r *retry) limit() time.Duration {
-	if r.nodes.config.Timeout == 0 {
-		return defaultTimeout
-	}
-	return r.nodes.config.Timeout
-}
+func (c *Config) timeout() time.Duration { return cmp.Or(c.Timeout, defaultTimeout) }
 
 func (r *retry) outOfTime(ctx context.Context) bool {
 	if _, bounded := ctx.Deadline(); bounded {
 		return false
 	}
-	return time.Since(r.began) > r.limit()
+	return time.Since(r.began) > r.nodes.config.timeout()
 }
 
 // pause waits between 10 ms and half a second, longer each round and at random, so that the many do

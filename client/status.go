@@ -19,7 +19,7 @@ func (n *nodes) serving(ctx context.Context, sealed *node, in any, status *concl
 		go func() {
 			s := &conclavev1.StatusResponse{Sealed: true}
 			if other != sealed {
-				_ = other.attempt(ctx, patience, conclavev1.Sys_Status_FullMethodName, in, s, nil) // then it does not serve
+				_ = other.attempt(ctx, patience, 0, conclavev1.Sys_Status_FullMethodName, in, s, nil) // then it does not serve
 			}
 			answers <- s
 		}()

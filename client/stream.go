@@ -32,7 +32,7 @@ func (n *nodes) NewStream(ctx context.Context, desc *grpc.StreamDesc, method str
 	inner, cancel := context.WithCancel(inner)
 	s.cancel = cancel
 	if !desc.ClientStreams { // else the first word is the last: the answer to all that was sent
-		s.first = s.node.afterSilence(firstWord, cancel)
+		s.first = s.node.afterSilence(firstWord, n.config.timeout(), cancel)
 	}
 	if s.ClientStream, err = s.node.conn.NewStream(inner, desc, method, options...); err != nil {
 		return nil, s.fail(err)

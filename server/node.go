@@ -154,6 +154,18 @@ func (n *node) ready() bool {
 	return !n.leaving.Load() && !n.core.Sealed() && n.current.Load() && n.cluster.Leader() != "" && n.cluster.Serving() == nil
 }
 
+// confirm returns nil once this node has reached its leader and a quorum, has applied what they
+// committed, and has written its audit records. A read needs the same.
+func (n *node) confirm(ctx context.Context) error {
+	if !n.ready() {
+		return errors.New("the node is not ready")
+	}
+	if _, _, err := n.cluster.View(ctx); err != nil {
+		return err
+	}
+	return n.audit.Flush(ctx)
+}
+
 // catchUp waits until a read succeeds here, which means that this node has what it missed.
 func (n *node) catchUp(ctx context.Context) error {
 	for ctx.Err() == nil {
@@ -226,7 +238,7 @@ func (n *node) run(ctx context.Context, api, web net.Listener, settle func(conte
 func (n *node) serve(ctx context.Context, api, web net.Listener) error {
 	edges, ctx := errgroup.WithContext(ctx)
 	edges.Go(func() error {
-		return (&grpcapi.Server{Core: n.core, Identity: n.tls, Ready: n.ready, Logger: n.logger}).Run(ctx, n.cfg.proxies.listen("api", api, n.logger))
+		return (&grpcapi.Server{Core: n.core, Identity: n.tls, Ready: n.ready, Confirm: n.confirm, Logger: n.logger}).Run(ctx, n.cfg.proxies.listen("api", api, n.logger))
 	})
 	edges.Go(func() error {
 		return (&vaulthttp.Server{

@@ -121,7 +121,7 @@ func (s *scope) loginAgain(ctx context.Context) (token string, err error) {
 // bearing is the way into the scope with a token, and nothing of the operator's identity.
 func (s *scope) bearing(token string) client.Config {
 	c := s.drill.config
-	return client.Config{Addresses: c.Addresses, Cluster: c.Cluster, CA: c.CA, Timeout: c.Timeout, FailFast: true, Namespace: s.name, Token: token}
+	return client.Config{Addresses: c.Addresses, Cluster: c.Cluster, CA: c.CA, Timeout: c.Timeout, RequestTimeout: c.RequestTimeout, FailFast: true, Namespace: s.name, Token: token}
 }
 
 func (s *scope) certify(ctx context.Context) (config client.Config, err error) {

@@ -29,9 +29,15 @@ func configuration(c *cobra.Command) (client.Config, error) {
 	if f := c.Flag("namespace"); f != nil && f.Changed {
 		config.Namespace = trimSlash(f.Value.String())
 	}
-	config.Timeout, _ = c.Flags().GetDuration("timeout")
-	config.FailFast = true // a person is waiting
+	applyTimeout(c, &config)
 	return config, nil
+}
+
+// applyTimeout bounds each request by --timeout, and makes requests fail as soon as no node is
+// available, because a person is waiting.
+func applyTimeout(c *cobra.Command, config *client.Config) {
+	config.Timeout, _ = c.Flags().GetDuration("timeout")
+	config.RequestTimeout, config.FailFast = config.Timeout, true
 }
 
 // connect returns a client of the cluster. It lasts as long as the command.
@@ -66,7 +72,7 @@ func trustedAuthority(c *cobra.Command, file string) (client.PEM, error) {
 func folderAt(c *cobra.Command, path string) (*client.KV, string, error) {
 	mount, rest := splitPath(c, path)
 	if mount == "" {
-		return nil, "", usage("%q is no path: write MOUNT/PATH, such as secret/app/db", path)
+		return nil, "", usage("invalid path %q: use MOUNT/PATH, such as secret/app/db", path)
 	}
 	cluster, err := connect(c)
 	if err != nil {
@@ -78,7 +84,7 @@ func folderAt(c *cobra.Command, path string) (*client.KV, string, error) {
 // secretAt is folderAt for commands that work on one secret rather than a folder.
 func secretAt(c *cobra.Command, path string) (*client.KV, string, error) {
 	if _, rest := splitPath(c, path); rest == "" {
-		return nil, "", usage("%q names no secret: write MOUNT/PATH, such as secret/app/db", path)
+		return nil, "", usage("%q is not the path of a secret: use MOUNT/PATH, such as secret/app/db", path)
 	}
 	return folderAt(c, path)
 }

@@ -163,8 +163,7 @@ func (l *login) config(name string) (client.Config, error) {
 // try makes sure that the context works before it is kept: that the cluster answers and, unless it
 // is sealed, knows the identity.
 func try(c *cobra.Command, config client.Config) error {
-	config.FailFast = true
-	config.Timeout, _ = c.Flags().GetDuration("timeout")
+	applyTimeout(c, &config)
 	busy.start("waiting for the cluster")
 	cluster, err := client.New(config)
 	if err != nil {

@@ -20,8 +20,7 @@ func (l *login) byMethod(c *cobra.Command, config *client.Config, args []string)
 	if l.path != "" {
 		at = "auth/" + strings.TrimPrefix(trimSlash(l.path), "auth/")
 	}
-	config.FailFast = true
-	config.Timeout, _ = c.Flags().GetDuration("timeout")
+	applyTimeout(c, config)
 	cluster, err := client.New(*config)
 	if err != nil {
 		return err

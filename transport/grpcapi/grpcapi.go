@@ -52,8 +52,10 @@ type Server struct {
 	Core     *core.Core
 	Identity *mtls.Identity
 	// Ready reports whether this node answers requests.
-	Ready  func() bool
-	Logger *slog.Logger
+	Ready func() bool
+	// Confirm returns nil once this node has shown that it could serve a linearizable read.
+	Confirm func(context.Context) error
+	Logger  *slog.Logger
 }
 
 // Run serves until ctx ends. Calls in progress get a moment to finish.
@@ -64,7 +66,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	status.Register(g, conclavev1.Auth_ServiceDesc, &auth{s})
 	status.Register(g, conclavev1.Generic_ServiceDesc, &generic{s})
 	h := health.NewServer()
-	healthv1.RegisterHealthServer(g, h)
+	healthv1.RegisterHealthServer(g, quorumHealth{h, s.Confirm})
 
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
