@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
@@ -25,13 +24,21 @@ type Options struct {
 	// Paths are those whose fields all become variables. Those of Mappings need not be among them.
 	Paths    []string
 	Mappings []Mapping
+	// Prefix is prepended to the names of the fields of Paths.
+	Prefix string
+	// KeepCase exports the fields of Paths only as they are written. Otherwise their names are in
+	// uppercase, and a name that has an uppercase letter is also exported as written.
+	KeepCase bool
 	// Files is a folder in memory for one file a value, in place of variables.
 	Files string
 	// Signal is sent when a value has changed. Nil restarts the program.
 	Signal os.Signal
+	// IgnoreChanges neither restarts nor signals the program. Files are still updated.
+	IgnoreChanges bool
 	// Jitter is within which time that happens, so that many instances do not restart at once.
 	Jitter time.Duration
-	// Grace is how long the program may take to end before a restart.
+	// Grace is how long the program may take to exit before a restart, and how long the rest of its
+	// process group may take after the program has exited.
 	Grace time.Duration
 	// Program is to run with Args, and with Environment besides the values.
 	Program     string
@@ -56,7 +63,8 @@ type agent struct {
 	folder    *folder
 
 	process  *child.Process
-	contents map[string]content
+	contents map[string]content       // the last usable one of each path
+	unusable map[string]report        // newer than contents; another change can make them usable
 	leases   map[string]*client.Lease // by path
 	former   []*client.Lease          // the program may still use what they cover
 	current  map[string]string        // what the program has
@@ -65,6 +73,7 @@ type agent struct {
 	uses     chan map[string]uint32   // the versions that the program has now
 
 	due        <-chan time.Time // when to hand over what is wanted
+	dueAt      time.Time
 	late       <-chan time.Time // when the program has had its time to end
 	restarting bool
 	ending     bool // somebody has asked the program to end
@@ -76,7 +85,7 @@ func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err 
 	forbidDumps()
 	a := &agent{
 		Options: o, cluster: cluster, reports: make(chan report), contents: map[string]content{}, leases: map[string]*client.Lease{},
-		uses: make(chan map[string]uint32, 1),
+		unusable: map[string]report{}, uses: make(chan map[string]uint32, 1),
 	}
 	var stop func()
 	a.signals, stop = child.Signals()
@@ -125,21 +134,21 @@ func (a *agent) begin(ctx context.Context) error {
 			a.keep(r)
 		case s := <-a.signals:
 			if child.Ends(s) {
-				return errors.New("ended before the values were there")
+				return errors.New("interrupted while waiting for the secrets")
 			}
 		}
 	}
-	return a.want()
+	return a.want(a.contents)
 }
 
-// want makes what the paths hold now what the program is to have, if it can have it.
-func (a *agent) want() error {
-	values, err := a.values()
+// want selects the values for the program, unless the contents are unusable.
+func (a *agent) want(contents map[string]content) error {
+	values, err := a.values(contents)
 	if err != nil {
 		return err
 	}
 	a.wanted, a.versions = values, map[string]uint32{}
-	for path, c := range a.contents {
+	for path, c := range contents {
 		if a.leases[path] == nil {
 			a.versions[c.at] = c.version
 		}
@@ -147,18 +156,25 @@ func (a *agent) want() error {
 	return nil
 }
 
-// maxVariable is what Linux takes at most for a variable with its name.
-const maxVariable = 128 << 10
+const (
+	// maxVariable is what Linux takes at most for a variable with its name.
+	maxVariable = 128 << 10
+	// maxFileName leaves room for the suffix of a file that is being written.
+	maxFileName = 255 - len(".new")
+)
 
 // values are those that the program is to have, if it can have them.
-func (a *agent) values() (map[string]string, error) {
-	values, err := variables(a.Paths, a.Mappings, a.contents)
-	if err != nil || a.folder != nil {
-		return values, err
+func (a *agent) values(contents map[string]content) (map[string]string, error) {
+	values, err := a.variables(contents)
+	if err != nil {
+		return nil, err
 	}
 	for name, value := range values {
-		if strings.Contains(value, "\x00") || len(name)+len(value)+2 > maxVariable {
-			return nil, fmt.Errorf("%s is too long for an environment variable, or has a zero byte: use --files", name)
+		switch {
+		case a.folder != nil && len(name) > maxFileName:
+			return nil, fmt.Errorf("the name %.40s... is too long for a file: rename the field with --map", name)
+		case a.folder == nil && (strings.Contains(value, "\x00") || len(name)+len(value)+2 > maxVariable):
+			return nil, fmt.Errorf("%s is too long for an environment variable or contains a zero byte: use --files", name)
 		}
 	}
 	return values, nil
@@ -192,66 +208,6 @@ func (a *agent) supervise() (int, error) {
 	}
 }
 
-// take looks at what a path holds now. Whatever is wrong with it, the program goes on with what it
-// has.
-func (a *agent) take(r report) {
-	if r.err != nil {
-		a.Log("%s: %v; %s goes on with what it has", r.path, r.err, a.Program)
-		return
-	}
-	pause := rand.N(a.Jitter + 1)
-	if old := a.leases[r.path]; old != nil && time.Until(old.Expires()) > 0 {
-		pause = min(pause, time.Until(old.Expires())/2)
-	}
-	a.keep(r)
-	if err := a.want(); err != nil {
-		a.Log("%v; %s goes on with the values that it has", err, a.Program)
-		return
-	}
-	switch {
-	case a.ending:
-	case a.restarting: // with what is wanted then
-	case maps.Equal(a.wanted, a.current):
-		a.due = nil
-		a.has()
-	case a.due == nil:
-		a.Log("%s has changed: %s %s in %v", r.path, a.Program, a.means(), pause.Round(time.Second))
-		a.due = time.After(pause)
-	}
-}
-
-// keep remembers what a path holds, and the lease on what it held before.
-func (a *agent) keep(r report) {
-	a.former = slices.DeleteFunc(a.former, func(l *client.Lease) bool { return time.Now().After(l.Expires()) })
-	if old := a.leases[r.path]; old != nil {
-		a.former = append(a.former, old)
-	}
-	a.contents[r.path], a.leases[r.path] = r.content, r.lease
-}
-
-func (a *agent) means() string {
-	if a.Signal != nil {
-		return fmt.Sprintf("gets the signal %q", a.Signal)
-	}
-	return "is restarted"
-}
-
-// handOver gives the program what is wanted.
-func (a *agent) handOver() {
-	if a.Signal == nil {
-		a.restarting, a.late = true, time.After(a.Grace)
-		a.process.Terminate()
-		return
-	}
-	if err := a.folder.write(a.wanted); err != nil {
-		a.Log("%v; %s goes on with the values that it has", err, a.Program)
-		return
-	}
-	a.current = a.wanted
-	a.process.Signal(a.Signal)
-	a.has()
-}
-
 // start starts the program with what is wanted.
 func (a *agent) start() (err error) {
 	environment := slices.Clone(a.Environment)
@@ -265,7 +221,7 @@ func (a *agent) start() (err error) {
 	if err != nil {
 		return err
 	}
-	if a.process, err = child.Start(a.Program, a.Args, environment, a.keeper); err != nil {
+	if a.process, err = child.Start(a.Program, a.Args, environment, a.Grace, a.keeper); err != nil {
 		return err
 	}
 	a.current, a.restarting, a.late = a.wanted, false, nil
@@ -279,6 +235,9 @@ func (a *agent) start() (err error) {
 
 // revokeAll takes back what the program has got.
 func (a *agent) revokeAll() {
+	for _, r := range a.unusable {
+		a.former = append(a.former, r.lease)
+	}
 	for _, l := range append(slices.Collect(maps.Values(a.leases)), a.former...) {
 		if l != nil {
 			a.followers.Go(func() { a.revoke(l) })
@@ -291,6 +250,6 @@ func (a *agent) revoke(l *client.Lease) {
 	ctx, cancel := context.WithTimeout(context.Background(), farewell)
 	defer cancel()
 	if err := l.Revoke(ctx); err != nil {
-		a.Log("the lease %s could not be revoked, and expires at %s: %v", l.ID, l.Expires().UTC().Format(time.DateTime+" UTC"), err)
+		a.Log("failed to revoke lease %s, which expires at %s: %v", l.ID, l.Expires().UTC().Format(time.DateTime+" UTC"), err)
 	}
 }

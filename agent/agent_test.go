@@ -2,6 +2,7 @@ package agent
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -21,7 +22,7 @@ func TestRestartsAreSpread(t *testing.T) {
 		for range 200 {
 			a := &agent{
 				Options:  Options{Paths: []string{"secret/app"}, Jitter: jitter, Log: t.Logf},
-				contents: map[string]content{}, leases: map[string]*client.Lease{}, current: map[string]string{"USER": "a"},
+				unusable: map[string]report{}, contents: map[string]content{}, leases: map[string]*client.Lease{}, current: map[string]string{"USER": "a"},
 			}
 			a.take(report{path: "secret/app", content: content{fields: map[string]string{"user": "b"}}})
 			after = append(after, (<-a.due).Sub(began))
@@ -39,7 +40,7 @@ func TestWhatChangesNothing(t *testing.T) {
 	t.Parallel()
 	a := &agent{
 		Options:  Options{Paths: []string{"secret/app"}, Jitter: time.Hour, Log: t.Logf},
-		contents: map[string]content{}, leases: map[string]*client.Lease{}, current: map[string]string{"USER": "a"},
+		unusable: map[string]report{}, contents: map[string]content{}, leases: map[string]*client.Lease{}, current: map[string]string{"USER": "a"},
 	}
 	user := func(name string) report {
 		return report{path: "secret/app", content: content{fields: map[string]string{"user": name}}}
@@ -60,4 +61,50 @@ func TestWhatChangesNothing(t *testing.T) {
 			t.Errorf("%s: a restart is due: %v", c.name, a.due != nil)
 		}
 	}
+}
+
+// One unusable field blocked the changes of all paths.
+func TestUnusableContentBlocksOnlyItsPath(t *testing.T) {
+	t.Parallel()
+	a := &agent{
+		Options:  Options{Paths: []string{"db", "kv"}, Jitter: time.Hour, Log: t.Logf},
+		unusable: map[string]report{}, leases: map[string]*client.Lease{},
+		contents: map[string]content{"db": contentOfAnswer([]byte(`{"user":"1"}`)), "kv": contentOfAnswer([]byte(`{"key":"1"}`))},
+	}
+	for _, step := range []struct {
+		name, path, fields string
+		want               map[string]string
+	}{
+		{"a good change", "kv", `{"key":"2"}`, map[string]string{"USER": "1", "KEY": "2"}},
+		{"an invalid name", "kv", `{"key":"3","db-host":"h"}`, map[string]string{"USER": "1", "KEY": "2"}},
+		{"the next account", "db", `{"user":"2"}`, map[string]string{"USER": "2", "KEY": "2"}},
+		{"the fix", "kv", `{"key":"4","host":"h"}`, map[string]string{"USER": "2", "KEY": "4", "HOST": "h"}},
+		{"an account with a field that collides", "db", `{"user":"3","host":"d"}`, map[string]string{"USER": "3", "KEY": "4", "HOST": "h"}},
+		{"a field that collides", "kv", `{"key":"5","user":"k"}`, map[string]string{"USER": "3", "KEY": "4", "HOST": "h"}},
+		{"the collision is gone", "db", `{"name":"4"}`, map[string]string{"NAME": "4", "KEY": "5", "USER": "k"}},
+	} {
+		c := contentOfAnswer([]byte(step.fields))
+		c.account = step.path == "db"
+		if a.take(report{path: step.path, content: c}); !maps.Equal(a.wanted, step.want) {
+			t.Fatalf("%s: got %v, want %v", step.name, a.wanted, step.want)
+		}
+	}
+}
+
+// A restart that was already scheduled delayed the replacement of an account that had expired.
+func TestExpiredAccountIsReplacedWithoutJitter(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a := &agent{
+			Options:  Options{Paths: []string{"db", "kv"}, Jitter: time.Hour, Log: t.Logf},
+			unusable: map[string]report{}, leases: map[string]*client.Lease{},
+			contents: map[string]content{"db": contentOfAnswer(nil), "kv": contentOfAnswer(nil)},
+		}
+		began := time.Now()
+		a.take(report{path: "kv", content: contentOfAnswer([]byte(`{"key":"2"}`))})
+		a.take(report{path: "db", content: contentOfAnswer([]byte(`{"user":"2"}`)), deadline: began})
+		if after := (<-a.due).Sub(began); after > 0 {
+			t.Errorf("the restart comes after %v", after)
+		}
+	})
 }

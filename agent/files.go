@@ -26,7 +26,7 @@ func openFolder(path string, k *child.Keeper) (*folder, error) {
 		return nil, err
 	}
 	if strings.Contains(path, "\n") {
-		return nil, errors.New("the name of the folder for files has a line end")
+		return nil, errors.New("the directory name for --files contains a newline")
 	}
 	f := &folder{path: path, names: map[string]bool{}, keeper: k}
 	switch err := os.Mkdir(path, 0o700); {
@@ -59,7 +59,7 @@ func (f *folder) write(values map[string]string) error {
 			f.keeper.File(path + ".new")
 		}
 		if err := writeFile(path, value); err != nil {
-			return fmt.Errorf("the file of %s cannot be written: %w", name, err)
+			return fmt.Errorf("failed to write the file for %s: %w", name, err)
 		}
 	}
 	for name := range f.names {
@@ -107,5 +107,5 @@ func MemoryFolder() (string, error) {
 			_ = os.Remove(path)
 		}
 	}
-	return "", errors.New("the value would be written to a disk: this needs a tmpfs of Linux at XDG_RUNTIME_DIR or /dev/shm")
+	return "", errors.New("the value would be written to a disk: this requires a Linux tmpfs at XDG_RUNTIME_DIR or /dev/shm")
 }

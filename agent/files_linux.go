@@ -15,7 +15,7 @@ func checkFolder(path string) error {
 		return err
 	}
 	if disk.Type != unix.TMPFS_MAGIC && disk.Type != unix.RAMFS_MAGIC {
-		return fmt.Errorf("%s is on a disk, where values would outlive the command: name a folder in a tmpfs, such as /dev/shm/app", path)
+		return fmt.Errorf("%s is on a disk, where secrets would outlive the command: use a directory on a tmpfs, such as /dev/shm/app", path)
 	}
 	info, err := os.Stat(path)
 	if err != nil {
@@ -23,7 +23,7 @@ func checkFolder(path string) error {
 	}
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	if !info.IsDir() || !ok || int(owner.Uid) != os.Geteuid() || info.Mode().Perm()&0o022 != 0 {
-		return fmt.Errorf("others may write to %s: name a folder that is yours alone, or one that is not there yet, such as /dev/shm/app", path)
+		return fmt.Errorf("other users can write to %s: use a private directory or one that does not exist yet, such as /dev/shm/app", path)
 	}
 	return nil
 }
@@ -37,7 +37,7 @@ func lockFolder(path string) (*os.File, error) {
 	}
 	if err := unix.Flock(int(folder.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = folder.Close()
-		return nil, fmt.Errorf("another 'conclave run' has its files in %s: name a folder for this one alone", path)
+		return nil, fmt.Errorf("another `conclave run` is using %s: give each instance its own directory", path)
 	}
 	return folder, nil
 }

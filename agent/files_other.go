@@ -9,7 +9,7 @@ import (
 
 // checkFolder fails: only Linux tells what lies in memory.
 func checkFolder(string) error {
-	return errors.New("files for values need a tmpfs, which only Linux has: leave out --files to get them as environment variables")
+	return errors.New("--files requires a tmpfs, which only Linux has: omit --files to use environment variables")
 }
 
 func lockFolder(string) (*os.File, error) { return nil, nil }

@@ -65,7 +65,7 @@ func TestFoldersThatAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(disk) })
-	for path, why := range map[string]string{open: "others may write", filepath.Join(disk, "new"): "on a disk", disk: "on a disk"} {
+	for path, why := range map[string]string{open: "other users can write", filepath.Join(disk, "new"): "on a disk", disk: "on a disk"} {
 		if _, err := openFolder(path, nil); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%s: %v", path, err)
 		}

@@ -18,7 +18,9 @@ type report struct {
 	path    string
 	content content
 	lease   *client.Lease // on the content, if that is taken back
-	err     error
+	// deadline is when the previous lease of the path may stop working; zero without one.
+	deadline time.Time
+	err      error
 }
 
 // follower reports what a path holds: versioned secrets as they are written, credentials when it is
@@ -29,6 +31,9 @@ type follower struct {
 	at   string // the path of the read
 	told bool   // something was reported
 	said string // what the last error was about
+
+	replaced func() bool // whether the identity has changed since the current attempt began
+	deadline time.Time   // for the next report
 }
 
 const (
@@ -36,6 +41,8 @@ const (
 	again = time.Minute
 	// soon is when a path is read again that is just changing.
 	soon = 5 * time.Second
+	// identityPoll is how often the token file or the certificate is checked for a replacement.
+	identityPoll = time.Second
 )
 
 // run ends with ctx, or when there is no first value.
@@ -43,6 +50,7 @@ func (f *follower) run(ctx context.Context) {
 	pause := time.Second
 	for {
 		began := time.Now()
+		f.replaced = f.cluster.WatchIdentity()
 		err := f.follow(ctx)
 		if ctx.Err() != nil {
 			return
@@ -66,7 +74,7 @@ func (f *follower) run(ctx context.Context) {
 		if pause = min(2*pause, again); time.Since(began) > again {
 			pause = time.Second
 		}
-		if !sleep.For(ctx, spread(pause)) {
+		if f.wait(ctx, spread(pause), nil); ctx.Err() != nil {
 			return
 		}
 	}
@@ -93,7 +101,7 @@ func (f *follower) send(ctx context.Context, r report) bool {
 func (f *follower) follow(ctx context.Context) error {
 	text, err := f.cluster.Call(ctx, "read", "sys/internal/ui/mounts/"+f.path, nil)
 	if errors.Is(err, client.ErrDenied) {
-		return errors.New("permission denied, or there is no such mount; 'conclave policy paths --capability read' lists what you may read")
+		return errors.New("permission denied, or the mount does not exist; run `conclave policy paths --capability read` to list the paths that you can read")
 	}
 	if err != nil {
 		return err
@@ -133,7 +141,7 @@ func (f *follower) watch(ctx context.Context, kv *client.KV, path string) error 
 		case event.Kind == client.Listed && !f.told:
 			_, err := kv.Get(ctx, path) // says why there is none
 			if errors.Is(err, client.ErrNotFound) && strings.HasPrefix(path, "data/") {
-				err = fmt.Errorf("%w; is it at %s, without data/?", err, strings.Replace(f.path, "data/", "", 1))
+				err = fmt.Errorf("%w; did you mean %s, without data/?", err, strings.Replace(f.path, "data/", "", 1))
 			}
 			return err
 		case event.Deleted:
@@ -145,6 +153,7 @@ func (f *follower) watch(ctx context.Context, kv *client.KV, path string) error 
 
 // read reports an answer, and returns when it is time for the next one.
 func (f *follower) read(ctx context.Context) error {
+	f.cluster.RefreshCertificate() // a lease expires with the certificate that requested it
 	lease, err := f.cluster.Lease(ctx, "read", f.path, nil)
 	if err != nil {
 		return err
@@ -155,31 +164,61 @@ func (f *follower) read(ctx context.Context) error {
 		sleep.For(ctx, pauseAfter(lease.Data))
 		return nil
 	}
-	if !f.send(ctx, report{content: c, lease: lease}) {
+	c.account = true
+	if !f.send(ctx, report{content: c, lease: lease, deadline: f.deadline}) {
 		f.revoke(lease)
 	}
-	f.hold(ctx, lease, again)
+	var why string
+	f.deadline, why = f.hold(ctx, lease, again)
+	switch {
+	case ctx.Err() != nil:
+	case f.frozen():
+		f.Log("the lease on %s %s; %s gets no new credentials (--on-change ignore)", f.path, why, f.Program)
+		<-ctx.Done()
+	default:
+		f.Log("the lease on %s %s; requesting a new one", f.path, why)
+	}
 	return nil
 }
 
-// hold returns when it is time for another lease. The client learns at the next renewal that
-// somebody has revoked this one, which can be hours later, so hold looks it up in between.
-func (f *follower) hold(ctx context.Context, lease *client.Lease, every time.Duration) {
+// hold waits until another lease is needed. It returns why, and until when this one is certainly
+// valid. The client learns of a revocation at the next renewal, which can be hours later, so hold
+// looks the lease up in between.
+func (f *follower) hold(ctx context.Context, lease *client.Lease, every time.Duration) (deadline time.Time, why string) {
+	for f.wait(ctx, spread(every), lease.Done()) {
+		_, err := f.cluster.Call(ctx, "write", "sys/leases/lookup", map[string]string{"lease_id": lease.ID})
+		if errors.Is(err, client.ErrNotFound) {
+			return time.Now(), "was revoked"
+		}
+	}
+	select {
+	case <-lease.Done():
+		if err := lease.Err(); err != nil {
+			return time.Now(), fmt.Sprintf("was not renewed (%v)", err)
+		}
+		return lease.Expires(), "expires at " + lease.Expires().UTC().Format(time.DateTime+" UTC")
+	default:
+		return time.Now(), "expires with the token or certificate that was replaced"
+	}
+}
+
+// wait reports whether the time has passed. It returns early if the identity is replaced, done is
+// closed or ctx is canceled.
+func (f *follower) wait(ctx context.Context, d time.Duration, done <-chan struct{}) bool {
+	over, poll := time.After(d), time.NewTicker(identityPoll)
+	defer poll.Stop()
 	for {
 		select {
-		case <-lease.Done():
-			if err := lease.Err(); err != nil {
-				f.Log("the lease on %s was not renewed, so another one follows: %v", f.path, err)
+		case <-over:
+			return !f.replaced()
+		case <-poll.C:
+			if f.replaced() {
+				return false
 			}
-			return
-		case <-time.After(spread(every)):
-			_, err := f.cluster.Call(ctx, "write", "sys/leases/lookup", map[string]string{"lease_id": lease.ID})
-			if errors.Is(err, client.ErrNotFound) {
-				f.Log("the lease on %s was revoked, so another one follows", f.path)
-				return
-			}
+		case <-done:
+			return false
 		case <-ctx.Done():
-			return
+			return false
 		}
 	}
 }

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 // Mapping names a value: a field of what a path holds, or all of it if Field is empty.
@@ -19,8 +21,8 @@ func ParseMapping(text string) (Mapping, error) {
 	name, from, _ := strings.Cut(text, "=")
 	path, field, _ := strings.Cut(from, "#")
 	path = strings.Trim(path, "/")
-	if !nameable.MatchString(name) || path == "" {
-		return Mapping{}, fmt.Errorf("%q names no value: write NAME=PATH#FIELD, such as DB_PASSWORD=secret/app#password", text)
+	if !dotenv.IsName(name) || path == "" {
+		return Mapping{}, fmt.Errorf("invalid mapping %q: use NAME=PATH#FIELD, such as DB_PASSWORD=secret/app#password", text)
 	}
 	return Mapping{name, path, field}, nil
 }
@@ -39,15 +41,14 @@ type content struct {
 	// at is the path of the read that gives it, and version is 0 for what has no versions.
 	at      string
 	version uint32
+	// account marks dynamic or rotated credentials, whose predecessor stops working.
+	account bool
 }
 
 func contentOf(s *client.Secret) content {
 	c := content{all: string(s.Bytes()), version: s.Version}
 	if s.IsObject() {
-		c.fields = map[string]string{}
-		for _, name := range s.Fields() {
-			c.fields[name] = s.Field(name)
-		}
+		c.fields = dotenv.Fields(s.Bytes())
 	}
 	return c
 }
@@ -57,18 +58,21 @@ func contentOf(s *client.Secret) content {
 func contentOfAnswer(output []byte) content {
 	fields := map[string]json.RawMessage{}
 	_ = json.Unmarshal(output, &fields) // an empty answer has none
-	if _, rotated := fields["last_vault_rotation"]; rotated {
+	_, rotated := fields["last_vault_rotation"]
+	if rotated {
 		maps.DeleteFunc(fields, func(name string, _ json.RawMessage) bool { return schedule[name] })
 		output, _ = json.Marshal(fields)
 	}
-	c := content{all: string(output), fields: map[string]string{}}
-	for name, value := range fields {
-		var text string
-		if value[0] != '"' || json.Unmarshal(value, &text) != nil {
-			text = string(value)
-		}
-		c.fields[name] = text
-	}
+	return content{all: string(output), fields: dotenv.Fields(output), account: rotated}
+}
+
+// limitedTo returns the content without the fields that an earlier one did not have.
+func (c content) limitedTo(earlier content) content {
+	c.fields = maps.Clone(c.fields)
+	maps.DeleteFunc(c.fields, func(name, _ string) bool {
+		_, known := earlier.fields[name]
+		return !known
+	})
 	return c
 }
 
@@ -78,9 +82,7 @@ var schedule = map[string]bool{
 }
 
 var (
-	// nameable is what shells take for the name of a variable.
-	nameable = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
-	unfit    = regexp.MustCompile(`[^A-Z0-9_]`)
+	unfit = regexp.MustCompile(`[^A-Z0-9_]`)
 	// steering are variables by which somebody who may only write the secret could have the program
 	// run code of theirs.
 	steering = regexp.MustCompile(`^(PATH|IFS|BASH_ENV|SHELLOPTS|PS4|PROMPT_COMMAND|LD_.*|DYLD_.*|GCONV_PATH|GIT_SSH_COMMAND|CLASSPATH|JAVA_TOOL_OPTIONS|_JAVA_OPTIONS|JDK_JAVA_OPTIONS|DOTNET_STARTUP_HOOKS|NODE_(OPTIONS|PATH)|PERL5(LIB|OPT)|PYTHON(PATH|HOME|STARTUP)|RUBY(LIB|OPT))$`)
@@ -89,41 +91,56 @@ var (
 // Steers reports whether a variable changes how programs run, as PATH and LD_PRELOAD do.
 func Steers(name string) bool { return steering.MatchString(name) }
 
-// variables names all values: those that are mapped as the mapping says, and the other fields of
-// the paths by their own names in upper case.
-func variables(paths []string, mappings []Mapping, contents map[string]content) (map[string]string, error) {
+// variables names all values: mapped ones as the mapping says, and the other fields of the paths by
+// their own names.
+func (o *Options) variables(contents map[string]content) (map[string]string, error) {
 	values, sources := map[string]string{}, map[string]Mapping{}
 	mapped := map[string]bool{}
-	for _, m := range mappings {
+	for _, m := range o.Mappings {
 		value, err := contents[m.Path].value(m)
 		if err != nil {
 			return nil, err
 		}
 		if other, twice := sources[m.Name]; twice {
-			return nil, fmt.Errorf("%s is to be both %s and %s: give them different names", m.Name, other.source(), m.source())
+			return nil, fmt.Errorf("%s is mapped to both %s and %s: use different names", m.Name, other.source(), m.source())
 		}
 		values[m.Name], sources[m.Name], mapped[m.source()] = value, m, true
 	}
-	for _, path := range paths {
+	asWritten := map[string]string{}
+	for _, path := range o.Paths {
 		c := contents[path]
 		if mapped[path] {
 			continue
 		}
 		if c.fields == nil {
-			return nil, fmt.Errorf("%s has no fields to name variables by: add --map %s=%s", path, suggest(lastPart(path)), path)
+			return nil, fmt.Errorf("%s has no fields to use as variables: add --map %s=%s", path, suggest(lastPart(path)), path)
 		}
 		for _, field := range slices.Sorted(maps.Keys(c.fields)) {
-			m := Mapping{strings.ToUpper(field), path, field}
+			names, value := dotenv.Names(field, o.KeepCase), c.fields[field]
+			m := Mapping{o.Prefix + names[0], path, field}
 			if mapped[m.source()] {
 				continue
 			}
-			if err := m.check(sources); err != nil {
+			if err := m.check(); err != nil {
 				return nil, err
 			}
-			values[m.Name], sources[m.Name] = c.fields[field], m
+			key := m.Name
+			if runtime.GOOS == "windows" { // names are case-insensitive there
+				key = strings.ToUpper(key)
+			}
+			// The output of `kv get -o env` has both spellings of a name, and may have been
+			// imported.
+			if other, twice := sources[key]; twice && (other.Path != path || values[other.Name] != value) {
+				return nil, m.collision(other)
+			}
+			values[m.Name], sources[key] = value, m
+			for _, name := range names[1:] {
+				asWritten[o.Prefix+name] = value
+			}
 		}
 	}
-	return values, nil
+	maps.Copy(asWritten, values) // a mapping takes precedence
+	return asWritten, nil
 }
 
 func (c content) value(m Mapping) (string, error) {
@@ -132,32 +149,39 @@ func (c content) value(m Mapping) (string, error) {
 	}
 	value, ok := c.fields[m.Field]
 	if !ok {
-		return "", fmt.Errorf("%s has no field %q for %s; there are: %s", m.Path, m.Field, m.Name, strings.Join(slices.Sorted(maps.Keys(c.fields)), ", "))
+		return "", fmt.Errorf("%s has no field %q for %s; its fields are: %s", m.Path, m.Field, m.Name, strings.Join(slices.Sorted(maps.Keys(c.fields)), ", "))
 	}
 	return value, nil
 }
 
-// check judges a name that was made of a field's.
-func (m Mapping) check(taken map[string]Mapping) error {
-	other, twice := taken[m.Name]
-	longer := suggest(lastPart(m.Path) + "_" + m.Field)
+// check validates a name that was derived from a field.
+func (m Mapping) check() error {
 	switch {
-	case !nameable.MatchString(m.Name):
-		return fmt.Errorf("%s cannot be the name of a variable: add --map '%s=%s'", m.source(), suggest(m.Field), m.source())
-	case Steers(m.Name):
-		return fmt.Errorf("%s would change how the command runs, by the variable %s: add --map '%s=%s'", m.source(), m.Name, longer, m.source())
-	case twice:
-		return fmt.Errorf("%s and %s would both be %s: add --map '%s=%s'", other.source(), m.source(), m.Name, longer, m.source())
+	case !dotenv.IsName(m.Name):
+		return fmt.Errorf("%s is not a valid variable name: add --map '%s=%s'", m.source(), suggest(m.Field), m.source())
+	case Steers(strings.ToUpper(m.Name)):
+		return fmt.Errorf("%s would set %s, which changes how the command runs: add --map '%s=%s' to allow that, or --map '%s=%s' to rename it",
+			m.source(), m.Name, m.Name, m.source(), m.longerName(), m.source())
 	}
 	return nil
 }
+
+func (m Mapping) collision(other Mapping) error {
+	advice := fmt.Sprintf("--map '%s=%s'", m.longerName(), m.source())
+	if other.Path == m.Path && strings.EqualFold(other.Field, m.Field) && runtime.GOOS != "windows" {
+		advice = "--keep-case or " + advice
+	}
+	return fmt.Errorf("%s and %s would both set %s: add %s", other.source(), m.source(), m.Name, advice)
+}
+
+func (m Mapping) longerName() string { return suggest(lastPart(m.Path) + "_" + m.Field) }
 
 func lastPart(path string) string { return path[strings.LastIndex(path, "/")+1:] }
 
 // suggest makes a name that a shell takes.
 func suggest(text string) string {
 	name := unfit.ReplaceAllString(strings.ToUpper(text), "_")
-	if !nameable.MatchString(name) {
+	if !dotenv.IsName(name) {
 		name = "_" + name
 	}
 	return name

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 func TestNames(t *testing.T) {
@@ -35,9 +37,10 @@ func TestNames(t *testing.T) {
 		{"no name for a shell", "secret/odd", "", nil, "--map 'DB_HOST=secret/odd#db-host'"},
 		{"that mended", "secret/odd", "DB_HOST=secret/odd#db-host", map[string]string{"DB_HOST": "h"}, ""},
 		{"a name that steers the program", "secret/steer", "", nil, "--map 'STEER_LD_PRELOAD=secret/steer#ld_preload'"},
+		{"the advice to allow it", "secret/steer", "", nil, "--map 'LD_PRELOAD=secret/steer#ld_preload'"},
 		{"that on purpose", "", "LD_PRELOAD=secret/steer#ld_preload", map[string]string{"LD_PRELOAD": "x.so"}, ""},
 		{"no fields", "secret/certificate", "", nil, "--map CERTIFICATE=secret/certificate"},
-		{"no such field", "", "X=secret/app#pasword", nil, "there are: password, user"},
+		{"no such field", "", "X=secret/app#pasword", nil, "its fields are: password, user"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var mappings []Mapping
@@ -48,7 +51,7 @@ func TestNames(t *testing.T) {
 				}
 				mappings = append(mappings, m)
 			}
-			got, err := variables(strings.Fields(c.paths), mappings, contents)
+			got, err := (&Options{Paths: strings.Fields(c.paths), Mappings: mappings}).variables(contents)
 			if c.problem == "" && err != nil || c.problem != "" && (err == nil || !strings.Contains(err.Error(), c.problem)) {
 				t.Fatalf("the error is %v, and should have %q", err, c.problem)
 			}
@@ -59,13 +62,45 @@ func TestNames(t *testing.T) {
 	}
 }
 
+func TestCaseAndPrefix(t *testing.T) {
+	t.Parallel()
+	const mixed = `{"TF_VAR_db":"a","http_proxy":"b"}`
+	for _, c := range []struct {
+		name, fields string
+		options      Options
+		want         map[string]string
+		problem      string
+	}{
+		{"by default", mixed, Options{}, map[string]string{"TF_VAR_db": "a", "TF_VAR_DB": "a", "HTTP_PROXY": "b"}, ""},
+		{"keep case", mixed, Options{KeepCase: true}, map[string]string{"TF_VAR_db": "a", "http_proxy": "b"}, ""},
+		{"prefix", `{"path":"a","1Key":"b"}`, Options{Prefix: "App_"}, map[string]string{"App_PATH": "a", "App_1KEY": "b", "App_1Key": "b"}, ""},
+		{"null", `{"a":null,"b":"null","c":[null]}`, Options{}, map[string]string{"A": "", "B": "null", "C": "[null]"}, ""},
+		{"two spellings, one value", `{"Key":"a","KEY":"a"}`, Options{}, map[string]string{"Key": "a", "KEY": "a"}, ""},
+		{"two spellings, two values", `{"Key":"a","KEY":"b"}`, Options{}, nil, "--keep-case"},
+		{
+			"a mapping takes precedence", `{"Key":"a","x":"b"}`,
+			Options{Mappings: []Mapping{{"Key", "p", "x"}}},
+			map[string]string{"KEY": "a", "Key": "b"},
+			"",
+		},
+		{"keep case allows no loader variable", `{"Path":"a"}`, Options{KeepCase: true}, nil, "changes how the command runs"},
+		{"nor does a prefix", `{"preload":"a"}`, Options{Prefix: "LD_"}, nil, "changes how the command runs"},
+	} {
+		c.options.Paths = []string{"p"}
+		got, err := c.options.variables(map[string]content{"p": contentOfAnswer([]byte(c.fields))})
+		if (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) || !cmp.Equal(got, c.want) {
+			t.Errorf("%s: got %v, %v", c.name, got, err)
+		}
+	}
+}
+
 // An account whose password is rotated was a changed one at each reading, because the answer also
 // tells how long that password lasts. Elsewhere a field of that name is a value.
 func TestScheduleIsNoValue(t *testing.T) {
 	t.Parallel()
 	for answer, want := range map[string]content{
-		`{"username":"app","ttl":59,"rotation_period":60,"last_vault_rotation":"2026-12-24T05:00:00Z"}`:                       {all: `{"username":"app"}`, fields: map[string]string{"username": "app"}},
-		`{"username":"app","ttl":3,"last_vault_rotation":"2026-12-24T05:00:00Z","pending":{"username":"app","password":"y"}}`: {all: `{"username":"app"}`, fields: map[string]string{"username": "app"}},
+		`{"username":"app","ttl":59,"rotation_period":60,"last_vault_rotation":"2026-12-24T05:00:00Z"}`:                       {all: `{"username":"app"}`, fields: map[string]string{"username": "app"}, account: true},
+		`{"username":"app","ttl":3,"last_vault_rotation":"2026-12-24T05:00:00Z","pending":{"username":"app","password":"y"}}`: {all: `{"username":"app"}`, fields: map[string]string{"username": "app"}, account: true},
 		`{"ttl":3}`: {all: `{"ttl":3}`, fields: map[string]string{"ttl": "3"}},
 	} {
 		if d := cmp.Diff(want, contentOfAnswer([]byte(answer)), cmp.AllowUnexported(content{})); d != "" {
@@ -79,7 +114,7 @@ func FuzzMapping(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if m, err := ParseMapping(text); err == nil && (!nameable.MatchString(m.Name) || m.Path == "") {
+		if m, err := ParseMapping(text); err == nil && (!dotenv.IsName(m.Name) || m.Path == "") {
 			t.Errorf("%q is %+v", text, m)
 		}
 	})

@@ -246,6 +246,7 @@ func kvGet() *cobra.Command {
 	c.Flags().StringVar(&field, "field", "", "print only the value of this `key`")
 	must(c.RegisterFlagCompletionFunc("field", completeField))
 	c.Flags().BoolVar(&raw, "raw", false, "print only the raw value, byte for byte")
+	c.Flags().Bool("keep-case", false, "with -o env, print names only as written instead of in uppercase")
 	return c
 }
 

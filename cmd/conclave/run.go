@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -13,26 +14,33 @@ import (
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/child"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 func runCommand() *cobra.Command {
 	o := agent.Options{Jitter: 10 * time.Second, Grace: 10 * time.Second}
 	var mappings []string
-	var signal string
+	var onChange, signal string
 	c := &cobra.Command{
 		Use:   "run [--path PATH]... [--map NAME=PATH#FIELD]... -- COMMAND [ARGUMENT]...",
 		Short: "Run a command with secrets in its environment",
 		Long: `Run a command with secrets in its environment.
 
-Each field of a path becomes a variable: password is PASSWORD. The command has the rest of the environment too, but for
-CONCLAVE_* and VAULT_*. When a value changes, the command is restarted, or gets the signal that you name. Credentials with
-a lease are renewed while it runs, and revoked when it ends. Its exit code is that of this command.`,
+Each field of a path becomes a variable with an uppercase name: password
+becomes PASSWORD. A name that has an uppercase letter, such as TF_VAR_region,
+is also exported as written. The command inherits the rest of the environment,
+except CONCLAVE_* and VAULT_*.
+
+By default, the command is restarted when a value changes. For a job that must
+run only once, use --on-change ignore. Leases are renewed while the command
+runs and revoked when it exits. The exit code is that of the command.`,
 		Example: `  conclave run --path secret/app -- ./server --port 8080
-  conclave run --path secret/app --path database/creds/ro --map DB_PASSWORD=database/creds/ro#password -- ./server
-  conclave run --path secret/app --files /dev/shm/app --signal HUP -- ./server --password-file /dev/shm/app/PASSWORD`,
+  conclave run --path database/creds/ro --prefix DB_ -- ./server
+  conclave run --map API_KEY=secret/app#key --on-change ignore -- ./migrate
+  conclave run --path secret/app --files /dev/shm/app --signal HUP -- ./server`,
 		Args: positional("COMMAND", "[ARGUMENT]..."),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := readRun(&o, mappings, signal); err != nil {
+			if err := cmp.Or(readRun(&o, mappings), readOnChange(&o, onChange, signal)); err != nil {
 				return usage("%v", err)
 			}
 			o.Program, o.Args, o.Environment = args[0], args[1:], withoutOurs(os.Environ())
@@ -44,17 +52,21 @@ a lease are renewed while it runs, and revoked when it ends. Its exit code is th
 	}
 	flags := c.Flags()
 	flags.SetInterspersed(false) // what follows the command is the command's
-	flags.StringArrayVar(&o.Paths, "path", nil, "the `path` of a secret or credential; all its fields become variables")
-	flags.StringArrayVar(&mappings, "map", nil, "give a field a name of its own: `NAME=PATH#FIELD`, or NAME=PATH for all that is there")
-	flags.StringVar(&o.Files, "files", "", "write a file for each value into this `folder` of a tmpfs, in place of variables")
-	flags.StringVar(&signal, "signal", "", "send this `signal` when a value changes, such as HUP, in place of a restart")
-	flags.DurationVar(&o.Jitter, "jitter", o.Jitter, "restart or signal at a random moment within this time, so that many instances do not do so at once")
-	flags.DurationVar(&o.Grace, "grace", o.Grace, "before a restart, kill the command if it does not end within this time after SIGTERM")
+	flags.StringArrayVar(&o.Paths, "path", nil, "export all fields of the secret or credentials at this `path`; can be repeated")
+	flags.StringArrayVar(&mappings, "map", nil, "export one field as `NAME=PATH#FIELD`, or the whole value as NAME=PATH; can be repeated")
+	flags.StringVar(&o.Prefix, "prefix", "", "prepend this `string` to the names of the variables from --path")
+	flags.BoolVar(&o.KeepCase, "keep-case", false, "export names only as written, such as http_proxy, instead of in uppercase")
+	flags.StringVar(&o.Files, "files", "", "write each value to a file in this tmpfs `directory` instead of a variable")
+	flags.StringVar(&onChange, "on-change", "", "`action` when a value changes: restart, signal or ignore (default restart)")
+	flags.StringVar(&signal, "signal", "", "`signal` to send when a value changes; implies --on-change signal (default HUP)")
+	flags.DurationVar(&o.Jitter, "jitter", o.Jitter, "maximum random delay before a restart or signal, to stagger instances")
+	flags.DurationVar(&o.Grace, "grace", o.Grace, "time between SIGTERM and SIGKILL for the command's process group")
+	must(c.RegisterFlagCompletionFunc("on-change", cobra.FixedCompletions([]string{"restart", "signal", "ignore"}, cobra.ShellCompDirectiveNoFileComp)))
 	must(c.RegisterFlagCompletionFunc("path", completePath))
 	return c
 }
 
-func readRun(o *agent.Options, mappings []string, signal string) (err error) {
+func readRun(o *agent.Options, mappings []string) error {
 	for i, path := range o.Paths {
 		o.Paths[i] = strings.Trim(path, "/")
 	}
@@ -68,18 +80,34 @@ func readRun(o *agent.Options, mappings []string, signal string) (err error) {
 		o.Mappings = append(o.Mappings, m)
 	}
 	if len(o.Paths)+len(o.Mappings) == 0 {
-		return errors.New("no values are named: add --path PATH, such as secret/app")
+		return errors.New("no secrets specified: add --path PATH, such as secret/app")
 	}
 	if o.Jitter < 0 || o.Grace < 0 {
 		return errors.New("--jitter and --grace cannot be negative")
 	}
-	if signal == "" {
+	if o.Prefix != "" && !dotenv.IsName(o.Prefix) {
+		return fmt.Errorf("invalid --prefix %q: use letters, digits and underscores, and do not start with a digit", o.Prefix)
+	}
+	return nil
+}
+
+func readOnChange(o *agent.Options, onChange, signal string) (err error) {
+	if onChange == "" && signal != "" {
+		onChange = "signal"
+	}
+	switch onChange {
+	case "", "restart", "ignore":
+		if o.IgnoreChanges = onChange == "ignore"; signal != "" {
+			return fmt.Errorf("--signal cannot be combined with --on-change %s", onChange)
+		}
 		return nil
+	case "signal":
+		if o.Signal, err = child.SignalOf(cmp.Or(signal, "HUP")); err == nil && o.Files == "" && !child.Ends(o.Signal) {
+			err = errors.New("the environment of a running command cannot change: add --files DIRECTORY, so that the command can read the new values after the signal")
+		}
+		return err
 	}
-	if o.Signal, err = child.SignalOf(signal); err == nil && o.Files == "" && !child.Ends(o.Signal) {
-		err = errors.New("the environment of a running command stays as it is: add --files FOLDER, where it finds the new values after the signal")
-	}
-	return err
+	return fmt.Errorf("invalid --on-change %q: use restart, signal or ignore", onChange)
 }
 
 func runWithSecrets(c *cobra.Command, o agent.Options) error {
@@ -97,7 +125,7 @@ func runWithSecrets(c *cobra.Command, o agent.Options) error {
 	if config.Token != "" {
 		err := cluster.KeepToken(c.Context())
 		if errors.Is(err, client.ErrDenied) {
-			o.Log("the token is not renewed: %v", err)
+			o.Log("the token will not be renewed: %v", err)
 		} else if err != nil {
 			return err
 		}

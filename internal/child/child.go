@@ -10,18 +10,22 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"sync/atomic"
+	"time"
 )
 
 // Process is a program that was started.
 type Process struct {
 	command *exec.Cmd
 	done    chan struct{}
+	exited  atomic.Bool // the first process, not its group
+	asked   atomic.Bool // the group has received a signal that asks it to exit
 }
 
 // Start runs a program with an environment. The keeper, if there is one, ends the whole group when
 // this process is killed after Start has returned. It cannot be told the group before the program
-// runs.
-func Start(program string, args, environment []string, k *Keeper) (*Process, error) {
+// runs. When the program exits, the rest of its group has the grace period to exit too.
+func Start(program string, args, environment []string, grace time.Duration, k *Keeper) (*Process, error) {
 	p := &Process{command: exec.Command(program, args...), done: make(chan struct{})}
 	p.command.Env = environment
 	p.command.Stdin, p.command.Stdout, p.command.Stderr = os.Stdin, os.Stdout, os.Stderr
@@ -39,7 +43,8 @@ func Start(program string, args, environment []string, k *Keeper) (*Process, err
 		endRest := p.hold()
 		started <- nil
 		_ = p.command.Wait() // what it says is in ProcessState
-		endRest()
+		p.exited.Store(true)
+		endRest(grace)
 		close(p.done)
 	}()
 	if err := <-started; err != nil {
@@ -50,6 +55,9 @@ func Start(program string, args, environment []string, k *Keeper) (*Process, err
 
 // Done is closed when the program has ended, and what it has left running in its group.
 func (p *Process) Done() <-chan struct{} { return p.done }
+
+// Exited reports whether the program itself has exited. The rest of its group may still run.
+func (p *Process) Exited() bool { return p.exited.Load() }
 
 // Code is the exit code of a program that has ended: 128 and the number of the signal if one has
 // ended it, as shells have it.

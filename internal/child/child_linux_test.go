@@ -29,7 +29,7 @@ func TestTheProgramNeedsNoThreadOfItsCaller(t *testing.T) {
 	started := make(chan result)
 	go func() {
 		runtime.LockOSThread() // so the thread ends with this function
-		p, err := Start("sh", []string{"-c", `while [ ! -e "$0" ]; do sleep 0.01; done; exit 3`, end}, os.Environ(), nil)
+		p, err := Start("sh", []string{"-c", `while [ ! -e "$0" ]; do sleep 0.01; done; exit 3`, end}, os.Environ(), 0, nil)
 		started <- result{p, unix.Gettid(), err}
 	}()
 	r := <-started

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -28,7 +29,7 @@ func TestMain(m *testing.M) {
 			k = NewKeeper()
 			k.File(file)
 		}
-		p, err := Start("sh", []string{"-c", script}, os.Environ(), k)
+		p, err := Start("sh", []string{"-c", script}, os.Environ(), time.Hour, k)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
@@ -44,7 +45,7 @@ func TestMain(m *testing.M) {
 func TestCodes(t *testing.T) {
 	t.Parallel()
 	for script, want := range map[string]int{"true": 0, "exit 7": 7, "kill -TERM $$": 143, "kill -KILL $$": 137} {
-		p, err := Start("sh", []string{"-c", script}, os.Environ(), nil)
+		p, err := Start("sh", []string{"-c", script}, os.Environ(), 0, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,11 +54,11 @@ func TestCodes(t *testing.T) {
 			t.Errorf("%q ends with %d, not %d", script, p.Code(), want)
 		}
 	}
-	_, err := Start("there-is-no-such-program", nil, nil, nil)
+	_, err := Start("there-is-no-such-program", nil, nil, 0, nil)
 	if err == nil || FailedCode(err) != 127 {
 		t.Errorf("no program: %v", err)
 	}
-	if _, err = Start("/", nil, nil, nil); err == nil || FailedCode(err) != 126 {
+	if _, err = Start("/", nil, nil, 0, nil); err == nil || FailedCode(err) != 126 {
 		t.Errorf("a folder: %v", err)
 	}
 }
@@ -132,5 +133,5 @@ func TestNothingOutlivesAKill(t *testing.T) {
 
 func TestTheRestOfTheGroupEnds(t *testing.T) {
 	_, ids := play(t, "sleep 1000 & echo $!", "", 1)
-	awaitEnd(t, ids)
+	awaitEnd(t, ids) // the grace period of an hour is not waited out
 }

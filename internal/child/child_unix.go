@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -31,16 +32,42 @@ func (p *Process) target() int {
 }
 
 // hold returns what ends the rest of the program's group.
-func (p *Process) hold() func() {
-	return func() {
-		if p.target() < 0 {
-			p.Signal(syscall.SIGKILL)
+func (p *Process) hold() func(grace time.Duration) {
+	return func(grace time.Duration) {
+		if p.target() > 0 {
+			return
+		}
+		if !p.asked.Load() { // many servers treat a second signal as "exit now"
+			p.Terminate()
+		}
+		began := time.Now()
+		for pause := time.Millisecond; p.groupRuns() && time.Since(began) < grace; pause = min(2*pause, 100*time.Millisecond) {
+			<-time.After(pause)
+		}
+		p.Kill()
+	}
+}
+
+// groupRuns reports whether a process of the group still runs, after the first one has exited.
+func (p *Process) groupRuns() bool {
+	for { // as the init process of a container, this process inherits the orphans
+		if id, _ := syscall.Wait4(p.target(), nil, syscall.WNOHANG, nil); id <= 0 {
+			break
 		}
 	}
+	for range 2 { // one scan misses a process that is forked meanwhile by a process that then exits
+		if syscall.Kill(p.target(), 0) == nil && hasLiveMember(-p.target()) {
+			return true
+		}
+	}
+	return false
 }
 
 // Signal sends a signal to the program.
 func (p *Process) Signal(s os.Signal) {
+	if Ends(s) {
+		p.asked.Store(true)
+	}
 	if n, ok := s.(syscall.Signal); ok {
 		_ = syscall.Kill(p.target(), n) // it may have ended
 	}
@@ -94,7 +121,7 @@ func SignalOf(name string) (os.Signal, error) {
 	if s := unix.SignalNum("SIG" + strings.TrimPrefix(strings.ToUpper(name), "SIG")); s != 0 {
 		return s, nil
 	}
-	return nil, fmt.Errorf("there is no signal %q: write its name, such as HUP or USR1", name)
+	return nil, fmt.Errorf("unknown signal %q: use a name such as HUP or USR1", name)
 }
 
 func code(s *os.ProcessState) int {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/windows"
@@ -14,10 +15,10 @@ func attributes() *syscall.SysProcAttr { return nil }
 
 // hold puts the program into a job object, which ends all that is in it when its last handle is
 // closed. Windows does that for a process that is killed.
-func (p *Process) hold() (endRest func()) {
+func (p *Process) hold() (endRest func(time.Duration)) {
 	job, err := windows.CreateJobObject(nil, nil)
 	if err != nil {
-		return func() {}
+		return func(time.Duration) {}
 	}
 	limits := windows.JOBOBJECT_EXTENDED_LIMIT_INFORMATION{}
 	limits.BasicLimitInformation.LimitFlags = windows.JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE
@@ -25,7 +26,7 @@ func (p *Process) hold() (endRest func()) {
 	if err == nil {
 		_ = p.command.Process.WithHandle(func(handle uintptr) { _ = windows.AssignProcessToJobObject(job, windows.Handle(handle)) })
 	}
-	return func() { _ = windows.CloseHandle(job) }
+	return func(time.Duration) { _ = windows.CloseHandle(job) }
 }
 
 func (*Process) target() int { return 0 }
@@ -54,7 +55,7 @@ func Ends(os.Signal) bool { return true }
 
 // SignalOf fails.
 func SignalOf(string) (os.Signal, error) {
-	return nil, errors.New("Windows has no signals: without --signal the command is restarted when a value changes")
+	return nil, errors.New("signals are not supported on Windows: use --on-change restart or --on-change ignore")
 }
 
 func code(s *os.ProcessState) int { return s.ExitCode() }

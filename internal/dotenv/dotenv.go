@@ -6,11 +6,12 @@
 //	KEY="two\nlines"
 //
 // The format has no standard. Libraries expand $NAME or cut a value at #, and so change a password
-// without a word. Parse refuses what they read in different ways. Its errors name a line and never
+// without a word. Parse rejects what they read in different ways. Its errors name a line and never
 // a value.
 package dotenv
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -20,46 +21,78 @@ import (
 // Variable is a name with its value.
 type Variable struct{ Name, Value string }
 
+const (
+	// maxExpansion bounds the bytes that references add in total, because each line can double the
+	// previous one. A secret holds no more.
+	maxExpansion = 1 << 20
+	// maxProblems is how many invalid lines are listed.
+	maxProblems = 20
+)
+
 var (
 	name       = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 	assignment = regexp.MustCompile(`^[ \t]*(?:export[ \t]+)?([A-Za-z_][A-Za-z0-9_.-]*)[ \t]*=`)
 	blank      = regexp.MustCompile(`^[ \t]*(?:#.*)?(?:\n|$)`)
 	comment    = regexp.MustCompile(`[ \t]#.*`)
-	reference  = regexp.MustCompile(`^(\$[\w{($!?@*#-]|` + "`)")
+	reference  = regexp.MustCompile(`^\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})`)
+	// special is what a shell would substitute in double quotes.
+	special = regexp.MustCompile(`^(\$[\w{($!?@*#-]|` + "`)")
 
-	errAmbiguous = errors.New("programs read $, `, \\ and # in this value in different ways; put it in single quotes")
+	errAmbiguous = errors.New("programs interpret $, `, \\ and # in this value differently; put the value in single quotes to store it literally")
+	errReference = errors.New("the value looks like a reference to a variable, and nothing is expanded by default; " +
+		"pass --expand to resolve it, or put the value in single quotes to store it literally")
+	errUndefined = errors.New("the value refers to a variable that no earlier line defines; define it above, or put the value in single quotes to store it literally")
+	errOperator  = errors.New("only $NAME and ${NAME} can be expanded, not forms such as ${NAME:-default}; write out the value, or put it in single quotes to store it literally")
+	errTooLarge  = errors.New("the expanded values exceed 1 MiB")
 	errOpen      = errors.New("a quote is not closed")
 )
 
-// Parse returns the variables of a text in their order.
-func Parse(text string) ([]Variable, error) {
+// Parse returns the variables of a file in their order. With expand, $NAME and ${NAME} outside of
+// single quotes are replaced by the value from an earlier line, never from the environment.
+func Parse(text string, expand bool) ([]Variable, error) {
 	text = strings.ReplaceAll(text, "\r\n", "\n")
 	if before, _, found := strings.Cut(text, "\r"); found {
-		return nil, fmt.Errorf("line %d: a carriage return stands alone; save the file with LF or CRLF line ends", 1+strings.Count(before, "\n"))
+		return nil, fmt.Errorf("line %d: carriage return without a line feed; save the file with LF or CRLF line endings", 1+strings.Count(before, "\n"))
 	}
+	p := parser{expand: expand, defined: map[string]string{}}
 	var all []Variable
-	seen := map[string]bool{}
-	for rest := text; rest != ""; {
+	var problems []error
+	for rest := text; rest != "" && p.expanded <= maxExpansion; {
 		if skip := blank.FindString(rest); skip != "" {
 			rest = rest[len(skip):]
 			continue
 		}
-		v, after, err := variable(rest)
-		if err == nil && seen[v.Name] {
-			err = fmt.Errorf("%s is there twice", v.Name)
+		v, after, err := p.variable(rest)
+		if _, twice := p.defined[v.Name]; err == nil && twice {
+			err = fmt.Errorf("%s is defined twice", v.Name)
+		}
+		if err != nil && len(problems) == maxProblems {
+			problems = append(problems, errors.New("more invalid lines follow"))
+			break
 		}
 		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", 1+strings.Count(text[:len(text)-len(rest)], "\n"), err)
+			problems = append(problems, fmt.Errorf("line %d: %w", 1+strings.Count(text[:len(text)-len(rest)], "\n"), err))
 		}
-		all, seen[v.Name], rest = append(all, v), true, after
+		all, p.defined[v.Name], rest = append(all, v), v.Value, after
+	}
+	if problems != nil {
+		return nil, errors.Join(problems...)
 	}
 	return all, nil
 }
 
-func variable(text string) (v Variable, rest string, err error) {
+type parser struct {
+	expand   bool
+	defined  map[string]string
+	expanded int // bytes that references have added
+}
+
+// variable parses one assignment. After an error, rest is where the next one can begin.
+func (p *parser) variable(text string) (v Variable, rest string, err error) {
 	m := assignment.FindStringSubmatch(text)
 	if m == nil {
-		return v, "", errors.New("expected NAME=VALUE")
+		_, rest, _ = strings.Cut(text, "\n")
+		return v, rest, errors.New("expected NAME=VALUE")
 	}
 	v.Name, text = m[1], text[len(m[0]):]
 	switch quoted := strings.TrimLeft(text, " \t"); {
@@ -69,40 +102,82 @@ func variable(text string) (v Variable, rest string, err error) {
 			err = errOpen
 		}
 	case strings.HasPrefix(quoted, `"`):
-		v.Value, rest, err = doubleQuoted(quoted[1:])
+		v.Value, rest, err = p.doubleQuoted(quoted[1:])
 	default:
 		line, rest, _ := strings.Cut(text, "\n")
-		if v.Value = strings.Trim(comment.ReplaceAllString(line, ""), " \t"); strings.ContainsAny(v.Value, "$`\\#") {
-			err = errAmbiguous
-		}
+		v.Value, err = p.unquoted(strings.Trim(comment.ReplaceAllString(line, ""), " \t"))
 		return v, rest, err
 	}
-	if err == nil && !blank.MatchString(rest) {
-		err = errors.New("text follows the closing quote")
+	if !blank.MatchString(rest) {
+		_, rest, _ = strings.Cut(rest, "\n")
+		err = cmp.Or(err, errors.New("text follows the closing quote"))
 	}
 	return v, rest, err
 }
 
+func (p *parser) unquoted(text string) (string, error) {
+	var b strings.Builder
+	for {
+		i := strings.IndexAny(text, "$`\\#")
+		if i < 0 {
+			return b.String() + text, nil
+		}
+		value, length, err := p.resolve(text[i:])
+		if err != nil {
+			return "", err
+		}
+		b.WriteString(text[:i])
+		b.WriteString(value)
+		text = text[i+length:]
+	}
+}
+
 var escapes = map[byte]byte{'n': '\n', 'r': '\r', '"': '"', '\\': '\\', '$': '$', '`': '`'}
 
-func doubleQuoted(text string) (value, rest string, err error) {
+// doubleQuoted continues after an error, to find the closing quote.
+func (p *parser) doubleQuoted(text string) (value, rest string, err error) {
 	var b []byte
 	for i := 0; i < len(text); i++ {
 		c := text[i]
 		switch {
 		case c == '"':
-			return string(b), text[i+1:], nil
+			return string(b), text[i+1:], err
 		case c == '\\' && i+1 < len(text):
 			i++
 			if c = escapes[text[i]]; c == 0 {
-				return "", "", errAmbiguous
+				err = cmp.Or(err, errAmbiguous)
 			}
-		case (c == '$' || c == '`') && reference.MatchString(text[i:]):
-			return "", "", errAmbiguous
+		case err == nil && (c == '$' || c == '`') && special.MatchString(text[i:]):
+			var length int
+			if value, length, err = p.resolve(text[i:]); err == nil {
+				b, i = append(b, value...), i+length-1
+			}
+			continue
 		}
 		b = append(b, c)
 	}
-	return "", "", errOpen
+	return "", "", cmp.Or(err, errOpen)
+}
+
+// resolve returns the value and the length of the reference that text begins with.
+func (p *parser) resolve(text string) (value string, length int, err error) {
+	m := reference.FindStringSubmatch(text)
+	switch {
+	case m == nil && strings.HasPrefix(text, "${"):
+		return "", 0, errOperator
+	case m == nil:
+		return "", 0, errAmbiguous
+	case !p.expand:
+		return "", 0, errReference
+	}
+	value, ok := p.defined[m[1]+m[2]]
+	if !ok { // the name may be part of a password, so the error omits it
+		return "", 0, errUndefined
+	}
+	if p.expanded += len(value); p.expanded > maxExpansion {
+		return "", 0, errTooLarge
+	}
+	return value, len(m[0]), nil
 }
 
 var escape = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`")
@@ -113,9 +188,9 @@ func Format(all []Variable) (string, error) {
 	for _, v := range all {
 		switch {
 		case !name.MatchString(v.Name):
-			return "", fmt.Errorf("%q cannot be the name of a variable", v.Name)
+			return "", fmt.Errorf("%q is not a valid variable name; rename the field", v.Name)
 		case strings.ContainsAny(v.Value, "\x00\r"):
-			return "", fmt.Errorf("the value of %s has a zero byte or a carriage return, which the format does not keep", v.Name)
+			return "", fmt.Errorf("the value of %s contains a zero byte or a carriage return, which a .env file cannot hold", v.Name)
 		case strings.Contains(v.Value, "'"):
 			fmt.Fprintf(&b, "%s=\"%s\"\n", v.Name, escape.Replace(v.Value))
 		default:
