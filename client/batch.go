@@ -39,7 +39,7 @@ func (k *KV) batchGet(ctx context.Context, paths []string) ([]Result, error) {
 		return nil, err
 	}
 	if len(r.GetResults()) != len(paths) {
-		return nil, &Error{Reason: ErrInternal, Message: "the node answered with another number of secrets than asked for"}
+		return nil, &Error{Reason: ErrInternal, Message: "the node returned a different number of secrets than requested"}
 	}
 	results := make([]Result, len(paths))
 	for i, result := range r.GetResults() {

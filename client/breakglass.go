@@ -57,7 +57,7 @@ func (b BreakGlass) Approve(ctx context.Context, s *conclavev1.OrderStatement) (
 	}
 	key, ok := identity.PrivateKey.(crypto.Signer)
 	if !ok {
-		return nil, invalid("an order is approved with an operator's own certificate, not with a token: log in with yours")
+		return nil, invalid("approving an order requires an operator certificate, not a token: log in with your certificate")
 	}
 	signature, err := order.Sign(s, key)
 	if err != nil {
@@ -129,7 +129,7 @@ func VerifyDrillReport(r *conclavev1.SignedDrillReport, authorities PEM) error {
 		return err
 	}
 	if len(authorities) == 0 {
-		return invalid("anybody can sign a report: name the certificate of the cluster's authority")
+		return invalid("the cluster's CA certificate is required to verify who signed the report")
 	}
 	return attestation{text, r.Signature, r.Authority, r.Proofs}.verify("report", authorities)
 }

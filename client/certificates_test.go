@@ -23,8 +23,8 @@ func TestOnlyNodesOfTheClusterAreTrusted(t *testing.T) {
 		foreign.listen = cluster.listen
 		answer := func(context.Context, call) (any, error) { return object(1, `{}`), nil }
 		for name, node := range map[string]*fakeNode{
-			"not of this cluster": foreign.node(answer),
-			"not that of a node":  cluster.nodeAs(ca.Subject{Role: ca.Operator, Name: "eve"}, answer),
+			"not issued by this cluster": foreign.node(answer),
+			"not a node certificate":     cluster.nodeAs(ca.Subject{Role: ca.Operator, Name: "eve"}, answer),
 		} {
 			_, err := cluster.client(client.Config{FailFast: true, Token: "t0ken"}, node).KV("").Get(t.Context(), "a")
 			if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), name) || len(node.seen()) != 0 {

@@ -44,7 +44,7 @@ type session struct {
 // New returns a client for the cluster of the config. It connects when the first call needs it.
 func New(config Config) (*Client, error) {
 	if config.TokenSource != nil && (config.Method != "" || config.Proof != nil) {
-		return nil, invalid("a call has one identity: a token source (CONCLAVE_TOKEN_FILE) or an auth method (CONCLAVE_AUTH)")
+		return nil, invalid("use only one identity: a token source (CONCLAVE_TOKEN_FILE) or an auth method (CONCLAVE_AUTH)")
 	}
 	n, err := newNodes(&config)
 	if err != nil {

@@ -46,7 +46,7 @@ func TestClosedClientSaysSo(t *testing.T) {
 func TestNewReportsAllProblems(t *testing.T) {
 	t.Parallel()
 	_, err := client.New(client.Config{Addresses: []string{"a:b:c"}, CA: []byte("x"), Key: []byte("k")})
-	for _, want := range []string{"CA", "a:b:c", "certificate and its key"} {
+	for _, want := range []string{"CA", "a:b:c", "does not match its key"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is missing in: %v", want, err)
 		}

@@ -114,7 +114,7 @@ func FromEnvironment() (Config, error) {
 		return Config{}, err
 	}
 	if len(config.Addresses) == 0 || len(config.CA) == 0 {
-		return Config{}, invalid("no cluster is known: run `conclave login`, or set CONCLAVE_ADDR and CONCLAVE_CACERT")
+		return Config{}, invalid("no cluster is configured: run `conclave login`, or set CONCLAVE_ADDR and CONCLAVE_CACERT")
 	}
 	return config, nil
 }
@@ -136,7 +136,7 @@ func (c *Config) overlay(env func(string) string) error {
 	certificate, key, token := env("CONCLAVE_CLIENT_CERT"), env("CONCLAVE_CLIENT_KEY"), env("CONCLAVE_TOKEN")
 	method, proof := env("CONCLAVE_AUTH"), env("CONCLAVE_JWT_FILE")
 	if proof != "" && method == "" { // to go on as the context's identity would surprise
-		return invalid("CONCLAVE_JWT_FILE is for an auth method: name it in CONCLAVE_AUTH, such as auth/jwt")
+		return invalid("CONCLAVE_JWT_FILE requires an auth method: set CONCLAVE_AUTH, for example to auth/jwt")
 	}
 	tokenFile := env("CONCLAVE_TOKEN_FILE")
 	if certificate == "" && key == "" && token == "" && tokenFile == "" && method == "" {
@@ -153,7 +153,7 @@ func (c *Config) overlay(env func(string) string) error {
 		return nil
 	}
 	if certificate == "" || key == "" {
-		return invalid("CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY belong together: set both")
+		return invalid("CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY must be set together")
 	}
 	c.Identity = identityFiles(certificate, key)
 	_, _, err := c.Identity()
@@ -164,11 +164,11 @@ func identityFiles(certificate, key string) func() ([]byte, []byte, error) {
 	return func() ([]byte, []byte, error) {
 		c, err := textfile.Read(certificate)
 		if err != nil {
-			return nil, nil, invalid("the client certificate: %v", err)
+			return nil, nil, invalid("failed to read the client certificate: %v", err)
 		}
 		k, err := textfile.Read(key)
 		if err != nil {
-			return nil, nil, invalid("the client key: %v", err)
+			return nil, nil, invalid("failed to read the client key: %v", err)
 		}
 		return c, k, nil
 	}

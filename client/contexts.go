@@ -30,13 +30,13 @@ func ContextFile(name string) (string, error) {
 		name = defaultContext
 	}
 	if !contextName.MatchString(name) {
-		return "", invalid("a context's name has letters, digits, '.', '_' and '-' only, at most 64")
+		return "", invalid("a context name must have at most 64 letters, digits, '.', '_' and '-'")
 	}
 	folder := os.Getenv("XDG_CONFIG_HOME")
 	if folder == "" {
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return "", invalid("no home folder for context files: %v", err)
+			return "", invalid("no home directory for context files: %v", err)
 		}
 		folder = filepath.Join(home, ".config")
 	}
@@ -51,14 +51,14 @@ func ReadContext(name string) (Config, error) {
 	}
 	text, err := textfile.Read(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Config{}, &Error{Reason: ErrNotFound, Message: "there is no context " + file + ": run `conclave login`"}
+		return Config{}, &Error{Reason: ErrNotFound, Message: "the context " + file + " does not exist: run `conclave login`"}
 	}
 	if err != nil {
-		return Config{}, invalid("the context cannot be read: %v", err)
+		return Config{}, invalid("failed to read the context: %v", err)
 	}
 	var config Config
 	if json.Unmarshal(text, &config) != nil {
-		return Config{}, invalid("%s is damaged: run `conclave login` again", file)
+		return Config{}, invalid("%s is corrupt: run `conclave login` again", file)
 	}
 	config.Context = name
 	if name == "" {

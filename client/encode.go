@@ -16,10 +16,10 @@ func encode(v any) ([]byte, error) {
 	e.SetEscapeHTML(false)
 	if e.Encode(v) != nil {
 		// The encoder's error may quote the value.
-		return nil, invalid("a value of the type %T cannot be written as JSON", v)
+		return nil, invalid("a value of the type %T cannot be encoded as JSON", v)
 	}
 	if bytes.Contains(b.Bytes(), []byte(`\ufffd`)) && altered(reflect.ValueOf(v)) {
-		return nil, invalid("a text is not valid UTF-8: store such a value alone as bytes, or write it in base64")
+		return nil, invalid("a string is not valid UTF-8: store the value as bytes, or encode it in base64")
 	}
 	return bytes.TrimSpace(b.Bytes()), nil
 }

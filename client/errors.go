@@ -114,7 +114,7 @@ func fromStatus(address string, err error) *Error {
 	e.harmless = !e.passing() && reason != ErrInternal
 	switch s.Code() {
 	case codes.Canceled, codes.DeadlineExceeded:
-		e.Message = address + " did not answer in time"
+		e.Message = address + " did not respond in time"
 		e.silent = true
 	case codes.Unavailable:
 		e.Message = address + " cannot be reached: " + reachability(e.Message)
@@ -164,7 +164,7 @@ func ended(ctx context.Context, last *Error, unknown bool) *Error {
 	e.cause = ctx.Err()
 	if unknown && last.Reason != ErrUnknown { // the cluster says itself what is unknown
 		e.Reason = ErrUnknown
-		e.Message = "the write may or may not have taken effect: read before you repeat it (" + last.Message + ")"
+		e.Message = "the write may or may not have taken effect: check its result before you retry (" + last.Message + ")"
 	}
 	return &e
 }

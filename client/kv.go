@@ -130,7 +130,7 @@ func (k *KV) DeleteVersions(ctx context.Context, path string, versions []uint32)
 // named is for calls that are about certain versions. To the cluster an empty list is the newest.
 func (k *KV) named(path string, versions []uint32) (*conclavev1.VersionsRequest, error) {
 	if len(versions) == 0 {
-		return nil, invalid("no version of %s is named, so nothing is changed", path)
+		return nil, invalid("no version of %s was specified; nothing was changed", path)
 	}
 	return &conclavev1.VersionsRequest{Mount: k.mount, Path: path, Versions: versions}, nil
 }

@@ -30,7 +30,7 @@ func (c *Client) AnyKV(mount string) *KV {
 func (k *KV) Unversioned() bool { return k.either != nil && k.either.unversioned.Load() }
 
 // ErrUnversioned is the cause of a call's failure if only mounts with versions take the call.
-var ErrUnversioned = errors.New("the mount keeps no versions")
+var ErrUnversioned = errors.New("the mount is not versioned")
 
 // anyVersion is a connection that translates the calls of KV for a mount of version 1.
 type anyVersion struct {
@@ -78,8 +78,8 @@ func (a *anyVersion) NewStream(ctx context.Context, desc *grpc.StreamDesc, metho
 }
 
 func (a *anyVersion) refusal() error {
-	return &Error{Reason: ErrPrecondition, harmless: true, cause: ErrUnversioned, Message: a.mount + "/ is a mount of version 1: it stores whole objects, " +
-		"without versions, metadata, patches or bytes; `conclave kv copy` takes a secret to a mount with versions"}
+	return &Error{Reason: ErrPrecondition, harmless: true, cause: ErrUnversioned, Message: a.mount + "/ is a KV version 1 mount: it stores whole objects, " +
+		"without versions, metadata, patches or bytes; use `conclave kv copy` to copy a secret to a versioned mount"}
 }
 
 // misses reports whether an error is one that a mount of version 1 gives to the calls of KV: it

@@ -56,7 +56,7 @@ func (l *Latest) Close() {
 
 func (l *Latest) run(ctx context.Context, k *KV, path string) {
 	defer close(l.done)
-	defer l.held.Store(&held{err: &Error{Reason: ErrCanceled, Message: path + " is not watched any more: it or the client was closed"}})
+	defer l.held.Store(&held{err: &Error{Reason: ErrCanceled, Message: path + " is no longer watched: the watch or the client was closed"}})
 	for failures := 0; ; failures++ {
 		listed, err := l.follow(ctx, k, path)
 		if ctx.Err() != nil || k.cluster.nodes.closed.Load() {

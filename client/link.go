@@ -109,18 +109,18 @@ func (n *nodes) verify(state tls.ConnectionState) error {
 	now := time.Now()
 	if end := state.PeerCertificates[0].NotAfter; now.After(end) {
 		if !n.config.Expired {
-			return errors.New("its certificate has expired on " + end.Format(time.DateOnly) +
-				": check the clocks; a cluster that was sealed since then opens by `conclave operator unseal --expired`")
+			return errors.New("its certificate expired on " + end.Format(time.DateOnly) +
+				": check the clocks; if the cluster has been sealed since then, run `conclave operator unseal --expired`")
 		}
 		now = end
 	}
 	trust := n.trust.Load()
 	subject, next, err := trust.Verify(state.PeerCertificates, now)
 	if err != nil {
-		return errors.New("its certificate is not of this cluster: compare CONCLAVE_ADDR and CONCLAVE_CACERT, or the context (" + err.Error() + ")")
+		return errors.New("its certificate was not issued by this cluster: check CONCLAVE_ADDR and CONCLAVE_CACERT, or the context (" + err.Error() + ")")
 	}
 	if subject.Role != ca.Node {
-		return errors.New("its certificate is not that of a node")
+		return errors.New("its certificate is not a node certificate")
 	}
 	if n.config.Cluster != "" && subject.Cluster != n.config.Cluster {
 		return errors.New("it belongs to another cluster")
@@ -145,7 +145,7 @@ func (n *nodes) identity() (*tls.Certificate, error) {
 	}
 	pair, err := tls.X509KeyPair(certificate, key)
 	if err != nil {
-		return nil, invalid("the client certificate and its key do not fit together: check CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY, or log in again")
+		return nil, invalid("the client certificate does not match its key: check CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY, or log in again")
 	}
 	return &pair, nil
 }

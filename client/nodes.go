@@ -58,18 +58,18 @@ func newNodes(config *Config) (*nodes, error) {
 	n.ctx, n.end = context.WithCancel(context.Background())
 	var problems []error
 	if certificates, err := ca.ParseCertificates(config.CA); err != nil || len(certificates) == 0 {
-		problems = append(problems, invalid("the cluster's CA (CONCLAVE_CACERT) is no certificate in PEM"))
+		problems = append(problems, invalid("the cluster's CA (CONCLAVE_CACERT) is not a PEM certificate"))
 	} else {
 		n.trust.Store(ca.NewTrust(certificates...))
 	}
 	if len(config.Addresses) == 0 {
-		problems = append(problems, invalid("no address of a node is given (CONCLAVE_ADDR)"))
+		problems = append(problems, invalid("no node address is configured (CONCLAVE_ADDR)"))
 	}
 	if _, err := n.identity(); err != nil {
 		problems = append(problems, err)
 	}
 	if config.Token != "" && (config.Method != "" || config.Proof != nil) || config.Proof != nil && config.Method == "" {
-		problems = append(problems, invalid("a call has one identity: a token, or an auth method (CONCLAVE_AUTH) with what it wants to see"))
+		problems = append(problems, invalid("use only one identity: a token, or an auth method (CONCLAVE_AUTH) with its credential"))
 	}
 	for i, address := range config.Addresses {
 		priority := 0
@@ -111,14 +111,14 @@ func newNodes(config *Config) (*nodes, error) {
 
 func (n *nodes) connect(address string) (*node, error) {
 	if at, err := url.Parse(address); err == nil && at.Hostname() != "" { // as VAULT_ADDR has it
-		return nil, invalid("the address of a node is no URL: write host:port with the gRPC port, by default %s", net.JoinHostPort(at.Hostname(), defaultPort))
+		return nil, invalid("a node address must not be a URL: use host:port with the gRPC port, by default %s", net.JoinHostPort(at.Hostname(), defaultPort))
 	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		host, port, err = net.SplitHostPort(net.JoinHostPort(address, defaultPort))
 	}
 	if err != nil || host == "" || strings.Contains(host, ":") && net.ParseIP(host) == nil {
-		return nil, invalid("%q is no address of a node: write host:port", address)
+		return nil, invalid("invalid node address %q: use host:port", address)
 	}
 	return newNode(n, net.JoinHostPort(host, port))
 }

@@ -26,7 +26,7 @@ func ProofFile(name string) func() (string, error) {
 		}
 		text, err := textfile.Read(name)
 		if err != nil {
-			return "", invalid("the proof for the auth method: %v", err)
+			return "", invalid("failed to read the credential for the auth method: %v", err)
 		}
 		proof, read = strings.TrimSpace(string(text)), time.Now()
 		return proof, nil

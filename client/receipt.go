@@ -19,14 +19,14 @@ import (
 func VerifyReceipt(receipt []byte, authorities PEM) (*conclavev1.DestructionReceipt_Statement, error) {
 	var r attestation
 	if json.Unmarshal(receipt, &r) != nil {
-		return nil, invalid("this is no receipt: it is not written as the cluster gave it")
+		return nil, invalid("invalid receipt: it is not in the form that the cluster issued")
 	}
 	if err := r.verify("receipt", authorities); err != nil {
 		return nil, err
 	}
 	statement := new(conclavev1.DestructionReceipt_Statement)
 	if proto.Unmarshal(r.Statement, statement) != nil || statement.GetNamespaceId() == "" {
-		return nil, invalid("what is signed is no statement about a namespace")
+		return nil, invalid("invalid receipt: the signed statement is not about a namespace")
 	}
 	return statement, nil
 }
@@ -42,15 +42,15 @@ type attestation struct {
 func (r attestation) verify(what string, authorities PEM) error {
 	authority, err := x509.ParseCertificate(r.Authority)
 	if err != nil {
-		return invalid("the %s names no authority that could have signed it", what)
+		return invalid("the %s contains no valid CA certificate", what)
 	}
 	key, ok := authority.PublicKey.(*ecdsa.PublicKey)
 	digest := sha256.Sum256(r.Statement)
 	if !ok || !ecdsa.VerifyASN1(key, digest[:], r.Signature) {
-		return invalid("the %s is not signed by the authority that it names: it was altered", what)
+		return invalid("the %s is not signed by the CA that it names: it was altered", what)
 	}
 	if len(authorities) > 0 && !trusts(authorities, authority, r.Proofs) {
-		return invalid("the %s is signed by an authority of another cluster, or by one of this cluster from before those that you trust", what)
+		return invalid("the %s is signed by the CA of another cluster, or by an earlier CA than the ones that you trust", what)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 // early with the client's token or certificate; a warning says so if that expires first.
 func (c *Client) Share(ctx context.Context, path, with string, ttl time.Duration) (share *conclavev1.SharedSecret, warnings []string, err error) {
 	if ttl < 0 || ttl > 0 && ttl < time.Second {
-		return nil, nil, invalid("a secret is shared for at least a second")
+		return nil, nil, invalid("the TTL of a shared secret must be at least 1s")
 	}
 	r, err := c.sharing(ctx, "write", path, &conclavev1.ShareSecretRequest{With: with, TtlSeconds: uint64(ttl / time.Second)})
 	if err != nil {

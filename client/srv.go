@@ -62,17 +62,17 @@ func (n *nodes) lookUp() (problem *Error) {
 		return errClosed
 	}
 	if err := n.relist(all, problem == nil); err != nil {
-		return invalid("an SRV record: %v", err)
+		return invalid("invalid SRV record: %v", err)
 	}
 	return problem
 }
 
 func unresolved(name string, err error) *Error {
-	cause := "it has no SRV record of a node"
+	cause := "no SRV record points to a node"
 	if dns, ok := errors.AsType[*net.DNSError](err); ok && !dns.IsNotFound {
 		cause = dns.Err
 	}
-	return &Error{Reason: ErrUnavailable, Message: fmt.Sprintf("DNS names no node for %s: %s; check the records, or CONCLAVE_ADDR", name, cause)}
+	return &Error{Reason: ErrUnavailable, Message: fmt.Sprintf("no node found in DNS for %s: %s; check the records, or CONCLAVE_ADDR", name, cause)}
 }
 
 // relist adds the nodes of the records, which come shuffled by their weights. If these are all

@@ -167,7 +167,7 @@ func TestMissingSRVRecordsAreNamedOrAwaited(t *testing.T) {
 	dns := startNameServer(t)
 	for _, name := range []string{service, "_other._tcp.cluster.test."} {
 		_, err := byService(t, cluster, name, true).KV("").Get(t.Context(), "a")
-		if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "DNS names no node for "+name) {
+		if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "no node found in DNS for "+name) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -17,11 +17,11 @@ func TokenFile(name string) func() (string, error) {
 	return func() (string, error) {
 		text, err := textfile.Read(name)
 		if err != nil {
-			return "", invalid("the token file: %v", err)
+			return "", invalid("failed to read the token file: %v", err)
 		}
 		token := strings.TrimSpace(string(text))
 		if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' }) {
-			return "", invalid("the token file %s must hold one token and nothing else, not wrapped and not encrypted", name)
+			return "", invalid("the token file %s must contain exactly one token, neither wrapped nor encrypted", name)
 		}
 		if token != "" {
 			last.Store(&token)

@@ -28,7 +28,7 @@ func Object(fields any) Value {
 		return Value{err: err}
 	}
 	if data[0] != '{' {
-		return Value{err: invalid("an object is a map or a struct; use client.Bytes for other values")}
+		return Value{err: invalid("an object must be a map or a struct; use client.Bytes for other values")}
 	}
 	return Value{data: data, object: true}
 }
@@ -95,7 +95,7 @@ func (s *Secret) DecodeNumbers(into any) error {
 
 func (s *Secret) fill(d *json.Decoder, into any) error {
 	if !s.object {
-		return invalid("%s holds bytes, not fields", s.Path)
+		return invalid("%s contains bytes, not fields", s.Path)
 	}
 	if d.Decode(into) != nil {
 		return invalid("the fields of %s do not fit the type %T", s.Path, into)

@@ -160,7 +160,7 @@ func (w *watch) follow(ctx context.Context) (progress bool, err error) {
 	for {
 		e, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			err = &Error{Reason: ErrUnavailable, Message: "the node ended the watch"}
+			err = &Error{Reason: ErrUnavailable, Message: "the node closed the watch"}
 		}
 		if err == nil {
 			err = w.take(e)

@@ -27,7 +27,7 @@ type Wrapped struct {
 //	secretID, err := c.Wrap(ctx, time.Minute, "write", "auth/approle/role/billing/secret-id", nil)
 func (c *Client) Wrap(ctx context.Context, ttl time.Duration, verb, path string, input any) (*Wrapped, error) {
 	if ttl < time.Second {
-		return nil, invalid("a wrapped answer waits at least a second")
+		return nil, invalid("the wrapping TTL must be at least 1s")
 	}
 	output, err := c.call(ctx, &conclavev1.CallRequest{Verb: verb, Path: path, WrapTtlSeconds: uint64(ttl / time.Second)}, input)
 	if err != nil {
@@ -35,7 +35,7 @@ func (c *Client) Wrap(ctx context.Context, ttl time.Duration, verb, path string,
 	}
 	w := new(Wrapped)
 	if json.Unmarshal(output, w) != nil || w.Token == "" {
-		return nil, &Error{Reason: ErrInternal, Message: "the cluster has answered without a wrapping token"}
+		return nil, &Error{Reason: ErrInternal, Message: "the response contains no wrapping token"}
 	}
 	return w, nil
 }

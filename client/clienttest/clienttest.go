@@ -49,11 +49,11 @@ func Start(t testing.TB, n int) *devcluster.Cluster {
 		Dir: t.TempDir(), Nodes: Addresses(n), Logger: slog.New(slog.NewJSONHandler(t.Output(), nil)),
 	})
 	if err != nil {
-		t.Fatalf("the test cluster does not start: %v", err)
+		t.Fatalf("failed to start the test cluster: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := c.Stop(); err != nil {
-			t.Errorf("the test cluster does not end well: %v", err)
+			t.Errorf("failed to stop the test cluster: %v", err)
 		}
 	})
 	return c

@@ -62,7 +62,7 @@ func Start(t testing.TB) client.Config {
 		grpc.WaitForHandlers(true),
 		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 			method, _ := grpc.MethodFromServerStream(stream)
-			return status.Of(fault.New(fault.Unimplemented, "the fake has KV calls and logins, not %s; use clienttest for it", method))
+			return status.Of(fault.New(fault.Unimplemented, "the fake supports KV requests and logins, not %s; use clienttest instead", method))
 		}),
 	)
 	conclavev1.RegisterKVServer(server, secrets{newStore()})

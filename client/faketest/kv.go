@@ -117,7 +117,7 @@ func (s secrets) BatchWrite(ctx context.Context, in *conclavev1.BatchWriteReques
 		}
 		at := op{mount: mountOf(ops[i].mount), kind: ops[i].kind, path: ops[i].path}
 		if seen[at] {
-			return nil, status.Of(fault.New(fault.Invalid, "write %d of the batch names a path for the second time", i+1))
+			return nil, status.Of(fault.New(fault.Invalid, "write %d of the batch repeats the path of an earlier write", i+1))
 		}
 		seen[at] = true
 	}
@@ -140,7 +140,7 @@ func (s secrets) Watch(in *conclavev1.WatchRequest, out grpc.ServerStreamingServ
 	_, after, _ := s.store.history()
 	if in.After != nil {
 		if in.After.Epoch != epoch || in.After.Index > after {
-			return status.Of(fault.New(fault.OutOfRange, "this revision is not of the fake; list again"))
+			return status.Of(fault.New(fault.OutOfRange, "the fake did not issue this revision; list again"))
 		}
 		after = in.After.Index
 	}

@@ -93,7 +93,7 @@ Exit codes: 0 success, 1 usage error, 2 request denied, not found or failed.`
 	flags.StringP("output", "o", "table", "output format: table, json or yaml")
 	flags.String("context", "", "`name` of the saved context to use (CONCLAVE_CONTEXT)")
 	flags.String("namespace", "", "namespace, such as team/api; overrides the context (CONCLAVE_NAMESPACE)")
-	flags.Duration("timeout", defaultTimeout, "how long to retry while the cluster is unavailable")
+	flags.Duration("timeout", defaultTimeout, "time limit for each request, including its retries")
 	must(root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)))
 	must(root.RegisterFlagCompletionFunc("context", completeContext))
 	markFailures(root)

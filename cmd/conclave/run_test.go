@@ -10,6 +10,8 @@ func TestInject(t *testing.T) {
 	runGuide(t, "deliver/run.md", `
 stdout '^app has a password of 48 characters$'
 stdout '^app 48$'
+stdout '^Shop support$'
+stdout '^migrating as app$'
 stdout '^48 /dev/shm/app/PASSWORD$'
 stdout '^user = app$'
 `)
