@@ -125,17 +125,17 @@ func (c *chain) follow(line []byte) *Finding {
 	leaf := tlog.RecordHash(p.leaf)
 	switch {
 	case !ok:
-		return &Finding{Record: n, Reason: "damaged: this is no line of an audit log"}
+		return &Finding{Record: n, Reason: "damaged: not a valid audit log line"}
 	case p.sum != linkTo(leaf):
-		return &Finding{Record: n, Reason: "altered or damaged: its sum does not match"}
+		return &Finding{Record: n, Reason: "altered or damaged: checksum mismatch"}
 	case p.node != c.node:
 		return &Finding{Record: n, Reason: fmt.Sprintf("from the log of node %s", p.node)}
 	case p.n > n:
-		return &Finding{Record: n, Reason: fmt.Sprintf("missing: record %d stands in its place", p.n)}
+		return &Finding{Record: n, Reason: fmt.Sprintf("missing: found record %d instead", p.n)}
 	case p.n < n:
-		return &Finding{Record: n, Reason: fmt.Sprintf("out of place: record %d stands there again", p.n)}
+		return &Finding{Record: n, Reason: fmt.Sprintf("out of order: record %d is repeated here", p.n)}
 	case p.prev != c.last:
-		return &Finding{Record: max(n, 1) - 1, Reason: "altered and given a new sum, or the next one put in: they do not belong together"}
+		return &Finding{Record: max(n, 1) - 1, Reason: "altered with a recomputed checksum, or the next record was inserted: the hash chain is broken"}
 	}
 	c.tree.add(leaf)
 	c.last = p.sum

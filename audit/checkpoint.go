@@ -59,7 +59,7 @@ func ParseCheckpoint(text []byte, verify func(digest, signature []byte) error) (
 		body = n.Text
 	}
 	lines := strings.Split(strings.TrimSuffix(body, "\n"), "\n")
-	bad := fault.New(fault.Invalid, "this is no checkpoint of an audit log")
+	bad := fault.New(fault.Invalid, "not an audit log checkpoint")
 	if len(lines) != 4 {
 		return nil, bad
 	}
@@ -85,7 +85,7 @@ func VerifyKey(public crypto.PublicKey) (func(digest, signature []byte) error, e
 	case ed25519.PublicKey:
 		valid = func(digest, signature []byte) bool { return ed25519.Verify(key, digest, signature) }
 	default:
-		return nil, fault.New(fault.Invalid, "checkpoints are signed with ECDSA or Ed25519 keys, and this is another kind")
+		return nil, fault.New(fault.Invalid, "unsupported key type: checkpoints are signed with ECDSA or Ed25519 keys")
 	}
 	return func(digest, signature []byte) error {
 		if !valid(digest, signature) {

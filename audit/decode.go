@@ -63,7 +63,7 @@ type members []Field
 func (m *members) UnmarshalJSON(object []byte) error {
 	in := json.NewDecoder(bytes.NewReader(object))
 	if t, err := in.Token(); err != nil || t != json.Delim('{') {
-		return errors.New("fields are no object")
+		return errors.New("fields must be an object")
 	}
 	for in.More() {
 		name, err := in.Token()
@@ -76,7 +76,7 @@ func (m *members) UnmarshalJSON(object []byte) error {
 		}
 		text, ok := value.(string)
 		if !ok {
-			return errors.New("a field is no string")
+			return errors.New("a field is not a string")
 		}
 		*m = append(*m, Field{Name: name.(string), Value: text})
 	}

@@ -19,7 +19,7 @@ func lockDir(dir string) (*os.File, error) {
 		}
 	}
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Precondition, "cannot lock the audit log in %s; does the node run already?", dir)
+		return nil, fault.Wrap(err, fault.Precondition, "cannot lock the audit log in %s; is the node already running?", dir)
 	}
 	return d, nil
 }

@@ -107,7 +107,7 @@ func (l *Log) Append(records ...*Record) (Position, error) {
 	for _, r := range records {
 		*line = appendRecord(append((*line)[:0], 0), r)
 		if len(*line) > maxLine-512 {
-			return 0, fault.New(fault.Invalid, "the request is too long for the audit log; send less text outside of values")
+			return 0, fault.New(fault.Invalid, "the request is too large for the audit log; shorten its paths and metadata")
 		}
 		l.mu.Lock()
 		if err := l.ready(); err != nil {
@@ -129,7 +129,7 @@ func (l *Log) ready() error {
 		return err
 	}
 	if len(l.batch.lines) > maxGathered {
-		return fault.New(fault.Unavailable, "the disk of the audit log is too slow for so many requests; try again later")
+		return fault.New(fault.Unavailable, "the audit log disk cannot keep up with the request rate; try again later")
 	}
 	return nil
 }
@@ -182,8 +182,8 @@ func (l *Log) failLocked(cause error) error {
 	if err := l.err.Load(); err != nil {
 		return err
 	}
-	err := fault.Wrap(cause, fault.Unavailable, "the audit log cannot be written, so this node answers nothing; its own log has the cause")
-	l.logger.Error("the audit log cannot be written; the node must be restarted once the disk is in order", "dir", l.dir, "cause", cause)
+	err := fault.Wrap(cause, fault.Unavailable, "the audit log cannot be written, so this node rejects all requests; see the server log")
+	l.logger.Error("the audit log cannot be written; fix the disk and restart the node", "dir", l.dir, "cause", cause)
 	l.err.Store(err)
 	close(l.failed)
 	l.wakeEverybody()

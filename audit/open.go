@@ -56,7 +56,7 @@ func (l *Log) start() error {
 
 func newLog(o Options) (*Log, error) {
 	if !validNode(o.Node) {
-		return nil, fault.New(fault.Invalid, "the id of the node must be made of letters, digits, dot, dash and underscore")
+		return nil, fault.New(fault.Invalid, "the node ID may contain only letters, digits, dots, hyphens and underscores")
 	}
 	l := &Log{
 		due: time.NewTimer(syncEvery), unsynced: true,
@@ -85,7 +85,7 @@ func newLog(o Options) (*Log, error) {
 func (l *Log) resume() (repairs []*Record, err error) {
 	paths, err := segments(l.dir)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Precondition, "cannot read the folder %s of the audit log", l.dir)
+		return nil, fault.Wrap(err, fault.Precondition, "cannot read the audit log directory %s", l.dir)
 	}
 	for ; len(paths) > 0 && l.segment == nil; paths = paths[:len(paths)-1] {
 		path := paths[len(paths)-1]
@@ -141,9 +141,9 @@ func (l *Log) continueSegment(path string) (good int64, end, err error) {
 func (l *Log) own(h *header) error {
 	switch {
 	case h.Node != l.chain.node:
-		return fault.New(fault.Precondition, "it is the log of node %s; give this node a folder of its own", h.Node)
+		return fault.New(fault.Precondition, "the log belongs to node %s; give this node its own directory", h.Node)
 	case h.Cluster != l.cluster:
-		return fault.New(fault.Precondition, "it is the log of another cluster, %q; move it away to begin a new one", h.Cluster)
+		return fault.New(fault.Precondition, "the log belongs to another cluster, %q; move it away to start a new log", h.Cluster)
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func (l *Log) repair(path string, good int64, why error) (*Record, error) {
 	if why != errTorn {
 		level = slog.LevelError
 	}
-	l.logger.Log(context.Background(), level, "the end of the audit log did not hold together and was set aside",
+	l.logger.Log(context.Background(), level, "the end of the audit log was inconsistent and was moved to a separate file",
 		"file", path, "bytes", size, "kept_in", kept, "cause", why)
 	return &Record{
 		Time: time.Now(), Kind: Event, Verb: "repair", Path: "audit/" + filepath.Base(path), Fields: []Field{

@@ -10,13 +10,13 @@ import (
 )
 
 var (
-	errTorn     = errors.New("the last line is unfinished")
-	errNoHeader = errors.New("the file does not begin with the header of an audit log")
+	errTorn     = errors.New("the last line is incomplete")
+	errNoHeader = errors.New("the file does not start with an audit log header")
 )
 
 func errNewer(version int) error {
 	return fault.New(fault.Precondition,
-		"the audit log has format %d, written by a newer version of Conclave; this one knows format %d: use the newer version", version, format)
+		"the audit log has format %d, written by a newer version of Conclave; this version supports format %d: use the newer version", version, format)
 }
 
 // reader follows the lines of one segment.
@@ -56,7 +56,7 @@ func newReader(in io.Reader, before *chain) (*reader, error) {
 		return nil, err
 	}
 	if !honest {
-		return nil, &Finding{Record: h.N, Line: 1, Reason: "altered: it gives a wrong account of the records before it"}
+		return nil, &Finding{Record: h.N, Line: 1, Reason: "altered: it does not match the preceding records"}
 	}
 	return r, nil
 }
@@ -67,7 +67,7 @@ func newReader(in io.Reader, before *chain) (*reader, error) {
 func (r *reader) next() ([]byte, error) {
 	line, err := r.read()
 	if err == bufio.ErrBufferFull {
-		return nil, &Finding{Record: r.chain.tree.size, Line: r.line + 1, Reason: "damaged: its line has no end"}
+		return nil, &Finding{Record: r.chain.tree.size, Line: r.line + 1, Reason: "damaged: the line is not terminated"}
 	}
 	if err != nil {
 		return nil, err

@@ -57,9 +57,9 @@ func (s *segment) check() error {
 	case err != nil:
 		return err
 	case !os.SameFile(open, named):
-		return errors.New("another file has taken its place")
+		return errors.New("the file was replaced")
 	case open.Size() < least || open.Size() > most:
-		return fmt.Errorf("it has %d bytes, not %d: somebody else has cut it or written to it", open.Size(), least)
+		return fmt.Errorf("the file has %d bytes, expected %d: another process truncated or modified it", open.Size(), least)
 	}
 	return nil
 }
@@ -93,19 +93,19 @@ func segments(dir string) ([]string, error) {
 // prepareDir makes the folder, or refuses one that others could write to or have put there.
 func prepareDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fault.Wrap(err, fault.Precondition, "cannot make the folder %s of the audit log", dir)
+		return fault.Wrap(err, fault.Precondition, "cannot create the audit log directory %s", dir)
 	}
 	if err := fsync.Dir(filepath.Dir(dir)); err != nil {
-		return fault.Wrap(err, fault.Precondition, "cannot sync the folder that holds %s", dir)
+		return fault.Wrap(err, fault.Precondition, "cannot sync the parent directory of %s", dir)
 	}
 	info, err := os.Lstat(dir)
 	switch {
 	case err != nil:
-		return fault.Wrap(err, fault.Precondition, "cannot look at the folder %s of the audit log", dir)
+		return fault.Wrap(err, fault.Precondition, "cannot access the audit log directory %s", dir)
 	case !info.IsDir():
-		return fault.New(fault.Precondition, "%s is no folder but a link or a file; give the audit log a folder of its own", dir)
+		return fault.New(fault.Precondition, "%s is a link or a file; the audit log needs its own directory", dir)
 	case info.Mode().Perm()&0o002 != 0 && runtime.GOOS != "windows":
-		return fault.New(fault.Precondition, "everybody may write to %s; the audit log needs a folder of its own: chmod o-w %s", dir, dir)
+		return fault.New(fault.Precondition, "%s is world-writable; the audit log needs a private directory: run chmod o-w %s", dir, dir)
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ func openRegular(path string, flag int) (*os.File, error) {
 		return nil, err
 	}
 	if !named.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is no regular file", path)
+		return nil, fmt.Errorf("%s is not a regular file", path)
 	}
 	f, err := os.OpenFile(path, flag, 0)
 	if err != nil {

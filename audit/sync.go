@@ -109,7 +109,7 @@ func (l *Log) sync() {
 	if end == l.synced.Load() || l.err.Load() != nil {
 		return
 	}
-	defer awake.AfterFunc(l.stalled, func() { l.fail(errors.New("the disk does not answer")) })()
+	defer awake.AfterFunc(l.stalled, func() { l.fail(errors.New("the disk is not responding")) })()
 	if l.Written(context.Background(), Position(end)) != nil {
 		return
 	}

@@ -118,7 +118,7 @@ func filesOf(path string) (files []string, whole bool, err error) {
 		return nil, false, fault.Wrap(err, fault.NotFound, "cannot read %s: %v", path, err)
 	}
 	if len(files) == 0 {
-		return nil, false, fault.New(fault.NotFound, "there is no audit log in %s; a node's is the folder audit in its data directory", path)
+		return nil, false, fault.New(fault.NotFound, "there is no audit log in %s; a node keeps it in the audit directory of its data directory", path)
 	}
 	return files, true, nil
 }
@@ -147,14 +147,14 @@ func (v *verifier) file(path string, last bool) error {
 		v.Unfinished = true
 		return nil
 	case err == errTorn && v.chain != nil:
-		bad = &Finding{Record: v.chain.tree.size, Reason: "missing: the file is cut off"}
+		bad = &Finding{Record: v.chain.tree.size, Reason: "missing: the file is truncated"}
 	case err == errNoHeader && (v.chain != nil || v.whole):
 		bad = &Finding{Line: 1, Reason: "damaged: " + err.Error()}
 		if v.chain != nil {
 			bad.Record = v.chain.tree.size
 		}
 	case err == errTorn, err == errNoHeader:
-		return fault.New(fault.Invalid, "%s does not begin as an audit log does", path)
+		return fault.New(fault.Invalid, "%s does not start with an audit log header", path)
 	default:
 		return err
 	}
@@ -197,7 +197,7 @@ func (v *verifier) begin(r *reader) error {
 	v.chain, v.Node, v.First = r.chain, h.Node, h.N
 	for _, c := range v.against {
 		if c.Node != h.Node {
-			return &Finding{Record: h.N, Reason: fmt.Sprintf("from the log of node %s, while the checkpoint is of node %s: the logs were swapped", h.Node, c.Node)}
+			return &Finding{Record: h.N, Reason: fmt.Sprintf("from the log of node %s, but the checkpoint is for node %s: the logs were swapped", h.Node, c.Node)}
 		}
 	}
 	// What lies before a single file is out of sight, and so are checkpoints of it.
@@ -207,7 +207,7 @@ func (v *verifier) begin(r *reader) error {
 	}
 	// Whoever has a checkpoint of just the files before has them, or has had them.
 	if v.whole && v.Proven < h.N {
-		return &Finding{Upto: h.N - 1, Reason: "missing: if their files were moved elsewhere, verify them there with --save, and these with that --checkpoint"}
+		return &Finding{Upto: h.N - 1, Reason: "missing: if the files were moved, verify them with --save, then verify these files with that --checkpoint"}
 	}
 	return nil
 }
@@ -218,7 +218,7 @@ func (v *verifier) compare(t *tree) error {
 		c := v.against[0]
 		if t.root() != c.Root {
 			return &Finding{Record: v.Proven, Upto: max(c.Size, 1) - 1, Reason: fmt.Sprintf(
-				"not what the checkpoint of %s saw: altered, and all that follows made to fit", appendTime(nil, c.Time))}
+				"does not match the checkpoint of %s: altered, and the rest of the chain was recomputed", appendTime(nil, c.Time))}
 		}
 		v.Proven = t.size
 		v.against = v.against[1:]
@@ -232,9 +232,9 @@ func (v *verifier) missing() error {
 		return nil
 	}
 	c := v.against[len(v.against)-1]
-	reason := "missing: the end was cut off, or an older copy put back"
+	reason := "missing: the log was truncated or replaced with an older copy"
 	if !v.whole {
-		reason += "; if other files follow this one, check their folder"
+		reason += "; if later files exist, verify the whole directory"
 	}
 	return &Finding{Record: v.chain.tree.size, Upto: c.Size - 1, Reason: reason}
 }

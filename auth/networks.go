@@ -12,7 +12,7 @@ import (
 func CheckNetworks(field string, cidrs []string) error {
 	for _, s := range cidrs {
 		if _, err := engine.Network(s); err != nil {
-			return fault.New(fault.Invalid, "%s are networks like 10.0.0.0/8 or 2001:db8::/32", field)
+			return fault.New(fault.Invalid, "%s must be CIDR blocks such as 10.0.0.0/8 or 2001:db8::/32", field)
 		}
 	}
 	return nil

@@ -16,7 +16,7 @@ func Read[T proto.Message](tx engine.Tx, path string, empty T) (T, bool, error) 
 	r, ok, err := tx.Get(path)
 	if err == nil && ok {
 		if err = proto.Unmarshal(r.Value, empty); err != nil {
-			err = fault.Wrap(err, fault.Internal, "a stored record does not decode: a newer version wrote it, or it is damaged")
+			err = fault.Wrap(err, fault.Internal, "cannot decode a stored record: it was written by a newer version or is damaged")
 		}
 	}
 	return empty, ok, err
@@ -48,7 +48,7 @@ var name = regexp.MustCompile(`^\w([\w.-]{0,126}\w)?$`)
 // case are those of two roles, so a rule for the path of one is not evaded by another case.
 func CheckName(s string) error {
 	if !name.MatchString(s) {
-		return fault.New(fault.Invalid, "a name has up to 128 letters, digits and . _ - without a dot or hyphen at either end")
+		return fault.New(fault.Invalid, "a name must have at most 128 letters, digits and . _ - and cannot start or end with a dot or hyphen")
 	}
 	return nil
 }

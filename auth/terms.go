@@ -44,25 +44,25 @@ func CheckTerms(t Terms) error {
 		return err
 	}
 	if slices.ContainsFunc(t.GetTokenPolicies(), func(name string) bool { return strings.EqualFold(name, "root") }) {
-		return fault.New(fault.Invalid, "no auth method gives the policy root")
+		return fault.New(fault.Invalid, "auth methods cannot grant the root policy")
 	}
 	if slices.ContainsFunc(t.GetTokenPolicies(), func(name string) bool { return !engine.IsPolicyName(strings.ToLower(name)) }) {
-		return fault.New(fault.Invalid, "token_policies has what is no name of a policy: those have up to %d letters, digits and - _ . : @ /, and begin with a letter or digit", engine.MaxPolicyName)
+		return fault.New(fault.Invalid, "token_policies contains an invalid policy name: a name must have at most %d letters, digits and - _ . : @ /, and start with a letter or digit", engine.MaxPolicyName)
 	}
 	if max(t.GetTokenTtl(), t.GetTokenMaxTtl(), t.GetTokenExplicitMaxTtl(), t.GetTokenPeriod()) > engine.Century {
-		return fault.New(fault.Invalid, "a token lives at most a hundred years")
+		return fault.New(fault.Invalid, "a token TTL must be at most 100 years")
 	}
 	if t.GetTokenMaxTtl() != 0 && t.GetTokenTtl() > t.GetTokenMaxTtl() {
-		return fault.New(fault.Invalid, "token_ttl is at most token_max_ttl")
+		return fault.New(fault.Invalid, "token_ttl cannot exceed token_max_ttl")
 	}
 	switch t.GetTokenType() {
 	case "", "default", "service", "default-service":
 	case "batch", "default-batch":
 		if t.GetTokenPeriod() != 0 || t.GetTokenNumUses() != 0 {
-			return fault.New(fault.Invalid, "a batch token has neither a period nor a number of uses")
+			return fault.New(fault.Invalid, "a batch token cannot have a period or a use limit")
 		}
 	default:
-		return fault.New(fault.Invalid, `token_type is "default", "service" or "batch"`)
+		return fault.New(fault.Invalid, `token_type must be "default", "service" or "batch"`)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func TermsOf[T proto.Message](terms func(record T) Terms) func(engine.Tx, string
 	return func(tx engine.Tx, role string) (*engine.Login, error) {
 		record, ok, err := Read(tx, role, empty[T]())
 		if err != nil || !ok {
-			return nil, fault.Wrap(err, fault.NotFound, "the role or user is not there any more")
+			return nil, fault.Wrap(err, fault.NotFound, "the role or user no longer exists")
 		}
 		return Grant(terms(record)), nil
 	}

@@ -35,7 +35,7 @@ func (a *alarms) clear(key string) {
 	defer a.mu.Unlock()
 	if _, known := a.now[key]; known {
 		delete(a.now, key)
-		a.log.Info("the alarm is over", "alarm", key)
+		a.log.Info("alarm cleared", "alarm", key)
 	}
 }
 

@@ -218,7 +218,7 @@ func (t *leadership) checkClocks(members []member, middle time.Duration) {
 			p.clockOff.Store(off)
 		}
 		if off {
-			t.alarms.raise("clock/"+string(m.ID), "the clock of %s is %v off; set it right (NTP), until then the node may not lead",
+			t.alarms.raise("clock/"+string(m.ID), "the clock of %s is off by %v; the node cannot become leader until its clock is corrected (NTP)",
 				nameOf(m.ID), (m.wall - middle).Round(100*time.Millisecond))
 		} else {
 			t.alarms.clear("clock/" + string(m.ID))
@@ -226,10 +226,10 @@ func (t *leadership) checkClocks(members []member, middle time.Duration) {
 	}
 	switch ahead := n.Ahead(); {
 	case !t.timed:
-		n.alarms.raise("time", "the clocks of the voters differ by more than %v and nobody knows the time; set them right (NTP)", tolerance)
+		n.alarms.raise("time", "the clocks of the voters differ by more than %v, so cluster time cannot be determined; synchronize them (NTP)", tolerance)
 	case ahead > tolerance:
-		n.alarms.raise("time", "the time of the cluster is %v ahead of its clocks; it runs a little slower until they meet, which takes %v; "+
-			"'conclave operator set-time-back' does it at once", ahead.Round(100*time.Millisecond), (maxSlew * ahead).Round(time.Hour))
+		n.alarms.raise("time", "cluster time is %v ahead of the node clocks; it runs slightly slower until they match, "+
+			"which takes %v; 'conclave operator set-time-back' corrects it immediately", ahead.Round(100*time.Millisecond), (maxSlew * ahead).Round(time.Hour))
 	default:
 		n.alarms.clear("time")
 	}

@@ -101,7 +101,7 @@ func (t *leadership) sentence(m *member, split, differs bool) {
 	if flags == flagJudged {
 		t.alarms.clear("state/" + string(m.ID))
 	} else if !m.self {
-		t.alarms.raise("state/"+string(m.ID), "the state of %s is not that of the other voters at entry %d; remove it and let it join anew",
+		t.alarms.raise("state/"+string(m.ID), "the state of %s differs from the other voters at entry %d; remove the node and join it again",
 			nameOf(m.ID), m.checkpoint)
 	}
 }
@@ -110,9 +110,9 @@ func (t *leadership) sentence(m *member, split, differs bool) {
 func (n *Node) judge(flags uint8) {
 	switch {
 	case flags&flagSplit != 0:
-		n.doubt("the states of the voters differ and none has a majority; the cluster answers nothing until an operator has restored it")
+		n.doubt("the states of the voters differ and no state has a quorum; the cluster rejects all requests until an operator restores it")
 	case flags&flagDiffers != 0:
-		n.doubt("the state of this node differs from that of the others; remove it and let it join anew")
+		n.doubt("the state of this node differs from the other nodes; remove the node and join it again")
 	default:
 		n.doubt("")
 	}

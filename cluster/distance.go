@@ -55,7 +55,7 @@ func (t *leadership) checkDistance(m *member) {
 		t.alarms.clear(key)
 		return
 	}
-	t.alarms.raise(key, "%s takes %v to answer; set election_timeout to %v on all nodes, or short stalls of the links will cost elections",
+	t.alarms.raise(key, "%s takes %v to respond; set election_timeout to %v on all nodes, or brief network stalls will trigger elections",
 		nameOf(m.ID), m.trip.Round(10*time.Millisecond), (3*m.trip + time.Second).Truncate(time.Second))
 }
 
@@ -123,7 +123,7 @@ func (n *Node) missLeader() {
 		n.alarms.clear("leader")
 		return
 	}
-	n.alarms.raise("leader", "no node leads the cluster; most of them must run, and answer each other within a third of election_timeout (%v)", n.cfg.Election)
+	n.alarms.raise("leader", "the cluster has no leader; a quorum of nodes must be running and respond to each other within a third of election_timeout (%v)", n.cfg.Election)
 }
 
 func (inst *instance) setTimeouts(silence, election time.Duration) {

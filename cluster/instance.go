@@ -115,7 +115,7 @@ func (inst *instance) start(conf *raft.Config, logs raft.LogStore, n *Node) (err
 		}
 		if err != nil {
 			err = fault.Wrap(err, fault.Internal,
-				"the log and the snapshots in %s do not fit together; remove this node and let it join anew", n.cfg.Dir)
+				"the log and the snapshots in %s are inconsistent; remove this node and join it again", n.cfg.Dir)
 		}
 	}()
 	inst.Raft, err = raft.NewRaft(conf, inst.state, logs, n.store, n.snapshots, inst.wire)
@@ -147,7 +147,7 @@ func (inst *instance) reload(change func(*raft.ReloadableConfig)) {
 		return
 	}
 	if err := inst.ReloadConfig(after); err != nil {
-		inst.log.Error("cannot change the configuration of Raft", "error", err)
+		inst.log.Error("cannot change the Raft configuration", "error", err)
 	}
 }
 

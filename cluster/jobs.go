@@ -62,7 +62,7 @@ func (n *Node) runJob(ctx context.Context, job *Job, term uint64) {
 	}
 	end()
 	defer awake.AfterFunc(n.cfg.JobEnd, func() {
-		n.cfg.Fatal(fault.New(fault.Internal, "the job %s still runs %v after its term", job.Name, n.cfg.JobEnd))
+		n.cfg.Fatal(fault.New(fault.Internal, "the job %s is still running %v after its term ended", job.Name, n.cfg.JobEnd))
 	})()
 	<-done
 }
@@ -80,8 +80,8 @@ func (n *Node) repeat(ctx context.Context, job *Job, term uint64) {
 		if time.Since(began) > lastRetry {
 			pause = firstRetry
 		}
-		n.log.Error("a job has failed", "job", job.Name, "term", term, "again in", pause, "error", fault.Detail(err))
-		n.alarms.raise(key, "the job %s fails; the log of %s says why", job.Name, nameOf(n.cfg.ID))
+		n.log.Error("a job failed", "job", job.Name, "term", term, "again in", pause, "error", fault.Detail(err))
+		n.alarms.raise(key, "the job %s is failing; see the server log of %s", job.Name, nameOf(n.cfg.ID))
 		sleep.For(ctx, pause)
 	}
 }

@@ -46,7 +46,7 @@ const (
 
 // errStuck is hashicorp/raft#696: a transfer that loses its term at the wrong moment is never over,
 // and the node refuses writes whenever it leads again. Only a new raft.Raft forgets it.
-var errStuck = errors.New("a leadership transfer that is long over keeps Raft from writing")
+var errStuck = errors.New("a stale leadership transfer is blocking Raft writes")
 
 // lead does what a leader has to do until the term is over or ctx ends. It reports whether Raft
 // must start anew.
@@ -72,7 +72,7 @@ func (n *Node) lead(ctx context.Context, inst *instance, term uint64) (stuck boo
 	if ctx.Err() != nil {
 		t.transferBeforeStop()
 	}
-	n.log.Info("no longer leading", "term", term)
+	n.log.Info("no longer the leader", "term", term)
 	return errors.Is(err, errStuck)
 }
 

@@ -37,9 +37,9 @@ func (n *Node) keepMembers(ctx context.Context, _ uint64) error {
 			continue
 		}
 		pause = beat / 2 // more changes may follow
-		n.log.Info("changing the members", "change", c.what, "member", c.id)
+		n.log.Info("changing cluster membership", "change", c.what, "member", c.id)
 		if err := n.change(ctx, c); err != nil && ctx.Err() == nil {
-			n.log.Warn("the members are as before; trying again", "change", c.what, "member", c.id, "error", fault.Detail(err))
+			n.log.Warn("the membership change failed; retrying", "change", c.what, "member", c.id, "error", fault.Detail(err))
 		}
 	}
 	return nil
@@ -107,7 +107,7 @@ func departure(members []member, m *member, wanted []Member) change {
 		}
 		return change{what: resign, id: m.ID}
 	case m.votes() && !majorityWithout(members, m.ID):
-		return change{id: m.ID, hindered: "without it, too few of the other voters answer; bring them back or remove them first"}
+		return change{id: m.ID, hindered: "the remaining voters would have no quorum; restart or remove the unreachable voters first"}
 	case stays:
 		return change{what: demote, id: m.ID}
 	}

@@ -120,7 +120,7 @@ func (n *Node) Bootstrap() error {
 	self := raft.Server{ID: raft.ServerID(n.cfg.ID), Address: raft.ServerAddress(n.cfg.ID)}
 	err := raft.BootstrapCluster(n.raftConfig(), n.store, n.store, n.snapshots, nil, raft.Configuration{Servers: []raft.Server{self}})
 	if errors.Is(err, raft.ErrCantBootstrap) {
-		return fault.Wrap(err, fault.Precondition, "this node belongs to a cluster already; to start over, empty its data directory except for the folder audit")
+		return fault.Wrap(err, fault.Precondition, "this node already belongs to a cluster; to start over, empty its data directory except for the audit directory")
 	}
 	return err
 }
@@ -157,7 +157,7 @@ func (n *Node) Run(ctx context.Context) error {
 		if mend == nil {
 			continue
 		}
-		n.log.Warn("starting Raft anew")
+		n.log.Warn("restarting Raft")
 		if err := mend(); err != nil {
 			return err
 		}

@@ -200,7 +200,7 @@ func (t *leadership) listen(members []member) {
 	for _, m := range members {
 		t.checkDistance(&m)
 		if key := "alarms/" + string(m.ID); m.alarmed && !m.self {
-			t.alarms.raise(key, "%s has alarms of its own; with CONCLAVE_ADDR set to it 'conclave operator status' tells them", nameOf(m.ID))
+			t.alarms.raise(key, "%s has its own alarms; to see them, run 'conclave operator status' with CONCLAVE_ADDR set to that node", nameOf(m.ID))
 		} else {
 			t.alarms.clear(key)
 		}
@@ -209,7 +209,7 @@ func (t *leadership) listen(members []member) {
 		case m.self || m.fresh():
 			t.alarms.clear(key)
 		case time.Since(t.began) > longSilence:
-			t.alarms.raise(key, "%s does not answer; start it, or remove it if it is lost", nameOf(m.ID))
+			t.alarms.raise(key, "%s is not responding; start it, or remove it if it is permanently lost", nameOf(m.ID))
 		}
 	}
 }

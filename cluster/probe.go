@@ -78,7 +78,7 @@ const (
 	answerWithin = 2 * time.Second
 )
 
-var errOutOfStep = errors.New("an answer to another question")
+var errOutOfStep = errors.New("the response does not match the probe")
 
 // line is a stream on which one goroutine asks a member one question at a time. It opens the stream
 // when there is none.

@@ -155,7 +155,7 @@ func (n *Node) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error) {
 		return p.verdict, p.err
 	default:
 	}
-	return fsm.Verdict{}, fault.Wrap(ctx.Err(), fault.Unknown, "no answer in time; the change may have been made: read before you repeat it")
+	return fsm.Verdict{}, fault.Wrap(ctx.Err(), fault.Unknown, "the request timed out; the change may have been applied: check before you retry")
 }
 
 // propose puts what waits into one entry after the other. When ctx ends it leaves nobody without an
@@ -232,7 +232,7 @@ func (n *Node) apply(txns []fsm.Txn) ([]fsm.Verdict, error) {
 	verdicts, ok := f.Response().([]fsm.Verdict)
 	if !ok {
 		err, _ := f.Response().(error)
-		return nil, fault.Wrap(err, fault.Unknown, "this node can no longer follow the log; ask another one whether the change was made")
+		return nil, fault.Wrap(err, fault.Unknown, "this node can no longer apply the log; check on another node whether the change was applied")
 	}
 	return verdicts, nil
 }
@@ -243,5 +243,5 @@ func explain(err error) error {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return fault.Wrap(err, errNoLeader.Kind, "%s", errNoLeader.Msg)
 	}
-	return fault.Wrap(err, fault.Unknown, "the leader changed meanwhile; the change may have been made: read before you repeat it")
+	return fault.Wrap(err, fault.Unknown, "the leader changed during the request; the change may have been applied: check before you retry")
 }

@@ -134,10 +134,10 @@ const (
 )
 
 var (
-	errStopped  = fault.New(fault.Unavailable, "this node is not running; ask another one")
-	errNoLeader = fault.New(fault.Unavailable, "the cluster has no leader that a majority of its members can reach; try again in a moment")
+	errStopped  = fault.New(fault.Unavailable, "this node is not running; use another node")
+	errNoLeader = fault.New(fault.Unavailable, "the cluster has no leader that a quorum of its members can reach; try again in a moment")
 	errElected  = fault.New(fault.Unavailable,
-		"this node has been elected and does not lead yet; if that lasts, see to it that most nodes run and that their clocks are right (NTP)")
+		"this node was elected but is not active yet; if this persists, check that a quorum of nodes is running and that their clocks are correct (NTP)")
 )
 
 // barrier makes one attempt to learn an index that covers every write acknowledged before this

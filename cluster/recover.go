@@ -94,7 +94,7 @@ func (n *Node) Recover(ctx context.Context, after Position, txn fsm.Txn) error {
 	select {
 	case n.recoveries <- r:
 	case <-ctx.Done():
-		return fault.New(fault.Precondition, "this node leads or is stopping, so there is nothing to recover")
+		return fault.New(fault.Precondition, "this node is the leader or is stopping, so there is nothing to recover")
 	}
 	return <-r.done
 }
@@ -103,7 +103,7 @@ func (n *Node) Recover(ctx context.Context, after Position, txn fsm.Txn) error {
 func (n *Node) recover(r recovery) error {
 	at, err := n.Position()
 	if err == nil && at != r.after {
-		err = fault.New(fault.Precondition, "the log of this node has grown, so the cluster has had a leader again; check 'conclave operator status'")
+		err = fault.New(fault.Precondition, "the log of this node has new entries, so the cluster has elected a leader again; check 'conclave operator status'")
 	}
 	if err == nil {
 		alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.cfg.ID), Address: raft.ServerAddress(n.cfg.ID)}}}

@@ -33,7 +33,7 @@ func (n *Node) tailDiverges() bool {
 
 // dropLog forgets the log; the snapshot stands for all of it that was committed.
 func (n *Node) dropLog() error {
-	n.log.Warn("the log ends in entries that were never committed; dropping it")
+	n.log.Warn("the log ends in uncommitted entries; discarding it")
 	first, err := n.store.FirstIndex()
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (s *sender) needy() raft.ServerID {
 // keepLog tells of a member that cannot follow. More of the log is kept meanwhile, see boundTail.
 func (t *leadership) keepLog() {
 	if id := t.instance.wire.needy(); id != "" {
-		t.alarms.raise("snapshots", "%s was sent %d snapshots within %v; the leader keeps more of its log until it can follow", nameOf(id), tooMany, aWhile)
+		t.alarms.raise("snapshots", "%s was sent %d snapshots within %v; the leader retains more of its log until the node catches up", nameOf(id), tooMany, aWhile)
 	} else {
 		t.alarms.clear("snapshots")
 	}

@@ -15,7 +15,7 @@ func (n *Node) Shred(index uint64) error {
 	for n.snapshots.since(index) < 2 {
 		inst, done := n.use()
 		if inst == nil {
-			return fault.New(fault.Unavailable, "Raft does not run")
+			return fault.New(fault.Unavailable, "Raft is not running")
 		}
 		before := n.snapshots.since(index)
 		err := inst.Snapshot().Error()
@@ -24,7 +24,7 @@ func (n *Node) Shred(index uint64) error {
 			return err
 		}
 		if n.snapshots.since(index) == before {
-			return fault.New(fault.Unavailable, "the newest snapshot is older than what it should show")
+			return fault.New(fault.Unavailable, "the newest snapshot does not include the required entry")
 		}
 	}
 	if err := n.snapshots.remove(index); err != nil {

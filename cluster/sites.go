@@ -124,7 +124,7 @@ func (t *leadership) leadWherePreferred(ctx context.Context, nodes []placement.N
 		return
 	}
 	if _, err := n.Transfer(ctx, nodes[i].ID); err != nil && ctx.Err() == nil {
-		n.log.Warn("the leader stays outside of the preferred datacenter for now", "error", fault.Detail(err))
+		n.log.Warn("the leader remains outside the preferred datacenter for now", "error", fault.Detail(err))
 	}
 }
 
@@ -145,10 +145,10 @@ func (tr troubles) check(a *alarms, nodes []placement.Node) {
 		critical = append(critical, cmp.Or(s.Name(), "the nodes without a label"))
 	}
 	if critical != nil {
-		texts["sites"] = fmt.Sprintf("the loss of %s would stop the cluster; bring lost nodes back, or add nodes in other sites", strings.Join(critical, " or "))
+		texts["sites"] = fmt.Sprintf("the loss of %s would stop the cluster; restart failed nodes, or add nodes in other locations", strings.Join(critical, " or "))
 	}
 	if misplaced(nodes) {
-		texts["preferred"] = "the leader is not in the preferred datacenter; a node there must answer steadily, be unsealed and have a vote, or change it with 'conclave operator prefer'"
+		texts["preferred"] = "the leader is not in the preferred datacenter; a node there must be a healthy, unsealed voter, or change the datacenter with 'conclave operator prefer'"
 	}
 	for key, text := range texts {
 		switch since, known := tr[key]; {

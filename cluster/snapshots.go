@@ -157,7 +157,7 @@ func (s *snapshots) clean(before uint64) error {
 		}
 		switch old := index < before; {
 		case s.writing[name] && old:
-			return fault.New(fault.Unavailable, "a snapshot from before is still being written")
+			return fault.New(fault.Unavailable, "an earlier snapshot is still being written")
 		case s.writing[name] || !partial && !old:
 			continue
 		}

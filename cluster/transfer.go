@@ -44,7 +44,7 @@ func (n *Node) Transfer(ctx context.Context, to string) (string, error) {
 			return leader, nil
 		}
 	}
-	return "", fault.New(fault.Unavailable, "this node no longer leads, and does not know yet who does; ask again in a moment")
+	return "", fault.New(fault.Unavailable, "this node is no longer the leader, and the new leader is not known yet; try again in a moment")
 }
 
 func (n *Node) notLeading() error {
@@ -54,7 +54,7 @@ func (n *Node) notLeading() error {
 	case n.cfg.ID:
 		return errElected
 	default:
-		return fault.New(fault.Unavailable, "this node does not lead; ask %s", leader)
+		return fault.New(fault.Unavailable, "this node is not the leader; send the request to %s", leader)
 	}
 }
 
@@ -107,11 +107,11 @@ func (t *leadership) transferBeforeStop() {
 }
 
 func (t *leadership) transferTo(to raft.Server) error {
-	t.node.log.Info("handing leadership over", "to", to.ID)
+	t.node.log.Info("transferring leadership", "to", to.ID)
 	// What is under way now would have an unknown outcome.
 	defer t.node.queue.hold(t.node.election() / 4)()
 	if err := t.instance.LeadershipTransferToServer(to.ID, to.Address).Error(); err != nil {
-		return fault.Wrap(err, fault.Unavailable, "%s did not take over in time; this node still leads", to.ID)
+		return fault.Wrap(err, fault.Unavailable, "%s did not take over in time; this node is still the leader", to.ID)
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func successor(members []member, name string) (raft.Server, error) {
 		switch {
 		case name != "" && !named(string(m.ID), name):
 		case name != "" && !(m.votes() && m.fresh() && m.ready):
-			return m.Server, fault.New(fault.Precondition, "%s cannot lead now: it must have a vote, answer, be unsealed and have the right time", m.ID)
+			return m.Server, fault.New(fault.Precondition, "%s cannot become leader: it must be a reachable, unsealed voter with a correct clock", m.ID)
 		case m.self || !m.votes() || !m.fresh() || !m.ready:
 		case best == nil || best.full && !m.full || best.full == m.full && m.index > best.index:
 			best = m
@@ -163,5 +163,5 @@ func successor(members []member, name string) (raft.Server, error) {
 	case name != "":
 		return raft.Server{}, fault.New(fault.NotFound, "there is no member %s", name)
 	}
-	return raft.Server{}, fault.New(fault.Precondition, "no other member can lead now: each is sealed, without a vote, or does not answer")
+	return raft.Server{}, fault.New(fault.Precondition, "no other member can become leader: each is sealed, unreachable or not a voter")
 }

@@ -87,7 +87,7 @@ func (n *Node) boundLog(ctx context.Context) {
 		}
 		n.boundTail(inst, limit/2)
 		if n.snapshots.hurt() {
-			n.log.Error("a snapshot is damaged, and a new one takes its place; see whether the disk fails", "dir", n.cfg.Dir)
+			n.log.Error("replacing a damaged snapshot; check the disk for failures", "dir", n.cfg.Dir)
 		} else if inst.state.volume.since(index) < max(limit, size) {
 			continue
 		}
@@ -97,7 +97,7 @@ func (n *Node) boundLog(ctx context.Context) {
 		}
 		err := inst.Snapshot().Error()
 		if pause = beat; err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
-			n.log.Warn("the log has grown, but there is no snapshot to replace it", "error", err)
+			n.log.Warn("the log has grown, but no snapshot is available to compact it", "error", err)
 			pause = 10 * time.Second
 		}
 	}

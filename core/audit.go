@@ -36,9 +36,9 @@ type recorded struct {
 }
 
 var (
-	errAudit  = fault.New(fault.Unavailable, "the audit log cannot be written, so nothing is answered; the node's log has the cause")
+	errAudit  = fault.New(fault.Unavailable, "the audit log cannot be written, so the request was rejected; see the server log")
 	errUnsaid = fault.New(fault.Unknown,
-		"the audit log cannot be written, so nothing is answered, but the change may have been made: read before you repeat it; the node's log has the cause")
+		"the audit log cannot be written, so the response is withheld, but the change may have been applied: check before you retry; see the server log")
 )
 
 // announce writes the request records before a change is proposed: a request without a response has
@@ -80,7 +80,7 @@ func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
 		if err != nil {
 			response.Error = fault.KindOf(err).String()
 			if fault.Is(err, fault.Internal) {
-				c.core.cfg.Logger.Error("a request has failed", "id", c.request.ID, "cause", fault.Detail(err))
+				c.core.cfg.Logger.Error("a request failed", "id", c.request.ID, "cause", fault.Detail(err))
 			}
 		} else if revision > 0 {
 			response.Revision = strconv.FormatUint(revision, 10)

@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	errNotWhole = fault.New(fault.Unauthenticated, "this is no token: a part of it is missing or mistyped")
+	errNotWhole = fault.New(fault.Unauthenticated, "the token is malformed: part of it is missing or mistyped")
 	errRevoked  = fault.New(fault.Unauthenticated, "the certificate is revoked")
 )
 
@@ -132,7 +132,7 @@ func (c *Core) mayReset(r *Request) error {
 			return nil
 		}
 	}
-	return fault.New(fault.Denied, "only an operator makes the cluster forget the shares that it was given")
+	return fault.New(fault.Denied, "only an operator can reset the unseal progress")
 }
 
 // placeOf finds the namespace of a request. Its path may begin with more of it, and a call about

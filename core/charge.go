@@ -63,7 +63,7 @@ func (c *call) spend(a *attempt) error {
 	left, cost := c.identity.Token.Uses, uint32(len(c.request.Ops))
 	switch {
 	case left < cost:
-		return fault.New(fault.Denied, "the token can be used %d more times, and this call would need %d", left, cost)
+		return fault.New(fault.Denied, "the token has %d uses left, but this request needs %d", left, cost)
 	case left == cost:
 		tx.Delete(path)
 		return nil

@@ -20,7 +20,7 @@ func (c *Core) builtInMounts() map[string]*mount.Mount {
 		}
 		all[path] = m
 	}
-	add("sys", &engine.Engine{Type: "sys", Summary: "operates a namespace", Routes: c.sysRoutes()})
+	add("sys", &engine.Engine{Type: "sys", Summary: "manages a namespace", Routes: c.sysRoutes()})
 	for _, d := range c.domains {
 		for path, e := range d.Mounts {
 			add(path, e)

@@ -83,7 +83,7 @@ func (c *Core) self() string { return member.ServerID(c.cfg.ID, c.cfg.Incarnatio
 func (c *Core) relay(ctx context.Context, r *Request, k *keys.Keys) (*peerv1.ForwardResponse, error) {
 	leader := c.node.Leader()
 	if leader == "" || leader == c.self() {
-		return nil, fault.New(fault.Unavailable, "the cluster has no leader at the moment; a majority of its nodes must be up")
+		return nil, fault.New(fault.Unavailable, "the cluster has no leader; a quorum of its nodes must be running")
 	}
 	if r.Ops[0].Path != "sys/leader" { // that is answered by who leads no more
 		var done func()
@@ -142,7 +142,7 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *keys.Keys
 	}
 	w, err := c.cfg.Peers.Forward(ctx, server, message)
 	if err == nil && len(w.Results) == 0 {
-		err = fault.New(fault.Unknown, "the leader gave no answer; the write may or may not have taken effect: read before you repeat it")
+		err = fault.New(fault.Unknown, "the leader did not respond; the write may or may not have taken effect: check before you retry")
 	}
 	return w, err
 }
@@ -180,7 +180,7 @@ func (c *Core) exchange(message proto.Message, send func(*Request, *keys.Keys) (
 func (c *Core) Forwarded(ctx context.Context, message *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
 	wire := new(peerv1.Call)
 	if err := proto.Unmarshal(message.Call, wire); err != nil || len(wire.Ops) == 0 {
-		return nil, fault.Wrap(err, fault.Invalid, "a forwarded call does not decode")
+		return nil, fault.Wrap(err, fault.Invalid, "cannot decode a forwarded request")
 	}
 	r, err := fromPeer(wire)
 	if err != nil {
@@ -234,21 +234,21 @@ func fromPeer(w *peerv1.Call) (*Request, error) {
 	if len(w.Certificate) > 0 {
 		cert, err := x509.ParseCertificate(w.Certificate)
 		if err != nil {
-			return nil, fault.Wrap(err, fault.Invalid, "a forwarded certificate does not parse")
+			return nil, fault.Wrap(err, fault.Invalid, "cannot parse a forwarded certificate")
 		}
 		r.Certificate = cert
 	}
 	for _, der := range w.Chain {
 		cert, err := x509.ParseCertificate(der)
 		if err != nil {
-			return nil, fault.Wrap(err, fault.Invalid, "a forwarded certificate does not parse")
+			return nil, fault.Wrap(err, fault.Invalid, "cannot parse a forwarded certificate")
 		}
 		r.Chain = append(r.Chain, cert)
 	}
 	for i, op := range w.Ops {
 		input, err := op.Input.UnmarshalNew()
 		if err != nil {
-			return nil, fault.Wrap(err, fault.Invalid, "a forwarded message is of an unknown type: upgrade all nodes to one version")
+			return nil, fault.Wrap(err, fault.Invalid, "a forwarded message has an unknown type: upgrade all nodes to the same version")
 		}
 		r.Ops[i] = Op{Verb: engine.Verb(op.Verb), Path: op.Path, Input: input}
 		if op.AliasVerb != "" {

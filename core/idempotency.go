@@ -50,7 +50,7 @@ func (c *call) repeated(a *attempt) bool {
 		return true
 	}
 	if !bytes.Equal(stored.Request, c.digest()) {
-		a.err, a.certain = fault.New(fault.Invalid, "the idempotency key belongs to another request; use a new one for each write"), true
+		a.err, a.certain = fault.New(fault.Invalid, "the idempotency key belongs to another request; use a new key for each write"), true
 		return true
 	}
 	a.repeated = true
@@ -115,7 +115,7 @@ func (c *call) refusal(a *attempt) error {
 	if !c.overtakes() || a.repeated || a.certain || !fault.KindOf(a.err).Final() {
 		return a.err
 	}
-	return fault.Wrap(a.err, fault.Unknown, "an earlier attempt at this write may or may not take effect: read before you repeat it (%v)", a.err)
+	return fault.Wrap(a.err, fault.Unknown, "an earlier attempt at this write may or may not take effect: check before you retry (%v)", a.err)
 }
 
 // digest is the same for the same operations whose answers go the same way: in clear or wrapped. It

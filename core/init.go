@@ -37,7 +37,7 @@ func CheckInit(in *conclavev1.InitRequest) error {
 		return err
 	}
 	if _, err := x509.ParseCertificateRequest(in.CertificateRequest); err != nil {
-		return fault.Wrap(err, fault.Invalid, "the first operator's certificate request does not parse")
+		return fault.Wrap(err, fault.Invalid, "cannot parse the first operator's certificate request")
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func (c *Core) Init(ctx context.Context, f InitConfig) (*conclavev1.InitResponse
 		},
 	}
 	if verdict, err := c.node.Propose(ctx, begin); err != nil || !verdict.Committed() {
-		return nil, fault.Wrap(err, fault.Precondition, "the cluster exists already")
+		return nil, fault.Wrap(err, fault.Precondition, "the cluster is already initialized")
 	}
 	if err := c.open(root, ring); err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 	}
 	verdict, err := c.node.Propose(ctx, tx.Txn())
 	if err != nil || !verdict.Committed() {
-		return fault.Wrap(err, fault.Unavailable, "the first records could not be written; empty the data directory except for the folder audit, and start again")
+		return fault.Wrap(err, fault.Unavailable, "the initial records could not be written; empty the data directory except for the audit directory, and start again")
 	}
 	return c.note("init")
 }

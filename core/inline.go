@@ -87,9 +87,9 @@ func (c *call) recognise(ctx context.Context, at *state.Chain, now time.Time) (i
 	all := c.core.vouchers(at, path)
 	switch {
 	case len(all) == 0 && c.request.Method == "":
-		return nil, "", fault.New(fault.Unauthenticated, "the certificate was not issued by this cluster, and there is no auth method at %s that could take it", usualMethod)
+		return nil, "", fault.New(fault.Unauthenticated, "the certificate was not issued by this cluster, and no auth method is enabled at %s to verify it", usualMethod)
 	case len(all) == 0:
-		return nil, "", fault.New(fault.Unauthenticated, "there is no auth method at this path that takes calls without a token")
+		return nil, "", fault.New(fault.Unauthenticated, "no auth method at this path supports inline authentication")
 	case c.request.Token != "":
 		all = all[:1]
 	}
@@ -107,7 +107,7 @@ func (c *call) recognise(ctx context.Context, at *state.Chain, now time.Time) (i
 		}
 	}
 	if c.request.Token != "" && from != "" {
-		err = fault.Wrap(err, fault.Unauthenticated, "%s; the method was %s of a namespace above: if you mean that of %s, name it %[3]s/%[2]s", err, path, c.request.Namespace)
+		err = fault.Wrap(err, fault.Unauthenticated, "%s; the auth method %s of a parent namespace was used: to use the one in %s, specify %[3]s/%[2]s", err, path, c.request.Namespace)
 	}
 	return nil, "", err
 }

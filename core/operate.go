@@ -26,7 +26,7 @@ const (
 	maxForwarded = 4 << 20  // members take 6 MiB from one another
 )
 
-var errAnswerFull = fault.New(fault.Exhausted, "the answer is full without this secret: read fewer at a time")
+var errAnswerFull = fault.New(fault.Exhausted, "this secret does not fit in the response: read fewer secrets per request")
 
 func (c *call) operateAll(ctx context.Context, a *attempt) error {
 	if c.shut != nil {
@@ -85,11 +85,11 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		}
 	}
 	if op.Verb == engine.Delete && target.Rest == "" && strings.HasSuffix(target.Route.Pattern, "/*") {
-		return nil, fault.New(fault.Invalid, "name what to delete: %s/NAME", op.Path)
+		return nil, fault.New(fault.Invalid, "specify what to delete: %s/NAME", op.Path)
 	}
 	if target.Mount.BuiltIn {
 		if len(c.request.Ops) > 1 {
-			return nil, fault.New(fault.Invalid, "a batch is for secrets; call %s by itself", op.Path)
+			return nil, fault.New(fault.Invalid, "a batch can contain only secret operations; send %s as a separate request", op.Path)
 		}
 		called := access.Called{From: a.from, Path: op.Path, Token: c.request.Token, Depth: a.depth, Certificate: c.request.Certificate, Bond: c.bond}
 		if op.Alias != nil {

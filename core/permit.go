@@ -91,7 +91,7 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 	if c.identity.May(policy.Read, "sys/policies/why-self", a.now) {
 		return fault.Wrap(why, fault.Denied, "%s", why)
 	}
-	return fault.Wrap(why, fault.Denied, "%s %q may not %s %s; ask an operator, who sees the reason with 'conclave policy why'",
+	return fault.Wrap(why, fault.Denied, "%s %q may not %s %s; an operator can see the reason with 'conclave policy why'",
 		c.identity.Kind, c.identity.Name, q.Capability, q.Path)
 }
 

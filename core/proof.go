@@ -41,7 +41,7 @@ func (c *Core) checkProof(ctx context.Context, message *peerv1.ForwardRequest) e
 	case trust == keyring.Retired: // a member catches up and sends the request again, see pass
 		return fault.New(fault.Unavailable, "the node that forwarded the request has not applied the last rekey yet; try again")
 	}
-	return fault.New(fault.Denied, "a forwarded call without the proof of an unsealed member is refused")
+	return fault.New(fault.Denied, "the forwarded request has no proof that it comes from an unsealed member")
 }
 
 func (c *Core) trustIn(message *peerv1.ForwardRequest) (keyring.Trust, error) {

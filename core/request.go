@@ -98,22 +98,22 @@ func (r *Request) check() error {
 		return fault.New(fault.Invalid, "the batch is empty")
 	case len(r.Ops) > maxOps:
 		r.Ops = r.Ops[:1] // on record, or a small request would make a long record
-		return fault.New(fault.Invalid, "a batch holds at most %d operations", maxOps)
+		return fault.New(fault.Invalid, "a batch can have at most %d operations", maxOps)
 	case r.Namespace != "" && engine.CheckPlainPath(r.Namespace) != nil:
-		return fault.New(fault.Invalid, "a namespace is written like team/api, without a slash at either end")
+		return fault.New(fault.Invalid, "a namespace must be a path like team/api, without a leading or trailing slash")
 	case r.Method != "" && engine.CheckPlainPath(r.Method) != nil, len(r.Role) > 128:
-		return fault.New(fault.Invalid, "an auth method is named by its path, such as auth/jwt, and a role by up to 128 characters")
+		return fault.New(fault.Invalid, "the auth method must be a path such as auth/jwt, and the role must have at most 128 characters")
 	case r.Role != "" && !r.isInline():
-		return fault.New(fault.Invalid, "a role is for calls that an auth method judges; name the method, too")
+		return fault.New(fault.Invalid, "a role applies only to inline authentication; also specify the auth method")
 	case len(r.IdempotencyKey) > 64:
-		return fault.New(fault.Invalid, "an idempotency key has at most 64 characters")
+		return fault.New(fault.Invalid, "an idempotency key must have at most 64 characters")
 	}
 	for i := range r.Ops {
 		if err := engine.CheckPath(r.Ops[i].Path); err != nil {
 			return err
 		}
 		if r.Ops[i].Verb.Changes() != r.Ops[0].Verb.Changes() {
-			return fault.New(fault.Invalid, "a batch either reads or writes")
+			return fault.New(fault.Invalid, "a batch cannot mix reads and writes")
 		}
 	}
 	return nil
@@ -153,7 +153,7 @@ func (op *Op) decode(r *engine.Route) (proto.Message, error) {
 			return nil, err
 		}
 		if text = known; len(ignored) > 0 {
-			op.warnings = append(op.warnings, "fields that are unknown here were ignored: "+strings.Join(ignored, ", "))
+			op.warnings = append(op.warnings, "ignored unknown fields: "+strings.Join(ignored, ", "))
 		}
 	}
 	in, err := r.Decode(text)

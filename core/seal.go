@@ -143,7 +143,7 @@ const removedAlarm = "removed"
 // dismiss forgets the keys for good, because the cluster has removed this node.
 func (c *Core) dismiss() {
 	if !c.dismissed.Swap(true) {
-		c.node.Alarm(removedAlarm, "this node was removed from the cluster: stop it and delete its data directory, except for the folder audit")
+		c.node.Alarm(removedAlarm, "this node was removed from the cluster: stop it and empty its data directory except for the audit directory")
 		c.sealSoon()
 	}
 }
@@ -152,7 +152,7 @@ func (c *Core) dismiss() {
 // wrong, their leader gives it the keys again.
 func (c *Core) Refused() {
 	if !c.dismissed.Load() {
-		c.node.Alarm(removedAlarm, "the other nodes refuse this one: if it was removed from the cluster, stop it and delete its data directory, except for the folder audit")
+		c.node.Alarm(removedAlarm, "the other nodes reject this node: if it was removed from the cluster, stop it and empty its data directory except for the audit directory")
 		if !c.Sealed() {
 			c.sealSoon()
 		}
@@ -261,8 +261,8 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 
 // errNoState is the answer of a node that has just started: it learns from the leader how far its
 // own log counts.
-var errNoState = fault.New(fault.Unavailable, "this node has just started and knows no leader yet; a majority of the nodes must run. "+
-	"If they are permanently lost, run 'conclave operator recover' on this node")
+var errNoState = fault.New(fault.Unavailable, "this node has just started and has found no leader yet; "+
+	"a quorum of nodes must be running. If they are permanently lost, run 'conclave operator recover' on this node")
 
 // Unseal takes a share. Shares are gathered in the memory of the leader, wherever they are given.
 func (c *Core) Unseal(ctx context.Context, r *Request) (*conclavev1.UnsealResponse, error) {
@@ -284,7 +284,7 @@ func (c *Core) unseal(ctx context.Context, r *Request) (out *conclavev1.UnsealRe
 	in, ok := r.Ops[0].Input.(*conclavev1.UnsealRequest)
 	switch {
 	case !ok:
-		return nil, false, fault.New(fault.Invalid, "this takes a share")
+		return nil, false, fault.New(fault.Invalid, "a key share is required")
 	case c.cluster() == "":
 		return nil, false, errNoState
 	case c.node.Leader() != c.self() && !r.forwarded: // a leader that does not serve takes shares
@@ -397,7 +397,7 @@ func (c *Core) askForKeys(ctx context.Context) {
 	request := &peerv1.HandoverRequest{PublicKey: receiver.PublicKey(), Epoch: c.cfg.FSM.State().Epoch(), Format: member.NewestFormat}
 	answer, err := c.cfg.Peers.Handover(ctx, leader, request)
 	if err != nil {
-		c.cfg.Logger.Debug("the leader gives no keys yet", "reason", fault.Detail(err))
+		c.cfg.Logger.Debug("the leader has not provided the keys yet", "reason", fault.Detail(err))
 		return
 	}
 	root, err := receiver.Open(c.handoverInfo(c.cfg.ID, c.cfg.Incarnation, request), answer.SealedRootKey)
@@ -405,7 +405,7 @@ func (c *Core) askForKeys(ctx context.Context) {
 		err = c.unlock(root)
 	}
 	if err != nil {
-		c.cfg.Logger.Error("the keys from the leader do not open the state", "reason", fault.Detail(err))
+		c.cfg.Logger.Error("the keys from the leader cannot decrypt the state", "reason", fault.Detail(err))
 	}
 }
 
@@ -428,7 +428,7 @@ func (c *Core) Handover(ctx context.Context, id string, incarnation uint64, r *p
 	}
 	for _, s := range c.node.Servers() {
 		if member.NodeID(s.ID) == id && s.Ready && s.Seen < member.HandoverPause {
-			return nil, fault.New(fault.Denied, "the member %s is unsealed already", id)
+			return nil, fault.New(fault.Denied, "the member %s is already unsealed", id)
 		}
 	}
 	err = c.auditPeer(ctx, k, member.ServerID(id, incarnation), "sys/handover/"+id, r, func() error {

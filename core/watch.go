@@ -60,11 +60,11 @@ func (c *Core) Watch(ctx context.Context, w *Watch, send func(*Change) error) er
 	}
 	at, target, err := call.judge(ctx)
 	if err == nil && target.Rest == "" && !w.Prefix {
-		err = fault.New(fault.Invalid, "name the secret to watch, or watch a folder")
+		err = fault.New(fault.Invalid, "specify a secret or a directory to watch")
 	}
 	if err == nil && w.After != nil {
 		if w.After.Epoch == at.Epoch && w.After.Index > at.Index {
-			err = fault.New(fault.OutOfRange, "the revision to watch from is yet to come; list and watch from the revision of the listing")
+			err = fault.New(fault.OutOfRange, "the requested revision is in the future; list and watch from the revision of the listing")
 		}
 		at = *w.After
 	}
@@ -74,7 +74,7 @@ func (c *Core) Watch(ctx context.Context, w *Watch, send func(*Change) error) er
 	if err == nil && w.Enter != nil {
 		leave := w.Enter(call.identity.ID)
 		if leave == nil {
-			err = fault.New(fault.Exhausted, "%s %q has too many watches for values at this node; watch a folder instead of its secrets",
+			err = fault.New(fault.Exhausted, "%s %q has too many value watches on this node; watch a directory instead of individual secrets",
 				call.identity.Kind, call.identity.Name)
 		} else {
 			defer leave()
@@ -173,7 +173,7 @@ func (c *call) judgeOnce(ctx context.Context) (at engine.Revision, t *mount.Targ
 		return at, nil, err
 	}
 	if c.identity.Token.GetUses() > 0 {
-		return at, nil, fault.New(fault.Denied, "a watch has no end, so it takes a token without a limited number of uses")
+		return at, nil, fault.New(fault.Denied, "a watch requires a token without a use limit")
 	}
 	op := &c.request.Ops[0]
 	t = c.core.mounts.Watched(in.View(), op.Verb, op.Path)
@@ -185,7 +185,7 @@ func (c *call) judgeOnce(ctx context.Context) (at engine.Revision, t *mount.Targ
 		return at, nil, err
 	}
 	if !found {
-		return at, nil, fault.New(fault.NotFound, "there is no such mount; 'conclave mount list' shows what there is")
+		return at, nil, fault.New(fault.NotFound, "there is no such mount; see 'conclave mount list'")
 	}
 	c.hides = nil
 	if sees := c.identity.Sees(a.from+op.Path, access.CapabilityOf(op.Verb), now); sees != nil && op.Verb.Lists() {

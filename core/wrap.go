@@ -20,10 +20,10 @@ func (c *call) wrap(a *attempt) error {
 	case a.results[0].Err != nil:
 		return a.results[0].Err
 	case a.results[0].Output == nil:
-		return fault.New(fault.Invalid, "there is no answer to wrap")
+		return fault.New(fault.Invalid, "there is no response to wrap")
 	}
 	if _, ok := a.results[0].Output.(*conclavev1.NamespaceShares); ok {
-		return fault.New(fault.Invalid, "shares are not wrapped, as the cluster would have them then; name their holders as recipients")
+		return fault.New(fault.Invalid, "key shares cannot be response-wrapped, because the cluster would store them; encrypt them to their holders with recipients")
 	}
 	info, r, err := c.core.wrapped.Wrap(a.now, a.results[0].Output, c.request.Ops[0].Path, c.request.WrapTTL)
 	if err != nil {

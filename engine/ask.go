@@ -28,7 +28,9 @@ type Pending struct {
 	find     func(context.Context) (any, error)
 }
 
-func (*Pending) Error() string { return "the call needs an answer from outside of the cluster first" }
+func (*Pending) Error() string {
+	return "the request is waiting for a response from an external service"
+}
 
 // Do finds the answer, for the next run of the same operation.
 func (p *Pending) Do(ctx context.Context) {

@@ -14,7 +14,7 @@ import (
 // or turns text around.
 func CheckLine(what, s string, most int) error {
 	if len(s) > most || !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return fault.New(fault.Invalid, "%s is one line of text with at most %d bytes", what, most)
+		return fault.New(fault.Invalid, "%s must be a single line of at most %d bytes", what, most)
 	}
 	return nil
 }
@@ -27,22 +27,22 @@ const MaxPath = 1024
 // trims a path behind the edge, so "%", a backslash and a space are characters like any other.
 func CheckPath(path string) error {
 	if len(path) > MaxPath {
-		return fault.New(fault.Invalid, "a path has at most %d bytes", MaxPath)
+		return fault.New(fault.Invalid, "a path must be at most %d bytes", MaxPath)
 	}
 	if !utf8.ValidString(path) {
-		return fault.New(fault.Invalid, "a path is UTF-8 text")
+		return fault.New(fault.Invalid, "a path must be valid UTF-8")
 	}
 	for _, r := range path {
 		if r == utf8.RuneError || !unicode.IsPrint(r) {
-			return fault.New(fault.Invalid, "a path has no control or invisible characters")
+			return fault.New(fault.Invalid, "a path cannot contain control or invisible characters")
 		}
 	}
 	for segment := range strings.SplitSeq(path, "/") {
 		switch {
 		case segment == "":
-			return fault.New(fault.Invalid, "a path has no empty part: no leading, trailing or doubled slash")
+			return fault.New(fault.Invalid, "a path cannot have an empty segment: remove the leading, trailing or doubled slash")
 		case segment == "." || segment == "..":
-			return fault.New(fault.Invalid, `a path has no "." or ".." part`)
+			return fault.New(fault.Invalid, `a path cannot have a "." or ".." segment`)
 		}
 	}
 	return nil
@@ -56,7 +56,7 @@ func CheckPlainPath(path string) error {
 	}
 	for segment := range strings.SplitSeq(path, "/") {
 		if strings.ContainsAny(segment, `%\`) || segment != strings.TrimSpace(segment) {
-			return fault.New(fault.Invalid, "only the name of a secret can have a percent sign, a backslash, or a space at either end")
+			return fault.New(fault.Invalid, "only a secret name can contain a percent sign, a backslash, or a leading or trailing space")
 		}
 	}
 	return nil
@@ -67,7 +67,7 @@ var name = regexp.MustCompile(`^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
 // CheckName takes the names of what one installation has few of, such as nodes.
 func CheckName(what, s string) error {
 	if !name.MatchString(s) {
-		return fault.New(fault.Invalid, "%s has 1 to 63 lower-case letters, digits, hyphens and underscores, with a letter or digit at both ends", what)
+		return fault.New(fault.Invalid, "%s must have 1 to 63 lowercase letters, digits, hyphens and underscores, and start and end with a letter or digit", what)
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func TTL(seconds uint64, usual, most time.Duration) (time.Duration, error) {
 		return usual, nil
 	}
 	if seconds > uint64(most/time.Second) {
-		return 0, fault.New(fault.Invalid, "this lives at most %v", most)
+		return 0, fault.New(fault.Invalid, "the TTL must be at most %v", most)
 	}
 	return time.Duration(seconds) * time.Second, nil
 }

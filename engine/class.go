@@ -21,5 +21,5 @@ func ClassNamed(name string) (conclavev1.Class, error) {
 		}
 		names = append(names, ClassName(c))
 	}
-	return 0, fault.New(fault.Invalid, "there is no such class; the classes are %s", strings.Join(names, ", "))
+	return 0, fault.New(fault.Invalid, "unknown class; valid classes: %s", strings.Join(names, ", "))
 }

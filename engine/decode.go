@@ -55,7 +55,7 @@ func Object(text []byte) (map[string]json.RawMessage, error) {
 	case len(text) == 0, string(text) == "null":
 		return given, nil
 	case text[0] != '{' || !json.Valid(text):
-		return nil, fault.New(fault.Invalid, "the input is no JSON object")
+		return nil, fault.New(fault.Invalid, "the input is not a JSON object")
 	case !utf8.Valid(text):
 		return nil, fault.New(fault.Invalid, "the input is not valid UTF-8")
 	}
@@ -95,7 +95,7 @@ func Fill(in proto.Message, given map[string]json.RawMessage) error {
 			return errUnknown(in, name)
 		}
 		if seen[f.Name()] {
-			return fault.New(fault.Invalid, "%s is given twice: it has an older name, too", f.Name())
+			return fault.New(fault.Invalid, "%s is given twice, once under its deprecated name", f.Name())
 		}
 		seen[f.Name()] = true
 		if isLeftOut(f, given[name]) {
@@ -155,7 +155,7 @@ func fieldOf(m proto.Message, name string) protoreflect.FieldDescriptor {
 func kindOf(f protoreflect.FieldDescriptor) string {
 	switch {
 	case f.IsList() && f.Kind() == protoreflect.StringKind:
-		return "a list of texts"
+		return "a list of strings"
 	case f.IsList():
 		return "a list, each item " + kindOfOne(f)
 	}
@@ -171,7 +171,7 @@ func kindOfOne(f protoreflect.FieldDescriptor) string {
 	case f.Kind() == protoreflect.StringKind:
 		return "text"
 	case f.Kind() == protoreflect.EnumKind:
-		return "one of its known words"
+		return "one of its allowed values"
 	case f.Message() != nil && f.Message().Name() == "Timestamp":
 		return "a time, such as 2027-01-31T12:00:00Z"
 	case f.Message() != nil:

@@ -61,7 +61,7 @@ func strict(f protoreflect.FieldDescriptor, value json.RawMessage) (json.RawMess
 	case f.Message() != nil && string(value) == "[]": // some languages have one form for both
 		return json.RawMessage("null"), nil
 	case value[0] == '[':
-		return nil, fault.New(fault.Invalid, "the value of %s must be %s, not a list: give it once", f.Name(), kindOf(f))
+		return nil, fault.New(fault.Invalid, "the value of %s must be %s, not a list: specify it once", f.Name(), kindOf(f))
 	}
 	return strictOne(f, value), nil
 }
@@ -221,7 +221,7 @@ func splitPairs(name string, value json.RawMessage) (items []json.RawMessage, er
 	case len(items) == 0, len(items) == 1 && strings.Contains(first, "="):
 		return []json.RawMessage{value}, nil
 	}
-	return nil, fault.New(fault.Invalid, `%s is ambiguous: a comma may end a pair or belong to a value; give a list like ["a=1,2", "b=3"], or an object`, name)
+	return nil, fault.New(fault.Invalid, `%s is ambiguous: a comma can separate pairs or be part of a value; use a list like ["a=1,2", "b=3"], or an object`, name)
 }
 
 // Texts is Pairs for a map whose values are text. Null is the empty text, which removes a key where
@@ -240,7 +240,7 @@ func Texts(name string, value json.RawMessage) (map[string]string, error) {
 		case text == "null":
 			texts[key] = ""
 		default:
-			return nil, fault.New(fault.Invalid, "%s is an object whose values are text", name)
+			return nil, fault.New(fault.Invalid, "%s must be an object with string values", name)
 		}
 	}
 	return texts, nil

@@ -20,7 +20,7 @@ func Network(s string) (netip.Prefix, error) {
 // unless who gives it operates the nodes.
 func CheckLoopback(call *Call, allowed bool) error {
 	if allowed && call.Options.Tenant {
-		return fault.New(fault.Denied, "allow_loopback is for the root namespace: what answers on the nodes themselves is not for tenants")
+		return fault.New(fault.Denied, "allow_loopback is allowed only in the root namespace: other namespaces cannot reach services on the nodes")
 	}
 	return nil
 }

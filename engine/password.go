@@ -32,7 +32,7 @@ func PasswordsBy(call *Call, policy string) (generate func() (string, error), er
 // PasswordRules returns a password policy of the namespace.
 func PasswordRules(call *Call, policy string) (*password.Rules, error) {
 	if call.Passwords == nil {
-		return nil, fault.New(fault.Invalid, "there are no password policies here")
+		return nil, fault.New(fault.Invalid, "password policies are not available here")
 	}
 	return call.Passwords(policy)
 }

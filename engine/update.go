@@ -46,12 +46,12 @@ func CheckOnly(input proto.Message, name protoreflect.Name) error {
 		there = there || list.Get(i).String() == string(name)
 	}
 	if !there {
-		return fault.New(fault.Invalid, "missing %s: this path takes that field alone, and 'delete' gives it its usual value", name)
+		return fault.New(fault.Invalid, "missing %s: this path accepts only that field, and 'delete' resets it to the default", name)
 	}
 	var err error
 	in.Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
 		if f != names && f.Name() != name {
-			err = fault.New(fault.Invalid, "%s cannot be set here: this path takes %s alone", f.Name(), name)
+			err = fault.New(fault.Invalid, "%s cannot be set here: this path accepts only %s", f.Name(), name)
 		}
 		return err == nil
 	})

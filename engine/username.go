@@ -10,7 +10,7 @@ import (
 
 const maxUserName = 255
 
-var errUserName = fault.New(fault.Invalid, "a user name has up to %d bytes, no spaces, and no dot at either end", maxUserName)
+var errUserName = fault.New(fault.Invalid, "a username must have at most %d bytes, no spaces, and no leading or trailing dot", maxUserName)
 
 // UserName returns the one form of a user name in which it counts: for logins, lockouts, quotas and
 // aliases alike. Spellings that people or directories take for one name, such as "Alice" and

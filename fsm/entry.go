@@ -43,14 +43,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Encode makes the one kind of Raft entry.
 func Encode(txns []Txn) ([]byte, error) {
 	if len(txns) > MaxTxns {
-		return nil, fault.New(fault.Invalid, "an entry holds at most %d transactions", MaxTxns)
+		return nil, fault.New(fault.Invalid, "an entry can hold at most %d transactions", MaxTxns)
 	}
 	size := 0
 	for i := range txns {
 		size += txns[i].Size()
 	}
 	if size > MaxEntry {
-		return nil, fault.New(fault.Invalid, "an entry holds at most %d MiB", MaxEntry>>20)
+		return nil, fault.New(fault.Invalid, "an entry can hold at most %d MiB", MaxEntry>>20)
 	}
 	b := make([]byte, 0, 1+2+size+4)
 	b = append(b, entryFormat)
@@ -134,12 +134,12 @@ func (d *decoded) decode(entry []byte) error {
 	d.txns, d.guards, d.changes, d.reseals = d.txns[:0], d.guards[:0], d.changes[:0], false
 	if len(entry) > 0 && (entry[0] < entryFormat || entry[0] > resealedFormat) {
 		return fault.New(fault.Unimplemented,
-			"an entry of the log has format %d, and this version of Conclave knows formats up to %d; install the version that the leader runs",
+			"a log entry has format %d, but this version of Conclave supports formats up to %d; install the version that the leader runs",
 			entry[0], resealedFormat)
 	}
 	body, whole := cutChecksum(entry)
 	if !whole {
-		return fault.New(fault.Internal, "an entry of the log is damaged: its checksum is wrong")
+		return fault.New(fault.Internal, "a log entry is damaged: its checksum is wrong")
 	}
 	r := newReader(body)
 	format := r.number(1)
@@ -148,7 +148,7 @@ func (d *decoded) decode(entry []byte) error {
 		d.txn(r)
 	}
 	if r.bad || d.reseals != (format == resealedFormat) || len(r.rest) > 0 || len(body) > 1+2+MaxEntry {
-		return fault.New(fault.Internal, "an entry of the log is malformed")
+		return fault.New(fault.Internal, "a log entry is malformed")
 	}
 	return nil
 }

@@ -103,13 +103,13 @@ type header struct {
 }
 
 func damaged(what string) error {
-	return fault.New(fault.Invalid, "the snapshot is damaged: %s; take another one", what)
+	return fault.New(fault.Invalid, "the snapshot is damaged: %s; use another one", what)
 }
 
 // read fills b.
 func read(r io.Reader, b []byte) error {
 	if _, err := io.ReadFull(r, b); err != nil {
-		return fault.Wrap(err, fault.Invalid, "the snapshot is cut short; take another one")
+		return fault.Wrap(err, fault.Invalid, "the snapshot is truncated; use another one")
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ func read(r io.Reader, b []byte) error {
 func readHeader(r io.Reader, signer Signer) (*header, error) {
 	raw := make([]byte, signedHeader+2)
 	if _, err := io.ReadFull(r, raw[:len(snapshotMagic)+2]); err != nil || string(raw[:len(snapshotMagic)]) != snapshotMagic {
-		return nil, fault.Wrap(err, fault.Invalid, "this is no snapshot of a Conclave cluster")
+		return nil, fault.Wrap(err, fault.Invalid, "this is not a snapshot of a Conclave cluster")
 	}
 	if format := binary.BigEndian.Uint16(raw[len(snapshotMagic):]); format != snapshotFormat {
 		return nil, fault.New(fault.Unimplemented,
@@ -143,7 +143,7 @@ func readHeader(r io.Reader, signer Signer) (*header, error) {
 	if signer != nil {
 		hash := sha256.Sum256(raw[:signedHeader])
 		if err := signer.Verify(hash[:], raw[signedHeader+2:]); err != nil {
-			return nil, fault.Wrap(err, fault.Invalid, "no member of this cluster has signed the snapshot; take one from a member")
+			return nil, fault.Wrap(err, fault.Invalid, "the snapshot is not signed by a member of this cluster; use a snapshot from a member")
 		}
 	}
 	numbers := raw[len(snapshotMagic)+2:]
@@ -189,7 +189,7 @@ func (s *sections) next() ([]byte, error) {
 	}
 	length := binary.BigEndian.Uint32(b)
 	if length == 0 || length > maxSection {
-		return nil, damaged("the length of a section is impossible")
+		return nil, damaged("a section has an invalid length")
 	}
 	b = append(b, make([]byte, length+4)...)
 	s.buffer = b

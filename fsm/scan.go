@@ -35,10 +35,10 @@ func (h *header) scan(from io.Reader, total *sum, visit func(Name, Record) error
 		}
 	}
 	if n, err := io.CopyN(io.Discard, from, 1); n != 0 || err != io.EOF {
-		return damaged("something follows its last record")
+		return damaged("unexpected data after its last record")
 	}
 	if s.count != h.records || total.digest() != h.digest {
-		return damaged("its records are not those that its header announces")
+		return damaged("its records do not match its header")
 	}
 	return nil
 }

@@ -115,7 +115,7 @@ func (s *snapshot) header() ([]byte, error) {
 			return nil, fault.Wrap(err, fault.Internal, "the snapshot cannot be signed")
 		}
 		if len(signature) > maxSignature {
-			return nil, fault.New(fault.Internal, "the signature of a snapshot has at most %d bytes", maxSignature)
+			return nil, fault.New(fault.Internal, "a snapshot signature must be at most %d bytes", maxSignature)
 		}
 	}
 	b = binary.BigEndian.AppendUint16(b, uint16(len(signature)))

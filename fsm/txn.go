@@ -93,10 +93,10 @@ func (t *Txn) Check() error {
 // as it is.
 func (t *Txn) normal() (Txn, error) {
 	if len(t.Guards) > MaxRecords || len(t.Changes) > MaxRecords {
-		return Txn{}, fault.New(fault.Invalid, "a transaction touches at most %d records; split it", MaxRecords)
+		return Txn{}, fault.New(fault.Invalid, "a transaction can touch at most %d records; split it", MaxRecords)
 	}
 	if t.Size() > MaxTxn {
-		return Txn{}, fault.New(fault.Invalid, "a transaction holds at most %d MiB; split it", MaxTxn>>20)
+		return Txn{}, fault.New(fault.Invalid, "a transaction can hold at most %d MiB; split it", MaxTxn>>20)
 	}
 	guards, err := inOrder(t.Guards, func(g Guard) Name { return g.Name })
 	if err != nil {
@@ -114,10 +114,10 @@ func inOrder[T any](list []T, name func(T) Name) ([]T, error) {
 	}
 	for i := range list {
 		if !name(list[i]).valid() {
-			return nil, fault.New(fault.Invalid, "a record's name is neither sealed nor open and at most %d bytes", MaxName)
+			return nil, fault.New(fault.Invalid, "a record name must be encrypted, or plaintext of at most %d bytes", MaxName)
 		}
 		if i > 0 && name(list[i]) == name(list[i-1]) {
-			return nil, fault.New(fault.Invalid, "a transaction names a record twice")
+			return nil, fault.New(fault.Invalid, "a transaction contains the same record twice")
 		}
 	}
 	return list, nil

@@ -144,7 +144,7 @@ func (f *FSM) finish(b *build, steps []step, err error) error {
 	f.lock()
 	defer f.unlock()
 	if f.views.build != b {
-		return fault.New(fault.Unavailable, "the node was sealed, or unsealed anew, before it had read its records; unseal it again")
+		return fault.New(fault.Unavailable, "the node was sealed or unsealed again before it finished loading its records; unseal it again")
 	}
 	if err == nil {
 		err = b.follow(append(steps, b.missed...))

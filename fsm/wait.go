@@ -89,5 +89,5 @@ func behind(err error, wanted, have uint64) error {
 		return fault.From(err)
 	}
 	return fault.Wrap(err, fault.Unavailable,
-		"this node has applied the log up to %d and the request needs %d; try again, or ask another node", have, wanted)
+		"this node has applied the log up to %d, but the request needs %d; try again, or use another node", have, wanted)
 }

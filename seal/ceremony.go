@@ -55,7 +55,7 @@ func (c *Ceremony) add(piece *secret.Bytes) (int, *secret.Bytes, error) {
 	}
 	for _, g := range c.gathered {
 		if g.number == s.number {
-			return len(c.gathered), nil, fault.New(fault.Invalid, "this share was entered already; another holder's is needed")
+			return len(c.gathered), nil, fault.New(fault.Invalid, "this share was already entered; enter another key holder's share")
 		}
 	}
 	if len(c.gathered) == 0 {
@@ -90,7 +90,7 @@ func (c *Ceremony) check(s *share) error {
 	known := c.params.Generation
 	switch {
 	case s.cluster != clusterTag(c.cluster):
-		return fault.New(fault.Invalid, "this share is of another cluster or namespace")
+		return fault.New(fault.Invalid, "this share belongs to another cluster or namespace")
 	case s.generation < known:
 		return fault.New(fault.Invalid,
 			"this share is of generation %d and was replaced by a rekey; enter one of generation %d", s.generation, known)
@@ -99,7 +99,7 @@ func (c *Ceremony) check(s *share) error {
 			"this share is of generation %d, but the cluster is at %d: a rekey was not finished, or this node has old data",
 			s.generation, known)
 	case !inject.Off("share-commitments") && !c.params.committed(c.cluster, s):
-		return fault.New(fault.Invalid, "this share is wrong: it was altered, or is not one of this cluster's; compare it with its original")
+		return fault.New(fault.Invalid, "this share is invalid: it was altered or does not belong to this cluster; compare it with the original")
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func (c *Ceremony) recover() (*secret.Bytes, error) {
 		shares[i].ID = group.Ristretto255.NewScalar().SetUint64(uint64(s.number))
 		shares[i].Value = group.Ristretto255.NewScalar()
 		if err := shares[i].Value.UnmarshalBinary(s.value[:]); err != nil {
-			return nil, fault.New(fault.Internal, "a share that matches its commitment is no scalar")
+			return nil, fault.New(fault.Internal, "a share matches its commitment but is not a valid scalar")
 		}
 		defer shares[i].Value.SetUint64(0)
 	}

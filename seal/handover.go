@@ -22,7 +22,7 @@ type Receiver struct{ key hpke.PrivateKey }
 func NewReceiver() (*Receiver, error) {
 	key, err := kem.GenerateKey()
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Internal, "no key could be made to receive the root key")
+		return nil, fault.Wrap(err, fault.Internal, "cannot generate a key to receive the root key")
 	}
 	return &Receiver{key}, nil
 }
@@ -32,7 +32,7 @@ func NewReceiver() (*Receiver, error) {
 func ReceiverOf(root *secret.Bytes) (*Receiver, error) {
 	key, err := kem.DeriveKeyPair(root.Expose())
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Internal, "no key could be made of the shares")
+		return nil, fault.Wrap(err, fault.Internal, "cannot derive a key from the shares")
 	}
 	return &Receiver{key}, nil
 }
@@ -46,7 +46,7 @@ func (r *Receiver) Open(info, sealed []byte) (*secret.Bytes, error) {
 	root, err := hpke.Open(r.key, kdf, aead, info, sealed)
 	if err != nil || len(root) != KeySize {
 		secret.Wipe(root)
-		return nil, fault.Wrap(err, fault.Invalid, "what arrived is no root key for this node and occasion; ask again")
+		return nil, fault.Wrap(err, fault.Invalid, "the received root key is not valid for this node and request; try again")
 	}
 	return secret.Own(root), nil
 }
@@ -55,15 +55,15 @@ func (r *Receiver) Open(info, sealed []byte) (*secret.Bytes, error) {
 // incarnation and a nonce; the receiver opens the key for no other.
 func HandOver(root *secret.Bytes, publicKey, info []byte) ([]byte, error) {
 	if root.Len() != KeySize {
-		return nil, fault.New(fault.Invalid, "a root key has %d bytes", KeySize)
+		return nil, fault.New(fault.Invalid, "a root key must have %d bytes", KeySize)
 	}
 	to, err := kem.NewPublicKey(publicKey)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Invalid, "the key to hand the root key to cannot be read")
+		return nil, fault.Wrap(err, fault.Invalid, "cannot read the public key of the root key's receiver")
 	}
 	sealed, err := hpke.Seal(to, kdf, aead, info, root.Expose())
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Internal, "the root key could not be sealed to its receiver")
+		return nil, fault.Wrap(err, fault.Internal, "cannot encrypt the root key to its receiver")
 	}
 	return sealed, nil
 }

@@ -18,10 +18,10 @@ func CheckShares(shares, threshold *uint32, recipients []string) error {
 		*shares, *threshold = DefaultShares, DefaultThreshold
 	}
 	if *threshold < 1 || *threshold > *shares || *shares > 255 || *threshold == 1 && *shares > 1 {
-		return fault.New(fault.Invalid, "there are 2 to 255 shares of which at least 2 unseal, or a single one")
+		return fault.New(fault.Invalid, "specify 2 to 255 shares with a threshold of at least 2, or a single share")
 	}
 	if len(recipients) > 0 && len(recipients) != int(*shares) {
-		return fault.New(fault.Invalid, "there are %d shares, so name %d recipients", *shares, *shares)
+		return fault.New(fault.Invalid, "there are %d shares, so specify %d recipients", *shares, *shares)
 	}
 	for _, r := range recipients {
 		if _, err := ParseRecipient(r); err != nil {

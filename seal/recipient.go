@@ -44,9 +44,9 @@ func ParseRecipient(recipient string) (to age.Recipient, err error) {
 	r := strings.TrimSpace(recipient)
 	switch {
 	case len(r) > maxRecipient || strings.ContainsAny(r, "\r\n") && !private(r):
-		return nil, fault.New(fault.Invalid, "a recipient is a single line; give each holder one of their own")
+		return nil, fault.New(fault.Invalid, "a recipient must be a single line; specify one for each key holder")
 	case private(r):
-		return nil, fault.New(fault.Invalid, "this is a private key: give the public one, and treat this one as exposed")
+		return nil, fault.New(fault.Invalid, "this is a private key: use the public key, and treat this private key as exposed")
 	case strings.HasPrefix(r, "age1pq1"):
 		to, err = age.ParseHybridRecipient(r)
 	case strings.HasPrefix(r, "age1"):
@@ -54,11 +54,11 @@ func ParseRecipient(recipient string) (to age.Recipient, err error) {
 	case strings.HasPrefix(r, "ssh-ed25519 "), strings.HasPrefix(r, "ssh-rsa "):
 		to, err = agessh.ParseRecipient(r)
 	default:
-		return nil, fault.New(fault.Invalid, "a recipient begins with age1, age1pq1, ssh-ed25519 or ssh-rsa")
+		return nil, fault.New(fault.Invalid, "a recipient must start with age1, age1pq1, ssh-ed25519 or ssh-rsa")
 	}
 	if err != nil {
 		return nil, fault.Wrap(err, fault.Invalid,
-			"the recipient that begins with %.14q cannot be read: compare it with its original; plug-in recipients do not work here", r)
+			"cannot parse the recipient that starts with %.14q: compare it with the original; plugin recipients are not supported", r)
 	}
 	return to, nil
 }

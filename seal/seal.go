@@ -92,9 +92,9 @@ func checkCounts(shares, threshold int) error {
 	case shares < 1 || shares > maxShares:
 		return fault.New(fault.Invalid, "the root key can have 1 to %d shares", maxShares)
 	case threshold < 1 || threshold > shares:
-		return fault.New(fault.Invalid, "the threshold must lie between 1 and the number of shares")
+		return fault.New(fault.Invalid, "the threshold must be between 1 and the number of shares")
 	case threshold == 1 && shares > 1:
-		return fault.New(fault.Invalid, "with a threshold of 1 each holder alone could unseal; take 2 at least, or a single share")
+		return fault.New(fault.Invalid, "with a threshold of 1, any key holder could unseal alone; use a threshold of at least 2, or a single share")
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func prove(cluster string, p Params, root *secret.Bytes, pieces []*secret.Bytes)
 			}
 		}
 	}
-	return fault.New(fault.Internal, "the new shares give another key; nothing was changed, try again")
+	return fault.New(fault.Internal, "the new shares produce a different key; nothing was changed, try again")
 }
 
 // commitment binds a share to its place. It is a salted hash because a commitment in the group

@@ -144,7 +144,7 @@ func (s *share) readGroups(fields [][]byte) error {
 		}
 	}
 	if len(body) > groups*(groupDigits+1) {
-		return fault.New(fault.Invalid, "the share has characters too many after its last group")
+		return fault.New(fault.Invalid, "the share has extra characters after its last group")
 	}
 	return nil
 }

@@ -23,33 +23,33 @@ import (
 
 // Engine returns the method.
 func Engine() engine.Engine {
-	login := engine.Handle(engine.Write, "login", "log in with a role id and a secret id", login)
+	login := engine.Handle(engine.Write, "login", "log in with a role ID and a secret ID", login)
 	login.Anonymous, login.Account = true, account
-	role := engine.Handle(engine.Write, "role/+", "write or change a role", writeRole)
+	role := engine.Handle(engine.Write, "role/+", "create or update a role", writeRole)
 	role.Exists = roles.Exists
 	return engine.Engine{
-		Type: "approle", Summary: "logs in services by a role id and a secret id",
+		Type: "approle", Summary: "authenticates services with a role ID and a secret ID",
 		Stale:   stale,
 		Records: append(engine.Declare(engine.RestoreWithCluster, rolePrefix+"*", idPrefix+"*"), engine.Declare(engine.RestoreNever, secretPrefix+"*", accessorPrefix+"*")...),
 		Roles:   &engine.Roles{Prefix: rolePrefix, AnyCase: true, Metadata: roleName, Proofs: secretIDsOf, EndProof: endSecretID},
 		Terms:   auth.TermsOf(func(r *peerv1.AppRoleRecord) auth.Terms { return r.Role }),
 		Routes: append(propertyRoutes(), []engine.Route{
 			login,
-			engine.Handle(engine.List, "role", "list the roles", roles.List),
-			engine.Handle(engine.Read, "role/+", "show a role", readRole).Shaped(engine.Changed(roleForm)),
+			engine.Handle(engine.List, "role", "list roles", roles.List),
+			engine.Handle(engine.Read, "role/+", "read a role", readRole).Shaped(engine.Changed(roleForm)),
 			role,
-			engine.Handle(engine.Delete, "role/+", "delete a role with its secret ids", deleteRole),
-			engine.Handle(engine.Read, "role/+/role-id", "show the id of a role", readRoleID),
-			engine.Handle(engine.Write, "role/+/role-id", "change the id of a role", writeRoleID),
-			engine.Handle(engine.Write, "role/+/secret-id", "make a secret id", makeSecretID),
-			engine.Handle(engine.Write, "role/+/custom-secret-id", "store a secret id of the caller's choice", storeSecretID),
-			engine.Handle(engine.List, "role/+/secret-id", "list the accessors of secret ids", listSecretIDs),
-			engine.Handle(engine.Write, "tidy/secret-id", "do nothing: what has ended is removed by itself", tidy),
-			engine.Handle(engine.Write, "role/+/secret-id/lookup", "describe a secret id", lookup(bySecretID)).Shaped(engine.Changed(secretIDForm)).InVault(engine.Vault{Missing: engine.Empty}),
-			engine.Handle(engine.Write, "role/+/secret-id/destroy", "end a secret id", destroy(bySecretID)).Freeing().
+			engine.Handle(engine.Delete, "role/+", "delete a role and its secret IDs", deleteRole),
+			engine.Handle(engine.Read, "role/+/role-id", "read the role ID", readRoleID),
+			engine.Handle(engine.Write, "role/+/role-id", "update the role ID", writeRoleID),
+			engine.Handle(engine.Write, "role/+/secret-id", "generate a secret ID", makeSecretID),
+			engine.Handle(engine.Write, "role/+/custom-secret-id", "register a custom secret ID", storeSecretID),
+			engine.Handle(engine.List, "role/+/secret-id", "list secret ID accessors", listSecretIDs),
+			engine.Handle(engine.Write, "tidy/secret-id", "do nothing: expired entries are removed automatically", tidy),
+			engine.Handle(engine.Write, "role/+/secret-id/lookup", "look up a secret ID", lookup(bySecretID)).Shaped(engine.Changed(secretIDForm)).InVault(engine.Vault{Missing: engine.Empty}),
+			engine.Handle(engine.Write, "role/+/secret-id/destroy", "destroy a secret ID", destroy(bySecretID)).Freeing().
 				InVault(repeatable("role/*/secret-id/destroy")),
-			engine.Handle(engine.Write, "role/+/secret-id-accessor/lookup", "describe a secret id by its accessor", lookup(byAccessor)),
-			engine.Handle(engine.Write, "role/+/secret-id-accessor/destroy", "end a secret id by its accessor", destroy(byAccessor)).Freeing().
+			engine.Handle(engine.Write, "role/+/secret-id-accessor/lookup", "look up a secret ID by its accessor", lookup(byAccessor)),
+			engine.Handle(engine.Write, "role/+/secret-id-accessor/destroy", "destroy a secret ID by its accessor", destroy(byAccessor)).Freeing().
 				InVault(repeatable("role/*/secret-id-accessor/destroy")),
 		}...),
 	}

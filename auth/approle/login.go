@@ -16,7 +16,7 @@ const roleName = "role_name"
 
 // errLogin is all that a failed login hears, whatever the reason: it tells nobody which roles there
 // are.
-var errLogin = fault.New(fault.Unauthenticated, "invalid role or secret ID: one of them is wrong, used up, expired or not for this address")
+var errLogin = fault.New(fault.Unauthenticated, "invalid role or secret ID: one of them is incorrect, used up, expired or not allowed from this address")
 
 // login reads the same records whether or not there is such a role.
 func login(_ context.Context, call *engine.Call, in *conclavev1.AppRoleLoginRequest) (*conclavev1.AppRoleEmpty, error) {

@@ -51,8 +51,8 @@ func propertyRoutes() (routes []engine.Route) {
 			return write(ctx, call, only(usual))
 		}
 		routes = append(routes,
-			engine.Handle(engine.Read, "role/+/"+path, "show "+string(name)+" of a role", read),
-			engine.Handle(engine.Write, "role/+/"+path, "change "+string(name)+" of a role", write),
+			engine.Handle(engine.Read, "role/+/"+path, "read "+string(name)+" of a role", read),
+			engine.Handle(engine.Write, "role/+/"+path, "update "+string(name)+" of a role", write),
 			engine.Handle(engine.Delete, "role/+/"+path, "give a role the usual "+string(name), reset),
 		)
 	}

@@ -33,7 +33,7 @@ var roles = auth.Roles[*conclavev1.AppRoleRequest, *peerv1.AppRoleRecord, *concl
 func load(tx engine.Tx, name string) (*peerv1.AppRoleRecord, bool, error) {
 	r, ok, err := auth.Read(tx, rolePrefix+name, new(peerv1.AppRoleRecord))
 	if ok && err == nil && r.Role == nil {
-		err = fault.New(fault.Internal, "the stored role is damaged; delete it and write it anew")
+		err = fault.New(fault.Internal, "the stored role is damaged; delete it and create it again")
 	}
 	return r, ok, err
 }
@@ -85,13 +85,13 @@ func writeRole(ctx context.Context, call *engine.Call, in *conclavev1.AppRole) (
 
 func check(r *conclavev1.AppRole) error {
 	if len(r.RoleId) > 255 || strings.ContainsFunc(r.RoleId, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return fault.New(fault.Invalid, "role_id is one line of text with at most 255 bytes")
+		return fault.New(fault.Invalid, "role_id must be a single line of at most 255 bytes")
 	}
 	if !r.BindSecretId && len(r.SecretIdBoundCidrs) == 0 && len(r.TokenBoundCidrs) == 0 {
-		return fault.New(fault.Invalid, "a role without bind_secret_id needs secret_id_bound_cidrs or token_bound_cidrs, or everybody could log in")
+		return fault.New(fault.Invalid, "a role without bind_secret_id requires secret_id_bound_cidrs or token_bound_cidrs; otherwise anyone could log in")
 	}
 	if r.SecretIdTtl > engine.Century {
-		return fault.New(fault.Invalid, "secret_id_ttl is at most a hundred years")
+		return fault.New(fault.Invalid, "secret_id_ttl must be at most 100 years")
 	}
 	if err := auth.CheckNetworks("secret_id_bound_cidrs", r.SecretIdBoundCidrs); err != nil {
 		return err
@@ -136,13 +136,13 @@ func writeRoleID(ctx context.Context, call *engine.Call, in *conclavev1.AppRoleI
 		return nil, err
 	}
 	if in.RoleId == "" {
-		return nil, fault.New(fault.Invalid, "missing role_id: name the id that logins will have to use")
+		return nil, fault.New(fault.Invalid, "missing role_id")
 	}
 	return writeRole(ctx, call, &conclavev1.AppRole{RoleId: in.RoleId})
 }
 
 func tidy(_ context.Context, call *engine.Call, _ *conclavev1.AppRoleRequest) (*conclavev1.AppRoleEmpty, error) {
-	call.Warn("There is nothing to start: secret ids that have ended are removed by themselves")
+	call.Warn("No tidy operation is needed: expired secret IDs are removed automatically")
 	return new(conclavev1.AppRoleEmpty), nil
 }
 

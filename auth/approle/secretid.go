@@ -24,7 +24,7 @@ func secretPath(edition, secretID string) string {
 
 func makeSecretID(ctx context.Context, call *engine.Call, in *conclavev1.AppRoleSecretIDRequest) (*conclavev1.AppRoleSecretIDResponse, error) {
 	if in.SecretId != "" {
-		return nil, fault.New(fault.Invalid, "the secret id is made here; one of your own goes to custom-secret-id")
+		return nil, fault.New(fault.Invalid, "this endpoint generates the secret ID; use custom-secret-id to supply your own")
 	}
 	id, err := newID(ctx, call, "secret id")
 	if err != nil {
@@ -35,7 +35,7 @@ func makeSecretID(ctx context.Context, call *engine.Call, in *conclavev1.AppRole
 
 func storeSecretID(ctx context.Context, call *engine.Call, in *conclavev1.AppRoleSecretIDRequest) (*conclavev1.AppRoleSecretIDResponse, error) {
 	if in.SecretId == "" || len(in.SecretId) > 4096 {
-		return nil, fault.New(fault.Invalid, "give a secret_id of at most 4096 bytes")
+		return nil, fault.New(fault.Invalid, "secret_id is required and must be at most 4096 bytes")
 	}
 	return store(ctx, call, in, in.SecretId)
 }
@@ -61,7 +61,7 @@ func store(ctx context.Context, call *engine.Call, in *conclavev1.AppRoleSecretI
 	path := secretPath(r.Edition, id)
 	old, taken, err := readSecretID(call.Tx, path)
 	if err != nil || taken && !over(old.Expires, call.Now) {
-		return nil, fault.Wrap(err, fault.AlreadyExists, "the role has this secret id already")
+		return nil, fault.Wrap(err, fault.AlreadyExists, "the secret ID is already registered for this role")
 	}
 	if taken {
 		call.Tx.Delete(accessorPrefix + r.Edition + "/" + old.Accessor)
@@ -92,19 +92,19 @@ func limits(r *conclavev1.AppRole, in *conclavev1.AppRoleSecretIDRequest) (uses 
 	}
 	switch {
 	case r.SecretIdNumUses != 0 && uses > r.SecretIdNumUses:
-		err = fault.New(fault.Invalid, "num_uses is at most secret_id_num_uses of the role")
+		err = fault.New(fault.Invalid, "num_uses cannot exceed the role's secret_id_num_uses")
 	case r.SecretIdTtl != 0 && ttl > r.SecretIdTtl || ttl > engine.Century:
-		err = fault.New(fault.Invalid, "ttl is at most secret_id_ttl of the role")
+		err = fault.New(fault.Invalid, "ttl cannot exceed the role's secret_id_ttl")
 	case !auth.Narrower(in.CidrList, r.SecretIdBoundCidrs):
-		err = fault.New(fault.Invalid, "cidr_list are networks within secret_id_bound_cidrs of the role")
+		err = fault.New(fault.Invalid, "cidr_list must be a subset of the role's secret_id_bound_cidrs")
 	case !auth.Narrower(in.TokenBoundCidrs, r.TokenBoundCidrs):
-		err = fault.New(fault.Invalid, "token_bound_cidrs are networks within those of the role")
+		err = fault.New(fault.Invalid, "token_bound_cidrs must be a subset of the role's token_bound_cidrs")
 	case len(in.Metadata) > 32:
-		err = fault.New(fault.Invalid, "metadata has at most 32 fields")
+		err = fault.New(fault.Invalid, "metadata can have at most 32 fields")
 	}
 	for k, v := range in.Metadata {
 		if len(k)+len(v) > 1024 || strings.ContainsFunc(k+v, func(r rune) bool { return !unicode.IsPrint(r) }) || k == roleName {
-			err = fault.New(fault.Invalid, "fields of metadata are lines with at most 1024 bytes, and role_name is the method's own")
+			err = fault.New(fault.Invalid, "metadata fields must be single lines of at most 1024 bytes, and role_name is reserved")
 		}
 	}
 	return uses, ttl, err
@@ -141,7 +141,7 @@ func byAccessor(tx engine.Tx, edition string, in *conclavev1.AppRoleSecretIDName
 	}
 	r, ok, err := tx.Get(accessorPrefix + edition + "/" + in.SecretIdAccessor)
 	if err != nil || !ok {
-		return "", fault.Wrap(err, fault.NotFound, "failed to find accessor entry: the role has no such secret id, or it has expired")
+		return "", fault.Wrap(err, fault.NotFound, "failed to find accessor entry: the secret ID does not exist for this role or has expired")
 	}
 	return string(r.Value), nil
 }
@@ -157,7 +157,7 @@ func named(call *engine.Call, in *conclavev1.AppRoleSecretIDName, by way) (editi
 	}
 	s, ok, err := readSecretID(call.Tx, path)
 	if err == nil && (!ok || over(s.Expires, call.Now)) {
-		err = fault.New(fault.NotFound, "the role has no such secret id, or it has expired")
+		err = fault.New(fault.NotFound, "the secret ID does not exist for this role or has expired")
 	}
 	return r.Edition, path, s, err
 }

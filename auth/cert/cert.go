@@ -45,31 +45,31 @@ type method struct {
 // Engine returns the method.
 func Engine() engine.Engine {
 	m := new(method)
-	login := engine.Handle(engine.Write, "login", "log in with the client certificate of the connection", m.login)
+	login := engine.Handle(engine.Write, "login", "log in with the TLS client certificate", m.login)
 	login.Anonymous = true
-	role := engine.Handle(engine.Write, "certs/*", "write or change a role", writeRole)
+	role := engine.Handle(engine.Write, "certs/*", "create or update a role", writeRole)
 	role.Exists = roles.Exists
-	crl := engine.Handle(engine.Write, "crls/*", "set a list of revoked certificates", writeCRL).Freeing()
+	crl := engine.Handle(engine.Write, "crls/*", "create or update a CRL", writeCRL).Freeing()
 	crl.Exists = lists.Exists
 	return engine.Engine{
-		Type: "cert", Summary: "logs in who has a client certificate, such as a SPIFFE workload",
+		Type: "cert", Summary: "authenticates clients, such as SPIFFE workloads, with TLS certificates",
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", crlPrefix+"*", editionPath),
 		Routes: []engine.Route{
 			login,
-			engine.Handle(engine.Read, "config", "show the settings", readConfig),
-			engine.Handle(engine.Write, "config", "change the settings", writeConfig),
-			engine.Handle(engine.List, "certs", "list the roles", roles.List),
-			engine.Handle(engine.Read, "certs/*", "show a role", roles.Read).Shaped(auth.Shape),
+			engine.Handle(engine.Read, "config", "read the configuration", readConfig),
+			engine.Handle(engine.Write, "config", "update the configuration", writeConfig),
+			engine.Handle(engine.List, "certs", "list roles", roles.List),
+			engine.Handle(engine.Read, "certs/*", "read a role", roles.Read).Shaped(auth.Shape),
 			role,
 			engine.Handle(engine.Delete, "certs/*", "delete a role", deleteRole),
-			engine.Handle(engine.List, "crls", "list the lists of revoked certificates", lists.List),
-			engine.Handle(engine.Read, "crls/*", "show a list of revoked certificates", readCRL).Shaped(engine.Changed(serialsForm)),
+			engine.Handle(engine.List, "crls", "list CRLs", lists.List),
+			engine.Handle(engine.Read, "crls/*", "read a CRL", readCRL).Shaped(engine.Changed(serialsForm)),
 			crl,
-			engine.Handle(engine.Delete, "crls/*", "forget a list of revoked certificates", deleteCRL),
+			engine.Handle(engine.Delete, "crls/*", "delete a CRL", deleteCRL),
 		},
 		Recognise: func(ctx context.Context, call *engine.Call, role, proof string) (*engine.Login, error) {
 			if proof != "" {
-				return nil, fault.New(fault.Invalid, "the method takes the client certificate of the connection, and nothing besides")
+				return nil, fault.New(fault.Invalid, "this auth method accepts only the TLS client certificate; do not send a token")
 			}
 			return m.recognise(ctx, call, role)
 		},
@@ -93,7 +93,7 @@ func (m *method) recognise(ctx context.Context, call *engine.Call, name string) 
 	}
 	if ca.Claims(call.Certificates[0]) {
 		// Else one that the cluster has revoked could come back this way.
-		return nil, fault.New(fault.Unauthenticated, "a certificate of a Conclave cluster is for that cluster alone, which takes it without a login")
+		return nil, fault.New(fault.Unauthenticated, "a certificate issued by a Conclave cluster is valid only for that cluster, where it needs no login")
 	}
 	config, _, err := auth.Read(call.Tx, configPath, new(conclavev1.CertConfig))
 	if err != nil {

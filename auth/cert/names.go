@@ -53,7 +53,7 @@ func (f *match) oneName() (string, error) {
 	if len(f.chains[0]) == 1 { // the role names this very certificate
 		return fingerprint(c), nil
 	}
-	return "", fault.New(fault.Unauthenticated, "the certificate names nobody; have it issued with a common name or a subject alternative name")
+	return "", fault.New(fault.Unauthenticated, "the certificate has no subject; reissue it with a common name or a subject alternative name")
 }
 
 // formerName is what the first release called a holder.

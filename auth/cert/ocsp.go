@@ -50,7 +50,7 @@ func (m *method) checkOCSP(ctx context.Context, call *engine.Call, f *match, ter
 	}
 	leaf, issuer := f.leaf(), issuerOf(f, call.Certificates, others)
 	if issuer == nil {
-		return time.Time{}, fault.New(fault.Unauthenticated, "the role asks the authority of the certificate (ocsp_enabled), whose own certificate is neither sent nor in ocsp_ca_certificates")
+		return time.Time{}, fault.New(fault.Unauthenticated, "the role requires an OCSP check (ocsp_enabled), but the issuer certificate was not sent and is not in ocsp_ca_certificates")
 	}
 	q := &question{leaf: leaf, issuer: issuer, others: others, terms: terms, match: f}
 	key := q.key()
@@ -132,7 +132,7 @@ func (q *question) ask(ctx context.Context, now time.Time) (*verdict, error) {
 		return nil, err
 	}
 	var good *verdict
-	problem := errors.New("the certificate names no server")
+	problem := errors.New("the certificate specifies no OCSP server")
 	for _, server := range q.servers()[:min(8, len(q.servers()))] {
 		v, err := q.askServer(ctx, server, request, now)
 		if err != nil {
@@ -147,7 +147,7 @@ func (q *question) ask(ctx context.Context, now time.Time) (*verdict, error) {
 		}
 	}
 	if good == nil {
-		return nil, fault.Wrap(problem, fault.Unavailable, "the authority of the certificate does not say whether it still stands (OCSP); try again in a while")
+		return nil, fault.Wrap(problem, fault.Unavailable, "cannot get the OCSP status of the certificate; try again later")
 	}
 	return good, nil
 }
@@ -165,7 +165,7 @@ func (q *question) askServer(ctx context.Context, server string, request []byte,
 			continue
 		}
 		if answer.Status != http.StatusOK {
-			err = fmt.Errorf("an OCSP server answers with status %d", answer.Status)
+			err = fmt.Errorf("an OCSP server returned status %d", answer.Status)
 			continue
 		}
 		if v, err = q.judge(answer.Body, now); err == nil {
@@ -197,7 +197,7 @@ func (q *question) judge(der []byte, now time.Time) (*verdict, error) {
 		until = r.ThisUpdate.Add(oldest)
 	}
 	if r.ThisUpdate.After(now.Add(ocspSkew)) || !now.Before(until) {
-		return nil, errors.New("an OCSP answer is too old, or from the future")
+		return nil, errors.New("an OCSP response is too old or not yet valid")
 	}
 	if r.Status == ocsp.Unknown {
 		return nil, errors.New("an OCSP server does not know the certificate")
@@ -218,7 +218,7 @@ func (q *question) signed(r *ocsp.Response, now time.Time) error {
 	c := r.Certificate
 	if c == nil || r.CheckSignatureFrom(c) != nil || c.CheckSignatureFrom(q.issuer) != nil || now.Before(c.NotBefore) || now.After(c.NotAfter) ||
 		!slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageOCSPSigning) {
-		return errors.New("an OCSP answer is signed by someone whom the authority did not make its responder")
+		return errors.New("an OCSP response is not signed by an authorized responder")
 	}
 	return nil
 }
@@ -253,12 +253,12 @@ func (q *question) about(r *ocsp.Response) error {
 	}
 	i := slices.IndexFunc(data.Responses, func(r struct{ ID certID }) bool { return r.ID.Serial.Cmp(q.leaf.SerialNumber) == 0 })
 	if i < 0 {
-		return errors.New("an OCSP answer is about other certificates")
+		return errors.New("an OCSP response is for other certificates")
 	}
 	id := data.Responses[i].ID
 	if !r.IssuerHash.Available() ||
 		!bytes.Equal(id.Name, digest(r.IssuerHash, q.issuer.RawSubject)) || !bytes.Equal(id.Key, digest(r.IssuerHash, key.Key.RightAlign())) {
-		return errors.New("an OCSP answer is about another certificate")
+		return errors.New("an OCSP response is for another certificate")
 	}
 	return nil
 }

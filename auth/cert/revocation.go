@@ -45,7 +45,7 @@ func parseList(text []byte) (*list, error) {
 	}
 	crl, err := x509.ParseRevocationList(text)
 	if err != nil || len(text) > maxList {
-		return nil, fault.New(fault.Invalid, "a list of revoked certificates is an X.509 CRL in PEM or DER with at most %d KiB", maxList>>10)
+		return nil, fault.New(fault.Invalid, "the CRL must be an X.509 CRL in PEM or DER format of at most %d KiB", maxList>>10)
 	}
 	l := &list{RevocationList: crl, serials: make(map[string]bool, len(crl.RevokedCertificateEntries))}
 	for _, e := range crl.RevokedCertificateEntries {
@@ -69,7 +69,7 @@ func (l *list) revokes(c, issuer *x509.Certificate) bool {
 	return issuer == nil || l.CheckSignatureFrom(issuer) == nil
 }
 
-var errRevoked = fault.New(fault.Unauthenticated, "the certificate, or that of its authority, is revoked")
+var errRevoked = fault.New(fault.Unauthenticated, "the certificate or its CA certificate is revoked")
 
 // checkLists keeps the chains in which nothing is revoked.
 func (m *method) checkLists(ctx context.Context, call *engine.Call, e *edition, f *match, terms outbound.Terms) error {
@@ -218,7 +218,7 @@ func writeCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertCRL) (*
 		return nil, err
 	}
 	if (in.Crl == "") == (in.Url == "") {
-		return nil, fault.New(fault.Invalid, "give the list as crl, or where it is as url")
+		return nil, fault.New(fault.Invalid, "specify either crl or url")
 	}
 	record := &conclavev1.CertCRL{Crl: in.Crl, Url: in.Url}
 	if in.Url != "" {
@@ -234,7 +234,7 @@ func writeCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertCRL) (*
 		record.Crl, err = engine.Ask(ctx, call, "list", func(ctx context.Context) (string, error) {
 			l, err := fetchList(ctx, in.Url, terms)
 			if err != nil {
-				return "", fault.Wrap(err, fault.Precondition, "there is no list of revoked certificates at the url: %s", err)
+				return "", fault.Wrap(err, fault.Precondition, "cannot fetch a CRL from the url: %s", err)
 			}
 			return string(pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: l.Raw})), nil
 		})
@@ -269,8 +269,7 @@ func checkList(call *engine.Call, text []byte) error {
 		return nil // it is of no use
 	}
 	if bytes.Equal(before.RawIssuer, l.RawIssuer) && !bytes.Equal(before.scope(), l.scope()) {
-		return fault.New(fault.Precondition, "the list that is stored here speaks of other certificates of the authority than this one; "+
-			"store this one under another name, or delete the other first")
+		return fault.New(fault.Precondition, "the stored CRL has a different scope than the new one; store the new CRL under another name, or delete the stored one first")
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func (t *trusted) takes(c *x509.Certificate) error {
 		uris[i] = u.String()
 	}
 	if len(uris) > 1 && slices.ContainsFunc(uris, func(u string) bool { return strings.HasPrefix(u, "spiffe:") }) {
-		return fault.New(fault.Unauthenticated, "a certificate with a SPIFFE id has no other URI; this one names several")
+		return fault.New(fault.Unauthenticated, "a certificate with a SPIFFE ID must have exactly one URI SAN")
 	}
 	common, hosts := []string{c.Subject.CommonName}, lower(c.DNSNames)
 	if names := t.role.AllowedNames; len(names) > 0 && !fits(names, slices.Concat(common, c.EmailAddresses)) && !fits(lower(names), hosts) {
@@ -43,14 +43,14 @@ func (t *trusted) takes(c *x509.Certificate) error {
 	for _, text := range t.role.RequiredExtensions {
 		rule, err := parseExtension(text)
 		if err != nil || !rule.holds(c) {
-			return fault.Wrap(err, fault.Unauthenticated, "the certificate lacks an extension that the role %s wants (required_extensions)", t.name)
+			return fault.Wrap(err, fault.Unauthenticated, "the certificate lacks an extension that the role %s requires (required_extensions)", t.name)
 		}
 	}
 	return nil
 }
 
 func (t *trusted) refuses(rule string) error {
-	return fault.New(fault.Unauthenticated, "the role %s does not take whom the certificate names (%s)", t.name, rule)
+	return fault.New(fault.Unauthenticated, "the role %s does not allow the certificate's subject (%s)", t.name, rule)
 }
 
 func lower(names []string) []string {
@@ -93,7 +93,7 @@ func parseExtension(rule string) (*extension, error) {
 		ok = ok && err == nil && value != ""
 	}
 	if !ok || strings.Trim(id, "0123456789.") != "" || id == "" {
-		return nil, fault.New(fault.Invalid, "required_extensions have the form 1.2.3.4:text or hex:1.2.3.4:0c0474657874")
+		return nil, fault.New(fault.Invalid, "required_extensions must have the form 1.2.3.4:text or hex:1.2.3.4:0c0474657874")
 	}
 	return e, nil
 }

@@ -37,17 +37,17 @@ func (l *list) scope() []byte {
 // before this was checked still counts for what it names.
 func (l *list) checkComplete() error {
 	if slices.ContainsFunc(l.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(deltaIndicator) }) {
-		return fault.New(fault.Invalid, "this is a delta CRL, which has only what changed since another; give the complete list of the authority")
+		return fault.New(fault.Invalid, "delta CRLs are not supported; use the complete CRL of the CA")
 	}
 	if indirect(l.scope()) {
-		return fault.New(fault.Invalid, "this is an indirect CRL, which speaks of several authorities; give the list of the authority itself")
+		return fault.New(fault.Invalid, "indirect CRLs are not supported; use the CRL issued by the CA itself")
 	}
 	bad := unknown(l.Extensions)
 	for _, e := range l.RevokedCertificateEntries {
 		bad = append(bad, unknown(e.Extensions)...)
 	}
 	if len(bad) > 0 {
-		return fault.New(fault.Invalid, "the list can't be used, since it has the critical extension %s, which is not supported", bad[0].Id)
+		return fault.New(fault.Invalid, "the CRL has the unsupported critical extension %s", bad[0].Id)
 	}
 	return nil
 }

@@ -113,7 +113,7 @@ func certificates(text string) (all []*x509.Certificate, err error) {
 	return all, nil
 }
 
-var errCertificates = fault.New(fault.Invalid, "certificates are given in PEM, at most 100 of them")
+var errCertificates = fault.New(fault.Invalid, "expected at most 100 certificates in PEM format")
 
 func checkRole(r *conclavev1.CertRole) error {
 	t := &trusted{role: r}
@@ -121,10 +121,10 @@ func checkRole(r *conclavev1.CertRole) error {
 		return err
 	}
 	if strings.TrimSpace(r.Certificate) == "" {
-		return fault.New(fault.Invalid, "certificate holds the authority whose certificates the role takes, or one certificate that it takes, in PEM")
+		return fault.New(fault.Invalid, "certificate must contain a trusted CA certificate or a single client certificate in PEM format")
 	}
 	if r.DisplayName != auth.Display(r.DisplayName) {
-		return fault.New(fault.Invalid, "display_name is one line with at most 128 characters")
+		return fault.New(fault.Invalid, "display_name must be a single line of at most 128 characters")
 	}
 	if _, err := certificates(r.OcspCaCertificates); err != nil {
 		return err
@@ -135,14 +135,14 @@ func checkRole(r *conclavev1.CertRole) error {
 		}
 	}
 	if r.OcspMaxRetries > 4 {
-		return fault.New(fault.Invalid, "ocsp_max_retries is at most 4")
+		return fault.New(fault.Invalid, "ocsp_max_retries must be at most 4")
 	}
 	return auth.CheckTerms(r)
 }
 
 // find returns the role that takes a caller: the named one, or the first that does.
 func (e *edition) find(shown []*x509.Certificate, name string, now time.Time) (*match, error) {
-	var closest error = fault.New(fault.Unauthenticated, "no role of the auth method trusts the authority of this certificate")
+	var closest error = fault.New(fault.Unauthenticated, "no role of the auth method trusts the CA of this certificate")
 	if name != "" {
 		closest = errNamed
 	}
@@ -164,9 +164,9 @@ func (e *edition) find(shown []*x509.Certificate, name string, now time.Time) (*
 }
 
 // errNamed is the same whether there is no such role or it trusts others.
-var errNamed = fault.New(fault.Unauthenticated, "no role of this name trusts the authority of this certificate; check the name (CONCLAVE_ROLE), or leave it out to try all roles")
+var errNamed = fault.New(fault.Unauthenticated, "no role with this name trusts the CA of this certificate; check the name (CONCLAVE_ROLE), or omit it to try all roles")
 
-var errUnfit = fault.New(fault.Unauthenticated, "the certificate has expired, is not valid yet or is not made for clients")
+var errUnfit = fault.New(fault.Unauthenticated, "the certificate has expired, is not valid yet or is not valid for client authentication")
 
 // same compares all bytes: serial numbers and names can be had again.
 func same(a, b *x509.Certificate) bool {

@@ -52,7 +52,7 @@ func grant(c claims, config *conclavev1.JWTConfig, r *conclavev1.JWTRole, name s
 	if r.GroupsClaim != "" {
 		groups, ok := texts(c.at(r.GroupsClaim))
 		if !ok || len(groups) > maxGroups {
-			return nil, fault.New(fault.Unauthenticated, "the token has no list of at most %d groups (claim %s)", maxGroups, r.GroupsClaim)
+			return nil, fault.New(fault.Unauthenticated, "the groups claim must be a list of at most %d groups (claim %s)", maxGroups, r.GroupsClaim)
 		}
 		l.Groups = groups
 	}
@@ -82,7 +82,7 @@ func (c claims) user(r *conclavev1.JWTRole) (string, error) {
 	}
 	user, _ := value.(string)
 	if user == "" || len(user) > maxAlias {
-		return "", fault.New(fault.Unauthenticated, "the token does not say who its holder is (claim %s)", r.UserClaim)
+		return "", fault.New(fault.Unauthenticated, "the token does not identify its user (claim %s)", r.UserClaim)
 	}
 	return user, nil
 }
@@ -96,7 +96,7 @@ func (c claims) checkTimes(r *conclavev1.JWTRole, now time.Time) (expires time.T
 		if ok {
 			times[claim] = t
 		} else if c[claim] != nil {
-			return t, fault.New(fault.Unauthenticated, "the token has a time that is none (claim %s)", claim)
+			return t, fault.New(fault.Unauthenticated, "the token has an invalid timestamp (claim %s)", claim)
 		}
 	}
 	begins := times["iat"]
@@ -106,7 +106,7 @@ func (c claims) checkTimes(r *conclavev1.JWTRole, now time.Time) (expires time.T
 	expires, ends := times["exp"]
 	switch {
 	case !ends && begins.IsZero():
-		return expires, fault.New(fault.Unauthenticated, "the token never expires (claims exp, nbf and iat), and so is not accepted")
+		return expires, fault.New(fault.Unauthenticated, "the token has no expiration time (claims exp, nbf and iat) and is not accepted")
 	case !ends:
 		expires = begins.Add(leeway(r.ExpirationLeeway, usualLife))
 	case begins.IsZero() && r.NotBeforeLeeway != 0:
@@ -114,7 +114,7 @@ func (c claims) checkTimes(r *conclavev1.JWTRole, now time.Time) (expires time.T
 	}
 	skew := leeway(r.ClockSkewLeeway, usualSkew)
 	if begins.After(now.Add(skew)) {
-		return expires, fault.New(fault.Unauthenticated, "the token is not valid yet (claims nbf and iat); compare the clocks")
+		return expires, fault.New(fault.Unauthenticated, "the token is not valid yet (claims nbf and iat); check for clock skew")
 	}
 	if expires = expires.Add(skew); !now.Before(expires) {
 		return expires, fault.New(fault.Unauthenticated, "the token has expired")
@@ -154,14 +154,14 @@ func (c claims) checkBounds(config *conclavev1.JWTConfig, r *conclavev1.JWTRole)
 	switch {
 	case inject.Off("audience"):
 	case !ok && c["aud"] != nil:
-		return fault.New(fault.Unauthenticated, "the token's audience is no text and no list (claim aud)")
+		return fault.New(fault.Unauthenticated, "the token's audience must be a string or a list (claim aud)")
 	case len(audiences) > 0 && len(bound) == 0:
-		return fault.New(fault.Unauthenticated, "the token was made for an audience (claim aud), and the role has no bound_audiences")
+		return fault.New(fault.Unauthenticated, "the token has an audience (claim aud), but the role has no bound_audiences")
 	case len(bound) > 0 && !slices.ContainsFunc(audiences, func(a string) bool { return slices.Contains(bound, a) }):
-		return fault.New(fault.Unauthenticated, "the token was made for another audience (claim aud) than the role's bound_audiences")
+		return fault.New(fault.Unauthenticated, "the token's audience (claim aud) does not match the role's bound_audiences")
 	}
 	if subject, _ := c["sub"].(string); r.BoundSubject != "" && subject != r.BoundSubject {
-		return fault.New(fault.Unauthenticated, "the token has another subject (claim sub) than the role's bound_subject")
+		return fault.New(fault.Unauthenticated, "the token's subject (claim sub) does not match the role's bound_subject")
 	}
 	match := func(want, have string) bool { return want == have }
 	if r.BoundClaimsType == "glob" {
@@ -171,7 +171,7 @@ func (c claims) checkBounds(config *conclavev1.JWTConfig, r *conclavev1.JWTRole)
 		want, _ := texts(value.AsInterface())
 		have, _ := texts(c.at(claim))
 		if !slices.ContainsFunc(have, func(h string) bool { return slices.ContainsFunc(want, func(w string) bool { return match(w, h) }) }) {
-			return fault.New(fault.Unauthenticated, "the claim %s is missing in the token, or is not what the role's bound_claims want", claim)
+			return fault.New(fault.Unauthenticated, "the claim %s is missing or does not match the role's bound_claims", claim)
 		}
 	}
 	return nil

@@ -36,22 +36,22 @@ func named(kind string) engine.Engine {
 		r.Anonymous = true
 		return r
 	}
-	callback := anonymous(engine.Handle(engine.Write, "oidc/callback", "end a person's login", m.callback))
+	callback := anonymous(engine.Handle(engine.Write, "oidc/callback", "complete an OIDC login", m.callback))
 	callback.People = true
-	role := engine.Handle(engine.Write, "role/*", "write or change a role", m.writeRole)
+	role := engine.Handle(engine.Write, "role/*", "create or update a role", m.writeRole)
 	role.Exists = roles.Exists
 	return engine.Engine{
-		Type: kind, Summary: "logs in who holds a token signed by an identity provider, and people by OpenID Connect",
+		Type: kind, Summary: "authenticates clients with a JWT from an identity provider, and users with OpenID Connect",
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", stateKeyPath),
 		Routes: []engine.Route{
-			anonymous(engine.Handle(engine.Write, "login", "log in with a token of the provider", m.login)),
-			anonymous(engine.Handle(engine.Write, "oidc/auth_url", "begin a person's login", m.authURL)),
+			anonymous(engine.Handle(engine.Write, "login", "log in with a JWT", m.login)),
+			anonymous(engine.Handle(engine.Write, "oidc/auth_url", "start an OIDC login", m.authURL)),
 			// It makes a token, although browsers and clients ask for it by GET.
 			callback.InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "oidc/callback"}}}),
-			engine.Handle(engine.Read, "config", "show whose tokens count", m.readConfig).Shaped(engine.Changed(configForm)),
-			engine.Handle(engine.Write, "config", "say whose tokens count", m.writeConfig),
-			engine.Handle(engine.List, "role", "list the roles", roles.List),
-			engine.Handle(engine.Read, "role/*", "show a role", roles.Read).Shaped(engine.Changed(roleForm)),
+			engine.Handle(engine.Read, "config", "read the identity provider configuration", m.readConfig).Shaped(engine.Changed(configForm)),
+			engine.Handle(engine.Write, "config", "configure the identity provider", m.writeConfig),
+			engine.Handle(engine.List, "role", "list roles", roles.List),
+			engine.Handle(engine.Read, "role/*", "read a role", roles.Read).Shaped(engine.Changed(roleForm)),
 			role,
 			engine.Handle(engine.Delete, "role/*", "delete a role", roles.Delete),
 		},
@@ -90,7 +90,7 @@ func (m *method) login(ctx context.Context, call *engine.Call, in *conclavev1.JW
 
 func (m *method) recognise(ctx context.Context, call *engine.Call, name, token string) (*engine.Login, error) {
 	if token == "" {
-		return nil, fault.New(fault.Unauthenticated, "a login needs a token of the identity provider, as jwt")
+		return nil, fault.New(fault.Unauthenticated, "missing jwt: a login requires a token from the identity provider")
 	}
 	config, err := loadConfig(call)
 	if err != nil {
@@ -112,7 +112,7 @@ func (m *method) recognise(ctx context.Context, call *engine.Call, name, token s
 		return nil, fault.New(fault.Unauthenticated, "invalid role name: there is no such role")
 	}
 	if role.RoleType != "jwt" {
-		return nil, fault.New(fault.Denied, "the role is for people, who log in with 'conclave login --method oidc'; its role_type would have to be jwt")
+		return nil, fault.New(fault.Denied, "the role has role_type oidc; log in with 'conclave login --method oidc', or use a role with role_type jwt")
 	}
 	return grant(claims, config, role, name, call.Now)
 }
@@ -120,7 +120,7 @@ func (m *method) recognise(ctx context.Context, call *engine.Call, name, token s
 func loadConfig(call *engine.Call) (*conclavev1.JWTConfig, error) {
 	config, ok, err := auth.Read(call.Tx, configPath, new(conclavev1.JWTConfig))
 	if err == nil && !ok {
-		err = fault.New(fault.Precondition, "the method does not know whose tokens count yet; an operator writes its config")
+		err = fault.New(fault.Precondition, "the auth method is not configured; an operator must write its config endpoint")
 	}
 	return config, err
 }
@@ -129,7 +129,7 @@ func loadConfig(call *engine.Call) (*conclavev1.JWTConfig, error) {
 // be none.
 func findRole(call *engine.Call, config *conclavev1.JWTConfig, name string) (*conclavev1.JWTRole, string, error) {
 	if name = cmp.Or(name, config.DefaultRole); name == "" {
-		return nil, "", fault.New(fault.Invalid, "name a role; the method has no default_role")
+		return nil, "", fault.New(fault.Invalid, "missing role: the auth method has no default_role")
 	}
 	if err := auth.CheckName(name); err != nil {
 		return nil, "", err
@@ -144,7 +144,7 @@ func findRole(call *engine.Call, config *conclavev1.JWTConfig, name string) (*co
 func (m *method) readConfig(_ context.Context, call *engine.Call, _ *conclavev1.JWTRequest) (*conclavev1.JWTConfig, error) {
 	config, ok, err := auth.Read(call.Tx, configPath, new(conclavev1.JWTConfig))
 	if err == nil && !ok {
-		err = fault.New(fault.NotFound, "the method has no config yet")
+		err = fault.New(fault.NotFound, "the auth method is not configured")
 	}
 	if err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (m *method) writeConfig(ctx context.Context, call *engine.Call, in *conclav
 func (s source) try(ctx context.Context) (*provider, error) {
 	p, err := s.fetch(ctx)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Precondition, "the identity provider gives no keys: %s", err)
+		return nil, fault.Wrap(err, fault.Precondition, "cannot fetch keys from the identity provider: %s", err)
 	}
 	return p, nil
 }

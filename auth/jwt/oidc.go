@@ -65,8 +65,8 @@ func random(n int) func(context.Context) ([]byte, error) {
 }
 
 var (
-	errNoPeople = fault.New(fault.Precondition, "the method takes no logins of people; its config needs oidc_discovery_url and oidc_client_id")
-	errVisit    = fault.New(fault.Unauthenticated, "this login was not begun here, has taken more than %v or was begun by someone else; begin again", loginTime)
+	errNoPeople = fault.New(fault.Precondition, "OIDC login is not configured; set oidc_discovery_url and oidc_client_id in the config of the auth method")
+	errVisit    = fault.New(fault.Unauthenticated, "the login was not started here, took longer than %v or was started by another client; log in again", loginTime)
 )
 
 func stateKey(call *engine.Call) ([]byte, error) {
@@ -126,7 +126,7 @@ func person(call *engine.Call, name string) (*conclavev1.JWTConfig, *conclavev1.
 	}
 	role, name, err := findRole(call, config, name)
 	if err == nil && (role == nil || role.RoleType != "oidc") {
-		err = fault.New(fault.Unauthenticated, "invalid role name: there is no such role for people's logins, whose role_type is oidc")
+		err = fault.New(fault.Unauthenticated, "invalid role name: there is no such role with role_type oidc")
 	}
 	return config, role, name, err
 }
@@ -137,7 +137,7 @@ func (m *method) authURL(ctx context.Context, call *engine.Call, in *conclavev1.
 		return nil, err
 	}
 	if len(in.RedirectUri) > 1024 || !slices.ContainsFunc(role.AllowedRedirectUris, func(a string) bool { return redirects(a, in.RedirectUri) }) {
-		return nil, fault.New(fault.Denied, "the role's allowed_redirect_uris do not have this redirect_uri")
+		return nil, fault.New(fault.Denied, "redirect_uri is not in the role's allowed_redirect_uris")
 	}
 	key, err := stateKey(call)
 	if err != nil {
@@ -162,7 +162,7 @@ func (m *method) authURL(ctx context.Context, call *engine.Call, in *conclavev1.
 func (v *visit) address(p *provider, config *conclavev1.JWTConfig, role *conclavev1.JWTRole, key []byte) (string, error) {
 	u, err := url.Parse(p.Login)
 	if err != nil || p.Login == "" {
-		return "", fault.New(fault.Unavailable, "the identity provider names no page for logins")
+		return "", fault.New(fault.Unavailable, "the identity provider has no authorization endpoint")
 	}
 	state, err := v.seal(key)
 	if err != nil {
@@ -220,7 +220,7 @@ func (m *method) callback(ctx context.Context, call *engine.Call, in *conclavev1
 		return nil, err
 	}
 	if when, ok := c.time("auth_time"); role.MaxAge > 0 && (!ok || call.Now.Sub(when) > time.Duration(role.MaxAge)*time.Second+usualSkew) {
-		return nil, fault.New(fault.Unauthenticated, "the role wants a fresh login at the identity provider (max_age)")
+		return nil, fault.New(fault.Unauthenticated, "the role requires a more recent login at the identity provider (max_age)")
 	}
 	call.Login, err = grant(c, config, role, name, call.Now)
 	return new(conclavev1.JWTEmpty), err
@@ -246,7 +246,7 @@ func (m *method) exchange(ctx context.Context, call *engine.Call, config *concla
 			"grant_type": {"authorization_code"}, "code": {code}, "redirect_uri": {v.Redirect}, "code_verifier": {v.secret(key, "verifier")},
 		})
 		if err != nil {
-			return nil, fault.Wrap(err, fault.Unauthenticated, "the identity provider does not confirm this login; begin again")
+			return nil, fault.Wrap(err, fault.Unauthenticated, "the identity provider did not confirm the login; log in again")
 		}
 		return t, nil
 	})
@@ -262,10 +262,10 @@ func (m *method) exchange(ctx context.Context, call *engine.Call, config *concla
 	nonce, _ := c["nonce"].(string)
 	if !slices.Contains(audiences, config.OidcClientId) || given && party != config.OidcClientId ||
 		subtle.ConstantTimeCompare([]byte(nonce), []byte(v.secret(key, "nonce"))) != 1 {
-		return nil, fault.New(fault.Unauthenticated, "the identity provider's token was made for another login")
+		return nil, fault.New(fault.Unauthenticated, "the identity provider's token was issued for another login")
 	}
 	if t.partial {
-		call.Warn("The UserInfo endpoint of the identity provider has failed; only the claims of the ID token count")
+		call.Warn("The request to the identity provider's UserInfo endpoint failed; only the claims of the ID token are used")
 	}
 	if t.person["sub"] == c["sub"] {
 		for name, value := range t.person {
@@ -300,7 +300,7 @@ func (p *provider) exchange(ctx context.Context, terms outbound.Terms, config *c
 	}
 	t := new(tokens)
 	if answer.Status != http.StatusOK || json.Unmarshal(answer.Body, t) != nil || t.ID == "" {
-		return nil, fmt.Errorf("status %d and no id_token for a code", answer.Status)
+		return nil, fmt.Errorf("the code exchange returned status %d and no id_token", answer.Status)
 	}
 	t.person, err = p.about(ctx, terms, t.Access)
 	t.partial = err != nil
@@ -325,7 +325,7 @@ func (p *provider) about(ctx context.Context, terms outbound.Terms, access strin
 	d := json.NewDecoder(strings.NewReader(string(answer.Body)))
 	d.UseNumber()
 	if answer.Status != http.StatusOK || d.Decode(&c) != nil {
-		return nil, errors.New("no JSON from the userinfo endpoint")
+		return nil, errors.New("the UserInfo endpoint did not return JSON")
 	}
 	return c, nil
 }

@@ -68,10 +68,10 @@ func (s source) fetch(ctx context.Context) (*provider, error) {
 			return nil, err
 		}
 		if json.Unmarshal(text, &p.document) != nil {
-			return nil, errors.New("its discovery document is no JSON")
+			return nil, errors.New("its discovery document is not valid JSON")
 		}
 		if p.Issuer != s.discovery {
-			return nil, errors.New("its discovery document names another issuer than oidc_discovery_url; they must be equal to the letter")
+			return nil, errors.New("the issuer in its discovery document does not exactly match oidc_discovery_url")
 		}
 	}
 	text, err := s.terms.Get(ctx, p.Keys)
@@ -80,7 +80,7 @@ func (s source) fetch(ctx context.Context) (*provider, error) {
 	}
 	var set struct{ Keys []json.RawMessage }
 	if json.Unmarshal(text, &set) != nil || len(set.Keys) > maxKeys {
-		return nil, fmt.Errorf("its keys are no JSON Web Key Set of at most %d keys", maxKeys)
+		return nil, fmt.Errorf("its keys are not a JSON Web Key Set of at most %d keys", maxKeys)
 	}
 	for _, raw := range set.Keys {
 		var key jose.JSONWebKey
@@ -90,7 +90,7 @@ func (s source) fetch(ctx context.Context) (*provider, error) {
 		}
 	}
 	if len(p.keys) == 0 {
-		return nil, errors.New("it has no public key for signatures that is strong enough")
+		return nil, errors.New("it has no sufficiently strong public signing key")
 	}
 	return p, nil
 }
@@ -108,11 +108,11 @@ func checkKey(key any) error {
 	switch k := key.(type) {
 	case *rsa.PublicKey:
 		if n := k.N.BitLen(); n < 2048 || n > 8192 {
-			return fault.New(fault.Invalid, "an RSA key has 2048 to 8192 bits")
+			return fault.New(fault.Invalid, "an RSA key must have 2048 to 8192 bits")
 		}
 	case *ecdsa.PublicKey, ed25519.PublicKey:
 	default:
-		return fault.New(fault.Invalid, "a key is a public RSA, ECDSA or Ed25519 key")
+		return fault.New(fault.Invalid, "a key must be a public RSA, ECDSA or Ed25519 key")
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func publicKeys(texts []string) ([]jose.JSONWebKey, error) {
 	return keys, nil
 }
 
-var errPublicKeys = fault.New(fault.Invalid, "jwt_validation_pubkeys are at most %d public keys or certificates in PEM", maxKeys)
+var errPublicKeys = fault.New(fault.Invalid, "jwt_validation_pubkeys must be at most %d public keys or certificates in PEM format", maxKeys)
 
 func publicKey(block *pem.Block) (any, error) {
 	switch block.Type {
@@ -198,7 +198,7 @@ func (e *entry) answer(now time.Time) (*provider, error) {
 	if e.provider != nil && now.Sub(e.fetched) < oldKeys {
 		return e.provider, nil
 	}
-	return nil, fault.Wrap(e.err, fault.Unavailable, "the identity provider gives no keys at the moment; try again in a while")
+	return nil, fault.Wrap(e.err, fault.Unavailable, "cannot fetch keys from the identity provider; try again later")
 }
 
 // ask asks a provider, once for all who wait. Whoever gives up meanwhile doesn't end it for the

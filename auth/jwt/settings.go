@@ -37,7 +37,7 @@ func checkConfig(c *conclavev1.JWTConfig) error {
 		}
 	}
 	if ways != 1 {
-		return fault.New(fault.Invalid, "give exactly one of oidc_discovery_url, jwks_url and jwt_validation_pubkeys")
+		return fault.New(fault.Invalid, "specify exactly one of oidc_discovery_url, jwks_url and jwt_validation_pubkeys")
 	}
 	if s := sourceOf(c); s.address() != "" {
 		if err := s.terms.Check(s.address()); err != nil {
@@ -52,10 +52,10 @@ func checkConfig(c *conclavev1.JWTConfig) error {
 		}
 	}
 	if c.OidcClientId != "" && c.OidcDiscoveryUrl == "" || c.OidcClientId == "" && c.OidcClientSecret != "" {
-		return fault.New(fault.Invalid, "people's logins need oidc_discovery_url and oidc_client_id")
+		return fault.New(fault.Invalid, "OIDC login requires oidc_discovery_url and oidc_client_id")
 	}
 	if c.HasClientSecret {
-		return fault.New(fault.Invalid, "has_client_secret is only read")
+		return fault.New(fault.Invalid, "has_client_secret is read-only")
 	}
 	if c.DefaultRole != "" {
 		return auth.CheckName(c.DefaultRole)
@@ -81,31 +81,31 @@ func checkRole(in *conclavev1.JWTRole) (*conclavev1.JWTRole, error) {
 	}
 	switch {
 	case r.RoleType != "jwt" && r.RoleType != "oidc":
-		return nil, fault.New(fault.Invalid, `role_type is "jwt" or "oidc"`)
+		return nil, fault.New(fault.Invalid, `role_type must be "jwt" or "oidc"`)
 	case r.BoundClaimsType != "string" && r.BoundClaimsType != "glob":
-		return nil, fault.New(fault.Invalid, `bound_claims_type is "string" or "glob"`)
+		return nil, fault.New(fault.Invalid, `bound_claims_type must be "string" or "glob"`)
 	case r.UserClaim == "":
-		return nil, fault.New(fault.Invalid, "user_claim names the claim that is the caller's one name, such as sub")
+		return nil, fault.New(fault.Invalid, "user_claim must name the claim that uniquely identifies the user, such as sub")
 	case r.RoleType == "jwt" && len(r.BoundAudiences) == 0 && r.BoundSubject == "" && len(r.BoundClaims.GetFields()) == 0:
-		return nil, fault.New(fault.Invalid, "a role binds at least one of bound_audiences, bound_subject and bound_claims, or all tokens of the provider would do")
+		return nil, fault.New(fault.Invalid, "a role must set at least one of bound_audiences, bound_subject and bound_claims; otherwise it would accept every token from the provider")
 	case r.RoleType == "oidc" && len(r.AllowedRedirectUris) == 0:
-		return nil, fault.New(fault.Invalid, "a role for people's logins needs allowed_redirect_uris; that of the command line is http://localhost:8250/oidc/callback")
+		return nil, fault.New(fault.Invalid, "an OIDC role requires allowed_redirect_uris; the CLI uses http://localhost:8250/oidc/callback")
 	case min(r.ClockSkewLeeway, r.ExpirationLeeway, r.NotBeforeLeeway) < -1 || max(r.ClockSkewLeeway, r.ExpirationLeeway, r.NotBeforeLeeway) > 24*3600:
-		return nil, fault.New(fault.Invalid, "a leeway is at most a day; -1 means none")
+		return nil, fault.New(fault.Invalid, "a leeway must be at most one day; -1 disables it")
 	}
 	for name, want := range r.BoundClaims.GetFields() {
 		if _, ok := texts(want.AsInterface()); !ok {
-			return nil, fault.New(fault.Invalid, "the bound claim %q is a text, number, truth value or a list of them", name)
+			return nil, fault.New(fault.Invalid, "the bound claim %q must be a string, a number, a boolean or a list of these", name)
 		}
 	}
 	for claim, name := range r.ClaimMappings {
 		if claim == "" || name == "" || name == "role" {
-			return nil, fault.New(fault.Invalid, `claim_mappings name claims and the metadata that they become; the name "role" is taken`)
+			return nil, fault.New(fault.Invalid, `claim_mappings must map claims to metadata keys; the key "role" is reserved`)
 		}
 	}
 	for _, uri := range r.AllowedRedirectUris {
 		if u, err := url.Parse(uri); err != nil || u.Host == "" || u.Scheme != "https" && !isLoopback(u) {
-			return nil, fault.New(fault.Invalid, "allowed_redirect_uris begin with https://, or with http://localhost")
+			return nil, fault.New(fault.Invalid, "allowed_redirect_uris must start with https:// or http://localhost")
 		}
 	}
 	return r, auth.CheckTerms(r)

@@ -17,8 +17,8 @@ import (
 const maxToken = 64 << 10
 
 var (
-	errForm      = fault.New(fault.Unauthenticated, "this is no signed JSON web token of at most %d KiB, or its algorithm is not accepted", maxToken>>10)
-	errSignature = fault.New(fault.Unauthenticated, "the token is not signed by the identity provider that the method trusts")
+	errForm      = fault.New(fault.Unauthenticated, "the token is not a signed JWT of at most %d KiB, or its algorithm is not allowed", maxToken>>10)
+	errSignature = fault.New(fault.Unauthenticated, "the token is not signed by the configured identity provider")
 )
 
 // verify checks the signature and the issuer of a token and returns its claims.
@@ -47,7 +47,7 @@ func (m *method) verify(ctx context.Context, call *engine.Call, config *conclave
 	}
 	for _, issuer := range []string{p.Issuer, config.BoundIssuer} {
 		if said, _ := c["iss"].(string); issuer != "" && said != issuer {
-			return nil, fault.New(fault.Unauthenticated, "the token was issued by someone else than the method trusts (claim iss)")
+			return nil, fault.New(fault.Unauthenticated, "the token's issuer does not match the configured issuer (claim iss)")
 		}
 	}
 	return c, nil

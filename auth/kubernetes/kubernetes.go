@@ -25,19 +25,19 @@ var roles = auth.Roles[*conclavev1.KubernetesRequest, *conclavev1.KubernetesRole
 
 // Engine returns the method.
 func Engine() engine.Engine {
-	login := engine.Handle(engine.Write, "login", "log in with the token of a service account", login)
+	login := engine.Handle(engine.Write, "login", "log in with a service account token", login)
 	login.Anonymous = true
-	role := engine.Handle(engine.Write, "role/*", "write or change a role", writeRole)
+	role := engine.Handle(engine.Write, "role/*", "create or update a role", writeRole)
 	role.Exists = roles.Exists
 	return engine.Engine{
-		Type: "kubernetes", Summary: "logs in pods by their service accounts",
+		Type: "kubernetes", Summary: "authenticates pods with their service account tokens",
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*"),
 		Routes: []engine.Route{
 			login,
-			engine.Handle(engine.Read, "config", "show which Kubernetes API is asked", readConfig).Shaped(engine.Changed(func(fields map[string]any) { delete(fields, "token_reviewer_jwt") })),
-			engine.Handle(engine.Write, "config", "say which Kubernetes API to ask", writeConfig),
-			engine.Handle(engine.List, "role", "list the roles", roles.List),
-			engine.Handle(engine.Read, "role/*", "show a role", roles.Read).Shaped(auth.Shape),
+			engine.Handle(engine.Read, "config", "read the Kubernetes API configuration", readConfig).Shaped(engine.Changed(func(fields map[string]any) { delete(fields, "token_reviewer_jwt") })),
+			engine.Handle(engine.Write, "config", "configure the Kubernetes API", writeConfig),
+			engine.Handle(engine.List, "role", "list roles", roles.List),
+			engine.Handle(engine.Read, "role/*", "read a role", roles.Read).Shaped(auth.Shape),
 			role,
 			engine.Handle(engine.Delete, "role/*", "delete a role", roles.Delete),
 		},
@@ -62,7 +62,7 @@ func recognise(ctx context.Context, call *engine.Call, name, token string) (*eng
 		return nil, err
 	}
 	if !ok {
-		return nil, fault.New(fault.Precondition, "the method does not know the Kubernetes API yet; an operator writes its config")
+		return nil, fault.New(fault.Precondition, "the auth method is not configured; an operator must write its config endpoint")
 	}
 	if err := auth.CheckName(name); err != nil {
 		return nil, err
@@ -94,10 +94,10 @@ func grant(role *conclavev1.KubernetesRole, name string, who *account) (*engine.
 		return nil, errToken
 	}
 	if !among(role.BoundServiceAccountNames, who.name) {
-		return nil, fault.New(fault.Unauthenticated, "the role does not take this service account (bound_service_account_names)")
+		return nil, fault.New(fault.Unauthenticated, "the role does not allow this service account (bound_service_account_names)")
 	}
 	if !among(role.BoundServiceAccountNamespaces, who.namespace) {
-		return nil, fault.New(fault.Unauthenticated, "the role does not take this Kubernetes namespace (bound_service_account_namespaces)")
+		return nil, fault.New(fault.Unauthenticated, "the role does not allow this Kubernetes namespace (bound_service_account_namespaces)")
 	}
 	l := auth.Grant(role)
 	l.Role, l.Name = rolePrefix+name, auth.Display(who.namespace+"/"+who.name)
@@ -124,7 +124,7 @@ func among(list []string, name string) bool {
 func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.KubernetesRequest) (*conclavev1.KubernetesConfig, error) {
 	config, ok, err := auth.Read(call.Tx, configPath, new(conclavev1.KubernetesConfig))
 	if err == nil && !ok {
-		err = fault.New(fault.NotFound, "the method has no config yet")
+		err = fault.New(fault.NotFound, "the auth method is not configured")
 	}
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.Kubernetes
 		return nil, err
 	}
 	if in.TokenReviewerJwtSet {
-		return nil, fault.New(fault.Invalid, "token_reviewer_jwt_set is only read")
+		return nil, fault.New(fault.Invalid, "token_reviewer_jwt_set is read-only")
 	}
 	return new(conclavev1.KubernetesEmpty), auth.Write(call.Tx, configPath, in)
 }
@@ -168,11 +168,11 @@ func checkRole(r *conclavev1.KubernetesRole) error {
 	names, namespaces := r.BoundServiceAccountNames, r.BoundServiceAccountNamespaces
 	switch {
 	case len(names) == 0 || len(namespaces) == 0:
-		return fault.New(fault.Invalid, `a role needs bound_service_account_names and bound_service_account_namespaces; "*" in one of them means all`)
+		return fault.New(fault.Invalid, `a role requires bound_service_account_names and bound_service_account_namespaces; "*" in one of them matches all`)
 	case among(names, "") && among(namespaces, ""): // only a pattern of nothing but stars takes the empty name
-		return fault.New(fault.Invalid, `bound_service_account_names and bound_service_account_namespaces cannot both be "*": every pod of the cluster would do`)
+		return fault.New(fault.Invalid, `bound_service_account_names and bound_service_account_namespaces cannot both be "*": every pod in the cluster could log in`)
 	case r.AliasNameSource != "serviceaccount_uid" && r.AliasNameSource != "serviceaccount_name":
-		return fault.New(fault.Invalid, `alias_name_source is "serviceaccount_uid" or "serviceaccount_name"`)
+		return fault.New(fault.Invalid, `alias_name_source must be "serviceaccount_uid" or "serviceaccount_name"`)
 	}
 	return auth.CheckTerms(r)
 }

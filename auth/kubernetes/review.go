@@ -48,13 +48,13 @@ type (
 	}
 )
 
-var errToken = fault.New(fault.Unauthenticated, "Kubernetes does not accept the token for this role: it has ended, its pod or account is gone, or it was made for another audience")
+var errToken = fault.New(fault.Unauthenticated, "Kubernetes rejected the token for this role: it has expired, its pod or service account was deleted, or it has another audience")
 
 // plausible refuses what can be no living token of a service account, so that not every stranger's
 // text is carried to the API, and returns whom it was made for. It proves nothing.
 func plausible(token string, now time.Time) (audience string, err error) {
 	if len(token) > 16<<10 || strings.Count(token, ".") != 2 {
-		return "", fault.New(fault.Unauthenticated, "a login needs the token of a service account, as jwt; pods find theirs in %stoken", podFiles)
+		return "", fault.New(fault.Unauthenticated, "missing jwt: a login requires a service account token, which pods have in %stoken", podFiles)
 	}
 	text, err := base64.RawURLEncoding.DecodeString(strings.Split(token, ".")[1])
 	var claims struct {
@@ -93,7 +93,7 @@ func review(ctx context.Context, config *conclavev1.KubernetesConfig, audience, 
 	}
 	who := strings.Split(s.User.Username, ":")
 	if len(who) != 4 || who[0] != "system" || who[1] != "serviceaccount" || who[2] == "" || who[3] == "" || s.User.UID == "" {
-		return nil, fault.New(fault.Unauthenticated, "the token belongs to no service account")
+		return nil, fault.New(fault.Unauthenticated, "the token does not belong to a service account")
 	}
 	return &account{namespace: who[2], name: who[3], uid: s.User.UID, audiences: s.Audiences}, nil
 }
@@ -121,19 +121,19 @@ func post(ctx context.Context, terms outbound.Terms, host, reviewer string, ask 
 	r.Header.Set("Accept", "application/json")
 	answer, err := terms.Do(r)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Unavailable, "the Kubernetes API does not answer at the moment; try again in a while")
+		return nil, fault.Wrap(err, fault.Unavailable, "the Kubernetes API is not responding; try again later")
 	}
 	out := new(tokenReview)
 	switch {
 	case answer.Status == http.StatusUnauthorized && reviewer == ask.Spec.Token:
 		return nil, errToken
 	case answer.Status == http.StatusUnauthorized:
-		return nil, fault.New(fault.Precondition, "the reviewer's token has expired or was revoked, so Kubernetes has not looked at yours; "+
-			"an operator has to write a new token_reviewer_jwt to the config of this auth method")
+		return nil, fault.New(fault.Precondition, "the reviewer token has expired or was revoked, so Kubernetes did not review your token; "+
+			"an operator must write a new token_reviewer_jwt to the config of this auth method")
 	case answer.Status == http.StatusForbidden:
-		return nil, fault.New(fault.Precondition, "the reviewer may not review tokens; its service account needs the cluster role system:auth-delegator")
+		return nil, fault.New(fault.Precondition, "the reviewer is not allowed to review tokens; its service account needs the cluster role system:auth-delegator")
 	case answer.Status != http.StatusOK && answer.Status != http.StatusCreated, json.Unmarshal(answer.Body, out) != nil:
-		return nil, fault.Wrap(fmt.Errorf("status %d", answer.Status), fault.Unavailable, "the Kubernetes API can review no tokens at the moment; try again in a while")
+		return nil, fault.Wrap(fmt.Errorf("status %d", answer.Status), fault.Unavailable, "the Kubernetes API cannot review tokens; try again later")
 	}
 	return &out.Status, nil
 }

@@ -22,9 +22,9 @@ func checkBcrypt(hash string) error {
 	cost, err := bcrypt.Cost([]byte(hash))
 	switch {
 	case !bcryptForm.MatchString(hash) || err != nil:
-		return fault.New(fault.Invalid, "password_hash is a bcrypt hash: 60 characters that begin with $2a$, $2b$ or $2y$; in a shell, put it in single quotes")
+		return fault.New(fault.Invalid, "password_hash must be a bcrypt hash: 60 characters starting with $2a$, $2b$ or $2y$; in a shell, put it in single quotes")
 	case cost > maxCost:
-		return fault.New(fault.Invalid, "password_hash has a cost of at most %d", maxCost)
+		return fault.New(fault.Invalid, "the cost of password_hash must be at most %d", maxCost)
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func newHasher(memory, rounds uint32) *hasher {
 	return &hasher{memory: memory, rounds: rounds, line: make(chan struct{}, inLine), turns: make(chan struct{}, atOnce)}
 }
 
-var errBusy = fault.New(fault.Exhausted, "too many people log in at once; try again in a moment")
+var errBusy = fault.New(fault.Exhausted, "too many concurrent logins; try again in a moment")
 
 func (h *hasher) compute(ctx context.Context, password string, p *peerv1.PasswordHash) ([]byte, error) {
 	return inTurn(ctx, h, func() []byte { return argon2.IDKey([]byte(password), p.Salt, p.Rounds, p.MemoryKib, 1, keySize) })
@@ -64,7 +64,7 @@ func (h *hasher) key(ctx context.Context, call *engine.Call, password string, p 
 		p = &peerv1.PasswordHash{MemoryKib: h.memory, Rounds: h.rounds, Salt: make([]byte, saltSize)}
 	}
 	if p.Rounds < 1 || p.Rounds > 16 || p.MemoryKib > 1<<20 {
-		return nil, fault.New(fault.Internal, "the stored password has an impossible cost: its record is damaged")
+		return nil, fault.New(fault.Internal, "the stored password hash has an invalid cost: its record is damaged")
 	}
 	return engine.Ask(ctx, call, "key "+hex.EncodeToString(p.Salt), func(ctx context.Context) ([]byte, error) { return h.compute(ctx, password, p) })
 }

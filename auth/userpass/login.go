@@ -14,7 +14,7 @@ import (
 
 // errLogin is all that a failed login hears, whatever was wrong: it tells nobody which users there
 // are, or that a password was right.
-var errLogin = fault.New(fault.Unauthenticated, "invalid username or password, or the passcode is wrong, missing or was used before")
+var errLogin = fault.New(fault.Unauthenticated, "invalid username or password, or the passcode is incorrect, missing or already used")
 
 // prove finds the user that a call is for and checks the password. It does the same for names that
 // do not exist, down to the hash.

@@ -79,25 +79,25 @@ func check(c *conclavev1.UserpassConfig, policy *passwords.Rules, name, password
 	if policy != nil {
 		least, forbidden = max(policy.Length, int(c.PasswordMinLength)), c.PasswordForbiddenWords
 		if set := policy.Lacking([]rune(password)); set != nil {
-			return fault.New(fault.Invalid, "a password has at least %d of %s here", set.Least, set.Characters)
+			return fault.New(fault.Invalid, "the password must contain at least %d of %s", set.Least, set.Characters)
 		}
 	}
 	if _, ok := opaque(password); !ok {
-		return fault.New(fault.Invalid, "a password has at most %d bytes of letters, digits, signs and spaces", maxPassword)
+		return fault.New(fault.Invalid, "the password must be at most %d bytes of letters, digits, symbols and spaces", maxPassword)
 	}
 	if utf8.RuneCountInString(password) < least {
-		return fault.New(fault.Invalid, "a password has at least %d characters here; password_policy or password_min_length in the config of the auth method changes that", least)
+		return fault.New(fault.Invalid, "the password must have at least %d characters (password_policy or password_min_length in the config of the auth method)", least)
 	}
 	if classes(password) < int(c.PasswordMinClasses) {
-		return fault.New(fault.Invalid, "a password has characters of at least %d kinds here: lower case, upper case, digits, others", c.PasswordMinClasses)
+		return fault.New(fault.Invalid, "the password must use at least %d character classes: lowercase, uppercase, digits, others", c.PasswordMinClasses)
 	}
 	lower := strings.ToLower(password)
 	if policy == nil && strings.Contains(common, " "+lower+" ") {
-		return fault.New(fault.Invalid, "this password is one of those that everybody tries first; choose another")
+		return fault.New(fault.Invalid, "this password is too common; choose another")
 	}
 	for _, word := range forbidden {
 		if utf8.RuneCountInString(word) > 2 && strings.Contains(lower, strings.ToLower(word)) {
-			return fault.New(fault.Invalid, "a password does not contain the user's name or another word that is forbidden here")
+			return fault.New(fault.Invalid, "the password must not contain the username or a forbidden word")
 		}
 	}
 	return nil

@@ -126,7 +126,7 @@ func (m *method) confirm(ctx context.Context, call *engine.Call, in *conclavev1.
 	}
 	// It is in the future if the time of the cluster was set back.
 	if age := call.Now.Unix() - u.Pending.GetMade(); u.Pending != nil && (age < 0 || age > int64(confirmable/time.Second)) {
-		return nil, fault.New(fault.Precondition, "the new second factor was not confirmed within %d minutes; set it up anew", confirmable/time.Minute)
+		return nil, fault.New(fault.Precondition, "the new second factor was not confirmed within %d minutes; set it up again", confirmable/time.Minute)
 	}
 	if u.Pending == nil || !accept(u.Pending, in.NewPasscode, call.Now) {
 		return nil, errLogin

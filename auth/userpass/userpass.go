@@ -43,26 +43,26 @@ func newEngine(h *hasher) engine.Engine {
 	}
 	fold := engine.Vault{Fold: true}
 	hashed := engine.Shape{Replaces: map[string]string{"password_hash": "password"}}
-	user := engine.Handle(engine.Write, "users/+", "write or change a user", m.writeUser).Shaped(hashed).InVault(fold)
+	user := engine.Handle(engine.Write, "users/+", "create or update a user", m.writeUser).Shaped(hashed).InVault(fold)
 	user.Exists = users.Exists
 	return engine.Engine{
-		Type: "userpass", Summary: "logs in people by a name, a password and a second factor", UserNames: true,
+		Type: "userpass", Summary: "authenticates users with a username, a password and an optional second factor", UserNames: true,
 		Roles:   &engine.Roles{Prefix: userPrefix, Metadata: "username"},
 		Terms:   auth.TermsOf(func(u *peerv1.UserRecord) auth.Terms { return u.User }),
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, userPrefix+"*"),
 		Routes: []engine.Route{
 			personal(engine.Handle(engine.Write, "login/+", "log in with a password", m.login)),
-			personal(engine.Handle(engine.Write, "password/+", "change one's own password", m.changeOwn)),
-			personal(engine.Handle(engine.Write, "totp/+", "set up one's own second factor", m.enrol)),
-			engine.Handle(engine.List, "users", "list the users", users.List),
-			engine.Handle(engine.Read, "users/+", "show a user", readUser).Shaped(engine.Changed(userForm)).InVault(fold),
+			personal(engine.Handle(engine.Write, "password/+", "change the caller's password", m.changeOwn)),
+			personal(engine.Handle(engine.Write, "totp/+", "set up the caller's second factor", m.enrol)),
+			engine.Handle(engine.List, "users", "list users", users.List),
+			engine.Handle(engine.Read, "users/+", "read a user", readUser).Shaped(engine.Changed(userForm)).InVault(fold),
 			user,
 			engine.Handle(engine.Delete, "users/+", "delete a user", users.Delete).InVault(fold),
-			engine.Handle(engine.Write, "users/+/password", "give a user another password", m.writePassword).Shaped(hashed).InVault(fold),
-			engine.Handle(engine.Write, "users/+/policies", "give a user other policies", writePolicies).InVault(fold),
-			engine.Handle(engine.Delete, "users/+/totp", "take away a second factor that is lost", removeFactor).InVault(fold),
-			engine.Handle(engine.Read, "config", "show the rules for passwords", readConfig),
-			engine.Handle(engine.Write, "config", "change the rules for passwords", writeConfig),
+			engine.Handle(engine.Write, "users/+/password", "update a user's password", m.writePassword).Shaped(hashed).InVault(fold),
+			engine.Handle(engine.Write, "users/+/policies", "update a user's policies", writePolicies).InVault(fold),
+			engine.Handle(engine.Delete, "users/+/totp", "remove a user's second factor", removeFactor).InVault(fold),
+			engine.Handle(engine.Read, "config", "read the password rules", readConfig),
+			engine.Handle(engine.Write, "config", "update the password rules", writeConfig),
 		},
 	}
 }
@@ -100,16 +100,16 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.UserpassCo
 	}
 	engine.Update(c, in)
 	if c.PasswordMinLength > 128 || c.PasswordMinClasses > 4 || len(c.PasswordForbiddenWords) > 1000 {
-		return nil, fault.New(fault.Invalid, "a rule asks for at most 128 characters, 4 classes and 1000 words")
+		return nil, fault.New(fault.Invalid, "password rules can specify at most 128 characters, 4 classes and 1000 words")
 	}
 	if c.PasswordPolicy != "" && engine.FormatBelow(call.Tx, 2) { // an earlier version would take passwords that it forbids
-		return nil, fault.New(fault.Precondition, "password_policy is taken once all nodes are upgraded; until then set password_min_length and password_min_classes")
+		return nil, fault.New(fault.Precondition, "password_policy requires all nodes to be upgraded; until then, set password_min_length and password_min_classes")
 	}
 	if _, err := policyOf(call, c); err != nil {
 		return nil, err
 	}
 	if len(c.TotpIssuer) > 64 || c.TotpIssuer != auth.Display(c.TotpIssuer) {
-		return nil, fault.New(fault.Invalid, "totp_issuer is one line with at most 64 bytes")
+		return nil, fault.New(fault.Invalid, "totp_issuer must be a single line of at most 64 bytes")
 	}
 	return new(conclavev1.UserpassEmpty), auth.Write(call.Tx, configPath, c)
 }

@@ -40,7 +40,7 @@ func (m *method) writeUser(ctx context.Context, call *engine.Call, in *conclavev
 	// A rule for the path of a user must not be evaded by another spelling, so only the one form is
 	// taken.
 	if name, err := engine.UserName(call.Path); err != nil || name != call.Path {
-		return nil, fault.Wrap(err, fault.Invalid, "a user name is written in lower case, without spaces, and without a dot at either end")
+		return nil, fault.Wrap(err, fault.Invalid, "a username must be lowercase, contain no spaces, and not start or end with a dot")
 	}
 	u, known, err := auth.Read(call.Tx, userPrefix+call.Path, new(peerv1.UserRecord))
 	if err != nil {
@@ -57,7 +57,7 @@ func (m *method) writeUser(ctx context.Context, call *engine.Call, in *conclavev
 	}
 	given := in.Password != "" || in.PasswordHash != ""
 	if !given && !known {
-		return nil, fault.New(fault.Invalid, "missing password: a new user needs one, in the field password or password_hash")
+		return nil, fault.New(fault.Invalid, "missing password: a new user requires password or password_hash")
 	}
 	if given {
 		if err := m.setPassword(ctx, call, u, in.Password, in.PasswordHash); err != nil {
@@ -74,7 +74,7 @@ func (m *method) setPassword(ctx context.Context, call *engine.Call, u *peerv1.U
 	case hash != "" && password != "":
 		return fault.New(fault.Invalid, "password and password_hash cannot be supplied together")
 	case hash != "" && engine.FormatBelow(call.Tx, 2): // an earlier version would take it for argon2id
-		return fault.New(fault.Precondition, "password_hash is taken once all nodes are upgraded; until then give the password")
+		return fault.New(fault.Precondition, "password_hash requires all nodes to be upgraded; until then, use password")
 	case hash != "":
 		u.Password = &peerv1.PasswordHash{Bcrypt: hash}
 		return checkBcrypt(hash)
@@ -92,7 +92,7 @@ func (m *method) writePassword(ctx context.Context, call *engine.Call, in *concl
 		return nil, err
 	}
 	if in.Password == "" && in.PasswordHash == "" {
-		return nil, fault.New(fault.Invalid, "missing password: give the new one in the field password or password_hash")
+		return nil, fault.New(fault.Invalid, "missing password: specify password or password_hash")
 	}
 	if err := m.setPassword(ctx, call, u, in.Password, in.PasswordHash); err != nil {
 		return nil, err

@@ -80,7 +80,7 @@ func New(o Options) (*Gossip, error) {
 	}
 	conf.BindAddr = cmp.Or(conf.BindAddr, "0.0.0.0")
 	if conf.AdvertiseAddr, conf.AdvertisePort, err = split(o.Advertise); err != nil {
-		o.Logger.Warn("gossip finds an address to advertise by itself", "error", err)
+		o.Logger.Warn("gossip is choosing its advertise address automatically", "error", err)
 	}
 	if host, _, _ := net.SplitHostPort(o.Advertise); net.ParseIP(host) == nil && net.ParseIP(conf.BindAddr).IsUnspecified() {
 		own, err := net.InterfaceAddrs()
@@ -165,7 +165,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		}
 	}
 	if err := g.list.Leave(time.Second); err != nil {
-		g.log.Debug("gossip ends without a farewell", "error", err)
+		g.log.Debug("gossip stopped without notifying the other members", "error", err)
 	}
 	// memberlist does not wait for its own goroutines, and they would write to a log that may have
 	// ended.
@@ -185,7 +185,7 @@ func (g *Gossip) join(ctx context.Context) {
 			return
 		}
 		if _, err := g.list.Join([]string{seed}); err != nil {
-			g.log.Info("gossip does not reach a member", "address", seed, "error", err)
+			g.log.Info("gossip cannot reach a member", "address", seed, "error", err)
 		}
 	}
 }

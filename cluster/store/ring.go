@@ -241,7 +241,7 @@ func (im image) newest(id uint32) (newest uint64, err error) {
 		body, sum := sector[:sectorSize-sumSize], binary.BigEndian.Uint32(sector[sectorSize-sumSize:])
 		sound := crc32.Update(id, castagnoli, body) == sum && (position == 0 || position%im.sectors() == place)
 		if !sound && !inject.Off("journal-checksum") {
-			return 0, fmt.Errorf("%w: sector %d of the journal is damaged, or the file is of another run or node", ErrCorrupt, place)
+			return 0, fmt.Errorf("%w: sector %d of the journal is damaged, or the file belongs to another run or node", ErrCorrupt, place)
 		}
 		newest = max(newest, position)
 	}

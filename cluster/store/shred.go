@@ -160,7 +160,7 @@ func (s *Store) readPages(f io.ReaderAt) (p pages, err error) {
 	// Bolt's own count protects the log, should the layout ever be another one.
 	stats := s.disk.Stats()
 	if binary.NativeEndian.Uint64(b[:]) != newest.free || binary.NativeEndian.Uint16(b[8:]) != 0x10 || count != uint64(stats.FreePageN+stats.PendingPageN) {
-		return p, errors.New("the free pages of the Raft log are not where they should be")
+		return p, errors.New("the free list of the Raft log is inconsistent")
 	}
 	list := make([]byte, 8*count)
 	if _, err := f.ReadAt(list, at); err != nil {

@@ -80,7 +80,7 @@ func (v *stable) decode(b []byte) error {
 	}
 	if b[0] > formatJournal {
 		return fault.New(fault.Precondition,
-			"the Raft log has format %d, this program knows up to %d; start a newer version", b[0], formatJournal)
+			"the Raft log has format %d, but this version supports formats up to %d; start a newer version", b[0], formatJournal)
 	}
 	head := stableHead
 	if b[0] == formatJournal {
@@ -187,5 +187,5 @@ func (s *Store) Get(key []byte) ([]byte, error) {
 }
 
 func unknown(key []byte) error {
-	return fault.New(fault.Unimplemented, "the store has no place for %q", key)
+	return fault.New(fault.Unimplemented, "the store does not support the key %q", key)
 }

@@ -30,10 +30,10 @@ import (
 
 // ErrCorrupt says that a value on disk is not what was written. This member must never vote again.
 var ErrCorrupt error = fault.New(fault.Internal,
-	"the Raft log of this node is damaged; remove the node from the cluster and let it join anew")
+	"the Raft log of this node is damaged; remove the node from the cluster and join it again")
 
 var (
-	errHung   = errors.New("a write to the Raft log hangs; it may still take effect")
+	errHung   = errors.New("a write to the Raft log is stalled; it may still take effect")
 	errClosed = errors.New("the Raft log is closed")
 )
 
@@ -106,7 +106,7 @@ func Open(o Options) (*Store, error) {
 	})
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
-		return nil, fault.Wrap(err, fault.Precondition, "another process uses %s; stop it first", o.Path)
+		return nil, fault.Wrap(err, fault.Precondition, "another process is using %s; stop it first", o.Path)
 	case errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrChecksum):
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	case err != nil:

@@ -51,7 +51,7 @@ func (t *Transport) checkTerm(term uint64) error {
 		return nil
 	}
 	if known := t.options.Term(); term > known+maxTermJump {
-		return fault.New(fault.Denied, "term %d is absurd: this node knows of %d", term, known)
+		return fault.New(fault.Denied, "term %d is implausible: the current term is %d", term, known)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func checkEntries(req *raft.AppendEntriesRequest) error {
 	}
 	for i, e := range req.Entries {
 		if e == nil || e.Index != req.PrevLogEntry+1+uint64(i) || e.Term > req.Term {
-			return fault.New(fault.Invalid, "entry %d of the request is out of place", i)
+			return fault.New(fault.Invalid, "entry %d of the request is out of order", i)
 		}
 		switch e.Type {
 		case raft.LogCommand, raft.LogNoop, raft.LogBarrier:

@@ -37,7 +37,7 @@ const (
 )
 
 var (
-	errRefused = errors.New("the member has refused entries")
+	errRefused = errors.New("the member rejected entries")
 	errDeposed = errors.New("this node no longer replicates to the member")
 )
 
@@ -132,7 +132,7 @@ func (t *Transport) feedAfter(p *peer, req *raft.AppendEntriesRequest) {
 	t.tasks.Go(func() {
 		defer f.stop()
 		if err := f.run(); err != nil {
-			t.options.Logger.Debug("a feed has ended", "peer", p.id, "error", err)
+			t.options.Logger.Debug("a replication stream closed", "peer", p.id, "error", err)
 		}
 	})
 }

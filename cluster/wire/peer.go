@@ -59,7 +59,7 @@ func (t *Transport) forward(p *peer) {
 		select {
 		case rpc := <-p.inner.Consumer():
 			if err := t.check(string(p.id), rpc.Command); err != nil {
-				t.options.Logger.Warn("refused a Raft request", "peer", p.id, "error", fault.Detail(err))
+				t.options.Logger.Warn("rejected a Raft request", "peer", p.id, "error", fault.Detail(err))
 				rpc.Respond(nil, err)
 				continue
 			}

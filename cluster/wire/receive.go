@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var errOutdated = errors.New("a newer leader has come")
+var errOutdated = errors.New("a newer leader was elected")
 
 // receive takes one snapshot. Raft's main loop, which also answers heartbeats, sees it only when it
 // is on this disk and prepared.
@@ -22,13 +22,13 @@ func (t *Transport) receive(s Stream) {
 	defer release()
 	var req raft.InstallSnapshotRequest
 	if err := readFrame(conn, &req); err != nil {
-		t.options.Logger.Warn("a snapshot did not begin", "peer", s.Peer, "error", err)
+		t.options.Logger.Warn("a snapshot transfer did not start", "peer", s.Peer, "error", err)
 		return
 	}
 	resp, err := t.take(conn, s.Peer, &req)
 	a := answer{Response: resp}
 	if err != nil {
-		t.options.Logger.Warn("refused a snapshot", "peer", s.Peer, "index", req.LastLogIndex, "error", fault.Detail(err))
+		t.options.Logger.Warn("rejected a snapshot", "peer", s.Peer, "index", req.LastLogIndex, "error", fault.Detail(err))
 		a.Error = err.Error()
 	}
 	if _, err := conn.Write([]byte{done}); err == nil {

@@ -72,7 +72,7 @@ func readAnswer(r io.Reader, resp *raft.InstallSnapshotResponse) error {
 	state := []byte{working}
 	for state[0] == working {
 		if _, err := io.ReadFull(r, state); err != nil {
-			return fmt.Errorf("wait for the follower to take the snapshot: %w", err)
+			return fmt.Errorf("wait for the follower to install the snapshot: %w", err)
 		}
 	}
 	a := answer{Response: resp}

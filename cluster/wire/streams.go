@@ -20,7 +20,7 @@ const (
 	maxMessage = 16 << 20
 )
 
-var errTooLong = errors.New("a Raft request is longer than any that a member sends")
+var errTooLong = errors.New("a Raft request exceeds the maximum size")
 
 // streams is the raft.StreamLayer of one member.
 type streams struct {

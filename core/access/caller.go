@@ -227,7 +227,7 @@ func Lower(names []string) []string {
 }
 
 // ErrAnonymous refuses who shows nothing.
-var ErrAnonymous = fault.New(fault.Unauthenticated, "this call needs a client certificate or a token; see 'conclave login'")
+var ErrAnonymous = fault.New(fault.Unauthenticated, "this request requires a client certificate or a token; see 'conclave login'")
 
 // Origin is the part of an address that its holder cannot choose at will: of IPv6 that is the
 // network.

@@ -34,13 +34,13 @@ func (s *Policies) Permit(ctx context.Context, tx *state.Tx, now time.Time, d Ch
 		return nil
 	}
 	refuse := func(why string) error {
-		return fault.New(fault.Denied, "%s, so this takes the capability sudo on the path", why)
+		return fault.New(fault.Denied, "%s, so this request requires the sudo capability on the path", why)
 	}
 	switch {
 	case d.Enables && !inject.Off("identity-enables"):
-		return refuse("somebody has disabled the entity for a reason")
+		return refuse("the change would re-enable a disabled entity")
 	case len(d.Takes) > 0 && !inject.Off("identity-takes"):
-		return refuse("policies also forbid, and without them somebody could do more")
+		return refuse("removing a policy can remove a deny rule")
 	}
 	if len(d.Speaks) > 0 && !inject.Off("identity-speaks") {
 		templates, err := s.templates(tx.View)
@@ -48,12 +48,12 @@ func (s *Policies) Permit(ctx context.Context, tx *state.Tx, now time.Time, d Ch
 			return err
 		}
 		if slices.ContainsFunc(templates, d.changes) {
-			return refuse("a policy decides by what this changes")
+			return refuse("a policy template depends on the changed value")
 		}
 	}
 	for _, name := range Sorted(d.Gives) {
 		if has, err := s.hasWhole(CallerOf(ctx), tx.View, name, now); err != nil || !has && !inject.Off("identity-gives") {
-			return fault.Wrap(err, fault.Denied, "nobody can give a policy that they do not have themselves, or have only in part; the capability sudo on the path permits it")
+			return fault.Wrap(err, fault.Denied, "you can grant only policies that you hold in full, unless you have the sudo capability on the path")
 		}
 	}
 	return nil

@@ -151,7 +151,7 @@ func (s *Policies) ACL(v *state.View, id *Caller, own *policy.Policy) (*policy.A
 		return nil, err
 	}
 	if n := countRules(all); n > maxRules {
-		return nil, fault.New(fault.Denied, "the policies of this identity have %d rules together, and at most %d are judged by; give it fewer policies", n, maxRules)
+		return nil, fault.New(fault.Denied, "the policies of this identity have %d rules in total, and the limit is %d; assign fewer policies", n, maxRules)
 	}
 	templated := own != nil || slices.ContainsFunc(all, (*policy.Policy).Templated)
 	if own != nil {
@@ -229,11 +229,11 @@ func VerbOf(c policy.Capability) engine.Verb {
 // CheckPolicies checks the names of policies that somebody gets.
 func CheckPolicies(names []string) error {
 	if len(names) > 256 {
-		return fault.New(fault.Invalid, "an identity has at most 256 policies")
+		return fault.New(fault.Invalid, "an identity can have at most 256 policies")
 	}
 	for _, name := range names {
 		if err := policy.CheckName(name); err != nil && name != Root {
-			return fault.New(fault.Invalid, "the name of a policy has up to 128 lower-case letters, digits and - _ . : @ /, and begins with a letter or digit")
+			return fault.New(fault.Invalid, "a policy name must have at most 128 lowercase letters, digits and - _ . : @ /, and start with a letter or digit")
 		}
 	}
 	return nil

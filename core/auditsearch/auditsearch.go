@@ -54,7 +54,7 @@ func New(host domain.Host, mounts *mount.Router, log *audit.Log, self string, as
 // Domain is what the store does for core. The route takes sudo, so that a rule which lets somebody
 // read everything below sys/ does not open the audit log.
 func (s *Store) Domain() domain.Domain {
-	search := engine.Handle(engine.Read, "audit-search/*", "find calls in the audit logs of all nodes", s.search)
+	search := engine.Handle(engine.Read, "audit-search/*", "search the audit logs of all nodes", s.search)
 	search.Sudo = true
 	return domain.Domain{Sys: []engine.Route{search}, Answer: s.answer}
 }
@@ -81,9 +81,9 @@ func (s *Store) query(call *engine.Call, in *conclavev1.AuditSearchRequest) (q *
 	}
 	switch {
 	case in.Limit > maxLimit:
-		return nil, fault.New(fault.Invalid, "limit is at most %d; search on with next_until as until", maxLimit)
+		return nil, fault.New(fault.Invalid, "limit must be at most %d; to continue a search, pass next_until as until", maxLimit)
 	case !since.Before(until):
-		return nil, fault.New(fault.Invalid, "since has to be in the past, and before until")
+		return nil, fault.New(fault.Invalid, "since must be in the past and before until")
 	}
 	if err := engine.CheckLine("by", in.By, 255); err != nil {
 		return nil, err

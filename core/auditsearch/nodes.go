@@ -59,9 +59,9 @@ func (s *Store) foundBy(ctx context.Context, server string, q *peerv1.AuditQuery
 	case fault.Is(err, fault.Sealed):
 		return &peerv1.AuditFound{Failure: "it is sealed"}
 	case fault.Is(err, fault.Invalid):
-		return &peerv1.AuditFound{Failure: "its version of Conclave cannot search"}
+		return &peerv1.AuditFound{Failure: "its version of Conclave does not support audit search"}
 	}
-	return &peerv1.AuditFound{Failure: "it did not answer"}
+	return &peerv1.AuditFound{Failure: "it did not respond"}
 }
 
 // answer is that to another member.
@@ -88,7 +88,7 @@ func (s *Store) read(ctx context.Context, q *peerv1.AuditQuery) *peerv1.AuditFou
 	})
 	if err != nil {
 		s.host.Logger().Error("the audit log cannot be searched", "cause", err)
-		return &peerv1.AuditFound{Failure: "it cannot read its audit log; its own log has the cause"}
+		return &peerv1.AuditFound{Failure: "it cannot read its audit log; see its server log"}
 	}
 	out := &peerv1.AuditFound{Reached: optional(found.Reached), Begins: optional(found.Begins)}
 	for _, c := range found.Calls {
@@ -127,7 +127,7 @@ func merge(all []result, limit int) *conclavev1.AuditSearchResponse {
 		case r.Failure != "":
 			out.Gaps = append(out.Gaps, &conclavev1.AuditGap{Node: r.node, Reason: r.Failure})
 		case r.Begins != nil:
-			out.Gaps = append(out.Gaps, &conclavev1.AuditGap{Node: r.node, Reason: "older files of its log were moved away", Before: r.Begins})
+			out.Gaps = append(out.Gaps, &conclavev1.AuditGap{Node: r.node, Reason: "its older audit log files were moved", Before: r.Begins})
 		}
 		if r.Reached != nil && r.Reached.AsTime().After(floor) {
 			floor = r.Reached.AsTime()

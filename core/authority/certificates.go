@@ -25,7 +25,7 @@ func (s *Store) issueCertificate(ctx context.Context, call *engine.Call, in *con
 		return nil, err
 	}
 	if slices.Contains(in.Policies, access.Root) {
-		return nil, fault.New(fault.Invalid, "no certificate has the policy root; that of an operator without any policy may do everything")
+		return nil, fault.New(fault.Invalid, "a certificate cannot have the root policy; an operator certificate without policies has full access")
 	}
 	role := ca.Client
 	switch in.Role {
@@ -35,13 +35,13 @@ func (s *Store) issueCertificate(ctx context.Context, call *engine.Call, in *con
 		}
 	case conclavev1.Role_ROLE_OPERATOR:
 		if role = ca.Operator; len(in.Grants) > 0 {
-			return nil, fault.New(fault.Invalid, "an operator may do everything; only clients have grants")
+			return nil, fault.New(fault.Invalid, "only client certificates can have grants; an operator has full access")
 		}
 		if len(in.Policies) == 0 && !access.CallerOf(ctx).IsRoot() {
-			return nil, fault.New(fault.Denied, "only who may do everything makes an operator who may; name the policies that this one is to have")
+			return nil, fault.New(fault.Denied, "only a caller with full access can issue an unrestricted operator certificate; specify policies for the certificate")
 		}
 	default:
-		return nil, fault.New(fault.Invalid, "a certificate is for a client or an operator; nodes get theirs by joining")
+		return nil, fault.New(fault.Invalid, "the certificate must be for a client or an operator; nodes receive theirs when they join")
 	}
 	life, err := engine.TTL(in.TtlSeconds, 30*24*time.Hour, 366*24*time.Hour)
 	if err != nil {
@@ -87,7 +87,7 @@ var capabilities = []string{string(engine.Read), string(engine.List), string(eng
 
 func checkGrants(grants []*conclavev1.Grant) error {
 	if len(grants) > 100 {
-		return fault.New(fault.Invalid, "a certificate has at most 100 grants")
+		return fault.New(fault.Invalid, "a certificate can have at most 100 grants")
 	}
 	for _, g := range grants {
 		path, star := strings.CutSuffix(g.Path, "*")
@@ -95,22 +95,22 @@ func checkGrants(grants []*conclavev1.Grant) error {
 			path = strings.TrimSuffix(path, "/")
 		}
 		if err := engine.CheckPath(path); err != nil && g.Path != "*" {
-			return fault.Wrap(err, fault.Invalid, "the path of a grant is not clean: %s", err)
+			return fault.Wrap(err, fault.Invalid, "the path of a grant is invalid: %s", err)
 		}
 		if strings.Contains(path, "*") {
-			return fault.New(fault.Invalid, `in the path of a grant "*" stands at the end only; "+" stands for one part between slashes`)
+			return fault.New(fault.Invalid, `"*" is allowed only at the end of a grant path; use "+" to match one path segment`)
 		}
 		if len(g.Capabilities) == 0 {
-			return fault.New(fault.Invalid, "a grant names what it permits: %s", strings.Join(capabilities, ", "))
+			return fault.New(fault.Invalid, "a grant must list its capabilities: %s", strings.Join(capabilities, ", "))
 		}
 		for _, capability := range g.Capabilities {
 			if !slices.Contains(capabilities, capability) {
-				return fault.New(fault.Invalid, "a grant permits one or more of %s", strings.Join(capabilities, ", "))
+				return fault.New(fault.Invalid, "the capabilities of a grant must be one or more of %s", strings.Join(capabilities, ", "))
 			}
 		}
 	}
 	if _, err := access.OfGrants(grants); err != nil {
-		return fault.Wrap(err, fault.Invalid, "the path of a grant is none that a policy could have")
+		return fault.Wrap(err, fault.Invalid, "the path of a grant is not a valid policy path")
 	}
 	return nil
 }

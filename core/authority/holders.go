@@ -58,7 +58,7 @@ func (s *Store) Holder(cert *x509.Certificate, now time.Time) (string, error) {
 		s.issued.Put(fingerprint, trusted.Revision, subject)
 	}
 	if subject.Role == ca.Node {
-		return "", fault.New(fault.Denied, "a node's certificate is for its peers alone; use a client or operator certificate")
+		return "", fault.New(fault.Denied, "a node certificate is valid only between nodes; use a client or operator certificate")
 	}
 	record := CertificatePath(ca.Serial(cert), fingerprint[:])
 	s.holders.Put(cert, trusted.Revision, record)
@@ -77,7 +77,7 @@ func CertificatePath(serial string, fingerprint []byte) string {
 func (s *Store) Verify(cert *x509.Certificate, now time.Time) (ca.Subject, error) {
 	authorities, _, err := Of(s.host.State())
 	if err != nil || authorities == nil {
-		return ca.Subject{}, fault.Wrap(err, fault.Unauthenticated, "the cluster has no authority yet")
+		return ca.Subject{}, fault.Wrap(err, fault.Unauthenticated, "the cluster has no CA yet")
 	}
 	who, _, err := ca.NewTrust(authorities.Trusted()...).Verify([]*x509.Certificate{cert}, now)
 	return who, err
@@ -110,7 +110,7 @@ func (s *Store) Load(tx *state.Tx) (*ca.Authority, error) {
 	certificate, _ := tx.Open(state.OpenCA)
 	key, ok, err := tx.Get(KeyPath)
 	if err != nil || !ok {
-		return nil, fault.Wrap(err, fault.Internal, "the cluster's certificate authority is missing")
+		return nil, fault.Wrap(err, fault.Internal, "the cluster CA is missing")
 	}
 	return ca.Load(certificate, secret.Copy(key.Value))
 }

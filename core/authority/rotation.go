@@ -49,9 +49,9 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Write, "certificates", "issue a certificate", s.issueCertificate),
 			engine.Handle(engine.Read, "certificates", "list certificates", s.listCertificates),
 			engine.Handle(engine.Delete, "certificates/*", "revoke a certificate", s.revokeCertificate),
-			engine.Handle(engine.Read, "ca", "tell which certificate authorities count, and what hangs on a former one", s.readAuthority),
-			engine.Handle(engine.Write, "ca/rotate", "make a new certificate authority; the former one counts for a while", s.rotateAuthority),
-			engine.Handle(engine.Write, "ca/finish", "refuse from now on what the former certificate authority has signed", s.finishAuthority),
+			engine.Handle(engine.Read, "ca", "show the trusted CAs and the certificates still signed by the previous CA", s.readAuthority),
+			engine.Handle(engine.Write, "ca/rotate", "rotate the CA; the previous CA remains trusted temporarily", s.rotateAuthority),
+			engine.Handle(engine.Write, "ca/finish", "stop trusting the previous CA", s.finishAuthority),
 		),
 		Jobs: []cluster.Job{{Name: "authority", Run: s.endInTime}},
 		Keep: func(open func(namespace string) bool) {
@@ -81,7 +81,7 @@ func Of(s *fsm.State) (*ca.Succession, uint64, error) {
 func Succession(current []byte, former []*conclavev1.FormerAuthority) (*ca.Succession, error) {
 	c, err := x509.ParseCertificate(current)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Internal, "the certificate of the cluster's authority cannot be read")
+		return nil, fault.Wrap(err, fault.Internal, "cannot read the cluster's CA certificate")
 	}
 	all := &ca.Succession{Current: c}
 	for _, f := range former {
@@ -122,7 +122,7 @@ func (s *Store) Rotate(tx *state.Tx, now time.Time, overlap time.Duration) (old,
 		return nil, nil, err
 	}
 	if counts != nil {
-		return nil, nil, fault.New(fault.Precondition, "the authority before this one still counts: end it first, with 'conclave operator ca finish'")
+		return nil, nil, fault.New(fault.Precondition, "the previous CA is still trusted: run 'conclave operator ca finish' first")
 	}
 	old, err = s.Load(tx)
 	if err != nil {
@@ -177,7 +177,7 @@ func (s *Store) endFirst(ctx context.Context, spared []string) (ended int, err e
 			ended += len(some)
 		}
 	}
-	return ended, fault.Wrap(err, fault.Unknown, "some certificates of the former authority may be revoked by now, and the others still count; try again")
+	return ended, fault.Wrap(err, fault.Unknown, "some certificates from the previous CA may already be revoked, and the others are still valid; try again")
 }
 
 // signedBefore returns the records of all certificates that the former authority has signed.
@@ -216,7 +216,7 @@ func (s *Store) endFormer(tx *state.Tx, now time.Time) (ended []*conclavev1.Cert
 		return nil, err
 	}
 	if counts == nil {
-		return nil, fault.New(fault.Precondition, "no former authority counts; 'conclave operator ca rotate' makes a new one")
+		return nil, fault.New(fault.Precondition, "no previous CA is trusted; start a rotation with 'conclave operator ca rotate'")
 	}
 	counts.Ended, counts.Ends = true, timestamppb.New(now)
 	b, err := proto.Marshal(former)
@@ -237,7 +237,7 @@ func (s *Store) endFormer(tx *state.Tx, now time.Time) (ended []*conclavev1.Cert
 func (s *Store) Made() (time.Time, error) {
 	all, _, err := Of(s.host.State())
 	if err != nil || all == nil {
-		return time.Time{}, fault.Wrap(err, fault.Internal, "the cluster's certificate authority is missing")
+		return time.Time{}, fault.Wrap(err, fault.Internal, "the cluster CA is missing")
 	}
 	authorities := all.All()
 	return ca.Made(authorities[len(authorities)-1]), nil
@@ -381,7 +381,7 @@ func (s *Store) EndIfDue(ctx context.Context) error {
 	if err != nil || !verdict.Committed() {
 		return err // something has changed meanwhile: it is looked at again
 	}
-	s.host.Logger().Warn("the former certificate authority has ended", "certificates", len(ended))
+	s.host.Logger().Warn("the previous CA is no longer trusted", "certificates", len(ended))
 	return s.host.Note("ca/finish")
 }
 
@@ -405,8 +405,8 @@ func (s *Store) endIsDue() (bool, error) {
 	case now.Before(counts.Ends.AsTime()):
 		return false, s.warnOfEnd(v, now, counts.Ends.AsTime())
 	case !s.operated(v, now):
-		return false, fault.New(fault.Precondition, "the former certificate authority should end, but then no operator would have a certificate: "+
-			"issue one with 'conclave operator cert issue NAME --operator'")
+		return false, fault.New(fault.Precondition, "the previous CA is due to be retired, "+
+			"but no operator has a certificate from the new CA: issue one with 'conclave operator cert issue NAME --operator'")
 	}
 	return true, nil
 }
@@ -428,7 +428,7 @@ func (s *Store) warnOfEnd(v *state.View, now, end time.Time) error {
 	}
 	text := ""
 	if missing > 0 {
-		text = fmt.Sprintf("%d certificates end on %s with the former certificate authority; 'conclave operator ca status' shows whose", missing, end.UTC().Format(time.DateOnly))
+		text = fmt.Sprintf("%d certificates become invalid on %s, when the previous CA is retired; see 'conclave operator ca status'", missing, end.UTC().Format(time.DateOnly))
 	}
 	s.host.Node().Alarm(endAlarm, text)
 	return err

@@ -55,16 +55,16 @@ var recordKinds = append(engine.DeclareLocal(neededPath),
 
 // Domain has the routes of the schedule and the jobs that follow it.
 func (s *Store) Domain() domain.Domain {
-	read := engine.Handle(engine.Read, "snapshots/schedule", "show the schedule of archives and how it goes", s.readSchedule)
+	read := engine.Handle(engine.Read, "snapshots/schedule", "read the snapshot schedule and its status", s.readSchedule)
 	read.Leader = true
 	return domain.Domain{
 		Records: recordKinds,
 		Answer:  s.answer,
 		Sys: domain.ForOperators(
 			read,
-			engine.Handle(engine.Write, "snapshots/schedule", "save the state at an interval", s.writeSchedule),
-			engine.Handle(engine.Delete, "snapshots/schedule", "make no more archives, and keep those that there are", s.deleteSchedule),
-			engine.Handle(engine.Read, "snapshots/archives", "list the archives of the schedule", s.listArchives),
+			engine.Handle(engine.Write, "snapshots/schedule", "set the snapshot schedule", s.writeSchedule),
+			engine.Handle(engine.Delete, "snapshots/schedule", "delete the snapshot schedule and keep existing snapshots", s.deleteSchedule),
+			engine.Handle(engine.Read, "snapshots/archives", "list scheduled snapshots", s.listArchives),
 			engine.Handle(engine.Write, "snapshots/prune", "apply the current retention to snapshots of previous schedules", s.prune),
 			engine.Handle(engine.Read, "snapshot/fetch", "get a URL to download a snapshot from the bucket", presign),
 		),
@@ -76,7 +76,7 @@ func read(tx *state.Tx) (*peerv1.BackupRecord, error) {
 	return state.Read(tx, recordPath, new(peerv1.BackupRecord))
 }
 
-var errNone = fault.New(fault.NotFound, "there is no schedule of archives; 'conclave operator snapshot schedule set' makes one")
+var errNone = fault.New(fault.NotFound, "there is no snapshot schedule; create one with 'conclave operator snapshot schedule set'")
 
 func (s *Store) readSchedule(_ context.Context, call *engine.Call, _ *conclavev1.BackupRequest) (*conclavev1.BackupStatus, error) {
 	r, err := load(state.Whole(call.Tx))
@@ -117,7 +117,7 @@ func (s *Store) writeSchedule(_ context.Context, call *engine.Call, in *conclave
 		return nil, err
 	}
 	if in.SessionToken != "" && state.FormatOf(tx.View) < 3 {
-		return nil, fault.New(fault.Precondition, "a node of the cluster has a version without session tokens; upgrade it first, 'conclave operator members' lists the nodes")
+		return nil, fault.New(fault.Precondition, "a node runs a version that does not support session tokens; upgrade it first (see 'conclave operator members')")
 	}
 	r.replaceSchedule(in, call.Now)
 	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r.BackupRecord, 0)
@@ -194,7 +194,7 @@ func (s *Store) fail(generation uint64, err error) {
 	s.failure, s.generation = "", generation
 	if err != nil {
 		s.failure = fault.From(err).Msg
-		s.host.Logger().Warn("the schedule of archives has failed", "cause", fault.Detail(err))
+		s.host.Logger().Warn("a scheduled snapshot failed", "cause", fault.Detail(err))
 	}
 	s.host.Node().Alarm("backup", s.failure)
 }
@@ -219,8 +219,8 @@ func (s *Store) watchAge(ctx context.Context, _ uint64) error {
 		}
 		text := ""
 		if r != nil && r.Schedule != nil && s.host.Node().Now().Sub(lastGood(r)) > 2*interval(r.Schedule) {
-			text = "there is no archive of the cluster that is newer than " + lastGood(r).UTC().Format("2006-01-02 15:04 UTC") +
-				", twice the interval of the schedule; 'conclave operator snapshot schedule show' tells why"
+			text = "no snapshot has been saved since " + lastGood(r).UTC().Format("2006-01-02 15:04 UTC") +
+				", which is more than twice the scheduled interval; see 'conclave operator snapshot schedule show'"
 		}
 		s.host.Node().Alarm(alarm, text)
 	}

@@ -21,11 +21,11 @@ const (
 func check(c *conclavev1.BackupSchedule) error {
 	switch {
 	case c.IntervalSeconds == 0 || c.IntervalSeconds > uint64(maxInterval/time.Second):
-		return fault.New(fault.Invalid, "interval_seconds is the time between two archives: a second at least and a year at most")
+		return fault.New(fault.Invalid, "interval_seconds must be between one second and one year")
 	case c.Keep == 0 || c.Keep > maxKeep:
-		return fault.New(fault.Invalid, "keep says how many archives are kept, from 1 to %d", maxKeep)
+		return fault.New(fault.Invalid, "keep, the number of snapshots to retain, must be between 1 and %d", maxKeep)
 	case (c.Directory == "") == (c.Bucket == ""):
-		return fault.New(fault.Invalid, "archives go to a directory or to a bucket: name one of them")
+		return fault.New(fault.Invalid, "specify either a directory or a bucket for the snapshots")
 	case c.Directory != "":
 		return checkDirectory(c)
 	}
@@ -34,17 +34,17 @@ func check(c *conclavev1.BackupSchedule) error {
 
 func checkDirectory(c *conclavev1.BackupSchedule) error {
 	if c.Endpoint+c.Region+c.Prefix+c.AccessKeyId+c.SecretAccessKey+c.SessionToken+c.Ca != "" || c.AllowLoopback {
-		return fault.New(fault.Invalid, "these settings belong to a bucket, and the archives go to a directory")
+		return fault.New(fault.Invalid, "bucket settings cannot be combined with a directory")
 	}
 	if !filepath.IsAbs(c.Directory) || filepath.Clean(c.Directory) != c.Directory {
-		return fault.New(fault.Invalid, "the directory is an absolute path without '..' and without a slash at its end")
+		return fault.New(fault.Invalid, "the directory must be an absolute path without '..' or a trailing slash")
 	}
 	return engine.CheckLine("the directory", c.Directory, 1024)
 }
 
 func checkBucket(c *conclavev1.BackupSchedule) error {
 	if err := s3utils.CheckValidBucketNameStrict(c.Bucket); err != nil {
-		return fault.Wrap(err, fault.Invalid, "a bucket has a name of 3 to 63 lower-case letters, digits, dots and hyphens")
+		return fault.Wrap(err, fault.Invalid, "a bucket name must have 3 to 63 lowercase letters, digits, dots and hyphens")
 	}
 	if c.AccessKeyId == "" || c.SecretAccessKey == "" {
 		return fault.New(fault.Invalid, "a bucket needs access_key_id and secret_access_key")

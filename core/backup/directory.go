@@ -138,7 +138,7 @@ func (d *directory) explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	cause := "see the log of the node"
+	cause := "see the server log"
 	if at, ok := errors.AsType[*fs.PathError](err); ok {
 		cause = at.Err.Error() + "; the directory must exist there and be writable for the node"
 	}

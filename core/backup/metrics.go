@@ -3,8 +3,8 @@ package backup
 import "github.com/prometheus/client_golang/prometheus"
 
 var (
-	ageMetric  = prometheus.NewDesc("conclave_backup_age_seconds", "age of the newest archive of the schedule or, before there is one, of the schedule", nil, nil)
-	sizeMetric = prometheus.NewDesc("conclave_backup_bytes", "size of the newest archive of the schedule", nil, nil)
+	ageMetric  = prometheus.NewDesc("conclave_backup_age_seconds", "age of the newest scheduled snapshot, or of the schedule if it has no snapshot yet", nil, nil)
+	sizeMetric = prometheus.NewDesc("conclave_backup_bytes", "size of the newest scheduled snapshot", nil, nil)
 )
 
 // Describe implements prometheus.Collector.

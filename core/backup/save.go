@@ -25,8 +25,8 @@ func (s *Store) prefix() string { return "conclave-" + state.Cluster(s.host.Stat
 func (s *Store) Ready(tx *state.Tx) error {
 	r, err := read(tx.In(tx.Root()))
 	if err == nil && r.Schedule == nil {
-		err = fault.New(fault.Precondition, "no archive of the cluster would know the new value, and a restore could lock the cluster out: "+
-			"'conclave operator snapshot schedule set' says where archives go; --without-backup, or without_backup=true in the API, goes on without one")
+		err = fault.New(fault.Precondition, "no snapshot would contain the new value, so a restore could lock the cluster out: "+
+			"schedule snapshots with 'conclave operator snapshot schedule set', or pass --without-backup (without_backup=true in the API)")
 	}
 	return err
 }

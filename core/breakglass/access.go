@@ -21,7 +21,7 @@ const maxAccess = day
 // askAccess is propose for those who may ask for emergency access and nothing else.
 func (s *Store) askAccess(ctx context.Context, call *engine.Call, in *conclavev1.OrderStatement) (*conclavev1.Order, error) {
 	if !slices.Equal(in.Actions, []string{order.Access}) {
-		return nil, invalid("the action is access; other orders go to sys/breakglass/orders")
+		return nil, invalid("the action must be access; send other orders to sys/breakglass/orders")
 	}
 	return s.propose(ctx, call, in)
 }
@@ -30,7 +30,7 @@ func (s *Store) askAccess(ctx context.Context, call *engine.Call, in *conclavev1
 // change of the role gives no others.
 func policiesOf(tx *state.Tx, said *conclavev1.OrderStatement) ([]string, error) {
 	if said.TtlSeconds == 0 || said.TtlSeconds > uint64(maxAccess/time.Second) {
-		return nil, invalid("emergency access lasts between a second and a day")
+		return nil, invalid("the emergency access TTL must be between one second and one day")
 	}
 	role, err := token.Role(tx, said.Role)
 	if err != nil {
@@ -38,7 +38,7 @@ func policiesOf(tx *state.Tx, said *conclavev1.OrderStatement) ([]string, error)
 	}
 	policies := access.Lower(role.AllowedPolicies)
 	if len(policies) == 0 || slices.Contains(policies, access.Root) {
-		return nil, invalid("the token role has to name what it gives in allowed_policies, and cannot give root")
+		return nil, invalid("the token role must set allowed_policies and cannot grant root")
 	}
 	if !role.TokenNoDefaultPolicy {
 		policies = append(policies, access.Default)
@@ -58,13 +58,13 @@ func (s *Store) claimAccess(ctx context.Context, call *engine.Call, _ *conclavev
 	case err != nil:
 		return nil, err
 	case !e.has(order.Access) || e.Proposer != personOf(by):
-		return nil, fault.New(fault.Denied, "permission denied: you have not asked for emergency access by this order")
+		return nil, fault.New(fault.Denied, "permission denied: this order is not your request for emergency access")
 	case e.Order.State == order.Pending:
 		return nil, e.refuse("the order has %d of %d approvals", len(e.Order.Approvals), e.Order.Required)
 	case e.Step != stepAccess || e.accessLeft() <= 0:
-		return nil, e.refuse("the access is over, or was not approved; ask again")
+		return nil, e.refuse("the emergency access has expired or was not approved; request it again")
 	case e.Token != "":
-		return nil, e.refuse("the token was given out already; if you did not get it, have the order undone")
+		return nil, e.refuse("the token was already issued; if you did not receive it, undo the order")
 	case by.Record == "":
 		return nil, fault.New(fault.Precondition, "claim emergency access with a certificate or a service token")
 	}
@@ -91,7 +91,7 @@ func (e *entry) endAccess() {
 		e.tx.Delete(token.Prefix + e.Token)
 	}
 	e.Lifted, e.Step = true, stepCollect
-	e.event("access-ended", "what was read is rotated now")
+	e.event("access-ended", "rotating the secrets that were read")
 }
 
 // readByAccess returns the secrets that the token has read.

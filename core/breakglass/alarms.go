@@ -92,7 +92,7 @@ func alarms(tx *state.Tx, now time.Time) (map[string]string, error) {
 		}
 	}
 	if table.Able(tx.View, now) < table.Highest() {
-		all["approvers"] = "too few can approve break-glass orders, without " + strings.Join(table.Unable(tx.View, now), ", ") + ": name others with 'conclave breakglass setup'"
+		all["approvers"] = "too few break-glass approvers are available (unavailable: " + strings.Join(table.Unable(tx.View, now), ", ") + "): replace them with 'conclave breakglass setup'"
 	}
 	if now.Sub(time.Unix(table.Forced, 0)) < day {
 		all["forced"] = "the approvers of break-glass orders were replaced without approval in the last 24 hours: check them with 'conclave breakglass setup'"
@@ -107,16 +107,16 @@ func alarms(tx *state.Tx, now time.Time) (map[string]string, error) {
 func (e *entry) alarm(table *cutoff.Table) string {
 	var all []string
 	if e.said.Emergency && e.Activated != 0 && (e.unreviewed(table) || e.age() < day) {
-		all = append(all, e.Order.Approvals[0].Name+" has approved a break-glass order alone")
+		all = append(all, e.Order.Approvals[0].Name+" approved a break-glass order alone")
 	}
 	switch {
 	case e.Order.State != order.Running:
 	case e.Step == stepAccess:
 		all = append(all, e.said.Proposer+" has emergency access")
 	case e.Scope.GetNode() != "":
-		all = append(all, "the compromised node "+e.Scope.Node+" has had keys that are not replaced yet")
+		all = append(all, "keys held by the compromised node "+e.Scope.Node+" have not been replaced yet")
 	case e.age() > slow:
-		all = append(all, "a break-glass order is not done yet")
+		all = append(all, "a break-glass order is not complete")
 	}
 	return strings.Join(all, ", and ")
 }

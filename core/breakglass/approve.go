@@ -87,7 +87,7 @@ func (s *Store) awaitStaged(ctx context.Context, id string) bool {
 
 func (e *entry) addApproval(table *cutoff.Table, by *access.Caller, call *engine.Call, signature []byte) error {
 	if !access.IsCertificate(by.Record) || len(call.Certificates) == 0 {
-		return e.refuse("an order is approved with an operator's own certificate, not with a token")
+		return e.refuse("approving an order requires an operator certificate, not a token")
 	}
 	certificate, pending := call.Certificates[0], e.Order.State == order.Pending
 	if pending {
@@ -95,15 +95,15 @@ func (e *entry) addApproval(table *cutoff.Table, by *access.Caller, call *engine
 	}
 	switch {
 	case !e.said.Drill && !table.IsApprover(access.FirstSerial(by.Record, e.tx.View.Index(by.Record))):
-		return e.refuse("this certificate is not that of an approver; 'conclave breakglass setup' shows them")
+		return e.refuse("this certificate does not belong to an approver; see 'conclave breakglass setup'")
 	case e.Order.State == order.Expired || pending && !e.now.Before(e.said.Expires.AsTime()):
 		return e.refuse("the order has expired; propose it again")
 	case !pending && !e.unreviewed(table):
-		return e.refuse("the order is %s, and takes no more approvals", e.Order.State)
+		return e.refuse("the order is %s and accepts no more approvals", e.Order.State)
 	case slices.ContainsFunc(e.Order.Approvals, func(a *conclavev1.OrderApproval) bool { return a.Name == by.Name }):
-		return e.refuse("%s has approved the order already; it needs somebody else", by.Name)
+		return e.refuse("%s has already approved the order; another approver is required", by.Name)
 	case !order.Signed(e.said, certificate, signature):
-		return e.refuse("the signature is not for this order with its selector, actions and bound")
+		return e.refuse("the signature does not match this order's selector, actions and bound")
 	}
 	a := &conclavev1.OrderApproval{Name: by.Name, Signature: signature, Certificate: certificate.Raw, Time: timestamppb.New(e.now)}
 	if call.Remote.IsValid() {
@@ -131,7 +131,7 @@ func (e *entry) dropVoid(table *cutoff.Table) {
 				return false
 			}
 		}
-		e.event("approval-void", "%s is revoked, disabled or no approver any more", a.Name)
+		e.event("approval-void", "%s is revoked, disabled or no longer an approver", a.Name)
 		return true
 	})
 }
@@ -142,7 +142,7 @@ func (s *Store) activate(e *entry, table *cutoff.Table) (err error) {
 	e.tx.After(func(context.Context) error { inject.Point("after", "activate"); return nil })
 	e.Activated, e.Order.State, e.Step = e.now.Unix(), order.Running, stepCollect
 	if e.said.Emergency {
-		e.event("emergency", "%s has acted alone", e.Order.Approvals[0].Name)
+		e.event("emergency", "%s acted alone", e.Order.Approvals[0].Name)
 	}
 	e.event("activated", "%s", order.Summary(e.said))
 	switch {

@@ -62,24 +62,24 @@ var recordKinds = engine.Declare(engine.RestoreNever, cutoff.TablePath, cutoff.M
 // Domain has the routes and the leader's jobs.
 func (s *Store) Domain() domain.Domain {
 	routes := domain.ForOperators(
-		engine.Handle(engine.Read, "breakglass/settings", "show who approves break-glass orders", readiness),
-		engine.Handle(engine.Write, "breakglass/settings", "name the approvers, while too few can approve that", s.writeSettings),
-		engine.Handle(engine.Read, "breakglass/plan", "list what an order would hit", s.plan),
+		engine.Handle(engine.Read, "breakglass/settings", "read the break-glass approvers", readiness),
+		engine.Handle(engine.Write, "breakglass/settings", "set the approvers when too few are available to approve the change", s.writeSettings),
+		engine.Handle(engine.Read, "breakglass/plan", "preview the targets of an order", s.plan),
 		engine.Handle(engine.Write, "breakglass/orders", "propose an order", s.propose),
 		engine.Handle(engine.Read, "breakglass/orders", "list orders", listOrders),
-		engine.Handle(engine.Read, "breakglass/orders/+", "show an order with its timeline", readOrder),
+		engine.Handle(engine.Read, "breakglass/orders/+", "read an order with its timeline", readOrder),
 		engine.Handle(engine.Delete, "breakglass/orders/+", "withdraw an order that is not approved yet", s.withdraw),
-		engine.Handle(engine.Write, "breakglass/orders/+/approve", "sign an order", s.approve),
-		engine.Handle(engine.Write, "breakglass/orders/+/resume", "try again what an order has not achieved", s.resume),
+		engine.Handle(engine.Write, "breakglass/orders/+/approve", "approve an order with a signature", s.approve),
+		engine.Handle(engine.Write, "breakglass/orders/+/resume", "retry the unfinished steps of an order", s.resume),
 		engine.Handle(engine.Read, "breakglass/orders/+/targets", "list the targets of an order", listTargets),
-		engine.Handle(engine.Read, "breakglass/orders/+/audit", "tell what this node's audit log has of an order", s.audited),
+		engine.Handle(engine.Read, "breakglass/orders/+/audit", "read this node's audit records for an order", s.audited),
 		engine.Handle(engine.Write, "breakglass/drills", "sign the report of a drill", s.signReport),
 	)
 	for i := range routes {
 		routes[i].Frees, routes[i].Unmetered = routes[i].Verb == engine.Write, true // an intruder may have used up both
 	}
-	ask := engine.Handle(engine.Write, "breakglass/access", "ask for emergency access", s.askAccess)
-	claim := engine.Handle(engine.Write, "breakglass/access/+", "get the token of approved emergency access", s.claimAccess).Freeing()
+	ask := engine.Handle(engine.Write, "breakglass/access", "request emergency access", s.askAccess)
+	claim := engine.Handle(engine.Write, "breakglass/access/+", "claim the token for approved emergency access", s.claimAccess).Freeing()
 	ask.RootNamespace, claim.RootNamespace = true, true
 	return domain.Domain{
 		Records: recordKinds,

@@ -81,7 +81,7 @@ func (s *Store) collect(ctx context.Context, seen *entry) (bool, error) {
 		if in, open := root.In(t.Namespace); !open || in.RevisionOf(t.Record) == 0 {
 			return false
 		}
-		t.Shown.Status, t.Shown.Detail = order.Skipped, "it did not match any more when the order took effect"
+		t.Shown.Status, t.Shown.Detail = order.Skipped, "it no longer matched when the order took effect"
 		return true
 	})
 	if err == nil {

@@ -35,11 +35,11 @@ var canaryForm = regexp.MustCompile(`^namespace=(` + order.DrillPrefix + `[0-9a-
 func canaryOf(e *entry) (string, error) {
 	name := canaryForm.FindStringSubmatch(strings.Join(e.said.Selector, " "))
 	if name == nil || e.has(order.Seal) {
-		return "", invalid("a drill selects a namespace of its own, and does not seal; run 'conclave breakglass drill'")
+		return "", invalid("a drill must select its own namespace and cannot seal; run 'conclave breakglass drill'")
 	}
 	r, err := state.Read(e.tx, state.NamespacesPrefix+name[1], new(peerv1.NamespaceRecord))
 	if err == nil && e.now.Sub(time.Unix(r.Created, 0)) > canaryAge {
-		err = invalid("the namespace of a drill is less than an hour old; run 'conclave breakglass drill'")
+		err = invalid("the drill namespace must be less than an hour old; run 'conclave breakglass drill'")
 	}
 	return name[1], err
 }
@@ -47,7 +47,7 @@ func canaryOf(e *entry) (string, error) {
 // signReport vouches for who has measured the checks and when, and for what the order has done.
 func (s *Store) signReport(ctx context.Context, call *engine.Call, in *conclavev1.DrillReport) (*conclavev1.SignedDrillReport, error) {
 	if len(in.Checks) == 0 || proto.Size(in) > maxReport {
-		return nil, invalid("a report has checks, and at most %d KiB", maxReport>>10)
+		return nil, invalid("a report must contain checks and be at most %d KiB", maxReport>>10)
 	}
 	tx, r := state.Whole(call.Tx), proto.CloneOf(in)
 	r.Cluster, r.Operator, r.Time, r.Timeline = state.Cluster(s.Host.State()), access.CallerOf(ctx).Name, timestamppb.New(call.Now), nil
@@ -75,7 +75,7 @@ func (s *Store) reportOn(tx *state.Tx, now time.Time, r *conclavev1.DrillReport)
 		return err
 	}
 	if e.Scope.GetCanary() == "" || e.age() > canaryAge || slices.ContainsFunc(e.Order.Timeline, func(x *conclavev1.OrderEvent) bool { return x.Event == reported }) {
-		return fault.New(fault.Precondition, "the order is not that of a drill of the last hour, or has its report already")
+		return fault.New(fault.Precondition, "the order does not belong to a drill from the last hour, or already has a report")
 	}
 	r.Passed = r.Passed && e.Order.State == order.Done
 	r.Selector, r.Counts, r.Timeline = e.said.Selector, e.Order.Counts, slices.Clone(e.Order.Timeline)

@@ -74,7 +74,7 @@ func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string
 	}
 	prefix, name := splitRecord(t.Record)
 	if tx.View.RevisionOf(t.Record) == 0 || !s.Mounts.Has(tx.View, prefix) {
-		return order.Manual, "it was removed here: see to it that its value works nowhere", nil
+		return order.Manual, "the secret was removed: make sure that its value is no longer accepted anywhere", nil
 	}
 	if t.Shown.Status == order.Waiting {
 		switch step, failure, err := rotation.Progress(tx.View, t.Record); {
@@ -90,10 +90,10 @@ func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string
 		return order.Done, "replaced", err
 	}
 	if t.Before = value; !rotates {
-		return order.Manual, "it counts as read: replace the value", nil
+		return order.Manual, "treat it as exposed: replace the value", nil
 	}
 	if tx.View.Index(t.Record).Gone {
-		return order.Manual, "it is deleted here: see to it that its value works nowhere, or write a new one", nil
+		return order.Manual, "the secret is deleted: make sure that its value is no longer accepted anywhere, or write a new value", nil
 	}
 	begun, err := s.Rotations.Compromise(tx, e.now, s.Mounts.PathOf(tx.View, prefix)+"/"+name)
 	if !begun {

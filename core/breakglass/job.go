@@ -69,7 +69,7 @@ func (s *Store) carryOut(ctx context.Context, id string) {
 		went, err := s.advance(ctx, id)
 		switch {
 		case err != nil && err != state.ErrSealed && ctx.Err() == nil:
-			s.Host.Logger().Warn("a step of a break-glass order has failed and is repeated", "order", id, "cause", fault.Detail(err))
+			s.Host.Logger().Warn("a step of a break-glass order failed; retrying", "order", id, "cause", fault.Detail(err))
 			sleep.For(ctx, retry)
 			return
 		case !went:

@@ -60,7 +60,7 @@ func (s *Store) replaceKey(e *entry, t *target) (status, detail string, err erro
 		return s.replaceAuthority(e, t)
 	case kindRootKey:
 		if now, _ := e.tx.View.Open(state.OpenParams); bytes.Equal(now, e.Shares) {
-			return order.Waiting, "the key holders have to replace it: 'conclave operator rekey start'", nil
+			return order.Waiting, "the key holders must replace it: run 'conclave operator rekey start'", nil
 		}
 		return order.Done, "replaced", nil
 	}
@@ -69,12 +69,12 @@ func (s *Store) replaceKey(e *entry, t *target) (status, detail string, err erro
 }
 
 func (s *Store) replaceTerm(e *entry, t *target) (status, detail string, err error) {
-	const moving = "records are being encrypted again"
+	const moving = "records are being re-encrypted"
 	if t.Shown.Status == order.Waiting {
 		if outdated, _ := e.tx.View.Outdated(s.Terms.Term()); outdated > 0 {
 			return order.Waiting, moving, nil
 		}
-		return order.Done, "all records are under a new one", nil
+		return order.Done, "all records are encrypted with a new key", nil
 	}
 	table, err := cutoff.Load(e.tx)
 	if err != nil {
@@ -87,11 +87,11 @@ func (s *Store) replaceTerm(e *entry, t *target) (status, detail string, err err
 // replaceAuthority leaves the end of the old one to operators, who have to issue the certificates
 // of all clients again first.
 func (s *Store) replaceAuthority(e *entry, t *target) (status, detail string, err error) {
-	const finish = "the old one still counts: issue its certificates again, then run 'conclave operator ca finish'"
+	const finish = "the previous CA is still trusted: reissue its certificates, then run 'conclave operator ca finish'"
 	_, former, err := authority.Former(e.tx)
 	switch {
 	case former != nil && t.Shown.Status == order.Planned:
-		return order.Planned, "the node has had the newest one, too: end the change that is under way with 'conclave operator ca finish', and a second one follows", nil
+		return order.Planned, "the node also held the newest CA key: complete the current rotation with 'conclave operator ca finish', and a second rotation follows", nil
 	case err != nil || former != nil:
 		return t.Shown.Status, finish, err
 	case t.Shown.Status == order.Waiting:

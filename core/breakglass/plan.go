@@ -87,12 +87,12 @@ func (f *search) cautions() []string {
 	logsIn := f.scope.Whole() || f.scope.NamesCallers() && f.scope.Token == "" && f.scope.Certificate == ""
 	caution(len(f.targets) == 0 && !f.has(order.Lock, order.ReadOnly, order.Seal), "Nothing matches now. Check the selector and the actions.")
 	caution(logsIn && !f.has(order.Disable, order.Quarantine, order.Lock) && f.has(order.Revoke, order.Rotate),
-		"Whoever still has a password, or a token of their platform, can log in again and read new values. The action disable prevents that.")
+		"Callers that still have a password or a platform token can log in again and read new values. Add the disable action to prevent this.")
 	caution(f.scope.NamesSecrets() && !f.scope.NamesCallers() && f.has(order.Revoke),
-		"The selector names secrets and no callers, so no token or certificate is revoked.")
+		"The selector matches only secrets, so no token or certificate is revoked.")
 	caution(f.has(order.Rotate) && (f.scope.Read != "" || f.scope.Network != "" || f.scope.NamesCallers() && len(f.rights) == 0),
-		"Of credentials that have ended or are not stored, such as batch tokens, nobody knows what they could read. To be sure, select their role or the secrets.")
-	caution(f.scope.Node != "", "The node has seen the tokens and database accounts of its callers. They stay valid unless another order revokes them.")
+		"The permissions of expired or unstored credentials, such as batch tokens, are unknown. To cover them, select their role or the secrets.")
+	caution(f.scope.Node != "", "The node had access to its clients' tokens and database credentials. They remain valid unless another order revokes them.")
 	return all
 }
 
@@ -168,15 +168,15 @@ func (f *search) consequences(p *conclavev1.Plan) (all []string) {
 	}
 	others := len(slices.DeleteFunc(slices.Clone(p.Readers), (*conclavev1.Plan_Reader).GetSelected))
 	callers, manual := f.scope.NamesCallers() || f.scope.Whole(), order.Count(p.Counts, order.Manual)
-	say(callers && f.has(order.Revoke), "The tokens and certificates are revoked for good, and so are batch tokens, which cannot be listed.")
-	say(f.has(order.Disable, order.Quarantine), "Calls and logins that the selector matches are refused until the order is undone.")
-	say(len(p.Leases) > 0, "The accounts of the leases are dropped, with their sessions.")
-	say(others > 0 && f.has(order.Rotate), "Readers who are not selected, and have to read the new values: %d.", others)
-	say(manual > 0, "Secrets without a rotator, which people have to replace: %d.", manual)
-	say(f.has(order.Lock), "Only approvers are served there until the order is undone.")
+	say(callers && f.has(order.Revoke), "The tokens and certificates are permanently revoked. This includes batch tokens, which cannot be listed.")
+	say(f.has(order.Disable, order.Quarantine), "Requests and logins that match the selector are denied until the order is undone.")
+	say(len(p.Leases) > 0, "The leased accounts are dropped and their sessions are closed.")
+	say(others > 0 && f.has(order.Rotate), "Unselected readers that must read the new values: %d.", others)
+	say(manual > 0, "Secrets without a rotator that must be replaced manually: %d.", manual)
+	say(f.has(order.Lock), "Only approvers have access there until the order is undone.")
 	say(f.has(order.ReadOnly), "Only approvers can write there until the order is undone.")
-	say(f.has(order.Seal), "The cluster is sealed, and serves nobody until the key holders unseal it.")
-	say(f.scope.Node != "", "The node is removed, all batch tokens are revoked, and all certificates have to be issued again.")
+	say(f.has(order.Seal), "The cluster is sealed and serves no requests until the key holders unseal it.")
+	say(f.scope.Node != "", "The node is removed, all batch tokens are revoked, and all certificates must be reissued.")
 	return all
 }
 

@@ -86,24 +86,24 @@ func checkStatement(in *conclavev1.OrderStatement, now time.Time) error {
 	alone := has(order.Access) || has(order.Undo) || has(order.Configure)
 	switch {
 	case strings.TrimSpace(in.Incident) == "" || strings.TrimSpace(in.Reason) == "":
-		return invalid("an order needs an incident id and a reason")
+		return invalid("an order requires an incident ID and a reason")
 	case !in.Expires.IsValid() || !in.Expires.AsTime().After(now) || in.Expires.AsTime().Sub(now) > maxApproval:
-		return invalid("an order expires if it is not approved: name a time within the next 7 days")
+		return invalid("the approval deadline of an order must be within the next 7 days")
 	case in.Id+in.Cluster+in.Proposer != "" || len(in.Policies) > 0:
-		return invalid("the cluster sets id, cluster, proposer and policies; leave them out")
+		return invalid("the cluster sets id, cluster, proposer and policies; omit them")
 	case alone && (len(in.Actions) > 1 || len(in.Selector) > 0 || in.Bound != 0 || in.Drill && !has(order.Undo)):
-		return invalid("access, undo and configure stand alone, without a selector, a bound or other actions")
+		return invalid("access, undo and configure cannot be combined with a selector, a bound or other actions")
 	case has(order.Undo) != (in.Undoes != ""), has(order.Configure) != (in.Settings != nil), has(order.Access) != (in.Role != "" || in.TtlSeconds != 0):
-		return invalid("undo takes undoes, configure takes settings, and access takes role and ttl; other actions take none of these")
+		return invalid("undo requires undoes, configure requires settings, and access requires role and ttl; other actions accept none of these")
 	case in.Emergency && (has(order.Undo) || has(order.Configure) || in.Drill):
-		return invalid("one operator alone cannot undo an order or change the approvers, and a drill is no emergency")
+		return invalid("a single operator cannot undo an order, change the approvers or run a drill as an emergency")
 	}
-	return cmp.Or(engine.CheckLine("the incident id", in.Incident, 64), engine.CheckLine("the reason", in.Reason, 512))
+	return cmp.Or(engine.CheckLine("the incident ID", in.Incident, 64), engine.CheckLine("the reason", in.Reason, 512))
 }
 
 func checkRoom(root *state.View, proposer string) error {
 	if state.FormatOf(root) < 2 {
-		return fault.New(fault.Precondition, "nodes of an earlier version would not obey an order; upgrade all nodes first")
+		return fault.New(fault.Precondition, "some nodes run an older version that would not enforce an order; upgrade all nodes first")
 	}
 	n := 0
 	for _, x := range root.Scan(ordersPrefix, "") {
@@ -112,7 +112,7 @@ func checkRoom(root *state.View, proposer string) error {
 		}
 	}
 	if n >= maxUnapproved {
-		return fault.New(fault.Precondition, "%d of your orders of the last days have not taken effect; have somebody else propose this one", n)
+		return fault.New(fault.Precondition, "%d of your recent orders have not taken effect; another operator must propose this one", n)
 	}
 	return nil
 }
@@ -176,11 +176,11 @@ func (e *entry) undone() (*entry, error) {
 	case err != nil:
 		return nil, err
 	case other.Order.State == order.Pending:
-		return nil, fault.New(fault.Precondition, "that order is not approved yet; its proposer takes it back with 'conclave breakglass withdraw'")
+		return nil, fault.New(fault.Precondition, "that order is not approved yet; its proposer can withdraw it with 'conclave breakglass withdraw'")
 	case !other.inForce():
-		return nil, fault.New(fault.Precondition, "that order has nothing in force to undo; what is revoked or rotated stays so")
+		return nil, fault.New(fault.Precondition, "that order has nothing in force to undo; revocations and rotations are permanent")
 	case e.said.Drill != other.said.Drill:
-		return nil, invalid("a drill undoes its own order, and no other")
+		return nil, invalid("a drill can undo only its own order")
 	}
 	return other, nil
 }
@@ -188,7 +188,7 @@ func (e *entry) undone() (*entry, error) {
 // checkScope refuses an order that hits more than its bound, or too many approvers.
 func (e *entry) checkScope(table *cutoff.Table, found *search) error {
 	if n := len(found.targets); n > int(e.said.Bound) {
-		return fault.New(fault.Precondition, "the order has %d targets now, beyond its bound of %d; propose it with a higher bound", n, e.said.Bound)
+		return fault.New(fault.Precondition, "the order now has %d targets, which exceeds its bound of %d; propose it with a higher bound", n, e.said.Bound)
 	}
 	if e.said.Drill {
 		return nil
@@ -206,7 +206,7 @@ func (s *Store) withdraw(ctx context.Context, call *engine.Call, _ *conclavev1.N
 	case err != nil:
 		return nil, err
 	case e.Proposer != personOf(access.CallerOf(ctx)):
-		return nil, e.refuse("only the proposer withdraws an order; without approvals it expires")
+		return nil, e.refuse("only the proposer can withdraw an order; an unapproved order expires automatically")
 	case e.Order.State != order.Pending:
 		return nil, fault.New(fault.Precondition, "the order is %s, and can be withdrawn only while it is pending", e.Order.State)
 	}

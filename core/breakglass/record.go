@@ -36,7 +36,7 @@ type entry struct {
 	now  time.Time
 }
 
-var errNoOrder = fault.New(fault.NotFound, "there is no such order; 'conclave breakglass list' shows them")
+var errNoOrder = fault.New(fault.NotFound, "there is no such order; see 'conclave breakglass list'")
 
 func load(tx *state.Tx, now time.Time, id string) (*entry, error) {
 	r, err := state.Read(tx, ordersPrefix+id, new(peerv1.OrderRecord))

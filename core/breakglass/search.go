@@ -141,7 +141,7 @@ func (f *search) enter(v *state.View, at string) error {
 				return err
 			}
 		} else if v.Inside(f.scope.Namespace) || r.Id == f.scope.Namespace {
-			f.warn("The namespace %s is sealed, so nothing in it is revoked or rotated. Give the order again once it is unsealed.", name)
+			f.warn("The namespace %s is sealed, so nothing in it is revoked or rotated. Propose the order again after it is unsealed.", name)
 		}
 	}
 	return nil
@@ -168,7 +168,7 @@ func (f *search) findReaders() error {
 			break
 		}
 		if f.scope.Readers = append(f.scope.Readers, callerOf(r)); i == readers.Most-1 {
-			f.warn("Only the last %d readers of the secret are known, and there may be more. The audit logs have all.", readers.Most)
+			f.warn("Only the last %d readers of the secret are known, and there may be more. The audit logs list all readers.", readers.Most)
 		}
 	}
 	f.scope.Readers = access.Sorted(f.scope.Readers)

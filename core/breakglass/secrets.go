@@ -35,7 +35,7 @@ func kindOfSecrets(m *mount.Mount) string {
 	return kindSecret
 }
 
-const noRotator = "no rotation policy has a rotator that fits it: replace the value by hand"
+const noRotator = "no rotation policy has a suitable rotator: replace the value manually"
 
 // findSecrets finds those that the terms about secrets hold for. If there are terms about callers,
 // one of these has to be allowed to read them, or has to have done so.

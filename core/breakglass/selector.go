@@ -44,15 +44,15 @@ func termsOf(selector []string) (map[string]string, error) {
 		key, value, _ := strings.Cut(term, "=")
 		switch {
 		case key == "env":
-			return nil, invalid("the term is called environment")
+			return nil, invalid("use the term environment")
 		case !slices.Contains(keys, key):
-			return nil, invalid("a selector is %q alone, or terms KEY=VALUE with the keys %s", everything, strings.Join(keys, ", "))
+			return nil, invalid("a selector must be %q alone, or KEY=VALUE terms with the keys %s", everything, strings.Join(keys, ", "))
 		case strings.Trim(value, "/* ") == "":
 			return nil, invalid("the term %s has no value", key)
 		case terms[key] != "":
-			return nil, invalid("the term %s is given twice; all terms have to hold, so give an order for each value", key)
+			return nil, invalid("the term %s is given twice; all terms must match, so propose one order for each value", key)
 		case key != "certificate" && strings.Contains(folderOf(value), "*"):
-			return nil, invalid("the term %s takes no pattern; a path stands for all that is below it", key)
+			return nil, invalid("the term %s does not accept patterns; a path includes everything below it", key)
 		}
 		if err := engine.CheckLine("the term "+key, value, engine.MaxPath); err != nil {
 			return nil, err
@@ -61,11 +61,11 @@ func termsOf(selector []string) (map[string]string, error) {
 	}
 	switch {
 	case len(terms) == 0:
-		return nil, invalid("name what is meant, such as group=ci or environment=prod; %q is the whole cluster", everything)
+		return nil, invalid("specify a selector, such as group=ci or environment=prod; %q selects the whole cluster", everything)
 	case terms["node"] != "" && len(terms) > 1:
-		return nil, invalid("the term node stands alone")
+		return nil, invalid("the term node cannot be combined with other terms")
 	case (terms["read"] == "") != (terms["since"] == ""):
-		return nil, invalid("the terms read and since belong together: read=secret/app/db since=2027-01-31T08:00:00Z")
+		return nil, invalid("the terms read and since must be used together: read=secret/app/db since=2027-01-31T08:00:00Z")
 	}
 	return terms, nil
 }
@@ -120,9 +120,9 @@ func (r *resolver) path(path string) error {
 	m, inside := r.Mounts.Of(r.v, path)
 	switch {
 	case r.scope.Mount != "":
-		return invalid("a path begins with its mount, so leave out the term mount")
+		return invalid("a path includes its mount, so omit the term mount")
 	case m == nil || !m.Secrets():
-		return invalid("there is no such mount; 'conclave mount list' shows them, and the term namespace names a tenant")
+		return invalid("there is no such mount; see 'conclave mount list', and use the term namespace to select a namespace")
 	case inside != "" && m.Engine.Effects == nil && r.v.RevisionOf(m.Prefix+inside) == 0 && r.v.Count(m.Prefix+inside+"/") == 0:
 		return errNoSecret
 	}
@@ -130,7 +130,7 @@ func (r *resolver) path(path string) error {
 	return nil
 }
 
-var errNoSecret = invalid("there is no such secret or folder; write it as 'conclave kv get' takes it, without data/")
+var errNoSecret = invalid("there is no such secret or directory; specify the path as for 'conclave kv get', without data/")
 
 // recordOf takes database/static-creds/app for database/static-roles/app.
 func recordOf(m *mount.Mount, inside string) string {
@@ -146,9 +146,9 @@ func (r *resolver) role(path string) error {
 	m, inside := r.Mounts.Of(r.v, folderOf(path))
 	switch {
 	case r.scope.Origin != "":
-		return invalid("name one auth method or role")
+		return invalid("specify one auth method or role")
 	case m == nil || !strings.HasPrefix(folderOf(path), mount.Auth) || inside != "" && r.v.RevisionOf(m.Prefix+inside) == 0:
-		return invalid("there is no such auth method, role or user; write its whole path, such as auth/approle/role/ci")
+		return invalid("there is no such auth method, role or user; specify its full path, such as auth/approle/role/ci")
 	}
 	r.scope.Origin = m.Prefix + inside
 	return nil
@@ -157,7 +157,7 @@ func (r *resolver) role(path string) error {
 func (r *resolver) class(name string) error {
 	class, err := engine.ClassNamed(name)
 	if r.scope.Class = int32(class); err == nil && class == 0 {
-		return invalid("name a class, such as api-key")
+		return invalid("specify a class, such as api-key")
 	}
 	return err
 }
@@ -172,7 +172,7 @@ func (r *resolver) entity(name string) error {
 		id = name
 	}
 	if r.scope.Entity = id; id == "" {
-		return invalid("there is no such entity; the term alias takes the name by which somebody logs in")
+		return invalid("there is no such entity; to select by login name, use the term alias")
 	}
 	return nil
 }
@@ -183,14 +183,14 @@ func (r *resolver) group(name string) error {
 		return err
 	}
 	if r.scope.Group = groups.ID(name); r.scope.Group == "" {
-		return invalid("there is no such group; 'conclave list identity/group/name' shows them")
+		return invalid("there is no such group; see 'conclave list identity/group/name'")
 	}
 	return nil
 }
 
 func (r *resolver) spiffe(prefix string) error {
 	if r.scope.Spiffe = folderOf(prefix); !strings.HasPrefix(r.scope.Spiffe, "spiffe://") {
-		return invalid("write the beginning of a SPIFFE id, such as spiffe://example.org/ns/ci")
+		return invalid("specify a SPIFFE ID prefix, such as spiffe://example.org/ns/ci")
 	}
 	return nil
 }
@@ -209,7 +209,7 @@ func (r *resolver) certificate(name string) error {
 
 func (r *resolver) token(accessor string) error {
 	if r.scope.Token = accessor; !accessorForm.MatchString(accessor) {
-		return invalid("name a token by its accessor, which 'conclave token lookup' shows")
+		return invalid("specify a token by its accessor; see 'conclave token lookup'")
 	}
 	return nil
 }
@@ -217,7 +217,7 @@ func (r *resolver) token(accessor string) error {
 func (r *resolver) network(text string) error {
 	network, err := engine.Network(text)
 	if err != nil {
-		return invalid("a network is written like 10.0.0.0/8, 2001:db8::/32 or 10.1.2.3")
+		return invalid("expected a CIDR block or an IP address, such as 10.0.0.0/8, 2001:db8::/32 or 10.1.2.3")
 	}
 	r.scope.Network = network.String()
 	return nil
@@ -226,7 +226,7 @@ func (r *resolver) network(text string) error {
 func (r *resolver) read(path string) error {
 	m, inside := r.Mounts.Of(r.v, folderOf(path))
 	if m == nil || !m.Secrets() || r.v.RevisionOf(m.Prefix+recordOf(m, inside)) == 0 {
-		return invalid("there is no such secret; write it as 'conclave kv get' takes it, without data/")
+		return invalid("there is no such secret; specify the path as for 'conclave kv get', without data/")
 	}
 	r.scope.Read = m.Prefix + recordOf(m, inside)
 	return nil
@@ -239,7 +239,7 @@ func (r *resolver) since(text string) error {
 			return nil
 		}
 	}
-	return invalid("write a day or a time, such as 2027-01-31 or 2027-01-31T08:00:00Z")
+	return invalid("specify a date or a time, such as 2027-01-31 or 2027-01-31T08:00:00Z")
 }
 
 func (r *resolver) node(id string) error {
@@ -254,16 +254,16 @@ func (r *resolver) node(id string) error {
 // checkActions refuses actions that would not do for a scope what people expect.
 func checkActions(s *cutoff.Scope, actions []string) error {
 	if len(actions) == 0 {
-		return invalid("name at least one action: %s", strings.Join(order.Actions, ", "))
+		return invalid("specify at least one action: %s", strings.Join(order.Actions, ", "))
 	}
 	for _, action := range actions {
 		switch {
 		case !slices.Contains(order.Actions, action):
-			return invalid("the actions of an order are %s", strings.Join(order.Actions, ", "))
+			return invalid("unknown action; valid actions: %s", strings.Join(order.Actions, ", "))
 		case s.Node != "" && (action != order.Revoke && action != order.Rotate || !slices.Contains(actions, order.Revoke)):
-			return invalid("an order for a node has the action revoke, and perhaps rotate")
+			return invalid("an order for a node requires the action revoke and may also have rotate")
 		case (action == order.Lock || action == order.ReadOnly) && s.Namespace == "" && !s.Whole():
-			return invalid("%s is for a whole namespace or the cluster: add namespace=NAME, or select %q", action, everything)
+			return invalid("%s applies to a whole namespace or the cluster: add namespace=NAME, or select %q", action, everything)
 		}
 	}
 	return nil

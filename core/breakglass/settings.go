@@ -23,7 +23,7 @@ const (
 	maxRules     = 8
 )
 
-var errNoApprovers = fault.New(fault.Precondition, "nobody approves break-glass orders yet; name the approvers with 'conclave breakglass setup'")
+var errNoApprovers = fault.New(fault.Precondition, "no break-glass approvers are configured; set them with 'conclave breakglass setup'")
 
 func readiness(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.BreakGlassReadiness, error) {
 	tx := state.Whole(call.Tx)
@@ -44,7 +44,7 @@ func (s *Store) writeSettings(_ context.Context, call *engine.Call, in *conclave
 		return nil, err
 	}
 	if !table.Stranded(tx.View, call.Now) {
-		return nil, fault.New(fault.AlreadyExists, "there are approvers, and they have to approve new settings: propose an order with the action configure")
+		return nil, fault.New(fault.AlreadyExists, "the current approvers must approve new settings: propose an order with the action configure")
 	}
 	if table.Settings == nil {
 		table.Configured = call.Now.Unix()
@@ -62,17 +62,17 @@ func (s *Store) checkSettings(root *state.View, now time.Time, table *cutoff.Tab
 	n := uint32(len(in.GetApprovers()))
 	switch {
 	case n == 0 || n > maxApprovers:
-		return nil, invalid("name between 1 and %d approvers", maxApprovers)
+		return nil, invalid("specify between 1 and %d approvers", maxApprovers)
 	case in.Threshold == 0 || in.Threshold > n:
-		return nil, invalid("the threshold is between 1 and the number of approvers")
+		return nil, invalid("the threshold must be between 1 and the number of approvers")
 	case len(in.Rules) > maxRules:
-		return nil, invalid("there are at most %d rules", maxRules)
+		return nil, invalid("at most %d rules are allowed", maxRules)
 	case in.DrillIntervalSeconds > engine.Century:
-		return nil, invalid("the interval of drills is a century at most")
+		return nil, invalid("the drill interval must be at most 100 years")
 	}
 	for _, rule := range in.Rules {
 		if rule.Threshold <= in.Threshold || rule.Threshold > n {
-			return nil, invalid("a rule demands more approvals than the threshold, and at most as many as there are approvers")
+			return nil, invalid("a rule must require more approvals than the threshold, and no more than the number of approvers")
 		}
 		if _, err := s.resolve(root, rule.Selector); err != nil {
 			return nil, err
@@ -83,7 +83,7 @@ func (s *Store) checkSettings(root *state.View, now time.Time, table *cutoff.Tab
 		return nil, err
 	}
 	if unable := table.Under(out).Unable(root, now); len(unable) > 0 {
-		return nil, invalid("an order shuts out %s; name other approvers, or undo it first", strings.Join(unable, ", "))
+		return nil, invalid("an order blocks %s; choose other approvers, or undo the order first", strings.Join(unable, ", "))
 	}
 	return out, nil
 }
@@ -119,11 +119,11 @@ func (s *Store) bind(root *state.View, now time.Time, table *cutoff.Table, appro
 		}
 		switch {
 		case seen[a.Name]:
-			return invalid("%s is named twice", a.Name)
+			return invalid("%s is listed twice", a.Name)
 		case len(serials) == 0:
-			return invalid("%s has no valid certificate of an operator with sudo on sys/breakglass/*; 'conclave operator cert list' shows who has", a.Name)
+			return invalid("%s has no valid operator certificate with sudo on sys/breakglass/*; see 'conclave operator cert list'", a.Name)
 		case len(serials) > 1:
-			return invalid("there are several certificates named %s; say which is meant, as %[1]s:SERIAL with one of %[2]s", a.Name, strings.Join(serials, ", "))
+			return invalid("several certificates are named %s; specify %[1]s:SERIAL with one of %[2]s", a.Name, strings.Join(serials, ", "))
 		}
 		a.Serial, seen[a.Name] = serials[0], true
 	}
@@ -137,7 +137,7 @@ func checkApprovers(table *cutoff.Table, root *state.View, now time.Time, c *pee
 	}
 	unable := table.With(c).Unable(root, now)
 	if left := len(table.Settings.Approvers) - len(unable); left < int(required) {
-		return fault.New(fault.Precondition, "%d approvers are needed, and with this order only %d could act, without %s; narrow it, or name other approvers with 'conclave breakglass setup'",
+		return fault.New(fault.Precondition, "%d approvers are required, but this order would leave only %d (unavailable: %s); narrow the order, or choose other approvers with 'conclave breakglass setup'",
 			required, left, strings.Join(unable, ", "))
 	}
 	return nil

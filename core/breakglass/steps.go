@@ -146,17 +146,17 @@ func (e *entry) conclude() error {
 	switch {
 	case e.has(order.Revoke) && e.Scope.Node == "" && !e.Revoked && planned == 0:
 		e.Revoked = true
-		e.event("revoked", "the stored credentials are removed, and logins are not held up any more")
+		e.event("revoked", "the stored credentials are removed, and logins are no longer blocked")
 		return e.changeCutoff(e.release)
 	case e.has(order.Seal) && !e.Sealed && (planned+waiting == 0 || e.age() >= sealAfter):
 		e.Sealed = true
-		e.event("sealed", "targets that wait for the unseal: %d", planned+waiting)
+		e.event("sealed", "targets waiting for unseal: %d", planned+waiting)
 		return e.tx.OrderSeal(e.now)
 	case planned+waiting == 0:
 		if e.Order.State, e.Step = order.Done, ""; e.said.Emergency {
 			e.Step = stepReview
 		}
-		e.event("done", "done: %d, left to people: %d, failed: %d", order.Count(counts, order.Done), order.Count(counts, order.Manual), order.Count(counts, order.Failed))
+		e.event("done", "done: %d, manual action required: %d, failed: %d", order.Count(counts, order.Done), order.Count(counts, order.Manual), order.Count(counts, order.Failed))
 		return e.changeCutoff(e.noteLeftovers)
 	}
 	return nil

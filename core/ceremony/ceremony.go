@@ -82,18 +82,18 @@ var recordKinds = engine.DeclareLocal("core/ceremonies/*")
 func (s *Store) Domain() domain.Domain {
 	beside := engine.Vault{Beside: true}
 	routes := []engine.Route{
-		engine.Handle(engine.Write, "rekey/init", "ask the holders of the key shares to agree to new ones", s.startRekey),
-		engine.Handle(engine.Read, "rekey/init", "tell how far a rekey is", s.rekeyStatus),
+		engine.Handle(engine.Write, "rekey/init", "start a rekey", s.startRekey),
+		engine.Handle(engine.Read, "rekey/init", "read the progress of a rekey", s.rekeyStatus),
 		engine.Handle(engine.Delete, "rekey/init", "cancel a rekey", s.cancelRekey),
-		engine.Handle(engine.Write, "rekey/update", "agree to a rekey by a key share", s.agreeToRekey),
+		engine.Handle(engine.Write, "rekey/update", "submit a key share for a rekey", s.agreeToRekey),
 		engine.Handle(engine.Write, "rekey/verify", "confirm a new key share", s.confirmShare),
-		engine.Handle(engine.Read, "rekey/verify", "tell how many new key shares are confirmed", s.confirmStatus),
-		engine.Handle(engine.Delete, "rekey/verify", "have the new key shares confirmed from the start", s.forgetConfirmed),
-		engine.Handle(engine.Write, "generate-root/attempt", "ask the holders of the key shares to agree to a root token", s.startRoot),
-		engine.Handle(engine.Read, "generate-root/attempt", "tell how far a root token is", s.rootStatus),
-		engine.Handle(engine.Delete, "generate-root/attempt", "cancel a root token", s.cancelRoot),
-		engine.Handle(engine.Write, "generate-root/holder", "ask the other holders of the key shares to agree to a root token, by one's own share", s.startRootAsHolder),
-		engine.Handle(engine.Write, "generate-root/update", "agree to a root token by a key share", s.agreeToRoot),
+		engine.Handle(engine.Read, "rekey/verify", "read the verification progress of the new key shares", s.confirmStatus),
+		engine.Handle(engine.Delete, "rekey/verify", "restart the verification of the new key shares", s.forgetConfirmed),
+		engine.Handle(engine.Write, "generate-root/attempt", "start root token generation", s.startRoot),
+		engine.Handle(engine.Read, "generate-root/attempt", "read the progress of root token generation", s.rootStatus),
+		engine.Handle(engine.Delete, "generate-root/attempt", "cancel root token generation", s.cancelRoot),
+		engine.Handle(engine.Write, "generate-root/holder", "start root token generation with a key share", s.startRootAsHolder),
+		engine.Handle(engine.Write, "generate-root/update", "submit a key share for root token generation", s.agreeToRoot),
 	}
 	for i := range routes {
 		r := &routes[i]
@@ -144,7 +144,7 @@ func begin(ctx context.Context, call *engine.Call, path, kind string, r *peerv1.
 		return err
 	}
 	if before.Id != "" {
-		return fault.New(fault.Precondition, "%s is under way already: finish it, or cancel it first", kind)
+		return fault.New(fault.Precondition, "%s is already in progress: finish or cancel it first", kind)
 	}
 	r.Id = state.NewID()
 	if caller := access.CallerOf(ctx); caller != nil {
@@ -226,7 +226,7 @@ func (s *Store) take(ctx context.Context, call *engine.Call, r *peerv1.CeremonyR
 	// A share counts once, however often the call is computed.
 	t, err := engine.Ask(ctx, call, "share", func(context.Context) (tally, error) {
 		if s.waits(r.Id) && r.Confirm {
-			return tally{}, fault.New(fault.Precondition, "the holders have agreed, and the new shares wait to be confirmed by theirs")
+			return tally{}, fault.New(fault.Precondition, "the rekey is authorized, and the new key shares are waiting for verification")
 		} else if s.waits(r.Id) {
 			s.drop(r.Id) // the commit has failed
 		}
@@ -240,12 +240,12 @@ func (s *Store) take(ctx context.Context, call *engine.Call, r *peerv1.CeremonyR
 		return tally{root != nil, former, progress, h.params.Generation}, err
 	})
 	if err == nil && (t.generation != h.params.Generation || t.former && h.unconfirmed == nil) {
-		err = fault.New(fault.Precondition, "the shares were replaced by a rekey meanwhile; enter one of generation %d", h.params.Generation)
+		err = fault.New(fault.Precondition, "a rekey has replaced the key shares; enter a share of generation %d", h.params.Generation)
 	}
 	return t, err
 }
 
-var errNone = fault.New(fault.Precondition, "nothing of the kind is under way: an operator begins it, and tells its id")
+var errNone = fault.New(fault.Precondition, "no such operation is in progress: an operator must start it and give you its ID")
 
 // named refuses a share that was given for something else than what is asked now.
 func named(id, nonce string) error {
@@ -253,9 +253,9 @@ func named(id, nonce string) error {
 	case id == "":
 		return errNone
 	case nonce == "":
-		return fault.New(fault.Invalid, "name the id of what the share agrees to, as 'nonce'; the operator who has begun it knows it")
+		return fault.New(fault.Invalid, "missing 'nonce': get the operation ID from the operator who started it")
 	case nonce != id:
-		return fault.New(fault.Invalid, "the share was given for something else than what is under way now; ask the operator for its id, and what it is about")
+		return fault.New(fault.Invalid, "the share was submitted for a different operation than the one in progress; ask the operator for the current ID and its purpose")
 	}
 	return nil
 }

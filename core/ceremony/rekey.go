@@ -14,7 +14,7 @@ import (
 
 func (s *Store) startRekey(ctx context.Context, call *engine.Call, in *conclavev1.StartRekeyRequest) (*conclavev1.RekeyStatus, error) {
 	if len(in.PgpKeys) > 0 || in.Backup {
-		return nil, fault.New(fault.Invalid, "the cluster encrypts shares to age recipients and SSH keys, not to PGP keys, and keeps no copy: name 'recipients'")
+		return nil, fault.New(fault.Invalid, "PGP keys and key share backups are not supported: specify age recipients or SSH keys in 'recipients'")
 	}
 	r := &peerv1.CeremonyRecord{Shares: in.SecretShares, Threshold: in.SecretThreshold, Recipients: in.Recipients, Confirm: in.RequireVerification}
 	if err := seal.CheckShares(&r.Shares, &r.Threshold, r.Recipients); err != nil {
@@ -22,7 +22,7 @@ func (s *Store) startRekey(ctx context.Context, call *engine.Call, in *conclavev
 	}
 	tx := state.Whole(call.Tx)
 	if state.FormatOf(tx.View) < 2 {
-		return nil, fault.New(fault.Precondition, "nodes of an earlier version cannot follow a rekey; upgrade all nodes first")
+		return nil, fault.New(fault.Precondition, "some nodes run an older version that does not support rekeying; upgrade all nodes first")
 	}
 	h, err := s.holders(tx)
 	if err != nil {
@@ -150,7 +150,7 @@ func (s *Store) split(r *peerv1.CeremonyRecord, h holders, byFormer bool) (made 
 	return made, nil
 }
 
-var errLost = fault.New(fault.Unavailable, "another node leads now, or shares were given anew meanwhile, and the leader's memory alone had what was given: the holders of the present shares give theirs again, and new shares that were not confirmed are void")
+var errLost = fault.New(fault.Unavailable, "the rekey progress was lost because the leader changed or shares were resubmitted: submit the current key shares again; unconfirmed new shares are invalid")
 
 // next returns a copy of the root key of new shares, and what they are like.
 func (s *Store) next(ceremony, shares string) (*secret.Bytes, seal.Params, error) {
@@ -237,7 +237,7 @@ func (s *Store) confirmShare(ctx context.Context, call *engine.Call, in *conclav
 		return outcome{confirmed, progress}, err
 	})
 	if fault.Is(err, fault.Precondition) && h.has(in.Key) {
-		return nil, fault.New(fault.Precondition, "this share counts already, so keep it: nothing waits for it to be confirmed")
+		return nil, fault.New(fault.Precondition, "this share is already active and needs no confirmation; keep it")
 	} else if err != nil {
 		return nil, err
 	}
@@ -262,7 +262,7 @@ func (s *Store) confirm(id string, in *conclavev1.CeremonyShare) (confirmed bool
 	g := s.open[id]
 	if id == "" || g == nil || g.root == nil {
 		s.mu.Unlock()
-		return false, 0, fault.New(fault.Precondition, "no new shares wait to be confirmed; those of a rekey that was cancelled, or that another leader has begun, are void: destroy them")
+		return false, 0, fault.New(fault.Precondition, "no new shares are waiting for confirmation; shares from a canceled rekey, or from one started under another leader, are invalid: destroy them")
 	}
 	ceremony, nonce := g.confirmed, g.id
 	s.mu.Unlock()

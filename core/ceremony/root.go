@@ -32,16 +32,16 @@ func (s *Store) startRoot(ctx context.Context, call *engine.Call, in *conclavev1
 	out := new(conclavev1.RootStatus)
 	switch {
 	case in.PgpKey != "":
-		return nil, fault.New(fault.Invalid, "the cluster encrypts the token to an age recipient or SSH key, not to a PGP key: name a 'recipient'")
+		return nil, fault.New(fault.Invalid, "PGP keys are not supported: specify an age recipient or SSH key in 'recipient'")
 	case in.Recipient != "" && in.Otp != "":
-		return nil, fault.New(fault.Invalid, "name a recipient or a one-time password, not both")
+		return nil, fault.New(fault.Invalid, "specify a recipient or a one-time password, not both")
 	case in.Recipient != "":
 		if _, err := seal.ParseRecipient(in.Recipient); err != nil {
 			return nil, err
 		}
 		r.Recipients = []string{in.Recipient}
 	case in.Otp != "" && len(in.Otp) != padLength:
-		return nil, fault.New(fault.Invalid, "the one-time password has %d characters; without one the cluster makes it", padLength)
+		return nil, fault.New(fault.Invalid, "the one-time password must have %d characters; omit it to have one generated", padLength)
 	case in.Otp != "":
 		r.Pad = []byte(in.Otp)
 	default:

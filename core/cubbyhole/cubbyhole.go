@@ -28,12 +28,12 @@ const cubbyholesPrefix = state.CubbyholesPrefix
 
 func (s *Store) cubbyholeEngine() *engine.Engine {
 	return &engine.Engine{
-		Type: "cubbyhole", Summary: "keeps what belongs to one token and ends with it",
+		Type: "cubbyhole", Summary: "private storage for each token, deleted when the token expires or is revoked",
 		Routes: []engine.Route{
 			engine.Handle(engine.Read, "*", "read an object", readCubby),
 			engine.Handle(engine.Write, "*", "write an object", s.writeCubby),
 			engine.Handle(engine.Delete, "*", "delete an object", deleteCubby),
-			engine.Handle(engine.List, "*", "list the objects", listCubby),
+			engine.Handle(engine.List, "*", "list objects", listCubby),
 		},
 	}
 }
@@ -61,7 +61,7 @@ func cubby(ctx context.Context, call *engine.Call) (engine.Tx, error) {
 
 func cubbyOf(caller *access.Caller, call *engine.Call) (home *state.Tx, prefix string, err error) {
 	if caller == nil || caller.Token == nil || caller.Record == "" {
-		return nil, "", fault.New(fault.Precondition, "a cubbyhole belongs to a token, and the caller has none")
+		return nil, "", fault.New(fault.Precondition, "the cubbyhole requires a token, and the caller has none")
 	}
 	return caller.Home(state.Whole(call.Tx)), cubbyholesPrefix + token.AccessorOf(caller.Record) + "/", nil
 }
@@ -76,7 +76,7 @@ func readCubby(ctx context.Context, call *engine.Call, _ *conclavev1.Json) (*con
 		return nil, err
 	}
 	if !ok {
-		return nil, fault.New(fault.NotFound, "the cubbyhole has nothing here")
+		return nil, fault.New(fault.NotFound, "no value at this cubbyhole path")
 	}
 	return &conclavev1.Json{Object: r.Value}, nil
 }

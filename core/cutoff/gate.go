@@ -82,7 +82,7 @@ type Call struct {
 	Target mount.Target
 }
 
-var errNoChild = fault.New(fault.Denied, "permission denied: a token for emergency access creates no other tokens")
+var errNoChild = fault.New(fault.Denied, "permission denied: an emergency access token cannot create tokens")
 
 // Admit refuses an operation that an order forbids.
 func (g *Gate) Admit(c Call) error {
@@ -179,7 +179,7 @@ func (g *Gate) judge(t *Table, c Call) error {
 	}
 	for i, cut := range t.Cutoffs {
 		if j.isRevoked(cut, t.scopes[i]) {
-			return fault.Wrap(reason(cut), fault.Unauthenticated, "the token is revoked by the break-glass order %s; log in again", cut.Order)
+			return fault.Wrap(reason(cut), fault.Unauthenticated, "the token was revoked by the break-glass order %s; log in again", cut.Order)
 		}
 		if len(cut.Actions) > 0 && j.refuses(cut, t.scopes[i]) && !j.rescues(cut) {
 			return refusal(cut)
@@ -193,7 +193,7 @@ func reason(c *peerv1.Cutoff) error {
 }
 
 func refusal(c *peerv1.Cutoff) error {
-	return fault.Wrap(reason(c), fault.Denied, "permission denied by the break-glass order %s; ask the operators who respond to the incident", c.Order)
+	return fault.Wrap(reason(c), fault.Denied, "permission denied by the break-glass order %s; contact the operators handling the incident", c.Order)
 }
 
 func (j *judgement) selected(c *peerv1.Cutoff, s *Scope, chain []Who) bool {
@@ -265,7 +265,7 @@ func (g *Gate) AdmitUnwrap(v *state.View, record string) error {
 		case root.RevisionOf(Mark(c.Order, record)) != 0:
 			return refusal(c)
 		case c.Unsorted != 0 && v.PositionOf(record) > c.Unsorted && c.Scope.Canary == "":
-			return fault.New(fault.Unavailable, "a break-glass order is finding its targets; unwrap again in a moment")
+			return fault.New(fault.Unavailable, "a break-glass order is collecting its targets; unwrap again in a moment")
 		}
 	}
 	return nil

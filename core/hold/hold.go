@@ -44,14 +44,14 @@ const confirmedPath = mount.TablePath + "-confirmed"
 // last whom the archive still lets in.
 const Restoring = "core/restore"
 
-var errRestoring = fault.New(fault.Precondition, "the restore is not finished: run it again with the same snapshot, or begin with a new cluster")
+var errRestoring = fault.New(fault.Precondition, "the restore is not finished: run it again with the same snapshot, or start over with a new cluster")
 
 // Put holds the cluster from the commit of the transaction on. Why says what has happened, and who
 // did it; notes are for whoever confirms.
 func Put(tx *state.Tx, why string, now time.Time, notes ...string) error {
 	root := tx.In(tx.Root())
 	if state.FormatOf(root.View) < 2 {
-		return fault.New(fault.Precondition, "a node of the cluster has a version that would serve everybody meanwhile; upgrade it first, 'conclave operator members' lists the nodes")
+		return fault.New(fault.Precondition, "a node runs an older version that cannot restrict access to operators; upgrade it first (see 'conclave operator members')")
 	}
 	return state.Write(root, path, &peerv1.HoldRecord{Why: why, Since: now.Unix(), Notes: notes}, 0)
 }
@@ -82,7 +82,7 @@ func Of(v *state.View) *peerv1.HoldRecord {
 	}
 	r, err := state.Read(root.Begin(false), path, new(peerv1.HoldRecord))
 	if err != nil {
-		return &peerv1.HoldRecord{Why: "the record of it cannot be read"} // held all the same
+		return &peerv1.HoldRecord{Why: "the restore record cannot be read"} // held all the same
 	}
 	return r
 }
@@ -117,7 +117,7 @@ func (g *Gate) Held(root *state.View) bool {
 
 // ErrHeld refuses all but operators.
 var ErrHeld = fault.New(fault.Precondition,
-	"the cluster was restored and serves operators alone until one of them has looked at it and confirms with 'conclave operator confirm'; try again after that")
+	"the cluster was restored and serves only operators until one reviews it and runs 'conclave operator confirm'; try again after that")
 
 // Admit lets operators pass: their certificates and tokens that permit everything. What an auth
 // method says now, or an entity has, is what the confirmation is about.
@@ -157,8 +157,8 @@ func Domain(mounts *mount.Router, resume func(*state.Tx, time.Time) error) domai
 	}
 	c := &comparison{mounts}
 	return domain.Domain{Records: recordKinds, Sys: domain.ForOperators(
-		engine.Handle(engine.Read, "hold", "tell whether the cluster serves operators alone, and what waits", c.read),
-		engine.Handle(engine.Write, "hold/confirm", "let the cluster serve everybody again", release),
+		engine.Handle(engine.Read, "hold", "read whether access is restricted to operators, and what needs review", c.read),
+		engine.Handle(engine.Write, "hold/confirm", "confirm a restore and resume serving all clients", release),
 	)}
 }
 

@@ -18,21 +18,21 @@ import (
 
 func (s *Store) aliasRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, "entity-alias", "tell by which name an auth method knows an entity", s.writeAlias),
+		engine.Handle(engine.Write, "entity-alias", "create an entity alias", s.writeAlias),
 		engine.Handle(engine.List, "entity-alias/id", "list aliases", s.listAliases),
-		engine.Handle(engine.Read, "entity-alias/id/*", "describe an alias", s.readAlias).Shaped(aliasShape),
-		engine.Handle(engine.Write, "entity-alias/id/*", "change an alias", s.writeAliasByID),
+		engine.Handle(engine.Read, "entity-alias/id/*", "read an alias", s.readAlias).Shaped(aliasShape),
+		engine.Handle(engine.Write, "entity-alias/id/*", "update an alias", s.writeAliasByID),
 		engine.Handle(engine.Delete, "entity-alias/id/*", "delete an alias", s.deleteAlias),
 	}
 }
 
-var errNoAlias error = fault.New(fault.NotFound, "there is no such alias; 'conclave read identity/entity/name/NAME' shows those of an entity")
+var errNoAlias error = fault.New(fault.NotFound, "there is no such alias; list an entity's aliases with 'conclave read identity/entity/name/NAME'")
 
 // aliasName puts a name in the form that counts for the auth method with an accessor.
 func (s *Store) aliasName(v *state.View, accessor, name string) (string, error) {
 	_, m := s.mounts.ByAccessor(v, accessor)
 	if m == nil {
-		return "", fault.New(fault.Invalid, "no auth method has this accessor; 'conclave read sys/auth' shows them")
+		return "", fault.New(fault.Invalid, "no auth method has this accessor; see 'conclave read sys/auth'")
 	}
 	return aliasName(m.Engine, name)
 }
@@ -190,7 +190,7 @@ func (s *Store) changeAlias(ctx context.Context, call *engine.Call, in *conclave
 	}
 	to, err := s.Find(tx, set.CanonicalId)
 	if err != nil || to == nil {
-		return nil, fault.Wrap(err, fault.NotFound, "canonical_id is the id of the entity that gets the alias; there is no such entity")
+		return nil, fault.Wrap(err, fault.NotFound, "canonical_id must be the ID of an existing entity")
 	}
 	after := proto.CloneOf(before)
 	after.Accessor, after.Name, after.CustomMetadata, after.Updated = set.MountAccessor, name, set.CustomMetadata, call.Now.Unix()
@@ -228,7 +228,7 @@ func moveAlias(tx *state.Tx, from, to *Entity, before, after *peerv1.AliasRecord
 			return err
 		}
 		if taken, err := ownerOf(tx, after.Accessor, after.Name, others); err != nil || taken != "" {
-			return fault.Wrap(err, fault.AlreadyExists, "the name has an alias already")
+			return fault.Wrap(err, fault.AlreadyExists, "an alias with this name already exists")
 		}
 		after.Metadata, after.Groups, after.Heard, after.CaseSensitive = nil, nil, 0, false // was said of another caller
 		if err := claimSpellings(tx, after.Updated, after.Accessor, after.Name); err != nil {
@@ -236,7 +236,7 @@ func moveAlias(tx *state.Tx, from, to *Entity, before, after *peerv1.AliasRecord
 		}
 	}
 	if aliasOf(target, after.Accessor) != nil {
-		return fault.New(fault.Precondition, "an entity has one alias of each auth method, and this one has it already")
+		return fault.New(fault.Precondition, "the entity already has an alias for this auth method")
 	}
 	target = proto.CloneOf(target)
 	target.Aliases = append(target.Aliases, after)

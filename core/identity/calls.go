@@ -21,29 +21,29 @@ import (
 // engine answers below "identity/", at Vault's paths.
 func (s *Store) engine() *engine.Engine {
 	entities := []engine.Route{
-		engine.Handle(engine.Write, "entity", "make or change an entity", s.writeEntity),
-		engine.Handle(engine.Write, "entity/merge", "make one entity of several", s.mergeEntities),
-		engine.Handle(engine.Write, "entity/batch-delete", "delete entities with their aliases", s.deleteEntities).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
-		engine.Handle(engine.List, "entity/id", "list entities by id", s.listEntities).Shaped(identitiesShape),
-		engine.Handle(engine.Read, "entity/id/*", "describe an entity", s.readEntity),
-		engine.Handle(engine.Write, "entity/id/*", "change an entity", s.writeEntityByID),
-		engine.Handle(engine.Delete, "entity/id/*", "delete an entity with its aliases", s.deleteEntity),
+		engine.Handle(engine.Write, "entity", "create or update an entity", s.writeEntity),
+		engine.Handle(engine.Write, "entity/merge", "merge entities", s.mergeEntities),
+		engine.Handle(engine.Write, "entity/batch-delete", "delete entities and their aliases", s.deleteEntities).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.List, "entity/id", "list entities by ID", s.listEntities).Shaped(identitiesShape),
+		engine.Handle(engine.Read, "entity/id/*", "read an entity", s.readEntity),
+		engine.Handle(engine.Write, "entity/id/*", "update an entity", s.writeEntityByID),
+		engine.Handle(engine.Delete, "entity/id/*", "delete an entity and its aliases", s.deleteEntity),
 		engine.Handle(engine.List, "entity/name", "list entities by name", s.listEntityNames),
-		engine.Handle(engine.Read, "entity/name/*", "describe an entity", s.readEntityByName),
-		engine.Handle(engine.Write, "entity/name/*", "make or change an entity", s.writeEntityByName),
-		engine.Handle(engine.Delete, "entity/name/*", "delete an entity with its aliases", s.deleteEntityByName),
-		engine.Handle(engine.Write, "lookup/entity", "find an entity by one of its names", s.lookupEntity).InVault(engine.Vault{Missing: engine.Empty}),
-		engine.Handle(engine.Read, "lookup/self", "describe the caller's entity", s.lookupOwnEntity).InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Read, "entity/name/*", "read an entity", s.readEntityByName),
+		engine.Handle(engine.Write, "entity/name/*", "create or update an entity", s.writeEntityByName),
+		engine.Handle(engine.Delete, "entity/name/*", "delete an entity and its aliases", s.deleteEntityByName),
+		engine.Handle(engine.Write, "lookup/entity", "look up an entity by name, ID or alias", s.lookupEntity).InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Read, "lookup/self", "read the caller's entity", s.lookupOwnEntity).InVault(engine.Vault{Missing: engine.Empty}),
 	}
 	return &engine.Engine{
-		Type: "identity", Summary: "knows people and programs, however they log in, and their groups",
+		Type: "identity", Summary: "manages entities, aliases and groups across auth methods",
 		Routes: slices.Concat(entities, s.aliasRoutes(), s.groupRoutes()),
 	}
 }
 
 var (
-	ErrNoEntity error = fault.New(fault.NotFound, "there is no such entity; 'conclave list identity/entity/name' shows what there is")
-	errOtherID        = fault.New(fault.Invalid, "the path names another id than the input")
+	ErrNoEntity error = fault.New(fault.NotFound, "there is no such entity; see 'conclave list identity/entity/name'")
+	errOtherID        = fault.New(fault.Invalid, "the ID in the path does not match the ID in the request")
 )
 
 // Named finds an entity by its name, "" when there is none.
@@ -78,7 +78,7 @@ func (s *Store) writeEntityByID(ctx context.Context, call *engine.Call, in *conc
 
 func (s *Store) writeEntityByName(ctx context.Context, call *engine.Call, in *conclavev1.WriteEntityRequest) (*conclavev1.WriteEntityResponse, error) {
 	if in.Id != "" || in.Name != "" && in.Name != call.Path {
-		return nil, fault.New(fault.Invalid, "the entity is named by the path; write to identity/entity/id/ID to give it another name")
+		return nil, fault.New(fault.Invalid, "the path sets the entity name; to rename the entity, write to identity/entity/id/ID")
 	}
 	return s.changeEntity(ctx, call, in, "", call.Path)
 }
@@ -155,7 +155,7 @@ func (s *Store) readEntityByName(ctx context.Context, call *engine.Call, _ *conc
 func (s *Store) lookupOwnEntity(ctx context.Context, call *engine.Call, _ *conclavev1.IdentityRequest) (*conclavev1.Entity, error) {
 	caller, tx := access.CallerOf(ctx), state.Whole(call.Tx)
 	if caller.Entity == nil || caller.Namespace != tx.View.Namespace() {
-		return nil, fault.New(fault.Precondition, "the caller has no entity here: only who has logged in by an auth method has one")
+		return nil, fault.New(fault.Precondition, "the caller has no entity in this namespace: only logins through an auth method have one")
 	}
 	e, err := s.Find(tx, caller.Entity.ID)
 	if err != nil || e == nil {
@@ -176,7 +176,7 @@ func (s *Store) lookupEntity(ctx context.Context, call *engine.Call, in *conclav
 	case in.AliasName != "" && in.AliasMountAccessor != "":
 		id, err = s.entityByAlias(tx, in.AliasMountAccessor, in.AliasName)
 	default:
-		return nil, fault.New(fault.Invalid, "name the entity by name, id, alias_id, or alias_name with alias_mount_accessor")
+		return nil, fault.New(fault.Invalid, "specify the entity by name, id, alias_id, or alias_name with alias_mount_accessor")
 	}
 	if err != nil {
 		return nil, err
@@ -272,7 +272,7 @@ func (s *Store) deleteEntities(ctx context.Context, call *engine.Call, in *concl
 	return s.dropEntities(ctx, call, access.Sorted(in.EntityIds)...)
 }
 
-var errTooMany = fault.New(fault.Invalid, "these are too many entities for one call; divide them")
+var errTooMany = fault.New(fault.Invalid, "too many entities for one request; split the request")
 
 // dropEntities deletes entities. Their tokens are dead from then on, because they look for them at
 // each use.

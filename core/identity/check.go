@@ -28,7 +28,7 @@ func rename(tx *state.Tx, prefix, id, old, name string) error {
 		return nil
 	}
 	if taken, err := referred(tx, prefix+nameKey(name)); err != nil || taken != "" {
-		return fault.Wrap(err, fault.AlreadyExists, "the name is taken; names that differ in case or spaces alone are the same")
+		return fault.Wrap(err, fault.AlreadyExists, "the name is already in use; names that differ only in case or spaces are considered equal")
 	}
 	if old != "" {
 		tx.Delete(prefix + nameKey(old))
@@ -40,10 +40,10 @@ func rename(tx *state.Tx, prefix, id, old, name string) error {
 // CheckNamed checks what entities and groups have in common.
 func CheckNamed(name string, metadata map[string]string, policies []string) error {
 	if _, err := precis.Nickname.CompareKey(name); err != nil || len(name) > 255 || engine.CheckPlainPath(name) != nil {
-		return fault.New(fault.Invalid, "a name has up to 255 bytes, which could stand in a path: no control characters, and no space, slash or percent sign at the wrong place")
+		return fault.New(fault.Invalid, "a name must be valid in a path: at most 255 bytes, no control characters, and no misplaced space, slash or percent sign")
 	}
 	if len(policies) > 256 {
-		return fault.New(fault.Invalid, "an entity or group has at most 256 policies")
+		return fault.New(fault.Invalid, "an entity or group can have at most 256 policies")
 	}
 	for _, name := range policies {
 		if err := policy.CheckName(name); err != nil {
@@ -60,7 +60,7 @@ func CheckMetadata(metadata map[string]string) error {
 		bad = bad || k == "" || engine.CheckLine("a key", k, 128) != nil || engine.CheckLine("a value", v, 512) != nil
 	}
 	if bad {
-		return fault.New(fault.Invalid, "metadata has at most 64 keys of up to 128 bytes, with a line of up to 512 bytes each")
+		return fault.New(fault.Invalid, "metadata can have at most 64 keys of up to 128 bytes, each with a single-line value of up to 512 bytes")
 	}
 	return nil
 }

@@ -307,7 +307,7 @@ func aliasName(e *engine.Engine, name string) (string, error) {
 		return engine.UserName(name)
 	}
 	if len(name) > maxAlias || !utf8.ValidString(name) {
-		return "", fault.New(fault.Invalid, "the name by which an auth method knows a caller has at most %d bytes", maxAlias)
+		return "", fault.New(fault.Invalid, "an alias name must be at most %d bytes", maxAlias)
 	}
 	return name, nil
 }

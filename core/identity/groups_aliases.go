@@ -84,13 +84,13 @@ func (s *Store) changeGroupAlias(ctx context.Context, call *engine.Call, in *con
 	case in.CanonicalId == "" && from != nil:
 		to = from
 	case to == nil:
-		return nil, fault.New(fault.NotFound, "canonical_id is the id of the group that gets the alias; there is no such group")
+		return nil, fault.New(fault.NotFound, "canonical_id must be the ID of an existing group")
 	}
 	if from == nil {
 		from = to
 	}
 	if !to.External || from != to && to.Alias != nil {
-		return nil, fault.New(fault.Precondition, "an external group has one alias, and an internal group has none")
+		return nil, fault.New(fault.Precondition, "an external group can have only one alias, and an internal group cannot have any")
 	}
 	before := from.Alias
 	if before == nil {
@@ -100,11 +100,11 @@ func (s *Store) changeGroupAlias(ctx context.Context, call *engine.Call, in *con
 	engine.Update(set, in)
 	_, m := s.mounts.ByAccessor(tx.View, set.MountAccessor)
 	if m == nil || set.Name == "" || engine.CheckLine("a name", set.Name, maxAlias) != nil {
-		return nil, fault.New(fault.Invalid, "an alias needs a name and the mount_accessor of an auth method; 'conclave read sys/auth' shows them")
+		return nil, fault.New(fault.Invalid, "an alias needs a name and the mount_accessor of an auth method; see 'conclave read sys/auth'")
 	}
 	after := &peerv1.GroupAliasRecord{Id: before.Id, Accessor: m.Accessor, Name: groupName(m.Engine, set.Name), Created: before.Created, Updated: call.Now.Unix()}
 	if other := table.byAlias[after.Accessor+"/"+after.Name]; other != nil && other != from {
-		return nil, fault.New(fault.AlreadyExists, "the auth method's group is that of another alias already")
+		return nil, fault.New(fault.AlreadyExists, "another group alias already has this name for this auth method")
 	}
 	change := access.Change{Gives: table.given(to), Speaks: slices.Concat(table.spoken(to), table.spoken(from))}
 	if from.Alias != nil {

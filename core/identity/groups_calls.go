@@ -18,25 +18,25 @@ import (
 
 func (s *Store) groupRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, "group", "make or change a group", s.writeGroup),
-		engine.Handle(engine.List, "group/id", "list groups by id", s.listGroups),
-		engine.Handle(engine.Read, "group/id/*", "describe a group", s.readGroup).Shaped(groupShape),
-		engine.Handle(engine.Write, "group/id/*", "change a group", s.writeGroupByID),
+		engine.Handle(engine.Write, "group", "create or update a group", s.writeGroup),
+		engine.Handle(engine.List, "group/id", "list groups by ID", s.listGroups),
+		engine.Handle(engine.Read, "group/id/*", "read a group", s.readGroup).Shaped(groupShape),
+		engine.Handle(engine.Write, "group/id/*", "update a group", s.writeGroupByID),
 		engine.Handle(engine.Delete, "group/id/*", "delete a group", s.deleteGroup),
 		engine.Handle(engine.List, "group/name", "list groups by name", s.listGroupNames),
-		engine.Handle(engine.Read, "group/name/*", "describe a group", s.readGroupByName),
-		engine.Handle(engine.Write, "group/name/*", "make or change a group", s.writeGroupByName),
+		engine.Handle(engine.Read, "group/name/*", "read a group", s.readGroupByName),
+		engine.Handle(engine.Write, "group/name/*", "create or update a group", s.writeGroupByName),
 		engine.Handle(engine.Delete, "group/name/*", "delete a group", s.deleteGroupByName),
-		engine.Handle(engine.Write, "group-alias", "tell by which name an auth method knows a group", s.writeGroupAlias),
-		engine.Handle(engine.List, "group-alias/id", "list aliases of groups", s.listGroupAliases),
-		engine.Handle(engine.Read, "group-alias/id/*", "describe the alias of a group", s.readGroupAlias),
-		engine.Handle(engine.Write, "group-alias/id/*", "change the alias of a group", s.writeGroupAliasByID),
-		engine.Handle(engine.Delete, "group-alias/id/*", "delete the alias of a group", s.deleteGroupAlias),
-		engine.Handle(engine.Write, "lookup/group", "find a group by one of its names", s.lookupGroup).InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Write, "group-alias", "create a group alias", s.writeGroupAlias),
+		engine.Handle(engine.List, "group-alias/id", "list group aliases", s.listGroupAliases),
+		engine.Handle(engine.Read, "group-alias/id/*", "read a group alias", s.readGroupAlias),
+		engine.Handle(engine.Write, "group-alias/id/*", "update a group alias", s.writeGroupAliasByID),
+		engine.Handle(engine.Delete, "group-alias/id/*", "delete a group alias", s.deleteGroupAlias),
+		engine.Handle(engine.Write, "lookup/group", "look up a group by name, ID or alias", s.lookupGroup).InVault(engine.Vault{Missing: engine.Empty}),
 	}
 }
 
-var errNoGroup = fault.New(fault.NotFound, "there is no such group; 'conclave list identity/group/name' shows what there is")
+var errNoGroup = fault.New(fault.NotFound, "there is no such group; see 'conclave list identity/group/name'")
 
 // maxMembers keeps a group's record within a transaction.
 const maxMembers = 100_000
@@ -63,7 +63,7 @@ func (s *Store) writeGroupByID(ctx context.Context, call *engine.Call, in *concl
 
 func (s *Store) writeGroupByName(ctx context.Context, call *engine.Call, in *conclavev1.WriteGroupRequest) (*conclavev1.WriteGroupResponse, error) {
 	if in.Id != "" || in.Name != "" && in.Name != call.Path {
-		return nil, fault.New(fault.Invalid, "the group is named by the path; write to identity/group/id/ID to give it another name")
+		return nil, fault.New(fault.Invalid, "the path sets the group name; to rename the group, write to identity/group/id/ID")
 	}
 	return s.changeGroup(ctx, call, in, "", call.Path)
 }
@@ -109,10 +109,10 @@ func (g *group) changed(v *state.View, in *conclavev1.WriteGroupRequest, name st
 	set := &conclavev1.WriteGroupRequest{Metadata: g.Metadata, Policies: g.Policies, MemberGroupIds: g.Groups}
 	engine.Update(set, in)
 	if set.Type != "" && set.Type != g.kind() {
-		return nil, fault.New(fault.Invalid, `the type of a group is "internal" or "external", and stays what it is`)
+		return nil, fault.New(fault.Invalid, `the group type must be "internal" or "external" and cannot be changed`)
 	}
 	if g.External && len(set.MemberEntityIds)+len(set.MemberGroupIds) > 0 {
-		return nil, fault.New(fault.Invalid, "an external group has the members that its auth method vouches for, and no others")
+		return nil, fault.New(fault.Invalid, "members of an external group come from its auth method and cannot be set manually")
 	}
 	if err := CheckNamed(name, set.Metadata, set.Policies); err != nil {
 		return nil, err
@@ -137,15 +137,15 @@ func (g *group) kind() string {
 // check refuses a group that would not fit among the others.
 func (t *Table) check(g *group) error {
 	if other := t.byName[nameKey(g.Name)]; other != nil && other.id != g.id {
-		return fault.New(fault.AlreadyExists, "the name is taken; names that differ in case or spaces alone are the same")
+		return fault.New(fault.AlreadyExists, "the name is already in use; names that differ only in case or spaces are considered equal")
 	}
 	up := t.above([]*group{g})
 	for _, id := range g.Groups {
 		if t.byID[id] == nil {
-			return fault.New(fault.NotFound, "there is no group with one of the ids in member_group_ids")
+			return fault.New(fault.NotFound, "member_group_ids contains an unknown group ID")
 		}
 		if slices.ContainsFunc(up, func(g *group) bool { return g.id == id }) {
-			return fault.New(fault.Invalid, "a group cannot be in itself, not even by way of others")
+			return fault.New(fault.Invalid, "a group cannot be a member of itself, directly or indirectly")
 		}
 	}
 	return nil
@@ -154,12 +154,12 @@ func (t *Table) check(g *group) error {
 // pack checks the ids of entities and puts them in the form of a record.
 func pack(v *state.View, ids []string) ([]byte, error) {
 	if len(ids) > maxMembers {
-		return nil, fault.New(fault.Invalid, "a group has at most %d entities as members; make it of several groups", maxMembers)
+		return nil, fault.New(fault.Invalid, "a group can have at most %d member entities; use subgroups", maxMembers)
 	}
 	all := make([]byte, 0, len(ids)*rawSize)
 	for _, id := range access.Sorted(ids) {
 		if v.RevisionOf(EntitiesPrefix+id) == 0 || rawID(id) == nil {
-			return nil, fault.New(fault.NotFound, "there is no entity with one of the ids in member_entity_ids")
+			return nil, fault.New(fault.NotFound, "member_entity_ids contains an unknown entity ID")
 		}
 		all = append(all, rawID(id)...)
 	}

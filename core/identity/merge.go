@@ -24,20 +24,20 @@ func (s *Store) mergeEntities(ctx context.Context, call *engine.Call, in *concla
 	tx := state.Whole(call.Tx)
 	to, err := s.Find(tx, in.ToEntityId)
 	if err != nil || to == nil {
-		return nil, fault.Wrap(err, fault.NotFound, "there is no entity with the id to_entity_id")
+		return nil, fault.Wrap(err, fault.NotFound, "to_entity_id is not the ID of an existing entity")
 	}
 	if n := len(in.FromEntityIds); n == 0 || n > maxMerged {
-		return nil, fault.New(fault.Invalid, "from_entity_ids names the entities to merge, at most %d", maxMerged)
+		return nil, fault.New(fault.Invalid, "from_entity_ids must list 1 to %d entities to merge", maxMerged)
 	}
 	one, dropped := proto.CloneOf(to.EntityRecord), false
 	change := access.Change{Gives: to.AllPolicies(), Speaks: []string{"identity."}}
 	for _, id := range access.Sorted(in.FromEntityIds) {
 		from, err := s.Find(tx, id)
 		if err != nil || from == nil {
-			return nil, fault.Wrap(err, fault.NotFound, "there is no entity with one of the ids in from_entity_ids")
+			return nil, fault.Wrap(err, fault.NotFound, "from_entity_ids contains an unknown entity ID")
 		}
 		if from.ID == to.ID || slices.Contains(one.Merged, from.ID) {
-			return nil, fault.New(fault.Invalid, "an entity is not merged into itself, nor twice")
+			return nil, fault.New(fault.Invalid, "an entity cannot be merged into itself or listed twice")
 		}
 		change.Gives = append(change.Gives, from.AllPolicies()...)
 		drops, err := joinAliases(tx, to.ID, one, from.EntityRecord, in.ConflictingAliasIdsToKeep)
@@ -52,7 +52,7 @@ func (s *Store) mergeEntities(ctx context.Context, call *engine.Call, in *concla
 		tx.Delete(entityNamesPrefix + nameKey(from.Name))
 	}
 	if len(one.Merged) > maxMerged || len(one.Policies) > 256 {
-		return nil, fault.New(fault.Invalid, "one entity is made of at most %d, with 256 policies", maxMerged)
+		return nil, fault.New(fault.Invalid, "a merged entity can combine at most %d entities and 256 policies", maxMerged)
 	}
 	if dropped {
 		change.Takes, change.Enables = change.Gives, one.Disabled
@@ -74,7 +74,7 @@ func joinAliases(tx *state.Tx, id string, to, from *peerv1.EntityRecord, keep []
 		switch {
 		case b == nil:
 		case slices.Contains(keep, a.Id) == slices.Contains(keep, b.Id):
-			return false, fault.New(fault.Precondition, "both entities have an alias of the auth method %s: name one of %s and %s in conflicting_alias_ids_to_keep",
+			return false, fault.New(fault.Precondition, "both entities have an alias for the auth method %s: specify %s or %s in conflicting_alias_ids_to_keep",
 				a.Accessor, a.Id, b.Id)
 		case slices.Contains(keep, b.Id):
 			dropAlias(tx, a)

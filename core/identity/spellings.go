@@ -65,10 +65,9 @@ func isDisabled(n namesake) bool { return n.disabled }
 func (n namesake) warn(call *engine.Call, id string) {
 	effect := ""
 	if n.disabled {
-		effect = ", and is disabled, which holds for both"
+		effect = ", and is disabled, which applies to both"
 	}
-	call.Warn("The entity %s may be the same person as %s: it has the alias %q, a name of the other in another spelling%s. "+
-		"'conclave write identity/entity/merge' makes them one entity", n.id, id, n.name, effect)
+	call.Warn("The entity %s may be the same person as %s: its alias %q differs only in spelling%s. Merge them with 'conclave write identity/entity/merge'", n.id, id, n.name, effect)
 }
 
 // ownerOf returns the entity that an auth method knows by a name, "" when there is none. Others are

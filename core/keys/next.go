@@ -86,7 +86,7 @@ func (k *Keys) Offer(ctx context.Context, term uint32, root *secret.Bytes, membe
 		})
 	}
 	if err := all.Wait(); err != nil {
-		return fault.Wrap(err, fault.Unavailable, "not every open node could take the new root key, so nothing has changed; see 'conclave operator members', and try again")
+		return fault.Wrap(err, fault.Unavailable, "not every unsealed node accepted the new root key, so nothing has changed; check 'conclave operator members' and try again")
 	}
 	k.expect(secret.Copy(root.Expose()))
 	return nil
@@ -109,7 +109,7 @@ func (k *Keys) Take(term uint32, in *peerv1.NextKeyRequest, info []byte) (*peerv
 	k.receiver = nil
 	k.changing.Unlock()
 	if r == nil || k.Verify(term, aboutNext(in.SealedRootKey), in.Proof) != keyring.Current {
-		return nil, fault.New(fault.Denied, "nobody has asked for this key")
+		return nil, fault.New(fault.Denied, "this key was not requested")
 	}
 	root, err := r.Open(info, in.SealedRootKey)
 	if err != nil {

@@ -54,12 +54,12 @@ var recordKinds = engine.Kinds{{Pattern: termPath, Restore: engine.RestoreWithCl
 
 // Domain has the routes and the leader's job.
 func (s *Store) Domain() domain.Domain {
-	status := engine.Handle(engine.Read, "key-status", "tell which key term seals new records, and how many have to move to it", s.status)
+	status := engine.Handle(engine.Read, "key-status", "read the current encryption key term and the re-encryption progress", s.status)
 	status.RootNamespace, status.Vault.Beside = true, true
-	rotate := engine.Handle(engine.Write, "rotate", "begin a new key term", s.rotate).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring"}}})
-	read := engine.Handle(engine.Read, "rotate/config", "read when a key term ends by itself", s.settings).
+	rotate := engine.Handle(engine.Write, "rotate", "rotate the encryption key", s.rotate).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring"}}})
+	read := engine.Handle(engine.Read, "rotate/config", "read the automatic key rotation settings", s.settings).
 		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring/config"}}})
-	write := engine.Handle(engine.Write, "rotate/config", "set when a key term ends by itself", s.configure).
+	write := engine.Handle(engine.Write, "rotate/config", "configure automatic key rotation", s.configure).
 		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring/config"}}})
 	return domain.Domain{Records: recordKinds, Sys: append(domain.ForOperators(rotate, read, write), status), Jobs: []cluster.Job{{Name: "key-terms", Run: s.keep}}}
 }
@@ -68,7 +68,7 @@ func (s *Store) Domain() domain.Domain {
 // with it, and retires all earlier terms.
 func (s *Store) Begin(tx *state.Tx, now time.Time, root *secret.Bytes) error {
 	if state.FormatOf(tx.View) < 2 {
-		return fault.New(fault.Precondition, "nodes of an earlier version cannot follow a new key term; upgrade all nodes first")
+		return fault.New(fault.Precondition, "some nodes run an older version that does not support key rotation; upgrade all nodes first")
 	}
 	tx.Open(state.OpenKeyring) // the new one comes from it
 	if passive := tx.View.Passive(); passive != nil {
@@ -170,13 +170,13 @@ func (s *Store) configure(_ context.Context, call *engine.Call, in *conclavev1.R
 	}
 	if in.Interval != nil {
 		if *in.Interval != 0 && *in.Interval < uint64(leastAge/time.Second) || *in.Interval > engine.Century {
-			return nil, fault.New(fault.Invalid, "interval is at least %v; 0 is the usual year", leastAge)
+			return nil, fault.New(fault.Invalid, "interval must be at least %v, or 0 for the default of one year", leastAge)
 		}
 		r.Settings.Seconds = *in.Interval
 	}
 	if in.MaxOperations != nil {
 		if *in.MaxOperations != 0 && *in.MaxOperations < leastWrites {
-			return nil, fault.New(fault.Invalid, "max_operations is at least %d; 0 is the usual number", leastWrites)
+			return nil, fault.New(fault.Invalid, "max_operations must be at least %d, or 0 for the default", leastWrites)
 		}
 		r.Settings.Writes = *in.MaxOperations
 	}

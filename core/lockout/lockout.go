@@ -43,7 +43,7 @@ const (
 	usualDuration  = 15 * time.Minute
 )
 
-var errLocked = fault.New(fault.Denied, "too many logins with this name have failed; try again later, or ask an operator to unlock it")
+var errLocked = fault.New(fault.Denied, "too many failed logins for this name; try again later, or ask an operator to unlock it")
 
 // Failures is what is known of the failures of one name.
 type Failures struct {
@@ -192,7 +192,7 @@ func unlockUser(_ context.Context, call *engine.Call, _ *conclavev1.AuthMethodRe
 		}
 	})
 	if err != nil || locked == nil {
-		call.Warn("this name was not locked out; 'conclave read sys/locked-users' shows those that are")
+		call.Warn("this name was not locked out; see 'conclave read sys/locked-users'")
 		return new(conclavev1.AuthMethodEmpty), err
 	}
 	locked.Forget()

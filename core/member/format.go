@@ -31,8 +31,8 @@ const NewestFormat = 3
 // say what they know.
 func (s *Store) CheckFormat(v *state.View, node string, knows uint32) error {
 	if format := state.FormatOf(v); max(knows, 1) < format {
-		return fault.New(fault.Precondition, "the version of Conclave on %s does not know format %d of the records of this cluster: "+
-			"install version %s or a later one there, and start it again", node, format, s.cfg.Version)
+		return fault.New(fault.Precondition, "the version of Conclave on %s does not support this cluster's storage format %d: "+
+			"install version %s or later on that node and restart it", node, format, s.cfg.Version)
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func (s *Store) raiseFormat(ctx context.Context, _ uint64) error {
 			Changes: []fsm.Change{{Name: fsm.Open(state.OpenFormat), Value: state.EncodeFormat(next)}},
 		})
 		if err == nil && verdict.Committed() {
-			s.host.Logger().Info("all nodes know a later format of records", "format", next)
+			s.host.Logger().Info("all nodes support a newer storage format", "format", next)
 			if err := s.host.Note("format", audit.Field{Name: "format", Value: strconv.Itoa(int(next))}); err != nil {
 				return err
 			}
@@ -99,7 +99,7 @@ func (s *Store) Format(_ context.Context, leader string, in *peerv1.FormatReques
 	case in.Adopt == 0:
 		return out, nil
 	case in.Adopt > NewestFormat:
-		return nil, fault.New(fault.Precondition, "this version knows formats up to %d", NewestFormat)
+		return nil, fault.New(fault.Precondition, "this version supports formats up to %d", NewestFormat)
 	case leader != s.host.Node().Leader():
 		return nil, domain.ErrMoved
 	}

@@ -35,7 +35,7 @@ func (s *Store) NoteHandover(ctx context.Context, id string, incarnation uint64,
 	tx.Open(state.OpenSealed)
 	member := new(peerv1.MemberRecord)
 	if b, ok := tx.Open(state.OpenMembers + id); !ok || proto.Unmarshal(b, member) != nil || member.Incarnation != incarnation {
-		return fault.New(fault.Denied, "the node %s is no member of this cluster", id)
+		return fault.New(fault.Denied, "the node %s is not a member of this cluster", id)
 	}
 	path := "core/handovers/" + id
 	last, err := state.Read(tx, path, new(peerv1.HandoverRecord))
@@ -43,7 +43,7 @@ func (s *Store) NoteHandover(ctx context.Context, id string, incarnation uint64,
 		return err
 	}
 	if last.Incarnation == incarnation && now.Sub(time.UnixMilli(last.UnixMilli)) < HandoverPause {
-		return fault.New(fault.Exhausted, "the member %s has just been given the keys; it may ask again in %v", id, HandoverPause)
+		return fault.New(fault.Exhausted, "the member %s just received the keys; it can request them again in %v", id, HandoverPause)
 	}
 	if err := state.Write(tx, path, &peerv1.HandoverRecord{Incarnation: incarnation, UnixMilli: now.UnixMilli()}, 0); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 )
 
 var errJoinToken = fault.New(fault.Unauthenticated,
-	"the join token is unknown, used or expired; 'conclave operator join-token NODE' makes a new one")
+	"the join token is unknown, used or expired; create a new one with 'conclave operator join-token NODE'")
 
 // joinedPath is where the answer to a join is kept for as long as its token would have lived.
 func joinedPath(secret string) string {

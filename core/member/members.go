@@ -108,7 +108,7 @@ func Find(tx *state.Tx, id string) (*peerv1.MemberRecord, error) {
 	m := new(peerv1.MemberRecord)
 	b, ok := tx.Open(state.OpenMembers + id)
 	if !ok {
-		return nil, fault.New(fault.NotFound, "there is no such node; 'conclave operator members' lists them")
+		return nil, fault.New(fault.NotFound, "there is no such node; see 'conclave operator members'")
 	}
 	return m, proto.Unmarshal(b, m)
 }
@@ -179,7 +179,7 @@ func ParseJoinToken(s string) (t JoinToken, err error) {
 		err = json.Unmarshal(b, &t)
 	}
 	if !ok || err != nil || t.Node == "" || len(t.Addresses) == 0 || len(t.CA) != sha256.Size {
-		return JoinToken{}, fault.New(fault.Invalid, "this is no whole join token; 'conclave operator join-token NODE' on a running cluster prints one")
+		return JoinToken{}, fault.New(fault.Invalid, "the join token is malformed or incomplete; create one with 'conclave operator join-token NODE' on a running cluster")
 	}
 	return t, nil
 }
@@ -215,7 +215,7 @@ func (s *Store) createJoinToken(_ context.Context, call *engine.Call, in *concla
 }
 
 func errTaken(id string) error {
-	return fault.New(fault.AlreadyExists, "the node %s is a member already; a node that lost its data joins anew after 'conclave operator remove %s'", id, id)
+	return fault.New(fault.AlreadyExists, "the node %s is already a member; if it lost its data, run 'conclave operator remove %s' and join it again", id, id)
 }
 
 // join takes a node in: its record and the end of its token are one change, so a token works once.
@@ -238,7 +238,7 @@ func (s *Store) join(_ context.Context, call *engine.Call, in *conclavev1.JoinRe
 		return nil, err
 	}
 	if token.NodeId != in.NodeId {
-		return nil, fault.New(fault.Denied, "the join token is for another node id")
+		return nil, fault.New(fault.Denied, "the join token is for another node ID")
 	}
 	if _, taken := tx.Open(state.OpenMembers + in.NodeId); taken {
 		return nil, errTaken(in.NodeId)
@@ -350,9 +350,9 @@ func survives(tx *state.Tx, servers []cluster.Server, without *peerv1.MemberReco
 	switch {
 	case answer <= voters/2 && voters > 0:
 		return fault.New(fault.Precondition,
-			"without %s too few voters would answer for the cluster to go on; bring the lost ones back, or remove them first", without.Id)
+			"without %s the cluster would have no quorum; restart or remove the unreachable voters first", without.Id)
 	case stay == 0:
-		return fault.New(fault.Precondition, "%s is the last node that votes, and a cluster needs one", without.Id)
+		return fault.New(fault.Precondition, "%s is the last voter, and a cluster needs at least one", without.Id)
 	}
 	return nil
 }
@@ -388,7 +388,7 @@ func CheckMember(s *fsm.State, node ca.Subject, publicKey []byte) error {
 		return err
 	}
 	if node.Incarnation < m.Incarnation || node.Incarnation == m.Incarnation && !bytes.Equal(publicKey, m.PublicKey) {
-		return fault.New(fault.Denied, "the node %s has been replaced by another with this id", node.Name)
+		return fault.New(fault.Denied, "the node %s has been replaced by another node with the same ID", node.Name)
 	}
 	return nil
 }
@@ -441,7 +441,7 @@ func (s *Store) Renew(ctx context.Context, id string, incarnation uint64, in *pe
 	out := &peerv1.RenewResponse{Certificate: der, Moved: in.Place != nil}
 	leaf, err := x509.ParseCertificate(der)
 	if err == nil && !bytes.Equal(leaf.RawSubjectPublicKeyInfo, m.PublicKey) {
-		return nil, fault.New(fault.Denied, "a certificate is renewed for the node's own key alone")
+		return nil, fault.New(fault.Denied, "a node can renew a certificate only for its own key")
 	}
 	if err != nil || m.Authority == a.Serial() && !changed {
 		return out, err
@@ -452,7 +452,7 @@ func (s *Store) Renew(ctx context.Context, id string, incarnation uint64, in *pe
 	}
 	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
 	if err == nil && !verdict.Committed() {
-		err = fault.New(fault.Unavailable, "the members have changed meanwhile; try again")
+		err = fault.New(fault.Unavailable, "the cluster membership changed during the request; try again")
 	}
 	return out, err
 }
@@ -474,4 +474,4 @@ func ClusterAddress(m *peerv1.MemberRecord) string {
 }
 
 // CheckNodeID refuses what is no name for a node.
-func CheckNodeID(id string) error { return engine.CheckName("a node id", id) }
+func CheckNodeID(id string) error { return engine.CheckName("a node ID", id) }

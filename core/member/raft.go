@@ -16,10 +16,10 @@ import (
 // sys/members.
 func (s *Store) raftRoutes() []engine.Route {
 	routes := []engine.Route{
-		engine.Handle(engine.Read, "ha-status", "list the nodes, and which of them leads", s.haStatus).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Read, "storage/raft/configuration", "list the nodes, and which of them vote", s.raftConfiguration),
-		engine.Handle(engine.Read, "storage/raft/autopilot/state", "tell how healthy the nodes are, and how many may fail", s.autopilotState),
-		engine.Handle(engine.Read, "storage/raft/autopilot/configuration", "read when nodes count as healthy", s.autopilotConfiguration),
+		engine.Handle(engine.Read, "ha-status", "list the nodes and the leader", s.haStatus).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Read, "storage/raft/configuration", "list the nodes and their voter status", s.raftConfiguration),
+		engine.Handle(engine.Read, "storage/raft/autopilot/state", "read node health and failure tolerance", s.autopilotState),
+		engine.Handle(engine.Read, "storage/raft/autopilot/configuration", "read the node health thresholds", s.autopilotConfiguration),
 		engine.Handle(engine.Write, "storage/raft/remove-peer", "remove a node", s.removePeer),
 	}
 	for i := range routes {
@@ -137,7 +137,7 @@ func (s *Store) autopilotConfiguration(context.Context, *engine.Call, *conclavev
 
 func (s *Store) removePeer(ctx context.Context, call *engine.Call, in *conclavev1.RemovePeerRequest) (*conclavev1.RemoveMemberResponse, error) {
 	if in.ServerId == "" {
-		return nil, fault.New(fault.Invalid, "name a node by its server_id")
+		return nil, fault.New(fault.Invalid, "missing server_id")
 	}
 	named := *call
 	named.Path = in.ServerId
@@ -148,19 +148,19 @@ var recordKinds = engine.DeclareLocal(GossipPath, joinsPrefix+"*", "core/joined/
 
 // Domain looks after the nodes of the cluster, and tells of them.
 func (s *Store) Domain() domain.Domain {
-	join := engine.Handle(engine.Write, "join", "take a new node in, which proves itself by its join token", s.join)
+	join := engine.Handle(engine.Write, "join", "add a node that presents a join token", s.join)
 	join.Anonymous = true
 	return domain.Domain{
 		Records: recordKinds,
 		Sys: append(s.raftRoutes(), domain.ForOperators(
 			join,
 			engine.Handle(engine.Read, "members", "list the nodes", s.listMembers).ByLeader(),
-			engine.Handle(engine.Write, "members/*", "make a node a replica, or let it vote", s.setRole).Freeing(),
+			engine.Handle(engine.Write, "members/*", "change a node's role to replica or voter", s.setRole).Freeing(),
 			engine.Handle(engine.Delete, "members/*", "remove a node", s.removeMember),
-			engine.Handle(engine.Read, "leader-preference", "read in which datacenter the leader should be", readPreference),
-			engine.Handle(engine.Write, "leader-preference", "keep the leader in a datacenter", s.setPreference).Freeing(),
-			engine.Handle(engine.Delete, "leader-preference", "let the leader be anywhere", clearPreference).Freeing(),
-			engine.Handle(engine.Write, "join-tokens", "let a new node join", s.createJoinToken),
+			engine.Handle(engine.Read, "leader-preference", "read the leader's preferred datacenter", readPreference),
+			engine.Handle(engine.Write, "leader-preference", "set the leader's preferred datacenter", s.setPreference).Freeing(),
+			engine.Handle(engine.Delete, "leader-preference", "clear the leader's preferred datacenter", clearPreference).Freeing(),
+			engine.Handle(engine.Write, "join-tokens", "create a join token", s.createJoinToken),
 		)...),
 		Jobs: []cluster.Job{{Name: "format", Run: s.raiseFormat}, {Name: "recovery", Run: s.endRecovery}},
 	}

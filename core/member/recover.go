@@ -148,8 +148,8 @@ func (s *Store) Superseded(ctx context.Context) error {
 	}
 	for range others {
 		if id := <-newer; id != "" {
-			return fault.New(fault.Precondition, "%s has gone on without this node, by 'conclave operator recover', and this one has "+
-				"data from before: stop it, delete its data directory, except for the folder audit, and let it join again", id)
+			return fault.New(fault.Precondition, "%s was recovered without this node ('conclave operator recover'), "+
+				"so this node's data is outdated: stop it, empty its data directory except for the audit directory, and join it again", id)
 		}
 	}
 	return nil

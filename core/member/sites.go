@@ -51,11 +51,11 @@ func (s *Store) setPreference(_ context.Context, call *engine.Call, in *conclave
 	slices.Sort(known)
 	switch {
 	case state.FormatOf(state.Whole(call.Tx).View) < 2:
-		return nil, fault.New(fault.Precondition, "a node of an earlier version would not take part; upgrade all nodes first")
+		return nil, fault.New(fault.Precondition, "some nodes run an older version that does not support this operation; upgrade all nodes first")
 	case known == nil:
 		return nil, fault.New(fault.Precondition, "no node has a datacenter; set 'datacenter' in the config of each node and restart it")
 	case !slices.Contains(known, in.Datacenter):
-		return nil, fault.New(fault.Invalid, "name a datacenter with a node that may vote: %s", strings.Join(slices.Compact(known), ", "))
+		return nil, fault.New(fault.Invalid, "specify a datacenter that has a voter: %s", strings.Join(slices.Compact(known), ", "))
 	}
 	state.Whole(call.Tx).PutOpen(state.OpenPreferred, []byte(in.Datacenter))
 	return in, nil

@@ -24,21 +24,21 @@ func (s *Router) routes() []engine.Route {
 	move := engine.Handle(engine.Write, "remount", "move a mount or auth method to another path", s.moveMount)
 	move.Sudo, move.Vault.Beside = true, true
 	all := engine.Handle(engine.Read, "internal/ui/mounts", "list the mounts that the caller may use", s.listVisible)
-	one := engine.Handle(engine.Read, "internal/ui/mounts/*", "describe the mount that a path lies in", s.readVisible)
+	one := engine.Handle(engine.Read, "internal/ui/mounts/*", "read the mount that contains a path", s.readVisible)
 	all.Open, one.Open = true, true
 	return []engine.Route{
 		engine.Handle(engine.Read, "mounts", "list mounts", s.listMounts).Shaped(engine.Shape{Encode: s.encodeMounts}).InVault(engine.Vault{Beside: true}),
 		// The settings of auth methods are here, too, for who may not make methods: without the
 		// capability sudo, as with Vault.
 		engine.Handle(engine.Read, "mounts/auth/*/tune", "read the settings of an auth method", s.readMethodConfig).Shaped(engine.Shape{Encode: encodeMethodConfig}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/auth/*/tune", "change the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Example: tuneExample}),
+		engine.Handle(engine.Write, "mounts/auth/*/tune", "update the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Example: tuneExample}),
 		engine.Handle(engine.Read, "mounts/*/tune", "read the settings of a mount", s.readMountConfig).Shaped(engine.Shape{Encode: encodeTuned}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/*/tune", "change the settings of a mount", s.tuneMount).Shaped(engine.Shape{Decode: decodeTune, Fields: tuneFields, Example: tuneExample}),
-		engine.Handle(engine.Read, "mounts/*", "describe a mount", s.readMount).Shaped(engine.Shape{Encode: encodeMount}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/*", "enable an engine at a path", s.enableMount).Shaped(engine.Shape{Decode: decodeEnable, Fields: enableFields, Example: `{"type": "kv", "options": {"version": "2"}}`}),
-		engine.Handle(engine.Delete, "mounts/*", "remove a mount with everything in it", s.disableMount),
+		engine.Handle(engine.Write, "mounts/*/tune", "update the settings of a mount", s.tuneMount).Shaped(engine.Shape{Decode: decodeTune, Fields: tuneFields, Example: tuneExample}),
+		engine.Handle(engine.Read, "mounts/*", "read a mount", s.readMount).Shaped(engine.Shape{Encode: encodeMount}).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "mounts/*", "enable a secrets engine at a path", s.enableMount).Shaped(engine.Shape{Decode: decodeEnable, Fields: enableFields, Example: `{"type": "kv", "options": {"version": "2"}}`}),
+		engine.Handle(engine.Delete, "mounts/*", "disable a secrets engine and delete its data", s.disableMount),
 		move,
-		engine.Handle(engine.Read, "remount/status/*", "tell how the move of a mount went", s.readMove),
+		engine.Handle(engine.Read, "remount/status/*", "read the status of a mount move", s.readMove),
 		all, one,
 	}
 }
@@ -66,7 +66,7 @@ func describe(e *peerv1.MountTable_Entry) *conclavev1.Mount {
 
 func (s *Router) enableMount(_ context.Context, call *engine.Call, in *conclavev1.EnableMountRequest) (*conclavev1.EnableMountResponse, error) {
 	if in.Mount == nil || in.Mount.Path != "" && in.Mount.Path != call.Path {
-		return nil, fault.New(fault.Invalid, "name the path of the mount")
+		return nil, fault.New(fault.Invalid, "missing mount path")
 	}
 	m := &conclavev1.Mount{Path: call.Path, Type: in.Mount.Type, Description: in.Mount.Description, RequiredMetadata: in.Mount.RequiredMetadata}
 	if s.Engines[m.Type] == nil {
@@ -91,14 +91,14 @@ func (s *Router) enableMount(_ context.Context, call *engine.Call, in *conclavev
 func (s *Router) checkMountPath(tx *state.Tx, path string) error {
 	first, _, _ := strings.Cut(path, "/")
 	if len(path) > MaxPath || path == "" || first == "auth" || s.BuiltIn[first] != nil || strings.HasSuffix(path, "/tune") {
-		return fault.New(fault.Invalid, `a mount path has at most 128 bytes, does not end with "tune" and begins with none of auth, cubbyhole, identity and sys; `+
-			"'conclave auth enable' makes auth methods")
+		return fault.New(fault.Invalid, `a mount path must be at most 128 bytes, and cannot end with "tune" or start with auth, `+
+			"cubbyhole, identity or sys; for auth methods, use 'conclave auth enable'")
 	}
 	if err := engine.CheckPlainPath(path); err != nil {
 		return err
 	}
 	if _, ok, err := tx.Get(state.NamespacesPrefix + first); ok || err != nil {
-		return fault.Wrap(err, fault.AlreadyExists, "there is a namespace at %s, and what lies below belongs to it", first)
+		return fault.Wrap(err, fault.AlreadyExists, "the path is inside the namespace %s; enable the mount in that namespace", first)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func addMount(tx *state.Tx, added *peerv1.MountTable_Entry) error {
 	path := added.Mount.Path
 	for _, e := range table.Entries {
 		if e.Mount.Path == path || strings.HasPrefix(e.Mount.Path, path+"/") || strings.HasPrefix(path, e.Mount.Path+"/") {
-			return fault.New(fault.AlreadyExists, "path is already in use: the mount %s is there already, above or below it", e.Mount.Path)
+			return fault.New(fault.AlreadyExists, "path is already in use: it overlaps the mount %s", e.Mount.Path)
 		}
 	}
 	table.Entries = append(table.Entries, added)
@@ -138,7 +138,7 @@ func mountAt(tx *state.Tx, path string) (*peerv1.MountTable, *peerv1.MountTable_
 			return table, e, nil
 		}
 	}
-	return nil, nil, fault.New(fault.NotFound, "there is no mount at this path; 'conclave mount list' shows what there is")
+	return nil, nil, fault.New(fault.NotFound, "there is no mount at this path; see 'conclave mount list'")
 }
 
 // disableMount takes the mount out of the table. From then on nothing reaches its records; the job
@@ -158,7 +158,7 @@ func (s *Router) disableMount(_ context.Context, call *engine.Call, _ *conclavev
 	if Promises(tx, gone.Id+"/") {
 		table.Removed = append(table.Removed, gone)
 		Revoke(tx, gone.Id+"/")
-		call.Warn("The mount is gone for its callers. What it has given is taken back in the background")
+		call.Warn("The mount is disabled. Its leases are being revoked in the background")
 	}
 	table.Entries = slices.DeleteFunc(table.Entries, func(e *peerv1.MountTable_Entry) bool { return e == gone })
 	return &conclavev1.DisableMountResponse{}, state.Write(tx, TablePath, table, 0)
@@ -212,10 +212,10 @@ func (s *Router) tuneMount(_ context.Context, call *engine.Call, in *conclavev1.
 func (s *Router) upgrade(call *engine.Call, e *peerv1.MountTable_Entry, kind string) error {
 	to, tx := s.Engines[kind], state.Whole(call.Tx)
 	if to == nil || !to.Reads(e.Mount.Type) {
-		return fault.New(fault.Invalid, "only a kv mount of version 1 can change its version, to 2; enable a new mount and copy the secrets there")
+		return fault.New(fault.Invalid, "only a version 1 kv mount can change its version, and only to 2; enable a new mount and copy the secrets to it")
 	}
 	if state.FormatOf(tx.View) < 2 {
-		return fault.New(fault.Precondition, "nodes of an earlier version cannot read an upgraded mount; upgrade all nodes first")
+		return fault.New(fault.Precondition, "some nodes run an older version that cannot read an upgraded mount; upgrade all nodes first")
 	}
 	e.Mount.Type = kind
 	inside := &engine.Call{Now: call.Now, Tx: tx.Below(e.Id + "/")}
@@ -232,7 +232,7 @@ func checkTTLs(before, after *conclavev1.MountConfig) error {
 		return nil
 	}
 	if most = cmp.Or(most, usualLease); usual > most && usual != usualLease { // reads show that for "not set", and tools write it back
-		return fault.New(fault.Invalid, "default_lease_ttl is greater than max_lease_ttl, which is %s; lower the one or raise the other",
+		return fault.New(fault.Invalid, "default_lease_ttl is greater than max_lease_ttl, which is %s; lower default_lease_ttl or raise max_lease_ttl",
 			span.String(time.Duration(most)*time.Second))
 	}
 	return nil
@@ -257,11 +257,11 @@ func (s *Router) configure(m *conclavev1.Mount, change *conclavev1.MountConfig) 
 	}
 	switch {
 	case max(config.DefaultLeaseTtl, config.MaxLeaseTtl) > engine.Century:
-		return fault.New(fault.Invalid, "no time is longer than a hundred years")
+		return fault.New(fault.Invalid, "a duration must be at most 100 years")
 	case !slices.Contains([]string{"", "hidden", "unauth"}, config.ListingVisibility):
-		return fault.New(fault.Invalid, `listing_visibility is "hidden" or "unauth"`)
+		return fault.New(fault.Invalid, `listing_visibility must be "hidden" or "unauth"`)
 	case proto.Size(config) > 8<<10:
-		return fault.New(fault.Invalid, "the settings of a mount have at most 8 KiB")
+		return fault.New(fault.Invalid, "the mount settings must be at most 8 KiB")
 	}
 	return engine.CheckLine("a description", m.Description, 512)
 }
@@ -277,11 +277,11 @@ func (s *Router) moveMount(_ context.Context, call *engine.Call, in *conclavev1.
 	}
 	i := slices.IndexFunc(table.Entries, func(e *peerv1.MountTable_Entry) bool { return e.Mount.Path == from })
 	if i < 0 {
-		return nil, fault.New(fault.Invalid, "no matching mount at the path to move from; 'conclave mount list' shows what there is")
+		return nil, fault.New(fault.Invalid, "no matching mount at the source path; see 'conclave mount list'")
 	}
 	method := strings.HasPrefix(from, Auth)
 	if method != strings.HasPrefix(to, Auth) {
-		return nil, fault.New(fault.Invalid, "an auth method stays below auth/, and other mounts outside")
+		return nil, fault.New(fault.Invalid, "a mount cannot be moved into or out of auth/")
 	}
 	if method {
 		err = s.checkMethodPath(strings.TrimPrefix(to, Auth))
@@ -306,7 +306,7 @@ func (s *Router) readMove(_ context.Context, call *engine.Call, _ *conclavev1.Re
 	paths, err := hex.DecodeString(call.Path)
 	from, to, ok := strings.Cut(string(paths), "\n")
 	if err != nil || !ok {
-		return nil, fault.New(fault.NotFound, "there was no such move")
+		return nil, fault.New(fault.NotFound, "there is no mount move with this ID")
 	}
 	type info struct {
 		Source string `json:"source_mount"`

@@ -85,7 +85,7 @@ func typeOf(kind string, options map[string]string) (string, error) {
 	case (kind == "kv-v1" || kind == "generic") && version != "2", kind == "kv" && (version == "" || version == "1"):
 		return plain, nil
 	case kind == "kv" || kind == "kv-v1" || kind == "kv-v2" || kind == "generic":
-		return "", fault.New(fault.Invalid, "the engine kv has the versions 1 and 2")
+		return "", fault.New(fault.Invalid, "the kv version must be 1 or 2")
 	}
 	return kind, nil
 }
@@ -166,7 +166,7 @@ func readEnabled(m proto.Message, text []byte, example string) (in enabled, err 
 	}
 	err = engine.Fill(in.mount, only(given, "type", "description", "required_metadata"))
 	if err == nil && in.mount.Type == "" {
-		err = fault.New(fault.Invalid, "the input is a JSON object like %s", example)
+		err = fault.New(fault.Invalid, "the input must be a JSON object like %s", example)
 	}
 	return in, err
 }

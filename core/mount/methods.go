@@ -17,10 +17,10 @@ import (
 func (s *Router) methodRoutes() []engine.Route {
 	routes := []engine.Route{
 		engine.Handle(engine.Read, "auth/*/tune", "read the settings of an auth method", s.readMethodConfig).Shaped(engine.Shape{Encode: encodeMethodConfig}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune", WithoutSudo: true}}, Beside: true}),
-		engine.Handle(engine.Write, "auth/*/tune", "change the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Example: tuneExample}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune", WithoutSudo: true}}}),
-		engine.Handle(engine.Read, "auth/*", "describe an auth method", s.readMethod).Shaped(engine.Shape{Encode: encodeMethod}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*", WithoutSudo: true}}, Beside: true}),
+		engine.Handle(engine.Write, "auth/*/tune", "update the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Example: tuneExample}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*/tune", WithoutSudo: true}}}),
+		engine.Handle(engine.Read, "auth/*", "read an auth method", s.readMethod).Shaped(engine.Shape{Encode: encodeMethod}).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "mounts/auth/*", WithoutSudo: true}}, Beside: true}),
 		engine.Handle(engine.Write, "auth/*", "enable an auth method at a path", s.enableMethod).Shaped(engine.Shape{Decode: decodeEnableMethod, Fields: enableFields, Example: `{"type": "userpass"}`}),
-		engine.Handle(engine.Delete, "auth/*", "remove an auth method with everything in it", s.disableMethod),
+		engine.Handle(engine.Delete, "auth/*", "disable an auth method and delete its data", s.disableMethod),
 	}
 	for i := range routes {
 		routes[i].Sudo = true
@@ -55,7 +55,7 @@ func (s *Router) enableMethod(_ context.Context, call *engine.Call, in *conclave
 func (s *Router) checkMethodPath(path string) error {
 	first, _, _ := strings.Cut(path, "/")
 	if len(path) > 128 || path == "" || strings.HasSuffix(path, "/tune") || s.BuiltIn[Auth+first] != nil {
-		return fault.New(fault.Invalid, `the path of an auth method has at most 128 bytes, does not end with "/tune" and is not "token" or below it`)
+		return fault.New(fault.Invalid, `an auth method path must be at most 128 bytes, and cannot end with "/tune" or be "token" or below it`)
 	}
 	return engine.CheckPlainPath(path)
 }
@@ -63,13 +63,13 @@ func (s *Router) checkMethodPath(path string) error {
 func checkMethod(m *conclavev1.Mount, c *conclavev1.AuthMethodConfig) error {
 	l := c.GetUserLockoutConfig()
 	if max(c.DefaultLeaseTtl, c.MaxLeaseTtl, l.GetLockoutDuration(), l.GetLockoutCounterResetDuration()) > engine.Century {
-		return fault.New(fault.Invalid, "no time is longer than a hundred years")
+		return fault.New(fault.Invalid, "a duration must be at most 100 years")
 	}
 	if !slices.Contains([]string{"", "default-service", "default-batch", "service", "batch"}, c.TokenType) {
-		return fault.New(fault.Invalid, "token_type is default-service, default-batch, service or batch")
+		return fault.New(fault.Invalid, "token_type must be default-service, default-batch, service or batch")
 	}
 	if !slices.Contains([]string{"", "hidden", "unauth"}, c.ListingVisibility) {
-		return fault.New(fault.Invalid, `listing_visibility is "hidden" or "unauth"`)
+		return fault.New(fault.Invalid, `listing_visibility must be "hidden" or "unauth"`)
 	}
 	if err := engine.CheckLine("imported_from", c.ImportedFrom, 256); err != nil {
 		return err
@@ -106,7 +106,7 @@ func methodAt(tx *state.Tx, path string) (*peerv1.MountTable, *peerv1.MountTable
 			return table, e, nil
 		}
 	}
-	return nil, nil, fault.New(fault.NotFound, "there is no auth method at this path; 'conclave read sys/auth' shows what there is")
+	return nil, nil, fault.New(fault.NotFound, "there is no auth method at this path; see 'conclave read sys/auth'")
 }
 
 func (s *Router) disableMethod(_ context.Context, call *engine.Call, _ *conclavev1.AuthMethodRequest) (*conclavev1.AuthMethodEmpty, error) {

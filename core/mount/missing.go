@@ -31,7 +31,7 @@ type missingPath struct {
 var missingPaths = []missingPath{
 	{paths: "jwt/cel oidc/cel", why: "roles in CEL"},
 	{paths: "jwt/oidc/poll oidc/oidc/poll", why: "the device flow"},
-	{paths: "identity/mfa sys/mfa", why: "login MFA; users of userpass can have TOTP"},
+	{paths: "identity/mfa sys/mfa", why: "login MFA; the userpass auth method supports TOTP"},
 	{paths: "identity/oidc", why: "identity tokens and the OIDC provider"},
 	{paths: "sys/audit", why: "audit devices; each node always writes an audit log"},
 	{paths: "sys/external-keys sys/managed-keys", why: "keys in a KMS or HSM"},
@@ -40,22 +40,22 @@ var missingPaths = []missingPath{
 	{paths: "sys/rekey/backup", why: "backups of key shares"},
 	{paths: "sys/rotate/root sys/rotation/root", why: "this endpoint; use sys/rekey"},
 	{paths: "sys/in-flight-req", why: "the list of requests in progress"},
-	{paths: "sys/internal/counters/activity sys/internal/counters/config", why: "counts of clients"},
+	{paths: "sys/internal/counters/activity sys/internal/counters/config", why: "client counts"},
 	{paths: "sys/control-group sys/config/control-group", why: "control groups"},
-	{paths: "sys/events", why: "event notifications; 'conclave kv watch' follows changes of secrets"},
+	{paths: "sys/events", why: "event notifications; use 'conclave kv watch' to follow changes to secrets"},
 	{paths: "sys/replication", why: "replication between clusters"},
 	{paths: "sys/sync", why: "secrets sync"},
 	{paths: "sys/workflows", why: "workflows"},
 
-	{paths: "sys/config/auditing", why: "audit records hold no request headers", never: true},
-	{paths: "sys/config/ui sys/internal/inspect sys/license", why: "it concerns the program Vault itself", never: true},
-	{paths: "sys/loggers sys/monitor", why: "read the log of a node on its machine", never: true},
+	{paths: "sys/config/auditing", why: "audit records do not contain request headers", never: true},
+	{paths: "sys/config/ui sys/internal/inspect sys/license", why: "it is specific to the Vault server", never: true},
+	{paths: "sys/loggers sys/monitor", why: "read the server log on the node", never: true},
 	{paths: "sys/plugins", why: "engines and auth methods are built in", never: true},
-	{paths: "sys/policies/detailed/acl", why: "names of policies have no folders", never: true},
-	{paths: "sys/pprof", why: "profiles hold secrets of the process", never: true},
+	{paths: "sys/policies/detailed/acl", why: "policy names are not hierarchical", never: true},
+	{paths: "sys/pprof", why: "profiles would expose secrets in process memory", never: true},
 	{paths: "sys/raw", why: "it would bypass policies and audit", never: true},
 	{paths: "sys/storage/raft/bootstrap sys/storage/raft/join", why: "use 'conclave operator init' and 'conclave operator join' on the node", never: true},
-	{paths: "sys/storage/raft/demote sys/storage/raft/promote", why: "the cluster manages its voters itself", never: true},
+	{paths: "sys/storage/raft/demote sys/storage/raft/promote", why: "the cluster manages its voters automatically", never: true},
 }
 
 // missing returns the error for a path without a route if Vault has one there, and otherwise nil.
@@ -102,7 +102,7 @@ func (s *Router) noType(kind string, method bool) error {
 		what, types = "auth method", s.Kinds.Methods
 	}
 	if later := missingType(kind, method); later != "" {
-		return fault.New(fault.Invalid, "not available yet: %s; there are: %s", later, typesOf(types))
+		return fault.New(fault.Invalid, "not available yet: %s; available types: %s", later, typesOf(types))
 	}
-	return fault.New(fault.Invalid, "there is no %s of this type; there are: %s", what, typesOf(types))
+	return fault.New(fault.Invalid, "unknown %s type; available types: %s", what, typesOf(types))
 }

@@ -155,7 +155,7 @@ func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 	m, rest := s.Of(v, path)
 	if m != nil {
 		if at, ok := unversioned(m, verb, rest); ok {
-			return fault.New(fault.Unimplemented, "this mount keeps secrets without versions; use 'conclave %s %s'", verb,
+			return fault.New(fault.Unimplemented, "this mount stores unversioned secrets; use 'conclave %s %s'", verb,
 				strings.TrimSuffix(strings.TrimSuffix(path, rest)+at, "/"))
 		}
 		var verbs []string
@@ -166,7 +166,7 @@ func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 			}
 		}
 		if len(verbs) > 0 {
-			return fault.New(fault.Unimplemented, "unsupported operation: %s takes no %s, but %s", path, verb, strings.Join(verbs, ", "))
+			return fault.New(fault.Unimplemented, "unsupported operation: %s does not support %s; supported operations: %s", path, verb, strings.Join(verbs, ", "))
 		}
 	}
 	if err := missing(m, rest, path); err != nil {

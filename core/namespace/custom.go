@@ -27,7 +27,7 @@ func customize(r *peerv1.NamespaceRecord, change map[string]string) error {
 		}
 	}
 	if len(r.CustomMetadata) > maxCustom {
-		return fault.New(fault.Invalid, "custom_metadata has at most %d fields", maxCustom)
+		return fault.New(fault.Invalid, "custom_metadata can have at most %d fields", maxCustom)
 	}
 	return problems
 }

@@ -41,7 +41,7 @@ const (
 func meant(tx *state.Tx, name string, in *conclavev1.EndNamespaceRequest) (*peerv1.NamespaceRecord, error) {
 	record, err := namespaceOf(tx, name)
 	if err == nil && in.Id != "" && in.Id != record.Id {
-		return record, fault.New(fault.NotFound, "the namespace of this id is gone, and another one has its name")
+		return record, fault.New(fault.NotFound, "the namespace with this ID was deleted, and another namespace now has its name")
 	}
 	return record, err
 }
@@ -133,7 +133,7 @@ func (s *Store) finish(ctx context.Context, _ uint64) error {
 			for path := range in.Expired(of.Path, s.host.Node().Now()) {
 				name := strings.TrimPrefix(path, state.NamespacesPrefix)
 				if err := s.finishOne(ctx, of.Namespace, name); err != nil && ctx.Err() == nil {
-					s.host.Logger().Warn("a namespace is closed, and its keys cannot go yet; trying again", "cause", fault.Detail(err))
+					s.host.Logger().Warn("cannot remove the keys of a closed namespace yet; retrying", "cause", fault.Detail(err))
 				}
 			}
 		}

@@ -110,7 +110,7 @@ func decodeShare(text []byte) (proto.Message, error) {
 		Key   string `json:"key"`
 	}
 	if json.Unmarshal(text, &in) != nil || in.Share == "" && in.Key == "" {
-		return nil, fault.New(fault.Invalid, `name a share as "key"`)
+		return nil, fault.New(fault.Invalid, `missing "key": specify a key share`)
 	}
 	return &conclavev1.UnsealNamespaceRequest{Share: cmp.Or(in.Share, in.Key)}, nil
 }

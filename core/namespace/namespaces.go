@@ -56,7 +56,7 @@ const (
 func namespaceOf(tx *state.Tx, name string) (*peerv1.NamespaceRecord, error) {
 	record, err := state.Read(tx, state.NamespacesPrefix+name, new(peerv1.NamespaceRecord))
 	if err == nil && record.Id == "" {
-		err = fault.New(fault.NotFound, "there is no such namespace; 'conclave namespace list' shows what there is")
+		err = fault.New(fault.NotFound, "there is no such namespace; see 'conclave namespace list'")
 	}
 	return record, err
 }
@@ -66,17 +66,17 @@ func (s *Store) createNamespace(ctx context.Context, call *engine.Call, in *conc
 		return nil, err
 	}
 	if call.Path == rootName {
-		return nil, fault.New(fault.Invalid, "clients of Vault call the namespace above all others root; take another name")
+		return nil, fault.New(fault.Invalid, "the name root is reserved for the root namespace; choose another name")
 	}
 	if err := engine.CheckLine("a description", in.Description, 512); err != nil {
 		return nil, err
 	}
 	if access.CalledBy(ctx).Depth >= maxDepth {
-		return nil, fault.New(fault.Invalid, "namespaces lie at most %d deep in each other; make this one further up", maxDepth)
+		return nil, fault.New(fault.Invalid, "namespaces can be nested at most %d levels deep; create this one at a higher level", maxDepth)
 	}
 	tx := state.Whole(call.Tx)
 	if _, ok, err := tx.Get(state.NamespacesPrefix + call.Path); err != nil || ok {
-		return nil, fault.Wrap(err, fault.AlreadyExists, "there is a namespace of this name already")
+		return nil, fault.Wrap(err, fault.AlreadyExists, "a namespace with this name already exists")
 	}
 	table, err := state.Read(tx, mount.TablePath, new(peerv1.MountTable))
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *Store) createNamespace(ctx context.Context, call *engine.Call, in *conc
 	if s.mounts.BuiltIn[call.Path] != nil || call.Path == "auth" || slices.ContainsFunc(table.Entries, func(e *peerv1.MountTable_Entry) bool {
 		return strings.HasPrefix(e.Mount.Path+"/", call.Path+"/")
 	}) {
-		return nil, fault.New(fault.AlreadyExists, "there is a mount at %s, so that a path could mean either", call.Path)
+		return nil, fault.New(fault.AlreadyExists, "the name conflicts with the mount at %s", call.Path)
 	}
 	record := &peerv1.NamespaceRecord{Id: state.NewID(), Created: call.Now.Unix(), Description: in.Description}
 	if err := customize(record, in.CustomMetadata); err != nil {
@@ -169,7 +169,7 @@ func (s *Store) deleteNamespace(_ context.Context, call *engine.Call, in *concla
 	record, err := meant(tx, call.Path, in)
 	if fault.Is(err, fault.NotFound) {
 		if call.Path == rootName {
-			return nil, fault.New(fault.Invalid, "the namespace root cannot be deleted: it is the cluster itself")
+			return nil, fault.New(fault.Invalid, "the root namespace cannot be deleted")
 		}
 		if receipt, failed := receiptOf(tx, call.Path, in); failed != nil || receipt != nil {
 			return receipt, failed
@@ -179,7 +179,8 @@ func (s *Store) deleteNamespace(_ context.Context, call *engine.Call, in *concla
 		return nil, err
 	}
 	if n, err := outOfReach(tx.View, record); err != nil || n > 0 && !in.Force {
-		return nil, fault.Wrap(err, fault.Precondition, "the namespace, or one in it, was sealed while it had %d leases, and what they cover is still at its targets; unseal it first, so that it is taken back, or leave it there with --force", n)
+		return nil, fault.Wrap(err, fault.Precondition, "the namespace or a child namespace was sealed with %d leases whose credentials still exist; "+
+			"unseal it first so that they are revoked, or use --force to leave them in place", n)
 	}
 	ending, err := s.drain(tx, call.Path, record, state.Deleting, in.Force)
 	if err != nil || ending != nil && !in.Force {
@@ -231,12 +232,12 @@ func (s *Store) Domain() domain.Domain {
 	reached.Open = true
 	return domain.Domain{Records: recordKinds, Jobs: []cluster.Job{{Name: "namespaces", Run: s.finish}}, Sys: append(s.namespaceSealRoutes(),
 		reached,
-		engine.Handle(engine.List, "namespaces", "list the namespaces in this one", s.listNamespaces).Shaped(engine.Shape{Encode: encodeNamespaces}),
-		engine.Handle(engine.Read, "namespaces/*", "describe a namespace", s.readNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal-status", Form: sealStatus}}}),
-		engine.Handle(engine.Write, "namespaces/*", "make a namespace", s.createNamespace).Shaped(engine.Shape{Encode: encodeNamespace}),
-		engine.Handle(engine.Patch, "namespaces/*", "change what is said of a namespace", s.patchNamespace),
+		engine.Handle(engine.List, "namespaces", "list child namespaces", s.listNamespaces).Shaped(engine.Shape{Encode: encodeNamespaces}),
+		engine.Handle(engine.Read, "namespaces/*", "read a namespace", s.readNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal-status", Form: sealStatus}}}),
+		engine.Handle(engine.Write, "namespaces/*", "create a namespace", s.createNamespace).Shaped(engine.Shape{Encode: encodeNamespace}),
+		engine.Handle(engine.Patch, "namespaces/*", "update a namespace's metadata", s.patchNamespace),
 		engine.Handle(engine.Delete, "namespaces/*", "delete a namespace and destroy its keys", s.deleteNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/delete-sealed"}}}),
-		engine.Handle(engine.Write, "namespaces-lock/*", "refuse everything in a namespace", s.lockNamespace).Freeing(),
-		engine.Handle(engine.Write, "namespaces-unlock/*", "let a namespace answer again", s.unlockNamespace),
+		engine.Handle(engine.Write, "namespaces-lock/*", "lock a namespace", s.lockNamespace).Freeing(),
+		engine.Handle(engine.Write, "namespaces-unlock/*", "unlock a namespace", s.unlockNamespace),
 	)}
 }

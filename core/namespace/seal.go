@@ -23,12 +23,12 @@ import (
 // keys of the namespaces in it are among its records, so they need no care of their own.
 
 func (s *Store) namespaceSealRoutes() []engine.Route {
-	share := engine.Handle(engine.Write, "namespaces-shares/*", "make the shares of a namespace, once, or confirm them", s.shareNamespace)
-	closes := engine.Handle(engine.Write, "namespaces-seal/*", "give the keys of a namespace to the holders of its shares", s.sealNamespace).Freeing().InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal"}}})
+	share := engine.Handle(engine.Write, "namespaces-shares/*", "generate or confirm the key shares of a namespace", s.shareNamespace)
+	closes := engine.Handle(engine.Write, "namespaces-seal/*", "seal a namespace", s.sealNamespace).Freeing().InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal"}}})
 	share.Sudo, closes.Sudo = true, true
 	// Holders may have an identity in the sealed namespace alone. Their shares are all the proof
 	// that they need.
-	opens := engine.Handle(engine.Write, "namespaces-unseal/*", "take a share of a sealed namespace", s.unsealNamespace).Shaped(engine.Shape{Decode: decodeShare}).
+	opens := engine.Handle(engine.Write, "namespaces-unseal/*", "submit a key share to unseal a namespace", s.unsealNamespace).Shaped(engine.Shape{Decode: decodeShare}).
 		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/unseal", Form: sealStatus}}})
 	opens.Anonymous = true
 	return []engine.Route{share, closes, opens}
@@ -57,7 +57,7 @@ func (s *Store) shareNamespace(_ context.Context, call *engine.Call, in *conclav
 	case in.Confirmation != "":
 		return new(conclavev1.NamespaceShares), confirmShares(tx, record.Id, holders, in.Confirmation)
 	case len(holders.PublicKey) > 0:
-		return nil, fault.New(fault.AlreadyExists, "the namespace has its shares already; they are handed out once")
+		return nil, fault.New(fault.AlreadyExists, "the namespace already has key shares; they are issued only once")
 	}
 	if err := seal.CheckShares(&in.Shares, &in.Threshold, in.Recipients); err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func confirmShares(tx *state.Tx, id string, holders *peerv1.NamespaceSealRecord,
 	case confirmationOf(holders.Unconfirmed):
 		return state.Write(tx, state.SealsPrefix+id, holders.Unconfirmed, 0)
 	}
-	return fault.New(fault.Precondition, "others have taken the place of these shares: destroy them")
+	return fault.New(fault.Precondition, "these key shares have been replaced: destroy them")
 }
 
 // confirmationOf tells shares from others of the namespace. It is empty when there are none.
@@ -114,7 +114,7 @@ func (s *Store) sealNamespace(_ context.Context, call *engine.Call, in *conclave
 		return describeNamespace(call.Path, record), err
 	}
 	if record.Ending == state.Deleting {
-		return nil, fault.New(fault.Precondition, "the namespace is being deleted, and so it cannot be sealed")
+		return nil, fault.New(fault.Precondition, "the namespace is being deleted and cannot be sealed")
 	}
 	if err := s.mayClose(tx, record); err != nil {
 		return nil, err
@@ -138,12 +138,12 @@ func (s *Store) mayClose(tx *state.Tx, record *peerv1.NamespaceRecord) error {
 	case err != nil:
 		return err
 	case holders.Unconfirmed != nil:
-		return fault.New(fault.Precondition, "nobody has confirmed that the shares of the namespace have arrived: make new ones with 'conclave namespace shares'")
+		return fault.New(fault.Precondition, "the key shares of the namespace were never confirmed: generate new ones with 'conclave namespace shares'")
 	case holders.Rekey != nil:
 		return fault.New(fault.Precondition, "the new key shares of the namespace are not confirmed: their holders run 'conclave operator rekey verify --namespace NAME'; "+
 			"if they are lost, run 'conclave operator rekey start --namespace NAME' for the previous holders")
 	case len(holders.PublicKey) == 0:
-		return fault.New(fault.Precondition, "nobody could open the namespace again: make shares for it with 'conclave namespace shares' first")
+		return fault.New(fault.Precondition, "the namespace could not be unsealed again: generate its key shares with 'conclave namespace shares' first")
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (s *Store) close(tx *state.Tx, name string, record *peerv1.NamespaceRecord)
 		waiting, known = v.Within()
 	}
 	if !known {
-		return fault.New(fault.Unavailable, "the namespace, or one in it, was unsealed a moment ago, and its records are still being read; try again in a moment")
+		return fault.New(fault.Unavailable, "the namespace or a child namespace was just unsealed and is still loading; try again in a moment")
 	}
 	key := secret.Copy(own.Value)
 	defer key.Wipe()
@@ -286,7 +286,7 @@ func (s *Store) checkHolder(scope string, p seal.Params, text string) error {
 	if root != nil {
 		root.Wipe()
 	}
-	return fault.New(fault.Precondition, "the namespace is open: it takes no shares")
+	return fault.New(fault.Precondition, "the namespace is not sealed")
 }
 
 // ceremonies gather the shares of sealed namespaces in the memory of the leader. The zero value is
@@ -338,7 +338,7 @@ func (s *Store) ForgetShares() { s.ceremonies.reset() }
 func (s *Store) Holders(tx *state.Tx) (scope string, p seal.Params, rekey *peerv1.UnconfirmedRekey, err error) {
 	_, r, err := holdersOf(tx)
 	if err == nil && len(r.PublicKey) == 0 {
-		err = fault.New(fault.Precondition, "the namespace has no shares of its own; 'conclave namespace shares' makes them")
+		err = fault.New(fault.Precondition, "the namespace has no key shares; generate them with 'conclave namespace shares'")
 	}
 	if err != nil {
 		return "", p, nil, err
@@ -361,7 +361,7 @@ func (s *Store) SetUnconfirmed(tx *state.Tx, rekey *peerv1.UnconfirmedRekey) err
 func holdersOf(tx *state.Tx) (above *state.Tx, r *peerv1.NamespaceSealRecord, err error) {
 	v, ok := tx.View.Above()
 	if !ok {
-		return nil, nil, fault.New(fault.Internal, "the namespace above is missing")
+		return nil, nil, fault.New(fault.Internal, "the parent namespace is missing")
 	}
 	above = tx.In(v)
 	r, err = state.Read(above, state.SealsPrefix+tx.View.Namespace(), new(peerv1.NamespaceSealRecord))

@@ -24,7 +24,7 @@ var recordKinds = engine.Declare(engine.RestoreWithCluster, passwordsPrefix+"*")
 func Domain() domain.Domain {
 	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
 		engine.Handle(engine.List, "policies/password", "list password policies", listPasswordPolicies),
-		engine.Handle(engine.Read, "policies/password/+/generate", "make a password by a password policy", generatePassword),
+		engine.Handle(engine.Read, "policies/password/+/generate", "generate a password from a password policy", generatePassword),
 		engine.Handle(engine.Read, "policies/password/+", "read a password policy", readPasswordPolicy),
 		engine.Handle(engine.Write, "policies/password/+", "write a password policy", writePasswordPolicy).Shaped(engine.Shape{
 			Decode: func(text []byte) (proto.Message, error) {
@@ -43,7 +43,7 @@ func listPasswordPolicies(_ context.Context, call *engine.Call, in *conclavev1.N
 func passwordPolicy(tx *state.Tx, name string) (*conclavev1.PasswordPolicy, error) {
 	p, err := state.Read(tx, passwordsPrefix+name, new(conclavev1.PasswordPolicy))
 	if err == nil && p.Policy == "" {
-		err = fault.New(fault.NotFound, "there is no such password policy; 'conclave list sys/policies/password' shows what there is")
+		err = fault.New(fault.NotFound, "there is no such password policy; see 'conclave list sys/policies/password'")
 	}
 	return p, err
 }

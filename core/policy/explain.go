@@ -74,7 +74,7 @@ func (a *ACL) explain(q *Question, rules int) string {
 		return a.explainStale(q)
 	}
 	if d.Reason == IsRoot {
-		return "the root token may do everything"
+		return "the root token has full access"
 	}
 	p, allowed := a.find(q, 0)
 	if p == nil {
@@ -84,26 +84,26 @@ func (a *ACL) explain(q *Question, rules int) string {
 	switch d.Reason {
 	case Granted:
 		if of := p.decisive(q, Granted).Environments; of != nil {
-			return fmt.Sprintf("%s allows %s, of secrets only for those of the environment %s", rule, q.Capability, strings.Join(of, " or "))
+			return fmt.Sprintf("%s allows %s; for secrets, only in the environment %s", rule, q.Capability, strings.Join(of, " or "))
 		}
 		return fmt.Sprintf("%s allows %s", rule, q.Capability)
 	case OtherEnvironment: // which one it is stays unsaid: the caller may not know
 		of := p.decisive(q, OtherEnvironment).Environments
-		return fmt.Sprintf("%s allows %s only for secrets of the environment %s", rule, q.Capability, strings.Join(of, " or ")) + a.overruled(q)
+		return fmt.Sprintf("%s allows %s only for secrets in the environment %s", rule, q.Capability, strings.Join(of, " or ")) + a.overruled(q)
 	case Denied:
 		return rule + " denies everything" + a.overruled(q)
 	case NotGranted:
 		return fmt.Sprintf("%s allows %s, not %s", rule, allowed, q.Capability&^allowed) + a.overruled(q)
 	case UnsafeTemplate:
-		return rule + " has a name in it with one of * + / , and so denies everything"
+		return rule + " has a template value that contains one of * + / , and therefore denies everything"
 	case WrappingTTL:
-		return fmt.Sprintf("%s wants the answer wrapped, for %s", rule, bounds(p.terms(q).wrapping()))
+		return fmt.Sprintf("%s requires response wrapping with a TTL of %s", rule, bounds(p.terms(q).wrapping()))
 	case ParameterMissing:
-		return fmt.Sprintf("%s needs the parameter %q", rule, d.Parameter)
+		return fmt.Sprintf("%s requires the parameter %q", rule, d.Parameter)
 	case ParameterDenied:
-		return fmt.Sprintf("%s denies the parameter %q, or its value", rule, d.Parameter)
+		return fmt.Sprintf("%s denies the parameter %q or its value", rule, d.Parameter)
 	case ParameterNotAllowed:
-		return fmt.Sprintf("%s does not allow the parameter %q, or not its value", rule, d.Parameter)
+		return fmt.Sprintf("%s does not allow the parameter %q or its value", rule, d.Parameter)
 	}
 	return fmt.Sprintf("%s allows lists of at most %d names", rule, d.Limit)
 }
@@ -130,7 +130,7 @@ func (a *ACL) overruled(q *Question) string {
 		return ""
 	}
 	r := p.decisive(q, Granted)
-	return fmt.Sprintf("; %s would allow it, but only the most specific rule counts", p.says(r.Policy, r.Line))
+	return fmt.Sprintf("; %s would allow it, but the most specific rule takes precedence", p.says(r.Policy, r.Line))
 }
 
 // nothing explains why no rule applies.
@@ -145,7 +145,7 @@ func (a *ACL) nothing(q *Question, search bool) string {
 	near := fmt.Sprintf("no policy allows %s on %q", q.Capability, q.Path)
 	said, places, unused := near, a.places, a.idle
 	if !search {
-		near, places, unused = said+"; 'conclave policy why' looks for the nearest", nil, nil
+		near, places, unused = said+"; run 'conclave policy why' to find the nearest rule", nil, nil
 	}
 	for _, p := range places {
 		if n := likeness(p.String(), path); n > best {

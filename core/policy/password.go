@@ -16,7 +16,7 @@ import (
 //	}
 func ParsePassword(text string) (*password.Rules, error) {
 	if len(text) > maxText {
-		return nil, fault.New(fault.Invalid, "a password policy has at most %d KiB", maxText>>10)
+		return nil, fault.New(fault.Invalid, "a password policy must be at most %d KiB", maxText>>10)
 	}
 	items, err := read(text)
 	if err != nil {
@@ -34,7 +34,7 @@ func ParsePassword(text string) (*password.Rules, error) {
 				return nil, err
 			}
 		default:
-			return nil, fault.New(fault.Invalid, `line %d: a password policy has one length, and rules such as rule "charset" { charset = "abc" }`, it.line)
+			return nil, fault.New(fault.Invalid, `line %d: a password policy must consist of one length and rules such as rule "charset" { charset = "abc" }`, it.line)
 		}
 	}
 	return r, nil
@@ -43,7 +43,7 @@ func ParsePassword(text string) (*password.Rules, error) {
 func wholeNumber(v value) (int, error) {
 	n, err := strconv.Atoi(v.text)
 	if err != nil || v.kind != isNumber && v.kind != isText {
-		return 0, fault.New(fault.Invalid, "line %d: a whole number was expected", v.line)
+		return 0, fault.New(fault.Invalid, "line %d: expected an integer", v.line)
 	}
 	return n, nil
 }
@@ -57,7 +57,7 @@ func addRules(r *password.Rules, v value) error {
 	}
 	for _, it := range v.items {
 		if it.key != "charset" {
-			return fault.New(fault.Invalid, `line %d: the one kind of rule is "charset"`, it.line)
+			return fault.New(fault.Invalid, `line %d: the only supported rule type is "charset"`, it.line)
 		}
 		for _, body := range append(it.value.list, it.value) {
 			if body.kind == isObject {
@@ -81,7 +81,7 @@ func addCharset(r *password.Rules, v value) (err error) {
 				return err
 			}
 		default:
-			return fault.New(fault.Invalid, "line %d: a charset has the fields charset, a text, and min-chars, a number", it.line)
+			return fault.New(fault.Invalid, "line %d: a charset rule accepts only charset (a string) and min-chars (a number)", it.line)
 		}
 	}
 	r.Charsets = append(r.Charsets, c)

@@ -67,7 +67,7 @@ func Parse(name string, text []byte) (*Policy, error) {
 	}
 	switch {
 	case len(text) > maxText:
-		return nil, fault.New(fault.Invalid, "policy %q is longer than %d KiB; divide it", name, maxText>>10)
+		return nil, fault.New(fault.Invalid, "policy %q is larger than %d KiB; split it", name, maxText>>10)
 	case !utf8.Valid(text):
 		return nil, fault.New(fault.Invalid, "policy %q is not UTF-8 text", name)
 	}
@@ -87,10 +87,10 @@ func Parse(name string, text []byte) (*Policy, error) {
 // policy, and the name root, which would promise what no policy can give.
 func CheckName(name string) error {
 	if name == "root" {
-		return fault.New(fault.Invalid, "no policy can be named root: only the root token may do everything")
+		return fault.New(fault.Invalid, "the policy name root is reserved for the root token")
 	}
 	if !engine.IsPolicyName(name) {
-		return fault.New(fault.Invalid, "%.140q is no name for a policy: it has up to %d small letters, digits and - _ . : @ /, and begins with a letter or digit",
+		return fault.New(fault.Invalid, "%.140q is not a valid policy name: it must have at most %d lowercase letters, digits and - _ . : @ /, and start with a letter or digit",
 			name, engine.MaxPolicyName)
 	}
 	return nil

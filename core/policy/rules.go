@@ -37,7 +37,7 @@ func (r *reader) read(items []item) {
 		case "name": // has never had a meaning
 		case "environment":
 			if pin != nil {
-				r.mistake(it.line, `"environment" is there already, in line %d; write a list: ["...", "..."]`, pin.line)
+				r.mistake(it.line, `"environment" is already set in line %d; use a list: ["...", "..."]`, pin.line)
 			}
 			pin = &it
 		case "path":
@@ -49,7 +49,7 @@ func (r *reader) read(items []item) {
 				}
 			}
 		default:
-			r.mistake(it.line, `a policy is made of rules such as path "secret/data/app" { ... }; it has no %q`, it.key)
+			r.mistake(it.line, `a policy consists of rules such as path "secret/data/app" { ... }; unknown key %q`, it.key)
 		}
 	}
 	if pin != nil {
@@ -65,10 +65,10 @@ func (r *reader) pin(a item) {
 		environments = r.texts(a)
 	}
 	if len(environments) == 0 || slices.Contains(environments, "") {
-		r.mistake(a.line, `environment names one or more, such as "dev" or ["dev", "test"]`)
+		r.mistake(a.line, `environment must be a name or a list of names, such as "dev" or ["dev", "test"]`)
 	}
 	if slices.ContainsFunc(environments, func(e string) bool { return strings.Contains(e, "{{") }) {
-		r.mistake(a.line, "environment takes no templates; write a policy for each environment")
+		r.mistake(a.line, "environment does not support templates; write a policy for each environment")
 	}
 	for _, rule := range r.policy.Rules {
 		if rule.Capabilities&Deny == 0 {
@@ -97,7 +97,7 @@ func (r *reader) rule(path item, attributes []item) {
 		r.mistake(path.line, "the path is longer than %d bytes", maxPath)
 	}
 	if strings.ContainsFunc(path.key, func(c rune) bool { return !unicode.IsPrint(c) }) {
-		r.mistake(path.line, "the path %q has characters that cannot be seen", path.key)
+		r.mistake(path.line, "the path %q contains invisible characters", path.key)
 	}
 	var err error
 	if rule.template, err = compile(path.key); err != nil {
@@ -107,7 +107,7 @@ func (r *reader) rule(path item, attributes []item) {
 	lines := map[string]int{}
 	for _, a := range attributes {
 		if before, twice := lines[a.key]; twice {
-			r.mistake(a.line, "%q is there already, in line %d; join them", a.key, before)
+			r.mistake(a.line, "%q is already set in line %d; merge the two", a.key, before)
 		}
 		lines[a.key] = a.line
 		r.attribute(rule, &limits, a)
@@ -136,29 +136,29 @@ var legacy = map[string]Capability{
 // refused are attributes of others that would make a rule stricter. To pass over them would allow
 // more than the policy says.
 var refused = map[string]string{
-	"control_group":                       "Conclave cannot ask others for their consent",
-	"mfa_methods":                         "Conclave asks for a second factor at the login",
-	"list_scan_response_keys_filter_path": "Conclave does not filter lists by rights",
+	"control_group":                       "Conclave has no control groups",
+	"mfa_methods":                         "Conclave checks the second factor at login",
+	"list_scan_response_keys_filter_path": "Conclave does not filter lists by permission",
 }
 
 func (r *reader) attribute(rule *Rule, l *limits, a item) {
 	switch a.key {
 	case "comment":
 		if a.value.kind != isText {
-			r.mistake(a.line, "a comment is a text in quotes")
+			r.mistake(a.line, "comment must be a quoted string")
 		}
 	case "capabilities":
 		for _, word := range r.texts(a) {
 			c := ParseCapability(word)
 			if c == 0 {
-				r.mistake(a.line, "there is no capability %q; there are %s", word, strings.Join(words[:], ", "))
+				r.mistake(a.line, "unknown capability %q; valid capabilities: %s", word, strings.Join(words[:], ", "))
 			}
 			rule.Capabilities |= c
 		}
 	case "policy":
 		c := legacy[a.value.text]
 		if c == 0 {
-			r.mistake(a.line, `policy is "read", "write", "sudo" or "deny"; better use capabilities`)
+			r.mistake(a.line, `policy must be "read", "write", "sudo" or "deny"; prefer capabilities`)
 		}
 		rule.Capabilities |= c
 	case "required_parameters":
@@ -178,16 +178,16 @@ func (r *reader) attribute(rule *Rule, l *limits, a item) {
 	case "pagination_limit":
 		n, err := strconv.Atoi(a.value.text)
 		if err != nil || n < 0 {
-			r.mistake(a.line, "pagination_limit is a number of names, such as 100")
+			r.mistake(a.line, "pagination_limit must be a number, such as 100")
 		}
 		l.page = n
 	case "expiration":
 		var err error
 		if rule.Expires, err = time.Parse(time.RFC3339, a.value.text); err != nil || rule.Expires.IsZero() {
-			r.mistake(a.line, "expiration is a time such as 2030-12-31T18:00:00Z")
+			r.mistake(a.line, "expiration must be a time such as 2030-12-31T18:00:00Z")
 		}
 	case "environment":
-		r.mistake(a.line, "environment is for a whole policy; write it beside the rules, not in one")
+		r.mistake(a.line, "environment applies to a whole policy; set it at the top level, not in a rule")
 	case "subscribe_event_types": // limits Subscribe, which no call asks for
 		r.texts(a)
 	default:
@@ -195,7 +195,7 @@ func (r *reader) attribute(rule *Rule, l *limits, a item) {
 			r.mistake(a.line, "%s is not supported: %s", a.key, why)
 			return
 		}
-		r.mistake(a.line, "a rule has no %q", a.key)
+		r.mistake(a.line, "unknown key %q in a rule", a.key)
 	}
 }
 
@@ -208,7 +208,7 @@ func (r *reader) texts(a item) []string {
 	var texts []string
 	for _, v := range a.value.list {
 		if v.kind != isText && v.kind != isNumber {
-			r.mistake(v.line, "%s is a list of texts", a.key)
+			r.mistake(v.line, "%s must be a list of strings", a.key)
 			return nil
 		}
 		texts = append(texts, v.text)
@@ -223,11 +223,11 @@ func (r *reader) parameters(a item) map[string][]expected {
 		for _, p := range o.items {
 			name := strings.ToLower(p.key)
 			if _, twice := found[name]; twice {
-				r.mistake(p.line, "%s has %q twice; join the lists", a.key, p.key)
+				r.mistake(p.line, "%s has %q twice; merge the lists", a.key, p.key)
 			}
 			found[name] = []expected{}
 			if p.value.kind != isList {
-				r.mistake(p.line, "the values of %q need a list; [] stands for every value", p.key)
+				r.mistake(p.line, "the values of %q must be a list; [] matches every value", p.key)
 			}
 			for _, v := range p.value.list {
 				if v.kind == isList {
@@ -239,11 +239,11 @@ func (r *reader) parameters(a item) map[string][]expected {
 					found[name] = append(found[name], expected{text: strconv.FormatInt(n, 10)})
 				}
 				if v.kind == isObject {
-					r.mistake(v.line, "the values of %q are texts, numbers, booleans or lists of them", p.key)
+					r.mistake(v.line, "the values of %q must be strings, numbers, booleans or lists of these", p.key)
 				}
 			}
 			if name == "*" && len(found[name]) > 0 {
-				r.mistake(p.line, `"*" stands for all other parameters and takes no values: "*" = []`)
+				r.mistake(p.line, `"*" matches all other parameters and accepts no values: "*" = []`)
 			}
 		}
 	}
@@ -254,7 +254,7 @@ func (r *reader) parameters(a item) map[string][]expected {
 func (r *reader) duration(a item) time.Duration {
 	n, ok := engine.Seconds(a.value.text)
 	if !ok || n < 0 {
-		r.mistake(a.line, "%s is a duration such as 90s or 1h", a.key)
+		r.mistake(a.line, "%s must be a duration such as 90s or 1h", a.key)
 	}
 	return time.Duration(min(n, int64(math.MaxInt64/time.Second))) * time.Second
 }
@@ -267,13 +267,13 @@ func (r *reader) advise(rule *Rule) {
 	segments := strings.Split(strings.TrimSuffix(inner, "/"), "/")
 	switch {
 	case strings.Contains(inner, "*"):
-		warn("only a * at the end of a path stands for anything; for one segment in the middle write +")
+		warn("* is a wildcard only at the end of a path; use + to match one segment in the middle")
 	case slices.ContainsFunc(segments, func(s string) bool { return s == "." || s == ".." || s == "" && path != "*" }):
-		warn("no path has empty parts, . or .., so the rule fits nothing")
+		warn("paths never contain empty, . or .. segments, so the rule matches nothing")
 	case strings.HasSuffix(inner, "}}") && inner != path:
-		warn("for the name al this fits al, alice and albert; write /* if you mean what lies below")
+		warn("for the name al this matches al, alice and albert; use /* to match only the paths below it")
 	case strings.HasSuffix(path, "/") && rule.Capabilities&^(List|Scan|Stale|Deny) != 0:
-		warn("only lists look at a path that ends in a slash; for what lies below write * behind it")
+		warn("a path that ends in a slash applies only to list requests; append * to match the paths below it")
 	case rule.Capabilities == Stale:
 		warn(`"stale" allows nothing by itself; add "read" or "list" to this rule`)
 	}

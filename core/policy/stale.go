@@ -38,12 +38,12 @@ func (a *ACL) Staleness(q *Question) (bound time.Duration) {
 func (r *reader) stale(rule *Rule, line int) {
 	switch {
 	case rule.Capabilities&Stale == 0 && line != 0:
-		r.mistake(line, `max_stale needs the capability "stale"`)
+		r.mistake(line, `max_stale requires the capability "stale"`)
 	case rule.Capabilities&Stale == 0:
 	case line == 0:
 		rule.MaxStale = DefaultStale
 	case rule.MaxStale < time.Second || rule.MaxStale > MaxStale:
-		r.mistake(line, "max_stale is between 1s and 1h")
+		r.mistake(line, "max_stale must be between 1s and 1h")
 	}
 }
 

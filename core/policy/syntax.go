@@ -67,7 +67,7 @@ func read(source string) ([]item, error) {
 	}
 	items := s.items(closing, from, 1)
 	if closing != isEnd && s.token.kind != isEnd {
-		s.fail(s.token.line, "nothing can follow the last }")
+		s.fail(s.token.line, "unexpected text after the last }")
 	}
 	return items, s.err
 }
@@ -93,9 +93,9 @@ func (s *syntax) items(closing kind, from, depth int) []item {
 	case closing:
 		s.next()
 	case isEnd:
-		s.fail(from, "the { has no }")
+		s.fail(from, "the { is not closed")
 	default:
-		s.fail(s.token.line, "a name was expected, not %s", s.token)
+		s.fail(s.token.line, "expected a name, found %s", s.token)
 	}
 	return items
 }
@@ -114,7 +114,7 @@ func (s *syntax) item(depth int, second bool) item {
 	case (t.kind == isWord || t.kind == isText) && !second:
 		it.value = value{line: t.line, kind: isObject, items: []item{s.item(depth, true)}}
 	default:
-		s.fail(key.line, "a value was expected after %s, not %s", key, t)
+		s.fail(key.line, "expected a value after %s, found %s", key, t)
 	}
 	return it
 }
@@ -123,7 +123,7 @@ func (s *syntax) value(depth int) value {
 	t := s.token
 	v := value{line: t.line, kind: t.kind, text: t.text}
 	if depth == maxDepth {
-		s.fail(t.line, "values lie too deep in each other")
+		s.fail(t.line, "values are nested too deeply")
 		return v
 	}
 	s.next()
@@ -136,10 +136,10 @@ func (s *syntax) value(depth int) value {
 	case isWord:
 		v.kind = isNumber
 		if v.text = literal(t.text); v.text == "" {
-			s.fail(t.line, "%.40s must stand in quotes", t.text)
+			s.fail(t.line, "%.40s must be quoted", t.text)
 		}
 	default:
-		s.fail(t.line, "a value was expected, not %s", t)
+		s.fail(t.line, "expected a value, found %s", t)
 	}
 	return v
 }
@@ -154,7 +154,7 @@ func (s *syntax) list(depth int) []value {
 		s.next()
 	}
 	if s.token.kind != ']' {
-		s.fail(s.token.line, "a comma or ] was expected, not %s", s.token)
+		s.fail(s.token.line, "expected a comma or ], found %s", s.token)
 		return nil
 	}
 	s.next()
@@ -216,7 +216,7 @@ func (s *syntax) space() {
 		case strings.HasPrefix(s.rest, "/*"):
 			i := strings.Index(s.rest[2:], "*/")
 			if i < 0 {
-				s.fail(s.line, "the comment has no end")
+				s.fail(s.line, "the comment is not terminated")
 				return
 			}
 			s.pass(i + 4)
@@ -241,7 +241,7 @@ func (s *syntax) word() {
 	}
 	if n == 0 {
 		r, _ := utf8.DecodeRuneInString(s.rest)
-		s.fail(s.line, "%q has no meaning here", r)
+		s.fail(s.line, "unexpected character %q", r)
 		return
 	}
 	s.token.kind, s.token.text = isWord, s.rest[:n]
@@ -259,7 +259,7 @@ func (s *syntax) quoted() {
 		n++
 	}
 	if n >= len(s.rest) || s.rest[n] != '"' {
-		s.fail(s.line, "the text in quotes has no end")
+		s.fail(s.line, "the string is not terminated")
 		return
 	}
 	raw := s.rest[:n+1]
@@ -268,7 +268,7 @@ func (s *syntax) quoted() {
 		err = json.Unmarshal([]byte(raw), &unquoted)
 	}
 	if err != nil || !utf8.ValidString(unquoted) {
-		s.fail(s.line, `there is no such character: \ is written \\`)
+		s.fail(s.line, `invalid escape sequence: write \ as \\`)
 		return
 	}
 	s.token.kind, s.token.text = isText, unquoted
@@ -297,5 +297,5 @@ func (s *syntax) heredoc() {
 		s.pass(n - 1)
 		return
 	}
-	s.fail(s.line, "the text after << has no end")
+	s.fail(s.line, "the heredoc after << is not terminated")
 }

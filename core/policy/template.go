@@ -62,7 +62,7 @@ type reference struct {
 func compile(path string) (template, error) {
 	path = strings.TrimPrefix(path, "/")
 	if path == "+*" || strings.HasSuffix(path, "/+*") {
-		return template{}, errors.New("ends in +*; write + for one segment or * for all that follows")
+		return template{}, errors.New("ends in +*; use + for one segment or * for any suffix")
 	}
 	var t template
 	for rest := path; ; {
@@ -93,7 +93,7 @@ func compile(path string) (template, error) {
 }
 
 func refer(text string) (*reference, error) {
-	unknown := fmt.Errorf("has the unknown template {{%s}}; there are identity.entity.id, .name, .metadata.KEY, .aliases.MOUNT.name and others", text)
+	unknown := fmt.Errorf("has the unknown template {{%s}}; valid templates include identity.entity.id, .name, .metadata.KEY and .aliases.MOUNT.name", text)
 	r := &reference{text: text}
 	words := strings.SplitN(text, ".", 4)
 	if len(words) < 3 || words[0] != "identity" {

@@ -64,7 +64,7 @@ func (s *Store) take(b *Bill, now time.Time) error {
 			who, size := s.payer(b, rule)
 			wait := s.meter.Take(Key{Namespace: v.Namespace(), Quota: rule.Name, Who: who}, size, n, now)
 			if wait > 0 && !(v == b.At.View() && b.Request.Mends()) {
-				err := fault.New(fault.Exhausted, "too many requests: the quota %s is used up; try again in %v", rule.Name, wait.Round(time.Millisecond))
+				err := fault.New(fault.Exhausted, "too many requests: the quota %s is exceeded; try again in %v", rule.Name, wait.Round(time.Millisecond))
 				err.After = wait
 				return err
 			}

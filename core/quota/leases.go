@@ -24,10 +24,10 @@ var leaseCountShape = engine.Changed(func(fields map[string]any) { fields["type"
 
 func (s *Store) leaseRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.List, "quotas/lease-count", "list limits for leases", s.listLeaseCounts),
-		engine.Handle(engine.Read, "quotas/lease-count/*", "read a limit for leases, and how many there are", s.readLeaseCount).Shaped(leaseCountShape),
-		engine.Handle(engine.Write, "quotas/lease-count/*", "bound how many leases there are below a path", s.writeLeaseCount),
-		engine.Handle(engine.Delete, "quotas/lease-count/*", "delete a limit for leases", s.deleteLeaseCount),
+		engine.Handle(engine.List, "quotas/lease-count", "list lease count quotas", s.listLeaseCounts),
+		engine.Handle(engine.Read, "quotas/lease-count/*", "read a lease count quota and its usage", s.readLeaseCount).Shaped(leaseCountShape),
+		engine.Handle(engine.Write, "quotas/lease-count/*", "create or update a lease count quota", s.writeLeaseCount),
+		engine.Handle(engine.Delete, "quotas/lease-count/*", "delete a lease count quota", s.deleteLeaseCount),
 	}
 }
 
@@ -56,7 +56,7 @@ func (s *Store) CheckLeases(tx *state.Tx, namespace, path string) error {
 			}
 		}
 		if limit != nil && s.CountLeases(v, limit.Path) >= limit.MaxLeases {
-			return fault.New(fault.Exhausted, "lease count quota exceeded: %s allows no more leases; revoke some, or let them be shorter. 'conclave read sys/leases/top' shows who holds the most", limit.Name)
+			return fault.New(fault.Exhausted, "lease count quota exceeded: %s allows no more leases; revoke some or shorten their TTL. 'conclave read sys/leases/top' shows the largest holders", limit.Name)
 		}
 		above, inside := v.Above()
 		if !inside {
@@ -102,15 +102,15 @@ func (s *Store) writeLeaseCount(_ context.Context, call *engine.Call, in *concla
 		}
 	}
 	if in.MaxLeases == 0 {
-		return nil, fault.New(fault.Invalid, "max_leases is how many leases there may be: more than 0")
+		return nil, fault.New(fault.Invalid, "max_leases must be greater than 0")
 	}
 	return s.changeLeaseCounts(call, func(all []*conclavev1.LeaseCountQuota) ([]*conclavev1.LeaseCountQuota, error) {
 		all = slices.DeleteFunc(all, func(q *conclavev1.LeaseCountQuota) bool { return q.Name == in.Name })
 		if len(all) >= maxQuotas {
-			return nil, fault.New(fault.Exhausted, "a namespace has at most %d quotas", maxQuotas)
+			return nil, fault.New(fault.Exhausted, "a namespace can have at most %d quotas", maxQuotas)
 		}
 		if i := slices.IndexFunc(all, func(q *conclavev1.LeaseCountQuota) bool { return q.Path == in.Path }); i >= 0 {
-			return nil, fault.New(fault.AlreadyExists, "the quota %s is for this path already", all[i].Name)
+			return nil, fault.New(fault.AlreadyExists, "the quota %s already applies to this path", all[i].Name)
 		}
 		return append(all, in), nil
 	})

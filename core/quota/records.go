@@ -190,7 +190,7 @@ func CheckTokenCount(tx *state.Tx) error {
 		return err
 	}
 	if tx.View.Reaches(token.Prefix, most.MaxTokens) {
-		return fault.New(fault.Exhausted, "the namespace holds as many tokens as it may; revoke some, let them live shorter, or raise max_tokens at sys/quotas/config")
+		return fault.New(fault.Exhausted, "the namespace has reached its token limit; revoke tokens, shorten their TTL, or raise max_tokens at sys/quotas/config")
 	}
 	return nil
 }
@@ -217,10 +217,10 @@ func Hold(tx *state.Tx, now time.Time, owner, path string, r *engine.Record) err
 	own, within = own+more, within+more
 	switch {
 	case more > 0 && uint64(own) > most.MaxEntityBytes:
-		return fault.New(fault.Exhausted, "cubbyholes and wrapped answers of one caller hold at most %s: delete some, unwrap them or let them expire, or raise max_entity_bytes at sys/quotas/config",
+		return fault.New(fault.Exhausted, "one caller's cubbyholes and wrapped responses are limited to %s: delete some, unwrap them or let them expire, or raise max_entity_bytes at sys/quotas/config",
 			inMiB(most.MaxEntityBytes))
 	case more > 0 && uint64(within) > most.MaxNamespaceBytes:
-		return fault.New(fault.Exhausted, "cubbyholes and wrapped answers of the namespace hold at most %s: delete some, unwrap them or let them expire, or raise max_namespace_bytes at sys/quotas/config",
+		return fault.New(fault.Exhausted, "the namespace's cubbyholes and wrapped responses are limited to %s: delete some, unwrap them or let them expire, or raise max_namespace_bytes at sys/quotas/config",
 			inMiB(most.MaxNamespaceBytes))
 	}
 	if uint64(max(own, 0))+uncounted > most.MaxEntityBytes {
@@ -247,10 +247,10 @@ var quotaConfigShape = engine.Changed(func(fields map[string]any) {
 
 func (s *Store) routes() []engine.Route {
 	own := []engine.Route{
-		engine.Handle(engine.Read, "quotas/config", "read how much namespaces and callers may hold", s.readQuotaConfig).Shaped(quotaConfigShape),
-		engine.Handle(engine.Write, "quotas/config", "say how much namespaces and callers may hold", s.writeQuotaConfig),
+		engine.Handle(engine.Read, "quotas/config", "read the storage limits for namespaces and callers", s.readQuotaConfig).Shaped(quotaConfigShape),
+		engine.Handle(engine.Write, "quotas/config", "set the storage limits for namespaces and callers", s.writeQuotaConfig),
 	}
-	own = append(own, engine.Handle(engine.Read, "quotas/top", "list who makes the most requests now", s.readTop).ByLeader())
+	own = append(own, engine.Handle(engine.Read, "quotas/top", "list the callers with the highest request rates", s.readTop).ByLeader())
 	for i := range own {
 		own[i].RootNamespace = true
 	}
@@ -293,7 +293,7 @@ func (s *Store) listQuotas(_ context.Context, call *engine.Call, in *conclavev1.
 	return engine.PageOfNames(in, names), err
 }
 
-var errNoQuota = fault.New(fault.NotFound, "there is no such quota; 'conclave list sys/quotas/rate-limit' shows what there is")
+var errNoQuota = fault.New(fault.NotFound, "there is no such quota; see 'conclave list sys/quotas/rate-limit'")
 
 func findQuota(table *peerv1.QuotaTable, name string) int {
 	return slices.IndexFunc(table.RateLimits, func(q *conclavev1.RateLimitQuota) bool { return q.Name == name })
@@ -327,11 +327,11 @@ func (s *Store) writeQuota(_ context.Context, call *engine.Call, in *conclavev1.
 		table.RateLimits = slices.Delete(table.RateLimits, i, i+1)
 	}
 	if len(table.RateLimits) >= maxQuotas {
-		return nil, fault.New(fault.Exhausted, "a namespace has at most %d quotas", maxQuotas)
+		return nil, fault.New(fault.Exhausted, "a namespace can have at most %d quotas", maxQuotas)
 	}
 	for _, q := range table.RateLimits {
 		if quotaPath(q.Path) == in.Path {
-			return nil, fault.New(fault.AlreadyExists, "the quota %s is for this path already", q.Name)
+			return nil, fault.New(fault.AlreadyExists, "the quota %s already applies to this path", q.Name)
 		}
 	}
 	table.RateLimits = append(table.RateLimits, in)
@@ -349,15 +349,15 @@ func checkQuota(q *conclavev1.RateLimitQuota) error {
 	}
 	switch {
 	case strings.Contains(q.Path, "*") || slices.Contains(strings.Split(q.Path, "/"), "+"):
-		return fault.New(fault.Invalid, `in the path of a quota "*" stands only at the end, behind a slash, and "+" for no other part; it is for all that lies below`)
+		return fault.New(fault.Invalid, `a quota path covers everything below it; "*" is allowed only as the last segment, and "+" is not supported`)
 	case !(q.Rate > 0 && q.Rate <= 1e12) || !(q.SecondaryRate >= 0 && q.SecondaryRate <= 1e12): // NaN is neither
-		return fault.New(fault.Invalid, "a rate is the number of requests in an interval: more than 0")
+		return fault.New(fault.Invalid, "rate, the number of requests per interval, must be greater than 0")
 	case q.Interval > 24*3600 || q.BlockInterval > 24*3600:
-		return fault.New(fault.Invalid, "intervals have at most a day")
+		return fault.New(fault.Invalid, "an interval must be at most one day")
 	case !slices.Contains([]string{byAddress, byNobody, byEntity, byEntityOrAddress}, q.GroupBy):
-		return fault.New(fault.Invalid, "group_by is entity_then_ip, entity_then_none, ip or none")
+		return fault.New(fault.Invalid, "group_by must be entity_then_ip, entity_then_none, ip or none")
 	case q.SecondaryRate > 0 && (q.GroupBy == byAddress || q.GroupBy == byNobody):
-		return fault.New(fault.Invalid, "secondary_rate is for group_by entity_then_ip and entity_then_none; with %s the rate is for everybody", q.GroupBy)
+		return fault.New(fault.Invalid, "secondary_rate requires group_by entity_then_ip or entity_then_none; with %s, rate applies to all callers", q.GroupBy)
 	}
 	return nil
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-var errDisksFull = fault.New(fault.Exhausted, "the disks of too many nodes are full: the cluster takes deletions, and writes only once an operator has made room; 'conclave operator status' names the disks")
+var errDisksFull = fault.New(fault.Exhausted, "the disks of too many nodes are full: the cluster accepts only deletions until an operator frees space; see 'conclave operator status'")
 
 // CheckSpace refuses changes that need more space than the disks have. What the nodes have set
 // aside is for reads, which are on record, for logins, without which nobody could read, and for

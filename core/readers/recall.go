@@ -37,7 +37,7 @@ func (s *Store) recall() {
 		}
 	})
 	if err != nil {
-		s.host.Logger().Warn("the audit log does not tell who has read secrets before this start", "cause", err)
+		s.host.Logger().Warn("cannot recover earlier readers of secrets from the audit log", "cause", err)
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 // there count.
 func (s *Store) routes() []engine.Route {
 	all := []engine.Route{
-		engine.Handle(engine.Read, "readers/*", "list who reads a secret, for who may read its metadata", s.list),
+		engine.Handle(engine.Read, "readers/*", "list the readers of a secret; requires read access to its metadata", s.list),
 		engine.Handle(engine.Write, "readers/*", "confirm which version of a secret the caller uses", s.confirm),
 	}
 	for i := range all {
@@ -70,11 +70,11 @@ func (s *Store) confirm(ctx context.Context, call *engine.Call, in *conclavev1.C
 	newest := versionOf(tx.View, secret)
 	switch {
 	case t.Route.Reveals.Version == nil && in.Version != 0:
-		return nil, fault.New(fault.Invalid, "this secret has no versions: confirm it without one")
+		return nil, fault.New(fault.Invalid, "this secret is unversioned: omit the version")
 	case t.Route.Reveals.Version == nil:
 		seen.Made = tx.View.PositionOf(secret)
 	case in.Version == 0 || int64(in.Version) > newest:
-		return nil, fault.New(fault.Invalid, "version is the one that you use: 1 to %d", newest)
+		return nil, fault.New(fault.Invalid, "version must be between 1 and %d", newest)
 	}
 	r, err := load(tx, secret, call.Now)
 	if err == nil && add(r, seen) {
@@ -101,9 +101,9 @@ func (s *Store) secretOf(ctx context.Context, call *engine.Call, described bool)
 	case err != nil:
 		return "", t, err
 	case !allowed:
-		return "", t, fault.New(fault.Denied, "permission denied: this needs the capability read on %s", path)
+		return "", t, fault.New(fault.Denied, "permission denied: this requires the read capability on %s", path)
 	case !found:
-		return "", t, fault.New(fault.NotFound, "no secret is read at %s; versioned secrets are at MOUNT/data/PATH", path)
+		return "", t, fault.New(fault.NotFound, "%s is not the read path of a secret; versioned secrets are at MOUNT/data/PATH", path)
 	}
 	secret = t.Mount.Prefix + t.Route.Reveals.Record + t.Rest
 	if t.Rest == "" || tx.View.RevisionOf(secret) == 0 {

@@ -23,9 +23,9 @@ func (s *Store) requireConsent(call *engine.Call, r *peerv1.PairRecord, required
 	case required == r.RequireConsent:
 		return nil
 	case !required:
-		return fault.New(fault.Precondition, "only the key holders can turn require_consent off; ask them with 'conclave operator dr consent disable'")
+		return fault.New(fault.Precondition, "only the key holders can disable require_consent; request it with 'conclave operator dr consent disable'")
 	case state.FormatOf(tx.View) < 3:
-		return fault.New(fault.Precondition, "nodes of an earlier version would pair without consent; upgrade all nodes first")
+		return fault.New(fault.Precondition, "some nodes run an older version that would pair without consent; upgrade all nodes first")
 	}
 	r.RequireConsent = true
 	s.noteConsent(tx, "required")
@@ -66,7 +66,7 @@ func (s *Store) askToDisable(ctx context.Context, call *engine.Call, _ *conclave
 		return nil, err
 	}
 	if !r.RequireConsent {
-		return nil, fault.New(fault.Precondition, "the key holders' consent is not required for pairing, so there is nothing to turn off")
+		return nil, fault.New(fault.Precondition, "pairing does not require the key holders' consent, so there is nothing to disable")
 	}
 	asked := new(peerv1.CeremonyRecord)
 	if err := s.consent.Begin(ctx, call, asked); err != nil {

@@ -103,9 +103,9 @@ func overflows(waiting, theirs uint64, ours int) bool {
 	return waiting > 2*(theirs+uint64(ours))+10*pageRecords
 }
 
-var errTooSlow = fault.New(fault.Exhausted, "the primary writes faster than the link or 'conclave operator dr limit' lets this cluster pull; the copy begins anew")
+var errTooSlow = fault.New(fault.Exhausted, "the primary writes faster than the link or 'conclave operator dr limit' allows this cluster to replicate; restarting the full copy")
 
-var errOvertaken = fault.New(fault.Unavailable, "the role or the partner of the cluster has changed meanwhile")
+var errOvertaken = fault.New(fault.Unavailable, "the cluster's replication role or partner changed during the operation")
 
 // store commits a page that was asked for with a record. The cursor moves with its last piece.
 func (s *Store) store(ctx context.Context, asked *peerv1.PairRecord, page *peerv1.PullPage) error {

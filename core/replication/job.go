@@ -58,7 +58,7 @@ func (s *Store) noteProblem(err error) {
 	problem := explain(err)
 	s.update(func(l *linkState) {
 		if l.problem == "" {
-			s.host.Logger().Warn("the link to the other cluster fails", "cause", fault.Detail(err))
+			s.host.Logger().Warn("the link to the other cluster is failing", "cause", fault.Detail(err))
 		}
 		l.problem = problem
 	})
@@ -122,7 +122,7 @@ func (s *Store) pull(ctx context.Context, l *session, r *peerv1.PairRecord) (pau
 	page := out.Page
 	switch {
 	case out.Standing.GetPromoted() < r.Promoted:
-		return 0, fault.New(fault.Precondition, "the other cluster does not know of the last promotion")
+		return 0, fault.New(fault.Precondition, "the other cluster is not aware of the last promotion")
 	case page.GetNewKeys():
 		return 0, s.takeKeys(ctx, l)
 	case page.GetCursor() == nil:

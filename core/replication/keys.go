@@ -191,7 +191,7 @@ func unreadable(v *state.View, shared uint32) (keep []fsm.Name, drop []fsm.Chang
 // replaceKeyring seals the records that stay by the new keyring, in the transaction that brings it.
 func (s *Store) replaceKeyring(tx *state.Tx, ring *keyring.Keyring, shared uint32, keep []fsm.Name, changes []fsm.Change) ([]fsm.Change, error) {
 	if len(keep) > (fsm.MaxRecords-pageRecords)/2-8 {
-		return nil, fault.New(fault.Precondition, "this cluster has issued too many certificates or join tokens to take over the keys of the primary; use a new cluster")
+		return nil, fault.New(fault.Precondition, "this cluster has issued too many certificates or join tokens to adopt the primary's keys; use a new cluster")
 	}
 	root := ring.Namespace("")
 	for _, name := range keep {

@@ -48,7 +48,7 @@ func tlsConfig(seed []byte, takes func(ed25519.PublicKey) bool) (*tls.Config, er
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if key := keyOf(s); key == nil || !takes(key) {
-				return fault.New(fault.Denied, "the other side does not have the key of the pairing")
+				return fault.New(fault.Denied, "the other cluster does not have the pairing key")
 			}
 			return nil
 		},
@@ -107,7 +107,7 @@ func (c *conn) send(m proto.Message) error {
 	return err
 }
 
-var errMessage = fault.New(fault.Invalid, "the other cluster has sent a message that is too large or does not decode")
+var errMessage = fault.New(fault.Invalid, "the other cluster sent a message that is too large or cannot be decoded")
 
 // receive reads a message of at most so many bytes.
 func receive(r io.Reader, m proto.Message, most int64) error {
@@ -197,7 +197,7 @@ func explain(err error) string {
 		return f.Msg
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
-		return "the other cluster refuses the connection: it is sealed, or the pairing or its token is revoked, used or expired"
+		return "the other cluster rejected the connection: it is sealed, or the pairing or its token is revoked, used or expired"
 	}
 	return err.Error()
 }

@@ -52,19 +52,19 @@ func parseToken(text string) (*peerv1.PairingToken, error) {
 	t := new(peerv1.PairingToken)
 	if !ok || err != nil || proto.Unmarshal(b, t) != nil || len(t.Key) != ed25519.PublicKeySize || len(t.Secret) != secretSize ||
 		len(t.Addresses) == 0 || checkAddresses(t.Addresses) != nil {
-		return nil, fault.New(fault.Invalid, "this is no pairing token, or a part of it is missing; 'conclave operator dr token' creates one at the primary")
+		return nil, fault.New(fault.Invalid, "the pairing token is malformed or incomplete; create one on the primary with 'conclave operator dr token'")
 	}
 	return t, nil
 }
 
 func checkAddresses(addresses []string) error {
 	if len(addresses) > maxAddresses {
-		return fault.New(fault.Invalid, "name at most %d addresses", maxAddresses)
+		return fault.New(fault.Invalid, "specify at most %d addresses", maxAddresses)
 	}
 	for _, address := range addresses {
 		host, port, err := net.SplitHostPort(address)
 		if n, wrong := strconv.ParseUint(port, 10, 16); err != nil || wrong != nil || n == 0 || host == "" || len(host) > 253 || strings.ContainsAny(host, "/ \t\r\n") {
-			return fault.New(fault.Invalid, "an address is HOST:PORT of a peer port, such as dc1.example.com:8211")
+			return fault.New(fault.Invalid, "an address must be the HOST:PORT of a peer port, such as dc1.example.com:8211")
 		}
 	}
 	return nil
@@ -72,10 +72,10 @@ func checkAddresses(addresses []string) error {
 
 func checkPairable(ctx context.Context, v *state.View, addresses []string) error {
 	if !access.CallerOf(ctx).IsRoot() {
-		return fault.New(fault.Denied, "only who may do everything pairs clusters: a follower gets all data and keys, and can replace its primary")
+		return fault.New(fault.Denied, "pairing clusters requires full access: a follower receives all data and keys, and can replace its primary")
 	}
 	if state.FormatOf(v) < 2 {
-		return fault.New(fault.Precondition, "nodes of an earlier version cannot be part of a pair; upgrade all nodes first")
+		return fault.New(fault.Precondition, "some nodes run an older version that does not support pairing; upgrade all nodes first")
 	}
 	if hold.Of(v) != nil && v.Passive() == nil {
 		return hold.ErrHeld
@@ -99,7 +99,7 @@ func (s *Store) createToken(ctx context.Context, call *engine.Call, in *conclave
 	case !serves(r.Role):
 		return nil, tx.View.Passive()
 	case len(r.PartnerKey) > 0:
-		return nil, fault.New(fault.Precondition, "the cluster is paired with %s already; 'conclave operator dr unpair' revokes that", r.Partner)
+		return nil, fault.New(fault.Precondition, "the cluster is already paired with %s; run 'conclave operator dr unpair' first", r.Partner)
 	}
 	fresh, err := engine.Ask(ctx, call, "keys", func(context.Context) ([]byte, error) { return random(ed25519.SeedSize + secretSize), nil })
 	if err != nil {
@@ -134,11 +134,11 @@ func (s *Store) accept(ctx context.Context, key ed25519.PublicKey, in *peerv1.Li
 	err := s.change(ctx, func(tx *state.Tx, r *peerv1.PairRecord) error {
 		switch {
 		case !invites(r, s.host.Node().Now()) || subtle.ConstantTimeCompare(sum[:], r.TokenSum) != 1:
-			return fault.New(fault.Denied, "the pairing token is used, expired or replaced; create another one at the primary")
+			return fault.New(fault.Denied, "the pairing token is used, expired or replaced; create a new one on the primary")
 		case r.TokenConsent != "":
-			return fault.New(fault.Denied, "the key holders of the primary have not consented to this pairing token; they run 'conclave operator dr consent share'")
+			return fault.New(fault.Denied, "the key holders of the primary have not consented to this pairing token; they must run 'conclave operator dr consent share'")
 		case in.Standing.GetCluster() == "" || in.Standing.Cluster == state.Cluster(tx.View.State()):
-			return fault.New(fault.Invalid, "a cluster cannot follow itself; give the token to another one")
+			return fault.New(fault.Invalid, "a cluster cannot follow itself; use the token on another cluster")
 		}
 		if err := checkStanding(in.Standing); err != nil {
 			return err
@@ -200,22 +200,22 @@ func (s *Store) mayFollow(v *state.View, r *peerv1.PairRecord, in *conclavev1.Fo
 	paired := len(r.PartnerKey) > 0
 	switch {
 	case r.Role == fenced && !in.Discard:
-		return fault.New(fault.Precondition, "following discards what 'conclave operator dr unreplicated' lists; save what you need, and repeat this with --discard")
+		return fault.New(fault.Precondition, "following discards the changes that 'conclave operator dr unreplicated' lists; save what you need, and retry with --discard")
 	case r.Role == fenced && paired:
 		return nil
 	case paired:
-		return fault.New(fault.Precondition, "the cluster is paired with %s already; 'conclave operator dr unpair' revokes that", r.Partner)
+		return fault.New(fault.Precondition, "the cluster is already paired with %s; run 'conclave operator dr unpair' first", r.Partner)
 	case in.Token == "":
-		return fault.New(fault.Invalid, "this takes a pairing token; 'conclave operator dr token' creates one at the primary")
+		return fault.New(fault.Invalid, "a pairing token is required; create one on the primary with 'conclave operator dr token'")
 	case r.Role == switching || r.Arriving != nil:
-		return fault.New(fault.Precondition, "the cluster is in the middle of a switch or of a change; see 'conclave operator dr status'")
+		return fault.New(fault.Precondition, "a failover or another replication change is in progress; see 'conclave operator dr status'")
 	}
 	if t, err := parseToken(in.Token); err == nil && len(r.Key) > 0 && publicOf(r.Key).Equal(ed25519.PublicKey(t.Key)) {
-		return fault.New(fault.Invalid, "the token is this cluster's own, and a cluster cannot follow itself; give it to the other cluster, with that one's --context")
+		return fault.New(fault.Invalid, "this cluster issued the token, and a cluster cannot follow itself; select the other cluster with --context")
 	}
 	if what := s.holds(v); serves(r.Role) && what != "" {
-		return fault.New(fault.Precondition, "this cluster has %s, which following would replace; if it is the right cluster, remove them "+
-			"(a deleted secret counts until 'conclave kv metadata purge'), or set up a new cluster on empty data directories", what)
+		return fault.New(fault.Precondition, "this cluster has %s, which following would replace; if it is the right cluster, "+
+			"remove them (deleted secrets remain until 'conclave kv metadata purge'), or set up a new cluster on empty data directories", what)
 	}
 	return nil
 }
@@ -236,15 +236,15 @@ func (s *Store) pair(ctx context.Context, call *engine.Call, r *peerv1.PairRecor
 		p.key = random(ed25519.SeedSize)
 		c, first, err := dial(ctx, p.key, t.Key, t.Addresses, &peerv1.LinkRequest{Standing: mine})
 		if err != nil {
-			return p, fault.Wrap(err, fault.Precondition, "the primary was not reached with this token: %s", explain(err))
+			return p, fault.Wrap(err, fault.Precondition, "cannot reach the primary with this token: %s", explain(err))
 		}
 		defer c.close()
 		if replaces && !in.Discard && first.Standing.GetCluster() != former {
-			return p, fault.New(fault.Precondition, "this cluster holds the data of %s, and the token is of another cluster; repeat this with --discard to replace the data", former)
+			return p, fault.New(fault.Precondition, "this cluster holds the data of %s, but the token is from another cluster; retry with --discard to replace the data", former)
 		}
 		out, err := c.ask(ctx, &peerv1.LinkRequest{Standing: mine, Secret: t.Secret})
 		if err != nil {
-			return p, fault.Wrap(err, fault.Precondition, "the primary has not taken the token: %s", explain(err))
+			return p, fault.Wrap(err, fault.Precondition, "the primary did not accept the token: %s", explain(err))
 		}
 		p.theirs = out.Standing
 		return p, checkStanding(p.theirs)
@@ -268,7 +268,7 @@ func (s *Store) unpair(_ context.Context, call *engine.Call, in *conclavev1.Unpa
 		return new(conclavev1.Nothing), err
 	}
 	if r.Untold && !in.Force {
-		return nil, fault.New(fault.Precondition, "the former primary is not fenced yet, and nothing fences it after this; make sure that it never starts again, and repeat this with --force")
+		return nil, fault.New(fault.Precondition, "the former primary is not fenced yet and cannot be fenced after unpairing; make sure that it never starts again, and retry with --force")
 	}
 	if r.Role == primary {
 		r.CurrentAsOf = 0
@@ -305,7 +305,7 @@ func (s *Store) configure(_ context.Context, call *engine.Call, in *conclavev1.R
 		r.MaxRate = *in.MaxRate
 	}
 	if r.MaxRate != 0 && r.MaxRate < leastRate {
-		return nil, fault.New(fault.Invalid, "max_rate is at least %d bytes a second, or 0 for no limit", leastRate)
+		return nil, fault.New(fault.Invalid, "max_rate must be at least %d bytes per second, or 0 for no limit", leastRate)
 	}
 	tx.After(s.wake)
 	return new(conclavev1.Nothing), save(tx, r)

@@ -16,19 +16,19 @@ import (
 func mayPromote(r *peerv1.PairRecord, force bool, now time.Time) error {
 	switch {
 	case serves(r.Role):
-		return fault.New(fault.Precondition, "this cluster serves already; a promotion is begun at the follower")
+		return fault.New(fault.Precondition, "this cluster is already serving requests; start the promotion on the follower")
 	case force && (isWhole(r) || r.Arriving != nil):
 		return nil
 	case r.Role == fenced:
-		return fault.New(fault.Precondition, "this cluster is fenced and lacks what its successor has written; let it follow with 'conclave operator dr follow', or use --force if the successor is lost")
+		return fault.New(fault.Precondition, "this cluster is fenced and lacks the new primary's writes; make it a follower with 'conclave operator dr follow', or use --force if the new primary is lost")
 	case r.Retained:
 		return fault.New(fault.Precondition, "this follower has no complete copy yet; wait for it, or use --force to promote it with its former data if the primary is lost")
 	case r.CurrentAsOf == 0:
-		return fault.New(fault.Precondition, "this follower has no complete copy yet; 'conclave operator dr status' shows when it has")
+		return fault.New(fault.Precondition, "this follower has no complete copy yet; check its progress with 'conclave operator dr status'")
 	case r.Role == switching:
-		return fault.New(fault.Precondition, "this cluster is handing over; cancel the promotion at the follower, or use --force here if the follower is lost")
+		return fault.New(fault.Precondition, "this cluster is handing over; cancel the promotion on the follower, or use --force here if the follower is lost")
 	case len(r.PartnerKey) == 0 || now.Sub(time.UnixMilli(r.CurrentAsOf)) > alarmLag:
-		return fault.New(fault.Precondition, "a planned switch needs a follower that is connected and current, see 'conclave operator dr status'; --force promotes without the primary")
+		return fault.New(fault.Precondition, "a planned failover requires a connected, up-to-date follower (see 'conclave operator dr status'); --force promotes without the primary")
 	}
 	return nil
 }

@@ -155,7 +155,7 @@ func (s *Store) noteRole(before, after *peerv1.PairRecord) error {
 		return nil
 	}
 	s.update(func(l *linkState) { *l = linkState{heard: l.heard} })
-	s.host.Logger().Warn("the cluster has another role in its pair", "role", roleNames[after.Role], "before", roleNames[before.Role])
+	s.host.Logger().Warn("the cluster's replication role changed", "role", roleNames[after.Role], "before", roleNames[before.Role])
 	fields := []audit.Field{
 		{Name: "role", Value: roleNames[after.Role]},
 		{Name: "before", Value: roleNames[before.Role]},

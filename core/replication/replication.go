@@ -79,26 +79,26 @@ var recordKinds = engine.DeclareLocal(recordPath)
 
 // Domain has the routes and the leader's job.
 func (s *Store) Domain() domain.Domain {
-	agree := engine.Handle(engine.Write, "dr/promote/update", "agree to a promotion by a key share", s.agree)
-	consent := engine.Handle(engine.Write, "dr/consent/update", "consent by a key share to a pairing, or to pairing without consent", s.giveConsent)
+	agree := engine.Handle(engine.Write, "dr/promote/update", "submit a key share for a promotion", s.agree)
+	consent := engine.Handle(engine.Write, "dr/consent/update", "submit a key share to consent to a pairing or to disable the consent requirement", s.giveConsent)
 	agree.Anonymous, consent.Anonymous = true, true
 	return domain.Domain{
 		Records: recordKinds,
 		Sys: domain.ForOperators(
-			engine.Handle(engine.Read, "dr/status", "tell the role of the cluster in its pair, and the lag of the follower", s.status).ByLeader(),
-			engine.Handle(engine.Write, "dr/token", "let another cluster follow this one", s.createToken),
-			engine.Handle(engine.Write, "dr/follow", "follow the cluster of a pairing token", s.follow),
-			engine.Handle(engine.Write, "dr/config", "limit the rate at which a follower pulls, or require consent for pairing", s.configure),
+			engine.Handle(engine.Read, "dr/status", "read the replication role and the follower's lag", s.status).ByLeader(),
+			engine.Handle(engine.Write, "dr/token", "create a pairing token for a follower cluster", s.createToken),
+			engine.Handle(engine.Write, "dr/follow", "follow the primary that issued a pairing token", s.follow),
+			engine.Handle(engine.Write, "dr/config", "limit the replication rate, or require consent for pairing", s.configure),
 			engine.Handle(engine.Write, "dr/consent/attempt", "ask the key holders to allow pairing without their consent", s.askToDisable),
-			engine.Handle(engine.Read, "dr/consent/attempt", "tell how many key holders have consented", s.consentStatus).ByLeader(),
+			engine.Handle(engine.Read, "dr/consent/attempt", "read the progress of a consent request", s.consentStatus).ByLeader(),
 			engine.Handle(engine.Delete, "dr/consent/attempt", "cancel a request for consent, and its pairing token", s.cancelConsent),
 			consent,
 			engine.Handle(engine.Delete, "dr/partner", "revoke the pairing", s.unpair).Freeing(),
-			engine.Handle(engine.Write, "dr/promote/attempt", "ask the key holders to agree to a promotion", s.startPromotion),
-			engine.Handle(engine.Read, "dr/promote/attempt", "tell how far a promotion is", s.promotionStatus).ByLeader(),
+			engine.Handle(engine.Write, "dr/promote/attempt", "start a promotion", s.startPromotion),
+			engine.Handle(engine.Read, "dr/promote/attempt", "read the progress of a promotion", s.promotionStatus).ByLeader(),
 			engine.Handle(engine.Delete, "dr/promote/attempt", "cancel a promotion", s.cancelPromotion),
 			agree,
-			engine.Handle(engine.Read, "dr/unreplicated", "list what a fenced cluster has changed and its successor lacks", s.unreplicated).ByLeader(),
+			engine.Handle(engine.Read, "dr/unreplicated", "list a fenced cluster's unreplicated changes", s.unreplicated).ByLeader(),
 		),
 		Jobs: []cluster.Job{{Name: jobName, Run: s.run}},
 	}

@@ -26,7 +26,7 @@ import (
 // nodes and the next leader.
 const notedEvery = 15 * time.Second
 
-var errUnpaired = fault.New(fault.Denied, "the other cluster has revoked the pairing; pair anew with 'conclave operator dr token'")
+var errUnpaired = fault.New(fault.Denied, "the other cluster revoked the pairing; pair again with 'conclave operator dr token'")
 
 // meet commits what follows from the standing of the partner, before anything else is done with its
 // message. Messages may arrive late, so only counts that have grown change a role.
@@ -67,7 +67,7 @@ func hasCopied(theirs *peerv1.PairStanding, v *state.View) bool {
 
 func checkStanding(theirs *peerv1.PairStanding) error {
 	if len(theirs.GetAddresses()) == 0 || checkAddresses(theirs.Addresses) != nil || checkAddresses(theirs.Api) != nil {
-		return fault.New(fault.Invalid, "the other cluster names no addresses, too many, or one that is not HOST:PORT")
+		return fault.New(fault.Invalid, "the other cluster sent no addresses, too many, or one that is not HOST:PORT")
 	}
 	return nil
 }

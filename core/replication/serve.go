@@ -64,7 +64,7 @@ func (s *Store) Serve(ctx context.Context, t *tls.Conn) {
 		}
 		out, err := s.answer(ctx, key, known, in)
 		if err != nil {
-			s.host.Logger().Debug("a request of the other cluster is refused", "reason", fault.Detail(err))
+			s.host.Logger().Debug("rejected a request from the other cluster", "reason", fault.Detail(err))
 			out = &peerv1.LinkResponse{ErrorKind: fault.KindOf(err).String(), ErrorMessage: fault.From(err).Msg}
 		}
 		if c.send(out) != nil || err != nil {
@@ -73,7 +73,7 @@ func (s *Store) Serve(ctx context.Context, t *tls.Conn) {
 	}
 }
 
-var errNotLeader = fault.New(fault.Unavailable, "no node of the other cluster that can be reached is its leader")
+var errNotLeader = fault.New(fault.Unavailable, "the leader of the other cluster is not among its reachable nodes")
 
 func (s *Store) answer(ctx context.Context, key ed25519.PublicKey, known bool, in *peerv1.LinkRequest) (out *peerv1.LinkResponse, err error) {
 	defer func() {
@@ -124,7 +124,7 @@ func (s *Store) give(v *state.View, r *peerv1.PairRecord, key ed25519.PublicKey,
 	case hold.Of(v) != nil: // its state was set back, and the follower's may be the better one
 		return fault.New(fault.Precondition, "the primary was recovered or restored, and sends nothing until 'conclave operator confirm'")
 	case in.Standing.GetFormat() < state.FormatOf(v):
-		return fault.New(fault.Precondition, "the primary has format %d of records; upgrade all nodes of the follower", state.FormatOf(v))
+		return fault.New(fault.Precondition, "the primary uses storage format %d; upgrade all nodes of the follower", state.FormatOf(v))
 	case !s.host.Node().IsLeader() || in.Pull != nil && !s.isStamped(v.State()):
 		return domain.ErrMoved
 	case in.Pull != nil:

@@ -118,7 +118,7 @@ func stampAt(s *fsm.State, index uint64) []byte {
 	return nil
 }
 
-var errSetBack = fault.New(fault.Precondition, "the follower has newer records than the primary, whose disks may have been set back; promote the follower by force, or pair anew to discard them")
+var errSetBack = fault.New(fault.Precondition, "the follower has newer records than the primary, whose disks may have been rolled back; force-promote the follower, or pair again to discard the records")
 
 // checkHistory refuses a follower that has what the primary has lost, and lets the primary's
 // operators know.
@@ -126,7 +126,7 @@ func (s *Store) checkHistory(now *fsm.State, in *peerv1.PullRequest) error {
 	setBack := foreign(now, in.Cursor) || foreign(now, in.Reached) || pastItsTerm(now, in.Reached)
 	s.update(func(l *linkState) {
 		if setBack && !l.setBack {
-			s.host.Logger().Warn("the follower is refused", "cause", errSetBack.Msg)
+			s.host.Logger().Warn("rejected the follower", "cause", errSetBack.Msg)
 		}
 		l.setBack = setBack
 	})

@@ -105,8 +105,8 @@ func alarmOfPairings(pairings []*peerv1.Pairing, now time.Time) string {
 	if recent == nil {
 		return ""
 	}
-	return strings.Join(recent, "; ") + ". A follower gets all data and keys. If that is unexpected, run 'conclave operator dr unpair' and " +
-		"'conclave operator rotate', and rotate the secrets. This alarm ends after " + span.String(pairingAlarmLasts)
+	return strings.Join(recent, "; ") + ". A follower receives all data and keys. If the pairing is unexpected, " +
+		"run 'conclave operator dr unpair' and 'conclave operator rotate', and rotate the secrets. This alarm clears after " + span.String(pairingAlarmLasts)
 }
 
 func alarmOf(s *conclavev1.ReplicationStatus) string {
@@ -117,11 +117,11 @@ func alarmOf(s *conclavev1.ReplicationStatus) string {
 	case s.Role == roleNames[switching]:
 		return "this cluster is handing over to its follower and serves no requests" + see
 	case s.Role == roleNames[follower] && s.Partner == "":
-		return "this follower cluster is not paired, and gets no more changes" + see
+		return "this follower cluster is not paired and no longer receives changes" + see
 	case s.Partner == "":
 		return ""
 	case s.FormerPrimaryUnfenced:
-		return "the former primary has not been reached since the promotion, and may still serve" + see
+		return "the former primary has not been reached since the promotion and may still serve requests" + see
 	case s.LagSeconds == nil:
 		return "the follower cluster has no complete copy" + see
 	case lag >= alarmLag:
@@ -131,8 +131,8 @@ func alarmOf(s *conclavev1.ReplicationStatus) string {
 }
 
 var (
-	lagMetric  = prometheus.NewDesc("conclave_dr_lag_seconds", "age of the follower cluster's copy; infinite while it has no complete one", nil, nil)
-	roleMetric = prometheus.NewDesc("conclave_dr_role", "1 for the role of the cluster in its pair", []string{"role"}, nil)
+	lagMetric  = prometheus.NewDesc("conclave_dr_lag_seconds", "age of the follower cluster's copy; infinite until the copy is complete", nil, nil)
+	roleMetric = prometheus.NewDesc("conclave_dr_role", "1 for the cluster's current replication role", []string{"role"}, nil)
 )
 
 // Describe implements prometheus.Collector.

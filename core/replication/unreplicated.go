@@ -81,7 +81,7 @@ func (s *Store) unreplicated(_ context.Context, call *engine.Call, in *conclavev
 		return nil, err
 	}
 	if r.Role != fenced {
-		return nil, fault.New(fault.Precondition, "this cluster is not fenced; ask a former primary, after it has reached its successor")
+		return nil, fault.New(fault.Precondition, "this cluster is not fenced; run this on a former primary after it has contacted the new primary")
 	}
 	link := s.update(nil)
 	out, deleted := &conclavev1.ListUnreplicatedResponse{DeletionsKnown: link.compared}, map[string]bool{}

@@ -69,7 +69,7 @@ func ToWire(results []Result) *peerv1.ForwardResponse {
 // FromWire decodes the results of so many operations.
 func FromWire(w *peerv1.ForwardResponse, want int) ([]Result, error) {
 	if len(w.Results) != want {
-		return nil, fault.New(fault.Internal, "%d answers to %d operations", len(w.Results), want)
+		return nil, fault.New(fault.Internal, "%d responses for %d operations", len(w.Results), want)
 	}
 	results := make([]Result, want)
 	for i, r := range w.Results {

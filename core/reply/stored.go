@@ -48,7 +48,7 @@ func Seal(idempotencyKey string, digest []byte, results []Result) (*peerv1.Answe
 func Open(idempotencyKey string, r *peerv1.AnswerRecord, want int) ([]Result, error) {
 	key, err := keyOf(idempotencyKey)
 	if err != nil || len(r.Answer) < xaes.NonceSize {
-		return nil, fault.Wrap(err, fault.Internal, "a stored answer is damaged")
+		return nil, fault.Wrap(err, fault.Internal, "a stored response is damaged")
 	}
 	plain, err := key.Open(nil, r.Answer[:xaes.NonceSize], r.Answer[xaes.NonceSize:], r.Request)
 	if err != nil {

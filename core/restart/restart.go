@@ -79,14 +79,14 @@ func (s *Store) ask(ctx context.Context, in *peerv1.RestartRequest) error {
 	leader := s.host.Node().Leader()
 	switch leader {
 	case "":
-		return fault.New(fault.Unavailable, "the cluster has no leader, so too many of its nodes are down already; start them first")
+		return fault.New(fault.Unavailable, "the cluster has no leader, so too many nodes are already down; start them first")
 	case s.cfg.Self:
 		_, err := s.Answer(ctx, leader, in)
 		return err
 	}
 	_, err := s.cfg.Peers.Restart(ctx, leader, in)
 	if fault.Is(err, fault.Unimplemented) {
-		return fault.Wrap(err, fault.Precondition, "%s leads the cluster, and its version does not grant restarts yet: restart the nodes by hand, one after the other", member.NodeID(leader))
+		return fault.Wrap(err, fault.Precondition, "the leader %s runs a version that does not coordinate restarts: restart the nodes manually, one at a time", member.NodeID(leader))
 	}
 	return err
 }
@@ -108,7 +108,7 @@ func (s *Store) Answer(ctx context.Context, server string, in *peerv1.RestartReq
 			return out, nil
 		}
 	case last.Server != "" && last.Server != server && age < Valid:
-		return nil, fault.New(fault.Unavailable, "%s is restarting; others may once it serves again, or in %v", member.NodeID(last.Server), (Valid - age).Round(time.Second))
+		return nil, fault.New(fault.Unavailable, "%s is restarting; another node can restart when it is back in service, or in %v", member.NodeID(last.Server), (Valid - age).Round(time.Second))
 	case in.Sealed:
 		return out, nil // it has no keys to lose
 	default:
@@ -143,7 +143,7 @@ func (s *Store) write(ctx context.Context, server string, revision uint64, next 
 		Guards: []fsm.Guard{{Name: change.Name, Revision: revision}}, Changes: []fsm.Change{change},
 	})
 	if err == nil && !verdict.Committed() {
-		err = fault.New(fault.Unavailable, "another node has asked at the same time; try again")
+		err = fault.New(fault.Unavailable, "another node requested a restart at the same time; try again")
 	}
 	if err != nil {
 		return err
@@ -164,14 +164,14 @@ func hindrance(servers []cluster.Server, server string) error {
 		}
 		voters++
 		if !other.Ready {
-			return fault.New(fault.Unavailable, "%s is down, sealed or just starting; it has to serve before another node restarts", member.NodeID(other.ID))
+			return fault.New(fault.Unavailable, "%s is down, sealed or starting; it must be in service before another node restarts", member.NodeID(other.ID))
 		}
 		if other.Index+lag < newest {
-			return fault.New(fault.Unavailable, "%s has not caught up yet; it has to before another node restarts", member.NodeID(other.ID))
+			return fault.New(fault.Unavailable, "%s must catch up before another node restarts", member.NodeID(other.ID))
 		}
 	}
 	if voters == 0 {
-		return fault.New(fault.Precondition, "no other node could unseal this one after a restart: have the key shares ready, restart it by hand, and run 'conclave operator unseal'")
+		return fault.New(fault.Precondition, "no other node could unseal this node after a restart: have the key shares ready, restart it manually, and run 'conclave operator unseal'")
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (s *Store) End(ctx context.Context) error {
 			return nil
 		}
 		if err := s.ask(ctx, &peerv1.RestartRequest{Boot: s.boot, Done: true}); err != nil {
-			s.host.Logger().Warn("the leader does not know yet that this node is back", "reason", fault.Detail(err))
+			s.host.Logger().Warn("the leader has not been notified yet that this node restarted", "reason", fault.Detail(err))
 		}
 		if !sleep.For(ctx, time.Second) {
 			return nil

@@ -43,18 +43,18 @@ var recordKinds = slices.Concat(
 // Domain has the routes of policies and of questions about rights.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
-		engine.Handle(engine.Write, "capabilities-self", "list what the caller may do at paths", s.capabilitiesOfCaller).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "capabilities", "list what a token may do at paths", s.capabilitiesOfOther).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "capabilities-accessor", "list what the token with an accessor may do at paths", s.capabilitiesOfOther).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Read, "internal/ui/resultant-acl", "list the paths that the caller may use, for the screens of tools", s.resultantACL),
+		engine.Handle(engine.Write, "capabilities-self", "list the caller's capabilities on paths", s.capabilitiesOfCaller).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "capabilities", "list a token's capabilities on paths", s.capabilitiesOfOther).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "capabilities-accessor", "list a token's capabilities on paths, by accessor", s.capabilitiesOfOther).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Read, "internal/ui/resultant-acl", "list the paths that the caller may use, for user interfaces", s.resultantACL),
 		engine.Handle(engine.List, "policies/acl", "list policies", s.listPolicies).Shaped(listPoliciesShape).InVault(engine.Vault{Also: listedBefore}),
 		engine.Handle(engine.Read, "policies/acl/*", "read a policy", s.readPolicy).Shaped(engine.Shape{Fields: engine.Without("name")}).InVault(engine.Vault{Also: before, Fold: true}),
 		engine.Handle(engine.Write, "policies/acl/*", "write a policy", s.writePolicy).Shaped(writePolicyShape).InVault(engine.Vault{Also: before, Fold: true}),
-		engine.Handle(engine.Patch, "policies/acl/*", "change a policy that is there", s.patchPolicy).Shaped(writePolicyShape).InVault(engine.Vault{Also: before, Fold: true}),
+		engine.Handle(engine.Patch, "policies/acl/*", "update an existing policy", s.patchPolicy).Shaped(writePolicyShape).InVault(engine.Vault{Also: before, Fold: true}),
 		engine.Handle(engine.Delete, "policies/acl/*", "delete a policy", s.deletePolicy).InVault(engine.Vault{Also: before, Fold: true}),
-		engine.Handle(engine.List, "policies/detailed/acl", "list policies with their texts", s.listPolicyTexts),
-		engine.Handle(engine.Read, "policies/why-self", "explain what the caller may do", s.why),
-		engine.Handle(engine.Read, "policies/why", "explain what another identity may do", s.whyOther),
+		engine.Handle(engine.List, "policies/detailed/acl", "list policies with their rules", s.listPolicyTexts),
+		engine.Handle(engine.Read, "policies/why-self", "explain the caller's permissions", s.why),
+		engine.Handle(engine.Read, "policies/why", "explain another identity's permissions", s.whyOther),
 		engine.Handle(engine.Read, "policies/paths-self", "list the paths that the caller may use", s.pathsOfCaller),
 		engine.Handle(engine.Read, "policies/paths", "list the paths that another identity may use", s.pathsOfOther),
 	}}
@@ -80,7 +80,7 @@ func (s *Store) capabilities(id *access.Caller, from string, call *engine.Call, 
 		paths = append(paths, in.Path)
 	}
 	if len(paths) == 0 || len(paths) > maxPaths {
-		return nil, fault.New(fault.Invalid, "name 1 to %d paths", maxPaths)
+		return nil, fault.New(fault.Invalid, "specify 1 to %d paths", maxPaths)
 	}
 	out := map[string][]string{}
 	for _, path := range paths {

@@ -19,7 +19,7 @@ import (
 // more.
 func (s *Store) inQuestion(tx *state.Tx, accessor, entityID string) (*access.Caller, error) {
 	if (accessor == "") == (entityID == "") {
-		return nil, fault.New(fault.Invalid, "name the accessor of a token, or the id or name of an entity")
+		return nil, fault.New(fault.Invalid, "specify a token accessor, or an entity ID or name")
 	}
 	if accessor != "" {
 		record, _, err := s.tokens.Find(tx, "", accessor)
@@ -47,7 +47,7 @@ func (s *Store) inQuestion(tx *state.Tx, accessor, entityID string) (*access.Cal
 
 func (s *Store) pathsOfCaller(ctx context.Context, call *engine.Call, in *conclavev1.PathsRequest) (*conclavev1.PathsResponse, error) {
 	if in.Accessor != "" || in.EntityId != "" {
-		return nil, fault.New(fault.Invalid, "this path is for the caller; that of others is sys/policies/paths")
+		return nil, fault.New(fault.Invalid, "this endpoint describes the caller; for other identities, use sys/policies/paths")
 	}
 	return pathsOf(access.CallerOf(ctx), call, in)
 }
@@ -65,7 +65,7 @@ func (s *Store) pathsOfOther(_ context.Context, call *engine.Call, in *conclavev
 func pathsOf(i *access.Caller, call *engine.Call, in *conclavev1.PathsRequest) (*conclavev1.PathsResponse, error) {
 	wanted := policy.ParseCapability(in.Capability)
 	if wanted == 0 && in.Capability != "" {
-		return nil, fault.New(fault.Invalid, "there is no such capability; there are create, read, update, patch, delete, list and others")
+		return nil, fault.New(fault.Invalid, "unknown capability; valid capabilities include create, read, update, patch, delete and list")
 	}
 	out := &conclavev1.PathsResponse{Policies: i.AllPolicies()}
 	if i.ACL.Decide(&policy.Question{Capability: policy.Read}).Reason == policy.IsRoot {

@@ -29,16 +29,16 @@ func (s *Store) writePolicy(_ context.Context, call *engine.Call, in *conclavev1
 	}
 	for _, r := range p.Rules {
 		if r.Capabilities&policy.Stale != 0 && state.FormatOf(state.Whole(call.Tx).View) < 2 { // an earlier version could not read the policy
-			return nil, fault.New(fault.Precondition, `line %d: the capability "stale" needs all nodes upgraded; 'conclave operator status' shows the format of the cluster, which must be 2`, r.Line)
+			return nil, fault.New(fault.Precondition, `line %d: the capability "stale" requires all nodes to be upgraded; the cluster format in 'conclave operator status' must be at least 2`, r.Line)
 		}
 		if at := s.mounts.Misplaced(state.Whole(call.Tx).View, r.Path); at != "" {
-			call.Warn("line %d: the secrets that this seems to mean are at %s, and lists of their names at metadata/ in place of data/", r.Line, at)
+			call.Warn("line %d: did you mean %s? Secrets are read under data/ and listed under metadata/", r.Line, at)
 		}
 	}
 	out.Warnings = call.Warnings
 	tx, rules := state.Whole(call.Tx), len(p.Rules)
 	if n := access.RulesWithin(tx.View, name) + rules; n > access.MaxRulesWithin {
-		return nil, fault.New(fault.Exhausted, "the policies of the namespace would have %d rules together, and at most %d are possible; delete some, or say more with fewer", n, access.MaxRulesWithin)
+		return nil, fault.New(fault.Exhausted, "the policies of the namespace would have %d rules in total, and the limit is %d; delete or combine rules", n, access.MaxRulesWithin)
 	}
 	text, err := proto.Marshal(&peerv1.PolicyRecord{Text: in.Policy})
 	if err != nil {
@@ -64,7 +64,7 @@ func (s *Store) readPolicy(_ context.Context, call *engine.Call, _ *conclavev1.R
 		record.Text = strings.TrimPrefix(access.DefaultText, "\n")
 	}
 	if record.Text == "" {
-		return nil, fault.New(fault.NotFound, "there is no such policy; 'conclave policy list' shows what there is")
+		return nil, fault.New(fault.NotFound, "there is no such policy; see 'conclave policy list'")
 	}
 	return &conclavev1.ReadPolicyResponse{Name: call.Path, Policy: record.Text}, nil
 }
@@ -84,7 +84,7 @@ func (s *Store) deletePolicy(_ context.Context, call *engine.Call, _ *conclavev1
 	}
 	tx := state.Whole(call.Tx)
 	if _, ok, err := tx.Get(access.PoliciesPrefix + call.Path); err != nil || !ok {
-		return nil, fault.Wrap(err, fault.NotFound, "there is no such policy; 'conclave policy list' shows what there is")
+		return nil, fault.Wrap(err, fault.NotFound, "there is no such policy; see 'conclave policy list'")
 	}
 	tx.Delete(access.PoliciesPrefix + call.Path)
 	return new(conclavev1.DeletePolicyResponse), nil

@@ -30,7 +30,7 @@ func (s *Store) whyOther(_ context.Context, call *engine.Call, in *conclavev1.Wh
 func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.WhyRequest) (*conclavev1.WhyResponse, error) {
 	capability := policy.ParseCapability(in.Capability)
 	if capability == 0 {
-		return nil, fault.New(fault.Invalid, "name a capability: create, read, update, patch, delete, list, scan, sudo or stale")
+		return nil, fault.New(fault.Invalid, "specify a capability: create, read, update, patch, delete, list, scan, sudo or stale")
 	}
 	if err := engine.CheckPath(in.Path); err != nil {
 		return nil, err

@@ -62,7 +62,7 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 				failed[t.key()] = time.Now().Add(intent.Patience)
 			} else if err != nil {
 				failed[t.key()] = time.Now().Add(retry)
-				s.host.Logger().Warn("a rotation that is due has failed", "again_in", retry.String(), "cause", fault.Detail(err))
+				s.host.Logger().Warn("a scheduled rotation failed", "again_in", retry.String(), "cause", fault.Detail(err))
 			}
 			if committed {
 				done++

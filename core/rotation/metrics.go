@@ -2,7 +2,7 @@ package rotation
 
 import "github.com/prometheus/client_golang/prometheus"
 
-var secretsMetric = prometheus.NewDesc("conclave_rotation_secrets", "secrets that have a rotation policy or expire, by what is to be said of them, such as overdue; the leader counts them, and others have 0", []string{"note"}, nil)
+var secretsMetric = prometheus.NewDesc("conclave_rotation_secrets", "secrets that have a rotation policy or an expiration time, by status such as overdue; reported by the leader, 0 on other nodes", []string{"note"}, nil)
 
 // Describe implements prometheus.Collector.
 func (s *Store) Describe(out chan<- *prometheus.Desc) { out <- secretsMetric }

@@ -80,7 +80,7 @@ func (s *Store) prepare(at place) (*order, error) {
 	if t.mount.Engine.Rotation.Stages == nil {
 		switch {
 		case t.r.Policy.Rotator != byDatabase:
-			o.failure = fault.New(fault.Precondition, "this password is set at a database: a policy for it has the rotator database")
+			o.failure = fault.New(fault.Precondition, "this password belongs to a database account: its rotation policy must use the database rotator")
 		case t.r.Step == stepCreate:
 			o.engine = true
 		default:
@@ -100,7 +100,7 @@ func (s *Store) prepare(at place) (*order, error) {
 		o.value, o.failure = t.generate()
 	}
 	if t.r.Policy.Rotator == byDatabase {
-		o.failure = fault.New(fault.Precondition, "the rotator database is for static roles and connections of a database mount; a secret that is only kept here takes generate or webhook")
+		o.failure = fault.New(fault.Precondition, "the database rotator applies only to static roles and connections of a database mount; for a stored secret, use generate or webhook")
 	}
 	if t.r.Policy.Rotator == byWebhook {
 		o.webhook = t.r.Policy.Webhook
@@ -151,7 +151,7 @@ func (t *turn) ask(o *order) error {
 			return err
 		}
 		if pending == nil && t.r.Step != stepUndo {
-			o.failure = fault.New(fault.Precondition, "the new value is gone: the secret was removed meanwhile, and written again")
+			o.failure = fault.New(fault.Precondition, "the new value was lost: the secret was removed and written again during the rotation")
 		}
 		r.Pending = textOf(pending)
 	}
@@ -199,7 +199,7 @@ func valueOf(answer []byte, offered *conclavev1.Value) (*conclavev1.Value, error
 		}
 		return &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: slices.Clone(made)}}, nil
 	}
-	return nil, fault.New(fault.Precondition, `the webhook answers no value that can be stored: in "pending" it has a JSON object or a text`)
+	return nil, fault.New(fault.Precondition, `the webhook returned no usable value: "pending" must be a JSON object or a string`)
 }
 
 // textOf writes a value as JSON.

@@ -113,13 +113,13 @@ func (r *rule) compare(other *rule) int {
 func (r *rule) prevails(other *rule) string {
 	switch {
 	case r.below != other.below:
-		return "is for this path alone"
+		return "matches this exact path"
 	case len(r.folder) != len(other.folder):
-		return "is for a deeper folder"
+		return "matches a deeper directory"
 	case r.labels() != other.labels():
-		return "selects by more labels"
+		return "matches more labels"
 	}
-	return "is the first by name of those that are equally specific"
+	return "is equally specific and sorts first by name"
 }
 
 // rules are those of a namespace, the most specific first.
@@ -227,7 +227,7 @@ func checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 			return err
 		}
 		if strings.Contains(path, "*") {
-			return fault.New(fault.Invalid, `in the path of a rotation policy "*" stands only at the end, behind a slash`)
+			return fault.New(fault.Invalid, `"*" is allowed only as the last segment of a rotation policy path`)
 		}
 	}
 	if err := newRule(p).broken; err != nil {
@@ -235,28 +235,28 @@ func checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 	}
 	for _, n := range append([]uint64{p.MaxAgeSeconds, p.RenewBeforeSeconds, p.WindowSeconds, p.GraceSeconds}, p.AlertsSeconds...) {
 		if n > engine.Century {
-			return fault.New(fault.Invalid, "times of a rotation policy are seconds, at most a century")
+			return fault.New(fault.Invalid, "durations in a rotation policy are in seconds and must be at most 100 years")
 		}
 	}
 	switch {
 	case p.MaxAgeSeconds == 0 && p.RenewBeforeSeconds == 0:
-		return fault.New(fault.Invalid, "a rotation policy has max_age, such as 90d, or renew_before, such as 30d, or both")
+		return fault.New(fault.Invalid, "a rotation policy requires max_age, such as 90d, or renew_before, such as 30d, or both")
 	case p.MaxAgeSeconds != 0 && seconds(p.MaxAgeSeconds) < 15*time.Minute:
-		return fault.New(fault.Invalid, "max_age is at least 15m; a number without a unit is seconds, and days are written like 90d")
+		return fault.New(fault.Invalid, "max_age must be at least 15m; a number without a unit means seconds, so write days as 90d")
 	case p.WindowSeconds != 0 && p.Schedule == "":
-		return fault.New(fault.Invalid, "window is for a schedule: it says for how long after its times rotations may begin")
+		return fault.New(fault.Invalid, "window requires a schedule: it limits how long after a scheduled time a rotation can start")
 	case len(p.AlertsSeconds) > maxAlerts:
-		return fault.New(fault.Invalid, "a rotation policy has at most %d alerts", maxAlerts)
+		return fault.New(fault.Invalid, "a rotation policy can have at most %d alerts", maxAlerts)
 	case !slices.Contains([]string{"", byGenerate, byWebhook, byDatabase}, p.Rotator):
-		return fault.New(fault.Invalid, "rotator is generate, webhook or database; without one people rotate, and are warned")
+		return fault.New(fault.Invalid, "rotator must be generate, webhook or database; omit it for manual rotation with warnings")
 	case (p.Rotator == byWebhook) != (p.Webhook != ""):
-		return fault.New(fault.Invalid, "the rotator webhook needs the name of a webhook in webhook, and others take none; 'conclave webhook list' shows them")
+		return fault.New(fault.Invalid, "the webhook field is required for the webhook rotator and not allowed for others; see 'conclave webhook list'")
 	case p.Rotator == byWebhook && p.Path == "":
-		return fault.New(fault.Invalid, "the rotator webhook needs a path, such as secret/team/*: the service gets the values, and whoever may change labels below that path decides which")
+		return fault.New(fault.Invalid, "the webhook rotator requires a path, such as secret/team/*: the service receives secret values, and anyone who can change labels below that path controls which ones")
 	case p.MaxAgeSeconds != 0 && p.GraceSeconds > p.MaxAgeSeconds:
-		return fault.New(fault.Invalid, "grace is at most max_age: the former value ends when the next rotation begins")
+		return fault.New(fault.Invalid, "grace cannot exceed max_age: the previous value expires when the next rotation starts")
 	case p.PasswordPolicy != "" && p.Rotator != byGenerate && p.Rotator != byWebhook:
-		return fault.New(fault.Invalid, "password_policy is for the rotators generate and webhook")
+		return fault.New(fault.Invalid, "password_policy applies only to the generate and webhook rotators")
 	}
 	if p.PasswordPolicy != "" {
 		_, err := password.In(tx)(p.PasswordPolicy)
@@ -265,7 +265,7 @@ func checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 	return nil
 }
 
-var errNoPolicy = fault.New(fault.NotFound, "there is no such rotation policy; 'conclave rotation policy' shows what there is")
+var errNoPolicy = fault.New(fault.NotFound, "there is no such rotation policy; see 'conclave rotation policy'")
 
 func readPolicy(_ context.Context, call *engine.Call, _ *conclavev1.RotationRequest) (*conclavev1.RotationPolicy, error) {
 	p, err := state.Read(state.Whole(call.Tx), policiesPrefix+call.Path, new(conclavev1.RotationPolicy))
@@ -282,7 +282,7 @@ func writePolicy(_ context.Context, call *engine.Call, in *conclavev1.RotationPo
 		return nil, err
 	}
 	if p.Name == "" && tx.View.Count(policiesPrefix) >= maxPolicies {
-		return nil, fault.New(fault.Exhausted, "a namespace has at most %d rotation policies", maxPolicies)
+		return nil, fault.New(fault.Exhausted, "a namespace can have at most %d rotation policies", maxPolicies)
 	}
 	engine.Update(p, in)
 	p.Name = call.Path

@@ -62,7 +62,7 @@ func (s *Store) proceed(ctx context.Context, _ uint64) error {
 				defer mu.Unlock()
 				delete(busy, p.place)
 				if err != nil && ctx.Err() == nil {
-					s.warn("a step of a rotation has failed", err)
+					s.warn("a rotation step failed", err)
 					rests[p.place] = time.Now().Add(retry)
 				}
 			})

@@ -21,21 +21,21 @@ func (s *Store) routes() []engine.Route {
 	// A policy changes secrets that its author may not write, and gives them to a webhook.
 	write := engine.Handle(engine.Write, "rotation/policies/+", "write a rotation policy", writePolicy)
 	remove := engine.Handle(engine.Delete, "rotation/policies/+", "delete a rotation policy", deletePolicy)
-	approve := engine.Handle(engine.Write, "rotation/approve/*", "approve that a secret lives longer than its policy allows", s.approve)
+	approve := engine.Handle(engine.Write, "rotation/approve/*", "approve a rotation exception for a secret", s.approve)
 	write.Sudo, remove.Sudo, approve.Sudo = true, true, true
 	return []engine.Route{
 		write, remove, approve,
 		engine.Handle(engine.Read, "rotation/policies/+", "read a rotation policy", readPolicy),
 		engine.Handle(engine.List, "rotation/policies", "list rotation policies", listPolicies),
-		engine.Handle(engine.Read, "rotation/report", "report how old secrets are and when they are rotated", s.report),
+		engine.Handle(engine.Read, "rotation/report", "report the age and next rotation of secrets", s.report),
 		// Whoever may read what describes a secret may know these of it, and whoever may write it
 		// may do the others.
-		engine.Handle(engine.Read, "rotation/why/*", "say which rotation policy counts for a secret, and why", s.why),
-		engine.Handle(engine.Read, "rotation/impact/*", "say whom the rotation of a secret concerns", s.impact),
+		engine.Handle(engine.Read, "rotation/why/*", "explain which rotation policy applies to a secret", s.why),
+		engine.Handle(engine.Read, "rotation/impact/*", "show which clients a rotation affects", s.impact),
 		engine.Handle(engine.Write, "rotation/rotate/*", "rotate a secret now", s.rotate),
-		engine.Handle(engine.Write, "rotation/pause/*", "stop the rotations of a secret, or let them go on", s.pause),
-		engine.Handle(engine.Write, "rotation/exceptions/*", "ask that a secret may live longer than its policy allows", s.except),
-		engine.Handle(engine.Delete, "rotation/exceptions/*", "end the exception of a secret", s.endException),
+		engine.Handle(engine.Write, "rotation/pause/*", "pause or resume the rotation of a secret", s.pause),
+		engine.Handle(engine.Write, "rotation/exceptions/*", "request a rotation exception for a secret", s.except),
+		engine.Handle(engine.Delete, "rotation/exceptions/*", "remove the rotation exception of a secret", s.endException),
 	}
 }
 
@@ -80,9 +80,9 @@ func (s *Store) why(ctx context.Context, call *engine.Call, _ *conclavev1.Rotati
 		if !r.selects(x.path, x.index) {
 			continue
 		}
-		c := &conclavev1.RotationWhy_Candidate{Policy: r.RotationPolicy, Reason: "does not count: " + x.rule.Name + " " + x.rule.prevails(r)}
+		c := &conclavev1.RotationWhy_Candidate{Policy: r.RotationPolicy, Reason: "does not apply: " + x.rule.Name + " " + x.rule.prevails(r)}
 		if r == all.of(x.path, x.index) {
-			c.Reason = "counts: it is the most specific policy that selects the secret"
+			c.Reason = "applies: it is the most specific policy that matches the secret"
 			if r.rotates() && !r.fits(x.mount, x.index) {
 				c.Reason += "; but its rotator " + r.Rotator + " cannot rotate a secret of this class"
 			}
@@ -119,21 +119,21 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	say := func(text string) { out.Advice = append(out.Advice, text) }
 	switch {
 	case !x.rule.rotates():
-		say("No policy says what makes the new value: people have to rotate this secret. 'conclave rotation policy --help' shows how to name a rotator.")
+		say("No policy specifies a rotator, so this secret must be rotated manually. See 'conclave rotation policy --help' to set a rotator.")
 	case x.accounts > 1 && compromised:
-		say("Both accounts of the pair get new passwords, one after the other, so the former ones end within seconds.")
+		say("Both accounts of the pair get new passwords in sequence, so the previous passwords stop working within seconds.")
 	case x.accounts > 1:
-		say("Two accounts take turns, so the former password works until the next rotation.")
+		say("Two accounts alternate, so the previous password works until the next rotation.")
 	case x.mount.Engine.Rotation.Stages == nil:
-		say("The target knows one password only, so the former one ends at once. With a pair of accounts that alternate (alternate_username), the one before goes on until the next rotation.")
+		say("The target accepts only one password, so the previous password stops working immediately. With alternating accounts (alternate_username), it works until the next rotation.")
 	case compromised:
-		say("The former value ends at once, without grace.")
+		say("The previous value expires immediately, with no grace period.")
 	case len(known) >= readers.Most:
-		say("There may be more readers than are listed. The former value stays readable until " + graceText(x.rule) + " after the rotation.")
+		say("There may be more readers than are listed. The previous value remains readable until " + graceText(x.rule) + " after the rotation.")
 	case programs == 0:
-		say("No program is known to have read the secret lately. The former value stays readable until " + graceText(x.rule) + " after the rotation.")
+		say("No client is known to have read the secret recently. The previous value remains readable until " + graceText(x.rule) + " after the rotation.")
 	default:
-		say("The former value stays readable until all of these programs have read the new one, at most " + graceText(x.rule) + ".")
+		say("The previous value remains readable until all of these clients have read the new value, for at most " + graceText(x.rule) + ".")
 	}
 	return out, err
 }
@@ -146,7 +146,7 @@ func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 		return nil, err
 	}
 	if !t.rule.rotates() {
-		return nil, fault.New(fault.Precondition, "no rotation policy says what makes the new value of this secret: write one with a rotator, 'conclave rotation policy --help' shows how; or write the new value yourself")
+		return nil, fault.New(fault.Precondition, "no rotation policy specifies a rotator for this secret: create one (see 'conclave rotation policy --help'), or write the new value yourself")
 	}
 	if in.DryRun {
 		return s.impactOf(t.secret, in.Compromised)
@@ -177,7 +177,7 @@ func personOf(ctx context.Context) (string, error) {
 	case access.IsCertificate(c.Record):
 		return c.Name, nil
 	}
-	return "", fault.New(fault.Precondition, "an exception needs two people who are known by name: log in as yourself, or use your own certificate")
+	return "", fault.New(fault.Precondition, "an exception requires two identified people: log in as yourself, or use your own certificate")
 }
 
 func (s *Store) except(ctx context.Context, call *engine.Call, in *conclavev1.RotationException) (*conclavev1.RotationException, error) {
@@ -190,20 +190,20 @@ func (s *Store) except(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 		return nil, err
 	}
 	if in.ApprovedBy != "" || in.RequestedBy != "" || in.Path != "" && in.Path != call.Path {
-		return nil, fault.New(fault.Invalid, "an exception has a reason and expires; who asks for it and who approves it is known from their calls")
+		return nil, fault.New(fault.Invalid, "an exception accepts only reason and expires; the requester and approver are taken from their requests")
 	}
 	if err := engine.CheckLine("the reason", in.Reason, 512); err != nil {
 		return nil, err
 	}
 	if strings.TrimSpace(in.Reason) == "" || in.Expires == nil || in.Expires.CheckValid() != nil || !in.Expires.AsTime().After(call.Now) {
-		return nil, fault.New(fault.Invalid, "an exception has a reason, and a time in the future at which it expires")
+		return nil, fault.New(fault.Invalid, "an exception requires a reason and an expiration time in the future")
 	}
 	in.Path, in.RequestedBy = t.path, by
 	t.r.Exception = in
 	return in, t.keep()
 }
 
-var errNoException = fault.New(fault.NotFound, "nobody has asked for an exception for this secret")
+var errNoException = fault.New(fault.NotFound, "no exception has been requested for this secret")
 
 // approve takes the reason and the end that the approver has seen, if they are given: the requester
 // can change both until then.
@@ -219,11 +219,11 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, seen *conclavev1
 	case e == nil:
 		return nil, errNoException
 	case !e.Expires.AsTime().After(call.Now):
-		return nil, fault.New(fault.Precondition, "the exception has expired; ask for a new one")
+		return nil, fault.New(fault.Precondition, "the exception has expired; request a new one")
 	case seen.Reason != "" && seen.Reason != e.Reason, seen.Expires != nil && !proto.Equal(seen.Expires, e.Expires):
-		return nil, fault.New(fault.Precondition, "the exception has another reason or end now; look at it again with 'conclave rotation why %s'", x.path)
+		return nil, fault.New(fault.Precondition, "the reason or expiration of the exception has changed; review it again with 'conclave rotation why %s'", x.path)
 	case samePerson(e.RequestedBy, by):
-		return nil, fault.New(fault.Denied, "permission denied: somebody else than who asked for the exception has to approve it")
+		return nil, fault.New(fault.Denied, "permission denied: the requester cannot approve their own exception")
 	}
 	x.r.Exception.ApprovedBy = by
 	return x.r.Exception, (&turn{Store: s, secret: x}).keep()

@@ -58,7 +58,7 @@ type secret struct {
 	now  time.Time
 }
 
-var errNoSecret = fault.New(fault.NotFound, "there is no secret at this path that can be rotated; write the path as 'conclave kv get' takes it, such as secret/app/db, or as database/static-roles/NAME or database/config/NAME")
+var errNoSecret = fault.New(fault.NotFound, "there is no rotatable secret at this path; specify the path as for 'conclave kv get', such as secret/app/db, or use database/static-roles/NAME or database/config/NAME")
 
 // find looks a secret up by its path. One that is deleted may come back, and is found, too. With
 // the error that there is none it returns what is known of the path.
@@ -148,7 +148,7 @@ func (x *secret) judged(capability policy.Capability) string {
 // replace.
 func (x *secret) failure() string {
 	if x.rule != nil && x.rule.broken != nil {
-		return "the policy " + x.rule.Name + " has to be written again: " + fault.From(x.rule.broken).Msg
+		return "the policy " + x.rule.Name + " must be written again: " + fault.From(x.rule.broken).Msg
 	}
 	if x.r.GetId() == "" && x.r.GetFormer() != x.index.Version {
 		return ""

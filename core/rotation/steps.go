@@ -177,11 +177,11 @@ func (t *turn) begin(compromised bool) error {
 		t.r.Again = t.accounts - 1
 	}
 	if t.r.Step == stepGrace {
-		return fault.New(fault.Precondition, "the last rotation is under way until its former value ends, at %s at the latest; --compromised ends that now",
+		return fault.New(fault.Precondition, "the last rotation is in progress until the previous value expires, at %s at the latest; --compromised expires it now",
 			time.Unix(t.r.Until, 0).UTC().Format("2006-01-02 15:04 UTC"))
 	}
 	if t.r.Id != "" {
-		return fault.New(fault.Precondition, "a rotation of this secret is under way; 'conclave rotation why %s' shows its step", t.path)
+		return fault.New(fault.Precondition, "a rotation of this secret is in progress; see 'conclave rotation why %s'", t.path)
 	}
 	t.r.Id, t.r.Step, t.r.Policy, t.r.Compromised = state.NewID(), stepCreate, t.rule.RotationPolicy, compromised
 	t.r.Former, t.r.Version, t.r.Until, t.r.Attempts, t.r.Failure = t.index.Version, 0, 0, 0, ""
@@ -254,7 +254,7 @@ func (t *turn) stumble(why error) error {
 	if refused && t.r.Policy.Rotator == byWebhook {
 		text = "step " + t.r.Step + ": " + text
 		if t.r.Step == stepUndo {
-			text += "; it is repeated until a webhook named " + t.r.Policy.Webhook + " accepts it"
+			text += "; the step is retried until a webhook named " + t.r.Policy.Webhook + " accepts it"
 		}
 	}
 	first := t.r.Failure == ""
@@ -284,7 +284,8 @@ func (t *turn) take(answer *conclavev1.Value) error {
 	switch t.r.Step {
 	case stepCreate:
 		if answer == nil {
-			return t.stumble(fault.New(fault.Precondition, `there is no new value: have the service answer the step create with {"pending": VALUE}, or give the secret a class whose values can be generated, such as password`))
+			return t.stumble(fault.New(fault.Precondition, `there is no new value: the service must respond to the create step with {"pending": `+
+				"VALUE}, or the secret needs a class whose values can be generated, such as password"))
 		}
 		if err := stages.Propose(call, answer); err != nil {
 			return t.stumble(err)
@@ -311,7 +312,7 @@ func (t *turn) take(answer *conclavev1.Value) error {
 // promote makes the pending value the current one, unless somebody has written another meanwhile.
 func (t *turn) promote() error {
 	if t.index.Version != t.r.Former {
-		t.r.Failure, t.r.Step = "somebody has written another value meanwhile", stepUndo
+		t.r.Failure, t.r.Step = "another value was written during the rotation", stepUndo
 		if t.r.Policy.Rotator == byGenerate {
 			return t.take(nil)
 		}

@@ -65,7 +65,7 @@ func (s *Store) follow(ctx context.Context, _ uint64) error {
 				break
 			}
 			if err := s.change(ctx, at, (*turn).heed); err != nil {
-				s.warn("a rotation cannot begin", err)
+				s.warn("cannot start a rotation", err)
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func (f *survey) update(ctx context.Context, in *state.View, all rules, path str
 			return nil
 		}
 		if err != nil {
-			f.warn("a secret cannot be read, so nobody knows when it is due", err)
+			f.warn("cannot read a secret, so its rotation time is unknown", err)
 		}
 		next = append(next, found)
 	}

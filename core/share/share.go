@@ -25,7 +25,7 @@ var recordKinds = engine.DeclareLocal(checksPath)
 // Domain has the route for holders, who need no identity: the share proves who they are. Shown
 // is told the number of each valid share.
 func Domain(shown func(tx *state.Tx, number int) error) domain.Domain {
-	verify := engine.Handle(engine.Write, "share/verify", "tell whether a key share of the cluster still counts", verifier{shown}.verify)
+	verify := engine.Handle(engine.Write, "share/verify", "check whether a key share is still valid", verifier{shown}.verify)
 	verify.Anonymous, verify.RootNamespace = true, true
 	return domain.Domain{Records: recordKinds, Sys: []engine.Route{verify}}
 }

@@ -54,15 +54,15 @@ func (s *Store) receiver(tx *state.Tx, name string, now time.Time) (string, erro
 	ids := slices.Sorted(maps.Keys(found))
 	switch len(ids) {
 	case 0:
-		return "", fault.New(fault.Invalid, "nobody has this name: name an entity, a user of an auth method or a client certificate. "+
-			"Users of an identity provider are known after their first login")
+		return "", fault.New(fault.Invalid, "unknown recipient: specify an entity, "+
+			"a user of an auth method or a client certificate. Users of an identity provider must have logged in at least once")
 	case 1:
 		return ids[0], nil
 	}
 	for i, id := range ids {
 		ids[i] = id + " (" + found[id] + ")"
 	}
-	return "", fault.New(fault.Invalid, "several have this name; give the id of the one that you mean: %s", strings.Join(ids[:min(len(ids), 10)], ", "))
+	return "", fault.New(fault.Invalid, "the name is ambiguous; specify one of these IDs: %s", strings.Join(ids[:min(len(ids), 10)], ", "))
 }
 
 // findUsers finds the entities that auth methods know by a name. A user who has never logged in

@@ -29,9 +29,9 @@ var recordKinds = engine.Declare(engine.RestoreNever, prefix+"*")
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
-		engine.Handle(engine.Write, "sharing/*", "let somebody else read a secret for a while", s.share),
-		engine.Handle(engine.Delete, "sharing/*", "end a share before its time", s.unshare),
-		engine.Handle(engine.List, "sharing/*", "list the shares of a secret or folder", s.list),
+		engine.Handle(engine.Write, "sharing/*", "grant temporary read access to a secret", s.share),
+		engine.Handle(engine.Delete, "sharing/*", "revoke a share", s.unshare),
+		engine.Handle(engine.List, "sharing/*", "list the shares of a secret or directory", s.list),
 	}}
 }
 
@@ -39,10 +39,9 @@ func (s *Store) share(ctx context.Context, call *engine.Call, in *conclavev1.Sha
 	tx, giver, called := state.Whole(call.Tx), access.CallerOf(ctx), access.CalledBy(ctx)
 	switch {
 	case in.TtlSeconds > uint64(maxTTL/time.Second):
-		return nil, fault.New(fault.Invalid, "a secret is shared for at most %s; for longer, write a policy", span.String(maxTTL))
+		return nil, fault.New(fault.Invalid, "a secret can be shared for at most %s; for longer access, write a policy", span.String(maxTTL))
 	case giver.Record == "" || giver.Token.GetUses() > 0 || strings.HasPrefix(giver.Token.GetPath(), cutoff.AccessPath):
-		return nil, fault.New(fault.Denied, "permission denied: sharing takes a client certificate or a service token, "+
-			"without a limited number of uses and not for emergency access")
+		return nil, fault.New(fault.Denied, "permission denied: sharing requires a client certificate, or a service token that has no use limit and is not for emergency access")
 	}
 	if err := checkWith(in.With); err != nil {
 		return nil, err
@@ -57,10 +56,10 @@ func (s *Store) share(ctx context.Context, call *engine.Call, in *conclavev1.Sha
 	expires := call.Now.Unix() + cmp.Or(int64(in.TtlSeconds), int64(usualTTL/time.Second))
 	if len(giver.Token.GetCertificateSha256()) > 0 && called.Certificate.NotAfter.Unix() < expires {
 		expires = called.Certificate.NotAfter.Unix()
-		call.Warn("The share ends in %s, with the certificate that your token is bound to", span.String(time.Duration(expires-call.Now.Unix())*time.Second))
+		call.Warn("The share expires in %s, with the certificate that your token is bound to", span.String(time.Duration(expires-call.Now.Unix())*time.Second))
 	}
 	if last := endOf(giver.Home(tx).View, giver); last != 0 && last < expires {
-		call.Warn("The share ends with your token or certificate, which expires in %s unless it is renewed",
+		call.Warn("The share expires with your token or certificate, in %s unless that is renewed",
 			span.String(time.Duration(last-call.Now.Unix())*time.Second))
 	}
 	share := &peerv1.SharingRecord{With: in.With, Giver: giver.Record, GiverNamespace: giver.Namespace, From: called.From, Bond: called.Bond}
@@ -70,7 +69,7 @@ func (s *Store) share(ctx context.Context, call *engine.Call, in *conclavev1.Sha
 
 func checkWith(name string) error {
 	if name == "" {
-		return fault.New(fault.Invalid, "missing with: name who receives the secret")
+		return fault.New(fault.Invalid, "missing with: specify the recipient")
 	}
 	return engine.CheckLine("with", name, 1024)
 }
@@ -83,15 +82,15 @@ func (s *Store) checkSecret(v *state.View, giver *access.Caller, from string, ca
 		i = slices.IndexFunc(m.Engine.Routes, func(r engine.Route) bool { return isShareable(&r) })
 	}
 	if i < 0 {
-		return fault.New(fault.Invalid, "name one secret of a key-value mount, such as secret/app/db")
+		return fault.New(fault.Invalid, "specify one secret in a KV mount, such as secret/app/db")
 	}
 	t := mount.Target{Namespace: v.Namespace(), Mount: m, Route: &m.Engine.Routes[i], Rest: rest}
 	q := policy.Question{Path: strings.TrimSuffix(call.Path, rest) + t.Route.Path(rest), Capability: policy.Read, Now: call.Now}
 	if allowed, err := mayRead(v, giver, from, t, q); err != nil || !allowed {
-		return cmp.Or(err, error(fault.New(fault.Denied, "permission denied: sharing a secret takes the capability read on %s", from+q.Path)))
+		return cmp.Or(err, error(fault.New(fault.Denied, "permission denied: sharing a secret requires the read capability on %s", from+q.Path)))
 	}
 	if v.RevisionOf(m.Prefix+t.Route.Reveals.Record+rest) == 0 {
-		return fault.New(fault.NotFound, "there is no secret at this path; name one as for 'conclave kv get', and no folder")
+		return fault.New(fault.NotFound, "there is no secret at this path; specify a single secret as for 'conclave kv get', not a directory")
 	}
 	return nil
 }
@@ -128,7 +127,7 @@ func (s *Store) unshare(_ context.Context, call *engine.Call, in *conclavev1.Uns
 		}
 	}
 	if !tx.Changed() {
-		call.Warn("The secret was not shared with anybody of this name")
+		call.Warn("The secret was not shared with this recipient")
 	}
 	return new(conclavev1.Nothing), nil
 }

@@ -17,7 +17,7 @@ const (
 )
 
 var (
-	errFull   = fault.New(fault.Exhausted, "the disks of too many nodes are full: make room and run the restore again; 'conclave operator status' names the disks")
+	errFull   = fault.New(fault.Exhausted, "the disks of too many nodes are full: free space and run the restore again; see 'conclave operator status'")
 	errClosed = fault.New(fault.Precondition, "a namespace was sealed or deleted during the restore; run the restore again")
 )
 

@@ -18,7 +18,7 @@ func (b *restoration) credentials(ctx context.Context, root *namespace) error {
 		return err
 	}
 	if b.out.Own || hold.Of(now) == nil {
-		return fault.New(fault.Precondition, "credentials are taken from a snapshot only after a restore into a new cluster, until an operator confirms it")
+		return fault.New(fault.Precondition, "credentials can be imported from a snapshot only after a restore into a new cluster and before an operator confirms it")
 	}
 	if err := walk(ctx, root, credentials{b}); err != nil {
 		return err

@@ -69,7 +69,7 @@ func (m *merger) descend(_ context.Context, parent *namespace, name string, reco
 		return nil, nil
 	}
 	var child *namespace
-	why := "the namespace is deleted, sealed or locked now, and stays so"
+	why := "the namespace is currently deleted, sealed or locked, and is left unchanged"
 	if now, err := m.at(path); err == nil && now.Namespace() == record.Id {
 		above, _ := now.Above()
 		if child, err = parent.child(name, record, above); err != nil {
@@ -175,7 +175,7 @@ func (m *merger) decide(tx *state.Tx, t *target, path string, saved *engine.Reco
 	case d.Rotated && !named:
 		return actionSkip, "it was rotated since, so its target may reject the old value; 'conclave kv restore' restores it"
 	case d.Replaces && m.request.MissingOnly:
-		return actionSkip, "it keeps one version, so its deleted value would be lost; use 'conclave kv undelete' or 'conclave kv restore'"
+		return actionSkip, "it keeps only one version, so its deleted value would be lost; use 'conclave kv undelete' or 'conclave kv restore'"
 	case reason != "" && !named:
 		return actionSkip, reason + "; 'conclave kv restore' restores it"
 	case d.Replaces:

@@ -42,7 +42,7 @@ func (b *restoration) rebuilder() *rebuilder {
 
 // rebuild restores a whole snapshot into an empty cluster, which is held from the first write on.
 func (b *restoration) rebuild(ctx context.Context, file *snapfile.Summary, root *namespace) error {
-	why := fmt.Sprintf("%s has restored the snapshot of %s from the cluster %s", b.request.By, file.Made.UTC().Format("2006-01-02 15:04 UTC"), file.Cluster)
+	why := fmt.Sprintf("%s restored the snapshot of %s from the cluster %s", b.request.By, file.Made.UTC().Format("2006-01-02 15:04 UTC"), file.Cluster)
 	if !b.request.Verify {
 		if err := b.begin(ctx, file.Sum, why); err != nil {
 			return err
@@ -85,13 +85,13 @@ func (s *Store) begin(ctx context.Context, sum []byte, why string) error {
 		case there && slices.Equal(mark.Value, sum):
 			return nil
 		case there:
-			return fault.New(fault.Precondition, "the restore of another snapshot was interrupted; finish that restore, or begin with a new cluster")
+			return fault.New(fault.Precondition, "the restore of another snapshot was interrupted; finish that restore, or start over with a new cluster")
 		}
 		if what := s.Holds(tx.View); what != "" {
-			return fault.New(fault.Precondition, "this cluster has %s already, and the snapshot is of another cluster; restore it into a new cluster, see 'conclave operator init'", what)
+			return fault.New(fault.Precondition, "this cluster already has %s, and the snapshot is from another cluster; restore it into a new cluster (see 'conclave operator init')", what)
 		}
 		tx.Put(hold.Restoring, &engine.Record{Value: sum})
-		return hold.Put(tx, why, s.Host.Node().Now(), "the restore was interrupted: run it again, or begin with a new cluster")
+		return hold.Put(tx, why, s.Host.Node().Now(), "the restore was interrupted: run it again, or start over with a new cluster")
 	})
 }
 
@@ -121,7 +121,7 @@ func (r *rebuilder) noteOrders(root *namespace) error {
 	table, err := read(root, cutoff.TablePath, new(peerv1.CutoffTable))
 	for _, c := range table.Cutoffs {
 		if len(c.Actions) > 0 {
-			r.out.Notes = append(r.out.Notes, fmt.Sprintf("the break-glass order %s (%s: %s) was in force and is not restored: give it again before you confirm",
+			r.out.Notes = append(r.out.Notes, fmt.Sprintf("the break-glass order %s (%s: %s) was in force and is not restored: propose it again before you confirm",
 				c.Order, strings.Join(c.Actions, ", "), strings.Join(c.Selector, " ")))
 		}
 	}

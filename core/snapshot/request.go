@@ -61,11 +61,11 @@ func (r *Request) selects() bool {
 func (r *Request) check() error {
 	switch {
 	case r.Preview && !r.Verify:
-		return fault.New(fault.Invalid, "preview needs verify, so that nothing is changed")
+		return fault.New(fault.Invalid, "preview requires verify, so that nothing is changed")
 	case r.Secret != "" && r.Credentials, r.selects() && (r.Secret != "" || r.Credentials):
 		return fault.New(fault.Invalid, "restore either one secret, or credentials, or a selection of mounts and secrets")
 	case r.Mount != "" && engine.CheckPath(r.Mount) != nil, r.OnlyNamespace != "" && engine.CheckPlainPath(r.OnlyNamespace) != nil:
-		return fault.New(fault.Invalid, "a mount or namespace is written like team/api, without a slash at either end")
+		return fault.New(fault.Invalid, "a mount or namespace must be a path like team/api, without a leading or trailing slash")
 	}
 	return nil
 }

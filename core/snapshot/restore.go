@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	errForeign = fault.New(fault.Precondition, "the snapshot is of another cluster and needs key shares of that cluster: 'conclave operator snapshot restore FILE' asks for them")
+	errForeign = fault.New(fault.Precondition, "the snapshot is from another cluster and requires that cluster's key shares: 'conclave operator snapshot restore FILE' prompts for them")
 	errRetired = fault.New(fault.Precondition, "the snapshot is authenticated by keys that the cluster has retired, for example by a rekey, so a holder of old key shares could have forged it; "+
 		"if you trust where it was kept, add --allow-retired-keys, or -force with Vault's CLI")
 	errSelection = fault.New(fault.Precondition, "--mount, --only-namespace, --missing-only and --include-destroyed apply only to a snapshot of this cluster; "+
@@ -162,12 +162,12 @@ func (b *restoration) engineOf(n *namespace, e *peerv1.MountTable_Entry) *engine
 		engines = b.Mounts.Methods
 	}
 	if engines[e.Mount.Type] == nil {
-		b.leave(n.path+e.Mount.Path, "this version has no mounts of the type "+e.Mount.Type)
+		b.leave(n.path+e.Mount.Path, "this version does not support mounts of the type "+e.Mount.Type)
 	}
 	return engines[e.Mount.Type]
 }
 
-const unknownKind = "this version does not know some of its records; restore with the version that saved the snapshot"
+const unknownKind = "this version does not support some of its records; restore with the version that saved the snapshot"
 
 // ruleFor returns what is declared for a record of a mount. It reports a record without a kind.
 func (b *restoration) ruleFor(t *target, e *entry) engine.OnRestore {

@@ -30,7 +30,7 @@ func (r *rebuilder) noteSealed(path string, record *peerv1.NamespaceRecord) {
 	r.out.SealedNamespaces = append(r.out.SealedNamespaces, path)
 	if slices.ContainsFunc(r.request.Changes, func(c *conclavev1.SnapshotChange) bool { return within(c.Namespace, path) }) {
 		record.Locked = true
-		r.out.Notes = append(r.out.Notes, "the sealed namespace "+path+" was changed since, and is locked: 'conclave namespace unlock' serves it with the permissions of the snapshot")
+		r.out.Notes = append(r.out.Notes, "the sealed namespace "+path+" changed after the snapshot and is locked: 'conclave namespace unlock' unlocks it with the permissions from the snapshot")
 	}
 }
 
@@ -183,7 +183,7 @@ func stillParked(tx *state.Tx, parent, id string) error {
 	}
 	holders, err := state.Read(tx.In(above), state.SealsPrefix+id, new(peerv1.NamespaceSealRecord))
 	if err == nil && holders.Restored == nil {
-		err = fault.New(fault.Precondition, "the namespace was unsealed or deleted meanwhile")
+		err = fault.New(fault.Precondition, "the namespace was unsealed or deleted during the operation")
 	}
 	return err
 }

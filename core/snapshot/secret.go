@@ -101,7 +101,7 @@ func (b *restoration) mountOf(n *namespace, path string) (entry *peerv1.MountTab
 			return e, rest, nil
 		}
 	}
-	return nil, "", fault.New(fault.NotFound, "the snapshot has no mount that %s could lie in", path)
+	return nil, "", fault.New(fault.NotFound, "the snapshot has no mount that contains %s", path)
 }
 
 // targetOf returns the mount that is now at the path of a saved one.
@@ -112,7 +112,7 @@ func (b *restoration) targetOf(n *namespace, saved *peerv1.MountTable_Entry, pat
 	}
 	m, inside := b.Mounts.Of(now, b.request.Secret)
 	if m == nil || !m.Secrets() || !m.Engine.Reads(saved.Mount.Type) || inside != path {
-		return nil, fault.New(fault.Precondition, "there is no mount %s of the type %s now; 'conclave mount enable' makes one", saved.Mount.Path, saved.Mount.Type)
+		return nil, fault.New(fault.Precondition, "there is no mount %s of the type %s now; create it with 'conclave mount enable'", saved.Mount.Path, saved.Mount.Type)
 	}
 	if k := m.Engine.Records.Of(path); k == nil || k.Restore != engine.RestoreSecret {
 		return nil, fault.New(fault.Precondition, "%s is not a stored secret, and is restored only with its mount", b.request.Secret)

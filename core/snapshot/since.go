@@ -17,7 +17,7 @@ import (
 // since disables the entities and removes the roles and users that were changed since.
 func (b *restoration) since(ctx context.Context) error {
 	if len(b.request.Changes) == 0 {
-		b.out.Notes = append(b.out.Notes, "permissions are those of the snapshot: what has changed since was not looked up, see 'conclave operator snapshot restore --audit'")
+		b.out.Notes = append(b.out.Notes, "access revoked after the snapshot is valid again: use 'conclave operator snapshot restore --audit' to reapply those revocations")
 	}
 	for _, c := range b.request.Changes {
 		if slices.ContainsFunc(b.out.SealedNamespaces, func(sealed string) bool { return within(c.Namespace, sealed) }) {
@@ -48,13 +48,13 @@ func (b *restoration) undo(ctx context.Context, c *conclavev1.SnapshotChange) (n
 	case kind == "identity" && strings.HasPrefix(rest, "entity"):
 		return b.disable(ctx, c, strings.Split(rest, "/"))
 	case kind == "identity" && strings.HasPrefix(rest, "group"):
-		return c.Path + " was changed since: look at its members", nil
+		return c.Path + " changed after the snapshot: review its members", nil
 	case kind == "auth":
 		return b.remove(ctx, c)
 	case strings.HasPrefix(c.Path, "sys/auth/") && engine.Verb(c.Verb) == engine.Delete:
-		return b.try(ctx, c, c.Path, "was disabled since, and is so again")
+		return b.try(ctx, c, c.Path, "was disabled after the snapshot and is disabled again")
 	case kind == "sys" && rest != "":
-		return c.Path + " was changed since: the snapshot has it as it was", nil
+		return c.Path + " changed after the snapshot and is restored to its earlier state", nil
 	}
 	return "", nil
 }
@@ -62,7 +62,7 @@ func (b *restoration) undo(ctx context.Context, c *conclavev1.SnapshotChange) (n
 // disable disables the entities that a change is about.
 func (b *restoration) disable(ctx context.Context, c *conclavev1.SnapshotChange, path []string) (string, error) {
 	if c.Path == "identity/entity/merge" {
-		return c.Path + " was called since: look at the entities, which the snapshot has as they were before", nil
+		return c.Path + " was used after the snapshot: review the entities, which are restored to their earlier state", nil
 	}
 	named := c.Named
 	if path[0] == "entity" && len(path) > 2 {
@@ -85,11 +85,11 @@ func (b *restoration) disable(ctx context.Context, c *conclavev1.SnapshotChange,
 	}
 	switch {
 	case len(named) == 0: // audit records have no lists
-		return c.Path + " was called since: look at the entities", nil
+		return c.Path + " was used after the snapshot: review the entities", nil
 	case len(found) == 0: // made since
 		return "", nil
 	}
-	return "the entity " + strings.Join(access.Sorted(found), ", ") + " was changed since, and is disabled: 'conclave write identity/entity/id/ID disabled=false' enables it", nil
+	return "the entity " + strings.Join(access.Sorted(found), ", ") + " changed after the snapshot and is disabled: enable it with 'conclave write identity/entity/id/ID disabled=false'", nil
 }
 
 // remove removes the role or user of an auth method that a change is about.
@@ -113,9 +113,9 @@ func (b *restoration) remove(ctx context.Context, c *conclavev1.SnapshotChange) 
 		len(parts) > 2 && slices.Contains([]string{"secret-id", "custom-secret-id", "secret-id-accessor"}, parts[2]): // as these have
 		return "", nil
 	case len(parts) < 2:
-		return c.Path + " was changed since: the snapshot has it as it was", nil
+		return c.Path + " changed after the snapshot and is restored to its earlier state", nil
 	}
-	return b.try(ctx, c, strings.TrimSuffix(c.Path, rest)+parts[0]+"/"+parts[1], "was changed since, and is left out")
+	return b.try(ctx, c, strings.TrimSuffix(c.Path, rest)+parts[0]+"/"+parts[1], "changed after the snapshot and is not restored")
 }
 
 // try deletes what is at a path.
@@ -125,7 +125,7 @@ func (b *restoration) try(ctx context.Context, c *conclavev1.SnapshotChange, pat
 	}
 	err := b.request.Do(ctx, c.Namespace, engine.Delete, path, new(conclavev1.CallRequest), nil)
 	if fault.Is(err, fault.NotFound) || fault.Is(err, fault.Unimplemented) {
-		return path + " was changed since: the snapshot has it as it was", nil
+		return path + " changed after the snapshot and is restored to its earlier state", nil
 	}
 	return path + " " + done, err
 }

@@ -76,7 +76,7 @@ func (s *Store) Domain() domain.Domain {
 		return &conclavev1.SnapshotPermit{Name: access.CallerOf(ctx).Name}, nil
 	}
 	return domain.Domain{Answer: s.answer, Sys: domain.ForOperators(
-		engine.Handle(engine.Read, "snapshot/save", "save the state to an archive", permit).InVault(engine.Vault{Also: inVault[:1]}),
+		engine.Handle(engine.Read, "snapshot/save", "save a snapshot", permit).InVault(engine.Vault{Also: inVault[:1]}),
 		engine.Handle(engine.Write, "snapshot/verify", "verify a snapshot", permit),
 		engine.Handle(engine.Write, "snapshot/restore", "restore from a snapshot", permit).InVault(engine.Vault{Also: inVault}),
 	)}

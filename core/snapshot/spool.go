@@ -62,7 +62,7 @@ func newSpool(scratch Scratch) (*spool, error) {
 }
 
 func spoolError(err error) error {
-	return fault.Wrap(err, fault.Exhausted, "the node cannot store the snapshot while it reads it: make room in its data directory, and try again")
+	return fault.Wrap(err, fault.Exhausted, "the node cannot buffer the snapshot: free space in its data directory, and try again")
 }
 
 func (s *spool) close() { _ = s.file.Close() }

@@ -28,7 +28,7 @@ func ParseBound(header, text string) (time.Duration, error) {
 	}
 	bound, err := time.ParseDuration(text)
 	if err != nil || bound < 0 || bound > policy.MaxStale {
-		return 0, fault.New(fault.Invalid, "%s is a duration of at most 1h, such as 5s or 10m", header)
+		return 0, fault.New(fault.Invalid, "%s must be a duration of at most 1h, such as 5s or 10m", header)
 	}
 	return bound, nil
 }
@@ -93,8 +93,8 @@ func (a *Attempt) Permit(acl *policy.ACL, q *policy.Question) {
 }
 
 var (
-	errNoRight = fault.New(fault.Denied, `no policy gives the capability "stale" on this path`)
-	errLeaders = fault.New(fault.Unavailable, "the call changes something, or only the leader can answer it")
+	errNoRight = fault.New(fault.Denied, `no policy grants the capability "stale" on this path`)
+	errLeaders = fault.New(fault.Unavailable, "the request is a write or must be served by the leader")
 )
 
 // Admit returns nil if an operation may run. Denial is the result of its authorisation, and leaders
@@ -147,7 +147,7 @@ func (a *Attempt) Explain(err error) error {
 		return err
 	}
 	a.failed = true
-	why := `it needs a valid identity with the capability "stale" on the path, and a call that changes nothing`
+	why := `it requires a read-only request and a valid identity with the capability "stale" on the path`
 	if a.told != nil {
 		why = fault.From(a.told).Msg
 	}

@@ -26,12 +26,12 @@ const (
 
 // Why a namespace is closed.
 var (
-	ErrNamespaceSealed   = fault.New(fault.Sealed, "the namespace is sealed; the holders of its shares open it with 'conclave namespace unseal'")
-	ErrNamespaceOpening  = fault.New(fault.Unavailable, "the namespace was unsealed, and this node is still reading its records; try again in a moment")
-	errNamespaceLocked   = fault.New(fault.Precondition, "the namespace is locked; who may operate the one above it unlocks it with 'conclave namespace unlock'")
-	errNamespaceSealing  = fault.New(fault.Sealed, "the namespace is being sealed: nobody is served any more, and its keys go once its leases are taken back")
-	errNamespaceDeleting = fault.New(fault.Precondition, "the namespace is being deleted: nobody is served any more, and its keys go once its leases are taken back")
-	errNamespace         = fault.New(fault.NotFound, "there is no such namespace, or it is not for you")
+	ErrNamespaceSealed   = fault.New(fault.Sealed, "the namespace is sealed; its key holders can unseal it with 'conclave namespace unseal'")
+	ErrNamespaceOpening  = fault.New(fault.Unavailable, "the namespace was unsealed, and this node is still loading it; try again in a moment")
+	errNamespaceLocked   = fault.New(fault.Precondition, "the namespace is locked; an operator of its parent can unlock it with 'conclave namespace unlock'")
+	errNamespaceSealing  = fault.New(fault.Sealed, "the namespace is being sealed: it serves no requests, and its keys are removed after its leases are revoked")
+	errNamespaceDeleting = fault.New(fault.Precondition, "the namespace is being deleted: it serves no requests, and its keys are removed after its leases are revoked")
+	errNamespace         = fault.New(fault.NotFound, "there is no such namespace, or you have no access to it")
 )
 
 // Within finds a namespace by its path from the root.
@@ -92,7 +92,7 @@ func (v *View) Path() (string, error) {
 			return strings.TrimPrefix(way+"/"+strings.TrimPrefix(path, NamespacesPrefix), "/"), err
 		}
 	}
-	return "", fault.New(fault.NotFound, "the namespace was deleted meanwhile")
+	return "", fault.New(fault.NotFound, "the namespace was deleted during the request")
 }
 
 // View is the namespace of the request. Without one that serves it is empty, and refuses what an

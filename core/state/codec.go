@@ -14,7 +14,7 @@ import (
 // with strings as length and bytes, numbers as varints, and the value as everything that is left.
 const format = 1
 
-var errRecord = errors.New("a sealed record does not decode: it was written by a newer version, or its bytes are damaged")
+var errRecord = errors.New("cannot decode an encrypted record: it was written by a newer version or is damaged")
 
 func encode(path string, r *engine.Record) []byte {
 	x := &r.Index

@@ -210,7 +210,7 @@ func (o *opener) describe(it *item) (whole string, err error) {
 	}
 	plain, err := it.home.appendOpen(o.room, it.name, it.sealed)
 	if err != nil {
-		return "", fmt.Errorf("open a record at revision %d: %w", it.revision, err)
+		return "", fmt.Errorf("decrypt a record at revision %d: %w", it.revision, err)
 	}
 	defer secret.Wipe(plain)
 	path, r, err := decode(plain)

@@ -83,7 +83,7 @@ func (f *Feed) Holds(after engine.Revision) error {
 
 func (f *Feed) holds(after engine.Revision) error {
 	if after.Epoch != f.epoch || after.Index < f.floor {
-		return fault.New(fault.OutOfRange, "the changes after this revision are no longer held; list again and watch from the revision of the listing")
+		return fault.New(fault.OutOfRange, "the changes after this revision are no longer available; list again and watch from the revision of the listing")
 	}
 	return nil
 }

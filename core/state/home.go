@@ -114,7 +114,7 @@ func (v *View) Unseal(purpose keyring.Purpose, value []byte) ([]byte, bool) {
 	return plain, err == nil
 }
 
-var errID = errors.New("the id of a namespace has 24 hexadecimal digits")
+var errID = errors.New("a namespace ID must have 24 hexadecimal digits")
 
 // SealsPrefix is where a namespace keeps what opens the sealed namespaces in it, by their ids. As
 // long as one is sealed, the description in the index of its record lists, by spaces, the ids of

@@ -84,7 +84,7 @@ func Unsealed(s *fsm.State) (*View, error) {
 var SealOrder = fsm.Open(OpenSealed)
 
 // ErrSealed is the answer of a sealed node.
-var ErrSealed = fault.New(fault.Sealed, "the node is sealed; operators open the cluster with 'conclave operator unseal'")
+var ErrSealed = fault.New(fault.Sealed, "the node is sealed; unseal the cluster with 'conclave operator unseal'")
 
 // ClusterName is for people. Vault makes one up, too.
 func ClusterName(id string) string { return "conclave-" + id[:min(8, len(id))] }

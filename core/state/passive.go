@@ -52,9 +52,9 @@ func (v *View) Passive() error {
 	return nil
 }
 
-var errFrozen = fault.New(fault.Unavailable, "the cluster is taking over the keys of its primary; try again in a moment")
+var errFrozen = fault.New(fault.Unavailable, "the cluster is adopting the keys of its primary; try again in a moment")
 
-var errNowhere = fault.New(fault.Internal, "nothing can be written in a namespace that does not serve")
+var errNowhere = fault.New(fault.Internal, "cannot write to a namespace that is not serving requests")
 
 // Refused returns why the transaction cannot commit, nil if it can. Only the primary changes what
 // is replicated.

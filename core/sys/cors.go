@@ -30,9 +30,9 @@ var headerName = regexp.MustCompile(`^[\w-]{1,128}$`)
 
 func corsRoutes() []engine.Route {
 	return domain.ForOperators(
-		engine.Handle(engine.Read, "config/cors", "read which web pages may call the cluster", readCORS).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "config/cors", "let web pages of some origins call the cluster", writeCORS),
-		engine.Handle(engine.Delete, "config/cors", "let no web page call the cluster", deleteCORS),
+		engine.Handle(engine.Read, "config/cors", "read the CORS configuration", readCORS).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "config/cors", "enable CORS for a list of origins", writeCORS),
+		engine.Handle(engine.Delete, "config/cors", "disable CORS", deleteCORS),
 	)
 }
 
@@ -79,19 +79,19 @@ func writeCORS(_ context.Context, call *engine.Call, in *conclavev1.CorsConfig) 
 	case n > 1 && slices.Contains(in.AllowedOrigins, "*"):
 		return nil, fault.New(fault.Invalid, `to allow all origins, "*" must be the only value of allowed_origins`)
 	case max(n, len(in.AllowedHeaders)) > maxCORS:
-		return nil, fault.New(fault.Invalid, "allowed_origins and allowed_headers have at most %d values each", maxCORS)
+		return nil, fault.New(fault.Invalid, "allowed_origins and allowed_headers can have at most %d values each", maxCORS)
 	}
 	c := new(conclavev1.CorsConfig)
 	for i, given := range in.AllowedOrigins {
 		origin, ok := originOf(given)
 		if !ok {
-			return nil, fault.New(fault.Invalid, "value %d of allowed_origins is no origin such as https://tools.example.com: it has a scheme and a host, and no path or wildcard", i+1)
+			return nil, fault.New(fault.Invalid, "value %d of allowed_origins is not an origin such as https://tools.example.com: it must have a scheme and a host, and no path or wildcard", i+1)
 		}
 		c.AllowedOrigins = append(c.AllowedOrigins, origin)
 	}
 	for i, name := range in.AllowedHeaders {
 		if !headerName.MatchString(name) {
-			return nil, fault.New(fault.Invalid, "value %d of allowed_headers is no name of a header, such as X-Trace-Id", i+1)
+			return nil, fault.New(fault.Invalid, "value %d of allowed_headers is not a header name such as X-Trace-Id", i+1)
 		}
 		if !slices.ContainsFunc(apiHeaders, func(h string) bool { return strings.EqualFold(h, name) }) {
 			c.AllowedHeaders = append(c.AllowedHeaders, name)

@@ -32,7 +32,7 @@ func (s *Store) help(ctx context.Context, call *engine.Call, _ *conclavev1.Nothi
 		return nil, access.ErrAnonymous
 	}
 	if call.Path == "" {
-		return nil, fault.New(fault.Invalid, "name the path to describe, such as secret or sys/mounts")
+		return nil, fault.New(fault.Invalid, "specify the path to describe, such as secret or sys/mounts")
 	}
 	m, rest := s.mounts.Of(v, call.Path)
 	at := strings.TrimSuffix(strings.TrimSuffix(call.Path, rest), "/")

@@ -52,22 +52,22 @@ type Config struct {
 func (s *Store) aboutRoutes() []engine.Route {
 	routes := []engine.Route{
 		engine.Handle(engine.Read, "metrics", "read this node's metrics", s.metrics),
-		engine.Handle(engine.Read, "host-info", "describe the machine of this node", s.hostInfo),
-		engine.Handle(engine.List, "version-history", "list the versions of Vault's API that the cluster has spoken", s.versionHistory),
-		engine.Handle(engine.Read, "config/state/sanitized", "read the settings of this node that are no secret", s.sanitizedConfig),
-		engine.Handle(engine.Read, "audit", "list what the audit records are written to", s.listAudit).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "audit-hash/*", "hash a value as audit records do, to find it there", s.auditHash).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Read, "plugins/catalog", "list the kinds of engines and auth methods", s.listKinds),
-		engine.Handle(engine.List, "plugins/catalog/+", "list the kinds of engines or auth methods", s.listKindsOf),
-		engine.Handle(engine.Read, "plugins/catalog/*", "describe a kind of engine or auth method", s.readKind),
+		engine.Handle(engine.Read, "host-info", "read this node's host information", s.hostInfo),
+		engine.Handle(engine.List, "version-history", "list the Vault API versions that the cluster has reported", s.versionHistory),
+		engine.Handle(engine.Read, "config/state/sanitized", "read this node's sanitized configuration", s.sanitizedConfig),
+		engine.Handle(engine.Read, "audit", "list audit devices", s.listAudit).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "audit-hash/*", "hash a value as the audit log does", s.auditHash).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Read, "plugins/catalog", "list the built-in secrets engines and auth methods", s.listKinds),
+		engine.Handle(engine.List, "plugins/catalog/+", "list the built-in plugins of one type", s.listKindsOf),
+		engine.Handle(engine.Read, "plugins/catalog/*", "read a built-in plugin", s.readKind),
 	}
 	for i := range routes {
 		routes[i].RootNamespace = true
 		routes[i].Sudo = routes[i].Pattern == "audit"
 	}
-	api := engine.Handle(engine.Read, "internal/specs/openapi", "describe the API in OpenAPI, as far as the caller may use it", s.openAPI)
-	replicas := engine.Handle(engine.Read, "replication/status", "tell whether the cluster has a follower or is one", s.replication)
-	version := engine.Handle(engine.Read, "internal/ui/version", "tell whose API this is", s.version)
+	api := engine.Handle(engine.Read, "internal/specs/openapi", "generate an OpenAPI document for the paths that the caller may use", s.openAPI)
+	replicas := engine.Handle(engine.Read, "replication/status", "read the replication status", s.replication)
+	version := engine.Handle(engine.Read, "internal/ui/version", "identify the server product", s.version)
 	api.Open, replicas.Open, version.Open = true, true, true
 	return append(routes, api, replicas, version, s.helpRoute(),
 		engine.Handle(engine.Read, "internal/counters/entities", "count the entities", count("entities", identity.EntitiesPrefix)),
@@ -184,7 +184,7 @@ func (s *Store) listKinds(context.Context, *engine.Call, *conclavev1.Nothing) (*
 func (s *Store) listKindsOf(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
 	names, ok := s.kinds()[call.Path]
 	if !ok {
-		return nil, fault.New(fault.Invalid, "there are the kinds auth, secret and database")
+		return nil, fault.New(fault.Invalid, "the plugin type must be auth, secret or database")
 	}
 	return engine.PageOfNames(in, names), nil
 }
@@ -192,7 +192,7 @@ func (s *Store) listKindsOf(_ context.Context, call *engine.Call, in *conclavev1
 func (s *Store) readKind(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {
 	of, name, _ := strings.Cut(call.Path, "/")
 	if !slices.Contains(s.kinds()[of], name) {
-		return nil, fault.New(fault.NotFound, "there is nothing of this kind; 'conclave read sys/plugins/catalog' shows what there is")
+		return nil, fault.New(fault.NotFound, "there is no such plugin; see 'conclave read sys/plugins/catalog'")
 	}
 	return engine.JSON(struct {
 		Args    []string `json:"args"`
@@ -212,8 +212,8 @@ func (s *Store) Domain() domain.Domain {
 	seal.Unmetered = true
 	cluster := domain.ForOperators(
 		seal,
-		engine.Handle(engine.Write, "leader", "hand leadership over", s.transfer).Freeing().InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "step-down"}}}),
-		engine.Handle(engine.Write, "time", "set the time of the cluster back to that of its clocks", s.setTimeBack).Freeing(),
+		engine.Handle(engine.Write, "leader", "transfer leadership", s.transfer).Freeing().InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "step-down"}}}),
+		engine.Handle(engine.Write, "time", "set cluster time back to the node clocks", s.setTimeBack).Freeing(),
 	)
 	return domain.Domain{Records: recordKinds, Sys: slices.Concat(cluster, corsRoutes(), s.toolRoutes(), s.aboutRoutes())}
 }

@@ -39,9 +39,9 @@ func (s *Store) setTimeBack(_ context.Context, call *engine.Call, _ *conclavev1.
 	by, tx := s.host.Node().Ahead().Truncate(time.Second), state.Whole(call.Tx)
 	switch {
 	case by < time.Second:
-		return nil, fault.New(fault.Precondition, "the time of the cluster is that of its clocks already; if both are wrong, set the clocks of the nodes right first (NTP)")
+		return nil, fault.New(fault.Precondition, "cluster time already matches the node clocks; if both are wrong, correct the node clocks first (NTP)")
 	case state.FormatOf(tx.View) < 2:
-		return nil, fault.New(fault.Precondition, "a node of an earlier version would not take part; upgrade all nodes first")
+		return nil, fault.New(fault.Precondition, "some nodes run an older version that does not support this operation; upgrade all nodes first")
 	}
 	tx.SetBack(by)
 	return engine.JSON(struct {

@@ -20,7 +20,7 @@ import (
 // metrics answers in the format of Prometheus, or with gauges, counters and samples as JSON.
 func (s *Store) metrics(_ context.Context, call *engine.Call, in *conclavev1.MetricsRequest) (*conclavev1.Document, error) {
 	if s.cfg.Metrics == nil {
-		return nil, fault.New(fault.NotFound, "this node keeps no metrics")
+		return nil, fault.New(fault.NotFound, "this node does not collect metrics")
 	}
 	families, err := s.cfg.Metrics.Gather()
 	if err != nil {
@@ -91,7 +91,7 @@ func (s *Store) hostInfo(_ context.Context, call *engine.Call, _ *conclavev1.Not
 	out := map[string]any{"timestamp": call.Now.UTC().Format(time.RFC3339Nano)}
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Unavailable, "this node cannot look at its machine")
+		return nil, fault.Wrap(err, fault.Unavailable, "this node cannot read its host information")
 	}
 	if all, err := proc.CPUInfo(); err == nil {
 		var cpus []map[string]any

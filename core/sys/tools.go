@@ -28,8 +28,8 @@ var hashes = map[string]func() hash.Hash{
 
 func (s *Store) toolRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, "tools/random/*", "make random bytes, at tools/random/SOURCE/BYTES", makeRandom),
-		engine.Handle(engine.Write, "tools/hash/*", "hash what is given, at tools/hash/ALGORITHM", makeHash),
+		engine.Handle(engine.Write, "tools/random/*", "generate random bytes, at tools/random/SOURCE/BYTES", makeRandom),
+		engine.Handle(engine.Write, "tools/hash/*", "hash the input, at tools/hash/ALGORITHM", makeHash),
 	}
 }
 
@@ -45,13 +45,13 @@ func makeRandom(_ context.Context, call *engine.Call, in *conclavev1.RandomReque
 	switch in.Source {
 	case "", "platform", "seal", "all":
 	default:
-		return nil, fault.New(fault.Invalid, "the source is platform, seal or all")
+		return nil, fault.New(fault.Invalid, "the source must be platform, seal or all")
 	}
 	if n == 0 {
 		n = 32
 	}
 	if n > maxRandom {
-		return nil, fault.New(fault.Invalid, "this gives up to %d bytes at once", maxRandom)
+		return nil, fault.New(fault.Invalid, "at most %d bytes can be generated per request", maxRandom)
 	}
 	b := make([]byte, n)
 	_, _ = rand.Read(b)
@@ -76,7 +76,7 @@ func makeHash(_ context.Context, call *engine.Call, in *conclavev1.HashRequest) 
 	}
 	use := hashes[algorithm]
 	if use == nil {
-		return nil, fault.New(fault.Invalid, "unsupported algorithm; there are sha2-224, sha2-256, sha2-384, sha2-512 and the same of sha3")
+		return nil, fault.New(fault.Invalid, "unsupported algorithm; valid algorithms: sha2-224, sha2-256, sha2-384, sha2-512 and their sha3 equivalents")
 	}
 	h := use()
 	_, _ = h.Write(b)
@@ -98,5 +98,5 @@ func written(b []byte, format, usual string) (string, error) {
 	case "base64":
 		return base64.StdEncoding.EncodeToString(b), nil
 	}
-	return "", fault.New(fault.Invalid, "the format is hex or base64")
+	return "", fault.New(fault.Invalid, "the format must be hex or base64")
 }

@@ -17,11 +17,11 @@ func Shred(ctx context.Context, host domain.Host) {
 	for done := uint64(0); sleep.About(ctx, time.Second); {
 		if r, ok := host.State().Get(fsm.Open(state.OpenShred)); ok && r.Revision != done {
 			if err := host.Node().Shred(r.Revision); err != nil {
-				host.Logger().Warn("the disk still has keys that were destroyed; trying again", "cause", fault.Detail(err))
+				host.Logger().Warn("destroyed keys are still on disk; retrying", "cause", fault.Detail(err))
 				continue
 			}
 			done = r.Revision
-			host.Logger().Info("keys that were destroyed are gone from the disk", "revision", done)
+			host.Logger().Info("destroyed keys were erased from disk", "revision", done)
 		}
 	}
 }

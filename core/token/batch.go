@@ -29,13 +29,13 @@ const (
 func (s *Store) issueBatch(tx *state.Tx, now time.Time, r *peerv1.TokenRecord, most time.Duration) (*conclavev1.LoginResponse, error) {
 	r.Renewable = false
 	if r.Uses > 0 || r.PeriodSeconds > 0 {
-		return nil, fault.New(fault.Invalid, "a batch token has neither a number of uses nor a period")
+		return nil, fault.New(fault.Invalid, "a batch token cannot have a use limit or a period")
 	}
 	if err := prepare(tx, now, r); err != nil {
 		return nil, err
 	}
 	if slices.Contains(r.Policies, access.Root) {
-		return nil, fault.New(fault.Invalid, "a batch token cannot have the policy root")
+		return nil, fault.New(fault.Invalid, "a batch token cannot have the root policy")
 	}
 	r.Expires = min(lifetime(r, r.TtlSeconds, most, now), now.Add(MaxTTL).Unix())
 	r.TtlSeconds = uint64(r.Expires - now.Unix())
@@ -45,7 +45,7 @@ func (s *Store) issueBatch(tx *state.Tx, now time.Time, r *peerv1.TokenRecord, m
 	}
 	token := BatchPrefix + base64.RawURLEncoding.EncodeToString(tx.View.Seal(keyring.BatchTokens, plain))
 	if len(token) > maxBatch {
-		return nil, fault.New(fault.Invalid, "the policies and metadata are too much for a batch token; use a service token")
+		return nil, fault.New(fault.Invalid, "the policies and metadata are too large for a batch token; use a service token")
 	}
 	out, err := s.describeLogin(tx, r, r.Expires, now)
 	if err != nil {

@@ -39,13 +39,13 @@ func checkChoice(v *state.View, id string, sudo, batch bool) error {
 	case !sudo:
 		return fault.New(fault.Invalid, "root or sudo privileges required to specify token id")
 	case v.Namespace() != "":
-		return fault.New(fault.Invalid, "the id of a token can be chosen in the root namespace alone")
+		return fault.New(fault.Invalid, "a custom token ID is allowed only in the root namespace")
 	case batch:
-		return fault.New(fault.Invalid, "the id of a batch token cannot be chosen")
+		return fault.New(fault.Invalid, "a batch token cannot have a custom ID")
 	case !choosable.MatchString(id) || isGenerated(id):
-		return fault.New(fault.Invalid, "the id of a token has up to 256 ASCII characters without spaces and dots, and does not begin like cvs_")
+		return fault.New(fault.Invalid, "a token ID must have at most 256 ASCII characters, no spaces or dots, and no reserved prefix such as cvs_")
 	case state.FormatOf(v) < 2: // an earlier version would neither accept nor revoke the token
-		return fault.New(fault.Precondition, "the id of a token can be chosen once all nodes are upgraded; until then leave it out")
+		return fault.New(fault.Precondition, "a custom token ID requires all nodes to be upgraded; until then, omit it")
 	}
 	return nil
 }

@@ -21,13 +21,13 @@ func (s *Store) confine(v *state.View, caller *access.Caller, r *peerv1.TokenRec
 		r.BoundCidrs = cidrs(caller.Bound)
 	}
 	if len(caller.Bound) > 0 && !narrower(r.BoundCidrs, caller.Bound) {
-		return fault.New(fault.Denied, "the token would work from networks from which its maker's does not; a token role can permit it")
+		return fault.New(fault.Denied, "the token would be valid from networks that its creator's token is not; use a token role to allow this")
 	}
 	if len(r.CertificateSha256) == 0 {
 		r.CertificateSha256 = caller.Certificate
 	}
 	if len(caller.Certificate) > 0 && !bytes.Equal(caller.Certificate, r.CertificateSha256) {
-		return fault.New(fault.Denied, "the token would work with another client certificate than its maker's; a token role can permit it")
+		return fault.New(fault.Denied, "the token would be bound to a different client certificate than its creator's token; use a token role to allow this")
 	}
 	if len(caller.Certificate) > 0 && caller.Namespace == v.Namespace() {
 		r.CertifiedBy = caller.Certifier
@@ -59,11 +59,11 @@ func (s *Store) confine(v *state.View, caller *access.Caller, r *peerv1.TokenRec
 	if by == nil {
 		return nil
 	}
-	how := "give it this policy, too"
+	how := "add this policy to the token"
 	if r.EntityId == "" && len(by.Templates()) > 0 {
-		how = "it would have no entity, which the rule speaks of, so do not make it an orphan"
+		how = "the rule depends on an entity, which an orphan lacks, so do not create an orphan"
 	}
-	return fault.New(fault.Denied, "%q (policy %s, line %d) allows less than the token could do without it: %s, or use a token role", by.Path, by.Policy, by.Line, how)
+	return fault.New(fault.Denied, "%q (policy %s, line %d) restricts the creator but would not restrict the token: %s, or use a token role", by.Path, by.Policy, by.Line, how)
 }
 
 // networks reads those of a token. What is none was refused, or will be.
@@ -110,5 +110,5 @@ func (s *Store) checkEntity(v *state.View, caller *access.Caller, r *peerv1.Toke
 	if by == nil {
 		return nil
 	}
-	return fault.New(fault.Denied, "%q (policy %s, line %d) speaks of the maker's entity, which the token would not have: leave the policy out, or make no orphan", by.Path, by.Policy, by.Line)
+	return fault.New(fault.Denied, "%q (policy %s, line %d) depends on the creator's entity, which the token would not have: omit the policy, or do not create an orphan", by.Path, by.Policy, by.Line)
 }

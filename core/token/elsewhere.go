@@ -9,7 +9,7 @@ import (
 // Vault's API takes "not found" for a revocation that has succeeded, so it must not be said of
 // tokens that live in another namespace than the one that was called.
 
-var errElsewhere = fault.New(fault.Invalid, "nothing was revoked: the token belongs to another namespace; name its namespace")
+var errElsewhere = fault.New(fault.Invalid, "nothing was revoked: the token belongs to another namespace; specify its namespace")
 
 // isElsewhere reports whether another namespace has a token. Callers learn nothing of those above
 // or beside their own.

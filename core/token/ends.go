@@ -90,7 +90,7 @@ func originAt(v *state.View, made string) (string, error) {
 	case i < 0 || v.Index(rolesPrefix+made[:i]) == nil: // "not found" would count as revoked
 		return "", fault.New(fault.Invalid, "nothing was revoked: %s", errNoRole.Msg)
 	case state.FormatOf(v) < 2: // an earlier version would go on to accept the tokens
-		return "", fault.New(fault.Precondition, "tokens are revoked by a path_suffix once all nodes are upgraded; revoke those of the whole role")
+		return "", fault.New(fault.Precondition, "revoking by path_suffix requires all nodes to be upgraded; revoke all tokens of the role instead")
 	}
 	return rolesPrefix + made[:i] + suffixSign + made[i+1:], nil
 }
@@ -113,12 +113,12 @@ func (s *Store) revokePrefix(_ context.Context, call *engine.Call, _ *conclavev1
 		if s.mounts.Covers(tx.View, mount.Auth+call.Path) { // such as auth/userpass/login/ann, whose tokens would go on after a success
 			kind = fault.Invalid
 		} else if s.hasMethodBelow(tx.View, mount.Auth+call.Path) {
-			return nil, fault.New(fault.Invalid, "nothing was revoked: the auth method is in a namespace below this one; name its namespace")
+			return nil, fault.New(fault.Invalid, "nothing was revoked: the auth method is in a child namespace; specify its namespace")
 		}
-		return nil, fault.New(kind, "there is no such auth method, or it has no such role or user; 'conclave read sys/auth' shows what there is")
+		return nil, fault.New(kind, "there is no such auth method, or it has no such role or user; see 'conclave read sys/auth'")
 	}
 	if stored != mount.Auth+call.Path { // policies have judged the path as it was written
-		return nil, fault.New(fault.Invalid, "write the name of the role as it is stored: %s", stored)
+		return nil, fault.New(fault.Invalid, "specify the role name exactly as it is stored: %s", stored)
 	}
 	end(tx, call.Now, m.Prefix+rest)
 	return new(conclavev1.RevokeTokenResponse), nil
@@ -228,7 +228,7 @@ func (s *Store) dead(v *state.View, now time.Time) (found []string) {
 }
 
 func tidyTokens(_ context.Context, call *engine.Call, _ *conclavev1.TokenRoleRequest) (*conclavev1.TokenRoleEmpty, error) {
-	call.Warn("There is nothing to start: tokens that have ended are removed by themselves")
+	call.Warn("No tidy operation is needed: expired tokens are removed automatically")
 	return new(conclavev1.TokenRoleEmpty), nil
 }
 

@@ -19,7 +19,7 @@ import (
 
 var (
 	ErrUnknown   = fault.New(fault.Unauthenticated, "the token is unknown, revoked or expired; log in again")
-	errNotStored = fault.New(fault.Precondition, "the caller has no token that is stored: a certificate, or a batch token, ends by itself or with what it was made with")
+	errNotStored = fault.New(fault.Precondition, "the caller has no stored token: this operation does not apply to certificates or batch tokens")
 	errNone      = fault.New(fault.NotFound, "bad token: there is no such token")
 )
 
@@ -28,9 +28,9 @@ func (s *Store) Find(tx *state.Tx, token, accessor string) (string, *peerv1.Toke
 	var path string
 	switch {
 	case token != "" && accessor != "", token == "" && accessor == "":
-		return "", nil, fault.New(fault.Invalid, "name one token, by itself or by its accessor")
+		return "", nil, fault.New(fault.Invalid, "specify exactly one token or accessor")
 	case strings.HasPrefix(token, BatchPrefix):
-		return "", nil, fault.New(fault.Invalid, "a batch token is stored nowhere: it ends with its time, its parent, its role or its auth method")
+		return "", nil, fault.New(fault.Invalid, "a batch token is not stored and cannot be revoked individually: it is valid until it expires or its parent, role or auth method is removed")
 	case token != "":
 		path = s.RecordOf(tx.View, token)
 	default:
@@ -49,7 +49,7 @@ func (s *Store) Find(tx *state.Tx, token, accessor string) (string, *peerv1.Toke
 func (s *Store) lookupSelf(ctx context.Context, call *engine.Call, _ *conclavev1.LookupTokenRequest) (*conclavev1.LookupTokenResponse, error) {
 	caller := access.CallerOf(ctx)
 	if caller.Token == nil {
-		return nil, fault.New(fault.Precondition, "the caller is known by a certificate and has no token")
+		return nil, fault.New(fault.Precondition, "the caller is authenticated by a certificate and has no token")
 	}
 	tx := caller.Home(state.Whole(call.Tx))
 	out, err := s.describeToken(tx.View, caller, call.Now)
@@ -148,30 +148,30 @@ func explainEnd(v *state.View, id *access.Caller, expires int64, now time.Time) 
 	var why []string
 	switch {
 	case expires == 0:
-		why = append(why, "It lives until it is revoked.")
+		why = append(why, "It is valid until it is revoked.")
 	case r.PeriodSeconds > 0 && r.Latest == 0 && r.Renewable:
-		why = append(why, fmt.Sprintf("It ends in %s unless it is renewed, which gives it another %s each time.", left(expires), span.String(time.Duration(r.PeriodSeconds)*time.Second)))
+		why = append(why, fmt.Sprintf("It expires in %s unless it is renewed. Each renewal resets its TTL to %s.", left(expires), span.String(time.Duration(r.PeriodSeconds)*time.Second)))
 	case !r.Renewable || expires == r.Latest:
-		why = append(why, fmt.Sprintf("It ends in %s and cannot be renewed beyond that.", left(expires)))
+		why = append(why, fmt.Sprintf("It expires in %s and cannot be renewed beyond that.", left(expires)))
 	default:
-		why = append(why, fmt.Sprintf("It ends in %s unless it is renewed, and in %s at the latest.", left(expires), left(r.Latest)))
+		why = append(why, fmt.Sprintf("It expires in %s unless it is renewed, and in %s at the latest.", left(expires), left(r.Latest)))
 	}
 	if r.Uses > 0 {
-		why = append(why, "It ends with its last use.")
+		why = append(why, "It is revoked after its last use.")
 	}
 	if id.Entity != nil && id.Entity.Disabled {
 		why = append(why, "It does not work while its entity is disabled.")
 	}
 	if id.Maker.IsDisabled() {
-		why = append(why, "It does not work while the entity of its maker is disabled.")
+		why = append(why, "It does not work while its creator's entity is disabled.")
 	}
 	if len(id.Parents) > 0 && !letGo(v, id.Parents[0]) {
-		why = append(why, "It ends with "+parentName(id.Parents[0])+".")
+		why = append(why, "It is revoked with "+parentName(id.Parents[0])+".")
 	}
 	if mount, role, _ := strings.Cut(id.Origin, "/"); role != "" {
-		why = append(why, fmt.Sprintf("It ends with the %s of %s.", strings.Replace(role, "/", " ", 1), r.Path))
+		why = append(why, fmt.Sprintf("It is revoked with the %s of %s.", strings.Replace(role, "/", " ", 1), r.Path))
 	} else if mount != "" && mount+"/" != created {
-		why = append(why, fmt.Sprintf("It ends with the auth method of %s.", r.Path))
+		why = append(why, fmt.Sprintf("It is revoked with the auth method of %s.", r.Path))
 	}
 	return strings.Join(why, " ")
 }
@@ -185,9 +185,9 @@ func letGo(v *state.View, parent string) bool {
 func parentName(record string) string {
 	if record = access.ParentRecord(record); access.IsCertificate(record) {
 		serial, _, _ := strings.Cut(strings.TrimPrefix(record, access.CertificatesPrefix), "/")
-		return "the certificate " + serial + ", which made it"
+		return "the certificate " + serial + ", which created it"
 	}
-	return "the token with the accessor " + AccessorOf(record) + ", which made it"
+	return "the token with the accessor " + AccessorOf(record) + ", which created it"
 }
 
 // accessorsPage is what a message of gRPC has room for.

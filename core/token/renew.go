@@ -89,7 +89,7 @@ func (s *Store) extend(ctx context.Context, tx *state.Tx, call *engine.Call, pat
 	return out, nil
 }
 
-var errChanged = fault.New(fault.Precondition, "policies have changed, not renewing: the role or user that the token came by gives others now; log in again")
+var errChanged = fault.New(fault.Precondition, "policies have changed, not renewing: the token's role or user now has different policies; log in again")
 
 // termsNow returns how long tokens live that come by an origin now, and how old they may become. It
 // fails if they have other policies or networks than this one.
@@ -132,7 +132,7 @@ func applyRoleNow(tx *state.Tx, name string, r *peerv1.TokenRecord, l *engine.Lo
 
 func checkNetworks(r *peerv1.TokenRecord, allowed []string) error {
 	if len(allowed) > 0 && (len(r.BoundCidrs) == 0 || !narrower(r.BoundCidrs, networks(allowed))) {
-		return fault.New(fault.Precondition, "networks have changed, not renewing: the role or user that the token came by binds tokens to others now; log in again")
+		return fault.New(fault.Precondition, "networks have changed, not renewing: the token's role or user now has different bound CIDRs; log in again")
 	}
 	return nil
 }
@@ -163,10 +163,10 @@ func (s *Store) recheckCertificate(ctx context.Context, call *engine.Call, tx *s
 		return err
 	}
 	if m == nil || m.Engine.Recognise == nil {
-		return fault.New(fault.Precondition, "the auth method that has bound the token to a certificate is gone, so it is not renewed; log in again")
+		return fault.New(fault.Precondition, "cannot renew the token: the auth method that bound it to a certificate was disabled; log in again")
 	}
 	if len(call.Certificates) == 0 || !bytes.Equal(id.Certificate, fingerprint(call.Certificates[0])) {
-		return fault.New(fault.Denied, "the token is renewed only over a connection with its own client certificate, because that may be revoked")
+		return fault.New(fault.Denied, "renewing the token requires a connection with its client certificate, so that revocation can be checked")
 	}
 	_, role, _ := strings.Cut(record, "/")
 	again := *call

@@ -21,7 +21,7 @@ import (
 const rolesPrefix = created + "roles/"
 
 var (
-	errNoRole = fault.New(fault.NotFound, "unknown role: there is no such token role; 'conclave list auth/token/roles' shows what there is")
+	errNoRole = fault.New(fault.NotFound, "unknown role: there is no such token role; see 'conclave list auth/token/roles'")
 	suffix    = regexp.MustCompile(`^\w[\w.-]{1,126}\w$`)
 )
 
@@ -50,7 +50,7 @@ func (s *Store) listTokenRoles(_ context.Context, call *engine.Call, in *conclav
 func (s *Store) writeTokenRole(_ context.Context, call *engine.Call, in *conclavev1.TokenRole) (*conclavev1.TokenRoleEmpty, error) {
 	tx := state.Whole(call.Tx)
 	if err := policy.CheckName(call.Path); err != nil {
-		return nil, fault.New(fault.Invalid, "the name of a role has small letters, digits and - _ . : @, and begins with a letter or digit")
+		return nil, fault.New(fault.Invalid, "a role name must consist of lowercase letters, digits and - _ . : @, and start with a letter or digit")
 	}
 	role, err := state.Read(tx, rolesPrefix+call.Path, new(conclavev1.TokenRole))
 	if err != nil {
@@ -64,7 +64,7 @@ func (s *Store) writeTokenRole(_ context.Context, call *engine.Call, in *conclav
 		return nil, err
 	}
 	if role.PathSuffix != "" && state.FormatOf(tx.View) < 2 { // an earlier version would make tokens without it, which revoking by it misses
-		return nil, fault.New(fault.Precondition, "path_suffix is taken once all nodes are upgraded; until then leave it out")
+		return nil, fault.New(fault.Precondition, "path_suffix requires all nodes to be upgraded; until then, omit it")
 	}
 	return new(conclavev1.TokenRoleEmpty), state.Write(tx, rolesPrefix+call.Path, role, 0)
 }
@@ -73,7 +73,7 @@ func (s *Store) writeTokenRole(_ context.Context, call *engine.Call, in *conclav
 func (s *Store) entityOfToken(tx *state.Tx, now time.Time, role *conclavev1.TokenRole, alias string) (string, *peerv1.LoginRecord, error) {
 	alias = strings.ToLower(alias)
 	if !matches(alias, nil, access.Lower(role.AllowedEntityAliases)) {
-		return "", nil, fault.New(fault.Invalid, "invalid 'entity_alias' value: only a token role with allowed_entity_aliases gives it")
+		return "", nil, fault.New(fault.Invalid, "invalid 'entity_alias' value: it must be in the allowed_entity_aliases of a token role")
 	}
 	return s.identities.AtLogin(tx, now, s.mounts.BuiltIn[mount.Tokens], &engine.Login{Alias: alias})
 }
@@ -84,27 +84,27 @@ func checkTokenRole(r *conclavev1.TokenRole) error {
 		return err
 	}
 	if len(r.AllowedPoliciesGlob)+len(r.DisallowedPoliciesGlob)+len(r.AllowedEntityAliases) > 64 {
-		return fault.New(fault.Invalid, "a token role has at most 64 patterns of policies and aliases")
+		return fault.New(fault.Invalid, "a token role can have at most 64 policy and alias patterns")
 	}
 	for _, glob := range slices.Concat(r.AllowedPoliciesGlob, r.DisallowedPoliciesGlob) {
 		if policy.CheckName("x"+strings.ReplaceAll(glob, "*", "x")) != nil {
-			return fault.New(fault.Invalid, "a pattern of policies has letters, digits, * and - _ . : @ /, as their names have: another would fit none")
+			return fault.New(fault.Invalid, "a policy pattern can contain only letters, digits, * and - _ . : @ /")
 		}
 	}
 	if slices.Contains(r.AllowedPolicies, access.Root) {
-		return fault.New(fault.Invalid, "no role gives the policy root")
+		return fault.New(fault.Invalid, "a token role cannot grant the root policy")
 	}
 	if r.PathSuffix != "" && (!suffix.MatchString(r.PathSuffix) || strings.Contains(r.PathSuffix, "..")) {
-		return fault.New(fault.Invalid, "path_suffix has 3 to 128 letters, digits and . _ - without a dot or hyphen at either end, and no two dots together")
+		return fault.New(fault.Invalid, "path_suffix must have 3 to 128 letters, digits and . _ -, with no leading or trailing dot or hyphen and no consecutive dots")
 	}
 	switch r.TokenType {
 	case "", "default-service", "service", "default-batch":
 	case "batch":
 		if r.TokenPeriod > 0 || r.TokenNumUses > 0 || !r.Orphan && r.Renewable != nil && *r.Renewable {
-			return fault.New(fault.Invalid, "batch tokens are neither periodic nor renewable, and have no number of uses")
+			return fault.New(fault.Invalid, "batch tokens cannot be periodic or renewable, or have a use limit")
 		}
 	default:
-		return fault.New(fault.Invalid, "token_type is service, batch, default-service or default-batch")
+		return fault.New(fault.Invalid, "token_type must be service, batch, default-service or default-batch")
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func applyRole(r *peerv1.TokenRecord, in *conclavev1.CreateTokenRequest, role *c
 	r.ExplicitMaxTtl = lowest(r.ExplicitMaxTtl, role.TokenExplicitMaxTtl)
 	switch kind := strings.TrimPrefix(role.TokenType, "default-"); {
 	case in.Type != "" && in.Type != "service" && in.Type != "batch":
-		return false, fault.New(fault.Invalid, "the type of a token is service or batch")
+		return false, fault.New(fault.Invalid, "the token type must be service or batch")
 	case in.Type == "" || kind != "" && kind == role.TokenType:
 		return kind == "batch", nil
 	}

@@ -70,25 +70,25 @@ const (
 // engine is the auth method token, which looks after all tokens.
 func (s *Store) engine() *engine.Engine {
 	routes := []engine.Route{
-		engine.Handle(engine.Write, "create/*", "make a token, by a token role if one is named", s.createToken).Shaped(loginShape).InVault(engine.Vault{Missing: engine.BadRequest}),
-		engine.Handle(engine.Write, "create-orphan", "make a token that outlives its maker's", s.createOrphan),
-		engine.Handle(engine.Read, "lookup-self", "describe the caller's token", s.lookupSelf).Shaped(tokenShape).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Write, Pattern: "lookup-self"}, {Pattern: "lookup"}}}),
-		engine.Handle(engine.Write, "lookup", "describe a token", s.lookupToken).InVault(engine.Vault{Missing: engine.Forbidden}),
-		engine.Handle(engine.Write, "lookup-accessor", "describe the token with an accessor", s.lookupToken).InVault(engine.Vault{Missing: engine.BadRequest}),
+		engine.Handle(engine.Write, "create/*", "create a token, optionally from a token role", s.createToken).Shaped(loginShape).InVault(engine.Vault{Missing: engine.BadRequest}),
+		engine.Handle(engine.Write, "create-orphan", "create an orphan token", s.createOrphan),
+		engine.Handle(engine.Read, "lookup-self", "look up the caller's token", s.lookupSelf).Shaped(tokenShape).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Write, Pattern: "lookup-self"}, {Pattern: "lookup"}}}),
+		engine.Handle(engine.Write, "lookup", "look up a token", s.lookupToken).InVault(engine.Vault{Missing: engine.Forbidden}),
+		engine.Handle(engine.Write, "lookup-accessor", "look up a token by its accessor", s.lookupToken).InVault(engine.Vault{Missing: engine.BadRequest}),
 		engine.Handle(engine.Write, "renew-self", "renew the caller's token", s.renewSelf).Freeing(),
 		engine.Handle(engine.Write, "renew", "renew a token", s.renewToken).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
-		engine.Handle(engine.Write, "renew-accessor", "renew the token with an accessor", s.renewToken).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
-		engine.Handle(engine.Write, "revoke-self", "end the caller's token", s.revokeSelf).Freeing(),
-		engine.Handle(engine.Write, "revoke", "end a token and all that were made with it", s.revokeToken).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
-		engine.Handle(engine.Write, "revoke-accessor", "end the token with an accessor and all that were made with it", s.revokeToken).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
-		engine.Handle(engine.Write, "revoke-orphan", "end a token and let those live that were made with it", s.revokeOrphan).
+		engine.Handle(engine.Write, "renew-accessor", "renew a token by its accessor", s.renewToken).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
+		engine.Handle(engine.Write, "revoke-self", "revoke the caller's token", s.revokeSelf).Freeing(),
+		engine.Handle(engine.Write, "revoke", "revoke a token and its children", s.revokeToken).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Write, "revoke-accessor", "revoke a token and its children by its accessor", s.revokeToken).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Write, "revoke-orphan", "revoke a token and orphan its children", s.revokeOrphan).
 			Shaped(engine.Shape{Fields: engine.Without("orphan")}).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
 		engine.Handle(engine.List, "accessors", "list the accessors of all tokens", s.listAccessors).Shaped(pageShape),
-		engine.Handle(engine.Write, "tidy", "do nothing: what has ended is removed by itself", tidyTokens),
+		engine.Handle(engine.Write, "tidy", "do nothing: expired entries are removed automatically", tidyTokens),
 		engine.Handle(engine.List, "roles", "list token roles", s.listTokenRoles),
 		engine.Handle(engine.Read, "roles/*", "read a token role", s.readTokenRole).Shaped(tokenRoleShape),
 		engine.Handle(engine.Write, "roles/*", "write a token role", s.writeTokenRole),
-		engine.Handle(engine.Delete, "roles/*", "delete a token role, with which its tokens end", s.deleteTokenRole),
+		engine.Handle(engine.Delete, "roles/*", "delete a token role and revoke its tokens", s.deleteTokenRole),
 	}
 	for i := range routes {
 		routes[i].Sudo = routes[i].Pattern == "accessors" || routes[i].Pattern == "revoke-orphan"
@@ -96,7 +96,7 @@ func (s *Store) engine() *engine.Engine {
 			routes[i].Exists = roleExists
 		}
 	}
-	return &engine.Engine{Type: "token", Summary: "makes, renews and ends tokens", Routes: routes}
+	return &engine.Engine{Type: "token", Summary: "creates, renews and revokes tokens", Routes: routes}
 }
 
 // Generate returns a token: a prefix by which scanners know it, 192 random bits, and a checksum
@@ -137,7 +137,7 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 ) (*conclavev1.LoginResponse, error) {
 	caller, tx := access.CallerOf(ctx), state.Whole(call.Tx)
 	if caller.Token != nil && (caller.Token.Uses > 0 || caller.Record == "") {
-		return nil, fault.New(fault.Denied, "batch tokens and tokens with a limited number of uses make no others")
+		return nil, fault.New(fault.Denied, "batch tokens and tokens with a use limit cannot create tokens")
 	}
 	record := &peerv1.TokenRecord{
 		DisplayName: in.DisplayName, TtlSeconds: in.TtlSeconds, PeriodSeconds: in.PeriodSeconds, Uses: in.NumUses,
@@ -147,7 +147,7 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 	sudo := caller.May(policy.Update|policy.Sudo, access.CalledBy(ctx).From+createPath, call.Now)
 	outside := caller.Namespace != tx.View.Namespace()
 	if in.PeriodSeconds > 0 && !sudo {
-		return nil, fault.New(fault.Denied, "a token that can be renewed for ever needs the capability sudo on auth/token/create, or a token role")
+		return nil, fault.New(fault.Denied, "a periodic token requires the sudo capability on auth/token/create, or a token role")
 	}
 	var err error
 	if record.Policies, err = policiesFor(caller, in, role, sudo, outside); err != nil {
@@ -156,12 +156,12 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 	switch {
 	case role.Orphan:
 	case in.NoParent && !sudo:
-		return nil, fault.New(fault.Denied, "a token without parent needs the capability sudo on auth/token/create, or the path auth/token/create-orphan")
+		return nil, fault.New(fault.Denied, "an orphan token requires the sudo capability on auth/token/create, or the path auth/token/create-orphan")
 	case in.NoParent:
 	case outside && state.FormatOf(tx.View) < 2: // an earlier version would not find the parent
-		return nil, fault.New(fault.Precondition, "the caller's token is of another namespace and cannot be the parent until all nodes are upgraded; make an orphan")
+		return nil, fault.New(fault.Precondition, "the caller's token belongs to another namespace and cannot be the parent until all nodes are upgraded; create an orphan")
 	case caller.Record == "":
-		return nil, fault.New(fault.Precondition, "a caller without a token has none that could be the parent; log in for one first")
+		return nil, fault.New(fault.Precondition, "the caller has no token that could be the parent; log in first")
 	case outside: // its entity is of another namespace
 		record.Parent = strings.Repeat(access.Up, strings.Count(access.CalledBy(ctx).From, "/")) + caller.Record
 	default:
@@ -185,7 +185,7 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 		return nil, err
 	}
 	if batch && outside && record.Parent != "" {
-		return nil, fault.New(fault.Invalid, "the parent of a batch token is of the same namespace; make an orphan or a service token")
+		return nil, fault.New(fault.Invalid, "the parent of a batch token must be in the same namespace; create an orphan or a service token")
 	}
 	if in.Id != "" {
 		if err := checkChoice(tx.View, in.Id, sudo, batch); err != nil {
@@ -199,7 +199,7 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 	out, err := issue(tx, call.Now, record, MaxTTL)
 	if err == nil && in.Id != "" {
 		out.Token, err = in.Id, s.choose(tx, call.Now, in.Id, out.Accessor)
-		call.Warn("A token with a chosen id is as hard to guess as that id, and scanners do not recognise it")
+		call.Warn("A custom token ID may be easier to guess, and secret scanners do not recognize it")
 	}
 	if err != nil {
 		return nil, err
@@ -250,11 +250,11 @@ func policiesFor(caller *access.Caller, in *conclavev1.CreateTokenRequest, role 
 	for _, name := range given {
 		switch {
 		case name == access.Root && (!isRoot || listing(role)):
-			return nil, fault.New(fault.Denied, "only root gives the policy root")
+			return nil, fault.New(fault.Denied, "only a root token can grant the root policy")
 		case !gives(role, name):
-			return nil, fault.New(fault.Invalid, "the token role does not give all of these policies")
+			return nil, fault.New(fault.Invalid, "the token role does not allow all of these policies")
 		case !may(name):
-			return nil, fault.New(fault.Denied, "nobody can give a policy that they do not have; the capability sudo on auth/token/create permits it, or a token role")
+			return nil, fault.New(fault.Denied, "you can grant only policies that you have, unless you have the sudo capability on auth/token/create or use a token role")
 		}
 	}
 	if !in.NoDefaultPolicy && !role.TokenNoDefaultPolicy && gives(role, access.Default) && may(access.Default) && !slices.Contains(given, access.Root) {
@@ -295,7 +295,7 @@ func prepare(tx *state.Tx, now time.Time, r *peerv1.TokenRecord) error {
 		return err
 	}
 	if record := r.Parent; record != "" && len(lineage(tx.View, record)) >= maxLineage {
-		return fault.New(fault.Precondition, "a token has at most %d tokens above it; make this one without a parent", maxLineage)
+		return fault.New(fault.Precondition, "a token can have at most %d ancestors; create an orphan token", maxLineage)
 	}
 	r.BoundCidrs = cidrs(networks(r.BoundCidrs)) // identities know no single addresses
 	slices.Sort(r.Policies)
@@ -342,7 +342,7 @@ func Check(r *peerv1.TokenRecord) error {
 		return err
 	}
 	if len(r.Metadata) > 64 || len(r.BoundCidrs) > 64 {
-		return fault.New(fault.Invalid, "a token has at most 64 fields of metadata and 64 networks")
+		return fault.New(fault.Invalid, "a token can have at most 64 metadata fields and 64 bound CIDRs")
 	}
 	if err := access.CheckPolicies(r.Policies); err != nil {
 		return err
@@ -350,7 +350,7 @@ func Check(r *peerv1.TokenRecord) error {
 	size := 0
 	for k, v := range r.Metadata {
 		if size += len(k) + len(v); size > maxTokenMetadata {
-			return fault.New(fault.Invalid, "the metadata of a token has at most %d KiB", maxTokenMetadata>>10)
+			return fault.New(fault.Invalid, "token metadata must be at most %d KiB", maxTokenMetadata>>10)
 		}
 		if err := engine.CheckLine("metadata", k+v, maxTokenMetadata); err != nil {
 			return err
@@ -358,14 +358,14 @@ func Check(r *peerv1.TokenRecord) error {
 	}
 	for _, cidr := range r.BoundCidrs {
 		if _, err := engine.Network(cidr); err != nil {
-			return fault.New(fault.Invalid, "a network is written like 10.0.0.0/8, 2001:db8::/32 or 10.1.2.3")
+			return fault.New(fault.Invalid, "expected a CIDR block or an IP address, such as 10.0.0.0/8, 2001:db8::/32 or 10.1.2.3")
 		}
 	}
 	if r.TtlSeconds > engine.Century || r.PeriodSeconds > engine.Century {
-		return fault.New(fault.Invalid, "a token lives at most a hundred years")
+		return fault.New(fault.Invalid, "a token TTL must be at most 100 years")
 	}
 	if n := len(r.CertificateSha256); n != 0 && n != 32 {
-		return fault.New(fault.Invalid, "the SHA-256 of a certificate has 32 bytes")
+		return fault.New(fault.Invalid, "a certificate's SHA-256 fingerprint must have 32 bytes")
 	}
 	return nil
 }
@@ -420,7 +420,7 @@ func (s *Store) Recognised(tx *state.Tx, now time.Time, m *mount.Mount, path str
 		record.Policies = append(record.Policies, access.Default)
 	}
 	if slices.Contains(record.Policies, access.Root) {
-		return nil, fault.New(fault.Denied, "no auth method gives the policy root")
+		return nil, fault.New(fault.Denied, "auth methods cannot grant the root policy")
 	}
 	var err error
 	record.EntityId, record.Login, err = s.identities.AtLogin(tx, now, m, l)
@@ -434,7 +434,7 @@ var recordKinds = slices.Concat(
 
 // Domain is what the store does for core.
 func (s *Store) Domain() domain.Domain {
-	revoke := engine.Handle(engine.Write, "leases/revoke-prefix/auth/*", "end all tokens that came by an auth method, or by a role of it", s.revokePrefix)
+	revoke := engine.Handle(engine.Write, "leases/revoke-prefix/auth/*", "revoke all tokens issued by an auth method or one of its roles", s.revokePrefix)
 	revoke.Sudo, revoke.Frees = true, true
 	revoke.Vault = engine.Vault{Also: []engine.Spelling{{Pattern: "revoke-prefix/auth/*"}}, Missing: engine.Empty}
 	return domain.Domain{

@@ -15,7 +15,7 @@ type Durations struct{ *prometheus.HistogramVec }
 // NewDurations returns a metric without samples.
 func NewDurations() Durations {
 	return Durations{prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "conclave_request_duration_seconds", Help: "time from the first byte of an operation to its answer",
+		Name: "conclave_request_duration_seconds", Help: "time from the first byte of a request to its response",
 		Buckets: []float64{.0001, .0005, .001, .005, .01, .05, .1, .5, 1, 5, 30},
 	}, []string{"verb", "outcome"})}
 }

@@ -34,7 +34,7 @@ func (t *Turn) Take(ctx context.Context, l *Lines, record string) error {
 		t.held = line
 		return nil
 	case <-ctx.Done():
-		return fault.Wrap(ctx.Err(), fault.Unavailable, "too many callers change this at once; try again")
+		return fault.Wrap(ctx.Err(), fault.Unavailable, "too many concurrent changes to this record; try again")
 	}
 }
 

@@ -136,7 +136,7 @@ func (s *Store) next(to state.Key) (d *delivery) {
 		}
 		e, err := state.Read(in.Begin(false), at, new(peerv1.WebhookEvent))
 		if err != nil {
-			s.warn("an event for a webhook cannot be read", err)
+			s.warn("cannot read a webhook event", err)
 			return
 		}
 		d = &delivery{to, at, s.prepare(name, r, e.Id, e.Body)}
@@ -200,5 +200,5 @@ func (s *Store) learn(d *delivery, err error) {
 		return
 	}
 	l.fail(d.at, fault.From(err).Msg, time.Now())
-	s.host.Logger().Warn("a webhook has not taken an event", "again_in", time.Until(l.rests[d.at].until).Round(time.Millisecond).String(), "cause", fault.Detail(err))
+	s.host.Logger().Warn("a webhook did not accept an event", "again_in", time.Until(l.rests[d.at].until).Round(time.Millisecond).String(), "cause", fault.Detail(err))
 }

@@ -103,13 +103,13 @@ func (r *request) send(ctx context.Context) (*outbound.Answer, error) {
 	case errors.As(err, &known):
 		return nil, fault.Wrap(err, known.Kind, "the webhook %s: %s", r.name, known.Msg)
 	case errors.Is(err, context.DeadlineExceeded):
-		return nil, fault.Wrap(err, fault.Unknown, "the webhook %s does not answer in time", r.name)
+		return nil, fault.Wrap(err, fault.Unknown, "the webhook %s did not respond in time", r.name)
 	case err != nil:
-		return nil, fault.Wrap(err, fault.Unknown, "the webhook %s cannot be reached, or breaks off: check its address and certificate; the log of the leader has the cause", r.name)
+		return nil, fault.Wrap(err, fault.Unknown, "the webhook %s is unreachable or closed the connection: check its address and certificate, and see the leader's server log", r.name)
 	case refuses(a.Status):
-		return nil, fault.New(fault.Precondition, "the webhook %s refuses: it answers with status %d", r.name, a.Status)
+		return nil, fault.New(fault.Precondition, "the webhook %s rejected the request with status %d", r.name, a.Status)
 	case a.Status/100 != 2:
-		return nil, fault.New(fault.Unknown, "the webhook %s answers with status %d", r.name, a.Status)
+		return nil, fault.New(fault.Unknown, "the webhook %s responded with status %d", r.name, a.Status)
 	}
 	return a, nil
 }

@@ -26,11 +26,11 @@ var pattern = regexp.MustCompile(`^(\*|[a-z0-9_-]{1,64}(\.[a-z0-9_-]{1,64}){0,4}
 func (s *Store) routes() []engine.Route {
 	all := []engine.Route{
 		engine.Handle(engine.List, "webhooks", "list webhooks", s.list),
-		engine.Handle(engine.Read, "webhooks/+", "show a webhook and how it goes", s.show).ByLeader(),
-		engine.Handle(engine.Write, "webhooks/+", "create a webhook, or change one", s.write),
-		engine.Handle(engine.Delete, "webhooks/+", "delete a webhook and the events that wait for it", s.delete),
-		engine.Handle(engine.Write, "webhooks/+/test", "send an event to a webhook now", s.test),
-		engine.Handle(engine.Write, "webhooks/+/rotate-key", "give a webhook a new signing key", s.rotateKey),
+		engine.Handle(engine.Read, "webhooks/+", "read a webhook and its delivery status", s.show).ByLeader(),
+		engine.Handle(engine.Write, "webhooks/+", "create or update a webhook", s.write),
+		engine.Handle(engine.Delete, "webhooks/+", "delete a webhook and its queued events", s.delete),
+		engine.Handle(engine.Write, "webhooks/+/test", "send a test event to a webhook", s.test),
+		engine.Handle(engine.Write, "webhooks/+/rotate-key", "rotate a webhook's signing key", s.rotateKey),
 	}
 	for i := range all {
 		all[i].Sudo = true
@@ -82,7 +82,7 @@ func (s *Store) write(_ context.Context, call *engine.Call, in *conclavev1.Webho
 	out := &conclavev1.WebhookKey{Name: call.Path}
 	if r.Webhook == nil {
 		if tx.View.Count(prefix) >= maxWebhooks {
-			return nil, fault.New(fault.Exhausted, "a namespace has at most %d webhooks", maxWebhooks)
+			return nil, fault.New(fault.Exhausted, "a namespace can have at most %d webhooks", maxWebhooks)
 		}
 		r.Id, r.Keys = state.NewID(), []*peerv1.WebhookRecord_Key{newKey()}
 		out.SigningKey = keyText(r.Keys[0])
@@ -132,7 +132,7 @@ func (s *Store) test(ctx context.Context, call *engine.Call, _ *conclavev1.Nothi
 	status, err := engine.Ask(ctx, call, "test", func(ctx context.Context) (int, error) {
 		a, err := m.send(ctx)
 		if err != nil {
-			s.host.Logger().Warn("the test of a webhook has failed", "cause", fault.Detail(err))
+			s.host.Logger().Warn("a webhook test failed", "cause", fault.Detail(err))
 			return 0, fault.New(fault.Precondition, "%s", fault.From(err).Msg)
 		}
 		return a.Status, nil
@@ -158,7 +158,7 @@ func (s *Store) rotateKey(_ context.Context, call *engine.Call, _ *conclavev1.No
 	}
 	r.Keys = slices.DeleteFunc(r.Keys, func(k *peerv1.WebhookRecord_Key) bool { return k.Until != 0 && k.Until <= call.Now.Unix() })
 	if len(r.Keys) >= maxKeys {
-		return nil, fault.New(fault.Exhausted, "%d keys of this webhook count now; the oldest ends within a day", len(r.Keys))
+		return nil, fault.New(fault.Exhausted, "this webhook already has %d valid signing keys; the oldest expires within a day", len(r.Keys))
 	}
 	r.Keys[0].Until = call.Now.Add(overlap).Unix()
 	r.Keys = slices.Insert(r.Keys, 0, newKey())

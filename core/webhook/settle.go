@@ -40,7 +40,7 @@ func (s *Store) settle(ctx context.Context, d *delivery) {
 			s.delivered.Add(1)
 			return
 		}
-		s.warn("an event that a webhook has taken is not removed yet", err)
+		s.warn("cannot remove a delivered webhook event yet", err)
 		if !sleep.For(ctx, time.Second) {
 			return
 		}
@@ -132,7 +132,7 @@ func (s *Store) lose(ctx context.Context, to state.Key, why string, choose func(
 		return state.Write(tx, to.Path, r, 0)
 	})
 	if err != nil {
-		s.warn("events that a webhook does not take cannot be removed", err)
+		s.warn("cannot remove undeliverable webhook events", err)
 		return
 	}
 	if len(lost) == 0 {
@@ -167,7 +167,7 @@ func (s *Store) watch() {
 		}
 		text := ""
 		if lossy > 0 {
-			text = fmt.Sprintf("events were lost because %d webhooks did not take them: 'conclave webhook list' shows why, in each namespace; 'conclave webhook test' ends the alarm once a webhook answers", lossy)
+			text = fmt.Sprintf("events were lost because %d webhooks did not accept them: run 'conclave webhook list' in each namespace for the cause; a successful 'conclave webhook test' clears the alarm", lossy)
 		}
 		s.host.Node().Alarm(alarm, text)
 	})

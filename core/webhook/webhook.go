@@ -149,7 +149,7 @@ func waiting(v *state.View) func(yield func(name string) bool) {
 	}
 }
 
-var errNone = fault.New(fault.NotFound, "there is no such webhook; 'conclave webhook list' shows what there is")
+var errNone = fault.New(fault.NotFound, "there is no such webhook; see 'conclave webhook list'")
 
 // load returns the record of a webhook, empty if there is none. Its times are by the clock of now.
 func load(tx *state.Tx, name string) (*peerv1.WebhookRecord, error) {
@@ -183,7 +183,7 @@ func Check(tx *state.Tx, name string) error {
 func (s *Store) Call(ctx context.Context, v *state.View, name, id string, body []byte) (answer []byte, err error) {
 	if id == "" || strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r == '.' || r > '~' }) {
 		// A full stop ends the id in what is signed, so another request could have the signature.
-		return nil, fault.New(fault.Internal, "the id of a request to a webhook has letters, digits and hyphens")
+		return nil, fault.New(fault.Internal, "a webhook request ID can contain only letters, digits and hyphens")
 	}
 	done, err := s.host.Use()
 	if err != nil {
@@ -206,16 +206,16 @@ func (s *Store) Call(ctx context.Context, v *state.View, name, id string, body [
 // check finds what is wrong with the settings of a webhook.
 func check(in *conclavev1.Webhook) error {
 	if len(in.Events) > maxPatterns {
-		return fault.New(fault.Invalid, "a webhook has at most %d patterns of events", maxPatterns)
+		return fault.New(fault.Invalid, "a webhook can have at most %d event patterns", maxPatterns)
 	}
 	for _, e := range in.Events {
 		if !pattern.MatchString(e) {
-			return fault.New(fault.Invalid, `an event is named like rotation.failed; "rotation.*" stands for all that begin so, and "*" for all`)
+			return fault.New(fault.Invalid, `unknown event; specify an event such as rotation.failed, a prefix such as "rotation.*", or "*" for all events`)
 		}
 	}
 	err := termsOf(in).Check(in.Url)
 	if u, _ := url.Parse(in.Url); err != nil && !in.AllowLoopback && u != nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()) {
-		return fault.Wrap(err, fault.KindOf(err), "%s; a service on the nodes themselves needs --allow-loopback", err)
+		return fault.Wrap(err, fault.KindOf(err), "%s; a service on the node itself requires --allow-loopback", err)
 	}
 	return err
 }

@@ -41,8 +41,8 @@ const (
 
 // errWrapping says no more than is known: a token that was used leaves nothing behind, and neither
 // does one that another namespace knows.
-var errWrapping = fault.New(fault.NotFound, "wrapping token is not valid or does not exist: unless it belongs to another namespace and is to be unwrapped there, "+
-	"it is expired or used; if you did not use it, somebody else has read the answer: have it changed")
+var errWrapping = fault.New(fault.NotFound, "wrapping token is not valid or does not exist: it has expired, "+
+	"was already used or belongs to another namespace; if you did not use it, someone else may have read the response, so rotate the secret")
 
 func (s *Store) Path(token string) string {
 	return wrappedPrefix + hex.EncodeToString(s.hash([]byte(token)))
@@ -51,7 +51,7 @@ func (s *Store) Path(token string) string {
 // Wrap makes the record of a wrapped answer, and what its receiver is told.
 func (s *Store) Wrap(now time.Time, answer proto.Message, path string, ttl time.Duration) (*conclavev1.WrapInfo, *engine.Record, error) {
 	if ttl <= 0 || ttl > maxWrapTTL {
-		return nil, nil, fault.New(fault.Invalid, "a wrapped answer waits between a second and 30 days")
+		return nil, nil, fault.New(fault.Invalid, "the wrapping TTL must be between one second and 30 days")
 	}
 	packed, err := anypb.New(answer)
 	if err != nil {
@@ -81,14 +81,14 @@ func NoteMaker(r *engine.Record, by *access.Caller) {
 // wrappingRoutes are for whoever has a wrapping token: it is all the proof that they need.
 func (s *Store) wrappingRoutes() []engine.Route {
 	routes := []engine.Route{
-		engine.Handle(engine.Write, "wrapping/unwrap", "open a wrapped answer, once", s.unwrap).Freeing(),
-		engine.Handle(engine.Write, "wrapping/lookup", "tell where a wrapped answer comes from, without opening it", s.lookupWrapped).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "wrapping/lookup"}}}),
-		engine.Handle(engine.Write, "wrapping/rewrap", "give a wrapped answer another token", s.rewrap),
+		engine.Handle(engine.Write, "wrapping/unwrap", "unwrap a wrapped response", s.unwrap).Freeing(),
+		engine.Handle(engine.Write, "wrapping/lookup", "look up a wrapping token without unwrapping it", s.lookupWrapped).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "wrapping/lookup"}}}),
+		engine.Handle(engine.Write, "wrapping/rewrap", "move a wrapped response to a new wrapping token", s.rewrap),
 	}
 	for i := range routes {
 		routes[i].Anonymous, routes[i].Vault.Missing, routes[i].Vault.Bearer = true, engine.BadRequest, true
 	}
-	return append(routes, engine.Handle(engine.Write, "wrapping/wrap", "answer with the input, to be wrapped", echo).InVault(engine.Vault{Wraps: true}))
+	return append(routes, engine.Handle(engine.Write, "wrapping/wrap", "wrap the input in a wrapping token", echo).InVault(engine.Vault{Wraps: true}))
 }
 
 func echo(_ context.Context, _ *engine.Call, in *conclavev1.Json) (*conclavev1.Json, error) {

@@ -58,7 +58,7 @@ func New(cluster string, now time.Time) (*Authority, error) {
 	template := authorityTemplate(cluster, now)
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Internal, "the certificate authority could not be made")
+		return nil, fault.Wrap(err, fault.Internal, "cannot create the CA")
 	}
 	return load(der, key)
 }
@@ -89,15 +89,15 @@ func Load(certificate []byte, key *secret.Bytes) (*Authority, error) {
 func load(der []byte, key crypto.Signer) (*Authority, error) {
 	c, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Invalid, "the certificate of the authority cannot be read")
+		return nil, fault.Wrap(err, fault.Invalid, "cannot read the CA certificate")
 	}
 	cluster, ok := authorityCluster(c)
 	if !ok {
-		return nil, fault.New(fault.Invalid, "this is not the certificate of a Conclave authority")
+		return nil, fault.New(fault.Invalid, "this is not a Conclave CA certificate")
 	}
 	public, ok := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
 	if !ok || !public.Equal(key.Public()) {
-		return nil, fault.New(fault.Invalid, "the key of the authority does not belong to its certificate")
+		return nil, fault.New(fault.Invalid, "the CA key does not match the CA certificate")
 	}
 	return &Authority{cluster, c, key}, nil
 }
@@ -158,17 +158,17 @@ func (a *Authority) template(t Terms) (*x509.Certificate, error) {
 		return nil, err
 	}
 	if t.Subject.Cluster != a.cluster {
-		return nil, fault.New(fault.Invalid, "this authority signs for cluster %s only", a.cluster)
+		return nil, fault.New(fault.Invalid, "this CA signs only for cluster %s", a.cluster)
 	}
 	if t.TTL < time.Second {
-		return nil, fault.New(fault.Invalid, "a certificate must be valid for a second at least")
+		return nil, fault.New(fault.Invalid, "a certificate must be valid for at least one second")
 	}
 	end := t.Now.Add(t.TTL)
 	if last := a.certificate.NotAfter; end.After(last) {
 		end = last
 	}
 	if !end.After(t.Now) {
-		return nil, fault.New(fault.Precondition, "the cluster's certificate authority has expired; rotate it first")
+		return nil, fault.New(fault.Precondition, "the cluster CA has expired; rotate it first")
 	}
 	template := &x509.Certificate{
 		SerialNumber:          newSerial(),
@@ -193,10 +193,10 @@ func provenKey(request []byte) (crypto.PublicKey, error) {
 	}
 	if !strong(r.PublicKey) {
 		return nil, fault.New(fault.Invalid,
-			"certificates are given for Ed25519 and for ECDSA on P-256 or more; make a new key")
+			"the key must be Ed25519, or ECDSA on P-256 or larger; generate a new key")
 	}
 	if err := r.CheckSignature(); err != nil {
-		return nil, fault.Wrap(err, fault.Invalid, "the certificate request is not signed by the key that it names")
+		return nil, fault.Wrap(err, fault.Invalid, "the signature of the certificate request does not match its public key")
 	}
 	return r.PublicKey, nil
 }

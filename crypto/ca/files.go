@@ -21,7 +21,7 @@ const (
 func NewKey() (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Internal, "no key could be made")
+		return nil, fault.Wrap(err, fault.Internal, "cannot generate a key")
 	}
 	return key, nil
 }
@@ -76,7 +76,7 @@ func ParseCertificates(text []byte) ([]*x509.Certificate, error) {
 		all = append(all, c)
 	}
 	if len(all) == 0 {
-		return nil, fault.New(fault.Invalid, "there is no PEM certificate here")
+		return nil, fault.New(fault.Invalid, "no PEM certificate found")
 	}
 	return all, nil
 }
@@ -108,7 +108,7 @@ func ParseKey(text []byte) (crypto.Signer, error) {
 			return nil, fault.New(fault.Invalid, "the private key has a passphrase; write it to a file without one, mode 0600")
 		}
 	}
-	return nil, fault.New(fault.Invalid, "there is no PEM private key here")
+	return nil, fault.New(fault.Invalid, "no PEM private key found")
 }
 
 // errKey has no cause: parsers may quote what they read.

@@ -86,11 +86,11 @@ func (s Subject) check() error {
 		return err
 	}
 	if s.Role < Client || s.Role > Node {
-		return fault.New(fault.Invalid, "a certificate is for a client, an operator or a node")
+		return fault.New(fault.Invalid, "a certificate must be for a client, an operator or a node")
 	}
 	if !spelled(s.Name, maxName, "._-@") {
 		return fault.New(fault.Invalid,
-			"a name has 1 to %d lower-case letters, digits and . _ - @, with a letter or digit at both ends", maxName)
+			"a name must have 1 to %d lowercase letters, digits and . _ - @, and start and end with a letter or digit", maxName)
 	}
 	if s.Role != Node && s.Incarnation != 0 {
 		return fault.New(fault.Invalid, "only nodes have an incarnation")
@@ -101,7 +101,7 @@ func (s Subject) check() error {
 func checkCluster(id string) error {
 	if !spelled(id, maxCluster, "-") {
 		return fault.New(fault.Invalid,
-			"a cluster id has 1 to %d lower-case letters, digits and -, with a letter or digit at both ends", maxCluster)
+			"a cluster ID must have 1 to %d lowercase letters, digits and -, and start and end with a letter or digit", maxCluster)
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ func Identify(c *x509.Certificate) (Subject, error) {
 }
 
 var errIdentity = fault.New(fault.Unauthenticated,
-	"the certificate names no Conclave identity; use one issued by `conclave operator cert issue`")
+	"the certificate contains no Conclave identity; use one issued by `conclave operator cert issue`")
 
 // Verify checks a peer's chain, its own certificate first, against the roots at a time, and returns
 // whom it speaks for. Host names play no part.
@@ -169,7 +169,7 @@ func refusal(err error) string {
 	if e, ok := errors.AsType[x509.CertificateInvalidError](err); ok && e.Reason == x509.Expired {
 		return "the certificate has expired or is not valid yet; renew it, and check the clocks of both machines"
 	}
-	return "the certificate was not issued by this cluster's authority"
+	return "the certificate was not issued by this cluster's CA"
 }
 
 func authorityURI(cluster string) []*url.URL {
@@ -188,7 +188,7 @@ func authorityCluster(c *x509.Certificate) (string, bool) {
 // as a node towards tools that check nothing else.
 func addHosts(c *x509.Certificate, t Terms) error {
 	if len(t.Hosts) > 0 && t.Subject.Role != Node {
-		return fault.New(fault.Invalid, "only the certificate of a node can have host names")
+		return fault.New(fault.Invalid, "only a node certificate can have host names")
 	}
 	var err error
 	c.DNSNames, c.IPAddresses, err = parseHosts(t.Hosts)
@@ -199,7 +199,7 @@ func addHosts(c *x509.Certificate, t Terms) error {
 // besides those that it has anyway.
 func CheckHosts(hosts []string) error {
 	if most := maxHosts - 8; len(hosts) > most {
-		return fault.New(fault.Invalid, "there are %d names at most", most)
+		return fault.New(fault.Invalid, "at most %d names are allowed", most)
 	}
 	_, _, err := parseHosts(hosts)
 	return err
@@ -212,7 +212,7 @@ func Covers(c *x509.Certificate, hosts []string) bool {
 
 func parseHosts(hosts []string) (names []string, addresses []net.IP, err error) {
 	if len(hosts) > maxHosts {
-		return nil, nil, fault.New(fault.Invalid, "a certificate can have %d host names at most", maxHosts)
+		return nil, nil, fault.New(fault.Invalid, "a certificate can have at most %d host names", maxHosts)
 	}
 	for _, host := range hosts {
 		if ip, err := netip.ParseAddr(host); err == nil && ip.Zone() == "" {

@@ -41,7 +41,7 @@ func (a *Authority) Next(now time.Time) (next *Authority, proof []byte, err erro
 	template.SubjectKeyId, template.AuthorityKeyId = next.certificate.SubjectKeyId, a.certificate.SubjectKeyId
 	proof, err = x509.CreateCertificate(rand.Reader, template, a.certificate, next.key.Public(), a.key)
 	if err != nil {
-		return nil, nil, fault.Wrap(err, fault.Internal, "the next certificate authority could not be certified")
+		return nil, nil, fault.Wrap(err, fault.Internal, "cannot cross-sign the new CA")
 	}
 	return next, proof, nil
 }

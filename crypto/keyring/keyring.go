@@ -132,14 +132,14 @@ func Unwrap(root *secret.Bytes, cluster string, wrapped []byte) (*Keyring, error
 	keys, err := aead.Open(nil, nonce, sealed, wrapped[:header])
 	if err != nil || len(keys) < 2*keySize || len(keys)%keySize != 0 {
 		return nil, fault.Wrap(err, fault.Invalid,
-			"the root key does not open the keyring: it is of another cluster or generation, or the keyring is damaged")
+			"the root key cannot decrypt the keyring: it belongs to another cluster or generation, or the keyring is damaged")
 	}
 	return &Keyring{cluster, secret.Own(keys), wrapped[0] == foreignFormat}, nil
 }
 
 func wrapper(root *secret.Bytes, cluster string) (*xaes.AEAD, error) {
 	if root.Len() != keySize {
-		return nil, fault.New(fault.Invalid, "a root key has %d bytes", keySize)
+		return nil, fault.New(fault.Invalid, "a root key must have %d bytes", keySize)
 	}
 	key := expand(root.Expose(), "wrap", cluster)
 	defer secret.Wipe(key)

@@ -135,13 +135,13 @@ func (n *Namespace) AppendOpen(dst, name, sealed []byte) ([]byte, error) {
 	header := sealed[:headerSize]
 	term := binary.BigEndian.Uint32(header[1:])
 	if term == 0 || uint64(term) > uint64(len(n.terms)) {
-		return nil, fault.New(fault.Internal, "a stored record names key term %d, but the newest here is %d", term, len(n.terms))
+		return nil, fault.New(fault.Internal, "a stored record uses key term %d, but the newest known term is %d", term, len(n.terms))
 	}
 	ad := n.associated(header, name)
 	plaintext, err := n.terms[term-1].Open(dst, sealed[headerSize:], *ad)
 	n.scratch.Put(ad)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Internal, "a stored record fails its check: it is damaged or stands under a wrong name")
+		return nil, fault.Wrap(err, fault.Internal, "a stored record failed authentication: it is damaged or stored under the wrong name")
 	}
 	return plaintext, nil
 }

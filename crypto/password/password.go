@@ -40,22 +40,22 @@ type Charset struct {
 // Check refuses rules that say too little, or that hardly any candidate follows.
 func (r *Rules) Check() error {
 	if r.Length < minLength || r.Length > maxLength {
-		return fault.New(fault.Invalid, "length is from %d to %d", minLength, maxLength)
+		return fault.New(fault.Invalid, "length must be between %d and %d", minLength, maxLength)
 	}
 	for _, c := range r.Charsets {
 		if !utf8.ValidString(c.Characters) || c.Characters == "" || slices.ContainsFunc([]rune(c.Characters), func(r rune) bool { return !unicode.IsPrint(r) }) {
-			return fault.New(fault.Invalid, "a charset has characters that can be printed")
+			return fault.New(fault.Invalid, "a charset must consist of printable characters")
 		}
 		if c.Least < 0 || c.Least > r.Length {
-			return fault.New(fault.Invalid, "min-chars is from 0 to the length of the password")
+			return fault.New(fault.Invalid, "min-chars must be between 0 and the password length")
 		}
 	}
 	if n := len(r.characters()); n == 0 || n > maxCharacters {
-		return fault.New(fault.Invalid, "the charsets have 1 to %d characters together", maxCharacters)
+		return fault.New(fault.Invalid, "the charsets must have 1 to %d characters in total", maxCharacters)
 	}
 	for range checked {
 		if r.find(triesToCheck) == "" {
-			return fault.New(fault.Invalid, "hardly any password follows these rules: make it longer, or ask for fewer characters of single charsets")
+			return fault.New(fault.Invalid, "too few passwords satisfy these rules: increase length or lower min-chars")
 		}
 	}
 	return nil
@@ -66,7 +66,7 @@ func (r *Rules) Generate() (string, error) {
 	if found := r.find(tries); found != "" {
 		return found, nil
 	}
-	return "", fault.New(fault.Precondition, "no password was found that follows the rules; make them less strict")
+	return "", fault.New(fault.Precondition, "cannot generate a password that satisfies the rules; make them less strict")
 }
 
 // characters are those of all rules, each once: one that stands in two charsets is no more likely

@@ -61,4 +61,4 @@ func (Bytes) LogValue() slog.Value         { return slog.StringValue(hidden) }
 func (Bytes) MarshalJSON() ([]byte, error) { return nil, errMarshal }
 func (Bytes) MarshalText() ([]byte, error) { return nil, errMarshal }
 
-var errMarshal = errors.New("a secret cannot be marshalled")
+var errMarshal = errors.New("a secret cannot be marshaled")

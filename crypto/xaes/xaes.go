@@ -43,7 +43,7 @@ var _ cipher.AEAD = (*AEAD)(nil)
 // New returns the AEAD of a key, which must have KeySize bytes.
 func New(key []byte) (*AEAD, error) {
 	if len(key) != KeySize {
-		return nil, errors.New("xaes: a key has 32 bytes")
+		return nil, errors.New("xaes: a key must have 32 bytes")
 	}
 	block, err := aes.NewCipher(key)
 	if err != nil {

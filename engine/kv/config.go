@@ -34,7 +34,7 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.KvConfig) 
 	}
 	engine.Update(config, in)
 	if config.MaxVersions > MaxVersions || config.DeleteVersionAfterSeconds > maxDeleteAfter {
-		return nil, fault.New(fault.Invalid, "max_versions is at most %d, and delete_version_after a century", MaxVersions)
+		return nil, fault.New(fault.Invalid, "max_versions must be at most %d, and delete_version_after at most 100 years", MaxVersions)
 	}
 	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(config)
 	if err != nil {

@@ -33,13 +33,13 @@ func (e *edit) setCustom(m *conclavev1.CustomMetadata) error {
 	}
 	for name, text := range m.Fields {
 		if name == "" || engine.CheckLine("the name", name, maxCustomName) != nil || engine.CheckLine("the text", text, maxCustomText) != nil {
-			return fault.New(fault.Invalid, "custom metadata has names of 1 to %d bytes, and texts of one line with at most %d bytes", maxCustomName, maxCustomText)
+			return fault.New(fault.Invalid, "custom metadata keys must be 1 to %d bytes, and values a single line of at most %d bytes", maxCustomName, maxCustomText)
 		}
 		fields[name] = text
 	}
 	maps.DeleteFunc(fields, func(_, text string) bool { return text == "" })
 	if len(fields) > maxCustom {
-		return fault.New(fault.Invalid, "a secret has at most %d fields of custom metadata", maxCustom)
+		return fault.New(fault.Invalid, "a secret can have at most %d custom metadata fields", maxCustom)
 	}
 	e.custom = encodeCustom(fields)
 	return nil

@@ -136,7 +136,7 @@ func (e *edit) named(in *conclavev1.VersionsRequest) ([]int, error) {
 		return []int{len(e.versions) - 1}, nil
 	}
 	if len(numbers) > MaxVersions {
-		return nil, fault.New(fault.Invalid, "a request names at most %d versions", MaxVersions)
+		return nil, fault.New(fault.Invalid, "a request can specify at most %d versions", MaxVersions)
 	}
 	found := make([]int, 0, len(numbers))
 	for _, n := range numbers {

@@ -13,7 +13,7 @@ import (
 // here may begin with any number, because its first versions are no longer kept.
 func takeOver(_ context.Context, call *engine.Call, in *conclavev1.HistoryRequest) (*conclavev1.HistoryResponse, error) {
 	if len(in.Versions) == 0 || len(in.Versions) > MaxVersions {
-		return nil, fault.New(fault.Invalid, "a history has between 1 and %d versions", MaxVersions)
+		return nil, fault.New(fault.Invalid, "a history must have between 1 and %d versions", MaxVersions)
 	}
 	e, err := beginAny(call)
 	if err != nil {
@@ -41,9 +41,9 @@ func (e *edit) takeOver(entry *conclavev1.HistoryRequest_Entry) error {
 	about := entry.GetVersion()
 	switch {
 	case about.GetVersion() == 0 || about.GetCreated() == nil:
-		return fault.New(fault.Invalid, "each version has a number and the time of its creation")
+		return fault.New(fault.Invalid, "each version requires a number and a creation time")
 	case about.Version != e.index.Version+1:
-		return fault.New(fault.Conflict, "the secret has %d versions here, so the next is %d; read it and go on from there", e.index.Version, e.index.Version+1)
+		return fault.New(fault.Conflict, "the secret already has %d versions, so the next version must be %d; read the secret and continue from there", e.index.Version, e.index.Version+1)
 	case about.Created.CheckValid() != nil || about.Deleted.CheckValid() != nil && about.Deleted != nil:
 		return fault.New(fault.Invalid, "the time of a version is not valid")
 	}

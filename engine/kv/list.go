@@ -46,7 +46,7 @@ func scanNames(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest
 
 func search(_ context.Context, call *engine.Call, in *conclavev1.SearchRequest) (*conclavev1.ListResponse, error) {
 	matches, err := matcher(in.Metadata)
-	err = cmp.Or(err, engine.CheckLine("the name to continue after", in.After, maxName), engine.CheckLine("the part of a path", in.Contains, maxName))
+	err = cmp.Or(err, engine.CheckLine("the name to continue after", in.After, maxName), engine.CheckLine("the path fragment", in.Contains, maxName))
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func matcher(m *conclavev1.Metadata) (func(*engine.Index) bool, error) {
 		return func(*engine.Index) bool { return true }, nil
 	}
 	if m.MaxVersions != nil || m.DeleteVersionAfterSeconds != nil || m.CasRequired != nil || m.CustomMetadata != nil {
-		return nil, fault.New(fault.Invalid, "a search knows class, owner, environment, sensitivity, description and expires, but neither settings nor custom metadata")
+		return nil, fault.New(fault.Invalid, "a search can filter by class, owner, environment, sensitivity, description and expires, but not by settings or custom metadata")
 	}
 	// The metadata that is asked for must be such that a secret can have it.
 	if err := new(edit).setIndex(m); err != nil {

@@ -92,7 +92,7 @@ func (e *edit) setIndex(m *conclavev1.Metadata) error {
 	}
 	if m.Expires != nil {
 		if m.Expires.CheckValid() != nil || m.Expires.Seconds < 0 {
-			return fault.New(fault.Invalid, "the time in expires is not a valid one after 1970")
+			return fault.New(fault.Invalid, "expires must be a valid time after 1970")
 		}
 		x.Expires = m.Expires.Seconds
 	}
@@ -102,13 +102,13 @@ func (e *edit) setIndex(m *conclavev1.Metadata) error {
 func (e *edit) setSettings(m *conclavev1.Metadata) error {
 	if m.MaxVersions != nil {
 		if *m.MaxVersions > MaxVersions {
-			return fault.New(fault.Invalid, "max_versions is at most %d", MaxVersions)
+			return fault.New(fault.Invalid, "max_versions must be at most %d", MaxVersions)
 		}
 		e.maxVersions = *m.MaxVersions
 	}
 	if m.DeleteVersionAfterSeconds != nil {
 		if *m.DeleteVersionAfterSeconds > maxDeleteAfter {
-			return fault.New(fault.Invalid, "delete_version_after_seconds is at most %d, a century", maxDeleteAfter)
+			return fault.New(fault.Invalid, "delete_version_after_seconds must be at most %d (100 years)", maxDeleteAfter)
 		}
 		e.deleteAfter = *m.DeleteVersionAfterSeconds
 	}
@@ -130,7 +130,7 @@ func (e *edit) complete(before *engine.Index) error {
 	if missing == nil {
 		return nil
 	}
-	return fault.New(fault.Invalid, "secrets of this mount must have metadata that is missing here: %s", strings.Join(missing, ", "))
+	return fault.New(fault.Invalid, "this mount requires metadata that is missing: %s", strings.Join(missing, ", "))
 }
 
 func has(x *engine.Index, field string) bool {
@@ -159,7 +159,7 @@ func (e *edit) classify(kind kind, value []byte, given bool) error {
 	case expires == 0 && e.derivedExpiry && !given:
 		e.index.Expires = 0
 	case expires != 0 && given && e.index.Expires != expires:
-		return fault.New(fault.Invalid, "this value states itself when it expires; leave expires out of the metadata")
+		return fault.New(fault.Invalid, "this value contains its own expiration time; omit expires from the metadata")
 	case expires != 0:
 		e.index.Expires = expires
 	}

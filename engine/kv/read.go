@@ -42,7 +42,7 @@ func valueOf(call *engine.Call, in *conclavev1.GetRequest) (*conclavev1.GetRespo
 	}
 	if in.Stage != "" {
 		if in.Version != 0 {
-			return nil, fault.New(fault.Invalid, "name a version or a stage, not both")
+			return nil, fault.New(fault.Invalid, "specify a version or a stage, not both")
 		}
 		switch in.Stage {
 		case stageCurrent:
@@ -50,7 +50,7 @@ func valueOf(call *engine.Call, in *conclavev1.GetRequest) (*conclavev1.GetRespo
 			return getPending(call, index)
 		case stagePrevious:
 			if in = (&conclavev1.GetRequest{Version: index.Version - 1}); in.Version == 0 {
-				return nil, fault.New(fault.NotFound, "the secret has one version only, so there is no previous one")
+				return nil, fault.New(fault.NotFound, "the secret has only one version, so there is no previous version")
 			}
 		default:
 			return nil, errStage
@@ -103,10 +103,10 @@ func find(versions []version, newest, n uint32) (int, error) {
 
 func (v version) readable(n uint32, now time.Time) *fault.Error {
 	if v.kind == none {
-		return fault.New(fault.NotFound, "version %d is destroyed; its value is gone for good", n)
+		return fault.New(fault.NotFound, "version %d is destroyed and cannot be recovered", n)
 	}
 	if v.gone(now) {
-		return fault.New(fault.NotFound, "version %d is deleted; undelete brings it back", n)
+		return fault.New(fault.NotFound, "version %d is deleted; undelete it to read it again", n)
 	}
 	return nil
 }

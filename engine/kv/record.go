@@ -71,7 +71,7 @@ func (v *version) setState(state uint64) bool {
 	return state < 2*plannedBit && v.kind <= object
 }
 
-var errDamaged = fault.New(fault.Internal, "the stored secret does not decode: a newer version wrote it, or it is damaged; restore a backup or purge it")
+var errDamaged = fault.New(fault.Internal, "cannot decode the stored secret: it was written by a newer version or is damaged; restore it from a snapshot or purge it")
 
 func (s *secret) encode() []byte {
 	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+len(s.newest.writer)+len(s.olderWriters)+88)

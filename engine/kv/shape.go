@@ -69,7 +69,7 @@ func (w *written) cas() (cas *uint32, err error) {
 		}
 		in := new(conclavev1.PutRequest)
 		if cas != nil || engine.Fill(in, map[string]json.RawMessage{"check_and_set": value}) != nil {
-			return nil, fault.New(fault.Invalid, "options.cas is the number of the version that must be current")
+			return nil, fault.New(fault.Invalid, "options.cas must be the current version number")
 		}
 		cas = in.CheckAndSet
 	}
@@ -81,7 +81,7 @@ func decodeWritten(text []byte) (w written, cas *uint32, err error) {
 		return w, nil, err
 	}
 	if err != nil || len(w.Data) == 0 || w.Data[0] != '{' {
-		return w, nil, fault.New(fault.Invalid, `no data provided: the input is a JSON object like {"data": {"name": "value"}, "options": {"cas": 0}}`)
+		return w, nil, fault.New(fault.Invalid, `no data provided: the input must be a JSON object like {"data": {"name": "value"}, "options": {"cas": 0}}`)
 	}
 	cas, err = w.cas()
 	return w, cas, err
@@ -111,7 +111,7 @@ func decodeVersions(text []byte) (proto.Message, error) {
 func decodeNamed(text []byte) (proto.Message, error) {
 	in, err := decodeVersions(text)
 	if err == nil && len(in.(*conclavev1.VersionsRequest).Versions) == 0 {
-		err = fault.New(fault.Invalid, `no version number provided: the input is a JSON object like {"versions": [1, 2]}`)
+		err = fault.New(fault.Invalid, `no version number provided: the input must be a JSON object like {"versions": [1, 2]}`)
 	}
 	return in, err
 }

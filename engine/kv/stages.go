@@ -22,8 +22,8 @@ const (
 const rotationWriter = "rotation"
 
 var (
-	errStage     = fault.New(fault.Invalid, "a stage is current, pending or previous")
-	errNoPending = fault.New(fault.NotFound, "no rotation of this secret is setting a new value now, so there is no pending value")
+	errStage     = fault.New(fault.Invalid, "the stage must be current, pending or previous")
+	errNoPending = fault.New(fault.NotFound, "there is no pending value, because no rotation of this secret is setting one")
 )
 
 // pendingPath is where the pending value lies, as a secret with that version alone. No version has

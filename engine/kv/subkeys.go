@@ -17,7 +17,7 @@ func subkeys(ctx context.Context, call *engine.Call, in *conclavev1.SubkeysReque
 		return nil, err
 	}
 	if r.Value.GetObject() == nil {
-		return nil, fault.New(fault.Precondition, "this version is bytes, and has no fields")
+		return nil, fault.New(fault.Precondition, "this version is raw bytes and has no fields")
 	}
 	var fields map[string]any
 	if json.Unmarshal(r.Value.GetObject(), &fields) != nil {

@@ -30,7 +30,7 @@ func restore(_ context.Context, call *engine.Call, in *conclavev1.VersionsReques
 			return false, nil
 		}
 		if v.kind == none {
-			return false, fault.New(fault.Precondition, "version %d is destroyed and cannot be brought back", e.number(i))
+			return false, fault.New(fault.Precondition, "version %d is destroyed and cannot be undeleted", e.number(i))
 		}
 		was := v.deleted
 		v.deleted, v.planned = 0, false

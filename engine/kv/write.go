@@ -43,11 +43,11 @@ func patch(_ context.Context, call *engine.Call, in *conclavev1.PatchRequest) (*
 		return nil, e.unreadable(err, e.index.Version, e.newest)
 	}
 	if e.newest.kind != object {
-		return nil, fault.New(fault.Precondition, "the newest version is bytes, and only JSON objects can be patched; put a whole new version")
+		return nil, fault.New(fault.Precondition, "the latest version is raw bytes, and only JSON objects can be patched; write a complete new version")
 	}
 	merged := jsonobject.Merge(e.value, in.MergePatch)
 	if err := checkObject(merged); err != nil {
-		return nil, fault.Wrap(err, fault.Invalid, "the patched secret would be larger than a secret may be")
+		return nil, fault.Wrap(err, fault.Invalid, "the patched secret would exceed the maximum size")
 	}
 	return e.write(object, merged, nil)
 }
@@ -60,12 +60,12 @@ func checkValue(v *conclavev1.Value) (kind, []byte, error) {
 	case *conclavev1.Value_Object:
 		return object, v.Object, checkObject(v.Object)
 	}
-	return none, nil, fault.New(fault.Invalid, "the value is missing; give bytes or a JSON object")
+	return none, nil, fault.New(fault.Invalid, "the value is missing; provide bytes or a JSON object")
 }
 
 func checkSize(value []byte) error {
 	if len(value) > MaxValue {
-		return fault.New(fault.Invalid, "the value has %d bytes; a secret has at most %d (1 MiB)", len(value), MaxValue)
+		return fault.New(fault.Invalid, "the value has %d bytes; the limit is %d (1 MiB)", len(value), MaxValue)
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (e *edit) compare(want *uint32) error {
 	const differs = "check-and-set parameter did not match the current version"
 	switch {
 	case want == nil && (e.casRequired || e.config.CasRequired):
-		return fault.New(fault.Precondition, "check-and-set parameter required for this call: name the version that yours replaces, now %d", e.index.Version)
+		return fault.New(fault.Precondition, "check-and-set parameter required for this call: specify the current version, which is %d", e.index.Version)
 	case want == nil || *want == e.index.Version:
 		return nil
 	case *want == 0:

@@ -28,7 +28,7 @@ func Engine() engine.Engine {
 	}
 	return engine.Engine{
 		Type:     "kv-v1",
-		Summary:  "plain objects without versions",
+		Summary:  "unversioned key-value secrets",
 		Records:  engine.Declare(engine.RestoreSecret, "*"),
 		Restorer: restorer(),
 		Routes: []engine.Route{
@@ -38,7 +38,7 @@ func Engine() engine.Engine {
 			write,
 			engine.Handle(engine.Delete, "*", "delete an object", remove).Freeing(),
 			engine.Handle(engine.List, "*", "list names", list),
-			engine.Handle(engine.Scan, "*", "list the names in all folders below", scan),
+			engine.Handle(engine.Scan, "*", "list names recursively", scan),
 		},
 	}
 }

@@ -53,7 +53,7 @@ func New(c *conclavev1.BackupSchedule) (*Bucket, error) {
 	transport.IdleConnTimeout = stallLimit
 	u, err := url.Parse(c.Endpoint)
 	if err != nil || u.Path != "" && u.Path != "/" || u.RawQuery != "" {
-		return nil, fault.New(fault.Invalid, "the endpoint of a store has the form https://host, without a path")
+		return nil, fault.New(fault.Invalid, "the endpoint must have the form https://host, without a path")
 	}
 	client, err := minio.New(u.Host, &minio.Options{
 		Creds:  credentials.NewStaticV4(c.AccessKeyId, c.SecretAccessKey, c.SessionToken),
@@ -109,7 +109,7 @@ var code = regexp.MustCompile(`^[A-Za-z0-9]{1,64}$`)
 
 func cause(err error) string {
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && code.MatchString(response.Code) {
-		return "the store responds with " + response.Code
+		return "the store responded with " + response.Code
 	}
 	if errors.Is(err, stall.ErrStalled) {
 		return "the store has stopped responding"

@@ -114,11 +114,11 @@ func From(err error) *Error {
 	case errors.As(err, &e):
 		return e
 	case errors.Is(err, context.Canceled):
-		return Wrap(err, Canceled, "the caller gave up")
+		return Wrap(err, Canceled, "the client canceled the request")
 	case errors.Is(err, context.DeadlineExceeded):
-		return Wrap(err, Unavailable, "no answer within the deadline; try again")
+		return Wrap(err, Unavailable, "the request timed out; try again")
 	}
-	return Wrap(err, Internal, "internal error; the log of the node has the cause")
+	return Wrap(err, Internal, "internal error; see the server log")
 }
 
 // Caught returns the error of a recovered panic. It must be called where the panic is recovered.
@@ -134,7 +134,7 @@ func Caught(p any) *Error {
 	for frame, more := frames.Next(); more; frame, more = frames.Next() {
 		what += fmt.Sprintf("; %s:%d", frame.Function, frame.Line)
 	}
-	return Wrap(errors.New(what), Internal, "internal error; the log of the node has the cause")
+	return Wrap(errors.New(what), Internal, "internal error; see the server log")
 }
 
 // KindOf returns the kind of err, as From would give it.

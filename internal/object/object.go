@@ -38,7 +38,7 @@ func Check(doc []byte) error {
 		return fault.New(fault.Invalid, "the JSON is not accepted at byte %d: %s", c.pos, problem)
 	}
 	if c.space(); c.pos < len(doc) {
-		return fault.New(fault.Invalid, "the JSON is not accepted at byte %d: something follows the object", c.pos)
+		return fault.New(fault.Invalid, "the JSON is not accepted at byte %d: unexpected data after the object", c.pos)
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (c *checker) value() string {
 		return problem
 	case b == '{' || b == '[':
 		if c.depth++; c.depth > MaxDepth {
-			return "nested too deeply; at most 64 levels are kept"
+			return "nested too deeply; the limit is 64 levels"
 		}
 		problem := ""
 		if c.pos++; b == '{' {
@@ -116,7 +116,7 @@ func (c *checker) object() string {
 	}
 	for {
 		if c.fields++; c.fields > MaxFields {
-			return "too many fields; at most 10000 are kept"
+			return "too many fields; the limit is 10000"
 		}
 		if c.peek() != '"' {
 			return "expected the name of a field in double quotes"
@@ -266,7 +266,7 @@ func (c *checker) text() (s span, escaped bool, problem string) {
 			return s, escaped, "a control character in a string must be escaped"
 		}
 	}
-	return s, escaped, "a string has no end"
+	return s, escaped, "a string is not terminated"
 }
 
 func (c *checker) decode(s span) span {

@@ -53,10 +53,10 @@ type Terms struct {
 func (t Terms) Check(address string) error {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.User != nil || u.Fragment != "" || len(address) > 2048 {
-		return fault.New(fault.Invalid, "an address of a server has the form https://host/path")
+		return fault.New(fault.Invalid, "a server address must have the form https://host/path")
 	}
 	if u.Scheme != "https" && !(u.Scheme == "http" && (t.Loopback || t.Signed)) {
-		return fault.New(fault.Invalid, "an address of a server begins with https://; what answers without TLS could be anybody")
+		return fault.New(fault.Invalid, "a server address must start with https://; without TLS the server cannot be authenticated")
 	}
 	if ip, err := netip.ParseAddr(strings.Trim(u.Hostname(), "[]")); err == nil && !t.permits(ip, u.Scheme == "https") {
 		return errPlace
@@ -65,7 +65,7 @@ func (t Terms) Check(address string) error {
 	return err
 }
 
-var errPlace = fault.New(fault.Invalid, "this address is never called: it is the machine's own, or that of a cloud's metadata; allow_loopback permits loopback")
+var errPlace = fault.New(fault.Invalid, "this address is blocked: it is a local or cloud metadata address; allow_loopback permits loopback")
 
 func (t Terms) roots() (*x509.CertPool, error) {
 	if t.CA == "" {
@@ -73,7 +73,7 @@ func (t Terms) roots() (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM([]byte(t.CA)) {
-		return nil, fault.New(fault.Invalid, "the authorities of the server are certificates in PEM")
+		return nil, fault.New(fault.Invalid, "the server's CA certificates must be in PEM format")
 	}
 	return pool, nil
 }
@@ -157,7 +157,7 @@ func (t Terms) Get(ctx context.Context, address string) ([]byte, error) {
 	}
 	a, err := t.Do(r)
 	if err == nil && a.Status != http.StatusOK {
-		err = fmt.Errorf("the server answers with status %d", a.Status)
+		err = fmt.Errorf("the server responded with status %d", a.Status)
 	}
 	if err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func (t Terms) Transport(address string) (*http.Transport, error) {
 	}, nil
 }
 
-var errMachine = fault.New(fault.Invalid, "this address is never called: it is the machine's own, or that of a cloud's metadata; mounts of the root namespace may call loopback")
+var errMachine = fault.New(fault.Invalid, "this address is blocked: it is a local or cloud metadata address; mounts in the root namespace can allow loopback")
 
 // Dial connects to a server that speaks something else than HTTP. Whether it is the right one is
 // for the caller to find out.
@@ -211,7 +211,7 @@ func (t Terms) Post(ctx context.Context, address string, header http.Header, bod
 // Do makes one request, on a connection of its own. Its errors are for the log.
 func (t Terms) Do(r *http.Request) (*Answer, error) { return t.do(r, &turns, patience, maxBody) }
 
-var errRedirect = fault.New(fault.Unknown, "the server redirects elsewhere; set the address that it names")
+var errRedirect = fault.New(fault.Unknown, "the server responded with a redirect; configure the final address instead")
 
 func (t Terms) do(r *http.Request, turns *lines, patience time.Duration, most int) (*Answer, error) {
 	transport, err := t.Transport(r.URL.String())
@@ -237,7 +237,7 @@ func (t Terms) do(r *http.Request, turns *lines, patience time.Duration, most in
 	defer func() { _ = response.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(response.Body, int64(most)+1))
 	if err == nil && len(body) > most {
-		err = fmt.Errorf("the answer is larger than %d bytes", most)
+		err = fmt.Errorf("the response is larger than %d bytes", most)
 	}
 	return &Answer{response.StatusCode, body}, err
 }
@@ -284,7 +284,7 @@ func (l *lines) wait(ctx context.Context, server string) (done func(), err error
 		return func() { <-at.places; leave() }, nil
 	case <-ctx.Done():
 		leave()
-		return nil, fmt.Errorf("too many requests wait for the server: %w", ctx.Err())
+		return nil, fmt.Errorf("too many requests are waiting for the server: %w", ctx.Err())
 	}
 }
 

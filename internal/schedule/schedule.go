@@ -48,10 +48,10 @@ func Parse(text string) (*Schedule, error) {
 		name, fields, _ = strings.Cut(name, " ")
 		// Local is the zone of the machine, and nodes can differ in it.
 		if s.zone, err = time.LoadLocation(name); err != nil || name == "" || name == "Local" {
-			return nil, fault.New(fault.Invalid, "the time zone of the schedule is not known: write it as in 'CRON_TZ=Europe/Berlin 0 3 * * SAT'")
+			return nil, fault.New(fault.Invalid, "unknown time zone in the schedule: write it as in 'CRON_TZ=Europe/Berlin 0 3 * * SAT'")
 		}
 	}
-	invalid := fault.New(fault.Invalid, "a schedule has minute, hour, day, month and weekday, as in '0 3 * * SAT', perhaps after a time zone, as in 'CRON_TZ=Europe/Berlin 0 3 * * SAT'")
+	invalid := fault.New(fault.Invalid, "a schedule must have minute, hour, day, month and weekday, as in '0 3 * * SAT', with an optional time zone, as in 'CRON_TZ=Europe/Berlin 0 3 * * SAT'")
 	if len(text) > maxText || strings.Contains(fields, "TZ=") {
 		return nil, invalid
 	}
@@ -66,7 +66,7 @@ func Parse(text string) (*Schedule, error) {
 	spec.Location = time.UTC
 	s.times, s.hourly = spec, spec.Hour&hours == hours
 	if s.Next(time.Unix(0, 0)).IsZero() {
-		return nil, fault.New(fault.Invalid, "the schedule has a day that no month has")
+		return nil, fault.New(fault.Invalid, "the schedule specifies a date that never occurs")
 	}
 	return s, nil
 }

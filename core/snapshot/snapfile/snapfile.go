@@ -95,7 +95,7 @@ func scanPlain(r io.Reader, visit func(fsm.Name, []byte) error) (*Summary, error
 	body := io.TeeReader(file, sum)
 	header := make([]byte, headerSize)
 	if _, err := io.ReadFull(body, header); err != nil || !bytes.HasPrefix(header, []byte(magic)) {
-		return nil, fault.Wrap(err, fault.Invalid, "this is not a snapshot of a Conclave cluster; 'conclave operator snapshot save' makes one")
+		return nil, fault.Wrap(err, fault.Invalid, "this is not a snapshot of a Conclave cluster; create one with 'conclave operator snapshot save'")
 	}
 	if f := binary.BigEndian.Uint16(header[len(magic):]); f == 0 || f > newestFormat {
 		return nil, fault.New(fault.Invalid, "the snapshot has format %d, and this version reads formats up to %d; use the version that saved it, or a newer one", f, newestFormat)
@@ -182,7 +182,7 @@ func (s *Summary) rootKey(shares [][]byte) (*secret.Bytes, error) {
 			return root, err
 		}
 	}
-	return nil, fault.New(fault.Invalid, "the snapshot opens with %d of the %d key shares that its cluster had then, and %d were given", s.Params.Threshold, s.Params.Shares, len(shares))
+	return nil, fault.New(fault.Invalid, "the snapshot requires %d of the %d key shares that its cluster had when it was saved, but %d were given", s.Params.Threshold, s.Params.Shares, len(shares))
 }
 
 // allBut reads all but the last bytes of a stream.

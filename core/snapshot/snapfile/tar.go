@@ -119,7 +119,7 @@ type swollen struct {
 
 func (s *swollen) Read(b []byte) (int, error) {
 	if s.n > swelling+swellings*s.file.n {
-		return 0, errors.New("it becomes too large when it is unpacked")
+		return 0, errors.New("it is too large when decompressed")
 	}
 	return s.counted.Read(b)
 }
@@ -133,7 +133,7 @@ func unpack(r io.Reader) (io.Reader, error) {
 	}
 	z, err := gzip.NewReader(in)
 	if err != nil {
-		return nil, fault.Wrap(err, fault.Invalid, "the snapshot is damaged: its compression is wrong")
+		return nil, fault.Wrap(err, fault.Invalid, "the snapshot is damaged: it cannot be decompressed")
 	}
 	return &unpacked{tar: tar.NewReader(&swollen{counted{from: z}, taken}), sum: sha256.New()}, nil
 }
@@ -145,7 +145,7 @@ func (u *unpacked) Read(b []byte) (int, error) {
 			n, u.err = u.tar.Read(b)
 			u.sum.Write(b[:n])
 			if u.err != nil && u.err != io.EOF {
-				u.err = fault.Wrap(u.err, fault.Invalid, "the snapshot is cut short or damaged; take another one")
+				u.err = fault.Wrap(u.err, fault.Invalid, "the snapshot is truncated or damaged; use another one")
 			}
 		}
 		if u.parts == 0 || errors.Is(u.err, io.EOF) {
@@ -162,23 +162,23 @@ func (u *unpacked) Read(b []byte) (int, error) {
 func (u *unpacked) next() error {
 	h, err := u.tar.Next()
 	if err != nil {
-		return fault.New(fault.Invalid, "the snapshot is cut short or damaged: its last file, %s, is missing", sumName)
+		return fault.New(fault.Invalid, "the snapshot is truncated or damaged: its last file, %s, is missing", sumName)
 	}
 	u.parts++
 	switch {
 	case h.Typeflag != tar.TypeReg, h.Name != sumName && h.Name != fmt.Sprintf(partName, u.parts):
-		return fault.New(fault.Invalid, "the snapshot holds the file %.100q, which is none that a Conclave cluster has made", h.Name)
+		return fault.New(fault.Invalid, "the snapshot contains the unexpected file %.100q", h.Name)
 	case h.Size > partSize:
-		return fault.New(fault.Invalid, "the snapshot is damaged: a part of it says that it has %d bytes", h.Size)
+		return fault.New(fault.Invalid, "the snapshot is damaged: a part has the invalid size of %d bytes", h.Size)
 	case h.Name != sumName:
 		return nil
 	}
 	sum, err := io.ReadAll(u.tar)
 	if err != nil || string(sum) != hex.EncodeToString(u.sum.Sum(nil)) {
-		return fault.New(fault.Invalid, "the snapshot was altered: its parts do not have the sum that it names")
+		return fault.New(fault.Invalid, "the snapshot was altered: its checksum does not match")
 	}
 	if _, err := u.tar.Next(); err != io.EOF {
-		return fault.New(fault.Invalid, "the snapshot is damaged: something follows its last file")
+		return fault.New(fault.Invalid, "the snapshot is damaged: unexpected data after its last file")
 	}
 	return io.EOF
 }

@@ -88,12 +88,12 @@ func dbCredential(v Value) (int64, error) {
 		}
 	}
 	if v.has("port") && !isPort(object.Get(v.Data, "port")) {
-		return 0, invalid("the port of a db-credential is a number from 1 to 65535")
+		return 0, invalid("the port of a db-credential must be a number from 1 to 65535")
 	}
 	return 0, nil
 }
 
-var errDatabase = invalid("a db-credential is a connection string, or a JSON object with text in the fields host, username and password, or in connection_string")
+var errDatabase = invalid("a db-credential must be a connection string, or a JSON object with strings in the fields host, username and password, or in connection_string")
 
 func connectionString(s []byte) error {
 	if len(s) <= maxConnectionString {
@@ -103,8 +103,8 @@ func connectionString(s []byte) error {
 			}
 		}
 	}
-	return invalid("a connection string is one line that names a server and a password, like postgres://USER:PASSWORD@HOST/DATABASE; " +
-		"in such a URL the characters : / ? # @ %% and spaces of a password are percent-encoded")
+	return invalid("a connection string must be a single line with a server and a password, like postgres://USER:PASSWORD@HOST/DATABASE; " +
+		"in a URL, percent-encode spaces and the characters : / ? # @ %% in the password")
 }
 
 // isPort takes a JSON number or a string with one.

@@ -10,8 +10,7 @@ import (
 func encryptionKey(v Value) (int64, error) {
 	key, ok := v.word("key")
 	if !ok || !isKeySize(len(key)) && !isKeyText(key) && !isKeyPEM(key) {
-		return 0, invalid("an encryption-key has 16, 24, 32 or 64 bytes, as they are or as hex or base64, or is a PEM key; " +
-			"a JSON object has it as text in the field key")
+		return 0, invalid("an encryption-key must be 16, 24, 32 or 64 bytes (raw, hex or base64) or a PEM key; in a JSON object, put it as a string in the field key")
 	}
 	return 0, nil
 }

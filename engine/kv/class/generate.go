@@ -30,9 +30,9 @@ func Generate(c conclavev1.Class, present Value, password func() (string, error)
 	case conclavev1.Class_CLASS_SSH_KEY:
 		return newSSH(present)
 	case conclavev1.Class_CLASS_UNSPECIFIED:
-		return Value{}, invalid("nobody can tell which part of a secret without class is the password: give it a class, or rotate it by a webhook")
+		return Value{}, invalid("cannot identify the password in a secret without a class: set a class, or rotate it with a webhook")
 	}
-	return Value{}, invalid("a new %s has to come from whoever issues it: rotate it by a webhook", engine.ClassName(c))
+	return Value{}, invalid("a new %s must come from its issuer: rotate it with a webhook", engine.ClassName(c))
 }
 
 // Generates reports whether Generate makes values of a class.
@@ -55,7 +55,7 @@ func (v Value) replace(generate func() (string, error), names ...string) (Value,
 			return v.with(map[string]string{name: text})
 		}
 	}
-	return Value{}, invalid("the secret has none of the fields that its class asks for")
+	return Value{}, invalid("the secret has none of the fields that its class requires")
 }
 
 func (v Value) with(fields map[string]string) (Value, error) {
@@ -68,7 +68,7 @@ func newKey(present Value) (string, error) {
 	old, _ := present.word("key")
 	if isKeySize(len(old)) && !isKeyText(old) {
 		if present.Object {
-			return "", invalid("the bytes of a key are not text that an object can hold: store it in hex or base64")
+			return "", invalid("a JSON object cannot hold raw key bytes: store the key in hex or base64")
 		}
 		return string(random(len(old))), nil
 	}
@@ -87,7 +87,7 @@ func newKey(present Value) (string, error) {
 			return s.encode(random(len(raw))), nil
 		}
 	}
-	return "", invalid("only keys of 16, 24, 32 or 64 bytes, as they are or in hex or base64, can be made anew here: rotate others by a webhook")
+	return "", invalid("only keys of 16, 24, 32 or 64 bytes (raw, hex or base64) can be generated: rotate other keys with a webhook")
 }
 
 func random(n int) []byte {

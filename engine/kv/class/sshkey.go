@@ -42,12 +42,12 @@ func sshKey(v Value) (int64, error) {
 		}
 	}
 	if mine != nil && stated != nil && !bytes.Equal(mine.Marshal(), stated.Marshal()) {
-		return 0, invalid("the public key of the ssh-key does not belong to its private key")
+		return 0, invalid("the public key of the ssh-key does not match its private key")
 	}
 	return expires, nil
 }
 
-var errSSH = invalid("an ssh-key is a private key as ssh-keygen writes it or a line as in authorized_keys, or a JSON object with these in the fields private_key and public_key")
+var errSSH = invalid("an ssh-key must be a private key in ssh-keygen format, an authorized_keys line, or a JSON object with these in the fields private_key and public_key")
 
 // sshPrivate returns the public half of a private key, or nil when a passphrase hides it.
 func sshPrivate(data []byte) (ssh.PublicKey, error) {
@@ -57,7 +57,7 @@ func sshPrivate(data []byte) (ssh.PublicKey, error) {
 	if block, _ := pem.Decode(data); block != nil && encrypted(block) {
 		return nil, nil
 	} else if block != nil && block.Type == "OPENSSH PRIVATE KEY" && len(data) > maxOpenSSH {
-		return nil, invalid("an ssh-key in the format of OpenSSH has at most 4096 bits; store a larger one as PKCS #8 ('ssh-keygen -p -m PKCS8')")
+		return nil, invalid("an ssh-key in OpenSSH format can have at most 4096 bits; store a larger key as PKCS #8 ('ssh-keygen -p -m PKCS8')")
 	}
 	key, err := ssh.ParseRawPrivateKey(data)
 	if locked := new(ssh.PassphraseMissingError); errors.As(err, &locked) {

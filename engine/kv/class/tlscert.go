@@ -27,7 +27,7 @@ func tlsCert(v Value) (int64, error) {
 			return max(all[i].expires.Unix(), 1), nil
 		}
 	}
-	return 0, invalid("the private key does not belong to the certificate, which must come before those of its chain")
+	return 0, invalid("the private key does not match the certificate, which must come before its chain")
 }
 
 // Warning is what the writer of a value that has passed Check should know, "" as a rule.
@@ -38,7 +38,7 @@ func Warning(c conclavev1.Class, v Value) string {
 	if all, _, _ := certificatesAndKey(v); !slices.ContainsFunc(all, func(c *certificate) bool { return c.public == nil }) {
 		return ""
 	}
-	return "A certificate has an unusual key or encoding, and was read as plain ASN.1. Its expiry is known; some programs will refuse it"
+	return "A certificate has an unusual key or encoding and was parsed as plain ASN.1. Its expiry is known, but some programs will reject it"
 }
 
 func pemOf(v Value) ([]*pem.Block, error) {
@@ -60,12 +60,12 @@ func pemOf(v Value) ([]*pem.Block, error) {
 	case !whole:
 		return nil, invalid("a PEM block of the tls-cert is damaged; store the files as they were issued")
 	case len(found) > maxCertificates:
-		return nil, invalid("a tls-cert has at most %d PEM blocks", maxCertificates)
+		return nil, invalid("a tls-cert can have at most %d PEM blocks", maxCertificates)
 	}
 	return found, nil
 }
 
-var errCert = invalid("a tls-cert is PEM text, or a JSON object with PEM text in the field certificate and, where there are any, in private_key and chain")
+var errCert = invalid("a tls-cert must be PEM text, or a JSON object with PEM text in the field certificate and optionally in private_key and chain")
 
 func certificatesAndKey(v Value) (all []*certificate, key *pem.Block, err error) {
 	found, err := pemOf(v)
@@ -81,11 +81,11 @@ func certificatesAndKey(v Value) (all []*certificate, key *pem.Block, err error)
 			}
 			all = append(all, c)
 		case isPrivate(block) && encrypted(block):
-			return nil, nil, invalid("the private key of a tls-cert is stored without passphrase, so that it can be checked; it is encrypted here")
+			return nil, nil, invalid("the private key of a tls-cert must not have a passphrase, so that it can be validated; Conclave encrypts it at rest")
 		case isPrivate(block) && key == nil:
 			key = block
 		case isPrivate(block):
-			return nil, nil, invalid("a tls-cert has one private key")
+			return nil, nil, invalid("a tls-cert can have only one private key")
 		}
 	}
 	if len(all) == 0 {

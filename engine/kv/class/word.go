@@ -13,7 +13,7 @@ import (
 func password(v Value) (int64, error) {
 	word, ok := v.word("password")
 	if !ok || !isLine(word) {
-		return 0, invalid("a password is one line of text without a line break at its end, or a JSON object with that in the field password")
+		return 0, invalid("a password must be a single line without a trailing newline, or a JSON object with such a string in the field password")
 	}
 	return 0, nil
 }
@@ -21,7 +21,7 @@ func password(v Value) (int64, error) {
 func apiKey(v Value) (int64, error) {
 	word, ok := v.word("api_key", "key")
 	if !ok || !isWord(word) {
-		return 0, invalid("an api-key is text without spaces and line breaks, or a JSON object with that in the field api_key or key")
+		return 0, invalid("an api-key must be a string without whitespace, or a JSON object with such a string in the field api_key or key")
 	}
 	return 0, nil
 }
@@ -29,7 +29,7 @@ func apiKey(v Value) (int64, error) {
 func token(v Value) (int64, error) {
 	word, ok := v.word("token", "access_token")
 	if !ok || !isWord(word) {
-		return 0, invalid("a token is text without spaces and line breaks, or a JSON object with that in the field token or access_token")
+		return 0, invalid("a token must be a string without whitespace, or a JSON object with such a string in the field token or access_token")
 	}
 	return jwtExpiry(word), nil
 }
@@ -42,7 +42,7 @@ func oauthClient(v Value) (int64, error) {
 			return 0, nil
 		}
 	}
-	return 0, invalid("an oauth-client is a JSON object with text in the fields client_id and client_secret")
+	return 0, invalid("an oauth-client must be a JSON object with strings in the fields client_id and client_secret")
 }
 
 // isLine reports whether b is text without control characters.
