@@ -20,7 +20,7 @@ func TestLeaderKnowsOfOthersAlarms(t *testing.T) {
 		await := func(want bool) {
 			t.Helper()
 			testwait.Eventually(t, func() error {
-				if a := fmt.Sprint(c.Leader().Alarms()); strings.Contains(a, "["+strings.TrimSuffix(other.ID, ".1")+" has alarms") != want {
+				if a := fmt.Sprint(c.Leader().Alarms()); strings.Contains(a, "["+strings.TrimSuffix(other.ID, ".1")+" has its own alarms") != want {
 					return fmt.Errorf("the leader's alarms are %s", a)
 				}
 				return nil

@@ -98,7 +98,7 @@ func TestTimeJumpsOnlyAheadAndWithAMajority(t *testing.T) {
 				t.Errorf("after 1,000 s the time of %s is %v ahead, not half a second less than an hour", n.ID, off)
 			}
 		}
-		if alarms := strings.Join(c.Leader().Alarms(), "\n"); !strings.Contains(alarms, "ahead of its clocks") {
+		if alarms := strings.Join(c.Leader().Alarms(), "\n"); !strings.Contains(alarms, "ahead of the node clocks") {
 			t.Errorf("alarms: %q", alarms)
 		}
 		// A new leader goes on from there, and so does a cluster of which one node stayed up.
@@ -128,7 +128,7 @@ func TestTimeNeedsAMajorityToBegin(t *testing.T) {
 		c.Start(c.Nodes[0])
 		c.Start(c.Nodes[1])
 		testwait.Eventually(t, func() error {
-			if alarms := fmt.Sprint(c.Nodes[0].Alarms(), c.Nodes[1].Alarms()); !strings.Contains(alarms, "nobody knows the time") {
+			if alarms := fmt.Sprint(c.Nodes[0].Alarms(), c.Nodes[1].Alarms()); !strings.Contains(alarms, "cluster time cannot be determined") {
 				return fmt.Errorf("nobody says why the cluster does not serve: %s", alarms)
 			}
 			return nil

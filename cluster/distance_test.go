@@ -150,7 +150,7 @@ func TestSlowLinksRaiseAnAlarm(t *testing.T) {
 		c.Kill(leader)
 		testwait.Eventually(t, func() error {
 			for _, n := range c.Nodes {
-				if strings.Contains(strings.Join(n.Alarms(), "\n"), "no node leads the cluster") {
+				if strings.Contains(strings.Join(n.Alarms(), "\n"), "the cluster has no leader; a quorum of nodes") {
 					return nil
 				}
 			}

@@ -131,7 +131,7 @@ func TestScheduleThatFails(t *testing.T) {
 				return fmt.Errorf("it says %q", text)
 			}
 		}
-		if !strings.Contains(a.text("backup-age"), "no archive") {
+		if !strings.Contains(a.text("backup-age"), "no snapshot") {
 			return fmt.Errorf("of the age it says %q", a.text("backup-age"))
 		}
 		return nil
@@ -182,15 +182,15 @@ func TestSchedulesAreRefused(t *testing.T) {
 	for input, want := range map[string]string{
 		`{"keep": 1, "directory": "/a"}`:                                                    "interval_seconds",
 		`{"interval_seconds": 1, "directory": "/a"}`:                                        "keep",
-		`{"interval_seconds": 1, "keep": 1}`:                                                "name one",
+		`{"interval_seconds": 1, "keep": 1}`:                                                "specify either",
 		`{"interval_seconds": 1, "keep": 1, "directory": "a"}`:                              "absolute",
 		`{"interval_seconds": 1, "keep": 1, "directory": "/a/../b"}`:                        "absolute",
-		`{"interval_seconds": 1, "keep": 1, "directory": "/a", "bucket": "bbb"}`:            "name one",
-		`{"interval_seconds": 1, "keep": 1, "directory": "/a", "secret_access_key": "xyz"}`: "belong to a bucket",
-		`{"interval_seconds": 1, "keep": 1, "bucket": "B/../c"}`:                            "a bucket has a name",
+		`{"interval_seconds": 1, "keep": 1, "directory": "/a", "bucket": "bbb"}`:            "specify either",
+		`{"interval_seconds": 1, "keep": 1, "directory": "/a", "secret_access_key": "xyz"}`: "bucket settings",
+		`{"interval_seconds": 1, "keep": 1, "bucket": "B/../c"}`:                            "a bucket name must have",
 		`{"interval_seconds": 1, "keep": 1, "bucket": "bbb"}`:                               "secret_access_key",
 		in("http://"+host, ""):                                                              "https",
-		in("https://"+host, ""):                                                             "never called",
+		in("https://"+host, ""):                                                             "blocked",
 		in("https://"+host+"/b?c=d", `, "allow_loopback": true`):                            "endpoint",
 	} {
 		if _, err := s.as("", engine.Write, "sys/snapshots/schedule", input); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "xyz") {

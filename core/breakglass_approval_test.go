@@ -38,10 +38,10 @@ func TestApprovalsThatDoNotCount(t *testing.T) {
 		"expired":                         {func(r *response, s said) error { r.later(time.Hour); return r.bob.sign(s.Id, s) }, "has expired"},
 		"twice":                           {func(r *response, s said) error { return r.carol.sign(s.Id, s) }, "already"},
 		"twice, by a renewed certificate": {func(r *response, s said) error { return r.carol.newApprover("carol").sign(s.Id, s) }, "already"},
-		"by a namesake":                   {func(r *response, s said) error { return r.carol.newApprover("bob").sign(s.Id, s) }, "not that of an approver"},
+		"by a namesake":                   {func(r *response, s said) error { return r.carol.newApprover("bob").sign(s.Id, s) }, "does not belong to an approver"},
 		"by a token": {func(r *response, s said) error {
 			return (&approver{r.bob.by(r.named("root", "root").Token), r.bob.key}).sign(s.Id, s)
-		}, "own certificate"},
+		}, "requires an operator certificate"},
 		"by another key": {func(r *response, s said) error { return (&approver{r.bob.stage, r.carol.key}).sign(s.Id, s) }, "signature"},
 		"for another order": {func(r *response, s said) error {
 			return r.bob.sign(s.Id, r.propose(statement("owner=web", order.Rotate)))
@@ -52,7 +52,7 @@ func TestApprovalsThatDoNotCount(t *testing.T) {
 		"beyond the bound": {func(r *response, s said) error {
 			r.must(engine.Write, "secret/data/ci/third", put("ci/third", "v"))
 			return r.bob.sign(s.Id, s)
-		}, "beyond its bound"},
+		}, "exceeds its bound"},
 		"by a disabled operator": {func(r *response, s said) error {
 			r.give(statement("certificate=bob", order.Disable))
 			return r.bob.sign(s.Id, s)
@@ -131,7 +131,7 @@ func TestOneApproverInAnEmergency(t *testing.T) {
 	}
 	r.finish(said)
 	r.later(48 * time.Hour)
-	r.awaitAlarm("alice has approved a break-glass order alone")
+	r.awaitAlarm("alice approved a break-glass order alone")
 	r.bob.approve(said)
 	if _, err := r.tryPropose(&conclavev1.OrderStatement{Actions: []string{order.Undo}, Undoes: said.Id, Emergency: true}); !fault.Is(err, fault.Invalid) {
 		t.Errorf("one approver undoes it: %v", err)
@@ -151,7 +151,7 @@ func TestALockedClusterWithoutApproversIsNotLost(t *testing.T) {
 	if err := r.core.Restore(t.Context(), generated.Accessor, func(x *peerv1.TokenRecord, _ *engine.Index) { x.Path = token.GeneratedRoot }); err != nil {
 		t.Fatal(err)
 	}
-	r.awaitAlarm("too few can approve")
+	r.awaitAlarm("too few break-glass approvers")
 	r.alice, r.bob = rescuer.newApprover("alice"), rescuer.newApprover("bob")
 	rescuer.op(engine.Write, "sys/breakglass/settings", `{"approvers": [{"name": "alice"}, {"name": "bob"}], "threshold": 2, "drill_interval": "90d"}`)
 	r.awaitAlarm("replaced without approval")

@@ -107,10 +107,10 @@ func TestSelectorsThatAreRefused(t *testing.T) {
 	r := setUpResponse(t)
 	token := r.named("x").Token
 	for selector, want := range map[string]string{
-		"": "name what is meant", "all owner=ci": "alone", "team=ci": "keys", "owner=": "no value", "path=/": "no value", "owner=a owner=b": "twice",
-		"path=secret/data/ci": "without data/", "owner=c*": "no pattern", "mount=none": "no such mount", "group=none": "no such group",
+		"": "specify a selector", "all owner=ci": "alone", "team=ci": "keys", "owner=": "no value", "path=/": "no value", "owner=a owner=b": "twice",
+		"path=secret/data/ci": "without data/", "owner=c*": "does not accept patterns", "mount=none": "no such mount", "group=none": "no such group",
 		"entity=none": "no such entity", "namespace=none": "no such namespace", "role=auth/none": "no such auth method", "network=10": "10.0.0.0/8",
-		"read=secret/ci/dev": "belong together", "node=n9": "no such node", "token=" + token: "accessor", token: "keys",
+		"read=secret/ci/dev": "must be used together", "node=n9": "no such node", "token=" + token: "accessor", token: "keys",
 	} {
 		if _, err := r.tryPropose(statement(selector, order.Revoke)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), token) {
 			t.Errorf("got %v, want %q", err, want)

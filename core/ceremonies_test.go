@@ -152,7 +152,7 @@ func TestNodeWithAnotherHistoryStaysSealed(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.node.epoch = s.node.fsm.State().Epoch() + 1
-	if err := coretest.Unseal(t.Context(), s.core, s.init); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "n2 has gone on without") {
+	if err := coretest.Unseal(t.Context(), s.core, s.init); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "n2 was recovered without") {
 		t.Errorf("while n2 answers with a later epoch: %v", err)
 	}
 	s.node.epoch--

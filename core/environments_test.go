@@ -157,11 +157,11 @@ func TestPinHasNoSayElsewhere(t *testing.T) {
 	}
 	for path, allowed := range map[string]bool{"secret/data/app/dev": true, "secret/data/app/prod": false, "secret/data/new": true, "team/kv/data/prod": false} {
 		out := dev.must(engine.Read, "sys/policies/why-self", &conclavev1.WhyRequest{Capability: "read", Path: path}).(*conclavev1.WhyResponse)
-		if out.Allowed != allowed || !strings.Contains(out.Explanation, "of the environment dev") || strings.Contains(out.Explanation, "environment prod") {
+		if out.Allowed != allowed || !strings.Contains(out.Explanation, "in the environment dev") || strings.Contains(out.Explanation, "environment prod") {
 			t.Errorf("%s: %v", path, out)
 		}
 	}
-	if log := s.journal(); !strings.Contains(log, `allows read only for secrets of the environment dev`) {
+	if log := s.journal(); !strings.Contains(log, `allows read only for secrets in the environment dev`) {
 		t.Error("the reason is not on record")
 	}
 }

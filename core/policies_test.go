@@ -36,7 +36,7 @@ func TestRulesAreBounded(t *testing.T) {
 	}
 	for policies, ok := range map[string]bool{"p0": true, "p0 p1": false} {
 		by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: strings.Fields(policies)}).Token)
-		if _, err := by.lookup(); ok != (err == nil) || !ok && !strings.Contains(err.Error(), "give it fewer policies") {
+		if _, err := by.lookup(); ok != (err == nil) || !ok && !strings.Contains(err.Error(), "assign fewer policies") {
 			t.Errorf("an identity with %s: %v", policies, err)
 		}
 	}

@@ -64,9 +64,9 @@ func TestRotationPoliciesThatAreRefused(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()
 	for policy, want := range map[string]string{
-		`{"owner": "team", "max_age": "30d", "rotator": "webhook", "webhook": "keys"}`:    "needs a path",
+		`{"owner": "team", "max_age": "30d", "rotator": "webhook", "webhook": "keys"}`:    "requires a path",
 		`{"path": "secret/*", "max_age": "30d", "rotator": "webhook", "webhook": "typo"}`: "no such webhook",
-		`{"max_age": "1h", "grace": "2h", "rotator": "generate"}`:                         "grace is at most max_age",
+		`{"max_age": "1h", "grace": "2h", "rotator": "generate"}`:                         "grace cannot exceed max_age",
 	} {
 		if _, err := s.as("", engine.Write, "sys/rotation/policies/p", policy); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", policy, err)

@@ -198,7 +198,7 @@ func TestExceptionsNeedASecondPerson(t *testing.T) {
 		`{"reason": "the vendor does it"}`:                                     "expires",
 		`{"expires": "` + until + `"}`:                                         "reason",
 		`{"reason": "x", "expires": "2020-01-01T00:00:00Z"}`:                   "future",
-		`{"reason": "x", "expires": "` + until + `", "approved_by": "myself"}`: "known from their calls",
+		`{"reason": "x", "expires": "` + until + `", "approved_by": "myself"}`: "taken from their requests",
 	} {
 		if _, err := s.as("", engine.Write, "sys/rotation/exceptions/secret/old", input); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", input, err)

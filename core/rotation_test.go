@@ -57,7 +57,7 @@ func TestFormerAuthorityEndsInTime(t *testing.T) {
 	alarms := &alarmed{alone: s.node}
 	s.core.Join(alarms)
 	s.node.clock = s.node.clock.Add(59 * time.Minute)
-	if err := s.core.EndAuthorityIfDue(t.Context()); err != nil || !strings.HasPrefix(alarms.text, "1 certificates end") {
+	if err := s.core.EndAuthorityIfDue(t.Context()); err != nil || !strings.HasPrefix(alarms.text, "1 certificates become invalid") {
 		t.Fatalf("a minute before the end the alarm is %q, %v", alarms.text, err)
 	}
 	s.must(engine.Write, "secret/data/a", put("a", "v"))

@@ -135,11 +135,11 @@ func TestShareIsRefused(t *testing.T) {
 	batch := c.token(&conclavev1.CreateTokenRequest{Policies: []string{"giver"}, Type: "batch"}).Token
 	for _, x := range []struct{ token, path, input, says string }{
 		{c.bob, "secret/app/db", `{"with": "ann"}`, "sys/sharing"},
-		{c.ann, "secret/ops/root", `{"with": "bob"}`, "capability read on secret/data/ops/root"},
-		{c.ann, "secret/ops/none", `{"with": "bob"}`, "capability read on secret/data/ops/none"},
+		{c.ann, "secret/ops/root", `{"with": "bob"}`, "read capability on secret/data/ops/root"},
+		{c.ann, "secret/ops/none", `{"with": "bob"}`, "read capability on secret/data/ops/none"},
 		{c.ann, "secret/app/none", `{"with": "bob"}`, "no secret"},
 		{c.ann, "sys/mounts", `{"with": "bob"}`, "key-value"},
-		{c.ann, "secret/app/db", `{"with": "nobody"}`, "nobody has this name"},
+		{c.ann, "secret/app/db", `{"with": "nobody"}`, "unknown recipient"},
 		{c.ann, "secret/app/db", `{"with": "twin"}`, "user of auth/robots"},
 		{c.ann, "secret/app/db", `{}`, "missing with"},
 		{c.ann, "secret/app/db", `{"with": "bob", "ttl": "744h"}`, "at most 30d"},

@@ -57,7 +57,7 @@ func TestRestoreBringsRightsHeld(t *testing.T) {
 		t.Fatal(fault.Detail(err))
 	}
 	notes := strings.Join(out.Notes, "\n")
-	for _, want := range []string{"entity " + entities["bob"], "auth/userpass/users/eve was changed since, and is left out", "sys/policies/acl/dev was changed since"} {
+	for _, want := range []string{"entity " + entities["bob"], "auth/userpass/users/eve changed after the snapshot and is not restored", "sys/policies/acl/dev changed after the snapshot"} {
 		if !strings.Contains(notes, want) {
 			t.Errorf("the notes lack %q:\n%s", want, notes)
 		}

@@ -91,7 +91,7 @@ func TestRestoreIntoANewCluster(t *testing.T) {
 	if string(first.Value.GetBinary()) != "one" {
 		t.Errorf("its first version is %q", first.Value.GetBinary())
 	}
-	if v := s.op(engine.Read, "sys/hold", ""); v["held"] != true || !strings.Contains(v.text("why"), "first-operator has restored") {
+	if v := s.op(engine.Read, "sys/hold", ""); v["held"] != true || !strings.Contains(v.text("why"), "first-operator restored") {
 		t.Errorf("rights have come back, and wait for nobody: %v", v)
 	}
 	s.op(engine.Write, "sys/hold/confirm", "")
@@ -208,8 +208,8 @@ func TestArchivesAreRefusedByName(t *testing.T) {
 		"empty":            {nil, old.init.Shares, "not a snapshot"},
 		"something else":   {[]byte(strings.Repeat("x", 1000)), old.init.Shares, "not a snapshot"},
 		"newer":            {newer, old.init.Shares, "has format 3"},
-		"cut short":        {archive[:len(archive)/2], old.init.Shares, "cut short"},
-		"longer":           {append(slices.Clone(archive), 'x'), old.init.Shares, "something follows"},
+		"cut short":        {archive[:len(archive)/2], old.init.Shares, "truncated"},
+		"longer":           {append(slices.Clone(archive), 'x'), old.init.Shares, "unexpected data after"},
 		"a bit in a value": {change(len(archive)/2, 1), old.init.Shares, "damaged"},
 		"a bit in the sum": {change(len(archive)-1, 1), old.init.Shares, "was altered"},
 		"another time":     {change(len("conclave archive")+9, 1), old.init.Shares, "was altered"},

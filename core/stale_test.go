@@ -74,7 +74,7 @@ func TestStaleReadsKeepTheirBounds(t *testing.T) {
 	token, brief := s.staleToken(""), s.staleToken(`, "ttl": "1m"`)
 	n := s.lag()
 	n.cut = true
-	const noRight = "no stale read: it needs a valid identity" // the same words, or they would tell of tokens and rules
+	const noRight = "no stale read: it requires a read-only request and a valid identity" // the same words, or they would tell of tokens and rules
 	for _, c := range []struct {
 		token       string
 		age, maxAge time.Duration
@@ -110,7 +110,7 @@ func TestStaleReadsKeepTheirBounds(t *testing.T) {
 	if !strings.Contains(s.journal(), `"stale_age_seconds":"540.001"`) {
 		t.Error("the age is not on record")
 	}
-	if !strings.Contains(s.journal(), `"reason":"no policy gives the capability`) {
+	if !strings.Contains(s.journal(), `"reason":"no policy grants the capability`) {
 		t.Error("the denial of a stale read is not on record")
 	}
 	if !strings.Contains(s.journal(), `"reason":"the state of this node is up to`) {

@@ -512,10 +512,10 @@ func TestExplanationOfATokensEnd(t *testing.T) {
 		in   *conclavev1.CreateTokenRequest
 		want []string
 	}{
-		{&conclavev1.CreateTokenRequest{TtlSeconds: 60}, []string{"ends in 1m unless it is renewed", "32d at the latest", "ends with the certificate"}},
+		{&conclavev1.CreateTokenRequest{TtlSeconds: 60}, []string{"expires in 1m unless it is renewed", "32d at the latest", "is revoked with the certificate"}},
 		{&conclavev1.CreateTokenRequest{TtlSeconds: 60, Renewable: proto.Bool(false), NoParent: true}, []string{"cannot be renewed"}},
-		{&conclavev1.CreateTokenRequest{PeriodSeconds: 60, NumUses: 5}, []string{"another 1m each time", "ends with its last use"}},
-		{&conclavev1.CreateTokenRequest{Type: "batch", TtlSeconds: 60, Policies: []string{"default"}}, []string{"cannot be renewed", "ends with the certificate"}},
+		{&conclavev1.CreateTokenRequest{PeriodSeconds: 60, NumUses: 5}, []string{"another 1m each time", "is revoked after its last use"}},
+		{&conclavev1.CreateTokenRequest{Type: "batch", TtlSeconds: 60, Policies: []string{"default"}}, []string{"cannot be renewed", "is revoked with the certificate"}},
 	} {
 		got, err := s.by(s.token(tt.in).Token).lookup()
 		if err != nil {

@@ -293,7 +293,7 @@ func TestWebhookIsCalledByName(t *testing.T) {
 		answer, err := l.Call(ctx, v, name, "step-1", []byte(`{"step":"set"}`))
 		return string(answer), err
 	}
-	for path, want := range map[string]string{"": "", "/fails": "status 500", "/large": "cannot be reached, or breaks off", "/hangs": "in time"} {
+	for path, want := range map[string]string{"": "", "/fails": "status 500", "/large": "is unreachable or closed the connection", "/hangs": "in time"} {
 		s.hook("rotator", steps.URL+path)
 		ctx, cancel := context.WithCancel(t.Context())
 		if path == "/hangs" {

@@ -72,7 +72,7 @@ func TestUnwrappingInAnotherNamespace(t *testing.T) {
 	s := setUp(t).unseal()
 	s.must(engine.Write, "secret/data/app", put("app", "v"))
 	token, team := s.wrap(time.Minute).Token, s.tenant("team")
-	if _, err := team.unwrap(token); !fault.Is(err, fault.NotFound) || !strings.Contains(err.Error(), "unless it belongs to another namespace") {
+	if _, err := team.unwrap(token); !fault.Is(err, fault.NotFound) || !strings.Contains(err.Error(), "or belongs to another namespace") {
 		t.Errorf("in another namespace: %v", err)
 	}
 	if v, err := s.unwrap(token); err != nil || v != "v" {

@@ -147,7 +147,7 @@ func TestAmbiguousInputIsRefusedByItsName(t *testing.T) {
 		`{"meta":"a=1,2,b=3"}`:       "meta is ambiguous",
 		`{"meta":"a=1,a=2"}`:         "meta has a key twice",
 		`{"meta":{"a":"1","a":"2"}}`: "meta has a key twice",
-		`{"meta":{"a":["1"]}}`:       "meta is an object whose values are text",
+		`{"meta":{"a":["1"]}}`:       "meta must be an object with string values",
 		"{\"policies\":\"\xff\"}":    "UTF-8",
 	} {
 		if err := fill(new(conclavev1.CreateTokenRequest), text); err == nil || !strings.Contains(err.Error(), want) {

@@ -76,15 +76,15 @@ func TestRecipientsRefused(t *testing.T) {
 	small := rsa.PublicKey{N: must[*rsa.PrivateKey](t)(rsa.GenerateKey(rand.Reader, 1024)).N, E: 65537}
 	public := classic.Recipient().String()
 	for recipient, reason := range map[string]string{
-		"":                                  "begins with",
-		"alice":                             "begins with",
-		sshLine(t, &p256.PublicKey):         "begins with",
-		sshLine(t, &small):                  "cannot be read",
-		public[:len(public)-1]:              "cannot be read",
-		public[:len(public)-1] + "b":        "cannot be read",
+		"":                                  "must start with",
+		"alice":                             "must start with",
+		sshLine(t, &p256.PublicKey):         "must start with",
+		sshLine(t, &small):                  "cannot parse",
+		public[:len(public)-1]:              "cannot parse",
+		public[:len(public)-1] + "b":        "cannot parse",
 		"age1yubikey1qwerty":                "plug-in",
-		"age1pq1qwerty":                     "cannot be read",
-		"ssh-ed25519 AAAA":                  "cannot be read",
+		"age1pq1qwerty":                     "cannot parse",
+		"ssh-ed25519 AAAA":                  "cannot parse",
 		public + "\n" + public:              "single line",
 		strings.Repeat("a", maxRecipient+1): "single line",
 		classic.String():                    "private key",

@@ -53,7 +53,7 @@ func propertyRoutes() (routes []engine.Route) {
 		routes = append(routes,
 			engine.Handle(engine.Read, "role/+/"+path, "read "+string(name)+" of a role", read),
 			engine.Handle(engine.Write, "role/+/"+path, "update "+string(name)+" of a role", write),
-			engine.Handle(engine.Delete, "role/+/"+path, "give a role the usual "+string(name), reset),
+			engine.Handle(engine.Delete, "role/+/"+path, "reset "+string(name)+" of a role to the default", reset),
 		)
 	}
 	return routes

@@ -101,16 +101,16 @@ func TestRules(t *testing.T) {
 		{"SPIFFE", &conclavev1.CertRole{AllowedUriSans: []string{prod}}, x509.Certificate{URIs: uri("spiffe://prod.example/ns/a")}, ""},
 		{"another trust domain", &conclavev1.CertRole{AllowedUriSans: []string{prod}}, x509.Certificate{URIs: uri("spiffe://dev.example/ns/a")}, "allowed_uri_sans"},
 		{"a trust domain that begins alike", &conclavev1.CertRole{AllowedUriSans: []string{prod}}, x509.Certificate{URIs: uri("spiffe://prod.example.evil/ns/a")}, "allowed_uri_sans"},
-		{"two SPIFFE ids", &conclavev1.CertRole{AllowedUriSans: []string{prod}}, x509.Certificate{URIs: uri("spiffe://dev.example/ns/a", "spiffe://prod.example/ns/a")}, "no other URI"},
+		{"two SPIFFE ids", &conclavev1.CertRole{AllowedUriSans: []string{prod}}, x509.Certificate{URIs: uri("spiffe://dev.example/ns/a", "spiffe://prod.example/ns/a")}, "exactly one URI"},
 		{"extension", &conclavev1.CertRole{RequiredExtensions: []string{"1.2.3.4:team-*"}}, x509.Certificate{ExtraExtensions: extensionOf(t, "team-a")}, ""},
 		{"another extension", &conclavev1.CertRole{RequiredExtensions: []string{"1.2.3.4:team-*"}}, x509.Certificate{ExtraExtensions: extensionOf(t, "a")}, "required_extensions"},
 		{"extension as DER", &conclavev1.CertRole{RequiredExtensions: []string{"hex:1.2.3.4:020107"}}, x509.Certificate{ExtraExtensions: extensionOf(t, 7)}, ""},
 		{"no extension", &conclavev1.CertRole{RequiredExtensions: []string{"1.2.3.4:*"}}, x509.Certificate{}, "required_extensions"},
 		{"expired", &conclavev1.CertRole{}, x509.Certificate{NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(-time.Minute)}, "has expired"},
 		{"not valid yet", &conclavev1.CertRole{}, x509.Certificate{NotBefore: time.Now().Add(time.Minute), NotAfter: time.Now().Add(time.Hour)}, "not valid yet"},
-		{"a server's", &conclavev1.CertRole{}, x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}, "not made for clients"},
-		{"for encryption", &conclavev1.CertRole{}, x509.Certificate{KeyUsage: x509.KeyUsageKeyEncipherment}, "not made for clients"},
-		{"an authority", &conclavev1.CertRole{}, x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}, "not made for clients"},
+		{"a server's", &conclavev1.CertRole{}, x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}, "not valid for client authentication"},
+		{"for encryption", &conclavev1.CertRole{}, x509.Certificate{KeyUsage: x509.KeyUsageKeyEncipherment}, "not valid for client authentication"},
+		{"an authority", &conclavev1.CertRole{}, x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}, "not valid for client authentication"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, _ = s.Call(engine.Delete, "certs/app", &conclavev1.CertRequest{})

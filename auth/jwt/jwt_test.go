@@ -67,8 +67,8 @@ func TestClaims(t *testing.T) {
 	}{
 		{"good", &conclavev1.JWTRole{}, nil, ""},
 		{"one of several audiences", &conclavev1.JWTRole{}, map[string]any{"aud": []string{"x", "conclave"}}, ""},
-		{"another audience", &conclavev1.JWTRole{}, map[string]any{"aud": "vault"}, "another audience"},
-		{"no audience", &conclavev1.JWTRole{}, map[string]any{"aud": nil}, "another audience"},
+		{"another audience", &conclavev1.JWTRole{}, map[string]any{"aud": "vault"}, "does not match the role's bound_audiences"},
+		{"no audience", &conclavev1.JWTRole{}, map[string]any{"aud": nil}, "does not match the role's bound_audiences"},
 		{"an audience nobody binds", &conclavev1.JWTRole{BoundAudiences: []string{}, BoundSubject: "repo:acme/api"}, nil, "has no bound_audiences"},
 		{"another issuer", &conclavev1.JWTRole{}, map[string]any{"iss": "https://evil.example"}, "claim iss"},
 		{"another subject", &conclavev1.JWTRole{BoundSubject: "repo:acme/web"}, nil, "bound_subject"},
@@ -122,8 +122,8 @@ func TestTimes(t *testing.T) {
 		until  int    // seconds from now
 		want   string // of the error
 	}{
-		{"nothing", &conclavev1.JWTRole{}, claims{}, 0, "never expires"},
-		{"null", &conclavev1.JWTRole{}, claims{"exp": nil, "iat": nil}, 0, "never expires"},
+		{"nothing", &conclavev1.JWTRole{}, claims{}, 0, "no expiration time"},
+		{"null", &conclavev1.JWTRole{}, claims{"exp": nil, "iat": nil}, 0, "no expiration time"},
 		{"an end as text", &conclavev1.JWTRole{}, claims{"exp": "9999999999", "iat": in(0)}, 0, "claim exp"},
 		{"an end beyond all calendars", &conclavev1.JWTRole{}, claims{"exp": json.Number("1e300")}, 0, "claim exp"},
 		{"a beginning as text", &conclavev1.JWTRole{}, claims{"exp": in(60), "nbf": "0"}, 0, "claim nbf"},
@@ -315,10 +315,10 @@ func TestBadSettings(t *testing.T) {
 	}{
 		{&conclavev1.JWTConfig{}, "exactly one"},
 		{&conclavev1.JWTConfig{JwksUrl: "https://a/", OidcDiscoveryUrl: "https://a/"}, "exactly one"},
-		{&conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL}, "begins with https"},
-		{&conclavev1.JWTConfig{JwksUrl: "https://169.254.169.254/latest/meta-data", AllowLoopback: true}, "never called"},
-		{&conclavev1.JWTConfig{JwksUrl: "https://127.0.0.1/keys"}, "never called"},
-		{&conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL + "/", AllowLoopback: true}, "another issuer"},
+		{&conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL}, "must start with https"},
+		{&conclavev1.JWTConfig{JwksUrl: "https://169.254.169.254/latest/meta-data", AllowLoopback: true}, "blocked"},
+		{&conclavev1.JWTConfig{JwksUrl: "https://127.0.0.1/keys"}, "blocked"},
+		{&conclavev1.JWTConfig{OidcDiscoveryUrl: idp.URL + "/", AllowLoopback: true}, "does not exactly match oidc_discovery_url"},
 		{&conclavev1.JWTConfig{JwksUrl: idp.URL + "/absent", AllowLoopback: true}, "status 404"},
 		{&conclavev1.JWTConfig{JwtValidationPubkeys: []string{"x"}}, "in PEM"},
 		{&conclavev1.JWTConfig{JwksUrl: idp.URL + "/keys", AllowLoopback: true, JwtSupportedAlgs: []string{"HS256"}}, "may be RS256"},
@@ -335,9 +335,9 @@ func TestBadSettings(t *testing.T) {
 		{&conclavev1.JWTRole{RoleType: "jwt", BoundAudiences: []string{"x"}}, "user_claim"},
 		{&conclavev1.JWTRole{RoleType: "jwt", UserClaim: "sub"}, "at least one"},
 		{&conclavev1.JWTRole{UserClaim: "sub"}, "allowed_redirect_uris"},
-		{&conclavev1.JWTRole{UserClaim: "sub", AllowedRedirectUris: []string{"http://evil.example/"}}, "begin with https"},
-		{&conclavev1.JWTRole{RoleType: "jwt", UserClaim: "sub", BoundSubject: "x", TokenPolicies: []string{"root"}}, "policy root"},
-		{&conclavev1.JWTRole{RoleType: "jwt", UserClaim: "sub", BoundSubject: "x", ClaimMappings: map[string]string{"a": "role"}}, "is taken"},
+		{&conclavev1.JWTRole{UserClaim: "sub", AllowedRedirectUris: []string{"http://evil.example/"}}, "must start with https"},
+		{&conclavev1.JWTRole{RoleType: "jwt", UserClaim: "sub", BoundSubject: "x", TokenPolicies: []string{"root"}}, "root policy"},
+		{&conclavev1.JWTRole{RoleType: "jwt", UserClaim: "sub", BoundSubject: "x", ClaimMappings: map[string]string{"a": "role"}}, "is reserved"},
 	} {
 		if _, err := m.Call(engine.Write, "role/app", tt.role); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v: %v; want %q", tt.role, err, tt.want)

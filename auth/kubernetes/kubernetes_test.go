@@ -92,10 +92,10 @@ func TestLogin(t *testing.T) {
 		{"made for the API itself", other, []string{"api"}, []string{"billing"}, "conclave", "another audience"},
 		{"made for the API itself, as wanted", other, []string{"api"}, []string{"billing"}, "", ""},
 		{"made for us, but not wanted", good, []string{"api"}, []string{"billing"}, "", "another audience"},
-		{"a person", person, []string{"*"}, []string{"billing"}, "conclave", "no service account"},
-		{"unknown", idp.Sign(nil), []string{"api"}, []string{"billing"}, "conclave", "does not accept"},
-		{"expired", idp.Sign(map[string]any{"exp": 1}), []string{"api"}, []string{"billing"}, "conclave", "does not accept"},
-		{"a word", "token", []string{"api"}, []string{"billing"}, "conclave", "token of a service account"},
+		{"a person", person, []string{"*"}, []string{"billing"}, "conclave", "not belong to a service account"},
+		{"unknown", idp.Sign(nil), []string{"api"}, []string{"billing"}, "conclave", "rejected the token"},
+		{"expired", idp.Sign(map[string]any{"exp": 1}), []string{"api"}, []string{"billing"}, "conclave", "rejected the token"},
+		{"a word", "token", []string{"api"}, []string{"billing"}, "conclave", "service account token"},
 	} {
 		write(&conclavev1.KubernetesRole{BoundServiceAccountNames: tt.names, BoundServiceAccountNamespaces: tt.spaces, Audience: tt.audience})
 		l, err := login(tt.token)
@@ -108,7 +108,7 @@ func TestLogin(t *testing.T) {
 	if l, err := login(good); err != nil || l.Alias != "billing/api" {
 		t.Errorf("by name: %+v, %v", l, err)
 	}
-	if _, err := m.Login("login", &conclavev1.KubernetesLoginRequest{Role: "nobody", Jwt: idp.Sign(nil)}); err == nil || !strings.Contains(err.Error(), "does not accept") {
+	if _, err := m.Login("login", &conclavev1.KubernetesLoginRequest{Role: "nobody", Jwt: idp.Sign(nil)}); err == nil || !strings.Contains(err.Error(), "rejected the token") {
 		t.Errorf("a stranger who names a role that is not there hears %v", err)
 	}
 	ours := idp.Sign(map[string]any{"sub": "4", "aud": []string{"conclave"}})
@@ -120,7 +120,7 @@ func TestLogin(t *testing.T) {
 	// token.
 	config.TokenReviewerJwt = "ended"
 	enginetest.Call[*conclavev1.KubernetesEmpty](t, m, engine.Write, "config", config)
-	if _, err := login(good); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "reviewer's token") {
+	if _, err := login(good); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "reviewer token") {
 		t.Errorf("with a reviewer's token that has ended: %v", err)
 	}
 	config.TokenReviewerJwt = ""

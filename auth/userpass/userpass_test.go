@@ -158,8 +158,8 @@ func TestRules(t *testing.T) {
 	}{
 		{nil, "violet sofa", ""},
 		{nil, "1234567", "8 characters"},
-		{nil, "Password123", "tries first"},
-		{nil, "xxAliceXX", "user's name"},
+		{nil, "Password123", "too common"},
+		{nil, "xxAliceXX", "contain the username"},
 		{nil, "ab\x00cdefgh", "letters, digits"},
 		{nil, strings.Repeat("x", 1025), "at most"},
 		{nil, "ééééééé", "8 characters"},

@@ -76,7 +76,7 @@ func mustKeepFromProduction(t *testing.T, dev *client.KV) {
 		"watch":       firstError(dev.Watch(ctx, "shop/db", client.WatchOptions{})),
 		"watch value": firstError(dev.Watch(ctx, "shop/db", client.WatchOptions{Values: true})),
 	} {
-		if !errors.Is(err, client.ErrDenied) || !strings.Contains(err.Error(), "(policy dev, line 2)") || !strings.Contains(err.Error(), "only for secrets of the environment dev") {
+		if !errors.Is(err, client.ErrDenied) || !strings.Contains(err.Error(), "(policy dev, line 2)") || !strings.Contains(err.Error(), "only for secrets in the environment dev") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

@@ -38,7 +38,7 @@ func TestOnboardAnApp(t *testing.T) {
 	runGuide(t, "get-started/quickstart.md", `
 stdout '^[0-9a-f]{48}Yes|^[0-9a-f]{48}PATH'
 stdout 'Yes: "secret/data/billing/\*" \(policy billing, line 1\) allows read'
-stdout 'It ends in 1h |It ends in 59m'
+stdout 'It expires in 1h |It expires in 59m'
 stderr 'permission denied: no policy allows read on "secret/data/shop/db"; the nearest is "secret/data/billing/\*" \(policy billing, line 1\)'
 `)
 }

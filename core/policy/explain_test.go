@@ -25,20 +25,20 @@ path "ends" { capabilities = ["read"] expiration = "2020-01-01T00:00:00Z" }
 `), parse(t, "more", `path "both" { capabilities = ["update"] }`), parse(t, "dev", `environment = ["dev", "test"]
 path "of-dev" { capabilities = ["read"] }`)}, &Subject{Entity: Named{Name: "a/b"}})
 	for question, want := range map[string]string{
-		"read wrapped":                 `"wrapped" (policy app, line 2) wants the answer wrapped, for 5s or more`,
-		"read short":                   `"short" (policy app, line 3) wants the answer wrapped, for at most 1m`,
-		"update form":                  `"form" (policy app, line 4) needs the parameter "ttl"`,
-		"update form ttl=2h":           `"form" (policy app, line 4) does not allow the parameter "ttl", or not its value`,
-		"update form ttl=1h POLICIES=": `"form" (policy app, line 4) denies the parameter "policies", or its value`,
+		"read wrapped":                 `"wrapped" (policy app, line 2) requires response wrapping with a TTL of 5s or more`,
+		"read short":                   `"short" (policy app, line 3) requires response wrapping with a TTL of at most 1m`,
+		"update form":                  `"form" (policy app, line 4) requires the parameter "ttl"`,
+		"update form ttl=2h":           `"form" (policy app, line 4) does not allow the parameter "ttl" or its value`,
+		"update form ttl=1h POLICIES=": `"form" (policy app, line 4) denies the parameter "policies" or its value`,
 		"list names limit=100":         `"names" (policy app, line 5) allows lists of at most 10 names`,
 		"read team/red/x": `no policy allows read on "team/red/x"; "team/{{identity.entity.metadata.team}}/*" (policy app, line 6) needs identity.entity.metadata.team, ` +
 			`which the caller does not have`,
-		"read home/a/b/c":       `"home/a/b/*" (policy app, line 7) has a name in it with one of * + / , and so denies everything`,
+		"read home/a/b/c":       `"home/a/b/*" (policy app, line 7) has a template value that contains one of * + / , and therefore denies everything`,
 		"update both":           `"both" (policy more, line 1) allows update`,
 		"delete both":           `"both" (policy app, line 8) allows read, update, not delete`,
 		"read ends":             `"ends" (policy app, line 9) allows list, not read`,
-		"read of-dev of=dev":    `"of-dev" (policy dev, line 2) allows read, of secrets only for those of the environment dev or test`,
-		"read of-dev of=prod":   `"of-dev" (policy dev, line 2) allows read only for secrets of the environment dev or test`,
+		"read of-dev of=dev":    `"of-dev" (policy dev, line 2) allows read; for secrets, only in the environment dev or test`,
+		"read of-dev of=prod":   `"of-dev" (policy dev, line 2) allows read only for secrets in the environment dev or test`,
 		"update of-dev of=prod": `"of-dev" (policy dev, line 2) allows nothing, not update`,
 		"read nowhere":          `no policy allows read on "nowhere"`,
 	} {
@@ -46,7 +46,7 @@ path "of-dev" { capabilities = ["read"] }`)}, &Subject{Entity: Named{Name: "a/b"
 			t.Errorf("%s: %s", question, diff)
 		}
 	}
-	if said := Root().Explain(call(t, "read x")); said != "the root token may do everything" {
+	if said := Root().Explain(call(t, "read x")); said != "the root token has full access" {
 		t.Error(said)
 	}
 }

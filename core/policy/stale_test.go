@@ -41,10 +41,10 @@ func TestStaleness(t *testing.T) {
 func TestMaxStaleIsChecked(t *testing.T) {
 	t.Parallel()
 	for rule, want := range map[string]string{
-		`capabilities = ["read"]  max_stale = "1m"`:     `needs the capability "stale"`,
+		`capabilities = ["read"]  max_stale = "1m"`:     `requires the capability "stale"`,
 		`capabilities = ["stale"] max_stale = "61m"`:    "between 1s and 1h",
 		`capabilities = ["stale"] max_stale = 0`:        "between 1s and 1h",
-		`capabilities = ["stale"] max_stale = "always"`: "is a duration",
+		`capabilities = ["stale"] max_stale = "always"`: "must be a duration",
 	} {
 		if _, err := Parse("p", []byte(`path "a" { `+rule+` }`)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", rule, err)

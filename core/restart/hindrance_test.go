@@ -20,7 +20,7 @@ func TestWhoMayRestart(t *testing.T) {
 	}{
 		{"all serve", []cluster.Server{well("n1"), well("n2"), well("n3")}, ""},
 		{"another is sealed", []cluster.Server{well("n1"), well("n2"), sealed}, "n3 is down, sealed"},
-		{"another lacks changes", []cluster.Server{well("n1"), well("n2"), behind}, "n3 has not caught up"},
+		{"another lacks changes", []cluster.Server{well("n1"), well("n2"), behind}, "n3 must catch up"},
 		{"a node without a vote is down", []cluster.Server{well("n1"), well("n2"), standby}, ""},
 		{"nobody else has the keys", []cluster.Server{well("n1")}, "key shares"},
 		{"nobody else has the keys and a vote", []cluster.Server{well("n1"), standby}, "key shares"},

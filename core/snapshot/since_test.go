@@ -35,7 +35,7 @@ func TestMergedEntitiesAreNamed(t *testing.T) {
 		return nil
 	}}}
 	c := &conclavev1.SnapshotChange{Verb: "write", Path: "identity/entity/merge", Named: []string{"to"}}
-	if note, err := b.undo(t.Context(), c); err != nil || !strings.Contains(note, "look at the entities") {
+	if note, err := b.undo(t.Context(), c); err != nil || !strings.Contains(note, "review the entities") {
 		t.Errorf("it says %q, %v", note, err)
 	}
 }

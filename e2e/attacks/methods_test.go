@@ -276,7 +276,7 @@ func (w *world) must(method string, in proto.Message) proto.Message {
 func (w *world) leader() (id string) {
 	testwait.Eventually(w.t, func() error {
 		if id = w.must("Sys.Status", &conclavev1.StatusRequest{}).(*conclavev1.StatusResponse).LeaderId; id == "" {
-			return errors.New("no node leads")
+			return errors.New("the cluster has no leader; a quorum of nodes")
 		}
 		return nil
 	})

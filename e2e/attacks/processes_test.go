@@ -65,7 +65,7 @@ func TestWipedNode(t *testing.T) {
 	}
 	n3.Start()
 	n3.AwaitSetup()
-	if _, err := c.Try("", "operator", "join-token", "n3"); err == nil || !strings.Contains(err.Error(), "is a member already") {
+	if _, err := c.Try("", "operator", "join-token", "n3"); err == nil || !strings.Contains(err.Error(), "is already a member") {
 		t.Errorf("a wiped node gets a token for its old id: %v", err)
 	}
 	c.Run("", "operator", "remove", "n3", "--yes")

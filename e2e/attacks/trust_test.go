@@ -39,8 +39,8 @@ func TestJoinTokens(t *testing.T) {
 	spare, another := w.joinToken("n2"), w.joinToken("n2")
 	brief := w.must("Sys.CreateJoinToken", &conclavev1.CreateJoinTokenRequest{NodeId: "n4", TtlSeconds: 1}).(*conclavev1.CreateJoinTokenResponse)
 
-	wants(t, "for another id", join(spare, "n3", "127.0.0.1:1"), client.ErrDenied, "for another node id")
-	wants(t, "for the id of a member", join(spare, "n1", "127.0.0.1:1"), client.ErrDenied, "for another node id")
+	wants(t, "for another id", join(spare, "n3", "127.0.0.1:1"), client.ErrDenied, "for another node ID")
+	wants(t, "for the id of a member", join(spare, "n1", "127.0.0.1:1"), client.ErrDenied, "for another node ID")
 	wants(t, "invented", join(member.JoinToken{Secret: "ABC"}, "n2", "127.0.0.1:1"), client.ErrUnauthenticated, "unknown, used or expired")
 	if err := join(spare, "n2", "127.0.0.1:1"); err != nil {
 		t.Fatalf("a token that was tried for other nodes is lost: %v", err)
@@ -50,7 +50,7 @@ func TestJoinTokens(t *testing.T) {
 	}
 	w.csr = newWorld(t, w.target, 0).csr
 	wants(t, "used twice", join(spare, "n2", "127.0.0.1:1"), client.ErrUnauthenticated, "unknown, used or expired")
-	wants(t, "a second one, to move a member", join(another, "n2", "127.0.0.1:9"), client.ErrAlreadyExists, "is a member already")
+	wants(t, "a second one, to move a member", join(another, "n2", "127.0.0.1:9"), client.ErrAlreadyExists, "is already a member")
 	_, err := conclavev1.NewSysClient(w.conn).CreateJoinToken(soon(t), &conclavev1.CreateJoinTokenRequest{NodeId: "n2"})
 	wants(t, "for a member that has lost its disk", err, client.ErrAlreadyExists, "conclave operator remove n2")
 
@@ -133,11 +133,11 @@ func TestMemberThatAsksForMore(t *testing.T) {
 	n4 := w.traitor("n4")
 	leader := w.servers()[w.leader()]
 	_, err := n4.calls.Renew(soon(t), leader, &peerv1.RenewRequest{CertificateRequest: w.csr})
-	wantsFault(t, "a certificate for another key", err, "for the node's own key alone")
+	wantsFault(t, "a certificate for another key", err, "only for its own key")
 	_, err = n4.calls.Handover(soon(t), leader, &peerv1.HandoverRequest{PublicKey: make([]byte, 32), Format: member.NewestFormat})
 	wantsFault(t, "the keys, sealed to nothing", err, "key")
 	_, err = n4.calls.Handover(soon(t), leader, &peerv1.HandoverRequest{PublicKey: make([]byte, 32), Format: member.NewestFormat})
-	wantsFault(t, "the keys, again and again", err, "has just been given the keys")
+	wantsFault(t, "the keys, again and again", err, "just received the keys")
 
 	steal := operation(t, "read", "secret/data/x", &conclavev1.GetRequest{})
 	seal := operation(t, "write", "sys/seal", &conclavev1.SealRequest{})

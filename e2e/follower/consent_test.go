@@ -63,7 +63,7 @@ func TestPairingNeedsConsent(t *testing.T) {
 		out := a.must("write", "sys/dr/token", nil)
 		return fields{"token": out.text("token")}, out.text("consent_nonce")
 	}
-	a.refuses("not required", "write", attempt, nil)
+	a.refuses("does not require", "write", attempt, nil)
 	earlier, _ := token()
 	a.must("write", "sys/dr/config", fields{"require_consent": true})
 	b.refuses("", "write", "sys/dr/follow", earlier)

@@ -378,9 +378,9 @@ func TestPairing(t *testing.T) {
 	token := func(in fields) fields { return fields{"token": a.must("write", "sys/dr/token", in).text("token")} }
 	a.refuses("HOST:PORT", "write", "sys/dr/token", fields{"addresses": []string{"nowhere"}})
 	a.must("write", "sys/policies/acl/dr", fields{"policy": `path "sys/dr/*" { capabilities = ["create", "update", "sudo"] }`})
-	a.as(a.token("create", fields{"policies": []string{"dr"}})).refuses("may do everything", "write", "sys/dr/token", nil)
-	a.refuses("serves already", "write", "sys/dr/promote/attempt", nil)
-	b.refuses("no pairing token", "write", "sys/dr/follow", fields{"token": "cvp_AAAA"})
+	a.as(a.token("create", fields{"policies": []string{"dr"}})).refuses("requires full access", "write", "sys/dr/token", nil)
+	a.refuses("already serving", "write", "sys/dr/promote/attempt", nil)
+	b.refuses("pairing token is malformed", "write", "sys/dr/follow", fields{"token": "cvp_AAAA"})
 	b.refuses("at least", "write", "sys/dr/config", fields{"max_rate": 1})
 
 	brief, expires := token(fields{"ttl_seconds": 1}), time.Now().Add(time.Second+clockSlack)
@@ -393,11 +393,11 @@ func TestPairing(t *testing.T) {
 	b.refuses("expired", "write", "sys/dr/follow", brief)
 	replaced := token(nil)
 	c.must("write", "sys/dr/token", nil)
-	b.refuses("key of the pairing", "write", "sys/dr/follow", token(fields{"addresses": c.peers}))
+	b.refuses("pairing key", "write", "sys/dr/follow", token(fields{"addresses": c.peers}))
 	valid := token(nil)
-	b.refuses("key of the pairing", "write", "sys/dr/follow", replaced)
+	b.refuses("pairing key", "write", "sys/dr/follow", replaced)
 	a.put("first", "0") // its secrets were named as the cause
-	a.refuses("this cluster's own", "write", "sys/dr/follow", valid)
+	a.refuses("this cluster issued the token", "write", "sys/dr/follow", valid)
 	c.put("own", "1")
 	c.refuses("has secrets", "write", "sys/dr/follow", valid)
 	if err := c.KV("secret").Purge(t.Context(), "own"); err != nil {

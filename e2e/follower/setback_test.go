@@ -66,7 +66,7 @@ func TestPrimaryThatWasSetBackLeavesTheCopyAlone(t *testing.T) {
 			a.restart()
 			before := b.await("cut off", func(now status) bool { return !now.Connected })
 			l.heal()
-			refuses := func(now status) bool { return strings.Contains(now.Problem, "set back") }
+			refuses := func(now status) bool { return strings.Contains(now.Problem, "rolled back") }
 			if now := b.await("heard", func(now status) bool { return refuses(now) || !now.AsOf.Equal(before.AsOf) }); !refuses(now) {
 				t.Fatalf("the follower goes on: %+v", now)
 			}
@@ -97,7 +97,7 @@ func TestPrimaryThatWasSetBackByOneWriteIsNoticed(t *testing.T) {
 	a.has("newer", "")
 	before := b.await("cut off", func(now status) bool { return !now.Connected })
 	l.heal()
-	rejected := func(now status) bool { return strings.Contains(now.Problem, "set back") }
+	rejected := func(now status) bool { return strings.Contains(now.Problem, "rolled back") }
 	if now := b.await("heard", func(now status) bool { return rejected(now) || !now.AsOf.Equal(before.AsOf) }); !rejected(now) {
 		t.Fatalf("the follower continues: %+v", now)
 	}

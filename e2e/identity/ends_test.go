@@ -209,7 +209,7 @@ func (o *office) forgotten(n *harness.Node) (first uint64) {
 	}
 	for line := range strings.Lines(string(text)) {
 		var said struct{ Revision uint64 }
-		if strings.Contains(line, "keys that were destroyed are gone") && json.Unmarshal([]byte(line), &said) == nil {
+		if strings.Contains(line, "destroyed keys were erased") && json.Unmarshal([]byte(line), &said) == nil {
 			first = max(first, said.Revision)
 		}
 	}

@@ -30,7 +30,7 @@ func TestOldMembersStayShut(t *testing.T) {
 		if err == nil {
 			t.Fatal("the old members are open beside the node that has gone on without them")
 		}
-		if !strings.Contains(err.Error(), "n1 has gone on without this node") {
+		if !strings.Contains(err.Error(), "n1 was recovered without this node") {
 			return err
 		}
 		return nil

@@ -61,7 +61,7 @@ func TestSnapshot(t *testing.T) {
 		restore = append(restore, "--audit", filepath.Join(node.Dir, "audit"))
 	}
 	began = time.Now()
-	if out := b.Run(strings.Join(a.Shares, "\n"), restore...); !strings.Contains(out, "auth/userpass/users/bob was changed since, and is left out") {
+	if out := b.Run(strings.Join(a.Shares, "\n"), restore...); !strings.Contains(out, "auth/userpass/users/bob changed after the snapshot and is not restored") {
 		t.Errorf("the restore says %s", out)
 	}
 	took := time.Since(began)
@@ -95,7 +95,7 @@ func TestSnapshot(t *testing.T) {
 	if _, err := stranger.KV("secret").Get(t.Context(), "app/7"); err == nil {
 		t.Error("a token that was revoked after the archive counts")
 	}
-	if out, err := b.Try(strings.Join(a.Shares, "\n"), "operator", "snapshot", "restore", archive); err == nil || !strings.Contains(err.Error()+out, "the snapshot is of another cluster") {
+	if out, err := b.Try(strings.Join(a.Shares, "\n"), "operator", "snapshot", "restore", archive); err == nil || !strings.Contains(err.Error()+out, "the snapshot is from another cluster") {
 		t.Errorf("a foreign archive into a cluster that holds data: %v %s", err, out)
 	}
 	harness.Report(t, "every path, version and policy equal, and who was shut out stays out",
@@ -124,12 +124,12 @@ func refuse(t *testing.T, c *harness.Cluster, archive, shares string) {
 		file []byte
 		want string
 	}{
-		"torn":                 {whole[:len(whole)/2], "cut short"},
+		"torn":                 {whole[:len(whole)/2], "truncated"},
 		"flipped":              {flipped, "damaged"},
 		"newer":                {newer, "has format 3"},
-		"outside":              {packed("../conclave/00000001", 100), "holds the file"},
-		"larger than declared": {append(bytes.Clone(whole), "more"...), "something follows"},
-		"a huge part":          {packed("conclave/00000001", 1<<40), "a part of it says"},
+		"outside":              {packed("../conclave/00000001", 100), "contains the unexpected file"},
+		"larger than declared": {append(bytes.Clone(whole), "more"...), "unexpected data after"},
+		"a huge part":          {packed("conclave/00000001", 1<<40), "a part has the invalid size"},
 	} {
 		file := filepath.Join(t.TempDir(), "archive")
 		if err := os.WriteFile(file, test.file, 0o600); err != nil {

@@ -76,7 +76,7 @@ func restart(t *testing.T, c *harness.Cluster, secrets int) (start, unseal time.
 		n.Start()
 	}
 	testwait.Within(t, 3*time.Minute, func() error {
-		err := errors.New("no node leads")
+		err := errors.New("the cluster has no leader; a quorum of nodes")
 		for _, n := range c.Nodes {
 			_, metrics, failed := n.Get("/metrics")
 			if failed != nil {

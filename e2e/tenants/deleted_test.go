@@ -275,7 +275,7 @@ func (j *journal) count(text string) int {
 // forgotten waits until all nodes have rid their disks of keys.
 func (j *journal) forgotten(t *testing.T) {
 	testwait.Eventually(t, func() error {
-		if n := j.count("keys that were destroyed are gone from the disk"); n < 3 {
+		if n := j.count("destroyed keys were erased from disk"); n < 3 {
 			return fmt.Errorf("%d of 3 nodes have rid their disks of the keys", n)
 		}
 		return nil

@@ -337,7 +337,7 @@ func TestBadInput(t *testing.T) {
 		{"static-roles/x", "the static role web", role(func(r *conclavev1.DatabaseStaticRole) { r.Username, r.AlternateUsername = "app2", "app" })},
 		{"static-roles/x", "either", role(func(r *conclavev1.DatabaseStaticRole) { r.RotationSchedule = "0 0 * * *" })},
 		{"static-roles/x", "at least", role(func(r *conclavev1.DatabaseStaticRole) { r.RotationPeriod = 1 })},
-		{"static-roles/x", "no month has", role(func(r *conclavev1.DatabaseStaticRole) { r.RotationPeriod, r.RotationSchedule = 0, "0 0 31 2 *" })},
+		{"static-roles/x", "never occurs", role(func(r *conclavev1.DatabaseStaticRole) { r.RotationPeriod, r.RotationSchedule = 0, "0 0 31 2 *" })},
 		{"static-roles/x", "db_name", role(func(r *conclavev1.DatabaseStaticRole) { r.DbName = "other" })},
 	} {
 		if _, err := m.Call(engine.Write, tt.path, tt.input); err == nil || !strings.Contains(err.Error(), tt.want) {

@@ -25,7 +25,7 @@ func TestHistoryIsTakenOverOnce(t *testing.T) {
 		}
 	}
 	wantFault(t, take(), fault.Invalid, "between 1 and")
-	wantFault(t, take(entry(3, nil), entry(5, binary("x"))), fault.Conflict, "the next is 4")
+	wantFault(t, take(entry(3, nil), entry(5, binary("x"))), fault.Conflict, "the next version must be 4")
 	wantFault(t, take(&conclavev1.HistoryRequest_Entry{}), fault.Invalid, "number")
 	if len(s.State.Records()) > 0 {
 		t.Fatal("a request that was refused has stored something")
@@ -34,7 +34,7 @@ func TestHistoryIsTakenOverOnce(t *testing.T) {
 	if err := take(history...); err != nil {
 		t.Fatal(err)
 	}
-	wantFault(t, take(history...), fault.Conflict, "the next is 6")
+	wantFault(t, take(history...), fault.Conflict, "the next version must be 6")
 	if got := s.get("a", 4) + s.get("a", 0); got != `four{"five":5}` {
 		t.Errorf("the versions hold %q", got)
 	}

@@ -137,7 +137,7 @@ func TestSearch(t *testing.T) {
 		{Contains: strings.Repeat("x", 5000)}, {After: engine.Private}, {Metadata: &conclavev1.Metadata{Owner: proto.String("a\nb")}},
 	} {
 		_, err := s.Call(engine.List, "search", in)
-		wantFault(t, err, fault.Invalid, "one line of text")
+		wantFault(t, err, fault.Invalid, "a single line")
 	}
 }
 

@@ -125,7 +125,7 @@ func TestClassDecidesOnExpiry(t *testing.T) {
 	expires(2000000000)
 	s.put("a", jwt(2000000001))
 	expires(2000000001)
-	wantFault(t, s.describe("a", at(5)), fault.Invalid, "leave expires out")
+	wantFault(t, s.describe("a", at(5)), fault.Invalid, "omit expires")
 	if err := s.describe("a", at(2000000001)); err != nil {
 		t.Errorf("the same time again: %v", err)
 	}
@@ -141,7 +141,7 @@ func TestClassDecidesOnExpiry(t *testing.T) {
 	expires(0)
 
 	s.put("b", "two words")
-	wantFault(t, s.describe("b", class), fault.Invalid, "a token is")
+	wantFault(t, s.describe("b", class), fault.Invalid, "a token must be")
 	_, err := s.Call(engine.Write, "data/a", &conclavev1.PutRequest{Value: binary("two words")})
-	wantFault(t, err, fault.Invalid, "a token is")
+	wantFault(t, err, fault.Invalid, "a token must be")
 }

@@ -151,7 +151,7 @@ func TestFailedDownloads(t *testing.T) {
 func TestRefusalsOfAStore(t *testing.T) {
 	t.Parallel()
 	for answer, want := range map[string]string{
-		`<Error><Code>AccessDenied</Code><Message>no: my-secret</Message></Error>`: "responds with AccessDenied",
+		`<Error><Code>AccessDenied</Code><Message>no: my-secret</Message></Error>`: "responded with AccessDenied",
 		"<Error><Code>It is my-secret</Code></Error>":                              "not valid S3",
 		`my-secret`: "", // the client makes a code of the status
 	} {

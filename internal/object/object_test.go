@@ -52,7 +52,7 @@ func TestCheck(t *testing.T) {
 		{"comma at the end of an array", `{"a":[1,]}`, "trailing comma"},
 		{"no comma", `{"a":1 "b":2}`, "comma or the end of the object"},
 		{"no comma in array", `{"a":[1 2]}`, "comma or the end of the array"},
-		{"something behind", `{} {}`, "follows the object"},
+		{"something behind", `{} {}`, "after the object"},
 		{"leading zero", `{"a":01}`, "comma"},
 		{"plus", `{"a":+1}`, "expected a value"},
 		{"minus alone", `{"a":-}`, "digit"},

@@ -90,11 +90,11 @@ func TestServers(t *testing.T) {
 		{"too large", server.URL + "/huge", "larger than", Terms{CA: ca, Loopback: true}},
 		{"absent", server.URL + "/absent", "status 404", Terms{CA: ca, Loopback: true}},
 		{"unknown authority", server.URL + "/good", "certificate", Terms{Loopback: true}},
-		{"loopback", server.URL + "/good", "never called", Terms{CA: ca}},
-		{"loopback by name", strings.Replace(server.URL, "127.0.0.1", "localhost", 1) + "/good", "never called", Terms{CA: ca}},
-		{"no TLS", "http://example.com/", "begins with https", Terms{}},
-		{"file", "file:///etc/passwd", "has the form", Terms{Loopback: true}},
-		{"credentials", "https://a:b@example.com/", "has the form", Terms{}},
+		{"loopback", server.URL + "/good", "blocked", Terms{CA: ca}},
+		{"loopback by name", strings.Replace(server.URL, "127.0.0.1", "localhost", 1) + "/good", "blocked", Terms{CA: ca}},
+		{"no TLS", "http://example.com/", "must start with https", Terms{}},
+		{"file", "file:///etc/passwd", "must have the form", Terms{Loopback: true}},
+		{"credentials", "https://a:b@example.com/", "must have the form", Terms{}},
 	} {
 		body, err := tt.terms.Get(t.Context(), tt.address)
 		if tt.want == "" && (err != nil || string(body) != "yes") || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {

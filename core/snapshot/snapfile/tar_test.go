@@ -74,14 +74,14 @@ func TestForeignTarsAreRefused(t *testing.T) {
 		file []byte
 		want string
 	}{
-		"a path that leaves the folder": {make(func(h *tar.Header) { h.Name = "../conclave/00000001" }, "x"), "holds the file"},
-		"another name":                  {make(func(h *tar.Header) { h.Name = "state.bin" }, "x"), "holds the file"},
-		"parts in another order":        {make(func(h *tar.Header) { h.Name = "conclave/00000002" }, "x"), "holds the file"},
-		"a link":                        {make(func(h *tar.Header) { h.Typeflag, h.Linkname, h.Size = tar.TypeSymlink, "/etc/passwd", 0 }, "x"), "holds the file"},
-		"larger than declared":          {make(func(h *tar.Header) { h.Size = 1 << 40 }, ""), "a part of it says that it has"},
+		"a path that leaves the folder": {make(func(h *tar.Header) { h.Name = "../conclave/00000001" }, "x"), "contains the unexpected file"},
+		"another name":                  {make(func(h *tar.Header) { h.Name = "state.bin" }, "x"), "contains the unexpected file"},
+		"parts in another order":        {make(func(h *tar.Header) { h.Name = "conclave/00000002" }, "x"), "contains the unexpected file"},
+		"a link":                        {make(func(h *tar.Header) { h.Typeflag, h.Linkname, h.Size = tar.TypeSymlink, "/etc/passwd", 0 }, "x"), "contains the unexpected file"},
+		"larger than declared":          {make(func(h *tar.Header) { h.Size = 1 << 40 }, ""), "a part has the invalid size"},
 		"another sum":                   {make(same, strings.Repeat("0", 64)), "altered"},
 		"without its last file":         {make(same, ""), "is missing"},
-		"cut short":                     {whole[:len(whole)/2], "cut short"},
+		"cut short":                     {whole[:len(whole)/2], "truncated"},
 	} {
 		if _, err := unpackAll(test.file); err == nil || !strings.Contains(err.Error(), test.want) || !fault.Is(err, fault.Invalid) {
 			t.Errorf("%s: %v", name, err)

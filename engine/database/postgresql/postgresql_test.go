@@ -157,9 +157,9 @@ func messages(t *testing.T, k *drivertest.Kind) {
 		"set tls_ca":       func(c *driver.Settings) { c.TLS = new(tls.Config) },
 		"for another name": func(c *driver.Settings) { c.TLS.ServerName = "db.example" },
 		"database of the connection_url does not exist": func(c *driver.Settings) { c.URL += "x" },
-		"this address is never called": func(c *driver.Settings) {
+		"this address is blocked": func(c *driver.Settings) {
 			c.Dial = func(context.Context, string, string) (net.Conn, error) {
-				return nil, fault.New(fault.Invalid, "this address is never called")
+				return nil, fault.New(fault.Invalid, "this address is blocked")
 			}
 		},
 	} {

@@ -93,7 +93,7 @@ func TestReplicas(t *testing.T) {
 	only := k.Settings() // the rules for addresses can forbid a replica
 	only.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		if address != first.Address() {
-			return nil, fault.New(fault.Invalid, "this address is never called")
+			return nil, fault.New(fault.Invalid, "this address is blocked")
 		}
 		return new(net.Dialer).DialContext(ctx, network, address)
 	}
