@@ -424,9 +424,9 @@ func TestRecordsAreBounded(t *testing.T) {
 func TestRefusesUnsafePlaces(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range map[string]func(dir string) error{
-		"world-writable": func(dir string) error { return os.Chmod(must(dir, os.Mkdir(dir, 0o700))(t), 0o777) },
-		"link to a folder":    func(dir string) error { return os.Symlink(t.TempDir(), dir) },
-		"file for a folder":   func(dir string) error { return os.WriteFile(dir, nil, 0o600) },
+		"world-writable":    func(dir string) error { return os.Chmod(must(dir, os.Mkdir(dir, 0o700))(t), 0o777) },
+		"link to a folder":  func(dir string) error { return os.Symlink(t.TempDir(), dir) },
+		"file for a folder": func(dir string) error { return os.WriteFile(dir, nil, 0o600) },
 		"link for a segment": func(dir string) error {
 			target := filepath.Join(t.TempDir(), "x")
 			return firstOf(os.Mkdir(dir, 0o700), os.WriteFile(target, nil, 0o600), os.Symlink(target, filepath.Join(dir, segmentName(0))))

@@ -241,3 +241,39 @@ func TestAbandonedCallsAreAudited(t *testing.T) {
 	wg.Wait()
 	s.mustBeAudited(2 + calls)
 }
+
+// A request with an invalid path was rejected before its caller was looked up, and was recorded as
+// unauthenticated.
+func TestMalformedRequestsNameTheirCaller(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	team := s.tenant("team")
+	callers := map[string]*stage{
+		"certificate":      s,
+		"token":            s.by(s.token(&conclavev1.CreateTokenRequest{}).Token),
+		"namespace token":  team.by(team.token(&conclavev1.CreateTokenRequest{Policies: []string{"default"}}).Token),
+		"an unknown token": s.by("hvs.unknown"),
+	}
+	for name, by := range callers {
+		for suffix, path := range map[string]string{" valid": "secret/data/app", " invalid": "secret/data/app/"} {
+			r := by.request(engine.Read, path, new(conclavev1.GetRequest))
+			r.ID = name + suffix
+			if _, err := by.do(r); fault.Is(err, fault.Invalid) != (suffix == " invalid") {
+				t.Fatalf("%s: %v", r.ID, err)
+			}
+		}
+	}
+	recorded := map[string]audit.Identity{}
+	if _, err := audit.Read(s.audit, func(r *audit.Record) error {
+		recorded[r.ID] = r.Identity
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for name := range callers {
+		got, found := recorded[name+" invalid"]
+		if want := recorded[name+" valid"]; !found || !cmp.Equal(got, want) || (got.Kind == "") != (name == "an unknown token") {
+			t.Errorf("%s is recorded as %+v, want %+v", name, got, want)
+		}
+	}
+}

@@ -36,6 +36,37 @@ func (c *call) authenticate(ctx context.Context, at *state.Chain, now time.Time)
 	return id, from, err
 }
 
+// attribute names the caller of a malformed request in its audit records. It uses this node's state
+// as it is, so that the rejection needs no quorum. The caller is not admitted by it: no quota is
+// charged for such a request, so its records remain limited like those of anonymous ones.
+func (c *call) attribute() {
+	r := c.request
+	if r.stranger() || r.isInline() {
+		return
+	}
+	_, done, err := c.core.use()
+	if err != nil {
+		return
+	}
+	defer done()
+	root, err := c.core.servable(c.core.cfg.FSM.State())
+	if err != nil {
+		return
+	}
+	// The namespace of the request may be the malformed part, so the token is looked up in all.
+	home, err := c.core.tokens.Below(root, r.Token)
+	if err != nil {
+		return
+	}
+	at, err := state.Within(root, home)
+	if err != nil {
+		return
+	}
+	if id, _, err := c.core.authenticate(at, r, c.core.node.Now()); err == nil {
+		c.recorded.caller = id.Identity
+	}
+}
+
 // refuseClosed tells callers who belong to a closed namespace, or have any right there, why they
 // are not served: once the use of their token is counted, as with each call that fails. To others
 // it is as if the namespace was empty. Nobody can tell who belongs to a sealed one.

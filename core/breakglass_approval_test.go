@@ -93,7 +93,7 @@ func TestOrdersLeaveEnoughApprovers(t *testing.T) {
 	r.alice.approve(second)
 	_, proposed := r.tryPropose(statement("certificate=bob", order.Revoke))
 	for _, err := range []error{proposed, r.bob.sign(second.Id, second)} {
-		if err == nil || !strings.Contains(err.Error(), "without bob, carol") {
+		if err == nil || !strings.Contains(err.Error(), "unavailable: bob, carol") {
 			t.Errorf("an order that leaves one approver: %v", err)
 		}
 	}

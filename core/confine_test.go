@@ -41,7 +41,7 @@ func TestTokenWithoutThePolicyThatAllowsLess(t *testing.T) {
 		{"wide,writes", "create", `{"policies": "writes"}`, ""},
 		{"wide,more", "create", `{"policies": "wide"}`, ""},
 		{"wide,personal", "create", `{"policies": "wide,personal"}`, ""},
-		{"wide,personal", "create-orphan", `{"policies": "wide,personal"}`, "creator's entity"},
+		{"wide,personal", "create-orphan", `{"policies": "wide,personal"}`, "depends on an entity"},
 		{"ops,writes", "create-orphan", `{"policies": "ops"}`, ""},
 		{"all", "create", `{"no_default_policy": true}`, ""},
 		{"wide,own", "create", `{"policies": "wide", "no_default_policy": true}`, ""},

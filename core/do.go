@@ -41,6 +41,7 @@ func (c *Core) Do(ctx context.Context, r *Request) (results []Result, leader str
 		}
 	}()
 	if err := r.check(); err != nil {
+		call.attribute()
 		return nil, "", call.refuse(ctx, err)
 	}
 	for {

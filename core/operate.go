@@ -109,6 +109,10 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 	defer func() { op.warnings = append(op.warnings, call.Warnings...) }()
 	call.Tx = c.veiled(a, target, op, call.Tx)
 	out, err := c.handle(ctx, a, target, call, input)
+	if err == engine.ErrNoSecret {
+		_, rest := c.core.mounts.Of(a.tx.View, op.Path)
+		err = fault.Wrap(err, fault.NotFound, "there is no secret at %s", strings.TrimSuffix(op.Path, rest)+target.Rest)
+	}
 	c.recorded.idle = err == nil && c.identity == nil && call.Login == nil && !a.tx.Changed()
 	if err == nil && cutoff.NoteRead(a.tx, c.identity, target) && !a.writes {
 		a.outcome = leaders

@@ -195,7 +195,7 @@ func TestExceptionsNeedASecondPerson(t *testing.T) {
 	s.must(engine.Write, "secret/data/old", classed("first", conclavev1.Class_CLASS_PASSWORD))
 	until := s.node.clock.Add(30 * 24 * time.Hour).UTC().Format(time.RFC3339)
 	for input, want := range map[string]string{
-		`{"reason": "the vendor does it"}`:                                     "expires",
+		`{"reason": "the vendor does it"}`:                                     "expiration time",
 		`{"expires": "` + until + `"}`:                                         "reason",
 		`{"reason": "x", "expires": "2020-01-01T00:00:00Z"}`:                   "future",
 		`{"reason": "x", "expires": "` + until + `", "approved_by": "myself"}`: "taken from their requests",

@@ -138,7 +138,7 @@ func TestShareIsRefused(t *testing.T) {
 		{c.ann, "secret/ops/root", `{"with": "bob"}`, "read capability on secret/data/ops/root"},
 		{c.ann, "secret/ops/none", `{"with": "bob"}`, "read capability on secret/data/ops/none"},
 		{c.ann, "secret/app/none", `{"with": "bob"}`, "no secret"},
-		{c.ann, "sys/mounts", `{"with": "bob"}`, "key-value"},
+		{c.ann, "sys/mounts", `{"with": "bob"}`, "KV mount"},
 		{c.ann, "secret/app/db", `{"with": "nobody"}`, "unknown recipient"},
 		{c.ann, "secret/app/db", `{"with": "twin"}`, "user of auth/robots"},
 		{c.ann, "secret/app/db", `{}`, "missing with"},

@@ -213,7 +213,7 @@ func TestArchivesAreRefusedByName(t *testing.T) {
 		"a bit in a value": {change(len(archive)/2, 1), old.init.Shares, "damaged"},
 		"a bit in the sum": {change(len(archive)-1, 1), old.init.Shares, "was altered"},
 		"another time":     {change(len("conclave archive")+9, 1), old.init.Shares, "was altered"},
-		"too few shares":   {archive, old.init.Shares[:1], "opens with 2 of the 3"},
+		"too few shares":   {archive, old.init.Shares[:1], "requires 2 of the 3"},
 		"foreign shares":   {archive, s.init.Shares, "share"},
 	} {
 		if _, err := s.restore(test.archive, true, test.shares...); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), test.want) {

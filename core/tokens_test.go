@@ -514,7 +514,7 @@ func TestExplanationOfATokensEnd(t *testing.T) {
 	}{
 		{&conclavev1.CreateTokenRequest{TtlSeconds: 60}, []string{"expires in 1m unless it is renewed", "32d at the latest", "is revoked with the certificate"}},
 		{&conclavev1.CreateTokenRequest{TtlSeconds: 60, Renewable: proto.Bool(false), NoParent: true}, []string{"cannot be renewed"}},
-		{&conclavev1.CreateTokenRequest{PeriodSeconds: 60, NumUses: 5}, []string{"another 1m each time", "is revoked after its last use"}},
+		{&conclavev1.CreateTokenRequest{PeriodSeconds: 60, NumUses: 5}, []string{"resets its TTL to 1m", "is revoked after its last use"}},
 		{&conclavev1.CreateTokenRequest{Type: "batch", TtlSeconds: 60, Policies: []string{"default"}}, []string{"cannot be renewed", "is revoked with the certificate"}},
 	} {
 		got, err := s.by(s.token(tt.in).Token).lookup()

@@ -139,3 +139,21 @@ func TestCubbyholeBelongsToItsToken(t *testing.T) {
 		}
 	}
 }
+
+// Input that was never a token got the advice to rotate the secret.
+func TestOnlyAUsedWrappingTokenSuggestsInterception(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	s.must(engine.Write, "secret/data/app", put("app", "v"))
+	used := s.wrap(time.Minute).Token
+	if _, err := s.unwrap(used); err != nil {
+		t.Fatal(err)
+	}
+	for text, alarming := range map[string]bool{used: true, "abc": false, used[:len(used)-1]: false} {
+		_, err := s.unwrap(text)
+		if !fault.Is(err, fault.NotFound) || !strings.HasPrefix(err.Error(), "wrapping token is not valid or does not exist") ||
+			strings.Contains(err.Error(), "rotate the secret") != alarming {
+			t.Errorf("input of %d bytes: %v", len(text), err)
+		}
+	}
+}

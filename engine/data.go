@@ -14,3 +14,7 @@ func CheckData(path string, text []byte) error {
 	}
 	return fault.New(fault.Invalid, "missing data fields: write a JSON object of at most 1 MiB to a path")
 }
+
+// ErrNoSecret reports that the path of a request holds no secret. Core adds the path, because an
+// engine does not know where it is mounted.
+var ErrNoSecret = fault.New(fault.NotFound, "there is no secret at this path")

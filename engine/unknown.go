@@ -5,6 +5,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -117,17 +118,19 @@ func saysNothing(value json.RawMessage) bool {
 	return slices.Contains([]any{nil, false, 0.0, "", "false", "0", "0s"}, v)
 }
 
-// errUnknown tells which field there is instead.
+// errUnknown lists the valid fields, and suggests one if the name is a near miss.
 func errUnknown(m proto.Message, name string) error {
-	all := names(m)
+	unknown, all := "unknown field", names(m)
+	if isName(name) {
+		unknown += " " + strconv.Quote(name)
+	}
 	if len(all) == 0 {
-		return fault.New(fault.Invalid, "%s is unknown here, and there are no others", called(name))
+		return fault.New(fault.Invalid, "%s; this endpoint accepts no fields", unknown)
 	}
-	hint := ""
 	if field := nearest(all, name); field != "" {
-		hint = ", use " + field
+		unknown += " (did you mean " + strconv.Quote(field) + "?)"
 	}
-	return fault.New(fault.Invalid, "%s is unknown here%s; there are: %s", called(name), hint, strings.Join(all, ", "))
+	return fault.New(fault.Invalid, "%s; valid fields: %s", unknown, strings.Join(all, ", "))
 }
 
 // names are those of the fields that a message has.
@@ -144,28 +147,47 @@ func names(m proto.Message) (all []string) {
 // plainName matches what is certainly a name. Anything else could be a value in the wrong place.
 var plainName = regexp.MustCompile(`^[a-z]+(_[a-z]+)*$`)
 
+func isName(name string) bool { return len(name) <= 64 && plainName.MatchString(name) }
+
 // called is how messages call a field that is not known.
 func called(name string) string {
-	if len(name) > 64 || !plainName.MatchString(name) {
+	if !isName(name) {
 		return "a field"
 	}
 	return "the field " + name
 }
 
-// nearest is the field that has most of an unknown name in common with it, if that is at least
-// half.
-func nearest(fields []string, name string) string {
-	if called(name) == "a field" {
+// nearest returns the field that name is probably a misspelling of, or "": at most two edits away,
+// and one for a short name.
+func nearest(fields []string, name string) (best string) {
+	if !isName(name) {
 		return ""
 	}
-	for size := len(name); size > 2 && 2*size >= len(name); size-- {
-		for from := range len(name) - size + 1 {
-			for _, field := range fields {
-				if strings.Contains(field, name[from:from+size]) {
-					return field
-				}
-			}
+	limit := min(2, len(name)/3)
+	for _, field := range fields {
+		if d := editDistance(name, field); d <= limit {
+			best, limit = field, d-1
 		}
 	}
-	return ""
+	return best
+}
+
+// editDistance is the Levenshtein distance of two ASCII strings. The SDK's test double links this
+// package, so it takes no dependency for that.
+func editDistance(a, b string) int {
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0]++
+		for j := range len(b) {
+			if a[i] != b[j] {
+				diagonal++
+			}
+			diagonal, row[j+1] = row[j+1], min(diagonal, row[j]+1, row[j+1]+1)
+		}
+	}
+	return row[len(b)]
 }

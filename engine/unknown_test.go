@@ -72,13 +72,16 @@ func TestUnknownLimitsAreRefused(t *testing.T) {
 		route       *engine.Route
 		given, want string
 	}{
-		{role, `{"bound_cidr": "10.0.0.0/8"}`, "the field bound_cidr is unknown here, use secret_id_bound_cidrs; there are: role_id, "},
-		{role, `{"given": ["token_ttl"]}`, "the field given is unknown"},
-		{cert, `{"allowed_organizations": "a"}`, "use allowed_organizational_units;"},
-		{quota, `{"rate": 5, "role": "app"}`, "the field role is unknown here; there are: name, path, rate,"},
-		{enable, `{"config": {"max_ttl": "1h"}}`, "the field max_ttl is unknown here"},
-		{role, `{"hunter2": "x"}`, "a field is unknown here; "},
-		{routeFor[*conclavev1.Nothing](engine.Write), `{"a": 1}`, "there are no others"},
+		{role, `{"bound_cidr": "10.0.0.0/8"}`, `unknown field "bound_cidr"; valid fields: role_id, `},
+		{role, `{"token_polices": "a"}`, `unknown field "token_polices" (did you mean "token_policies"?); valid fields: role_id, `},
+		{role, `{"token_tll": "1h"}`, `(did you mean "token_ttl"?)`},
+		{routeFor[*conclavev1.MountConfig](engine.Write), `{"require": "owner"}`, `unknown field "require"; valid fields: `},
+		{role, `{"given": ["token_ttl"]}`, `unknown field "given"`},
+		{cert, `{"allowed_organizations": "a"}`, `"allowed_organizations"; valid fields: `},
+		{quota, `{"rate": 5, "role": "app"}`, `unknown field "role"; valid fields: name, path, rate,`},
+		{enable, `{"config": {"max_ttl": "1h"}}`, `unknown field "max_ttl"`},
+		{role, `{"hunter2": "x"}`, "unknown field; valid fields: "},
+		{routeFor[*conclavev1.Nothing](engine.Write), `{"a": 1}`, "accepts no fields"},
 	} {
 		_, _, err := tt.route.Known([]byte(tt.given))
 		if !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), tt.want) {

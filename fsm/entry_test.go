@@ -63,15 +63,15 @@ func TestEncodeRefuses(t *testing.T) {
 		changes = append(changes, Change{Name: numbered(i)})
 	}
 	for name, txns := range map[string][]Txn{
-		"records":         {{Guards: guards}},
+		"records":           {{Guards: guards}},
 		"can touch at most": {{Changes: changes}},
-		"MiB":             {{Changes: []Change{{Name: Open("a"), Value: value}, {Name: Open("b"), Value: value}}}},
-		"transactions":    make([]Txn, MaxTxns+1),
-		"entry":           {{Changes: []Change{{Name: Open("a"), Value: value}}}, {Changes: []Change{{Name: Open("a"), Value: value}}}, {Changes: []Change{{Name: Open("a"), Value: value}}}, {Changes: []Change{{Name: Open("a"), Value: value}}}},
-		"twice":           {{Changes: []Change{{Name: Open("a")}, {Name: Open("b")}, {Name: Open("a")}}}},
-		"name":            {{Changes: []Change{{Name: Open(long)}}}},
-		"must be encrypted":  {{Guards: []Guard{{Name: "secret/data/app"}}}},
-		"or plaintext":        {{Guards: []Guard{{Name: "o/"}}}},
+		"MiB":               {{Changes: []Change{{Name: Open("a"), Value: value}, {Name: Open("b"), Value: value}}}},
+		"transactions":      make([]Txn, MaxTxns+1),
+		"entry":             {{Changes: []Change{{Name: Open("a"), Value: value}}}, {Changes: []Change{{Name: Open("a"), Value: value}}}, {Changes: []Change{{Name: Open("a"), Value: value}}}, {Changes: []Change{{Name: Open("a"), Value: value}}}},
+		"twice":             {{Changes: []Change{{Name: Open("a")}, {Name: Open("b")}, {Name: Open("a")}}}},
+		"name":              {{Changes: []Change{{Name: Open(long)}}}},
+		"must be encrypted": {{Guards: []Guard{{Name: "secret/data/app"}}}},
+		"or plaintext":      {{Guards: []Guard{{Name: "o/"}}}},
 	} {
 		_, err := Encode(txns)
 		if !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), name) {

@@ -153,7 +153,7 @@ func TestForgedSnapshot(t *testing.T) {
 	if len(forged) != len(good) {
 		t.Fatal("the forgery is no good")
 	}
-	if err := restore(New(Options{Signer: stamp("n1")}), forged); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), "announces") {
+	if err := restore(New(Options{Signer: stamp("n1")}), forged); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), "do not match its header") {
 		t.Errorf("forged record: %v", err)
 	}
 	if err := restore(New(Options{Signer: stamp("n2")}), good); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), "signed") {

@@ -82,7 +82,7 @@ func TestRecipientsRefused(t *testing.T) {
 		sshLine(t, &small):                  "cannot parse",
 		public[:len(public)-1]:              "cannot parse",
 		public[:len(public)-1] + "b":        "cannot parse",
-		"age1yubikey1qwerty":                "plug-in",
+		"age1yubikey1qwerty":                "plugin",
 		"age1pq1qwerty":                     "cannot parse",
 		"ssh-ed25519 AAAA":                  "cannot parse",
 		public + "\n" + public:              "single line",

@@ -171,8 +171,8 @@ func TestWrongSharesAreNamed(t *testing.T) {
 	mustRefuse(t, c, text(foreign[0]), "another cluster")
 	mustRefuse(t, c, text(older[1]), "replaced by a rekey")
 	mustRefuse(t, c, text(newer[1]), "rekey was not finished")
-	mustRefuse(t, c, text(cancelled[1]), "wrong")
-	mustRefuse(t, c, text(cancelled[5]), "wrong")
+	mustRefuse(t, c, text(cancelled[1]), "share is invalid")
+	mustRefuse(t, c, text(cancelled[5]), "share is invalid")
 	mustRefuse(t, c, "hunter22", "begins with")
 	mustRefuse(t, c, strings.Replace(first, "-s1-", "-s0-", 1), "begins with")
 	mustRefuse(t, c, strings.Replace(first, "-s1-", "-s256-", 1), "begins with")
@@ -200,12 +200,12 @@ func TestForgedShares(t *testing.T) {
 		change(&s)
 		return string(s.text().Expose())
 	}
-	mustRefuse(t, c, forge(func(s *share) { s.number = 2 }), "wrong")
-	mustRefuse(t, c, forge(func(s *share) { s.number = 200 }), "wrong")
-	mustRefuse(t, c, forge(func(s *share) { s.value = [scalarSize]byte{} }), "wrong")
-	mustRefuse(t, c, forge(func(s *share) { s.value = [scalarSize]byte(bytes.Repeat([]byte{0x7f}, scalarSize)) }), "wrong")
+	mustRefuse(t, c, forge(func(s *share) { s.number = 2 }), "share is invalid")
+	mustRefuse(t, c, forge(func(s *share) { s.number = 200 }), "share is invalid")
+	mustRefuse(t, c, forge(func(s *share) { s.value = [scalarSize]byte{} }), "share is invalid")
+	mustRefuse(t, c, forge(func(s *share) { s.value = [scalarSize]byte(bytes.Repeat([]byte{0x7f}, scalarSize)) }), "share is invalid")
 	for bit := range 255 {
-		mustRefuse(t, c, forge(func(s *share) { s.value[bit/8] ^= 1 << (bit % 8) }), "wrong")
+		mustRefuse(t, c, forge(func(s *share) { s.value[bit/8] ^= 1 << (bit % 8) }), "share is invalid")
 	}
 }
 

@@ -164,7 +164,7 @@ func TestRules(t *testing.T) {
 		{nil, strings.Repeat("x", 1025), "at most"},
 		{nil, "ééééééé", "8 characters"},
 		{strict, "Violet sofa 7", ""},
-		{strict, "violet sofa seven", "3 kinds"},
+		{strict, "violet sofa seven", "3 character classes"},
 		{strict, "Violet s 7", "12 characters"},
 		{strict, "ACME sofa 77 x", "forbidden"},
 		{&conclavev1.UserpassConfig{PasswordMinLength: 1}, "x", ""},

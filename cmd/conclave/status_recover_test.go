@@ -25,7 +25,7 @@ func TestStatusOfSealedNodeWithoutLeaderNamesRecover(t *testing.T) {
 func TestUnsealWithoutLeaderNamesRecoverOnce(t *testing.T) {
 	t.Parallel()
 	for message, want := range map[string]int{
-		"the cluster has no leader":                    1,
+		"the cluster has no leader":                                  1,
 		"this node knows no leader; run 'conclave operator recover'": 1,
 		"n1 cannot be reached":                                       0,
 	} {

@@ -52,7 +52,7 @@ var missingPaths = []missingPath{
 	{paths: "sys/loggers sys/monitor", why: "read the server log on the node", never: true},
 	{paths: "sys/plugins", why: "engines and auth methods are built in", never: true},
 	{paths: "sys/policies/detailed/acl", why: "policy names are not hierarchical", never: true},
-	{paths: "sys/pprof", why: "profiles would expose secrets in process memory", never: true},
+	{paths: "sys/pprof", why: "profiles can contain secrets from process memory", never: true},
 	{paths: "sys/raw", why: "it would bypass policies and audit", never: true},
 	{paths: "sys/storage/raft/bootstrap sys/storage/raft/join", why: "use 'conclave operator init' and 'conclave operator join' on the node", never: true},
 	{paths: "sys/storage/raft/demote sys/storage/raft/promote", why: "the cluster manages its voters automatically", never: true},

@@ -150,7 +150,8 @@ func (s *Router) Resolve(v *state.View, verb engine.Verb, path string, fits func
 	return t, false
 }
 
-// NoRoute tells why Resolve finds nothing.
+// NoRoute tells why Resolve finds nothing. Within a version 1 KV mount the error is always
+// Unimplemented, which is how released SDKs detect such a mount.
 func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 	m, rest := s.Of(v, path)
 	if m != nil {
@@ -173,15 +174,22 @@ func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 		return err
 	}
 	if at := s.Misplaced(v, path); at != "" {
-		return fault.New(fault.NotFound, "no mount takes %s at %s: secrets of this mount are at %s; 'conclave kv' knows that by itself", verb, path, at)
+		return fault.New(fault.NotFound, "unsupported path %s: secrets of this mount are at %s; 'conclave kv' adds data/ automatically", path, at)
 	}
+	if m != nil {
+		return fault.New(fault.NotFound, "unsupported path %s: the mount %q has no %s endpoint there",
+			path, strings.TrimSuffix(strings.TrimSuffix(path, rest), "/")+"/", verb)
+	}
+	if method, ok := strings.CutPrefix(path, Auth); ok {
+		name, _, _ := strings.Cut(method, "/")
+		return fault.New(fault.NotFound, "no auth method is enabled at %q (%s %s); run 'conclave auth list'", Auth+name+"/", verb, path)
+	}
+	next := "run 'conclave mount list'"
 	if m := s.behindKind(v, path); m != "" {
-		return fault.New(fault.NotFound, "no mount takes %s at %s; with 'conclave kv', name the namespace with --namespace, and begin the path with %s", verb, path, m)
+		next = "with 'conclave kv', select the namespace with --namespace, and start the path with " + m
 	}
-	if strings.HasPrefix(path, Auth) {
-		return fault.New(fault.NotFound, "no mount takes %s at %s; 'conclave auth list' shows the auth methods", verb, path)
-	}
-	return fault.New(fault.NotFound, "no mount takes %s at %s; 'conclave mount list' shows the mounts", verb, path)
+	first, _, _ := strings.Cut(path, "/")
+	return fault.New(fault.NotFound, "no secrets engine is mounted at %q (%s %s); %s", first+"/", verb, path, next)
 }
 
 // unversioned returns where in a mount the secrets are that a call about versioned ones means, if

@@ -210,7 +210,7 @@ func check(in *conclavev1.Webhook) error {
 	}
 	for _, e := range in.Events {
 		if !pattern.MatchString(e) {
-			return fault.New(fault.Invalid, `unknown event; specify an event such as rotation.failed, a prefix such as "rotation.*", or "*" for all events`)
+			return fault.New(fault.Invalid, `invalid event pattern; specify an event such as rotation.failed, a prefix such as "rotation.*", or "*" for all events`)
 		}
 	}
 	err := termsOf(in).Check(in.Url)

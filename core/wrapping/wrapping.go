@@ -44,6 +44,10 @@ const (
 var errWrapping = fault.New(fault.NotFound, "wrapping token is not valid or does not exist: it has expired, "+
 	"was already used or belongs to another namespace; if you did not use it, someone else may have read the response, so rotate the secret")
 
+// errMalformed is for input that was never a wrapping token, so nobody can have intercepted it.
+var errMalformed = fault.New(fault.NotFound, "wrapping token is not valid or does not exist: the input is not a wrapping token; "+
+	"check that it starts with cvs_ and was copied completely")
+
 func (s *Store) Path(token string) string {
 	return wrappedPrefix + hex.EncodeToString(s.hash([]byte(token)))
 }
@@ -97,11 +101,14 @@ func echo(_ context.Context, _ *engine.Call, in *conclavev1.Json) (*conclavev1.J
 
 // take finds a wrapped answer and removes it. Of two that come at the same time one finds the
 // record changed.
-func (s *Store) take(tx *state.Tx, now time.Time, token string) (r *peerv1.WrappedRecord, index *engine.Index, err error) {
-	path := s.Path(token)
+func (s *Store) take(tx *state.Tx, now time.Time, text string) (r *peerv1.WrappedRecord, index *engine.Index, err error) {
+	path := s.Path(text)
 	x, ok, err := tx.Get(path)
 	if err != nil {
 		return nil, nil, err
+	}
+	if !ok && !token.IsWhole(text) {
+		return nil, nil, errMalformed
 	}
 	if !ok || x.Index.Expires <= now.Unix() {
 		return nil, nil, errWrapping

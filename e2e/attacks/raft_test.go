@@ -82,7 +82,7 @@ func TestMemberThatLies(t *testing.T) {
 			}
 		})
 		l.tell(victim, "n4", 1<<63, func(name string, err error) {
-			if err == nil || !strings.Contains(err.Error(), "absurd") {
+			if err == nil || !strings.Contains(err.Error(), "implausible") {
 				t.Errorf("%s to %s in an absurd term: %v", name, victim, err)
 			}
 		})

@@ -73,7 +73,7 @@ func TestPairingNeedsConsent(t *testing.T) {
 	replaced, stale := token()
 	b.refuses("key holders", "write", "sys/dr/follow", replaced)
 	_, granted := token()
-	a.refuses("something else", "write", update, fields{"key": a.shares[0], "nonce": stale})
+	a.refuses("a different operation", "write", update, fields{"key": a.shares[0], "nonce": stale})
 	a.agree(update, granted)
 	canceled, _ := token()
 	b.refuses("key holders", "write", "sys/dr/follow", canceled)

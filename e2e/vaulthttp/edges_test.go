@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -123,7 +124,7 @@ func overGRPC(t *testing.T) *side {
 					}
 				}
 				if e.Reason == "not_found" { // Vault says no more than that, and takes a deletion for done
-					if x.verb == "delete" && !strings.HasPrefix(e.Message, "no mount takes") {
+					if x.verb == "delete" && !noRoute.MatchString(e.Message) {
 						return outcome{Status: 200}
 					}
 					e.Message = ""
@@ -189,3 +190,6 @@ func reduced(x step, data []byte) []byte {
 	}
 	return shown(a.Data, &conclavev1.Version{Version: max(a.Version, a.Metadata.Version)})
 }
+
+// noRoute matches the errors for a path that no endpoint serves.
+var noRoute = regexp.MustCompile(`^(unsupported path|no secrets engine is mounted|no auth method is enabled) `)

@@ -41,7 +41,7 @@ func begin(call *engine.Call) (*edit, error) {
 // beginAny is begin for calls that make a secret when there is none.
 func beginAny(call *engine.Call) (*edit, error) {
 	e, err := begin(call)
-	if errors.Is(err, errNoSecret) {
+	if errors.Is(err, engine.ErrNoSecret) {
 		e = &edit{call: call, isNew: true, secret: secret{created: call.Now.UnixMilli()}}
 		e.config, err = configOf(call.Tx)
 	}

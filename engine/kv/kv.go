@@ -124,7 +124,6 @@ func versionPath(path string, n uint32) string {
 }
 
 var (
-	errNoPath   = fault.New(fault.Invalid, "the path of a secret is missing")
-	errNoSecret = fault.New(fault.NotFound, "there is no secret at this path")
-	errNoValue  = fault.New(fault.NotFound, "the secret has metadata only; no version of it has been written")
+	errNoPath  = fault.New(fault.Invalid, "the path of a secret is missing")
+	errNoValue = fault.New(fault.NotFound, "the secret has metadata only; no version of it has been written")
 )

@@ -223,7 +223,7 @@ func TestPatch(t *testing.T) {
 	wantText(t, s.get("a", 0), `{"n":1.10,"o":{"y":2},"p":null,"q":"z"}`)
 	wantText(t, s.get("a", 1), `{"n":1.10, "o":{"x":1},"p":null}`)
 	wantFault(t, patch("a", `[1]`), fault.Invalid, "JSON object")
-	wantFault(t, patch("a", `{"big":"`+strings.Repeat("x", kv.MaxValue-20)+`"}`), fault.Invalid, "larger")
+	wantFault(t, patch("a", `{"big":"`+strings.Repeat("x", kv.MaxValue-20)+`"}`), fault.Invalid, "maximum size")
 	s.put("b", "bytes")
 	wantFault(t, patch("b", `{}`), fault.Precondition, "bytes")
 	if err := s.versions("delete", "a"); err != nil {
@@ -366,7 +366,7 @@ func TestDeleteVersionAfter(t *testing.T) {
 	if s.now = end.AddDate(1, 0, 0); gone() != [3]bool{} {
 		t.Errorf("undeleted, and gone again: %v", gone())
 	}
-	wantFault(t, s.describe("a", &conclavev1.Metadata{DeleteVersionAfterSeconds: proto.Uint64(1 << 60)}), fault.Invalid, "century")
+	wantFault(t, s.describe("a", &conclavev1.Metadata{DeleteVersionAfterSeconds: proto.Uint64(1 << 60)}), fault.Invalid, "100 years")
 }
 
 // A new leader's clock can be a little behind that of the old one. So only planned deletions ask

@@ -22,7 +22,7 @@ func load(call *engine.Call, s *secret) (*engine.Index, error) {
 		return nil, err
 	}
 	if !ok {
-		return nil, errNoSecret
+		return nil, engine.ErrNoSecret
 	}
 	return &r.Index, s.open(call.Tx, r.Value)
 }

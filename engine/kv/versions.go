@@ -50,7 +50,7 @@ func destroy(_ context.Context, call *engine.Call, in *conclavev1.VersionsReques
 // that all is as it should be.
 func alter(call *engine.Call, in *conclavev1.VersionsRequest, change func(e *edit, i int) (bool, error)) (*conclavev1.VersionsResponse, error) {
 	e, err := begin(call)
-	if errors.Is(err, errNoSecret) && in.IgnoreMissing {
+	if errors.Is(err, engine.ErrNoSecret) && in.IgnoreMissing {
 		return new(conclavev1.VersionsResponse), nil
 	}
 	if err != nil {

@@ -13,7 +13,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // usualTTL is what Vault tells readers of an object that has no ttl.
@@ -49,7 +48,7 @@ func get(_ context.Context, call *engine.Call, _ *conclavev1.Kv1ReadRequest) (*c
 		return nil, err
 	}
 	if !ok {
-		return nil, fault.New(fault.NotFound, "there is no secret at this path")
+		return nil, engine.ErrNoSecret
 	}
 	return &conclavev1.Kv1Object{Object: r.Value, LeaseDuration: uint64(ttl(r.Value) / time.Second)}, nil
 }

@@ -134,7 +134,7 @@ func TestEndpoints(t *testing.T) {
 			path = regexp.MustCompile(`:[\w-]+`).ReplaceAllString(path, "some")
 			status, answer := u.do(strings.ReplaceAll(e.method, "ACME", "POST"), strings.TrimSuffix(path, "/"), "{}", "Content-Type: application/merge-patch+json")
 			said := at(answer, "errors.0")
-			if status/100 != 4 || said == "<nil>" || strings.HasPrefix(said, "no mount takes") || strings.HasPrefix(said, "not available yet") != (e.verdict == "not yet") {
+			if status/100 != 4 || said == "<nil>" || noRoute.MatchString(said) || strings.HasPrefix(said, "not available yet") != (e.verdict == "not yet") {
 				t.Errorf("%s %s is not served, and answers %d %v", e.method, e.path, status, answer)
 			}
 		default:
@@ -256,3 +256,6 @@ The directory transport/vaulthttp/testdata/exchanges has a tested request and re
 		t.Errorf("%s is not what testdata/endpoints.tsv says; run this test with -rewrite (%v)", compatibility, err)
 	}
 }
+
+// noRoute matches the errors for a path that no endpoint serves.
+var noRoute = regexp.MustCompile(`^(unsupported path|no secrets engine is mounted|no auth method is enabled) `)
