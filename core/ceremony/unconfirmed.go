@@ -153,7 +153,7 @@ func (s *Store) RaiseAlarm() {
 		return
 	}
 	if h, err := clusterHolders(openIn(now)); err == nil && h.unconfirmed != nil {
-		text = fmt.Sprintf(phrase.UnconfirmedShares+"%d are not confirmed: %d of %d were shown with 'conclave operator share verify'; "+
+		text = fmt.Sprintf(phrase.UnconfirmedShares+"%d are not confirmed: %d of %d were verified with 'conclave operator share verify'; "+
 			"if they are lost, do not seal the cluster or restart all nodes, and run 'conclave operator rekey start' for the holders of generation %d",
 			h.params.Generation, len(h.unconfirmed.Shown), h.params.Threshold, h.former.Generation)
 	}
