@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -40,11 +41,14 @@ func countsText(counts []*conclavev1.OrderCount) fmt.Stringer {
 func targetsText(all []*conclavev1.OrderTarget) fmt.Stringer {
 	t := newTable("KIND", "NAMESPACE", "ID", "NAME", "STATUS", "SINCE THE PLAN", "DETAIL")
 	for _, x := range all {
-		late := ""
+		name, late := x.Name, ""
+		if x.Kind == "secret" && name != "" {
+			name = "owner: " + name
+		}
 		if x.Late {
 			late = "new"
 		}
-		t.add(x.Kind, x.Namespace, x.Id, x.Name, x.Status, late, x.Detail)
+		t.add(x.Kind, x.Namespace, x.Id, name, x.Status, late, x.Detail)
 	}
 	return t.or(line("No matching targets."))
 }
@@ -56,7 +60,7 @@ func planText(p *conclavev1.Plan) fmt.Stringer {
 	}
 	readers, leases := newTable("READER", "KIND", "ID", "SECRETS", "SELECTED"), newTable("LEASE PATH", "ACTIVE")
 	for _, r := range p.Readers {
-		readers.add(r.Name, r.Kind, r.Id, number(r.Secrets), strconv.FormatBool(r.Selected))
+		readers.add(cmp.Or(r.Name, "(unnamed)"), r.Kind, r.Id, number(r.Secrets), strconv.FormatBool(r.Selected))
 	}
 	for _, path := range slices.Sorted(maps.Keys(p.Leases)) {
 		leases.add(path, number(p.Leases[path]))

@@ -18,7 +18,6 @@ var elsewhere = map[string]string{
 	"conclave breakglass revoke":         "conclave breakglass order SELECTOR --do revoke",
 	"conclave get":                       "conclave kv get",
 	"conclave init":                      "conclave operator init",
-	"conclave kv metadata delete":        "conclave kv metadata purge PATH",
 	"conclave operator raft":             "conclave operator members",
 	"conclave operator raft join":        "conclave operator join",
 	"conclave operator raft remove-peer": "conclave operator remove NODE",
@@ -26,10 +25,8 @@ var elsewhere = map[string]string{
 	"conclave operator step-down":        "conclave operator transfer",
 	"conclave put":                       "conclave kv put",
 	"conclave seal":                      "conclave operator seal",
-	"conclave secrets":                   "conclave mount",
 	"conclave token capabilities":        "conclave policy why read secret/data/PATH --accessor ACCESSOR",
 	"conclave unseal":                    "conclave operator unseal",
-	"conclave version":                   "conclave --version",
 }
 
 // noCommand answers words that a group has no command for.

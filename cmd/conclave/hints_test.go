@@ -11,7 +11,7 @@ func TestHintsNameCommandsThatExist(t *testing.T) {
 		for text, exists := range map[string]bool{wrong: false, right: true} {
 			words := strings.Fields(strings.ReplaceAll(text, "|", " "))[1:]
 			c, rest, err := rootCommand().Find(words)
-			if found := err == nil && (!c.HasSubCommands() || len(rest) == 0 || rest[0] == "--version"); found != exists {
+			if found := err == nil && (!c.HasSubCommands() || len(rest) == 0); found != exists {
 				t.Errorf("%s: exists is %v", text, found)
 			}
 		}

@@ -119,6 +119,10 @@ func showVersion(c *cobra.Command, path string, version client.Version, err erro
 	if version.Warning != "" {
 		warn(c, version.Warning)
 	}
+	if mount, rest := splitPath(c, path); version.Number > 0 && strings.HasPrefix(rest, "data/") {
+		warn(c, fmt.Sprintf("the secret is in a directory named data; did you mean %s/%s? Only policies and HTTP paths have data/ after the mount",
+			mount, strings.TrimPrefix(rest, "data/")))
+	}
 	if version.Number == 0 {
 		return show(c, written{path, version}, linef("Wrote %s.", printable(path)))
 	}

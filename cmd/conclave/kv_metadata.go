@@ -118,7 +118,7 @@ func metadataPut() *cobra.Command {
 
 func metadataPurge() *cobra.Command {
 	return withYes(&cobra.Command{
-		Use: "purge PATH", Short: "Permanently delete a secret with all versions and metadata", Args: positional("PATH"), ValidArgsFunction: completePath,
+		Use: "purge PATH", Aliases: []string{"delete"}, Short: "Permanently delete a secret with all its versions (alias: delete)", Args: positional("PATH"), ValidArgsFunction: completePath,
 		Example: "  conclave kv metadata purge secret/app/old",
 		RunE: func(c *cobra.Command, args []string) error {
 			kv, path, err := secretAt(c, args[0])

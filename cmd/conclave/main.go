@@ -64,11 +64,13 @@ func execute(root *cobra.Command, args []string) (*cobra.Command, error) {
 	return root.ExecuteC()
 }
 
+const apiGroup = "API commands"
+
 func rootCommand() *cobra.Command {
-	root := group("conclave", "Manage secrets")
+	root := group("conclave", "Manage secrets", versionCommand())
 	addGroup(root, "Common commands", kvCommand(), runCommand(), loginCommand(), logoutCommand(), whoamiCommand(), statusCommand(), devCommand())
-	addGroup(root, "API commands", append(genericCommands(), unwrapCommand())...)
-	addGroup(root, "Secrets", mountCommand(), databaseCommand(), leaseCommand(), rotationCommand(), shareSecretCommand(), importCommand(), webhookCommand())
+	addGroup(root, apiGroup, append(genericCommands(), pathHelpCommand(), unwrapCommand())...)
+	addGroup(root, "Secrets", secretsCommand(), mountCommand(), databaseCommand(), leaseCommand(), rotationCommand(), shareSecretCommand(), importCommand(), webhookCommand())
 	addGroup(root, "Access control", authCommand(), policyCommand(), tokenCommand(), namespaceCommand())
 	addGroup(root, "Operations", serverCommand(), operatorCommand(), auditCommand(), breakGlassCommand())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.
@@ -143,7 +145,7 @@ func markFailures(c *cobra.Command) {
 			if err == nil || errors.As(err, new(usageError)) {
 				return err
 			}
-			return failure{err}
+			return failure{explainOlderServer(c, err)}
 		}
 	}
 	for _, sub := range c.Commands() {

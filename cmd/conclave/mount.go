@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -27,6 +28,8 @@ func mountEnable() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "enable PATH",
 		Short: "Mount a secrets engine at a path",
+		Long: `Mount a secrets engine at a path. The default engine is versioned KV. To specify
+the engine type as the argument, as in Vault, use "conclave secrets enable".`,
 		Example: `  conclave mount enable team
   conclave mount enable payments --require class,owner --description "Card payments"
   conclave mount enable old --type kv-v1      # unversioned`,
@@ -40,13 +43,32 @@ func mountEnable() *cobra.Command {
 			if _, err := cluster.Sys().EnableMount(c.Context(), &conclavev1.EnableMountRequest{Mount: &m}); err != nil {
 				return err
 			}
-			return show(c, mountView{m.Path, m.Type, m.Description, m.RequiredMetadata}, linef("Enabled the %s secrets engine at %s/.%s", printable(m.Type), printable(m.Path), firstWrite(&m)))
+			if !c.Flags().Changed("type") && slices.Contains(engineNames, m.Path) {
+				warn(c, fmt.Sprintf("%q is the mount path, and the engine is versioned kv. To enable an engine by its type, "+
+					"disable this mount and run `conclave secrets enable %[1]s`", m.Path))
+			}
+			return showEnabled(c, &m)
 		},
 	}
 	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv, kv-v1 or database")
 	c.Flags().StringVar(&m.Description, "description", "", "human-readable description")
-	c.Flags().StringSliceVar(&m.RequiredMetadata, "require", nil, "labels that every new secret must have: class, owner, environment")
+	requireFlag(c, &m)
 	return c
+}
+
+// engineNames are types of secrets engines, in Conclave or Vault, that nobody means as the path of
+// a versioned KV mount.
+var engineNames = []string{
+	"aws", "azure", "consul", "database", "gcp", "kubernetes", "kv-v1", "ldap", "nomad", "pki", "rabbitmq", "ssh", "totp", "transit",
+}
+
+func requireFlag(c *cobra.Command, m *conclavev1.Mount) {
+	c.Flags().StringSliceVar(&m.RequiredMetadata, "require", nil, "labels that every new secret must have: class, owner, environment")
+}
+
+func showEnabled(c *cobra.Command, m *conclavev1.Mount) error {
+	return show(c, mountView{m.Path, m.Type, m.Description, m.RequiredMetadata},
+		linef("Enabled the %s secrets engine at %s/.%s", printable(m.Type), printable(m.Path), firstWrite(m)))
 }
 
 // firstWrite tells how a new mount gets its first secret. Other engines than kv make theirs.

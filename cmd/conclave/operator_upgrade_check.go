@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/phrase"
+	"github.com/conclave-secrets/conclave/internal/version"
 )
 
 // upgradeLag is how many changes a node may lack and still count as caught up: under load there are
@@ -116,18 +117,54 @@ func (v *upgradeView) judge() {
 
 func (v *upgradeView) text() sections {
 	t := newTable("NODE", "STATE", "ROLE", "VERSION", "FORMAT", "REVISION")
-	leader := ""
 	for _, n := range v.Nodes {
 		t.add(n.ID, n.State, n.Role, n.Version, number(n.Format), number(n.Revision))
-		if n.Role == "leader" {
-			leader = n.ID
+	}
+	text := sections{t}
+	if slices.ContainsFunc(v.Nodes, func(n upgradeNode) bool { return strings.HasPrefix(n.Version, "0.1.0") }) {
+		text = append(text, line("Releases 0.1.0 and 0.2.0 both report their version as 0.1.0 or 0.1.0-dev."))
+	}
+	if !v.Ready {
+		return append(text, line("Not ready for an upgrade:\n  "+strings.Join(v.Problems, "\n  ")))
+	}
+	return append(text, v.nextStep())
+}
+
+// outdated returns the newest version among the nodes and this binary, and the nodes that have an
+// older one, the leader last.
+func (v *upgradeView) outdated() (newest string, nodes []string) {
+	newest = version.Number
+	for _, n := range v.Nodes {
+		if version.Compare(n.Version, newest) > 0 {
+			newest = n.Version
 		}
 	}
-	switch {
-	case !v.Ready:
-		return sections{t, line("Not ready for an upgrade:\n  " + strings.Join(v.Problems, "\n  "))}
-	case len(v.Nodes) == 1:
-		return sections{t, linef("Ready. This is the only node: have %d key shares ready, which unseal it after its restart.", v.threshold)}
+	for _, leader := range []bool{false, true} {
+		for _, n := range v.Nodes {
+			if (n.Role == "leader") == leader && version.Compare(n.Version, newest) < 0 {
+				nodes = append(nodes, n.ID)
+			}
+		}
 	}
-	return sections{t, linef("Ready. Install the new version on one node after the other, the leader %s last.", leader)}
+	return printable(newest), nodes
+}
+
+func (v *upgradeView) nextStep() line {
+	newest, nodes := v.outdated()
+	switch {
+	case len(v.Nodes) == 1 && len(nodes) == 0:
+		return linef("Ready. The node runs version %s. Before you install a newer version, have %d key shares ready to unseal it.", newest, v.threshold)
+	case len(v.Nodes) == 1:
+		return linef("Ready. This is the only node: have %d key shares ready to unseal it after the upgrade to %s.", v.threshold, newest)
+	case len(nodes) == 0:
+		return linef("Ready. All nodes run version %s. To upgrade, install a newer version on one node at a time, the leader last.", newest)
+	}
+	stage, order := "", ""
+	if len(nodes) < len(v.Nodes) {
+		stage = " An upgrade is in progress."
+	}
+	if len(nodes) > 1 {
+		order = ", one at a time and in that order"
+	}
+	return linef("Ready.%s Upgrade %s to %s%s.", stage, strings.Join(nodes, ", "), newest, order)
 }

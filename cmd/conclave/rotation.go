@@ -96,7 +96,7 @@ New values:
 				if err != nil {
 					return err
 				}
-				return showAnswer(c, path, output, "")
+				return showRotationPolicy(c, output)
 			}
 			input, err := readFields(c, args[1:])
 			if err != nil {

@@ -1,9 +1,10 @@
 # The Debian package, made by `make package`. Variables come from the script `build`.
 name: conclave
 arch: ${ARCH}
-version: ${VERSION}
+version: ${PACKAGE_VERSION}
+version_schema: none
 section: admin
-maintainer: Conclave maintainers <maintainers@conclave-secrets.example>
+maintainer: Conclave maintainers <https://github.com/conclave-secrets/conclave/issues>
 homepage: https://github.com/conclave-secrets/conclave
 license: Apache-2.0
 description: |

@@ -74,6 +74,22 @@ func TestCommandsOfTheRelease(t *testing.T) {
 	})
 }
 
+// Today's CLI reported an endpoint that the server is too old for as a missing mount.
+func TestCommandsBesideAnOlderServer(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 1, Build: releases[0].build()})
+	env := append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, harness.Build{}))+":"+os.Getenv("PATH"))
+	for line, want := range map[string]string{
+		"! conclave audit search secret/app": "is older than this command",
+		"! conclave read sys/mistyped":       "sys/mistyped",
+		"conclave operator upgrade-check":    "after the upgrade to ",
+	} {
+		if out, err := shell(t, c.Dir, env, line); err != nil || !strings.Contains(out, want) {
+			t.Errorf("%s: %v; want %q in:\n%s", line, err, want, out)
+		}
+	}
+}
+
 func hasEachCommand(t *testing.T, r release, lines []string) {
 	for _, c := range harness.Commands(t, harness.Binary(t, r.build())) {
 		used := func(line string) bool { return strings.Contains(line, "conclave "+c) }
@@ -166,7 +182,7 @@ func shell(t testing.TB, dir string, env []string, line string) (string, error) 
 }
 
 var (
-	hidden = regexp.MustCompile(made.String() + `|127\.\d+\.\d+\.\d+|\b[0-9a-f]{16,}\b|\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC|\b(\d+[dhms])+\b|\b1\.\d+\b|incarnation"?: \d+|(Format +|"format": )\d+`)
+	hidden = regexp.MustCompile(made.String() + `|\b0\.\d+\.0-dev[+.\w]*|127\.\d+\.\d+\.\d+|\b[0-9a-f]{16,}\b|\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC|\b(\d+[dhms])+\b|\b1\.\d+\b|incarnation"?: \d+|(Format +|"format": )\d+`)
 	// measured is missing until the leader has timed a round trip.
 	measured = regexp.MustCompile(`,?\n *"?round_trip_ms"?: [\d.]+`)
 	gaps     = regexp.MustCompile(`   +`) // as wide as what is hidden beside them

@@ -115,7 +115,8 @@ const again = `auth disable, auth enable, auth list, breakglass access, breakgla
 	operator dr consent cancel, operator dr consent disable, operator dr consent enable, operator dr consent share, operator dr consent status,
 	operator dr follow, operator dr limit, operator dr promote cancel, operator dr promote share, operator dr promote start,
 	operator dr promote status, operator dr status, operator dr token, operator dr unpair, operator dr unreplicated,
-	audit search, import env, kv generate, kv history, share, whoami`
+	audit search, import env, kv generate, kv history, share, whoami,
+	path-help, secrets disable, secrets enable, secrets list, secrets tune, version`
 
 // desk is where an operator works.
 type desk struct {

@@ -19,9 +19,8 @@ var tasks = []struct {
 	check string
 }{
 	{
-		name:  "print the version",
-		guess: "conclave version", hint: "--version",
-		command: "conclave --version",
+		name:    "print the version",
+		command: "conclave version",
 		check:   `version=$(conclave status | awk '/^Version/ { print $2 }'); [[ $version ]]; grep -wF "$version" out`,
 	},
 	{

@@ -2,23 +2,65 @@
 package version
 
 import (
+	"fmt"
+	"regexp"
 	"runtime/debug"
+	"slices"
 	"strings"
 )
 
+// Number is the version of this source tree. The script deploy/package/build reads this line.
+const Number = "0.3.0-dev"
+
 const module = "github.com/conclave-secrets/conclave"
 
-// release is set by the linker when a package is built.
+// release replaces Number when the package is built with an explicit VERSION.
 var release string
 
-// String returns the version of the package, or the one that `go install` has fetched, or else
-// that of a build from a clone.
+// String returns the version, followed by "+" and the commit if Go has recorded one.
 func String() string {
 	if release != "" {
 		return release
 	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Path == module && info.Main.Sum != "" {
-		return strings.TrimPrefix(info.Main.Version, "v")
+	if info, ok := debug.ReadBuildInfo(); ok {
+		return of(info)
 	}
-	return "0.1.0-dev"
+	return Number
+}
+
+var pseudoVersion = regexp.MustCompile(`\d{14}-([0-9a-f]{12})`)
+
+func of(info *debug.BuildInfo) string {
+	if info.Main.Path != module { // the commit is that of a program that embeds the server
+		return Number
+	}
+	var commit, modified string
+	if parts := pseudoVersion.FindStringSubmatch(info.Main.Version); parts != nil { // go install
+		commit = parts[1]
+	}
+	for _, s := range info.Settings {
+		switch {
+		case s.Key == "vcs.revision":
+			commit = s.Value
+		case s.Key == "vcs.modified" && s.Value == "true":
+			modified = ".dirty"
+		}
+	}
+	if commit == "" {
+		return Number
+	}
+	return fmt.Sprintf("%s+%.7s%s", Number, commit, modified)
+}
+
+// Compare orders two versions. A prerelease precedes its release, and the commit is ignored.
+func Compare(a, b string) int { return slices.Compare(rank(a), rank(b)) }
+
+func rank(version string) []int {
+	version, _, _ = strings.Cut(version, "+")
+	r := make([]int, 4)
+	_, _ = fmt.Sscanf(version, "%d.%d.%d", &r[0], &r[1], &r[2]) // anything else is the oldest
+	if !strings.Contains(version, "-") {
+		r[3] = 1
+	}
+	return r
 }
