@@ -64,7 +64,7 @@ func TestOneWrongClockChangesNothing(t *testing.T) {
 				t.Errorf("the time of %s is %v off", n.ID, off)
 			}
 		}
-		if alarms := strings.Join(c.Leader().Alarms(), "\n"); !strings.Contains(alarms, "the clock of "+strings.TrimSuffix(old.ID, ".1")+" is 1h0m0s off") {
+		if alarms := strings.Join(c.Leader().Alarms(), "\n"); !strings.Contains(alarms, "the clock of "+strings.TrimSuffix(old.ID, ".1")+" is off by 1h0m0s") {
 			t.Errorf("alarms: %q", alarms)
 		}
 		w.set(0, old)

@@ -184,7 +184,7 @@ func termIs(term uint64) func(*wire.Options) {
 func TestAbsurdTerm(t *testing.T) {
 	t.Parallel()
 	const absurd = 1 << 63
-	refused(t, "absurd", func(a *wire.Transport) error {
+	refused(t, "implausible", func(a *wire.Transport) error {
 		req := &raft.RequestVoteRequest{RPCHeader: header("a"), Term: absurd}
 		return a.RequestVote("b", "b", req, new(raft.RequestVoteResponse))
 	}, termIs(7))
@@ -203,7 +203,7 @@ func TestEntriesThatWouldStopRaft(t *testing.T) {
 	t.Parallel()
 	for reason, entry := range map[string]*raft.Log{
 		"entry 0":           {Index: 3, Term: 2},
-		"out of place":      {Index: 1, Term: 3},
+		"out of order":      {Index: 1, Term: 3},
 		"unknown type":      {Index: 1, Term: 2, Type: 77},
 		"cannot be decoded": {Index: 1, Term: 2, Type: raft.LogConfiguration, Data: []byte("{")},
 	} {
