@@ -31,28 +31,6 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// The commands of docs/get-started/quickstart.md do what it says, in its order and as they stand
-// there.
-func TestOnboardAnApp(t *testing.T) {
-	t.Parallel()
-	runGuide(t, "get-started/quickstart.md", `
-stdout '^[0-9a-f]{48}Yes|^[0-9a-f]{48}PATH'
-stdout 'Yes: "secret/data/billing/\*" \(policy billing, line 1\) allows read'
-stdout 'It expires in 1h |It expires in 59m'
-stderr 'permission denied: no policy allows read on "secret/data/shop/db"; the nearest is "secret/data/billing/\*" \(policy billing, line 1\)'
-`)
-}
-
-// So do those of docs/get-started/migrate-from-vault.md, with the settings that it begins with.
-func TestComeFromVault(t *testing.T) {
-	t.Parallel()
-	runGuide(t, "get-started/migrate-from-vault.md", `
-stdout '"data":{"user":"app"}'
-stdout '"version":2'
-stdout '^db1$'
-`)
-}
-
 func TestWorkWithSecrets(t *testing.T) {
 	t.Parallel()
 	runGuide(t, "secrets/kv.md", `

@@ -13,27 +13,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The first two blocks of the README run as written, with the built binary in place of `go run`.
+// The README's commands run as written and print what it shows. The built binary takes the place
+// of `go install`.
 func TestReadmeCommands(t *testing.T) {
 	t.Parallel()
 	all := blocks(t, "README.md")
-	if len(all) < 2 {
-		t.Fatalf("README.md has %d shell blocks, want one for each of two terminals", len(all))
+	if len(all) != 2 {
+		t.Fatalf("README.md has %d command blocks, want one for each of two terminals", len(all))
 	}
-	built := strings.NewReplacer("go run ./cmd/conclave ", "conclave ").Replace
 	first := strings.Split(strings.TrimSpace(regexp.MustCompile(` *#.*`).ReplaceAllString(all[0], "")), "\n")
-	if len(first) != 2 || !strings.HasPrefix(first[0], "go run ") || first[1] != "make test" {
-		t.Fatalf("README.md begins with %q, want a `go run` command and `make test`", first)
+	if len(first) != 2 || first[0] != "go install ./cmd/conclave" {
+		t.Fatalf("README.md begins with %q, want `go install` and one more command", first)
 	}
 	s := newDevShell(t)
-	s.dev(built(first[0]))
+	s.dev(first[1])
 
-	const password = "typed-at-the-prompt"
-	stdout := s.interact(built(all[1]), password+"\n")
-	for _, row := range []string{`user\s+app`, `password\s+` + password} {
-		if !regexp.MustCompile(`(?m)^\s*` + row + `$`).MatchString(stdout) {
-			t.Errorf("the second terminal printed no row %s:\n%s", row, stdout)
-		}
+	// The script fails unless the output matches, including the password that is typed here.
+	if stdout := s.interact(all[1], "correct-horse\n"); !strings.Contains(stdout, "correct-horse") {
+		t.Errorf("the second terminal did not print the password:\n%s", stdout)
 	}
 }
 

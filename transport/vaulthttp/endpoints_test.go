@@ -149,7 +149,7 @@ const (
 	readme        = "../../README.md"
 )
 
-var figure = regexp.MustCompile(`of \d+ documented endpoints \d+ are served`)
+var figure = regexp.MustCompile(`serves \d+ of the \d+`)
 
 // area is a section of the compatibility page. An endpoint belongs to the first area that matches.
 type area struct {
@@ -242,7 +242,10 @@ The directory transport/vaulthttp/testdata/exchanges has a tested request and re
 	if err != nil {
 		t.Fatal(err)
 	}
-	counted := figure.ReplaceAllString(string(front), fmt.Sprintf("of %d documented endpoints %d are served", len(all), count["same"]+count["differs"]))
+	if !figure.Match(front) {
+		t.Errorf("%s does not state the number of endpoints", readme)
+	}
+	counted := figure.ReplaceAllString(string(front), fmt.Sprintf("serves %d of the %d", count["same"]+count["differs"], len(all)))
 	if *rewrite {
 		if err := errors.Join(os.WriteFile(compatibility, []byte(b.String()), 0o600), os.WriteFile(readme, []byte(counted), 0o600)); err != nil {
 			t.Fatal(err)
