@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -11,7 +12,13 @@ import (
 // the evaluator gives.
 func TestGuide(t *testing.T) {
 	t.Parallel()
-	for _, code := range testguide.Blocks(testguide.Text(t), "hcl") {
+	text := testguide.Text(t)
+	examples := testguide.Blocks(text, "hcl")
+	for _, rest := range strings.Split(text, "<<'EOF'\n")[1:] {
+		code, _, _ := strings.Cut(rest, "EOF\n")
+		examples = append(examples, code)
+	}
+	for _, code := range examples {
 		if p := parse(t, "example", code); len(p.Warnings) > 0 {
 			t.Errorf("%v\n%s", p.Warnings, code)
 		}

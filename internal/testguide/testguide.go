@@ -41,18 +41,20 @@ func root(t testing.TB) string {
 	return filepath.Dir(string(module))
 }
 
-// Text returns the guide, followed by its example.
+// Document returns a page by its path under docs/.
+func Document(t testing.TB, page string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root(t), "docs", page))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// Text returns the pages about policies, with the example company last.
 func Text(t testing.TB) string {
 	t.Helper()
-	var both []byte
-	for _, page := range []string{"access/policies.md", "access/policy-examples.md"} {
-		text, err := os.ReadFile(filepath.Join(root(t), "docs", page))
-		if err != nil {
-			t.Fatal(err)
-		}
-		both = append(both, text...)
-	}
-	return string(both)
+	return Document(t, "access/policies.md") + Document(t, "reference/policy-language.md") + Document(t, "access/policy-examples.md")
 }
 
 // Blocks returns the code of one language in a text.
@@ -71,7 +73,7 @@ func Read(t testing.TB) *Company {
 	text := Text(t)
 	examples := Blocks(text, "hcl")
 	c := &Company{Policies: policies(examples[len(examples)-1]), People: map[string]Person{}}
-	_, table, _ := strings.Cut(text, "| who | policies |\n|---|---|\n")
+	_, table, _ := strings.Cut(text, "| Entities | Policies |\n|---|---|\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	for row := range strings.Lines(table) {
 		cells := strings.Split(row, "|")

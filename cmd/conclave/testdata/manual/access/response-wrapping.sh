@@ -1,0 +1,2 @@
+conclave auth enable approle
+conclave write auth/approle/role/billing token_policies=billing
