@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 	"time"
 
@@ -137,7 +137,8 @@ func (s *shop) awaitLockout(t *testing.T, account string) {
 type program struct {
 	*shop
 	dir, token string
-	log        atomic.Value // the last line
+	mu         sync.Mutex
+	log        string
 }
 
 func (s *shop) start(t *testing.T, o Options) *program {
@@ -149,7 +150,9 @@ func (s *shop) start(t *testing.T, o Options) *program {
 	o.Environment, o.Jitter, o.Grace, o.Ready = os.Environ(), 1000*time.Hour, time.Second, func() {}
 	o.Log = func(format string, args ...any) {
 		t.Logf(format, args...)
-		p.log.Store(fmt.Sprintf(format, args...))
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.log += fmt.Sprintf(format, args...)
 	}
 	ended := make(chan error)
 	go func() {
@@ -193,8 +196,10 @@ func (p *program) loggedIn(t *testing.T, not string) (account string) {
 func (p *program) awaitLog(t *testing.T, part string) {
 	t.Helper()
 	testwait.Eventually(t, func() error {
-		if line, _ := p.log.Load().(string); !strings.Contains(line, part) {
-			return fmt.Errorf("the last log line is %q", line)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if !strings.Contains(p.log, part) {
+			return fmt.Errorf("the log lacks %q", part)
 		}
 		return nil
 	})

@@ -36,6 +36,8 @@ func (c *Client) RefreshCertificate() {
 	all := slices.Concat(n.list, n.extra)
 	n.mu.Unlock()
 	for _, m := range all {
-		n.renew(&m.link)
+		if m.ready() { // a handshake in progress must not be interrupted
+			n.renew(&m.link)
+		}
 	}
 }
