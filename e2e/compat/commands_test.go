@@ -58,16 +58,16 @@ func TestCommandsOfTheRelease(t *testing.T) {
 		runs.Wait()
 
 		for i, line := range lines {
-			was := printed[0][i]
+			was := reworded(t, printed[0][i])
 			differs := func(with, is string) {
 				if !slices.ContainsFunc(corrected, func(c correction) bool { return c.allows(line, "output", was, is) }) {
 					t.Errorf("%s (release -, %s +):\n%s", line, with, cmp.Diff(was, is))
 				}
 			}
-			if is := printed[1][i]; is != was {
+			if is := reworded(t, printed[1][i]); is != was {
 				differs("today's nodes", is)
 			}
-			if todaysCLI && (line[0] == '!' || forPrograms.MatchString(line)) && !within(fields(was), fields(printed[2][i])) {
+			if todaysCLI && (line[0] == '!' || forPrograms.MatchString(line)) && !within(fields(was), fields(reworded(t, printed[2][i]))) {
 				differs("today's CLI", printed[2][i])
 			}
 		}

@@ -134,10 +134,25 @@ func lines(text string) (all []any) {
 	return all
 }
 
+// reworded returns what a release has printed in today's wording.
+func reworded(t testing.TB, text string) string {
+	for _, row := range readLines(t, filepath.Join("testdata", "reworded.tsv")) {
+		was, is, ok := strings.Cut(row, "\t")
+		if !ok {
+			t.Fatalf("reworded.tsv: a line has the former text and today's, not %q", row)
+		}
+		text = strings.ReplaceAll(text, was, is)
+	}
+	return text
+}
+
 // compare reports where an answer is not what it was, unless that is corrected on purpose.
 func compare(t testing.TB, corrected []correction, want, got answer) {
 	t.Helper()
 	found := func(field string, was, is any) {
+		if text, ok := was.(string); ok && reworded(t, text) == is {
+			return
+		}
 		for _, c := range corrected {
 			if c.allows(want.request.String(), field, was, is) {
 				return
