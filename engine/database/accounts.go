@@ -3,6 +3,7 @@ package database
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -23,8 +24,8 @@ const (
 	setRoot       = "set-root"
 )
 
-// credentials gives an account. Its end has all that is needed, so a role that is changed or
-// deleted meanwhile is no obstacle.
+// credentials creates an account. Its lease stores all that the revocation needs, in case the role
+// is deleted.
 func (d *databases) credentials(ctx context.Context, call *engine.Call, _ *conclavev1.DatabaseRequest) (*conclavev1.DatabaseCredentials, error) {
 	r, ok, err := read(call.Tx, rolePath+call.Path, new(conclavev1.DatabaseRole))
 	if err != nil || !ok {
@@ -59,12 +60,12 @@ func (d *databases) credentials(ctx context.Context, call *engine.Call, _ *concl
 // account makes what the caller gets. All that is random is one question, as the call runs again
 // for each.
 func (d *databases) account(ctx context.Context, call *engine.Call, r *conclavev1.DatabaseRole, t *target) (*conclavev1.DatabaseCredentials, error) {
-	generate, err := engine.PasswordsBy(call, policyOf(r.CredentialConfig, t))
+	generate, err := t.passwords(call, policyOf(r.CredentialConfig, t), r.CreationStatements)
 	if err != nil {
 		return nil, err
 	}
 	made, err := engine.Ask(ctx, call, "account", func(context.Context) (*conclavev1.DatabaseCredentials, error) {
-		name, err := username(t.template(), subjectOfName{cmp.Or(call.Caller, "token"), call.Path}, t.kind.MaxName, call.Now)
+		name, err := t.username(subjectOfName{cmp.Or(call.Caller, "token"), call.Path}, call.Now)
 		if err != nil || r.CredentialType == byCertificate {
 			return &conclavev1.DatabaseCredentials{Username: name}, err
 		}
@@ -100,13 +101,13 @@ func (t *target) addDetails(out *conclavev1.DatabaseCredentials) error {
 func (d *databases) targetOf(call *engine.Call, name string) (*target, error) {
 	c, err := connectionNamed(call.Tx, name)
 	if fault.Is(err, fault.NotFound) {
-		err = fault.New(fault.Precondition, "the role needs the connection %q, which is not there; write it with 'conclave database config', or another db_name into the role", name)
+		err = fault.New(fault.Precondition, "the role's connection %q does not exist; create it with 'conclave database config', or change db_name", name)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if !allows(c, call.Path) {
-		return nil, fault.New(fault.Precondition, "the connection %s does not allow the role %s; 'conclave database config %[1]s allowed_roles=...' names all that may use it", name, call.Path)
+		return nil, fault.New(fault.Precondition, "connection %s does not allow role %s; add it with 'conclave database config %[1]s allowed_roles=...'", name, call.Path)
 	}
 	return d.target(c, call.Options)
 }
@@ -129,7 +130,7 @@ type change func(ctx context.Context, server driver.Server, t *target, c *peerv1
 func changeOf(data []byte) (*peerv1.DatabaseChange, error) {
 	c := new(peerv1.DatabaseChange)
 	if err := proto.Unmarshal(data, c); err != nil {
-		return nil, fault.Wrap(err, fault.Internal, "a change of a database does not decode: a newer version wrote it, or it is damaged")
+		return nil, fault.Wrap(err, fault.Internal, "cannot decode a database change: it is corrupt, or a newer version wrote it")
 	}
 	return c, nil
 }
@@ -154,7 +155,12 @@ func (d *databases) effect(call *engine.Call, data []byte, do change) (func(cont
 			if err := claim(ctx, server, t.id, f); err != nil {
 				return err
 			}
-			return do(ctx, server, t, c, expires)
+			err := do(ctx, server, t, c, expires)
+			if warning, ok := errors.AsType[driver.Warning](err); ok {
+				call.Warn("%s", warning)
+				return nil
+			}
+			return err
 		})
 	}, nil
 }
@@ -172,9 +178,35 @@ func (d *databases) renew(call *engine.Call, data []byte) (func(context.Context,
 }
 
 func (d *databases) drop(call *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
+	c, err := changeOf(data)
+	if err != nil {
+		return nil, err
+	}
+	s, err := revocationOf(call.Tx, c)
+	if err != nil {
+		return nil, err
+	}
 	return d.effect(call, data, func(ctx context.Context, server driver.Server, _ *target, c *peerv1.DatabaseChange, _ time.Time) error {
-		return server.Drop(ctx, c.Username, &driver.Statements{Revocation: c.Revocation})
+		return driver.Revoke(ctx, server, c.Username, s)
 	})
+}
+
+// revocationOf returns the present statements of an account's role, so that a correction takes
+// effect. If the role is gone or uses another connection now, it returns those of the lease.
+func revocationOf(tx engine.Tx, c *peerv1.DatabaseChange) (*driver.Statements, error) {
+	leased := &driver.Statements{Revocation: c.Revocation, NewOwner: c.ReassignOwnedTo}
+	if c.Role == "" {
+		return leased, nil
+	}
+	r, ok, err := read(tx, rolePath+c.Role, new(conclavev1.DatabaseRole))
+	if err != nil || !ok {
+		return leased, err
+	}
+	id, ok, err := tx.Get(configPath + r.DbName)
+	if err != nil || !ok || string(id.Value) != c.Connection {
+		return leased, err
+	}
+	return &driver.Statements{Creation: r.CreationStatements, Revocation: r.RevocationStatements, NewOwner: r.ReassignOwnedTo}, nil
 }
 
 // set changes the password of a static role by the statements that it has now, as those of before

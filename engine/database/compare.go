@@ -21,6 +21,11 @@ func (d *databases) compare(call *engine.Call, leased map[string]bool) (func(con
 		}
 		names[string(r.Value)] = "the connection " + strings.TrimPrefix(path, configPath)
 	}
+	covered := map[string]bool{} // several connections can lead to one server
+	for subject := range leased {
+		_, account, _ := strings.Cut(subject, "/")
+		covered[account] = true
+	}
 	var all []*comparison
 	for path := range call.Tx.Scan(connectionPath, "") {
 		c, err := connectionAt(call.Tx, strings.TrimPrefix(path, connectionPath))
@@ -44,7 +49,7 @@ func (d *databases) compare(call *engine.Call, leased map[string]bool) (func(con
 	return func(ctx context.Context) (lines []string, err error) {
 		var asked sync.WaitGroup
 		for _, c := range all {
-			asked.Go(func() { c.ask(ctx) })
+			asked.Go(func() { c.ask(ctx, covered) })
 		}
 		asked.Wait()
 		for _, c := range all {
@@ -62,13 +67,13 @@ type comparison struct {
 	found []string
 }
 
-func (c *comparison) ask(ctx context.Context) {
+func (c *comparison) ask(ctx context.Context, covered map[string]bool) {
 	err := c.look(ctx, func(ctx context.Context, server driver.Server) error {
 		there, err := server.Accounts(ctx)
 		if err != nil {
 			return err
 		}
-		for _, account := range c.unknown(there, c.known) {
+		for _, account := range c.unknown(there, covered) {
 			c.found = append(c.found, fmt.Sprintf("%s has the account %s, which no lease covers", c.name, account))
 		}
 		for _, account := range there {

@@ -56,13 +56,13 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 		return nil, err
 	}
 	if plain := to.Plain(); plain != "" {
-		call.Warn("Passwords go to %s without TLS, where others on the way can read them; set up TLS if they could", plain)
+		call.Warn("Passwords are sent to %s without TLS; enable TLS unless the network is trusted", plain)
 	}
 	if err := d.renewed(ctx, call, t, in.VerifyConnection == nil || *in.VerifyConnection); err != nil {
 		return nil, err
 	}
 	if len(c.Config.AllowedRoles) == 0 {
-		call.Warn("No role may use this connection yet; allowed_roles names those that may")
+		call.Warn("No role may use this connection yet; set allowed_roles")
 	}
 	c.save(call.Tx)
 	call.Tx.Put(configPath+call.Path, &engine.Record{Value: []byte(c.id)})
@@ -74,7 +74,7 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 func (c *connection) checkRoot(tx engine.Tx, kind *driver.Driver) error {
 	role, err := staticRoleOf(tx, c.id, func(r *conclavev1.DatabaseStaticRole) bool { return has(r, c.Config.Username) })
 	if err != nil || role != "" {
-		return orNone(err, fault.New(fault.Invalid, "the static role %s changes the password of this account; give the connection one of its own", role))
+		return orNone(err, fault.New(fault.Invalid, "the static role %s rotates the password of this account; give the connection its own account", role))
 	}
 	if err := normalize(tx, &c.Config.RootRotationStatements); err != nil {
 		return err
@@ -96,24 +96,33 @@ func (c *connection) update(in *conclavev1.DatabaseConfig) error {
 	}
 	c.Config.Password, c.Config.VerifyConnection = "", in.VerifyConnection
 	if c.Config.TlsCertificate != "" && c.Config.TlsCertificateKey != "" {
-		return fault.New(fault.Invalid, "tls_certificate_key has both the certificate and the key; leave tls_certificate and private_key out, or write these two alone")
+		return fault.New(fault.Invalid, "set either tls_certificate_key, or tls_certificate and private_key")
 	}
 	return nil
 }
 
-// renewed closes what this node has open by former settings, and tries the new ones.
+// renewed closes what this node has open by former settings, and verifies the new ones. A missing
+// privilege is only a warning: the operator may grant it later.
 func (d *databases) renewed(ctx context.Context, call *engine.Call, t *target, verify bool) error {
-	_, err := engine.Ask(ctx, call, "connection", func(ctx context.Context) (struct{}, error) {
+	problems, err := engine.Ask(ctx, call, "connection", func(ctx context.Context) (problems []string, err error) {
 		d.pools.drop(t.id)
 		if !verify {
-			return struct{}{}, nil
+			return nil, nil
 		}
-		err := t.look(ctx, func(context.Context, driver.Server) error { return nil })
+		err = t.look(ctx, func(ctx context.Context, server driver.Server) (err error) {
+			if problems, err = server.Check(ctx); err != nil && !fault.Is(err, fault.Invalid) {
+				problems, err = []string{"its privileges could not be checked: " + fault.From(err).Msg}, nil
+			}
+			return err
+		})
 		if err != nil {
-			err = fault.Wrap(err, fault.Invalid, "%s; verify_connection=false stores the settings as they are", fault.From(err).Msg)
+			err = fault.Wrap(err, fault.Invalid, "%s; set verify_connection=false to store the settings anyway", fault.From(err).Msg)
 		}
-		return struct{}{}, err
+		return problems, err
 	})
+	for _, problem := range problems {
+		call.Warn("The connection is unhealthy: %s", problem)
+	}
 	return err
 }
 
@@ -137,7 +146,7 @@ func deleteConfig(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRe
 	}
 	role, err := staticRoleOf(call.Tx, c.id, func(*conclavev1.DatabaseStaticRole) bool { return true })
 	if err != nil || role != "" {
-		return nil, orNone(err, fault.New(fault.Precondition, "the static role %s needs this connection; delete it first", role))
+		return nil, orNone(err, fault.New(fault.Precondition, "the static role %s uses this connection; delete the role first", role))
 	}
 	call.Tx.Delete(configPath + call.Path)
 	c.hidden = true
@@ -155,38 +164,4 @@ func (d *databases) reset(ctx context.Context, call *engine.Call, _ *conclavev1.
 		err = d.renewed(ctx, call, t, true)
 	}
 	return empty(), err
-}
-
-func (d *databases) health(ctx context.Context, call *engine.Call, _ *conclavev1.DatabaseRequest) (*conclavev1.DatabaseHealth, error) {
-	c, err := connectionNamed(call.Tx, call.Path)
-	if err != nil {
-		return nil, err
-	}
-	t, err := d.target(c, call.Options)
-	if err != nil {
-		return nil, err
-	}
-	known := map[string]bool{}
-	for account := range accounts(call.Tx, c.id) {
-		known[account] = true
-	}
-	return engine.Ask(ctx, call, "health", func(ctx context.Context) (*conclavev1.DatabaseHealth, error) {
-		out := &conclavev1.DatabaseHealth{Accounts: uint64(len(known))}
-		err := t.look(ctx, func(ctx context.Context, server driver.Server) error {
-			began := time.Now()
-			err := server.Ping(ctx)
-			out.LatencyMs = float64(time.Since(began).Microseconds()) / 1000
-			if err != nil {
-				return err
-			}
-			all, err := server.Accounts(ctx)
-			out.UnknownAccounts = t.unknown(all, known)
-			return err
-		})
-		d.pools.note(t.id, err == nil)
-		if out.Healthy = err == nil; err != nil {
-			out.Error = fault.From(err).Msg
-		}
-		return out, nil
-	})
 }

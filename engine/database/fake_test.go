@@ -20,6 +20,8 @@ type fake struct {
 	open int
 	// down is why nobody reaches it.
 	down error
+	// pooled has wrong passwords fail as behind a pooler, which has no code for them.
+	pooled bool
 	// last are the statements of the last change.
 	last driver.Statements
 }
@@ -54,6 +56,9 @@ func (f *fake) driver() *driver.Driver {
 		Open: func(_ context.Context, s *driver.Settings) (driver.Server, error) {
 			server := &fakeServer{f, s}
 			if err := server.Login(context.Background(), &driver.Account{Name: s.Username, Password: s.Password}); err != nil {
+				if f.pooled {
+					err = fault.New(fault.Precondition, "the pooler rejected the login")
+				}
 				return nil, err
 			}
 			f.mu.Lock()
@@ -114,7 +119,11 @@ func (s *fakeServer) SetPassword(_ context.Context, a *driver.Account, with *dri
 	})
 }
 
-func (s *fakeServer) Drop(_ context.Context, name string, with *driver.Statements) error {
+func (s *fakeServer) Check(context.Context) ([]string, error) { return nil, s.down }
+
+func (s *fakeServer) Lock(context.Context, string, *driver.Statements) error { return nil }
+
+func (s *fakeServer) Remove(_ context.Context, name string, with *driver.Statements) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.down == nil {

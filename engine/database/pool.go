@@ -49,7 +49,7 @@ type target struct {
 func (d *databases) target(c *connection, options engine.Options) (*target, error) {
 	kind := d.driverOf(c.Config.PluginName)
 	if kind == nil {
-		return nil, fault.New(fault.Precondition, "this version knows no databases of the kind that the connection names")
+		return nil, fault.New(fault.Precondition, "this version does not support the connection's plugin_name")
 	}
 	return &target{c, kind, options}, nil
 }
@@ -69,11 +69,11 @@ func (t *target) dial(ctx context.Context, term uint64) (driver.Server, error) {
 		if first == nil {
 			first = err
 		}
-		if !fault.Is(err, fault.Unauthenticated) {
+		if fault.Is(err, fault.Unavailable) || ctx.Err() != nil { // poolers reject a password with other codes than servers
 			break
 		}
 	}
-	return nil, explain(first)
+	return nil, explain(fault.From(first)) // a failed login is never the rejection of one change
 }
 
 func (t *target) dialAs(ctx context.Context, login *peerv1.DatabaseLogin, term uint64) (driver.Server, error) {
@@ -90,7 +90,7 @@ func (t *target) dialAs(ctx context.Context, login *peerv1.DatabaseLogin, term u
 // explain keeps a caller from taking a refusal of the database for one of their own.
 func explain(err error) error {
 	if fault.Is(err, fault.Unauthenticated) {
-		return fault.Wrap(err, fault.Precondition, "the database refuses the username and password of the connection; write them anew with 'conclave database config NAME username=... password'")
+		return fault.Wrap(err, fault.Precondition, "the database rejected the username or password of the connection; update them with 'conclave database config NAME username=... password'")
 	}
 	return err
 }
@@ -106,7 +106,7 @@ func (p *pools) use(ctx context.Context, t *target, term uint64, do func(driver.
 		}
 		err = do(held.server)
 		refused := fault.Is(err, fault.Unauthenticated)
-		p.note(t.id, !refused && !fault.Is(err, fault.Unavailable))
+		p.note(t.id, !refused && (engine.IsRejected(err) || !fault.Is(err, fault.Unavailable)))
 		if refused {
 			p.retire(t.id, held)
 		}
@@ -145,7 +145,7 @@ func (p *pools) hold(ctx context.Context, t *target, term uint64) (*pool, error)
 		case <-held.done:
 		case <-ctx.Done():
 			p.release(t.id, held)
-			return nil, fault.Wrap(ctx.Err(), fault.Unavailable, "the database has not answered in time")
+			return nil, fault.Wrap(ctx.Err(), fault.Unavailable, "the database did not respond in time")
 		}
 		if held.err == nil {
 			return held, nil

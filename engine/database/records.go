@@ -35,7 +35,7 @@ func read[T proto.Message](tx engine.Tx, path string, into T) (T, bool, error) {
 	r, ok, err := tx.Get(path)
 	if err == nil && ok {
 		if err = proto.Unmarshal(r.Value, into); err != nil {
-			err = fault.Wrap(err, fault.Internal, "a stored record does not decode: a newer version wrote it, or it is damaged")
+			err = fault.Wrap(err, fault.Internal, "cannot decode a stored record: it is corrupt, or a newer version wrote it")
 		}
 	}
 	return into, ok, err
@@ -54,7 +54,7 @@ var name = regexp.MustCompile(`^\w([\w.-]{0,126}\w)?$`)
 
 func checkName(s string) error {
 	if !name.MatchString(s) {
-		return fault.New(fault.Invalid, "a name has up to 128 letters, digits and . _ - without a dot or hyphen at either end")
+		return fault.New(fault.Invalid, "a name has up to 128 letters, digits and . _ - and must not begin or end with a dot or hyphen")
 	}
 	return nil
 }
@@ -80,13 +80,13 @@ type connection struct {
 	*peerv1.DatabaseConnectionRecord
 }
 
-var errNoConnection = fault.New(fault.NotFound, "there is no such connection; 'conclave database config' lists those there are")
+var errNoConnection = fault.New(fault.NotFound, "the connection does not exist; run 'conclave database config' to list connections")
 
 // connectionNamed finds a connection that has not been deleted.
 func connectionNamed(tx engine.Tx, name string) (*connection, error) {
 	r, ok, err := tx.Get(configPath + name)
 	if err != nil || !ok {
-		return nil, orNone(err, fault.New(fault.NotFound, "there is no connection %q; 'conclave database config' lists those there are", name))
+		return nil, orNone(err, fault.New(fault.NotFound, "connection %q does not exist; run 'conclave database config' to list connections", name))
 	}
 	return connectionAt(tx, string(r.Value))
 }
@@ -124,7 +124,7 @@ func keepAccount(tx engine.Tx, connection, username string) {
 // account of the other.
 func keepNewAccount(tx engine.Tx, connection, username string) error {
 	if _, taken, err := tx.Get(accountPath + subject(connection, username)); err != nil || taken {
-		return orNone(err, fault.New(fault.Precondition, "username_template has made a name that another account has; add {{random 20}} to it"))
+		return orNone(err, fault.New(fault.Precondition, "username_template generated the name of an existing account; add {{random 20}} to it"))
 	}
 	keepAccount(tx, connection, username)
 	return nil

@@ -19,7 +19,7 @@ const (
 )
 
 func noRole(name string) error {
-	return fault.New(fault.NotFound, "there is no role %q; 'conclave database role' lists those there are, and 'conclave database role NAME db_name=...' writes one", name)
+	return fault.New(fault.NotFound, "role %q does not exist; run 'conclave database role' to list roles", name)
 }
 
 func (d *databases) writeRole(_ context.Context, call *engine.Call, in *conclavev1.DatabaseRole) (*conclavev1.DatabaseEmpty, error) {
@@ -40,7 +40,7 @@ func (d *databases) writeRole(_ context.Context, call *engine.Call, in *conclave
 		r.CredentialType = byPassword
 	}
 	if r.DefaultTtl > engine.Century || r.MaxTtl > engine.Century || r.MaxTtl != 0 && r.DefaultTtl > r.MaxTtl {
-		return nil, fault.New(fault.Invalid, "default_ttl is at most max_ttl, and both are up to 100 years")
+		return nil, fault.New(fault.Invalid, "default_ttl must not exceed max_ttl, and neither may exceed 100 years")
 	}
 	if err := normalize(call.Tx, &r.CreationStatements, &r.RevocationStatements, &r.RollbackStatements, &r.RenewStatements); err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (d *databases) writeRole(_ context.Context, call *engine.Call, in *conclave
 		return nil, err
 	}
 	if r.CredentialType == byCertificate && r.DefaultTtl == 0 {
-		return nil, fault.New(fault.Invalid, "a role with certificates has a default_ttl: they cannot be renewed")
+		return nil, fault.New(fault.Invalid, "a role with client certificates needs a default_ttl, because certificates cannot be renewed")
 	}
 	if (r.ConnectionDetails || r.ReassignOwnedTo != "") && engine.FormatBelow(call.Tx, 3) {
 		return nil, fault.New(fault.Precondition, "connection_details and reassign_owned_to require that all nodes are upgraded; run 'conclave operator members' to list their versions")
@@ -67,18 +67,18 @@ func (d *databases) writeRole(_ context.Context, call *engine.Call, in *conclave
 // checkStatements lets the driver judge statements, if there is a connection already.
 func (d *databases) checkStatements(call *engine.Call, connection string, s *driver.Statements) error {
 	if connection == "" {
-		return fault.New(fault.Invalid, "missing db_name: the connection of the role; 'conclave database config' lists those there are")
+		return fault.New(fault.Invalid, "db_name is required; run 'conclave database config' to list connections")
 	}
 	c, err := connectionNamed(call.Tx, connection)
 	if fault.Is(err, fault.NotFound) {
-		call.Warn("There is no connection %q yet; 'conclave database config' writes one", connection)
+		call.Warn("Connection %q does not exist yet; create it with 'conclave database config'", connection)
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 	if !allows(c, call.Path) {
-		call.Warn("The connection does not allow this role yet: allowed_roles names those that may use it")
+		call.Warn("The connection does not allow this role yet; add it to allowed_roles")
 	}
 	t, err := d.target(c, call.Options)
 	if err != nil {
@@ -113,11 +113,11 @@ var settingsOfCredentials = map[string][]string{
 func checkCredential(call *engine.Call, kind string, config map[string]string) error {
 	known := settingsOfCredentials[kind]
 	if known == nil {
-		return fault.New(fault.Invalid, "credential_type is %s or %s", byPassword, byCertificate)
+		return fault.New(fault.Invalid, "credential_type must be %s or %s", byPassword, byCertificate)
 	}
 	for key := range config {
 		if !slices.Contains(known, key) {
-			return fault.New(fault.Invalid, "credential_config has %s for the type %s", strings.Join(known, ", "), kind)
+			return fault.New(fault.Invalid, "credential_config supports only %s for the type %s", strings.Join(known, ", "), kind)
 		}
 	}
 	if kind == byCertificate {

@@ -22,7 +22,11 @@ func (d *databases) rotateRoot(ctx context.Context, call *engine.Call, in *concl
 	if c.Current.Username == "" {
 		return nil, fault.New(fault.Precondition, "the connection logs in without a username; write one with 'conclave database config %s username=... password'", call.Path)
 	}
-	password, err := engine.NewPassword(ctx, call, "password", c.Config.PasswordPolicy)
+	t, err := d.target(c, call.Options)
+	if err != nil {
+		return nil, err
+	}
+	password, err := t.newPassword(ctx, call, c.Config.PasswordPolicy, c.Config.RootRotationStatements)
 	if err != nil {
 		return nil, err
 	}

@@ -52,7 +52,7 @@ func tlsOf(c *conclavev1.DatabaseConfig) (*tls.Config, error) {
 	if c.TlsCa != "" {
 		out.RootCAs = x509.NewCertPool()
 		if !out.RootCAs.AppendCertsFromPEM([]byte(c.TlsCa)) {
-			return nil, fault.New(fault.Invalid, "tls_ca has certificates in PEM")
+			return nil, fault.New(fault.Invalid, "tls_ca must contain PEM certificates")
 		}
 	}
 	if certificate == "" && key == "" {
@@ -60,7 +60,7 @@ func tlsOf(c *conclavev1.DatabaseConfig) (*tls.Config, error) {
 	}
 	pair, err := tls.X509KeyPair([]byte(certificate), []byte(key))
 	if err != nil {
-		return nil, fault.New(fault.Invalid, "tls_certificate and private_key are a certificate and its key in PEM")
+		return nil, fault.New(fault.Invalid, "tls_certificate and private_key must be a PEM certificate and its key")
 	}
 	out.Certificates = []tls.Certificate{pair}
 	return out, nil
@@ -73,7 +73,7 @@ var written = regexp.MustCompile(`(?i)(?:^|//)[^/@:]*:([^/@][^@]*|/[^/@][^@]*)@|
 func (d *databases) check(c *conclavev1.DatabaseConfig) (*driver.Driver, error) {
 	kind := d.driverOf(c.PluginName)
 	if kind == nil {
-		return nil, fault.New(fault.Invalid, "plugin_name is %s", d.known())
+		return nil, fault.New(fault.Invalid, "plugin_name must be %s", d.known())
 	}
 	for _, found := range written.FindAllStringSubmatch(c.ConnectionUrl, -1) {
 		if found[1]+found[2] != "{{password}}" {
@@ -84,7 +84,7 @@ func (d *databases) check(c *conclavev1.DatabaseConfig) (*driver.Driver, error) 
 		return nil, fault.New(fault.Invalid, "password_authentication must be %s or %s", sendVerifier, sendPassword)
 	}
 	if c.MaxOpenConnections < 0 || c.MaxOpenConnections > 1000 || c.MaxIdleConnections > 1000 || c.MaxConnectionLifetime > engine.Century {
-		return nil, fault.New(fault.Invalid, "a connection has up to 1000 connections to its server, and they last up to 100 years")
+		return nil, fault.New(fault.Invalid, "max_open_connections must be from 0 to 1000, max_idle_connections at most 1000, and max_connection_lifetime at most 100 years")
 	}
 	return kind, nil
 }

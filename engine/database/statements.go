@@ -1,8 +1,10 @@
 package database
 
 import (
+	"regexp"
 	"strings"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -29,6 +31,23 @@ func normalize(tx engine.Tx, all ...*[]string) error {
 		if *texts = kept; engine.FormatBelow(tx, 3) {
 			*texts = driver.Expand(kept)
 		}
+	}
+	return nil
+}
+
+// checkNamesAccount rejects rotation statements that would change another account than that of the
+// static role. Without any name, that is the account of the connection.
+func checkNamesAccount(r *conclavev1.DatabaseStaticRole) error {
+	text := strings.Join(driver.Expand(r.RotationStatements), "\n")
+	switch {
+	case text == "" || strings.Contains(text, "{{name}}") || strings.Contains(text, "{{username}}"):
+		return nil
+	case r.AlternateUsername != "":
+		return fault.New(fault.Invalid, "rotation_statements must contain {{name}} if the role has an alternate_username")
+	}
+	word := regexp.MustCompile(`(?i)(^|[^\pL\pN_{])` + regexp.QuoteMeta(r.Username) + `($|[^\pL\pN_}])`)
+	if !word.MatchString(text) {
+		return fault.New(fault.Invalid, "rotation_statements must contain {{name}} or the username of the role")
 	}
 	return nil
 }

@@ -125,6 +125,9 @@ func checkStatic(call *engine.Call, r *conclavev1.DatabaseStaticRole) (*plan, er
 	if err := normalize(call.Tx, &r.RotationStatements); err != nil {
 		return nil, err
 	}
+	if err := checkNamesAccount(r); err != nil {
+		return nil, err
+	}
 	return planOf(r)
 }
 
@@ -176,7 +179,7 @@ func unplanStatic(call *engine.Call, r *peerv1.DatabaseStaticRecord) {
 // rotate begins to change a password. Of two accounts it takes the one that nobody is told of now,
 // so that the other one works until the next time.
 func rotate(ctx context.Context, call *engine.Call, t *target, r *peerv1.DatabaseStaticRecord, p *plan) error {
-	password, err := engine.NewPassword(ctx, call, "password", policyOf(r.Role.CredentialConfig, t))
+	password, err := t.newPassword(ctx, call, policyOf(r.Role.CredentialConfig, t), r.Role.RotationStatements)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/conclave-secrets/conclave/crypto/password"
+	"github.com/conclave-secrets/conclave/engine/database/statement"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -111,14 +112,14 @@ func unfit(...any) (string, error) { return "", errors.New("this is not for name
 // the leader.
 func parseTemplate(text string, now time.Time) (*template.Template, error) {
 	if len(text) > maxTemplate {
-		return nil, fault.New(fault.Invalid, "username_template has up to %d bytes", maxTemplate)
+		return nil, fault.New(fault.Invalid, "username_template must not exceed %d bytes", maxTemplate)
 	}
 	t, err := template.New("username_template").Funcs(functions(now)).Parse(text)
 	if err != nil {
-		return nil, fault.New(fault.Invalid, "username_template does not parse; an example is {{printf \"v-%%s-%%s\" (.RoleName | truncate 8) (random 20)}}")
+		return nil, fault.New(fault.Invalid, "cannot parse username_template; a valid example is {{printf \"v-%%s-%%s\" (.RoleName | truncate 8) (random 20)}}")
 	}
 	if len(t.Templates()) > 1 || t.Tree == nil || !plain(t.Root) {
-		return nil, fault.New(fault.Invalid, "username_template has values and functions, perhaps in an if, and neither loops nor templates of its own")
+		return nil, fault.New(fault.Invalid, "username_template may contain values, functions and if, but no loops or nested templates")
 	}
 	return t, nil
 }
@@ -154,16 +155,33 @@ func username(text string, of subjectOfName, most int, now time.Time) (string, e
 	}
 	var out limited
 	if err := t.Execute(&out, of); err != nil {
-		return "", fault.New(fault.Invalid, "username_template cannot be carried out: it knows .RoleName and .DisplayName, and makes a name of up to %d bytes", most)
+		return "", fault.New(fault.Invalid, "cannot execute username_template: it may use .RoleName and .DisplayName, and must generate at most %d bytes", most)
 	}
 	name := out.String()
 	if name == "" || most > 0 && len(name) > most {
-		return "", fault.New(fault.Invalid, "username_template makes a name of %d bytes, and the database takes 1 to %d; shorten it with '| truncate %d'", len(name), most, most)
+		return "", fault.New(fault.Invalid, "username_template generates a name of %d bytes, and the database allows 1 to %d; shorten it with '| truncate %d'", len(name), most, most)
 	}
 	if !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
-		return "", fault.New(fault.Invalid, "username_template makes a name with characters that nobody can read")
+		return "", fault.New(fault.Invalid, "username_template generates a name with control characters or invalid UTF-8")
 	}
 	return name, nil
+}
+
+var hyphens = regexp.MustCompile(`--+`)
+
+// username makes the name of a new account. Names of the default template can stand anywhere in a
+// statement, whatever the names of the caller and the role are.
+func (t *target) username(of subjectOfName, now time.Time) (string, error) {
+	name, err := username(t.template(), of, t.kind.MaxName, now)
+	if t.Config.UsernameTemplate != "" {
+		return name, err
+	}
+	return strings.Map(func(r rune) rune {
+		if statement.PlainRune("name", r) {
+			return r
+		}
+		return '_'
+	}, hyphens.ReplaceAllString(name, "-")), err
 }
 
 func checkTemplate(text string) error {
@@ -183,7 +201,7 @@ func checkUserNames(text string) error {
 	of := subjectOfName{"token", "role"}
 	one, _ := username(text, of, 0, time.Unix(0, 0))
 	if other, _ := username(text, of, 0, time.Unix(1<<32, 0)); one == other {
-		return fault.New(fault.Invalid, "username_template makes the same name each time; add {{random 20}} to it")
+		return fault.New(fault.Invalid, "username_template generates the same name every time; add {{random 20}} to it")
 	}
 	return nil
 }

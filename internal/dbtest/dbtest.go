@@ -50,9 +50,10 @@ type Server struct {
 type Option func(*options)
 
 type options struct {
-	tls      bool
-	clientCA string
-	settings []string
+	tls       bool
+	clientCA  string
+	settings  []string
+	noACLFile bool
 }
 
 // TLS gives the server a certificate for its address and for "localhost". It takes connections
@@ -64,6 +65,9 @@ func TLS(o *options) { o.tls = true }
 func ClientCA(authority string) Option {
 	return func(o *options) { o.tls, o.clientCA = true, authority }
 }
+
+// NoACLFile has Redis keep its users in redis.conf.
+func NoACLFile(o *options) { o.noACLFile = true }
 
 // With adds settings in the server's own form: "log_statement=all" for PostgreSQL, "log-bin" for
 // MariaDB, "replicaof 127.0.0.1 6379" for Redis.
@@ -95,7 +99,7 @@ func newServer(t testing.TB, opts []Option) (*Server, *options) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Server{t: t, Host: "127.0.0.1", Port: freePort(t), User: "admin", Password: "the admin's pass:w@rd/%", Dir: dir, end: syscall.SIGTERM}
+	s := &Server{t: t, Host: "127.0.0.1", Port: FreePort(t), User: "admin", Password: "the admin's pass:w@rd/%", Dir: dir, end: syscall.SIGTERM}
 	t.Cleanup(func() {
 		s.Stop()
 		_ = os.RemoveAll(dir)
@@ -113,9 +117,9 @@ func newServer(t testing.TB, opts []Option) (*Server, *options) {
 	return s, o
 }
 
-// freePort returns one outside of the range that the kernel hands out, so that nobody gets it by
+// FreePort returns a port outside of the range that the kernel hands out, so that nobody gets it by
 // chance before the server has it.
-func freePort(t testing.TB) int {
+func FreePort(t testing.TB) int {
 	t.Helper()
 	for range 100 {
 		port := 10000 + rand.IntN(20000)

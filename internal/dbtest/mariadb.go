@@ -17,12 +17,7 @@ func MariaDB(t testing.TB, opts ...Option) *Server {
 	s, o := newServer(t, opts)
 	s.program, s.hello = program, "SELECT 1"
 	s.run(find(t, "mariadb-server", "mariadb-install-db"), "--no-defaults", "--datadir="+s.path("data"), "--auth-root-authentication-method=normal", "--skip-name-resolve", "--skip-test-db")
-	quoted := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(s.Password)
-	s.write("init.sql", fmt.Sprintf("CREATE USER IF NOT EXISTS '%s'@'%%' IDENTIFIED BY '%s';\nGRANT ALL ON *.* TO '%[1]s'@'%%' WITH GRANT OPTION;\nCREATE DATABASE IF NOT EXISTS test;\n", s.User, quoted))
-	s.args = []string{
-		"--no-defaults", "--datadir=" + s.path("data"), "--bind-address=" + s.Host, fmt.Sprintf("--port=%d", s.Port), "--socket=" + s.path("socket"),
-		"--pid-file=" + s.path("pid"), "--init-file=" + s.path("init.sql"), "--skip-name-resolve", "--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=32M",
-	}
+	s.args = s.mysqlArguments()
 	if o.tls {
 		s.args = append(s.args, "--ssl-ca="+s.path("clients.pem"), "--ssl-cert="+s.path("server.pem"), "--ssl-key="+s.path("server.key"))
 	}
@@ -32,6 +27,16 @@ func MariaDB(t testing.TB, opts ...Option) *Server {
 	s.login = s.loginMySQL
 	s.Start()
 	return s
+}
+
+// mysqlArguments are those that MariaDB and MySQL share.
+func (s *Server) mysqlArguments() []string {
+	quoted := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(s.Password)
+	s.write("init.sql", fmt.Sprintf("CREATE USER IF NOT EXISTS '%s'@'%%' IDENTIFIED BY '%s';\nGRANT ALL ON *.* TO '%[1]s'@'%%' WITH GRANT OPTION;\nCREATE DATABASE IF NOT EXISTS test;\n", s.User, quoted))
+	return []string{
+		"--no-defaults", "--datadir=" + s.path("data"), "--bind-address=" + s.Host, fmt.Sprintf("--port=%d", s.Port), "--socket=" + s.path("socket"),
+		"--pid-file=" + s.path("pid"), "--init-file=" + s.path("init.sql"), "--skip-name-resolve", "--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=32M",
+	}
 }
 
 func (s *Server) loginMySQL(ctx context.Context, user, password string) (*Session, error) {

@@ -15,7 +15,11 @@ import (
 // "postgres".
 func PostgreSQL(t testing.TB, opts ...Option) *Server {
 	t.Helper()
-	program := find(t, "postgresql", "postgres", "/usr/lib/postgresql/*/bin/postgres")
+	return startPostgreSQL(t, find(t, "postgresql", "postgres", "/usr/lib/postgresql/*/bin/postgres"), opts)
+}
+
+func startPostgreSQL(t testing.TB, program string, opts []Option) *Server {
+	t.Helper()
 	program, err := filepath.EvalSymlinks(program) // initdb lies beside it
 	if err != nil {
 		t.Fatal(err)

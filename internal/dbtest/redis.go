@@ -18,8 +18,12 @@ func Redis(t testing.TB, opts ...Option) *Server {
 	redis.SetLogger(silent{}) // it tells of each attempt to connect
 	s, o := newServer(t, opts)
 	s.program, s.hello = program, "PING"
-	s.write("users.acl", fmt.Sprintf("user default off\nuser %s on #%x ~* &* +@all\n", s.User, sha256.Sum256([]byte(s.Password))))
-	lines := []string{"bind " + s.Host, "dir " + s.Dir, "aclfile " + s.path("users.acl"), `save ""`, "repl-diskless-sync-delay 0"}
+	users := fmt.Sprintf("user default off\nuser %s on #%x ~* &* +@all\n", s.User, sha256.Sum256([]byte(s.Password)))
+	if !o.noACLFile {
+		s.write("users.acl", users)
+		users = "aclfile " + s.path("users.acl")
+	}
+	lines := []string{users, "bind " + s.Host, "dir " + s.Dir, `save ""`, "repl-diskless-sync-delay 0"}
 	if o.tls {
 		lines = append(lines, "port 0", fmt.Sprintf("tls-port %d", s.Port), "tls-cert-file "+s.path("server.pem"), "tls-key-file "+s.path("server.key"),
 			"tls-ca-cert-file "+s.path("ca.pem"), "tls-auth-clients no", "tls-replication yes")

@@ -29,6 +29,9 @@ type Driver struct {
 	Details func(s *Settings) (*Details, error)
 	// Reassigns says that the driver supports Statements.NewOwner.
 	Reassigns bool
+	// Restricts reports whether statements take only passwords that pass statement.Plain. It may
+	// be nil.
+	Restricts func(texts []string) bool
 	// CheckStatements finds what is wrong with the statements of a role before they are stored.
 	CheckStatements func(s *Statements) error
 	// Open connects to a server and logs in once. It fails with fault.Unauthenticated when the
@@ -81,12 +84,20 @@ type Account struct {
 	Expires time.Time
 }
 
-// Server is an open connection, or a pool of them. It is safe for many goroutines. The deadline of
-// the context is handed on to the server, so that nothing takes effect after it. Errors that people
-// can mend are fault.Precondition and name the cause, but never a statement or value. If the server
-// refuses the account of the connection, they are fault.Unauthenticated.
+// Server is an open connection, or a pool of them. It is safe for concurrent use. The deadline of
+// the context is passed to the server, so that nothing takes effect after it.
+//
+// A change has three outcomes. It is done if the error is nil or a Warning. It is rejected if the
+// error is from engine.Reject: the server works, and no new password took effect. After any other
+// error the outcome is unknown.
+//
+// Errors that an operator can fix are fault.Precondition and name the cause, but never a statement
+// or value. If the server rejects the login of the connection, they are fault.Unauthenticated.
 type Server interface {
 	Ping(ctx context.Context) error
+	// Check returns what would keep the connection from managing accounts, such as a missing
+	// privilege. It fails with fault.Invalid if this kind of server is not supported.
+	Check(ctx context.Context) (problems []string, err error)
 	// Create makes an account. It succeeds when an earlier attempt has made the same, and fails
 	// with fault.AlreadyExists when somebody else has an account of that name, which stays as it
 	// is.
@@ -95,8 +106,12 @@ type Server interface {
 	Renew(ctx context.Context, a *Account, s *Statements) error
 	// SetPassword changes the password of an account that is there.
 	SetPassword(ctx context.Context, a *Account, s *Statements) error
-	// Drop removes an account and ends its sessions. It succeeds when there is none.
-	Drop(ctx context.Context, name string, s *Statements) error
+	// Lock keeps an account from logging in and closes its sessions. It runs no statement of the
+	// role, and succeeds when there is no such account.
+	Lock(ctx context.Context, name string, s *Statements) error
+	// Remove drops an account, whether or not Lock succeeded. It returns nil only if neither the
+	// account nor a session is left, and a Warning if the account has to stay.
+	Remove(ctx context.Context, name string, s *Statements) error
 	// Accounts names all accounts of the server.
 	Accounts(ctx context.Context) ([]string, error)
 	// Login tries whether an account may log in with its password: nil, or fault.Unauthenticated

@@ -12,6 +12,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/engine/database/statement"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -23,7 +24,7 @@ const byCertificate = `CREATE USER '{{name}}'@'%' REQUIRE SUBJECT '/CN={{name}}'
 // proof is SQL for a password that servers may log. MySQL hides passwords in its logs, MariaDB does
 // not, and takes a hash (mysql_native_password).
 func (s *server) proof(password string) string {
-	if !s.mariaDB || password == "" {
+	if !s.mariaDB || s.sendPasswords || password == "" {
 		return ""
 	}
 	first := sha1.Sum([]byte(password))
@@ -38,19 +39,27 @@ func (s *server) change(ctx context.Context, step statement.Step, texts, usual [
 	}
 	templates, err := parse(step, texts)
 	if err != nil {
-		return err
+		return engine.Reject(err)
 	}
 	values := &statement.Values{Name: a.Name, Password: a.Password, Proof: s.proof(a.Password), Expiration: a.Expires.UTC().Format(time.DateTime)}
 	err = s.session(ctx, func(c *sql.Conn) error {
+		passwords := 0
 		for i, t := range templates {
+			passwords += t.Passwords()
 			err := s.run(ctx, c, t, values)
-			if err != nil && !accept(t, err) {
-				what := ""
-				if own {
-					what = fmt.Sprintf("%s, statement %d: ", step.Name, i+1)
-				}
-				return explain(err, what)
+			if err == nil || accept(t, err) {
+				continue
 			}
+			what := ""
+			if own {
+				what = fmt.Sprintf("%s, statement %d: ", step.Name, i+1)
+			}
+			// There is no rollback, so a rotation is rejected only if no password can have been
+			// set.
+			if err = explainStatement(err, what); step.Name == statement.Rotation.Name && passwords > min(t.Passwords(), 1) {
+				return fault.From(err)
+			}
+			return err
 		}
 		if own && slices.ContainsFunc(templates, func(t *statement.Template) bool { return t.Is("SET") || t.Is("USE") }) {
 			discard(c)
@@ -60,14 +69,15 @@ func (s *server) change(ctx context.Context, step statement.Step, texts, usual [
 	return explain(err, "")
 }
 
-// run fills in a statement and sends it. Servers that judge passwords can't do so by a hash.
+// run fills in a statement and sends it. A server that validates passwords rejects a hash,
+// and ALTER USER reports that as a failure of the account.
 func (s *server) run(ctx context.Context, c *sql.Conn, t *statement.Template, v *statement.Values) error {
 	text, err := t.Render(v)
 	if err != nil {
-		return err
+		return engine.Reject(err)
 	}
 	_, err = c.ExecContext(ctx, s.mark+text)
-	if number(err) != option || v.Proof == "" {
+	if v.Proof == "" || number(err) != option && (number(err) != accountThere || !t.Is("ALTER", "USER")) {
 		return err
 	}
 	plain := *v
@@ -88,7 +98,7 @@ func (s *server) Create(ctx context.Context, a *driver.Account, st *driver.State
 	}
 	var taken error
 	err := s.change(ctx, statement.Creation, st.Creation, usual, a, func(t *statement.Template, err error) bool {
-		if number(err) != accountThere || !t.Is("CREATE", "USER") {
+		if number(err) != accountThere || !t.Is("CREATE", "USER") && !t.Is("EXECUTE") {
 			return false
 		}
 		taken = s.existing(ctx, a)
@@ -110,10 +120,10 @@ func (s *server) existing(ctx context.Context, a *driver.Account) error {
 		if err := s.Login(ctx, a); !fault.Is(err, fault.Unauthenticated) {
 			return err
 		}
-	} else if all, err := s.strings(ctx, "SHOW CREATE USER "+quote(a.Name)+"@'%'"); err == nil && strings.Contains(strings.Join(all, ""), "REQUIRE SUBJECT '/CN="+a.Name+"'") {
+	} else if all, err := column(ctx, s.db, "SHOW CREATE USER "+quote(a.Name)+"@'%'"); err == nil && strings.Contains(strings.Join(all, ""), "REQUIRE SUBJECT '/CN="+a.Name+"'") {
 		return nil
 	}
-	return fault.New(fault.AlreadyExists, "MySQL: somebody else has an account of this name; let username_template make names that nobody else uses")
+	return engine.Reject(fault.New(fault.AlreadyExists, "MySQL: an account with this name already exists; change username_template to generate unique names"))
 }
 
 // Renew has nothing to do by itself, because accounts have no end there.
@@ -130,43 +140,41 @@ func quote(s string) string {
 
 // SetPassword changes it for all hosts from which the account can be used.
 func (s *server) SetPassword(ctx context.Context, a *driver.Account, st *driver.Statements) error {
-	var usual []string
-	for _, host := range s.hosts(ctx, a.Name) {
-		usual = append(usual, "ALTER USER '{{name}}'@"+quote(host)+" IDENTIFIED BY '{{password}}'")
+	if len(st.Rotation) > 0 {
+		return s.change(ctx, statement.Rotation, st.Rotation, nil, a, never)
 	}
-	return s.change(ctx, statement.Rotation, st.Rotation, usual, a, never)
+	hosts, err := s.hosts(ctx, a.Name)
+	if err != nil && a.Name == s.config.User { // any account can name itself
+		return s.change(ctx, statement.Rotation, nil, []string{"ALTER USER CURRENT_USER() IDENTIFIED BY '{{password}}'"}, a, never)
+	}
+	if err != nil {
+		return err
+	}
+	if len(hosts) == 0 {
+		return engine.Reject(fault.New(fault.Precondition, "MySQL: the account does not exist"))
+	}
+	return s.change(ctx, statement.Rotation, nil, perHost("ALTER USER '{{name}}'@%s IDENTIFIED BY '{{password}}'", hosts), a, never)
 }
 
-// hosts returns those of an account. Whoever may not look gets the usual one.
-func (s *server) hosts(ctx context.Context, name string) []string {
-	all, err := s.strings(ctx, "SELECT host FROM mysql.user WHERE user = ?", name)
-	if err != nil || len(all) == 0 || slices.Contains(all, "%") {
-		return []string{"%"}
+// hosts returns those of a username. Each is an account with its own password.
+func (s *server) hosts(ctx context.Context, name string) (all []string, err error) {
+	err = s.session(ctx, func(c *sql.Conn) (err error) {
+		all, err = column(ctx, c, "SELECT host FROM mysql.user WHERE user = ?", name)
+		return needs(err, noSelect)
+	})
+	return all, explain(err, "")
+}
+
+// perHost returns a statement for each host.
+func perHost(format string, hosts []string) (all []string) {
+	for _, host := range hosts {
+		all = append(all, fmt.Sprintf(format, quote(host)))
 	}
 	return all
 }
 
-func (s *server) Drop(ctx context.Context, name string, st *driver.Statements) error {
-	var usual []string
-	for _, host := range s.hosts(ctx, name) {
-		usual = append(usual, "DROP USER IF EXISTS '{{name}}'@"+quote(host))
-	}
-	if len(st.Revocation) == 0 || s.there(ctx, name) {
-		if err := s.change(ctx, statement.Revocation, st.Revocation, usual, &driver.Account{Name: name}, never); err != nil {
-			return err
-		}
-	}
-	return explain(s.end(ctx, "SELECT id FROM information_schema.processlist WHERE user = ?", name), "")
-}
-
-// there reports whether there is an account, or whether nobody may look.
-func (s *server) there(ctx context.Context, name string) bool {
-	all, err := s.strings(ctx, "SELECT host FROM mysql.user WHERE user = ?", name)
-	return err != nil || len(all) > 0
-}
-
 func (s *server) Accounts(ctx context.Context) ([]string, error) {
-	all, err := s.strings(ctx, "SELECT DISTINCT user FROM mysql.user WHERE host <> '' AND user NOT LIKE 'mysql.%'")
+	all, err := column(ctx, s.db, "SELECT DISTINCT user FROM mysql.user WHERE host <> '' AND user NOT LIKE 'mysql.%'")
 	return all, explain(err, "")
 }
 
@@ -180,8 +188,8 @@ func (s *server) Login(ctx context.Context, a *driver.Account) error {
 	db := sql.OpenDB(connector)
 	defer func() { _ = db.Close() }()
 	err = db.PingContext(ctx)
-	if number(err) == refused {
-		return fault.New(fault.Unauthenticated, "MySQL refuses the password of the account")
+	if loginRejected(err) {
+		return fault.New(fault.Unauthenticated, "MySQL rejected the password of the account")
 	}
 	return explain(err, "")
 }

@@ -27,11 +27,11 @@ const (
 var allowed = []string{"tls", "timeout", "readTimeout", "writeTimeout", "charset", "collation", "parseTime", "loc", "allowNativePasswords", "allowCleartextPasswords"}
 
 var (
-	errURL = fault.New(fault.Invalid, "the connection_url has the form {{username}}:{{password}}@tcp(host:3306)/; "+
-		"name and password belong into the fields username and password")
-	errParameter = fault.New(fault.Invalid, "of parameters, the connection_url can have %s", strings.Join(allowed, ", "))
-	errUser      = fault.New(fault.Invalid, "the connection needs the username and password of an account with the right CREATE USER")
-	errPlain     = fault.New(fault.Invalid, "the connection_url says tls=false, and yet there are settings for TLS; leave out one of them")
+	errURL = fault.New(fault.Invalid, "connection_url must have the form {{username}}:{{password}}@tcp(host:3306)/; "+
+		"set the credentials in the fields username and password")
+	errParameter = fault.New(fault.Invalid, "connection_url has an unsupported parameter; supported: %s", strings.Join(allowed, ", "))
+	errUser      = fault.New(fault.Invalid, "the connection needs the username and password of an account with CREATE USER")
+	errPlain     = fault.New(fault.Invalid, "connection_url disables TLS, but TLS settings are given; remove one of them")
 )
 
 // configure turns settings into those of the client. It asks no server.

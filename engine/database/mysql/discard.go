@@ -5,6 +5,5 @@ import (
 	"database/sql/driver"
 )
 
-// discard keeps a connection from being used again, because statements of a role have changed its
-// session.
+// discard keeps a connection from being used again.
 func discard(c *sql.Conn) { _ = c.Raw(func(any) error { return driver.ErrBadConn }) }

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -8,48 +9,56 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // Numbers of errors that are handled. Both servers have the same ones.
 const (
-	refused      = 1045
-	noDatabase   = 1044 // no right to use it
-	accountThere = 1396 // CREATE USER of one that is there, or ALTER USER of one that isn't
-	option       = 1290 // an option of the server forbids it
-	noThread     = 1094
+	refused        = 1045
+	noDatabase     = 1044 // no right to use it
+	accountThere   = 1396 // CREATE USER of one that is there, or ALTER USER of one that isn't
+	option         = 1290 // an option of the server forbids it
+	noThread       = 1094
+	notYourSession = 1095
+	stillDefiner   = 4006 // MySQL only
 )
 
-// causes says what people can do about an error of the server.
+const noPrivilege = "the account of the connection lacks a privilege; it needs CREATE USER, and the privileges that it grants WITH GRANT OPTION"
+
+// causes says what operators can do about an error of the server.
 var causes = map[uint16]string{
-	noDatabase:   "the account of the connection may not use this database",
-	1049:         "the database of the connection_url does not exist",
-	1064:         "the server finds a mistake in the syntax",
-	1095:         "the account of the connection may not end sessions; it needs the right CONNECTION_ADMIN or, for MariaDB, CONNECTION ADMIN",
-	1142:         "the account of the connection lacks a right for this",
-	1146:         "the statement names a table that is not there",
-	1227:         "the account of the connection lacks a right for this; it needs CREATE USER, and whatever it is to grant WITH GRANT OPTION",
-	option:       "an option of the server forbids this, such as read_only",
-	1305:         "the statement names a function that is not there",
-	accountThere: "there is such an account already, or there is none",
-	1410:         "the statement grants something to an account that is not there",
-	1470:         "the name of the account is too long for the server",
-	1819:         "the password does not satisfy the policy of the server; give the connection a password_policy that does",
-	4006:         "the account is still named as the definer of a view or procedure",
+	refused:        noPrivilege, // for GRANT ... ON *.*
+	noDatabase:     "the account of the connection has no access to this database, or lacks GRANT OPTION on it",
+	1049:           "the database in connection_url does not exist",
+	1064:           "syntax error",
+	notYourSession: noKill,
+	1142:           noPrivilege,
+	1146:           "the statement names a table that does not exist",
+	1227:           noPrivilege,
+	option:         "a server option such as read_only forbids the statement",
+	1305:           "the statement names a function that does not exist",
+	accountThere:   "the account already exists, does not exist, or its password fails the server's validation",
+	1410:           "the statement grants a privilege to an account that does not exist",
+	1470:           "the username is too long for the server",
+	1819:           "the password does not satisfy the policy of the server; set a matching password_policy on the connection",
+	stillDefiner:   "the account is the definer of a view or routine",
 }
 
-// later are errors that pass by themselves.
-var later = map[uint16]string{
-	1040: "the server has no room for another connection",
+// transient are errors that need no operator.
+var transient = map[uint16]string{
+	1040: "the server has too many connections",
 	1053: "the server is stopping",
-	1205: "something else holds a lock that is needed",
-	1213: "something else holds a lock that is needed",
-	1317: "the server has ended the statement",
-	1927: "the server has ended the session",
-	1969: "this took too long",
+	1205: "another session holds a required lock",
+	1213: "another session holds a required lock",
+	1317: "the server interrupted the statement",
+	1927: "the server closed the session",
+	1969: "the statement timed out",
+	3024: "the statement timed out",
 }
 
 func number(err error) uint16 {
@@ -59,51 +68,76 @@ func number(err error) uint16 {
 	return 0
 }
 
-// explain turns an error into one that says what to do. The server's own text can have pieces of
-// the statement in it, and goes nowhere. What names the statement, if there is one.
+// loginRejected reports whether the error of a login is about the account: its password is wrong,
+// or it is locked.
+func loginRejected(err error) bool {
+	return slices.Contains([]uint16{refused, 1698, 3118, 4151}, number(err))
+}
+
+// explain turns an error into one that says what to do. It is for operations that may have to log
+// in first. The server's own message can contain parts of the statement, so it is dropped.
 func explain(err error, what string) error {
-	if err == nil {
-		return nil
+	if _, explained := errors.AsType[*fault.Error](err); err == nil || explained {
+		return err
 	}
-	if f, ok := errors.AsType[*fault.Error](err); ok {
-		return f
+	n := number(err)
+	if n == 0 {
+		return unreachable(err)
 	}
-	if n := number(err); n != 0 {
-		cause := fmt.Errorf("error %d", n)
-		if n == refused {
-			return fault.Wrap(cause, fault.Unauthenticated, "MySQL: the server refuses the username or password of the connection")
-		}
-		if msg := later[n]; msg != "" {
-			return fault.Wrap(cause, fault.Unavailable, "MySQL: %s%s; try again", what, msg)
-		}
-		msg := causes[n]
-		if msg == "" {
-			msg = fmt.Sprintf("the server refuses with error %d", n)
-		}
-		return fault.Wrap(cause, fault.Precondition, "MySQL: %s%s", what, msg)
+	if loginRejected(err) {
+		return fault.Wrap(&mysql.MySQLError{Number: n}, fault.Unauthenticated, "MySQL: the server rejected the username or password of the connection")
 	}
-	return unreachable(err)
+	return describe(n, what)
+}
+
+// explainStatement is explain for a statement in an open session, where 1045 is a missing
+// privilege. What names the statement.
+func explainStatement(err error, what string) error {
+	n := number(err)
+	if _, explained := errors.AsType[*fault.Error](err); n == 0 || explained {
+		return explain(err, what)
+	}
+	if transient[n] != "" || n == option { // these apply to all changes
+		return describe(n, what)
+	}
+	return engine.Reject(describe(n, what))
+}
+
+func describe(n uint16, what string) error {
+	cause := &mysql.MySQLError{Number: n}
+	if msg := transient[n]; msg != "" {
+		return fault.Wrap(cause, fault.Unavailable, "MySQL: %s%s; try again", what, msg)
+	}
+	return fault.Wrap(cause, fault.Precondition, "MySQL: %s%s", what, cmp.Or(causes[n], fmt.Sprintf("the server returned error %d", n)))
+}
+
+// needs explains the error of a query that requires one privilege.
+func needs(err error, problem string) error {
+	if n := number(err); n == 1142 || n == 1143 || n == 1227 || n == noDatabase {
+		return engine.Reject(fault.New(fault.Precondition, "MySQL: %s", problem))
+	}
+	return explain(err, "")
 }
 
 // unreachable explains why there is no connection.
 func unreachable(err error) error {
 	if _, ok := errors.AsType[x509.HostnameError](err); ok {
-		return fault.New(fault.Precondition, "MySQL: the certificate of the server is for another name than the host of the connection_url")
+		return fault.New(fault.Precondition, "MySQL: the server's certificate does not match the host in connection_url")
 	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return fault.New(fault.Precondition, "MySQL: the certificate of the server is not trusted; set tls_ca to the authority that has issued it")
+		return fault.New(fault.Precondition, "MySQL: the server's certificate is not trusted; set tls_ca to the CA that issued it")
 	}
 	if errors.Is(err, mysql.ErrNoTLS) {
-		return fault.New(fault.Precondition, "MySQL: the server has no TLS; add ?tls=false to the connection_url if nobody can listen on the way")
+		return fault.New(fault.Precondition, "MySQL: the server does not support TLS; add ?tls=false to connection_url if the network is trusted")
 	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return fault.From(err)
 	}
 	if e, ok := errors.AsType[*net.OpError](err); ok {
-		return fault.Wrap(e, fault.Unavailable, "MySQL: there is no connection to the server")
+		return fault.Wrap(e, fault.Unavailable, "MySQL: cannot connect to the server")
 	}
 	if errors.Is(err, sql.ErrConnDone) || errors.Is(err, mysql.ErrInvalidConn) {
 		return fault.New(fault.Unavailable, "MySQL: the connection to the server was lost")
 	}
-	return fault.New(fault.Unavailable, "MySQL: the server does not answer as it should")
+	return fault.New(fault.Unavailable, "MySQL: the server sent an invalid response")
 }

@@ -6,7 +6,7 @@ import (
 )
 
 func (s *server) Markers(ctx context.Context, prefix string) ([]string, error) {
-	all, err := s.strings(ctx, "SELECT DISTINCT user FROM mysql.user WHERE LEFT(user, ?) = ?", len(prefix), prefix)
+	all, err := column(ctx, s.db, "SELECT DISTINCT user FROM mysql.user WHERE LEFT(user, ?) = ?", len(prefix), prefix)
 	return all, explain(err, "")
 }
 

@@ -42,6 +42,7 @@ func Driver() *driver.Driver {
 			}
 			return driver.NewDetails("mysql", c.Addr, c.DBName), nil
 		},
+		Restricts:       func(texts []string) bool { return statement.Restricts(statement.MySQL, texts) },
 		CheckStatements: func(s *driver.Statements) error { return statement.Check(s, parse) },
 		Open: func(ctx context.Context, s *driver.Settings) (driver.Server, error) {
 			return open(ctx, s)

@@ -38,11 +38,11 @@ func TestConfigure(t *testing.T) {
 		"no TLS":         {"{{username}}:{{password}}@tcp(db.example:3306)/?tls=false", false, "plain"},
 		"this machine":   {"{{username}}:{{password}}@tcp(127.0.0.1:3306)/", false, "plain"},
 		"its authority":  {"{{username}}:{{password}}@tcp(127.0.0.1:3306)/", true, "verified"},
-		"a contradicion": {"{{username}}:{{password}}@tcp(db.example:3306)/?tls=false", true, "leave out one of them"},
-		"files":          {"{{username}}:{{password}}@tcp(db.example:3306)/?allowAllFiles=true", false, "of parameters"},
-		"a statement":    {"{{username}}:{{password}}@tcp(db.example:3306)/?sql_log_bin=0", false, "of parameters"},
-		"a real URL":     {"mysql://{{username}}:{{password}}@db.example:3306/", false, "has the form"},
-		"nothing":        {"", false, "has the form"},
+		"a contradicion": {"{{username}}:{{password}}@tcp(db.example:3306)/?tls=false", true, "remove one of them"},
+		"files":          {"{{username}}:{{password}}@tcp(db.example:3306)/?allowAllFiles=true", false, "unsupported parameter"},
+		"a statement":    {"{{username}}:{{password}}@tcp(db.example:3306)/?sql_log_bin=0", false, "unsupported parameter"},
+		"a real URL":     {"mysql://{{username}}:{{password}}@db.example:3306/", false, "must have the form"},
+		"nothing":        {"", false, "must have the form"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +106,7 @@ func TestServer(t *testing.T) {
 	k := kind(s)
 	t.Run("texts", func(t *testing.T) { texts(t, s) })
 	t.Run("what is given up ends", func(t *testing.T) { givenUp(t, k) })
-	for want, url := range map[string]string{"database of the connection_url does not exist": "x", "the server has no TLS": "?tls=true"} {
+	for want, url := range map[string]string{"database in connection_url does not exist": "x", "does not support TLS": "?tls=true"} {
 		c := k.Settings()
 		c.URL += url
 		if err := k.Try(t, c); err == nil || !strings.Contains(err.Error(), want) {

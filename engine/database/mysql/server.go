@@ -22,6 +22,8 @@ type server struct {
 	config  *mysql.Config
 	mark    string
 	mariaDB bool
+	// sendPasswords turns the hashes for MariaDB off.
+	sendPasswords bool
 }
 
 func open(ctx context.Context, s *driver.Settings) (*server, error) {
@@ -44,7 +46,7 @@ func open(ctx context.Context, s *driver.Settings) (*server, error) {
 	}
 	db.SetConnMaxIdleTime(maxIdle)
 	db.SetConnMaxLifetime(s.MaxLifetime)
-	out := &server{db: db, config: config, mark: mark(s)}
+	out := &server{db: db, config: config, mark: mark(s), sendPasswords: s.SendPasswords}
 	var version string
 	err = db.QueryRowContext(ctx, "SELECT VERSION()").Scan(&version)
 	out.mariaDB = strings.Contains(version, "MariaDB")
@@ -60,32 +62,18 @@ func open(ctx context.Context, s *driver.Settings) (*server, error) {
 
 // endFormer ends the statements of leaders of earlier terms, which would come late.
 func (s *server) endFormer(ctx context.Context, marks string) error {
-	return s.end(ctx, "SELECT id FROM information_schema.processlist WHERE info LIKE ? AND info < ? AND id <> CONNECTION_ID()", marks+"%", s.mark)
+	return closeAll(ctx, s.db, "SELECT id FROM information_schema.processlist WHERE info LIKE ? AND info < ? AND id <> CONNECTION_ID()", marks+"%", s.mark)
 }
 
-// end ends the sessions that a query finds, and waits until it finds none.
-func (s *server) end(ctx context.Context, query string, args ...any) error {
-	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
-		ids, err := s.strings(ctx, query, args...)
-		if err != nil || len(ids) == 0 {
-			return err
-		}
-		for _, id := range ids {
-			if _, err := s.db.ExecContext(ctx, "KILL "+id); err != nil && number(err) != noThread {
-				return err
-			}
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
+// querier is the pool, or one of its connections.
+type querier interface {
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
-// strings returns the first column of what a query finds.
-func (s *server) strings(ctx context.Context, query string, args ...any) ([]string, error) {
-	rows, err := s.db.QueryContext(ctx, query, args...)
+// column returns the values of a query with one column.
+func column(ctx context.Context, q querier, query string, args ...any) ([]string, error) {
+	rows, err := q.QueryContext(ctx, query, args...)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +111,9 @@ func (s *server) session(ctx context.Context, f func(*sql.Conn) error) error {
 			return err
 		}
 	}
-	err = f(c)
+	if err = f(c); err != nil {
+		discard(c) // a session never sees global privileges that are granted after its login
+	}
 	if ctx.Err() != nil {
 		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()

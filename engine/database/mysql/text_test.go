@@ -33,7 +33,7 @@ func texts(t *testing.T, s *dbtest.Server) {
 			if err != nil {
 				t.Fatal(at, err)
 			}
-			got, err := db.strings(t.Context(), text)
+			got, err := column(t.Context(), db.db, text)
 			if at == "identifier" && err != nil && strings.Contains(err.Error(), "Error 1300") {
 				continue // identifiers have no characters beyond 0xFFFF
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/engine/database/statement"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -26,7 +27,7 @@ func expiration(a *driver.Account) string {
 }
 
 // render fills in the statements of a step, or the usual ones.
-func render(step statement.Step, texts, usual []string, a *driver.Account) ([]string, error) {
+func (s *server) render(step statement.Step, texts, usual []string, a *driver.Account) ([]string, error) {
 	if len(texts) == 0 {
 		texts = usual
 	}
@@ -34,18 +35,17 @@ func render(step statement.Step, texts, usual []string, a *driver.Account) ([]st
 	if err != nil {
 		return nil, err
 	}
-	proof, err := verifier(a.Password)
-	if err != nil {
-		return nil, err
+	values := &statement.Values{Name: a.Name, Password: a.Password, Expiration: expiration(a)}
+	if a.Password != "" && !s.sendPasswords {
+		proof, err := verifier(a.Password)
+		if err != nil {
+			return nil, err
+		}
+		values.Proof = quoted(proof, "'")
 	}
-	values := statement.Values{Name: a.Name, Password: proof, Expiration: expiration(a)}
 	all := make([]string, len(templates))
 	for i, t := range templates {
-		v := values
-		if t.Is("CREATE", "USER", "MAPPING") || t.Is("ALTER", "USER", "MAPPING") {
-			v.Password = a.Password // another server will ask for it
-		}
-		if all[i], err = t.Render(&v); err != nil {
+		if all[i], err = t.Render(values); err != nil {
 			return nil, err
 		}
 	}
@@ -57,18 +57,15 @@ var reset = []string{"RESET SESSION AUTHORIZATION", "RESET ALL"}
 
 // change runs the statements of a step as one transaction.
 func (s *server) change(ctx context.Context, step statement.Step, texts, usual []string, a *driver.Account) error {
-	statements, err := render(step, texts, usual, a)
+	statements, err := s.render(step, texts, usual, a)
 	if err != nil {
-		return err
+		return engine.Reject(err)
 	}
 	var after []string
 	if len(texts) > 0 {
 		after = reset
 	}
-	return s.use(ctx, func(c *pgconn.PgConn) error {
-		_, err := transaction(ctx, c, statements, after...)
-		return err
-	})
+	return s.use(ctx, func(c *pgconn.PgConn) error { return apply(ctx, c, nil, statements, after...) })
 }
 
 // explainStep says which statement of a role has failed.
@@ -112,7 +109,7 @@ func (s *server) existing(ctx context.Context, a *driver.Account) (there bool, e
 			return true, err
 		}
 	}
-	return true, fault.New(fault.AlreadyExists, "PostgreSQL: somebody else has an account of this name; let username_template make names that nobody else uses")
+	return true, engine.Reject(fault.New(fault.AlreadyExists, "PostgreSQL: an account with this name already exists; change username_template to generate unique names"))
 }
 
 func (s *server) Renew(ctx context.Context, a *driver.Account, st *driver.Statements) error {
@@ -137,14 +134,12 @@ func (s *server) Login(ctx context.Context, a *driver.Account) error {
 	c.User, c.Password = a.Name, a.Password
 	c.RuntimeParams["application_name"] = "conclave"
 	conn, err := pgx.ConnectConfig(ctx, c)
-	switch code(err) {
-	case "":
-	case wrongPassword, noLogin:
-		return fault.New(fault.Unauthenticated, "PostgreSQL refuses the password of the account")
-	case noRight: // to use this database, which comes after the password
+	switch {
+	case loginRejected(err):
+		return fault.New(fault.Unauthenticated, "PostgreSQL rejected the password of the account")
+	case code(err) == noRight: // to use this database, which comes after the password
 		return nil
-	}
-	if err != nil {
+	case err != nil:
 		return explain(err, "")
 	}
 	_ = conn.Close(ctx)

@@ -41,12 +41,12 @@ var keys = []string{
 }
 
 var (
-	errURL = fault.New(fault.Invalid, "the connection_url has the form postgresql://{{username}}:{{password}}@host:5432/database?sslmode=verify-full "+
-		"or host=... dbname=...; name and password belong into the fields username and password")
-	errFiles = fault.New(fault.Invalid, "the connection_url has settings that are not for it; certificates belong into tls_ca, tls_certificate and private_key")
-	errHost  = fault.New(fault.Invalid, "the connection_url needs a host, by name or address; sockets are not possible")
-	errPlain = fault.New(fault.Invalid, "the connection_url says sslmode=disable, and yet there are settings for TLS; leave out one of them")
-	errUser  = fault.New(fault.Invalid, "the connection needs the username and password of an account with the right CREATEROLE")
+	errURL = fault.New(fault.Invalid, "connection_url must have the form postgresql://{{username}}:{{password}}@host:5432/database?sslmode=verify-full "+
+		"or host=... dbname=...; set the credentials in the fields username and password")
+	errFiles = fault.New(fault.Invalid, "connection_url has an unsupported parameter; set certificates in tls_ca, tls_certificate and private_key")
+	errHost  = fault.New(fault.Invalid, "connection_url needs a host name or address; Unix sockets are not supported")
+	errPlain = fault.New(fault.Invalid, "connection_url disables TLS, but TLS settings are given; remove one of them")
+	errUser  = fault.New(fault.Invalid, "the connection needs the username and password of an account with CREATEROLE")
 )
 
 // configure turns settings into those of pgx. It asks no server.

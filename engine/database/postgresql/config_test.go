@@ -25,15 +25,15 @@ func TestConfigure(t *testing.T) {
 		"this machine":          {"postgresql://{{username}}:{{password}}@127.0.0.1:5433/app", false, "127.0.0.1", "unverified"},
 		"its authority":         {"postgresql://{{username}}:{{password}}@127.0.0.1:5433/app", true, "127.0.0.1", "verified"},
 		"several hosts":         {"postgresql://{{username}}:{{password}}@a.example:5433,b.example:5433/app?target_session_attrs=read-write", false, "a.example", "verified"},
-		"TLS or not":            {"postgresql://db.example/app?sslmode=disable", true, "leave out one of them", ""},
+		"TLS or not":            {"postgresql://db.example/app?sslmode=disable", true, "remove one of them", ""},
 		"a file of the node":    {"postgresql://db.example/app?sslrootcert=/etc/passwd", false, "tls_ca", ""},
 		"a file for passwords":  {"host=db.example passfile=/etc/pgpass", false, "tls_ca", ""},
-		"not escaped":           {"postgresql://app:p/ss@db.example/app", false, "has the form", ""},
-		"no URL":                {"", false, "has the form", ""},
+		"not escaped":           {"postgresql://app:p/ss@db.example/app", false, "must have the form", ""},
+		"no URL":                {"", false, "must have the form", ""},
 		"no host":               {"postgresql:///app", false, "needs a host", ""},
 		"a socket":              {"host=/run/postgresql dbname=app", false, "needs a host", ""},
 		"another host as well":  {"postgresql://127.0.0.1:5433,db.example:5433/app", false, "127.0.0.1", "verified"},
-		"words of Go":           {"db.example:5432", false, "has the form", ""},
+		"words of Go":           {"db.example:5432", false, "must have the form", ""},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -83,9 +83,9 @@ func TestCheckStatements(t *testing.T) {
 	t.Parallel()
 	tests := map[string]struct{ statement, want string }{
 		"Vault's":       {`CREATE ROLE "{{name}}" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; GRANT SELECT ON ALL TABLES IN SCHEMA public TO "{{name}}";`, ""},
-		"a transaction": {`BEGIN; CREATE ROLE "{{name}}"; COMMIT`, "leave out BEGIN"},
-		"a database":    {`CREATE ROLE "{{name}}"; CREATE DATABASE "{{name}}"`, "statement 2 can't be part"},
-		"a copy":        {`COPY x FROM STDIN; SELECT '{{name}}'`, "COPY is not possible"},
+		"a transaction": {`BEGIN; CREATE ROLE "{{name}}"; COMMIT`, "remove BEGIN"},
+		"a database":    {`CREATE ROLE "{{name}}"; CREATE DATABASE "{{name}}"`, "statement 2 cannot run"},
+		"a copy":        {`COPY x FROM STDIN; SELECT '{{name}}'`, "COPY is not supported"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

@@ -1,15 +1,18 @@
 package postgresql
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -23,34 +26,39 @@ const (
 	notThere        = "42704"
 	stillNeeded     = "2BP01"
 	statementTooOld = "57014"
+	circularGrant   = "0LP01"
+	lockTimedOut    = "55P03"
+	readOnly        = "25006"
+	protocolError   = "08P01"
+	internalError   = "XX000"
 	notGranted      = "01007" // a warning
 )
 
-// causes says what people can do about an error of the server.
+// causes says what operators can do about an error of the server.
 var causes = map[string]string{
-	wrongPassword: "the server refuses the username or password of the connection",
-	noLogin:       "the server does not let the account of the connection in from here; see its pg_hba.conf, and whether it wants TLS",
-	"3D000":       "the database of the connection_url does not exist",
-	noRight:       "the account of the connection lacks a right for this; it needs CREATEROLE, and whatever it is to grant WITH GRANT OPTION",
-	stillNeeded:   "the account still owns something or has rights; without revocation_statements all that is handed over",
-	"42601":       "the server finds a mistake in the syntax",
-	"42P01":       "the statement names a table that is not there",
-	"3F000":       "the statement names a schema that is not there",
-	"42883":       "the statement names a function that is not there",
-	notThere:      "the statement names a role or another object that is not there",
-	alreadyThere:  "the statement makes something that is there already",
-	notGranted:    "the statement grants less than it says; the account of the connection needs that right WITH GRANT OPTION",
-	"25006":       "the server takes no changes, as a standby; add target_session_attrs=read-write to the connection_url",
+	wrongPassword: "the server rejected the username or password of the connection",
+	noLogin:       "the server does not allow the account of the connection to log in from this host; check pg_hba.conf and the TLS settings",
+	"3D000":       "the database in connection_url does not exist",
+	noRight:       "the account of the connection lacks a privilege; it needs CREATEROLE, the privileges that it grants WITH GRANT OPTION, and membership in reassign_owned_to",
+	stillNeeded:   "the account still has privileges or objects; add DROP OWNED BY to revocation_statements, or use the default statements",
+	"42601":       "syntax error",
+	"42P01":       "the statement names a table that does not exist",
+	"3F000":       "the statement names a schema that does not exist",
+	"42883":       "the statement names a function that does not exist",
+	notThere:      "the statement names a role or another object that does not exist",
+	alreadyThere:  "the statement creates an object that already exists",
+	notGranted:    "the statement did not grant all privileges that it names; the account of the connection needs them WITH GRANT OPTION",
+	readOnly:      "the server is read-only; add target_session_attrs=read-write to connection_url",
 }
 
-// later are errors that pass by themselves.
-var later = map[string]string{
-	"53300": "the server has no room for another connection",
-	"57P03": "the server is starting or stopping",
-	"57P01": "the server has ended the session",
-	"55P03": "something else holds a lock that is needed",
-	"40P01": "something else holds a lock that is needed",
-	"40001": "something else has changed the same at the same time",
+// transient are errors that need no operator.
+var transient = map[string]string{
+	"53300":      "the server has too many connections",
+	"57P03":      "the server is starting or stopping",
+	"57P01":      "the server closed the session",
+	lockTimedOut: "another session holds a required lock",
+	"40P01":      "another session holds a required lock",
+	"40001":      "another session changed the same object concurrently",
 }
 
 func code(err error) string {
@@ -60,51 +68,77 @@ func code(err error) string {
 	return ""
 }
 
-// explain turns an error into one that says what to do. The server's own text can have pieces of
-// the statement in it, and goes nowhere. What names the statement, if there is one.
+// declined reports whether a working server rejected a statement, and so rolled its transaction
+// back. Classes 08, 53, 57 and 58 are failures of the connection or the server, and timeouts.
+func declined(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	if _, login := errors.AsType[*pgconn.ConnectError](err); !ok || login {
+		return false
+	}
+	return e.Code != readOnly && e.SeverityUnlocalized != "FATAL" && e.SeverityUnlocalized != "PANIC" &&
+		!slices.ContainsFunc([]string{"08", "53", "57", "58"}, func(class string) bool { return strings.HasPrefix(e.Code, class) })
+}
+
+// collided reports whether a transaction failed only because of a concurrent one.
+func collided(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && (e.Code == lockTimedOut || e.Code == "40P01" || e.Code == "40001" ||
+		e.Code == internalError && strings.HasPrefix(e.Message, "tuple concurrently")) // never translated
+}
+
+// loginRejected reports whether the server or a pooler rejected a username or password. PgBouncer
+// has one code for all its errors.
+func loginRejected(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && (e.Code == wrongPassword || e.Code == noLogin ||
+		e.Code == protocolError && (strings.Contains(e.Message, "authentication failed") || strings.Contains(e.Message, "no such user")))
+}
+
+// explain turns an error into one that says what to do. The server's own message can contain parts
+// of the statement, so it is dropped. What names the statement, if there is one.
 func explain(err error, what string) error {
-	if err == nil {
-		return nil
+	if err == nil || engine.IsRejected(err) {
+		return err
 	}
 	if f, ok := errors.AsType[*fault.Error](err); ok {
 		return f
 	}
-	if c := code(err); c != "" {
-		cause := fmt.Errorf("SQLSTATE %s", c)
-		if msg := later[c]; msg != "" {
-			return fault.Wrap(cause, fault.Unavailable, "PostgreSQL: %s%s; try again", what, msg)
-		}
-		if c == statementTooOld {
-			return fault.Wrap(cause, fault.Unavailable, "PostgreSQL: %sthis took too long, and nothing has changed", what)
-		}
-		if c == wrongPassword || c == noLogin {
-			return fault.Wrap(cause, fault.Unauthenticated, "PostgreSQL: %s", causes[c])
-		}
-		msg := causes[c]
-		if msg == "" {
-			msg = "the server refuses with SQLSTATE " + c + "; its log says more"
-		}
-		return fault.Wrap(cause, fault.Precondition, "PostgreSQL: %s%s", what, msg)
+	c := code(err)
+	if c == "" {
+		return unreachable(err)
 	}
-	return unreachable(err)
+	kind, msg := fault.Precondition, cmp.Or(causes[c], "the server returned SQLSTATE "+c+"; see its log")
+	switch {
+	case loginRejected(err):
+		kind, msg = fault.Unauthenticated, cmp.Or(causes[c], causes[wrongPassword])
+	case transient[c] != "" || collided(err):
+		kind, msg = fault.Unavailable, cmp.Or(transient[c], transient["40001"])+"; try again"
+	case c == statementTooOld:
+		kind, msg = fault.Unavailable, "the change timed out and was rolled back"
+	}
+	explained := fault.Wrap(fmt.Errorf("SQLSTATE %s", c), kind, "PostgreSQL: %s%s", what, msg)
+	if declined(err) && kind != fault.Unauthenticated {
+		return engine.Reject(explained)
+	}
+	return explained
 }
 
 // unreachable explains why there is no connection.
 func unreachable(err error) error {
 	if _, ok := errors.AsType[x509.HostnameError](err); ok {
-		return fault.New(fault.Precondition, "PostgreSQL: the certificate of the server is for another name than the host of the connection_url")
+		return fault.New(fault.Precondition, "PostgreSQL: the server's certificate does not match the host in connection_url")
 	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return fault.New(fault.Precondition, "PostgreSQL: the certificate of the server is not trusted; set tls_ca to the authority that has issued it")
+		return fault.New(fault.Precondition, "PostgreSQL: the server's certificate is not trusted; set tls_ca to the CA that issued it")
 	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return fault.New(fault.Precondition, "PostgreSQL: the certificate of the server is not trusted; set tls_ca to the authority that has issued it")
+		return fault.New(fault.Precondition, "PostgreSQL: the server's certificate is not trusted; set tls_ca to the CA that issued it")
 	}
 	if strings.Contains(err.Error(), "refused TLS") { // pgx has no name for it
-		return fault.New(fault.Precondition, "PostgreSQL: the server has no TLS; add sslmode=disable to the connection_url if nobody can listen on the way")
+		return fault.New(fault.Precondition, "PostgreSQL: the server does not support TLS; add sslmode=disable to connection_url if the network is trusted")
 	}
 	if e, ok := errors.AsType[*net.OpError](err); ok {
-		return fault.Wrap(e, fault.Unavailable, "PostgreSQL: there is no connection to the server")
+		return fault.Wrap(e, fault.Unavailable, "PostgreSQL: cannot connect to the server")
 	}
 	f := fault.From(err)
 	if f.Kind != fault.Internal {

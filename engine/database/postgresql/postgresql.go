@@ -1,8 +1,8 @@
 // Package postgresql looks after accounts of PostgreSQL servers.
 //
 // All statements of a change are one transaction, which the server refuses to commit after the
-// deadline, so that a change is there as a whole or not at all. Passwords leave this package as
-// SCRAM verifiers: servers log statements.
+// deadline, so that a change is there as a whole or not at all. In a PASSWORD clause, passwords
+// are sent as SCRAM verifiers by default, because servers log statements.
 package postgresql
 
 import (
@@ -25,7 +25,7 @@ func Driver() *driver.Driver {
 		Default: driver.Statements{
 			Creation:   []string{`CREATE ROLE "{{name}}" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'`},
 			Renewal:    []string{`ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'`},
-			Revocation: []string{`REASSIGN OWNED BY "{{name}}" TO CURRENT_USER`, `DROP OWNED BY "{{name}}"`, `DROP ROLE "{{name}}"`},
+			Revocation: []string{`DROP ROLE "{{name}}"`},
 			Rotation:   []string{`ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'`},
 		},
 		Check: func(s *driver.Settings) (driver.Recipients, error) {
@@ -37,6 +37,7 @@ func Driver() *driver.Driver {
 		},
 		Details:         details,
 		Reassigns:       true,
+		Restricts:       func(texts []string) bool { return statement.Restricts(statement.PostgreSQL, texts) },
 		CheckStatements: func(s *driver.Statements) error { return statement.Check(s, parse) },
 		Open: func(ctx context.Context, s *driver.Settings) (driver.Server, error) {
 			return open(ctx, s)
@@ -62,16 +63,16 @@ func parse(step statement.Step, texts []string) ([]*statement.Template, error) {
 	for i, t := range all {
 		for _, word := range []string{"BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT"} {
 			if t.Is(word) {
-				return nil, fault.New(fault.Invalid, "%s: leave out %s; all statements are one transaction already", step.Name, word)
+				return nil, fault.New(fault.Invalid, "%s: remove %s; the statements already run in one transaction", step.Name, word)
 			}
 		}
 		for _, words := range alone {
 			if t.Is(words...) {
-				return nil, fault.New(fault.Invalid, "%s: statement %d can't be part of a transaction, as all of them are", step.Name, i+1)
+				return nil, fault.New(fault.Invalid, "%s: statement %d cannot run in a transaction, and all statements do", step.Name, i+1)
 			}
 		}
 		if t.Is("COPY") {
-			return nil, fault.New(fault.Invalid, "%s: COPY is not possible here", step.Name)
+			return nil, fault.New(fault.Invalid, "%s: COPY is not supported", step.Name)
 		}
 	}
 	return all, nil

@@ -42,6 +42,8 @@ func TestConformance(t *testing.T) {
 	k := kind(s)
 	k.Keepers = []string{"maker"}
 	k.Names = []string{"v-token-app-x1", `o'Brien "the" \ $$ ;--`, strings.Repeat("é", 31) + "x"}
+	s.Exec("CREATE ROLE heir", "GRANT heir TO maker")
+	k.NewOwner = "heir"
 	k.Use = func(t *testing.T, a *driver.Account) func(*testing.T) { return ownsThings(t, s, a) }
 	k.Log, k.Proof = s.Log, "SCRAM-SHA-256$4096:"
 	k.Alice, k.Certificates = "CREATE ROLE alice LOGIN PASSWORD 'hers' VALID UNTIL '2099-01-01'", true
@@ -88,7 +90,7 @@ func TestServer(t *testing.T) {
 	t.Run("no TLS", func(t *testing.T) {
 		c := k.Settings()
 		c.URL += "?sslmode=require"
-		if _, err := open(t.Context(), c); err == nil || !strings.Contains(err.Error(), "the server has no TLS") {
+		if _, err := open(t.Context(), c); err == nil || !strings.Contains(err.Error(), "does not support TLS") {
 			t.Error(err)
 		}
 	})
@@ -110,7 +112,7 @@ func groupRole(t *testing.T, k *drivertest.Kind) {
 	if _, err := s.Query("clerk", "secret", "SELECT a FROM orders"); err != nil {
 		t.Error(err)
 	}
-	if err := db.Drop(t.Context(), "clerk", st); err != nil {
+	if err := driver.Revoke(t.Context(), db, "clerk", st); err != nil {
 		t.Error(fault.Detail(err))
 	}
 	if err := db.SetPassword(t.Context(), &driver.Account{Name: "keeper", Password: "new"}, st); err != nil { // its own
@@ -137,7 +139,7 @@ func grants(t *testing.T, k *drivertest.Kind) {
 		{`EXECUTE ON FUNCTION pg_sleep`, ""},
 		{`SELECT ON ALL TABLES IN SCHEMA shop`, ""},
 		{`ALL ON shop.own`, ""},
-		{`SELECT ON shop.seen`, "creation_statements, statement 2: the statement grants less than it says"},
+		{`SELECT ON shop.seen`, "creation_statements, statement 2: the statement did not grant all"},
 		{`SELECT ON TABLE shop.own, shop.seen`, "statement 2"},
 		{`SELECT (a) ON shop.seen`, "statement 2"},
 	} {
@@ -154,9 +156,9 @@ func grants(t *testing.T, k *drivertest.Kind) {
 
 func messages(t *testing.T, k *drivertest.Kind) {
 	for want, change := range map[string]func(c *driver.Settings){
-		"set tls_ca":       func(c *driver.Settings) { c.TLS = new(tls.Config) },
-		"for another name": func(c *driver.Settings) { c.TLS.ServerName = "db.example" },
-		"database of the connection_url does not exist": func(c *driver.Settings) { c.URL += "x" },
+		"set tls_ca":              func(c *driver.Settings) { c.TLS = new(tls.Config) },
+		"does not match the host": func(c *driver.Settings) { c.TLS.ServerName = "db.example" },
+		"database in connection_url does not exist": func(c *driver.Settings) { c.URL += "x" },
 		"this address is blocked": func(c *driver.Settings) {
 			c.Dial = func(context.Context, string, string) (net.Conn, error) {
 				return nil, fault.New(fault.Invalid, "this address is blocked")
@@ -186,7 +188,7 @@ func nothingAfterTheDeadline(t *testing.T, k *drivertest.Kind) {
 	}
 	defer func() { _ = c.Close(context.Background()) }()
 	c.PgConn().CustomData()["clocks"] = clocks{time.Now().Add(-time.Hour), time.Now()} // as if the statements had been under way for an hour
-	if _, err := transaction(limited(t, time.Minute), c.PgConn(), []string{"CREATE ROLE late"}); !fault.Is(err, fault.Unavailable) {
+	if err := transaction(limited(t, time.Minute), c.PgConn(), []string{"CREATE ROLE late"}); !fault.Is(err, fault.Unavailable) {
 		t.Errorf("a late change: %v", err)
 	}
 	all, err := db.Accounts(t.Context())

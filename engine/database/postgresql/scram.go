@@ -23,12 +23,9 @@ const iterations = 4096
 //
 //	SCRAM-SHA-256$4096:<salt>$<StoredKey>:<ServerKey>
 func verifier(password string) (string, error) {
-	if password == "" {
-		return "", nil
-	}
 	// Clients differ in how they prepare such characters (RFC 4013 or 8265), and some would fail.
 	if prepared, err := precis.OpaqueString.String(password); err != nil || prepared != password || norm.NFKC.String(password) != password {
-		return "", fault.New(fault.Precondition, "the password has characters that clients spell differently; use a password policy with plainer ones")
+		return "", fault.New(fault.Precondition, "the password has characters that clients normalize differently; use a password policy with ASCII characters")
 	}
 	salt := make([]byte, 16)
 	_, _ = rand.Read(salt) // never fails

@@ -26,6 +26,8 @@ type clocks struct{ theirs, ours time.Time }
 type server struct {
 	pool   *pgxpool.Pool
 	config *pgx.ConnConfig
+	// sendPasswords is set for servers that reject verifiers.
+	sendPasswords bool
 }
 
 func open(ctx context.Context, s *driver.Settings) (*server, error) {
@@ -55,7 +57,7 @@ func open(ctx context.Context, s *driver.Settings) (*server, error) {
 	if err != nil {
 		return nil, explain(err, "")
 	}
-	db := &server{pool: p, config: config}
+	db := &server{pool: p, config: config, sendPasswords: s.SendPasswords}
 	if err := db.Ping(ctx); err != nil {
 		p.Close()
 		return nil, err
@@ -81,18 +83,23 @@ func greet(ctx context.Context, c *pgx.Conn, s *driver.Settings) error {
 	err := c.QueryRow(ctx, `SELECT coalesce(bool_or(application_name COLLATE "C" > $2 AND state_change > now() - interval '1 minute'), false), count(CASE WHEN application_name COLLATE "C" < $2 THEN `+kill(c.PgConn())+` END)
 		FROM pg_stat_activity WHERE usename = current_user AND application_name LIKE $1 || '%'`, sessions(s), session(s)).Scan(&later, nil)
 	if err == nil && later {
-		err = fault.New(fault.Unavailable, "another leader looks after the database now")
+		err = fault.New(fault.Unavailable, "a newer leader manages the database")
 	}
 	return err
 }
 
 // kill is the call that ends the session pid, and waits for its end if the server can.
 func kill(c *pgconn.PgConn) string {
-	var major int
-	if _, err := fmt.Sscanf(c.ParameterStatus("server_version"), "%d", &major); err == nil && major >= 14 {
+	if version(c) >= 14 {
 		return "pg_terminate_backend(pid, 5000)"
 	}
 	return "pg_terminate_backend(pid)"
+}
+
+// version is the major version of the server, or 0 if it is unknown.
+func version(c *pgconn.PgConn) (major int) {
+	_, _ = fmt.Sscanf(c.ParameterStatus("server_version"), "%d", &major)
+	return major
 }
 
 func (s *server) Close() { s.pool.Close() }
@@ -124,14 +131,18 @@ type failed struct {
 func (f *failed) Unwrap() error { return f.error }
 
 // transaction runs statements as one change, in one round trip; named grants need a second one,
-// because their warnings are read before the commit. Those in after follow it, and the rows of the
-// last one are returned.
-func transaction(ctx context.Context, c *pgconn.PgConn, statements []string, after ...string) ([][]string, error) {
+// because their warnings are read before the commit. Those in after follow the commit.
+func transaction(ctx context.Context, c *pgconn.PgConn, statements []string, after ...string) error {
+	defer func() {
+		if !c.IsClosed() && c.TxStatus() != 'I' {
+			_, _, _ = batch(ctx, c, []string{"ROLLBACK"}) // if it fails, the pool closes the connection
+		}
+	}()
 	all, end := []string{"BEGIN"}, []string{"COMMIT"}
 	if deadline, ok := ctx.Deadline(); ok {
 		left := time.Until(deadline)
 		if left <= 0 {
-			return nil, context.DeadlineExceeded
+			return context.DeadlineExceeded
 		}
 		all = append(all, fmt.Sprintf("SET LOCAL statement_timeout = %d", max(1, left.Milliseconds())))
 		end = []string{fence(c, deadline), "COMMIT"}
@@ -140,18 +151,18 @@ func transaction(ctx context.Context, c *pgconn.PgConn, statements []string, aft
 	all = append(all, statements...)
 	if slices.ContainsFunc(statements, grantsByName) {
 		if _, done, err := batch(ctx, c, all); err != nil {
-			return nil, &failed{err, done - first}
+			return &failed{err, done - first}
 		}
 		all, first = nil, -len(statements)
 	}
-	rows, done, err := batch(ctx, c, slices.Concat(all, end, after))
+	_, done, err := batch(ctx, c, slices.Concat(all, end, after))
 	if err != nil {
 		if code(err) == divisionByZero && done-first == len(statements) {
-			return nil, fault.New(fault.Unavailable, "PostgreSQL: this took too long, and nothing has changed")
+			return fault.New(fault.Unavailable, "PostgreSQL: the change timed out and was rolled back")
 		}
-		return nil, &failed{err, done - first}
+		return &failed{err, done - first}
 	}
-	return rows, nil
+	return nil
 }
 
 // fence is a statement that fails once a deadline has passed by the clock of the server. Packets
@@ -161,6 +172,12 @@ func fence(c *pgconn.PgConn, end time.Time) string {
 		end = at.theirs.Add(end.Sub(at.ours))
 	}
 	return fmt.Sprintf("SELECT 1 / (clock_timestamp() < '%s')::int", end.UTC().Format(time.RFC3339Nano))
+}
+
+// query returns the rows of one statement.
+func query(ctx context.Context, c *pgconn.PgConn, format string, args ...any) ([][]string, error) {
+	rows, _, err := batch(ctx, c, []string{fmt.Sprintf(format, args...)})
+	return rows, err
 }
 
 // batch sends statements at once, and returns the rows of the last one, or how many have succeeded.

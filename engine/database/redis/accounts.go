@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -23,7 +25,7 @@ func hash(password string) string { return fmt.Sprintf("%x", sha256.Sum256([]byt
 // again.
 func checkName(name string) error {
 	if name == "" || strings.ContainsAny(name, `"'\`) || strings.ContainsFunc(name, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) }) {
-		return fault.New(fault.Precondition, "Redis: names of users have neither spaces nor quotes; let username_template make plainer ones")
+		return fault.New(fault.Precondition, "Redis: usernames must not contain spaces or quotes; change username_template")
 	}
 	return nil
 }
@@ -31,7 +33,7 @@ func checkName(name string) error {
 // save writes the users to the file of the server, if it has one.
 func save(ctx context.Context, c *redis.Client) error {
 	err := c.Do(ctx, "ACL", "SAVE").Err()
-	if err != nil && strings.Contains(err.Error(), "not configured to use an ACL file") {
+	if lacksFile(err) {
 		return nil
 	}
 	return err
@@ -53,84 +55,153 @@ func passwords(ctx context.Context, c *redis.Client, name string) (hashes []stri
 	return hashes, true, err
 }
 
+var errNoPassword = engine.Reject(fault.New(fault.Precondition, "Redis: client certificates are not supported; use credential_type=password"))
+
+// Create succeeds with a warning if only a replica fails.
 func (s *server) Create(ctx context.Context, a *driver.Account, st *driver.Statements) error {
 	rules, err := rulesOf(st.Creation)
-	if err == nil {
-		err = checkName(a.Name)
-	}
-	if err == nil && a.Password == "" {
-		err = fault.New(fault.Precondition, "Redis: users have passwords, not certificates")
-	}
-	if err != nil {
-		return err
+	switch err = cmp.Or(err, checkName(a.Name)); {
+	case err != nil:
+		return engine.Reject(err)
+	case a.Password == "":
+		return errNoPassword
+	case s.cluster:
+		return engine.Reject(errCluster)
 	}
 	command := []any{"ACL", "SETUSER", a.Name, "reset", "on", "#" + hash(a.Password)}
 	for _, one := range rules {
 		command = append(command, one)
 	}
-	return s.each(ctx, func(ctx context.Context, c *redis.Client) error {
+	others, err := s.each(ctx, nil, func(ctx context.Context, c *redis.Client) error {
 		known, there, err := passwords(ctx, c, a.Name)
 		if err != nil {
 			return err
 		}
 		if there && !slices.Contains(known, hash(a.Password)) {
-			return fault.New(fault.AlreadyExists, "Redis: somebody else has a user of this name; let username_template make names that nobody else uses")
+			return engine.Reject(fault.New(fault.AlreadyExists, "Redis: an account with this name already exists; change username_template to generate unique names"))
 		}
-		if err := c.Do(ctx, command...).Err(); err != nil {
-			return err
-		}
-		return save(ctx, c)
+		return s.set(ctx, c, a.Name, command)
 	})
+	if failure := others.failure(); failure != "" {
+		return driver.Warning("The account may not work on all Redis servers: " + failure)
+	}
+	return err
+}
+
+// set changes a user on one server.
+func (s *server) set(ctx context.Context, c *redis.Client, name string, command []any) error {
+	if err := s.record(ctx, c, name); err != nil {
+		return err
+	}
+	if err := c.Do(ctx, command...).Err(); err != nil {
+		return err
+	}
+	return save(ctx, c)
 }
 
 // Renew has nothing to do, because users have no end there.
 func (s *server) Renew(context.Context, *driver.Account, *driver.Statements) error { return nil }
 
-// SetPassword lets both passwords count until all replicas have the new one. So one of them counts
+// SetPassword keeps both passwords valid until all replicas have the new one. So one of them works
 // everywhere if a replica fails meanwhile.
 func (s *server) SetPassword(ctx context.Context, a *driver.Account, _ *driver.Statements) error {
 	if a.Password == "" {
-		return fault.New(fault.Precondition, "Redis: users have passwords, not certificates")
+		return errNoPassword
+	}
+	l, err := s.ledger(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.mayRotate(ctx, l, a); err != nil {
+		return err
 	}
 	for _, how := range [][]any{{"#" + hash(a.Password)}, {"resetpass", "#" + hash(a.Password)}} {
-		err := s.each(ctx, func(ctx context.Context, c *redis.Client) error {
-			_, there, err := passwords(ctx, c, a.Name)
-			if err != nil {
-				return err
+		others, err := s.each(ctx, l.holding(""), func(ctx context.Context, c *redis.Client) error {
+			if _, there, err := passwords(ctx, c, a.Name); err != nil || !there {
+				return cmp.Or(err, errNoUser)
 			}
-			if !there { // or the command would make one
-				return fault.New(fault.Precondition, "Redis: there is no such user")
-			}
-			if err := c.Do(ctx, append([]any{"ACL", "SETUSER", a.Name}, how...)...).Err(); err != nil {
-				return err
-			}
-			return save(ctx, c)
+			return s.set(ctx, c, a.Name, append([]any{"ACL", "SETUSER", a.Name}, how...))
 		})
+		if failure := others.failure(); failure != "" {
+			err = rejectFor(failure)
+		}
 		if err != nil {
-			return err
+			return fault.From(err) // no rejection: some servers may have the password
 		}
 	}
 	return nil
 }
 
-// Drop ends the sessions of the user as well: Redis does so by itself when it removes one.
-func (s *server) Drop(ctx context.Context, name string, _ *driver.Statements) error {
-	return s.each(ctx, func(ctx context.Context, c *redis.Client) error {
+// errNoUser prevents ACL SETUSER, which would create the user.
+var errNoUser = engine.Reject(fault.New(fault.Precondition, "Redis: the user does not exist"))
+
+// mayRotate rejects a rotation that some server would miss or forget. A replica with the former
+// password of the connection could never be managed again.
+func (s *server) mayRotate(ctx context.Context, l ledger, a *driver.Account) error {
+	begun := false
+	others, err := s.each(ctx, l.holding(""), func(ctx context.Context, c *redis.Client) error {
+		known, there, err := passwords(ctx, c, a.Name)
+		if err != nil || !there {
+			return cmp.Or(err, errNoUser)
+		}
+		begun = begun || slices.Contains(known, hash(a.Password))
+		if a.Name == s.settings.Username && lacksFile(c.Do(ctx, "ACL", "SAVE").Err()) {
+			return rejectFor(noFile)
+		}
+		return nil
+	})
+	if failure := others.failure(); failure != "" {
+		err = rejectFor(failure)
+	}
+	if begun {
+		return nil
+	}
+	return err
+}
+
+// Lock leaves the work to Remove. ACL DELUSER closes the sessions too, and nothing that an account
+// does can make it fail.
+func (s *server) Lock(context.Context, string, *driver.Statements) error { return nil }
+
+// Remove is done when all servers that got the account have deleted it.
+func (s *server) Remove(ctx context.Context, name string, _ *driver.Statements) error {
+	l, unread := s.ledger(ctx)
+	if unread != nil && !engine.IsRejected(unread) {
+		return unread
+	}
+	holding := l.holding(name)
+	others, err := s.each(ctx, holding, func(ctx context.Context, c *redis.Client) error {
 		if err := c.Do(ctx, "ACL", "DELUSER", name).Err(); err != nil {
 			return err
 		}
 		return save(ctx, c)
 	})
+	if err = cmp.Or(err, unread); err != nil {
+		return err
+	}
+	if err := s.forget(ctx, l, others, name); err != nil {
+		return err
+	}
+	for _, address := range holding {
+		if others[address] != nil {
+			return engine.Reject(others[address])
+		}
+	}
+	if failure := others.failure(); failure != "" {
+		return driver.Warning("The account is deleted, but a Redis server that is not known to have it could not be checked: " + failure)
+	}
+	return nil
 }
 
-// Accounts are those of all replicas: one that was away may have a user that the others have no
-// more.
+// Accounts are those of all servers that respond.
 func (s *server) Accounts(ctx context.Context) ([]string, error) {
 	all := map[string]bool{}
-	err := s.each(ctx, func(ctx context.Context, c *redis.Client) error {
+	_, err := s.each(ctx, nil, func(ctx context.Context, c *redis.Client) error {
 		names, err := c.Do(ctx, "ACL", "USERS").StringSlice()
 		for _, name := range names {
-			all[name] = true
+			if !strings.HasPrefix(name, ledgerPrefix) {
+				all[name] = true
+			}
 		}
 		return err
 	})
@@ -142,11 +213,11 @@ func (s *server) Login(ctx context.Context, a *driver.Account) error {
 	c := redis.NewClient(o)
 	defer func() { _ = c.Close() }()
 	err := c.Ping(ctx).Err()
-	if err != nil && strings.HasPrefix(err.Error(), "NOPERM") { // to send PING, which comes after the password
+	if denied(err) { // to send PING, which comes after the password
 		return nil
 	}
-	if err = explain(err, ""); fault.Is(err, fault.Unauthenticated) {
-		return fault.New(fault.Unauthenticated, "Redis refuses the password of the user")
+	if err = explain(err); fault.Is(err, fault.Unauthenticated) {
+		return fault.New(fault.Unauthenticated, "Redis rejected the password of the user")
 	}
 	return err
 }

@@ -10,38 +10,52 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// causes says what people can do about an error, by the word that it begins with.
+const noPermission = "the user of the connection lacks a permission; it needs +acl +info +client|list +client|kill +client|setname +ping"
+
+// causes says what operators can do about an error, by the words that it begins with.
 var causes = []struct {
 	word string
 	kind fault.Kind
 	msg  string
 }{
-	{"WRONGPASS", fault.Unauthenticated, "the server refuses the username or password of the connection"},
-	{"NOAUTH", fault.Unauthenticated, "the server wants a password, and the connection has none"},
-	{"NOPERM", fault.Precondition, "the user of the connection lacks a right; it needs +acl +info +client|list +client|kill +client|setname +ping"},
+	{"WRONGPASS", fault.Unauthenticated, "the server rejected the username or password of the connection"},
+	{"NOAUTH", fault.Unauthenticated, "the server requires a password, and the connection has none"},
+	{"NOPERM", fault.Precondition, noPermission},
 	{"LOADING", fault.Unavailable, "the server is starting; try again"},
-	{"ERR max number of clients", fault.Unavailable, "the server has no room for another connection; try again"},
-	{"ERR Error in ACL SETUSER modifier", fault.Precondition, "the server does not know one of the creation_statements"},
-	{"ERR There was an error trying to save the ACLs", fault.Precondition, "the server cannot write its file of users; its log says more"},
-	{"ERR unknown command", fault.Precondition, "the server is older than Redis 6, and has no users"},
+	{"BUSY", fault.Unavailable, "the server is running a script; try again"},
+	{"ERR max number of clients", fault.Unavailable, "the server has too many connections; try again"},
+	{"ERR Error in ACL SETUSER modifier", fault.Precondition, "the server rejected a rule in creation_statements"},
+	{"ERR There was an error trying to save the ACLs", fault.Precondition, "the server cannot write its aclfile; see its log"},
+	{"ERR unknown command", fault.Precondition, "the server has no ACL command; Redis 6 or later is required"},
 }
 
-// explain turns an error into one that says what to do. The server's own text can repeat what it
-// was sent, and goes nowhere.
-func explain(err error, what string) error {
-	if err == nil {
-		return nil
+func denied(err error) bool { return err != nil && strings.HasPrefix(err.Error(), "NOPERM") }
+
+func lacksFile(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "not configured to use an ACL file")
+}
+
+// explain turns an error into one that says what to do. The server's own message can repeat what it
+// was sent, so it is dropped.
+func explain(err error) error {
+	if err == nil || engine.IsRejected(err) {
+		return err
 	}
 	if f, ok := errors.AsType[*fault.Error](err); ok {
 		return f
 	}
 	for _, c := range causes {
-		if strings.HasPrefix(err.Error(), c.word) {
-			return fault.New(c.kind, "Redis: %s%s", what, c.msg)
+		if !strings.HasPrefix(err.Error(), c.word) {
+			continue
 		}
+		if err = fault.New(c.kind, "Redis: %s", c.msg); c.kind == fault.Precondition {
+			return engine.Reject(err)
+		}
+		return err
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, other := errors.AsType[x509.HostnameError](err)
@@ -50,17 +64,17 @@ func explain(err error, what string) error {
 	lost, _ := errors.AsType[*net.OpError](err)
 	switch {
 	case other:
-		return fault.New(fault.Precondition, "Redis: %sthe certificate of the server is for another name than its host", what)
+		return fault.New(fault.Precondition, "Redis: the server's certificate does not match the host")
 	case untrusted:
-		return fault.New(fault.Precondition, "Redis: %sthe certificate of the server is not trusted; set tls_ca to the authority that has issued it", what)
+		return fault.New(fault.Precondition, "Redis: the server's certificate is not trusted; set tls_ca to the CA that issued it")
 	case plain:
-		return fault.New(fault.Precondition, "Redis: %sthe server has no TLS at this port", what)
+		return fault.New(fault.Precondition, "Redis: the server does not use TLS on this port")
 	case answered:
-		return fault.New(fault.Precondition, "Redis: %sthe server refuses the command; its log may say more", what)
+		return fault.New(fault.Precondition, "Redis: the server returned an error; see its log")
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return fault.From(err)
 	case lost != nil:
-		return fault.Wrap(lost, fault.Unavailable, "Redis: %sthere is no connection to the server", what)
+		return fault.Wrap(lost, fault.Unavailable, "Redis: cannot connect to the server")
 	}
-	return fault.New(fault.Unavailable, "Redis: %sthe connection to the server was lost", what)
+	return fault.New(fault.Unavailable, "Redis: the connection to the server was lost")
 }

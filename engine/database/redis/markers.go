@@ -14,10 +14,11 @@ func (s *server) Markers(ctx context.Context, prefix string) ([]string, error) {
 }
 
 func (s *server) Mark(ctx context.Context, name string) error {
-	return s.each(ctx, func(ctx context.Context, c *redis.Client) error {
+	_, err := s.each(ctx, nil, func(ctx context.Context, c *redis.Client) error {
 		if err := c.Do(ctx, "ACL", "SETUSER", name, "reset").Err(); err != nil {
 			return err
 		}
 		return save(ctx, c)
 	})
+	return err
 }

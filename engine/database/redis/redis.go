@@ -1,7 +1,7 @@
 // Package redis looks after the ACL users of Redis servers.
 //
 // Redis copies data to its replicas, but no users, and forgets them at its end unless they are
-// saved. So each change is made on the server and all replicas that it names, and saved there.
+// saved. So each change is made on the server and then on each replica, and saved there.
 package redis
 
 import (
@@ -53,14 +53,14 @@ func addressOf(s *driver.Settings) (string, error) {
 		port = "6379"
 	}
 	if host == "" || strings.ContainsAny(host, "/@ ") || s.URL != "" {
-		return "", fault.New(fault.Invalid, "a connection to Redis has a host and a port, and no connection_url")
+		return "", fault.New(fault.Invalid, "a Redis connection needs host and port, and no connection_url")
 	}
 	return net.JoinHostPort(strings.Trim(host, "[]"), port), nil
 }
 
 func checkStatements(s *driver.Statements) error {
 	if len(s.Renewal)+len(s.Revocation)+len(s.Rollback)+len(s.Rotation) > 0 {
-		return fault.New(fault.Invalid, "roles of Redis have creation_statements alone")
+		return fault.New(fault.Invalid, "Redis supports only creation_statements")
 	}
 	_, err := rulesOf(s.Creation)
 	return err
@@ -81,7 +81,7 @@ func rulesOf(texts []string) ([]string, error) {
 			return nil, fault.New(fault.Invalid, `creation_statements must be a JSON list of ACL rules, such as ["~app:*", "+@read"]`)
 		}
 		if !rule.MatchString(one) {
-			return nil, fault.New(fault.Invalid, "creation_statements, rule %d: rules are about keys (~app:*), channels (&news), commands (+get, +@read) "+
+			return nil, fault.New(fault.Invalid, "creation_statements, rule %d: valid rules name keys (~app:*), channels (&news), commands (+get, +@read) "+
 				"and selectors (~app:* +get), without quotes or placeholders", i+1)
 		}
 	}

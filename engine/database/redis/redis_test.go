@@ -34,7 +34,7 @@ func TestConformance(t *testing.T) {
 	k := kind(s)
 	k.Keepers, k.Names, k.Log = []string{"maker"}, []string{"v-token-é"}, s.Log
 	k.Alice = "ACL SETUSER alice on >hers +@all"
-	k.Nobody, k.Lacks = "ACL SETUSER nobody on >nobody +info", "lacks a right"
+	k.Nobody, k.Lacks = "ACL SETUSER nobody on >nobody +info", "lacks a permission"
 	k.Role = &driver.Statements{Creation: []string{`["~app:*", "+@read", "(~shared:* +set)"]`}}
 	k.Reads, k.Writes = "GET app:a", "SET app:a x"
 	drivertest.Run(t, k)
@@ -81,7 +81,7 @@ func TestReplicas(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if err := db.Drop(t.Context(), a.Name, new(driver.Statements)); err != nil {
+		if err := driver.Revoke(t.Context(), db, a.Name, new(driver.Statements)); err != nil {
 			t.Error(err)
 		}
 		if _, err := second.Query(a.Name, a.Password, "GET x"); err == nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
@@ -142,7 +142,7 @@ func TestServer(t *testing.T) {
 	t.Run("TLS", func(t *testing.T) {
 		c := k.Settings()
 		c.TLS = new(tls.Config)
-		if _, err := open(t.Context(), c); err == nil || !strings.Contains(err.Error(), "it may have none at this port") {
+		if _, err := open(t.Context(), c); err == nil || !strings.Contains(err.Error(), "may not use TLS on this port") {
 			t.Error(err)
 		}
 	})

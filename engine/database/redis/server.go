@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -22,8 +23,10 @@ import (
 type server struct {
 	settings *driver.Settings
 	address  string
-	mu       sync.Mutex
-	clients  map[string]*redis.Client
+	// cluster says that the server is a node of a Redis Cluster.
+	cluster bool
+	mu      sync.Mutex
+	clients map[string]*redis.Client
 }
 
 func open(ctx context.Context, s *driver.Settings) (*server, error) {
@@ -32,7 +35,12 @@ func open(ctx context.Context, s *driver.Settings) (*server, error) {
 		return nil, err
 	}
 	out := &server{settings: s, address: address, clients: map[string]*redis.Client{}}
-	if err := out.each(ctx, out.endFormer); err != nil {
+	info, err := out.client(address).Info(ctx, "cluster").Result()
+	out.cluster = strings.Contains(info, "cluster_enabled:1")
+	if err = explain(err); s.Owner != "" && (err == nil || engine.IsRejected(err)) {
+		_, err = out.each(ctx, nil, out.endFormer)
+	}
+	if err != nil && !engine.IsRejected(err) { // a missing permission must not prevent revocations
 		out.Close()
 		return nil, err
 	}
@@ -72,7 +80,7 @@ func (s *server) dial(ctx context.Context, network, address string) (net.Conn, e
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = c.Close()
 		if errors.Is(err, context.DeadlineExceeded) { // one without TLS waits for more
-			err = fault.New(fault.Unavailable, "Redis: the server does not begin with TLS; it may have none at this port")
+			err = fault.New(fault.Unavailable, "Redis: the TLS handshake timed out; the server may not use TLS on this port")
 		}
 		return nil, err
 	}
@@ -90,70 +98,25 @@ func (s *server) client(address string) *redis.Client {
 			user = "default"
 		}
 		o := s.options(address, user, s.settings.Password)
-		o.ClientName = session(s.settings)
+		o.OnConnect = func(ctx context.Context, c *redis.Conn) error {
+			_ = c.ClientSetName(ctx, session(s.settings)).Err() // Check reports a missing permission
+			return nil
+		}
 		c = redis.NewClient(o)
 		s.clients[address] = c
 	}
 	return c
 }
 
-// each calls f for the server and for all that replicate with it, in either direction. Those that
-// the settings do not allow to reach are left out.
-func (s *server) each(ctx context.Context, f func(context.Context, *redis.Client) error) error {
-	seen := map[string]bool{s.address: true}
-	for queue := []string{s.address}; len(queue) > 0; queue = queue[1:] {
-		c := s.client(queue[0])
-		info, err := c.Info(ctx, "replication").Result()
-		if fault.Is(err, fault.Invalid) && queue[0] != s.address {
-			continue
-		}
-		if err == nil {
-			err = f(ctx, c)
-		}
-		if err != nil {
-			if queue[0] == s.address {
-				return explain(err, "")
-			}
-			if err = explain(err, "a replica: "); fault.Is(err, fault.Unauthenticated) { // the server itself takes the password
-				err = fault.New(fault.Precondition, "Redis: a replica does not know the user of the connection; copy the users of the server to it")
-			}
-			return err
-		}
-		for _, other := range neighbours(info) {
-			if !seen[other] {
-				seen[other] = true
-				queue = append(queue, other)
-			}
-		}
+// disconnect forgets the client of a server. After failed dials, a client fails without dialing for
+// a while.
+func (s *server) disconnect(address string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.clients[address]; c != nil {
+		_ = c.Close()
+		delete(s.clients, address)
 	}
-	return nil
-}
-
-// neighbours reads the addresses of other servers from INFO replication:
-//
-//	master_host:10.0.0.1
-//	master_port:6379
-//	slave0:ip=10.0.0.2,port=6379,state=online,offset=1,lag=0
-func neighbours(info string) []string {
-	var all []string
-	fields := map[string]string{}
-	for line := range strings.Lines(info) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
-		fields[name] = value
-		if !strings.HasPrefix(name, "slave") || !strings.HasPrefix(value, "ip=") {
-			continue
-		}
-		replica := map[string]string{}
-		for part := range strings.SplitSeq(value, ",") {
-			k, v, _ := strings.Cut(part, "=")
-			replica[k] = v
-		}
-		all = append(all, net.JoinHostPort(replica["ip"], replica["port"]))
-	}
-	if fields["role"] == "slave" {
-		all = append(all, net.JoinHostPort(fields["master_host"], fields["master_port"]))
-	}
-	return all
 }
 
 // session names the connections of one leader: conclave-OWNER-TERM. Names of later terms are
@@ -169,9 +132,6 @@ func session(s *driver.Settings) string {
 // endFormer ends the connections of leaders of earlier terms, whose last commands would come late.
 func (s *server) endFormer(ctx context.Context, c *redis.Client) error {
 	name := session(s.settings)
-	if s.settings.Owner == "" {
-		return nil
-	}
 	list, err := c.ClientList(ctx).Result()
 	if err != nil {
 		return err
@@ -200,5 +160,5 @@ func (s *server) Close() {
 }
 
 func (s *server) Ping(ctx context.Context) error {
-	return explain(s.client(s.address).Ping(ctx).Err(), "")
+	return explain(s.client(s.address).Ping(ctx).Err())
 }

@@ -16,14 +16,14 @@ const maxIdentifier = 63
 // Values are what templates are filled with.
 type Values struct {
 	Name, Password, Expiration string
-	// Proof is SQL that stands in place of a quoted password after IDENTIFIED BY.
+	// Proof is SQL that replaces the password in the clause that sets an account's password.
 	Proof string
 }
 
 // Render returns the statement with its values.
 func (t *Template) Render(v *Values) (string, error) {
 	if s := v.Name + v.Password; strings.IndexByte(s, 0) >= 0 || !utf8.ValidString(s) {
-		return "", fault.New(fault.Invalid, "names and passwords of accounts are text in UTF-8")
+		return "", fault.New(fault.Invalid, "usernames and passwords must be valid UTF-8 without NUL characters")
 	}
 	var b strings.Builder
 	err := t.render(&b, t.pieces, v)
@@ -47,6 +47,8 @@ func (t *Template) render(b *strings.Builder, pieces []piece, v *Values) error {
 			if err := t.quote(b, p.quotes, v); err != nil {
 				return err
 			}
+		case p.proof && v.Proof != "":
+			b.WriteString(v.Proof)
 		case p.value == "name":
 			if err := t.quote(b, &quotes{kind: identifier, open: t.mark(), end: t.mark(), inner: []piece{p}}, v); err != nil {
 				return err
@@ -92,16 +94,16 @@ func (t *Template) quote(b *strings.Builder, q *quotes, v *Values) error {
 				continue
 			}
 			value := v.of(p.value)
-			if q.part && q.kind != identifier && p.value != "expiration" && !harmless(p.value, value) {
-				return fault.New(fault.Precondition, "a statement of the role has {{%s}} within a longer text, where only letters, digits and _ - . @ can stand, "+
-					"because the text could be a statement; write '{{%[1]s}}' by itself, or let username_template make plainer names", p.value)
+			if q.restricts() && p.value != "expiration" && !Plain(p.value, value) {
+				return fault.New(fault.Precondition, "a statement has {{%s}} inside a longer string, where the value may contain only letters, digits, _ . @ and single hyphens between them; "+
+					"write '{{%[1]s}}' as a string of its own, or change username_template", p.value)
 			}
 			in.WriteString(escape(q.kind, q.end, value))
 			length += len(value)
 		}
 		if q.kind == identifier && t.dialect == PostgreSQL && length > maxIdentifier {
-			return fault.New(fault.Precondition, "a name in the statements of the role would have %d bytes, and PostgreSQL keeps %d; "+
-				"let username_template make shorter ones", length, maxIdentifier)
+			return fault.New(fault.Precondition, "an identifier in the statements would have %d bytes, and PostgreSQL allows %d; "+
+				"shorten the names with username_template", length, maxIdentifier)
 		}
 	}
 	open, end := q.open, q.end
@@ -133,17 +135,14 @@ func delimiter(tag, body string) string {
 	return tag
 }
 
-// harmless reports whether a value means nothing but itself wherever it stands in a statement. A
-// password can be a hash that a driver has made of it.
-func harmless(name, value string) bool {
-	others := "_-.@"
-	if name == "password" {
-		others += ":+/=$"
-	}
-	for _, r := range value {
-		if !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune(others, r) {
-			return false
-		}
-	}
-	return !strings.Contains(value, "--") && !strings.Contains(value, "$$") && strings.Trim(value, "-$/") == value
+// Plain reports whether the value of a placeholder means nothing but itself anywhere in a
+// statement.
+func Plain(placeholder, value string) bool {
+	return !strings.ContainsFunc(value, func(r rune) bool { return !PlainRune(placeholder, r) }) &&
+		!strings.Contains(value, "--") && !strings.Contains(value, "$$") && strings.Trim(value, "-$/") == value
+}
+
+// PlainRune reports whether a value that passes Plain can contain a character.
+func PlainRune(placeholder string, r rune) bool {
+	return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("_-.@", r) || placeholder == "password" && strings.ContainsRune(":+/=$", r)
 }

@@ -12,6 +12,8 @@ type piece struct {
 	text   string
 	value  string
 	quotes *quotes
+	// proof is quotes.proof for a placeholder without quotes.
+	proof bool
 }
 
 // quotes are a quoted part of a statement that has placeholders.
@@ -21,9 +23,12 @@ type quotes struct {
 	inner     []piece
 	// part says that the text could be a piece of a statement that the server puts together.
 	part bool
-	// proof says that a password stands alone after IDENTIFIED BY.
+	// proof says that a password stands alone in the clause that sets an account's password.
 	proof bool
 }
+
+// restricts reports whether values in the quotes must pass Plain.
+func (q *quotes) restricts() bool { return q.part && q.kind != identifier && q.kind != code }
 
 type kind uint8
 
@@ -46,6 +51,7 @@ type scanner struct {
 	from    int      // what stands before it is in pieces
 	tokens  []string // the last two: words in capitals, or other characters
 	foreign bool     // a body of the statement is in another language than SQL
+	options bool     // the statement has OPTIONS, whose password is for another server
 	code    int      // where a body with placeholders begins, plus 1
 	now     Template
 	done    []*Template
@@ -57,7 +63,7 @@ var (
 	word        = regexp.MustCompile(`^[A-Za-z_\x{80}-\x{10ffff}][A-Za-z0-9_$\x{80}-\x{10ffff}]*`)
 )
 
-const unclosed = "this is never closed"
+const unclosed = "unterminated quote or comment"
 
 func (s *scanner) scan() error {
 	for s.at < len(s.text) {
@@ -96,7 +102,7 @@ func (s *scanner) next() error {
 	case c == '"', c == '`' && s.dialect == MySQL:
 		return s.quoted(string(c), identifier)
 	case c == '\\' && s.dialect == PostgreSQL:
-		return &misplaced{s.at, "a backslash begins a command of psql, not of the server"}
+		return &misplaced{s.at, "psql commands, which begin with a backslash, are not supported"}
 	case c == '$' && s.dialect == PostgreSQL && dollarQuote.MatchString(rest):
 		return s.dollar(dollarQuote.FindString(rest))
 	default:
@@ -132,7 +138,7 @@ func (s *scanner) token(rest string) error {
 			return s.quoted(w+"'", escaped)
 		case strings.EqualFold(w, "u") && (strings.HasPrefix(after, "&'") || strings.HasPrefix(after, `&"`)):
 			if end := closing(after[2:], after[1], false); end >= 0 && strings.Contains(after[:end], "{{") {
-				return &misplaced{s.at, "a placeholder can't stand in quotes with U&; leave that out"}
+				return &misplaced{s.at, "placeholders are not supported in U& quotes"}
 			}
 			w += "&"
 		}
@@ -148,10 +154,20 @@ func (s *scanner) note(token string) {
 	if n := len(s.tokens); n > 0 && s.tokens[n-1] == "LANGUAGE" && token != "SQL" && token != "PLPGSQL" && token != "?" {
 		s.foreign = true
 	}
+	s.options = token == "OPTIONS" || s.options && token != ";"
 	s.tokens = append(s.tokens[max(0, len(s.tokens)-1):], token)
 	if len(s.now.Words) < 8 {
 		s.now.Words = append(s.now.Words, token)
 	}
+}
+
+// setsPassword reports whether the next token is the new password of an account. Only there does
+// the server accept a hash in its place.
+func (s *scanner) setsPassword() bool {
+	if s.dialect == MySQL {
+		return slices.Equal(s.tokens, []string{"IDENTIFIED", "BY"})
+	}
+	return len(s.tokens) > 0 && s.tokens[len(s.tokens)-1] == "PASSWORD" && !s.options
 }
 
 // comment returns the length of the comment that a text begins with, or -1 if it has no end.
@@ -203,7 +219,7 @@ func (s *scanner) value(at int, found string) (string, error) {
 		name = "name"
 	}
 	if !slices.Contains(s.known, name) {
-		return "", &misplaced{at, "there is no such value here; use {{" + strings.Join(s.known, "}}, {{") + "}}"}
+		return "", &misplaced{at, "unknown placeholder; use {{" + strings.Join(s.known, "}}, {{") + "}}"}
 	}
 	s.used[name] = true
 	return name, nil
@@ -220,10 +236,10 @@ func (s *scanner) bare(rest string) error {
 		return c == '_' || c == '$' || c == '{' || c == '}' || isDigit(c) || c|0x20 >= 'a' && c|0x20 <= 'z' || c >= 0x80
 	}
 	if s.at > 0 && beside(s.text[s.at-1]) || len(rest) > len(found) && beside(rest[len(found)]) {
-		return &misplaced{s.at, "put quotes around the placeholder and what belongs to it"}
+		return &misplaced{s.at, "put quotes around the placeholder and the adjacent text"}
 	}
 	s.flush()
-	s.now.pieces = append(s.now.pieces, piece{value: name})
+	s.now.pieces = append(s.now.pieces, piece{value: name, proof: name == "password" && s.setsPassword()})
 	s.at += len(found)
 	s.from = s.at
 	s.note("?")
@@ -242,14 +258,14 @@ func (s *scanner) flush() {
 func (s *scanner) finish() error {
 	s.flush()
 	if s.foreign && s.code > 0 {
-		return &misplaced{s.code - 1, "placeholders can stand in SQL and PL/pgSQL, but in no body in another language"}
+		return &misplaced{s.code - 1, "placeholders are supported only in SQL and PL/pgSQL bodies"}
 	}
 	if len(s.now.Words) > 0 {
 		t := s.now
 		t.dialect = s.dialect
 		s.done = append(s.done, &t)
 	}
-	s.now, s.tokens, s.foreign, s.code = Template{}, nil, false, 0
+	s.now, s.tokens, s.foreign, s.options, s.code = Template{}, nil, false, false, 0
 	return nil
 }
 
@@ -281,9 +297,7 @@ func (s *scanner) quoted(open string, k kind) error {
 	if err != nil {
 		return err
 	}
-	q := &quotes{open: open, end: string(quote), kind: k, inner: inner}
-	q.proof = s.dialect == MySQL && slices.Equal(s.tokens, []string{"IDENTIFIED", "BY"})
-	return s.region(q, start+n+1)
+	return s.region(&quotes{open: open, end: string(quote), kind: k, inner: inner}, start+n+1)
 }
 
 // dollar reads what stands between dollars. It is code in DO blocks and functions.
@@ -328,7 +342,7 @@ func (s *scanner) region(q *quotes, end int) error {
 		if q.kind == code {
 			s.code = s.at + 1
 		}
-		q.proof = q.proof && len(q.inner) == 1 && q.inner[0].value == "password"
+		q.proof = s.setsPassword() && len(q.inner) == 1 && q.inner[0].value == "password"
 		s.now.pieces = append(s.now.pieces, piece{quotes: q})
 		s.from = end
 	}

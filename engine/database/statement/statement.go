@@ -38,7 +38,7 @@ var (
 	Renewal    = Step{"renew_statements", []string{"name", "expiration"}, nil}
 	Revocation = Step{"revocation_statements", []string{"name"}, nil}
 	Rollback   = Step{"rollback_statements", []string{"name"}, nil}
-	Rotation   = Step{"rotation_statements", []string{"name", "password"}, []string{"name", "password"}}
+	Rotation   = Step{"rotation_statements", []string{"name", "password"}, []string{"password"}}
 )
 
 // Template is one statement.
@@ -52,6 +52,39 @@ type Template struct {
 // Is reports whether a statement begins with some words.
 func (t *Template) Is(words ...string) bool {
 	return len(t.Words) >= len(words) && slices.Equal(t.Words[:len(words)], words)
+}
+
+// Passwords counts the placeholders for the password.
+func (t *Template) Passwords() (n int) {
+	walk(t.pieces, nil, func(value string, _ *quotes) {
+		if value == "password" {
+			n++
+		}
+	})
+	return n
+}
+
+// Restricts reports whether statements have {{password}} inside a longer string, where it must pass
+// Plain.
+func Restricts(d Dialect, texts []string) (found bool) {
+	all, _ := Parse(d, Step{Values: Creation.Values}, texts) // statements that do not parse take no password at all
+	for _, t := range all {
+		walk(t.pieces, nil, func(value string, in *quotes) {
+			found = found || value == "password" && in != nil && in.restricts()
+		})
+	}
+	return found
+}
+
+// walk calls visit for each placeholder, with its innermost quotes.
+func walk(pieces []piece, in *quotes, visit func(value string, in *quotes)) {
+	for _, p := range pieces {
+		if p.quotes != nil {
+			walk(p.quotes.inner, p.quotes, visit)
+		} else if p.value != "" {
+			visit(p.value, in)
+		}
+	}
 }
 
 // Parse reads texts of one or more statements each, which semicolons part.
@@ -68,7 +101,7 @@ func Parse(d Dialect, step Step, texts []string) ([]*Template, error) {
 	}
 	for _, name := range step.Needs {
 		if len(all) > 0 && !used[name] {
-			return nil, fault.New(fault.Invalid, "%s lack {{%s}}: they would do the same for every account", step.Name, name)
+			return nil, fault.New(fault.Invalid, "%s must contain {{%s}}", step.Name, name)
 		}
 	}
 	return all, nil

@@ -33,6 +33,11 @@ func TestRender(t *testing.T) {
 			PostgreSQL, `DO $$ BEGIN IF 1 = 1 THEN PERFORM '{{name}}'; END IF; END $$; SELECT 1`, &Values{Name: `a'$$`},
 			`DO $q0$ BEGIN IF 1 = 1 THEN PERFORM 'a''$$'; END IF; END $q0$ |  SELECT 1`,
 		},
+		"a verifier": {
+			PostgreSQL, `ALTER ROLE a PASSWORD '{{password}}'; DO $$ BEGIN ALTER USER MAPPING FOR a SERVER b OPTIONS (SET password '{{password}}'); ALTER ROLE a PASSWORD {{password}}; END $$; SELECT '{{password}}'`,
+			&Values{Password: "clear", Proof: "'hash'"},
+			`ALTER ROLE a PASSWORD 'hash' |  DO $$ BEGIN ALTER USER MAPPING FOR a SERVER b OPTIONS (SET password 'clear'); ALTER ROLE a PASSWORD 'hash'; END $$ |  SELECT 'clear'`,
+		},
 		"comments":         {PostgreSQL, "SELECT 1 -- {{name}};\n, /* {{name}} /* ; */ ' */ 2", wild, "SELECT 1 -- {{name}};\n, /* {{name}} /* ; */ ' */ 2"},
 		"an array":         {PostgreSQL, `SELECT '{{1,2},{3,4}}'::int[]`, wild, `SELECT '{{1,2},{3,4}}'::int[]`},
 		"nothing to do":    {PostgreSQL, " ; -- none\n;", wild, ""},
@@ -67,19 +72,19 @@ func TestParseRefuses(t *testing.T) {
 		template string
 		want     string
 	}{
-		"open quotes":             {Creation, "GRANT\n \"{{name}} TO x", "creation_statements, line 2, column 2: this is never closed"},
-		"an open comment":         {Creation, "SELECT /* {{name}}", "column 8: this is never closed"},
-		"an open body":            {Creation, "DO $x$ {{name}} $$", "column 4: this is never closed"},
-		"an unknown value":        {Creation, "SELECT '{{role}}'", "column 9: there is no such value here; use {{name}}, {{password}}, {{expiration}}"},
-		"spaces":                  {Creation, "SELECT '{{ name }}'", "column 9: there is no such value"},
-		"a value of another step": {Revocation, `ALTER ROLE "{{name}}" PASSWORD '{{password}}'`, "revocation_statements, line 1, column 33: there is no such value here; use {{name}}"},
-		"in a body":               {Creation, "DO $$ BEGIN\n  {{nam}}; END $$", "line 2, column 3: there is no such value"},
+		"open quotes":             {Creation, "GRANT\n \"{{name}} TO x", "creation_statements, line 2, column 2: unterminated"},
+		"an open comment":         {Creation, "SELECT /* {{name}}", "column 8: unterminated"},
+		"an open body":            {Creation, "DO $x$ {{name}} $$", "column 4: unterminated"},
+		"an unknown value":        {Creation, "SELECT '{{role}}'", "column 9: unknown placeholder; use {{name}}, {{password}}, {{expiration}}"},
+		"spaces":                  {Creation, "SELECT '{{ name }}'", "column 9: unknown placeholder"},
+		"a value of another step": {Revocation, `ALTER ROLE "{{name}}" PASSWORD '{{password}}'`, "revocation_statements, line 1, column 33: unknown placeholder; use {{name}}"},
+		"in a body":               {Creation, "DO $$ BEGIN\n  {{nam}}; END $$", "line 2, column 3: unknown placeholder"},
 		"half a name":             {Creation, "CREATE ROLE app_{{name}}", "column 17: put quotes around"},
 		"two values":              {Creation, "CREATE ROLE {{name}}{{name}}", "column 13: put quotes around"},
-		"the same for everybody":  {Creation, "CREATE ROLE app", "creation_statements lack {{name}}"},
-		"no new password":         {Rotation, `ALTER ROLE "{{name}}" LOGIN`, "rotation_statements lack {{password}}"},
-		"a command of psql":       {Creation, `\c app`, "column 1: a backslash begins a command of psql"},
-		"another language":        {Creation, `DO $$ x = "{{name}}" $$ LANGUAGE plpython3u`, "column 4: placeholders can stand in SQL and PL/pgSQL"},
+		"the same for everybody":  {Creation, "CREATE ROLE app", "creation_statements must contain {{name}}"},
+		"no new password":         {Rotation, `ALTER ROLE "{{name}}" LOGIN`, "rotation_statements must contain {{password}}"},
+		"a command of psql":       {Creation, `\c app`, "column 1: psql commands"},
+		"another language":        {Creation, `DO $$ x = "{{name}}" $$ LANGUAGE plpython3u`, "column 4: placeholders are supported only in SQL and PL/pgSQL"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

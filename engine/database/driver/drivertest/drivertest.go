@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -33,6 +34,8 @@ type Kind struct {
 	Names []string
 	// Use has an account own something, and returns what tidies up after its end. It is optional.
 	Use func(t *testing.T, a *driver.Account) func(t *testing.T)
+	// NewOwner receives what Use has created.
+	NewOwner string
 	// Log returns what the server has noted, with Proof in the place of passwords.
 	Log   func() string
 	Proof string
@@ -138,15 +141,16 @@ func (k *Kind) lifeOfAnAccount(t *testing.T, db driver.Server, name string) {
 	if k.Use != nil {
 		tidy = k.Use(t, changed)
 	}
-	must(t, db.Drop(ctx, name, none))
-	must(t, db.Drop(ctx, name, none))
+	for range 2 {
+		must(t, driver.Revoke(ctx, db, name, &driver.Statements{NewOwner: k.NewOwner}))
+	}
 	if _, err := session.Query(k.Hello); err == nil {
 		t.Error("its session goes on")
 	}
 	if err := db.Login(ctx, changed); !fault.Is(err, fault.Unauthenticated) {
 		t.Errorf("after its end: %v", err)
 	}
-	if err := db.SetPassword(ctx, changed, none); !fault.Is(err, fault.Precondition) {
+	if err := db.SetPassword(ctx, changed, none); !fault.Is(err, fault.Precondition) || !engine.IsRejected(err) {
 		t.Errorf("a password for nobody: %v", err)
 	}
 	tidy(t)
@@ -162,7 +166,7 @@ func (k *Kind) somebodysAccount(t *testing.T) {
 	}
 	for _, password := range passwords {
 		a := &driver.Account{Name: "alice", Password: password, Expires: time.Now().Add(time.Hour)}
-		if err := db.Create(t.Context(), a, new(driver.Statements)); !fault.Is(err, fault.AlreadyExists) || !strings.Contains(err.Error(), "somebody else") {
+		if err := db.Create(t.Context(), a, new(driver.Statements)); !fault.Is(err, fault.AlreadyExists) || !strings.Contains(err.Error(), "already exists") {
 			t.Errorf("an account of hers is taken over: %v", err)
 		}
 	}
@@ -176,7 +180,7 @@ func (k *Kind) role(t *testing.T) {
 		broken := *k.Role
 		broken.Creation = append(slices.Clone(broken.Creation), k.Broken)
 		err := db.Create(t.Context(), a, &broken)
-		if err == nil || !strings.Contains(err.Error(), "creation_statements, statement 4: the statement names a table that is not there") || strings.Contains(fault.Detail(err), "secret") {
+		if err == nil || !strings.Contains(err.Error(), "creation_statements, statement 4: the statement names a table that does not exist") || strings.Contains(fault.Detail(err), "secret") {
 			t.Error(fault.Detail(err))
 		}
 	}
@@ -188,7 +192,7 @@ func (k *Kind) role(t *testing.T) {
 		t.Error("it may do more than its role says")
 	}
 	for range 2 {
-		must(t, db.Drop(t.Context(), "app", k.Role))
+		must(t, driver.Revoke(t.Context(), db, "app", k.Role))
 	}
 	if k.Certificates {
 		certified := &driver.Account{Name: "by-certificate", Expires: time.Now().Add(time.Hour)}
@@ -207,9 +211,9 @@ func (k *Kind) messages(t *testing.T) {
 	wrong.Password = "wrong"
 	k.Locate(nowhere, gone.Addr().String())
 	for want, s := range map[string]*driver.Settings{
-		"refuses the username or password":     wrong,
-		k.Lacks:                                k.as("nobody"),
-		"there is no connection to the server": nowhere,
+		"rejected the username or password": wrong,
+		k.Lacks:                             k.as("nobody"),
+		"cannot connect to the server":      nowhere,
 	} {
 		if err := k.Try(t, s); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(fault.Detail(err), s.Password) {
 			t.Errorf("%v, want %q", fault.Detail(err), want)

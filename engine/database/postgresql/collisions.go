@@ -1,0 +1,52 @@
+package postgresql
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/conclave-secrets/conclave/internal/sleep"
+)
+
+// PostgreSQL takes no lock when it changes the privileges on an object, and the second of two
+// concurrent changes fails with "tuple concurrently updated". Changes of one connection already run
+// one at a time. The advisory lock orders those of other connections, mounts and clusters, and
+// retries cover everybody else.
+
+var changesPrivileges = regexp.MustCompile(`(?i)\b(?:GRANT|REVOKE|OWNED)\b`)
+
+// takeTurn waits for the advisory lock, whose key is "conclave" in ASCII.
+var takeTurn = []string{"SET LOCAL lock_timeout = '2s'", "SELECT pg_advisory_xact_lock(7165066905520862821)", "SET LOCAL lock_timeout = DEFAULT"}
+
+// The numbers of attempts. Each wait for a lock also stalls the queries that queue behind it.
+const collisionAttempts, lockAttempts = 8, 3
+
+// apply runs setup and statements as one transaction, and retries it after a collision. Errors
+// count the statements only.
+func apply(ctx context.Context, c *pgconn.PgConn, setup, statements []string, after ...string) error {
+	var turn []string
+	if slices.ContainsFunc(slices.Concat(setup, statements), changesPrivileges.MatchString) {
+		turn = takeTurn
+	}
+	for attempt := 1; ; attempt++ {
+		err := transaction(ctx, c, slices.Concat(turn, setup, statements), after...)
+		if f, ok := errors.AsType[*failed](err); ok {
+			if f.statement >= 0 && f.statement < len(turn) && declined(err) {
+				turn = nil // any user can hold the lock, and must not block accounts that way
+				continue
+			}
+			f.statement -= len(turn) + len(setup)
+		}
+		if !collided(err) || attempt >= collisionAttempts || code(err) == lockTimedOut && attempt >= lockAttempts {
+			return err
+		}
+		if !sleep.For(ctx, rand.N(10*time.Millisecond<<attempt)) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package dbtest
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// These servers are for tests at full size only.
+
+// condaProgram returns a program of a conda-forge package, or skips the test. It is not searched in
+// PATH, where it would replace Debian's, and the user nobody must be able to run it.
+func condaProgram(t testing.TB, environment, pkg, name string) string {
+	t.Helper()
+	prefix := filepath.Join(cmp.Or(os.Getenv("CONCLAVE_TEST_SERVERS"), "/opt/conclave"), environment)
+	path := filepath.Join(prefix, "bin", name)
+	if _, err := os.Stat(path); err != nil {
+		t.Skipf("needs %s (conda-forge package %s, installed in %s)", name, pkg, prefix)
+	}
+	return path
+}
+
+// NewestPostgreSQL is PostgreSQL with conda-forge's build.
+func NewestPostgreSQL(t testing.TB, opts ...Option) *Server {
+	t.Helper()
+	return startPostgreSQL(t, condaProgram(t, "postgresql", "postgresql", "postgres"), opts)
+}
+
+// MySQL starts conda-forge's MySQL with the empty database "test". It has no TLS.
+func MySQL(t testing.TB) *Server {
+	t.Helper()
+	program := condaProgram(t, "mysql", "mysql-server", "mysqld")
+	s, _ := newServer(t, nil)
+	s.program, s.hello, s.login = program, "SELECT 1", s.loginMySQL
+	s.run(program, "--no-defaults", "--initialize-insecure", "--datadir="+s.path("data"))
+	s.args = append(s.mysqlArguments(), "--mysqlx=off", "--performance-schema=off", "--skip-log-bin")
+	s.Start()
+	return s
+}
+
+// PgBouncer starts a pooler in transaction mode for the database "postgres" of a server. It asks
+// that server for the passwords of its clients.
+func PgBouncer(t testing.TB, backend *Server) *Server {
+	t.Helper()
+	program := find(t, "pgbouncer", "pgbouncer", "/usr/sbin/pgbouncer")
+	s, _ := newServer(t, nil)
+	s.program, s.hello, s.login = program, "SELECT 1", s.loginPostgreSQL
+	s.write("users", fmt.Sprintf("%q %q\n", s.User, s.Password))
+	s.write("pgbouncer.ini", strings.Join([]string{
+		"[databases]", fmt.Sprintf("postgres = host=%s port=%d", backend.Host, backend.Port),
+		"[pgbouncer]", "listen_addr = " + s.Host, fmt.Sprintf("listen_port = %d", s.Port), "unix_socket_dir =", "pool_mode = transaction", "query_wait_timeout = 10",
+		"auth_type = scram-sha-256", "auth_file = " + s.path("users"), "auth_user = " + s.User, "",
+	}, "\n"))
+	s.args, s.end = []string{s.path("pgbouncer.ini")}, os.Kill
+	s.Start()
+	return s
+}
