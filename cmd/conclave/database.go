@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
@@ -15,48 +17,66 @@ import (
 )
 
 func databaseCommand() *cobra.Command {
-	c := group("database", "Give out accounts of databases, and rotate passwords",
-		databaseSetting("config", "connections to databases", `plugin_name is postgresql, mysql, mariadb or redis. {{username}} and {{password}} in connection_url stand for the values
-beside it. A password is not taken from the command line:
-  password           ask for it
-  password=@file     the content of a file
-  password=-         standard input`, `  conclave database config shop plugin_name=postgresql allowed_roles=ro \
-    connection_url='postgresql://{{username}}:{{password}}@db.example:5432/shop' username=conclave password
-  conclave database config shop                       # shows it, without the password`),
-		databaseSetting("role", "roles, which say what accounts are like that are created on request", `In creation_statements, {{name}}, {{password}} and {{expiration}} stand for the account. db_name is the connection.`,
-			`  conclave database role ro db_name=shop default_ttl=1h max_ttl=24h \
-    creation_statements='CREATE ROLE {{name}} LOGIN PASSWORD {{password}} VALID UNTIL {{expiration}} IN ROLE reader'
-  conclave database role ro creation_statements=@ro.sql     # from a file`),
-		databaseSetting("static-role", "static roles: accounts that stay, and whose passwords are rotated", `The account exists in the database. Its password is changed at once, and then by rotation_period or rotation_schedule.`, `  conclave database static-role app db_name=shop username=app rotation_period=24h
-  conclave database static-role app db_name=shop username=app rotation_schedule='0 3 * * SAT'`),
-		databaseCreds(), databaseRotate(), databaseRotateRoot(), databaseReset(), databaseHealth())
-	c.Long = c.Short + `.
+	config := databaseSetting("config", "database connections", "connection", `plugin_name is postgresql, mysql, mariadb or redis. In connection_url, {{username}} and {{password}} stand for the fields of those names. A missing privilege is reported as a warning.
 
-A connection (config) leads to a database, a role says what accounts are like, and each reader gets an account of its own.`
+A password is not accepted on the command line:
+  password           prompt for it
+  password=@FILE     read it from a file
+  password=-         read it from standard input`, `  conclave database config shop plugin_name=postgresql allowed_roles=ro \
+    connection_url='postgresql://{{username}}:{{password}}@db:5432/shop' \
+    username=conclave password
+  conclave database config shop     # show it, without the password`)
+	static := databaseSetting("static-role", "static roles, which rotate passwords", "static role", `The account must exist in the database. Its password is rotated immediately, and then by rotation_period or rotation_schedule.`,
+		`  conclave database static-role app db_name=shop username=app \
+    rotation_period=24h
+  conclave database static-role app rotation_schedule='0 3 * * SAT'`)
+	c := group("database", "Manage dynamic database credentials",
+		config, databaseRole(), static, databaseCreds(), databaseRotate(), databaseRotateRoot(), databaseReset(), databaseHealth())
+	c.Long = c.Short + ` and password rotation.
+
+A connection (config) names a database and an administrative account. A role has the statements that create an account. Each request for credentials creates a new account with a lease.`
 	c.Example = `  conclave mount enable database --type database
   conclave database config shop plugin_name=postgresql allowed_roles=ro \
-    connection_url='postgresql://{{username}}:{{password}}@db.example:5432/shop' username=conclave password
+    connection_url='postgresql://{{username}}:{{password}}@db:5432/shop' \
+    username=conclave password
   conclave database role ro db_name=shop default_ttl=1h max_ttl=24h \
-    creation_statements='CREATE ROLE {{name}} LOGIN PASSWORD {{password}} VALID UNTIL {{expiration}} IN ROLE reader'
-  conclave database creds ro                                # an account for an hour
-  conclave run --path database/creds/ro -- ./server         # one for as long as the program runs`
-	c.PersistentFlags().String("mount", "database", "the path of the mount")
+    creation_statements=@ro.sql
+  conclave database creds ro
+  conclave run --path database/creds/ro -- ./server`
+	c.PersistentFlags().String("mount", "database", "`path` of the database secrets engine")
+	return c
+}
+
+// roleFlags are the flags that set a field of a role.
+var roleFlags = []string{"connection-details", "reassign-owned-to"}
+
+func databaseRole() *cobra.Command {
+	c := databaseSetting("role", "roles for dynamic credentials", "role", `db_name is the connection. In creation_statements, {{name}}, {{password}} and {{expiration}} stand for the new account.`,
+		`  conclave database role ro db_name=shop default_ttl=1h max_ttl=24h \
+    creation_statements=@ro.sql
+  conclave database role rw --connection-details --reassign-owned-to shop_owner`)
+	c.Flags().Bool("connection-details", false, "also return host, port, database and database_url with the credentials")
+	c.Flags().String("reassign-owned-to", "", "PostgreSQL `role` that receives the objects of a revoked account")
 	return c
 }
 
 // databaseSetting is a command that lists, shows or writes settings of one kind.
-func databaseSetting(kind, what, values, example string) *cobra.Command {
+func databaseSetting(kind, what, noun, values, example string) *cobra.Command {
 	return &cobra.Command{
-		Use: kind + " [NAME [VALUE]...]", Short: "Write, show or list " + what,
-		Long: "Write, show or list " + what + `.
+		Use: kind + " [NAME [KEY=VALUE]...]", Short: "Manage " + what,
+		Long: "Manage " + what + `.
 
-Without values, NAME is shown. Without a name, all are listed. ` + "`conclave delete database/" + plural(kind) + "/NAME`" + ` deletes one.
+Without a name, list them. With only a name, show the ` + noun + `. With fields, create or update it. To delete it, run ` + "`conclave delete database/" + plural(kind) + "/NAME`" + `.
 
 ` + values + `
 
-Lists are written as a,b. What is not named stays as it is. The names of the values are those of Vault's database engine.`,
-		Example: example, Args: positional("[NAME]", "[VALUE]..."),
+Field names are those of Vault's database secrets engine. Write lists as a,b. Fields that you omit keep their values.`,
+		Example: example, Args: positional("[NAME]", "[KEY=VALUE]..."),
 		RunE: func(c *cobra.Command, args []string) error {
+			flagged := slices.DeleteFunc(slices.Clone(roleFlags), func(name string) bool { return !c.Flags().Changed(name) })
+			if len(args) == 0 && len(flagged) > 0 {
+				return usage("--%s needs the name of a role", flagged[0])
+			}
 			if len(args) == 0 {
 				r, err := databaseCall(c, "list", plural(kind), nil)
 				if err != nil {
@@ -65,29 +85,40 @@ Lists are written as a,b. What is not named stays as it is. The names of the val
 				return showNames(c, r.GetOutput())
 			}
 			path := plural(kind) + "/" + trimSlash(args[0])
-			if len(args) == 1 {
-				r, err := databaseCall(c, "read", path, nil)
-				if err != nil {
-					return err
-				}
-				return showAnswer(c, path, r.GetOutput(), "")
+			if len(args) > 1 || len(flagged) > 0 {
+				return writeDatabaseSetting(c, path, args[1:], flagged)
 			}
-			for _, arg := range args[1:] {
-				if err := checkOpen(arg); err != nil {
-					return err
-				}
-			}
-			input, err := readFields(c, args[1:])
-			if err != nil {
-				return err
-			}
-			r, err := databaseCall(c, "write", path, input)
+			r, err := databaseCall(c, "read", path, nil)
 			if err != nil {
 				return err
 			}
 			return showAnswer(c, path, r.GetOutput(), "")
 		},
 	}
+}
+
+func writeDatabaseSetting(c *cobra.Command, path string, args, flagged []string) error {
+	for _, arg := range args {
+		if err := checkOpen(arg); err != nil {
+			return err
+		}
+	}
+	input, err := readFields(c, args)
+	if err != nil {
+		return err
+	}
+	for _, name := range flagged {
+		field := strings.ReplaceAll(name, "-", "_")
+		if _, twice := input.values[field]; twice {
+			return usage("give either --%s or %s=, not both", name, field)
+		}
+		input.set(field, c.Flag(name).Value.String())
+	}
+	if _, err := databaseCall(c, "write", path, input); err != nil {
+		return err
+	}
+	mount, _ := c.Flags().GetString("mount")
+	return show(c, object{}, linef("Saved %s.", printable(trimSlash(mount)+"/"+path)))
 }
 
 // plural is the folder of the engine that has the settings of a kind.
@@ -106,10 +137,10 @@ var (
 // checkOpen refuses a secret in the command line, where others see it.
 func checkOpen(arg string) error {
 	if m := secretValue.FindStringSubmatch(arg); m != nil {
-		return usage("others can read the command line: write %s to be asked for it, %[1]s=@file or %[1]s=-", m[1])
+		return usage("other users can read the command line; pass %s to be prompted, %[1]s=@FILE or %[1]s=-", m[1])
 	}
 	if m := secretInURL.FindStringSubmatch(arg); m != nil && m[1] != "{{password}}" {
-		return usage("others can read the command line: write {{password}} in the URL, and password beside it to be asked")
+		return usage("other users can read the command line; use {{password}} in the URL, and pass password to be prompted")
 	}
 	return nil
 }
@@ -129,7 +160,7 @@ func databaseCall(c *cobra.Command, verb, path string, input any) (*conclavev1.C
 	r, err := cluster.Generic().Call(c.Context(), &conclavev1.CallRequest{Verb: verb, Path: mount + "/" + path, Input: text})
 	if errors.Is(err, client.ErrNotFound) {
 		if _, missing := cluster.Call(c.Context(), "read", "sys/internal/ui/mounts/"+mount, nil); errors.Is(missing, client.ErrDenied) {
-			return nil, fmt.Errorf("there is no mount at %s/, or you may not use it; `conclave mount enable %[1]s --type database` makes one", mount)
+			return nil, fmt.Errorf("no secrets engine is mounted at %s/, or you have no access to it; run `conclave mount enable %[1]s --type database`", mount)
 		}
 	}
 	if err != nil {
@@ -143,10 +174,10 @@ func databaseCreds() *cobra.Command {
 	var field string
 	var static bool
 	c := &cobra.Command{
-		Use: "creds ROLE", Short: "Create an account, or show that of a static role",
-		Long: `Create an account by a role. It is gone when its lease expires or is revoked.
+		Use: "creds ROLE", Short: "Generate credentials, or read those of a static role",
+		Long: `Generate dynamic credentials from a role. The account is dropped when its lease expires or is revoked.
 
-` + "`conclave run`" + ` gives a program an account for as long as it runs.`,
+` + "`conclave run`" + ` passes credentials to a program and renews the lease while the program runs.`,
 		Example: `  conclave database creds ro
   conclave database creds --static app --field password`,
 		Args: positional("ROLE"),
@@ -157,7 +188,7 @@ func databaseCreds() *cobra.Command {
 			}
 			r, err := databaseCall(c, "read", path, nil)
 			if errors.Is(err, client.ErrNotFound) && !static {
-				return fmt.Errorf("%w; --static shows the account of a static role", err)
+				return fmt.Errorf("%w; for a static role, add --static", err)
 			}
 			if err != nil {
 				return err
@@ -170,20 +201,20 @@ func databaseCreds() *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&field, "field", "", "print only the value of this `field`")
-	completeFields(c, "username", "password", "lease_id")
-	c.Flags().BoolVar(&static, "static", false, "the role is a static one")
+	completeFields(c, "username", "password", "lease_id", "database_url")
+	c.Flags().BoolVar(&static, "static", false, "read the credentials of a static role")
 	return c
 }
 
 func databaseRotate() *cobra.Command {
 	return &cobra.Command{
-		Use: "rotate ROLE", Short: "Change the password of a static role now", Args: positional("ROLE"),
+		Use: "rotate ROLE", Short: "Rotate the password of a static role now", Args: positional("ROLE"),
 		Example: "  conclave database rotate app",
 		RunE: func(c *cobra.Command, args []string) error {
 			if _, err := databaseCall(c, "write", "rotate-role/"+args[0], nil); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"role": args[0]}, linef("Rotated. `conclave database creds --static %s` shows the new password.", printable(args[0])))
+			return show(c, map[string]string{"role": args[0]}, linef("Rotated the password of static role %s. Run `conclave database creds --static %[1]s` to read it.", printable(args[0])))
 		},
 	}
 }
@@ -191,47 +222,48 @@ func databaseRotate() *cobra.Command {
 func databaseRotateRoot() *cobra.Command {
 	var alone bool
 	c := &cobra.Command{
-		Use: "rotate-root NAME", Short: "Give a connection a password that nobody else knows", Args: positional("NAME"),
-		Long: `Change the password of the account that a connection logs in with. Afterwards only the cluster knows it.
+		Use: "rotate-root NAME", Short: "Rotate the password of a connection", Args: positional("NAME"),
+		Long: `Rotate the password of the account that a connection logs in with. Afterward, only the cluster knows the password.
 
-An archive of the cluster is saved on the way, so that a restore does not lock it out of the database.`,
+A snapshot is saved first, so that a restore cannot lock the cluster out of the database. That needs a snapshot schedule.`,
 		Example: "  conclave database rotate-root shop",
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := confirm(c, "The password of the connection %s will be changed, and nobody can read the new one.", printable(args[0])); err != nil {
+			if err := confirm(c, "This rotates the password of connection %s. The new password cannot be read.", printable(args[0])); err != nil {
 				return err
 			}
 			if _, err := databaseCall(c, "write", "rotate-root/"+args[0], map[string]bool{"without_backup": alone}); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"name": args[0]}, line("Rotated. Only the cluster knows the password now."))
+			return show(c, map[string]string{"name": args[0]}, linef("Rotated the password of connection %s. Only the cluster knows it now.", printable(args[0])))
 		},
 	}
-	c.Flags().BoolVar(&alone, "without-backup", false, "go on without an archive of the cluster that has the new password")
+	c.Flags().BoolVar(&alone, "without-backup", false, "rotate without saving a snapshot first")
 	return withYes(c)
 }
 
 func databaseReset() *cobra.Command {
 	return &cobra.Command{
-		Use: "reset NAME", Short: "Close the connections to a database, and open new ones", Args: positional("NAME"),
+		Use: "reset NAME", Short: "Close and reopen a connection", Args: positional("NAME"),
 		Example: "  conclave database reset shop",
 		RunE: func(c *cobra.Command, args []string) error {
 			if _, err := databaseCall(c, "write", "reset/"+args[0], nil); err != nil {
 				return err
 			}
-			return show(c, map[string]string{"name": args[0]}, line("Reset."))
+			return show(c, map[string]string{"name": args[0]}, linef("Reset connection %s.", printable(args[0])))
 		},
 	}
 }
 
 func databaseHealth() *cobra.Command {
 	return &cobra.Command{
-		Use: "health [NAME]", Short: "Tell whether databases answer, and which accounts nobody knows", Args: positional("[NAME]"),
-		Long: `Tell whether a database answers, or all of them, and which accounts look like those of the cluster but have no lease.
+		Use: "health [NAME]", Short: "Check connections and list accounts without a lease", Args: positional("[NAME]"),
+		Long: `Check one connection, or all of them. A connection is healthy if it can log in and has the privileges that revocation needs.
 
-There are such accounts after a restore of an old archive, say. Drop them in the database once nobody needs them.
-"accounts" counts those that the cluster will take back, also where a creation has failed and may have left one.
+"accounts" counts the accounts that the connection manages, including those that a failed creation may have left.
 
-It ends with code 2 when a database does not answer, after the same output.`,
+"unknown_accounts" lists accounts that match the username template but have no lease in this mount. They can be left from before a restore, or be locked because they own objects. Another mount, another cluster or a Vault server may also own them, so check before you drop one.
+
+Exits with code 2 if a connection is unhealthy.`,
 		Example: `  conclave database health
   conclave database health shop`,
 		RunE: func(c *cobra.Command, args []string) error {

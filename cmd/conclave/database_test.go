@@ -15,7 +15,7 @@ func TestDatabases(t *testing.T) {
 	t.Parallel()
 	s := dbtest.PostgreSQL(t)
 	runGuide(t, "secrets/databases.md", `
-stdout 'Rotated. Only the cluster knows the password now'
+stdout 'Rotated the password of connection shop'
 stdout 'lease_duration +3600'
 stdout ' number \n-+\n +42\n'
 stdout '^database/creds/ro/'
@@ -24,6 +24,15 @@ stdout 'username +app'
 
 exec conclave database health
 exec conclave database health shop
+
+exec conclave database role rw --reassign-owned-to shop_owner --connection-details=false
+exec conclave database role rw
+stdout 'reassign_owned_to +shop_owner'
+! stdout connection_details
+! exec conclave database role rw --reassign-owned-to conclave
+stderr 'must not be the account of the connection'
+! exec conclave database role --connection-details
+stderr 'needs the name of a role'
 
 # One lease that had ended kept the others from being revoked.
 exec conclave database creds ro

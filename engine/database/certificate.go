@@ -52,13 +52,13 @@ func keyOf(config map[string]string) (kind string, generate func() (crypto.Signe
 	kind = cmp.Or(config["key_type"], usualKeyType)
 	sizes, bits := keyTypes[kind], config["key_bits"]
 	if sizes == nil {
-		return "", nil, fault.New(fault.Invalid, "key_type is rsa, ec or ed25519")
+		return "", nil, fault.New(fault.Invalid, "key_type must be rsa, ec or ed25519")
 	}
 	if bits == "0" || kind == "ed25519" { // as in Vault
 		bits = ""
 	}
 	if generate = sizes[bits]; generate == nil {
-		return "", nil, fault.New(fault.Invalid, "key_bits of the key_type %s is one of%s", kind, strings.Join(slices.Sorted(maps.Keys(sizes)), " "))
+		return "", nil, fault.New(fault.Invalid, "key_bits for key_type %s must be one of%s", kind, strings.Join(slices.Sorted(maps.Keys(sizes)), " "))
 	}
 	return kind, generate, nil
 }
@@ -67,7 +67,7 @@ func keyOf(config map[string]string) (kind string, generate func() (crypto.Signe
 func authorityOf(config map[string]string) (*tls.Certificate, error) {
 	pair, err := tls.X509KeyPair([]byte(config["ca_cert"]), []byte(config["ca_private_key"]))
 	if err != nil || !pair.Leaf.IsCA {
-		return nil, fault.New(fault.Invalid, "credential_config has ca_cert and ca_private_key, a certificate authority that the database trusts, in PEM")
+		return nil, fault.New(fault.Invalid, "credential_config needs ca_cert and ca_private_key in PEM, of a CA that the database trusts")
 	}
 	if _, _, err := keyOf(config); err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func issue(authority *tls.Certificate, generate func() (crypto.Signer, error), c
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, authority.Leaf, key.Public(), authority.PrivateKey)
 	if err != nil {
-		return made, fault.Wrap(err, fault.Precondition, "the authority of the role cannot sign certificates")
+		return made, fault.Wrap(err, fault.Precondition, "the CA of the role cannot sign certificates")
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {

@@ -42,7 +42,7 @@ func newEngine(drivers []*driver.Driver) engine.Engine {
 	}
 	return engine.Engine{
 		Type:    "database",
-		Summary: "accounts of databases that end with their lease, and rotated passwords",
+		Summary: "dynamic database credentials and password rotation",
 		Routes:  d.routes(),
 		Effects: map[string]engine.Effect{
 			createAccount: d.create, renewAccount: d.renew, dropAccount: d.drop, setPassword: d.set, setRoot: d.setRoot,
@@ -64,32 +64,32 @@ func newEngine(drivers []*driver.Driver) engine.Engine {
 var unknownRole = engine.Vault{Missing: engine.BadRequest}
 
 func (d *databases) routes() []engine.Route {
-	config := engine.Handle(engine.Write, configPath+"+", "name a database, and the account that looks after the others", d.writeConfig)
+	config := engine.Handle(engine.Write, configPath+"+", "configure a database connection", d.writeConfig)
 	config.Exists = exists(configPath)
-	role := engine.Handle(engine.Write, rolePath+"+", "say what accounts are like", d.writeRole)
+	role := engine.Handle(engine.Write, rolePath+"+", "create or update a role for dynamic credentials", d.writeRole)
 	role.Exists = exists(rolePath)
-	static := engine.Handle(engine.Write, staticPath+"+", "have the password of an account rotated", d.writeStatic)
+	static := engine.Handle(engine.Write, staticPath+"+", "create or update a static role", d.writeStatic)
 	static.Exists = exists(staticPath)
 	return []engine.Route{
 		config,
 		engine.Handle(engine.Read, configPath+"+", "show a connection", readConfig).Shaped(engine.Changed(configForm)),
-		engine.Handle(engine.Delete, configPath+"+", "delete a connection, and keep it for accounts that still have a lease", deleteConfig).Freeing(),
+		engine.Handle(engine.Delete, configPath+"+", "delete a connection; its leases can still be revoked", deleteConfig).Freeing(),
 		engine.Handle(engine.List, "config", "list connections", list(configPath)),
-		engine.Handle(engine.Write, "reset/+", "close a connection and open it anew", d.reset),
-		engine.Handle(engine.Read, "health/+", "ask a database whether it answers, and for accounts that nobody knows", d.health).ByLeader(),
-		engine.Handle(engine.Write, "rotate-root/+", "change the password of a connection to one that nobody else knows", d.rotateRoot),
+		engine.Handle(engine.Write, "reset/+", "close and reopen a connection", d.reset),
+		engine.Handle(engine.Read, "health/+", "check a connection and list accounts without a lease", d.health).ByLeader(),
+		engine.Handle(engine.Write, "rotate-root/+", "rotate the password of a connection", d.rotateRoot),
 		role,
 		engine.Handle(engine.Read, rolePath+"+", "show a role", readRole).Shaped(engine.Changed(roleForm)),
-		engine.Handle(engine.Delete, rolePath+"+", "delete a role; accounts that it has given out stay until their lease ends", deleteRole).Freeing(),
+		engine.Handle(engine.Delete, rolePath+"+", "delete a role; its credentials stay valid until their leases expire", deleteRole).Freeing(),
 		engine.Handle(engine.List, "roles", "list roles", list(rolePath)),
-		engine.Handle(engine.Read, "creds/+", "get an account for a while", d.credentials).Shaped(engine.Changed(credentialsForm)).InVault(unknownRole),
+		engine.Handle(engine.Read, "creds/+", "generate dynamic credentials", d.credentials).Shaped(engine.Changed(credentialsForm)).InVault(unknownRole),
 		static,
 		engine.Handle(engine.Read, staticPath+"+", "show a static role", readStatic).Shaped(engine.Changed(staticForm)),
-		engine.Handle(engine.Delete, staticPath+"+", "rotate the password of an account no more", deleteStatic).Freeing(),
+		engine.Handle(engine.Delete, staticPath+"+", "delete a static role", deleteStatic).Freeing(),
 		engine.Handle(engine.List, "static-roles", "list static roles", list(staticPath)),
-		engine.Handle(engine.Read, "static-creds/+", "get the present password of an account", staticCredentials).Shaped(engine.Changed(withoutEmpty)).
+		engine.Handle(engine.Read, "static-creds/+", "read the credentials of a static role", staticCredentials).Shaped(engine.Changed(withoutEmpty)).
 			InVault(unknownRole).Revealing(engine.Credential{Record: staticPath, About: staticPath}),
-		engine.Handle(engine.Write, "rotate-role/+", "rotate the password of an account now", d.rotateStatic),
+		engine.Handle(engine.Write, "rotate-role/+", "rotate the password of a static role now", d.rotateStatic),
 	}
 }
 

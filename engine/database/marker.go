@@ -17,7 +17,7 @@ import (
 //
 //	conclave_1a2b3c4d_e00000011
 
-var errReplaced = fault.New(fault.Precondition, "a cluster of a later epoch looks after the database: this one was replaced by its follower, see 'conclave operator dr status'")
+var errReplaced = fault.New(fault.Precondition, "a cluster of a later epoch manages the database, because this cluster's follower was promoted; run 'conclave operator dr status'")
 
 // claim fails if a server has the marker of a later promotion than the fence's, and otherwise makes
 // sure that it has this one. An account that may not read or create markers goes on without.

@@ -11,8 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-var errMoved = fault.New(fault.Invalid, "the connection would send its stored password to another server, or trust more servers with it: "+
-	"write password beside the change. If nobody knows it any more, set a new one in the database first")
+var errMoved = fault.New(fault.Invalid, "this change would send the stored password to another server, or trust more servers with it; "+
+	"include password in the request. If the password is unknown, set a new one in the database first")
 
 // recipients are who gets the password of a connection.
 func (t *target) recipients() (driver.Recipients, error) {

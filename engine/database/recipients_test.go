@@ -66,7 +66,7 @@ func TestPasswordStaysWithItsServer(t *testing.T) {
 			}
 			before := maps.Clone(m.State.Records())
 			err := write(tt.change, "")
-			if (err == nil) != tt.kept || err != nil && !strings.Contains(err.Error(), "write password beside the change") {
+			if (err == nil) != tt.kept || err != nil && !strings.Contains(err.Error(), "include password in the request") {
 				t.Error(err)
 			}
 			if !tt.kept && string(before[connectionPath+connectionID(m)].Value) != string(m.State.Records()[connectionPath+connectionID(m)].Value) {
