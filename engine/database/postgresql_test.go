@@ -20,6 +20,7 @@ func postgreSQLSite(t *testing.T, server *dbtest.Server) *site {
 	s := newSite(t, server, "SELECT 1", object{"plugin_name": "postgresql", "connection_url": "postgresql://{{username}}:{{password}}@" + server.Address() + "/postgres"})
 	s.exec("CREATE ROLE $ADMIN LOGIN CREATEROLE PASSWORD '"+firstPassword+"'", "CREATE ROLE $ADMIN_app", "GRANT $ADMIN_app TO $ADMIN WITH ADMIN OPTION",
 		"CREATE SCHEMA $ADMIN AUTHORIZATION $ADMIN", "GRANT ALL ON SCHEMA $ADMIN TO $ADMIN_app")
+	s.exec("ALTER ROLE $ADMIN SET statement_timeout = '30s'") // enginetest sets no deadline
 	s.healthy()
 	return s
 }
@@ -54,7 +55,7 @@ var postgreSQLCases = map[string]func(*site){
 	"an open transaction blocks NOLOGIN": func(s *site) {
 		s.role(createRole, nil)
 		u := s.user()
-		s.run(u, "SET idle_in_transaction_session_timeout = '2min'", "BEGIN", "ALTER ROLE CURRENT_USER PASSWORD 'another-Password-1'")
+		s.run(u, "BEGIN", "ALTER ROLE CURRENT_USER PASSWORD 'another-Password-1'")
 		s.dropRole(u)
 	},
 	"the connection is NOINHERIT": func(s *site) {
@@ -118,7 +119,7 @@ var postgreSQLCases = map[string]func(*site){
 		s.role(createRole+" IN ROLE $ADMIN_app", object{"reassign_owned_to": s.admin + "_app"})
 		u, reader := s.user(), s.user()
 		s.run(u, "CREATE TABLE "+s.admin+".invoices(n int)", "GRANT SELECT ON "+s.admin+".invoices TO PUBLIC")
-		s.run(reader, "SET idle_in_transaction_session_timeout = '2min'", "BEGIN", "SELECT n FROM "+s.admin+".invoices")
+		s.run(reader, "BEGIN", "SELECT n FROM "+s.admin+".invoices")
 		s.rejected(s.m.End(u.lease), "holds a required lock")
 		s.lockedOut(u)
 		s.run(reader, "COMMIT")
