@@ -18,6 +18,8 @@ type alone struct {
 	*coretest.Node
 	fsm   *fsm.FSM
 	clock time.Time
+	// running is since when the clock runs; zero means that it stands still.
+	running time.Time
 	// ahead is how far the clock is ahead of those of the machines.
 	ahead time.Duration
 	// before is called ahead of the next commit, to let something else happen first.
@@ -77,7 +79,15 @@ func (n *alone) View(context.Context) (*fsm.State, time.Time, error) {
 	}
 	return n.fsm.State(), n.Now(), nil
 }
-func (n *alone) Now() time.Time            { return n.clock.Add(-state.SetBack(n.fsm.State())) }
+
+func (n *alone) Now() time.Time {
+	now := n.clock.Add(-state.SetBack(n.fsm.State()))
+	if !n.running.IsZero() {
+		now = now.Add(time.Since(n.running))
+	}
+	return now
+}
+
 func (n *alone) Ahead() time.Duration      { return n.ahead - state.SetBack(n.fsm.State()) }
 func (n *alone) IsLeader() bool            { return n.hung == nil && !n.elected }
 func (n *alone) Servers() []cluster.Server { return n.servers }

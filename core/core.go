@@ -194,7 +194,7 @@ func New(cfg Config) *Core {
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, reply.Prefix+"*"), Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: reply.Surplus}}},
 	}
-	c.metrics = []prometheus.Collector{c.durations, c.backups, rotations, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, c.backups, c.intents, rotations, c.Replication}
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()
 	return c

@@ -57,13 +57,9 @@ func (c *call) claim(a *attempt) (claim *intent.Claim, free bool) {
 func (c *call) settle(ctx context.Context) {
 	last := c.committed
 	defer last.claim.Drop()
-	if err := last.claim.Settle(ctx); err != nil && !last.follows {
-		// What was asked for is done here: a lease has ended, say. The rest is the leader's affair.
-		last.results[0].Warnings = append(last.results[0].Warnings,
-			"The target does not answer, or refuses, so what the lease covers is as before there. The cluster keeps trying")
-	} else {
-		last.err = err
-	}
+	var warnings []string
+	warnings, last.err = last.claim.Settle(ctx)
+	last.results[0].Warnings = append(last.results[0].Warnings, warnings...)
 	c.recorded.done = true
 	k, done, err := c.core.use()
 	if err == nil {

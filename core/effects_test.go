@@ -334,9 +334,8 @@ func TestRevocationWithoutTheTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.before = func(string) error { return errors.New("down") }
-	results, _, err := s.core.Do(t.Context(), s.request(engine.Write, "sys/leases/revoke", &conclavev1.LeaseRequest{LeaseId: l.Lease.Id}))
-	if err != nil || len(results[0].Warnings) != 1 {
-		t.Errorf("the lease is revoked with the answer %v, %v", results, err)
+	if _, err := s.do(s.request(engine.Write, "sys/leases/revoke", &conclavev1.LeaseRequest{LeaseId: l.Lease.Id})); !fault.Is(err, fault.Precondition) {
+		t.Errorf("the account exists, and the revocation returns %v", err)
 	}
 	if err := errors.Join(b.has(1), s.hasBelow("core/leases/", 0)); err != nil {
 		t.Error(err)
@@ -417,7 +416,7 @@ func TestTargetThatIsDownRaisesAnAlarm(t *testing.T) {
 		s.node.clock = s.node.clock.Add(2 * time.Hour)
 		stop := s.runJobs()
 		testwait.Eventually(t, func() error {
-			if text := s.node.alarm.Load(); text == nil || !strings.Contains(*text, "fail again and again") {
+			if text := s.node.alarm.Load(); text == nil || !strings.Contains(*text, "keep failing") {
 				return errors.New("there is no alarm")
 			}
 			return nil

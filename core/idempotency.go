@@ -77,7 +77,7 @@ func (c *call) overtakes() bool {
 // remember stores the answer in the transaction that it answers, if another attempt has to find it.
 func (c *call) remember(a *attempt) error {
 	switch {
-	case c.request.IdempotencyKey == "" || a.outcome != answered || a.tx.View.IsNowhere():
+	case c.request.IdempotencyKey == "" || a.outcome != answered || a.tx.View.IsNowhere() || a.err == nil && a.tx.Awaits():
 		return nil
 	case a.err == nil && a.tx.Changed() && (c.request.writes() || a.follows):
 		return c.store(a)

@@ -49,7 +49,7 @@ func TestRevokeByHolder(t *testing.T) {
 
 			revoke := func(in *stage, holder string, want int) {
 				t.Helper()
-				if got := in.op(engine.Write, "sys/leases/revoke-holder/"+holder, "")["lease_count"]; got != float64(want) {
+				if got := in.op(engine.Write, "sys/leases/revoke-holder/"+holder, `{"sync": false}`)["lease_count"]; got != float64(want) {
 					t.Errorf("%s had %v leases, not %d", holder, got, want)
 				}
 			}

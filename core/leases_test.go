@@ -397,7 +397,7 @@ func TestRevokePrefix(t *testing.T) {
 			if _, err := s.give("bank/creds/apple"); err != nil {
 				t.Fatal(fault.Detail(err))
 			}
-			s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds/app", "")
+			s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds/app", `{"sync": false}`)
 			if _, err := s.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, last.Id)); !fault.Is(err, fault.NotFound) {
 				t.Errorf("%d leases: one is renewed after that: %v", n, err)
 			}
@@ -455,7 +455,9 @@ func TestRevokeForce(t *testing.T) {
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	s.op(engine.Write, "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, l.Id))
+	if _, err := s.as("", engine.Write, "sys/leases/revoke/"+l.Id, ""); !fault.Is(err, fault.Precondition) {
+		t.Errorf("the account exists, and the revocation returns %v", err)
+	}
 	if _, err := s.give("bank/creds/app"); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
@@ -528,7 +530,7 @@ func TestRenewalLosesToRevocation(t *testing.T) {
 		for range 60 {
 			last, _ = s.give("bank/creds/app")
 		}
-		s.node.before = func() { s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds", "") }
+		s.node.before = func() { s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds", `{"sync": false}`) }
 		if _, err := s.as("", engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, last.Id)); !fault.Is(err, fault.NotFound) {
 			t.Errorf("a lease is renewed although it was revoked meanwhile: %v", err)
 		}
@@ -564,7 +566,7 @@ func TestHangingRenewalHoldsUpNoOther(t *testing.T) {
 		renew := fmt.Sprintf(`{"lease_id": %q}`, hangs.Id)
 		go func() { _, err := s.as("", engine.Write, "sys/leases/renew", renew); answered <- err }()
 		<-entered
-		s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds", "")
+		s.op(engine.Write, "sys/leases/revoke-prefix/bank/creds", `{"sync": false}`)
 		if err := b.has(2); err != nil { // the job goes on from there
 			t.Error(err)
 		}

@@ -26,6 +26,8 @@ type safe struct {
 	guests map[string]time.Time
 	// jammed fails all changes of a kind.
 	jammed string
+	// rejects makes those failures rejections.
+	rejects bool
 	// pair says that the code before works, too.
 	pair bool
 	// before is called ahead of each change of the code.
@@ -37,6 +39,9 @@ func (d *safe) do(kind string, change func(call *engine.Call, data string)) engi
 		return func(context.Context, engine.Fence) error {
 			d.mu.Lock()
 			defer d.mu.Unlock()
+			if d.jammed == kind && d.rejects {
+				return engine.Reject(fault.New(fault.Precondition, "the safe is jammed"))
+			}
 			if d.jammed == kind {
 				return fault.New(fault.Unavailable, "the safe is jammed")
 			}
@@ -96,6 +101,12 @@ func (d *safe) engine() engine.Engine {
 		Settled: func(call *engine.Call, in *engine.Intent, _ bool) error {
 			if in.Kind == "code" {
 				call.Tx.Put("now", &engine.Record{Value: in.Data})
+				call.Tx.Delete("next")
+			}
+			return nil
+		},
+		Withdrawn: func(call *engine.Call, _ *engine.Intent, certain bool) error {
+			if certain {
 				call.Tx.Delete("next")
 			}
 			return nil

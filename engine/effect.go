@@ -44,9 +44,9 @@ type Lease struct {
 type Target struct {
 	// Name identifies the target within its mount.
 	Name string
-	// Serial marks a change that can collide with other serial changes of the target. They run one
-	// at a time. A change that is stuck loses its turn after a few seconds, and a former leader may
-	// still be running one, so the effect must also survive a collision.
+	// Serial is set for a target whose changes can collide, so they run one at a time. A change
+	// that is stuck loses its turn after a few seconds, and a former leader may still be running
+	// one, so effects must also survive a collision.
 	Serial bool
 }
 

@@ -75,7 +75,7 @@ type Engine struct {
 	// intent.
 	Effects map[string]Effect
 	// Target names the target of an intent, or of the End of a lease. It must also accept those
-	// that earlier releases stored. Nil means that the mount is one target without serial changes.
+	// that earlier releases stored. Nil means that the mount is one target, which is not serial.
 	Target func(in *Intent) Target
 	// Compare is set by engines with Effects. After the state was set back, an operator has to know
 	// how the targets differ from it before changes there go on: credentials that are refused,
@@ -87,6 +87,13 @@ type Engine struct {
 	// core does. While an earlier attempt may be late, core makes the change once more after that,
 	// and calls again; last says that it will not.
 	Settled func(call *Call, in *Intent, last bool) error
+	// Withdrawn notes in the records of the mount that core has given up an intent without a lease:
+	// the target rejected it, an operator forced that, or the mount was removed. Certain says that
+	// the target does not have the new value. Otherwise both values must stay known.
+	Withdrawn func(call *Call, in *Intent, certain bool) error
+	// Renewal returns the present TTL and maximum TTL for the leases of the path in Call.Path, such
+	// as "creds/readonly"; 0 means no setting. An error rejects the renewal.
+	Renewal func(call *Call) (ttl, maxTTL time.Duration, err error)
 	// Due does what Plan has put off until now, named by Call.Path, and plans the next time. It
 	// reads and changes as a route does, and may set Call.Intent.
 	Due func(ctx context.Context, call *Call) error

@@ -37,7 +37,7 @@ stderr 'needs the name of a role'
 # One lease that had ended kept the others from being revoked.
 exec conclave database creds ro
 ! exec bash -c 'conclave lease revoke nope $(conclave lease list database)'
-stdout '^Revoked: 1\.$'
+stdout '^Revoked 1 lease\.$'
 stderr 'nope: lease not found'
 
 # A mistake in a path looked like a success, and one in a mount like a role that is missing.

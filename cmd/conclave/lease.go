@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,21 +17,27 @@ import (
 
 func leaseCommand() *cobra.Command {
 	c := group("lease", "List, renew and revoke leases", leaseList(), leaseLookup(), leaseRenew(), leaseRevoke(),
-		leaseRevokeBelow("revoke-prefix", "Revoke all leases below a path", "They end at once. What many leases cover is taken back in the background."),
-		leaseRevokeBelow("revoke-force", "Forget all leases below a path", "For targets that are gone for good: nobody asks them. What remains there is listed."))
+		leaseRevokeBelow("revoke-prefix", "Revoke all leases below a path", "The command waits until the credentials are gone. If some are not, it fails\nwith the cause, and the cluster keeps trying to revoke them."),
+		leaseRevokeBelow("revoke-force", "Remove all leases below a path without revoking them", "Use this command when a database is permanently gone. It lists the accounts\nthat remain there. For a whole mount, it also withdraws unfinished rotations."))
 	c.Long = `List, renew and revoke leases.
 
-A lease is the promise to take back what an answer has given, such as an account in a database. Its id begins with the path of that answer.`
+Dynamic credentials, such as a database account, have a lease. The cluster
+revokes the credentials when the lease expires. A lease ID starts with the path
+that issued the credentials.`
 	c.Example = `  conclave lease list database
   conclave lease revoke database/creds/readonly/2c9b8f3a61d04e57a1b2c3d4
-  conclave lease revoke-prefix database/creds/readonly     # all that this role has given`
+  conclave lease revoke-prefix database/creds/readonly`
 	return c
 }
 
 func leaseList() *cobra.Command {
 	var most int
 	c := &cobra.Command{
-		Use: "list [PREFIX]", Short: "List the ids of leases", Args: positional("[PREFIX]"),
+		Use: "list [PREFIX]", Short: "List lease IDs", Args: positional("[PREFIX]"),
+		Long: `List lease IDs.
+
+A lease that has expired or was revoked stays listed until its credentials are
+gone. Standard error names these ending leases, with the cause.`,
 		Example: "  conclave lease list\n  conclave lease list database/creds/readonly",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -49,11 +56,46 @@ func leaseList() *cobra.Command {
 				c.PrintErrln("There are no leases.") // other commands take the output as their arguments
 				return nil
 			}
-			return show(c, ids, line(printableLines(ids)))
+			if err := show(c, ids, line(printableLines(ids))); err != nil || len(ids) == 0 {
+				return err
+			}
+			return showEnding(c, cluster, ids)
 		},
 	}
 	c.Flags().IntVar(&most, "limit", 10_000, "list at most this `number`")
 	return c
+}
+
+// showEnding names the listed leases that are ending, on standard error.
+func showEnding(c *cobra.Command, cluster *client.Client, ids []string) error {
+	listed := map[string]bool{}
+	for _, id := range ids {
+		listed[id] = true
+	}
+	for after, more := "", true; more; {
+		output, err := cluster.Call(c.Context(), "read", "sys/leases", map[string]any{"after": after, "limit": 10_000})
+		if errors.Is(err, client.ErrDenied) {
+			c.PrintErrln("Some of these leases may be ending; showing which requires read and sudo on sys/leases.")
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		var page struct {
+			Leases    []remaining `json:"leases"`
+			NextAfter string      `json:"next_after"`
+		}
+		if err := json.Unmarshal(output, &page); err != nil {
+			return err
+		}
+		for _, l := range page.Leases {
+			if listed[l.ID] {
+				c.PrintErrf("%s is ending: %s\n", printable(l.ID), printable(cmp.Or(l.Error, "the revocation is queued")))
+			}
+		}
+		after, more = page.NextAfter, page.NextAfter != ""
+	}
+	return nil
 }
 
 func printableLines(texts []string) string {
@@ -98,7 +140,11 @@ func leasesBelow(c *cobra.Command, cluster *client.Client, folder string, most i
 
 func leaseLookup() *cobra.Command {
 	return &cobra.Command{
-		Use: "lookup ID", Short: "Tell when a lease expires", Args: positional("ID"),
+		Use: "lookup ID", Short: "Show when a lease expires", Args: positional("ID"),
+		Long: `Show when a lease expires.
+
+effective_expire_time also considers the token that holds the lease.
+max_expire_time is the latest time that renewals can reach.`,
 		Example: "  conclave lease lookup database/creds/readonly/2c9b8f3a61d04e57a1b2c3d4",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -124,7 +170,7 @@ type leaseView struct {
 func leaseRenew() *cobra.Command {
 	var increment period
 	c := &cobra.Command{
-		Use: "renew ID", Short: "Let a lease last for another while", Args: positional("ID"),
+		Use: "renew ID", Short: "Renew a lease", Args: positional("ID"),
 		Example: "  conclave lease renew database/creds/readonly/2c9b8f3a61d04e57a1b2c3d4 --increment 2h",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
@@ -141,10 +187,10 @@ func leaseRenew() *cobra.Command {
 			}
 			showWarnings(c, r)
 			l := r.GetLease()
-			return show(c, leaseView{l.GetId(), l.GetTtl(), l.GetTtl(), l.GetRenewable()}, linef("It lasts for %s.", span.String(time.Duration(l.GetTtl())*time.Second)))
+			return show(c, leaseView{l.GetId(), l.GetTtl(), l.GetTtl(), l.GetRenewable()}, linef("Renewed %s. It expires in %s.", printable(l.GetId()), span.String(time.Duration(l.GetTtl())*time.Second)))
 		},
 	}
-	c.Flags().Var(&increment, "increment", "how long from now; as a rule as long as at first")
+	c.Flags().Var(&increment, "increment", "new TTL, counted from now (default: the role's TTL)")
 	return c
 }
 
@@ -152,10 +198,14 @@ func leaseRevoke() *cobra.Command {
 	var below, force bool
 	held := map[string]*bool{"entity": new(bool), "token": new(bool), "certificate": new(bool)}
 	c := &cobra.Command{
-		Use: "revoke ID...", Short: "Take back at once what leases cover", Args: positional("ID..."),
+		Use: "revoke ID...", Short: "Revoke leases", Args: positional("ID..."),
+		Long: `Revoke leases.
+
+The command waits until the credentials are gone. If they are not, it fails with
+the cause, and the cluster keeps trying to revoke them.`,
 		Example: `  conclave lease revoke database/creds/readonly/2c9b8f3a61d04e57a1b2c3d4
-  conclave lease revoke --entity 5d1f0a92c3b84e67a0d9e8f7     # all that this entity and its tokens hold
-  conclave read sys/leases/top                                # who holds the most`,
+  conclave lease revoke --entity 5d1f0a92c3b84e67a0d9e8f7
+  conclave read sys/leases/top     # who holds the most leases`,
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := connect(c)
 			if err != nil {
@@ -164,30 +214,30 @@ func leaseRevoke() *cobra.Command {
 			if (below || force) && len(args) == 1 {
 				return revokeBelow(c, cluster, trimSlash(args[0]), force)
 			} else if below || force {
-				return usage("--prefix and --force take one path")
+				return usage("--prefix and --force take exactly one path")
 			}
 			for kind, wanted := range held {
 				if *wanted && len(args) == 1 {
 					return revokeHeld(c, cluster, kind, args[0])
 				} else if *wanted {
-					return usage("--%s takes one id", kind)
+					return usage("--%s takes exactly one ID", kind)
 				}
 			}
 			return revokeAll(c, cluster, args)
 		},
 	}
-	c.Flags().BoolVar(&below, "prefix", false, "the same as revoke-prefix")
-	c.Flags().BoolVar(&force, "force", false, "the same as revoke-force")
-	c.Flags().BoolVar(held["entity"], "entity", false, "ID is that of an entity: revoke all leases that it and its tokens hold")
-	c.Flags().BoolVar(held["token"], "token", false, "ID is the accessor of a token: revoke all leases that it holds")
-	c.Flags().BoolVar(held["certificate"], "certificate", false, "ID is the serial number of a client certificate: revoke all leases that it holds")
+	c.Flags().BoolVar(&below, "prefix", false, "same as revoke-prefix")
+	c.Flags().BoolVar(&force, "force", false, "same as revoke-force")
+	c.Flags().BoolVar(held["entity"], "entity", false, "ID is an entity ID; revoke the leases of the entity and its tokens")
+	c.Flags().BoolVar(held["token"], "token", false, "ID is a token accessor; revoke the leases of the token")
+	c.Flags().BoolVar(held["certificate"], "certificate", false, "ID is a certificate serial number; revoke the leases of the certificate")
 	c.MarkFlagsMutuallyExclusive("prefix", "entity", "token", "certificate")
 	c.MarkFlagsMutuallyExclusive("force", "entity", "token", "certificate")
 	return withYes(c)
 }
 
 func revokeHeld(c *cobra.Command, cluster *client.Client, kind, id string) error {
-	if err := confirm(c, "All leases that the %s %s holds end, and what they cover is taken back.", kind, printable(id)); err != nil {
+	if err := confirm(c, "This revokes all leases of %s %s, and their credentials.", kind, printable(id)); err != nil {
 		return err
 	}
 	output, err := callWithWarnings(c, cluster, "sys/leases/revoke-holder/"+kind+"/"+id, nil)
@@ -203,7 +253,14 @@ func revokeHeld(c *cobra.Command, cluster *client.Client, kind, id string) error
 	if revoked.Leases == 0 {
 		return show(c, output, linef("The %s %s holds no leases.", kind, printable(id)))
 	}
-	return show(c, output, linef("Revoked: %d.", revoked.Leases))
+	return show(c, output, linef("Revoked %s of %s %s.", leaseCount(int(revoked.Leases)), kind, printable(id)))
+}
+
+func leaseCount(n int) string {
+	if n == 1 {
+		return "1 lease"
+	}
+	return fmt.Sprintf("%d leases", n)
 }
 
 // revokeAll goes on after a lease that cannot be revoked, so that the others do not outlive it.
@@ -212,7 +269,7 @@ func revokeAll(c *cobra.Command, cluster *client.Client, ids []string) error {
 	for _, id := range ids {
 		_, err := callWithWarnings(c, cluster, "sys/leases/revoke", map[string]string{"lease_id": id})
 		if errors.Is(err, client.ErrNotFound) {
-			err = fmt.Errorf("%w; `conclave lease revoke-prefix` revokes all below a path", err)
+			err = fmt.Errorf("%w; to revoke all leases below a path, run `conclave lease revoke-prefix`", err)
 		}
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", printable(id), err))
@@ -223,7 +280,7 @@ func revokeAll(c *cobra.Command, cluster *client.Client, ids []string) error {
 	if len(revoked) == 0 {
 		return errors.Join(failures...)
 	}
-	return errors.Join(append(failures, show(c, map[string]any{"revoked": revoked}, linef("Revoked: %d.", len(revoked))))...)
+	return errors.Join(append(failures, show(c, map[string]any{"revoked": revoked}, linef("Revoked %s.", leaseCount(len(revoked)))))...)
 }
 
 func leaseRevokeBelow(name, short, long string) *cobra.Command {
@@ -250,19 +307,19 @@ func revokeBelow(c *cobra.Command, cluster *client.Client, path string, force bo
 	if !force {
 		// A mistake in the path would look like a success. Who may not list leases is not told.
 		found, unknown := leasesBelow(c, cluster, path+"/", 1)
-		if err := confirm(c, "All leases below %s end, and what they cover is taken back.", printable(path)); err != nil {
+		if err := confirm(c, "This revokes all leases below %s, and their credentials.", printable(path)); err != nil {
 			return err
 		}
 		if _, err := callWithWarnings(c, cluster, "sys/leases/revoke-prefix/"+path, nil); err != nil {
 			return err
 		}
-		text := line("Revoked.")
+		text := linef("Revoked all leases below %s.", printable(path))
 		if unknown == nil && len(found) == 0 {
 			text = linef("There were no leases below %s.", printable(path))
 		}
 		return show(c, map[string]string{"revoked": path}, text)
 	}
-	if err := confirm(c, "All leases below %s are forgotten. What they cover stays at the target.", printable(path)); err != nil {
+	if err := confirm(c, "This removes all leases below %s. Their credentials are not revoked.", printable(path)); err != nil {
 		return err
 	}
 	all, text := []remaining{}, newTable("REMAINS", "LEASE")
@@ -284,7 +341,7 @@ func revokeBelow(c *cobra.Command, cluster *client.Client, path string, force bo
 		all, more = append(all, page.Leases...), page.More
 	}
 	if len(all) == 0 {
-		return show(c, all, line("Nothing remains."))
+		return show(c, all, linef("No leases or rotations were left below %s.", printable(path)))
 	}
 	return show(c, all, text)
 }

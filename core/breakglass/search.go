@@ -15,6 +15,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/readers"
@@ -185,14 +186,18 @@ func (f *search) findLeases(in *space) error {
 	if !f.has(order.Revoke) {
 		return nil
 	}
+	selects := func(prefix, inside string, x *engine.Index) (bool, error) {
+		hit, err := f.hasHolder(x)
+		return hit || !f.scope.NamesCallers() && f.scope.HasSecret(in.View, prefix, inside, nil), err
+	}
 	tx := in.Begin(false)
 	for record, x := range in.Scan(mount.Leases, "") {
 		prefix, inside := splitRecord(record[len(mount.Leases):])
-		hit, err := f.hasHolder(x)
+		hit, err := selects(prefix, inside, x)
 		if err != nil {
 			return err
 		}
-		if !hit && (f.scope.NamesCallers() || !f.scope.HasSecret(in.View, prefix, inside, nil)) {
+		if !hit {
 			continue
 		}
 		r, err := state.Read(tx, record, new(peerv1.LeaseRecord))
@@ -200,6 +205,24 @@ func (f *search) findLeases(in *space) error {
 			return err
 		}
 		f.add(in, kindLease, record, f.Mounts.PathOf(in.View, prefix)+"/"+inside, r.End.GetSubject())
+	}
+	for e, err := range intent.Endings(in.View, "") { // their credentials may still work
+		if err != nil {
+			return err
+		}
+		prefix, _ := splitRecord(e.Intent[len(mount.Intents):])
+		hit, err := selects(prefix, e.Lease, &engine.Index{Owner: e.Holder, Environment: e.Origin})
+		if err != nil {
+			return err
+		}
+		if !hit {
+			continue
+		}
+		r, err := state.Read(tx, e.Intent, new(peerv1.IntentRecord))
+		if err != nil {
+			return err
+		}
+		f.add(in, kindLease, mount.Leases+prefix+e.Lease, f.Mounts.PathOf(in.View, prefix)+"/"+e.Lease, r.Intent.GetSubject())
 	}
 	return nil
 }

@@ -2,8 +2,12 @@ package intent
 
 import (
 	"context"
+	"errors"
+	"slices"
+	"sync"
 
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -60,19 +64,37 @@ func (c *Claim) Drop() {
 	}
 }
 
-// Settle makes the changes that its holder has committed. If one fails, what was to be created is
-// undone, and the leader goes on with the others.
-func (c *Claim) Settle(ctx context.Context) error {
-	for _, place := range c.at {
-		err := c.store.settle(ctx, place, true)
-		if fault.Is(err, fault.Unavailable) || fault.Is(err, fault.Sealed) { // or a caller would repeat what is committed
-			return fault.Wrap(err, fault.Unknown, "%s", errGone.Msg)
-		}
-		if err != nil {
-			return err
-		}
+// Settle makes the changes that its holder has committed, and returns their warnings. A creation
+// that fails is undone, and the leader retries other changes.
+func (c *Claim) Settle(ctx context.Context) ([]string, error) {
+	warnings, errs := make([][]string, len(c.at)), make([]error, len(c.at))
+	var group sync.WaitGroup
+	for i := 1; i < len(c.at); i++ { // a target that is down must not delay the others
+		group.Go(func() {
+			defer func() {
+				if p := recover(); p != nil {
+					errs[i] = fault.Caught(p)
+				}
+			}()
+			warnings[i], errs[i] = c.store.settle(ctx, c.at[i], true)
+		})
 	}
-	return nil
+	warnings[0], errs[0] = c.store.settle(ctx, c.at[0], true)
+	group.Wait()
+	if errors.As(errs[0], new(lagging)) {
+		return []string{errs[0].Error()}, nil
+	}
+	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	if len(errs) == 0 {
+		return slices.Concat(warnings...), nil
+	}
+	switch f := fault.From(errs[0]); {
+	case f.Kind == fault.Unavailable, f.Kind == fault.Sealed: // or a caller would repeat what is committed
+		return nil, fault.Wrap(f, fault.Unknown, "%s", errGone.Msg)
+	case len(c.at) > 1:
+		return nil, fault.Wrap(f, f.Kind, "%d of %d revocations failed; the first error: %s", len(errs), len(c.at), f.Msg)
+	}
+	return nil, errs[0]
 }
 
 // Wait settles an intent that somebody has left behind, or waits for who does.
@@ -80,15 +102,15 @@ func (s *Store) Wait(ctx context.Context, p *Pending) error {
 	if !s.host.Node().IsLeader() {
 		return nil // the leader does
 	}
-	ctx, cancel := context.WithTimeout(ctx, Patience)
+	limit, cancel := context.WithTimeout(ctx, Patience)
 	defer cancel()
 	for {
 		if other := s.claimed(p.At); other != nil {
 			select {
 			case <-other.over:
 				continue
-			case <-ctx.Done():
-				return fault.Wrap(ctx.Err(), fault.Unavailable, "an earlier change at the target is still under way; try again in a moment")
+			case <-limit.Done():
+				return fault.Wrap(limit.Err(), fault.Unavailable, "an earlier change at the target is still in progress; try again in a moment")
 			}
 		}
 		if p.Claimed {
@@ -96,10 +118,11 @@ func (s *Store) Wait(ctx context.Context, p *Pending) error {
 		}
 		if claim := s.Claim(p.At); claim != nil {
 			defer claim.Drop()
-			if err := s.settle(ctx, p.At, p.Wanted); err != errGone {
-				return err
+			_, err := s.settle(ctx, p.At, p.Wanted)
+			if err == errGone || !p.Wanted && engine.IsRejected(err) { // the caller's own change may replace it
+				return nil
 			}
-			return nil
+			return err
 		}
 	}
 }

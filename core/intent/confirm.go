@@ -7,7 +7,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
 // done is a change that is made and not confirmed yet.
@@ -34,24 +33,20 @@ func (s *Store) confirmMany(ctx context.Context, made <-chan *done, settled *ato
 				more = false
 			}
 		}
-		confirmed := len(all)
-		if s.confirmAll(ctx, all) != nil { // somebody else has changed what one of them reads
-			for _, d := range all {
-				err := s.confirm(ctx, d.claim.at[0], d.fence.Index)
-				if err == nil {
-					continue
-				}
-				if confirmed--; ctx.Err() == nil {
-					s.restFor(d.claim.at[0], Patience) // or it would be made again at once, and again
-					s.host.Logger().Warn("a change outside of the cluster is made, and could not be confirmed", "cause", fault.Detail(err))
-				}
-			}
-		}
+		apart := s.confirmAll(ctx, all) != nil // somebody else has changed what one of them reads
 		for _, d := range all {
-			inject.Point("confirmed", d.kind)
+			var err error
+			if apart {
+				err = s.confirm(ctx, d.claim.at[0], d.fence.Index)
+			}
+			if err == nil {
+				s.confirmed(d.claim.at[0], d.step)
+				settled.Add(1)
+			} else if ctx.Err() == nil {
+				s.host.Logger().Warn("a change outside of the cluster was made, but could not be recorded", "cause", fault.Detail(err))
+			}
 			d.claim.Drop()
 		}
-		settled.Add(int64(confirmed))
 	}
 }
 

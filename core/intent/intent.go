@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -18,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/queue"
 )
 
 // Patience is how long one attempt at a change may take.
@@ -35,15 +37,18 @@ type Store struct {
 	host     domain.Host
 	mounts   *mount.Router
 	archives Archives
+	queues   queue.Queues[target]
+	metrics
+	// Withdrawn is called in the transaction that withdraws a rotation.
+	Withdrawn func(tx *state.Tx, mountPrefix, path, why string) error
 
 	mu sync.Mutex
 	// claims are those that somebody settles now.
 	claims map[state.Key]*Claim
 	// fresh are the intents that this leader has committed in its term and not tried yet.
 	fresh map[state.Key]committed
-	// rests are those that are to be tried again.
-	rests map[state.Key]rest
-	lanes lanes
+	// retry asks the job to end the backoff of all changes.
+	retry atomic.Bool
 	wake  chan struct{}
 }
 
@@ -51,20 +56,19 @@ type Store struct {
 func New(host domain.Host, mounts *mount.Router, archives Archives) *Store {
 	return &Store{
 		host: host, mounts: mounts, archives: archives, wake: make(chan struct{}, 1),
-		claims: map[state.Key]*Claim{}, fresh: map[state.Key]committed{}, rests: map[state.Key]rest{}, lanes: lanes{},
+		claims: map[state.Key]*Claim{}, fresh: map[state.Key]committed{}, metrics: newMetrics(),
 	}
 }
 
 // Begin buffers an intent for a mount, and has whoever commits the transaction settle it. It fails
-// with Pending while the subject has another one, or somebody makes an attempt at it. Only that for
-// a renewal gives way: a database that does not take it would keep its account for ever.
+// with Pending while the subject has an intent that it does not replace, or during an attempt.
 func (s *Store) Begin(tx *state.Tx, now time.Time, mountPrefix string, r *peerv1.IntentRecord) error {
 	at := tx.View.Key(pathOf(mountPrefix, r.Intent.Subject))
 	before, err := state.Read(tx, at.Path, new(peerv1.IntentRecord))
 	if err != nil {
 		return err
 	}
-	if before.Intent != nil && before.Renews == "" {
+	if before.Intent != nil && !replaces(r, before) {
 		return &Pending{At: at}
 	}
 	if s.claimed(at) != nil {
@@ -78,9 +82,26 @@ func (s *Store) Begin(tx *state.Tx, now time.Time, mountPrefix string, r *peerv1
 	inject.Point("begun", r.Intent.Kind)
 	r.Late, r.Until = max(before.Late, before.Until), now.Add(Patience).UnixMilli()
 	r.Once = r.Ended != "" && r.Late <= now.UnixMilli()
+	if r.Ended != "" && r.Ended == before.Ended {
+		r.Once, r.Failure, r.Rejected = before.Once, before.Failure, before.Rejected
+	}
+	if before.Answer != "" { // it reports a success that has not happened
+		tx.Delete(before.Answer)
+	}
 	mount.Promise(tx)
 	tx.Settle(at.Path)
-	return state.Write(tx, at.Path, r, 0)
+	return write(tx, at.Path, r)
+}
+
+// replaces reports whether an intent takes the place of the one that its subject has.
+func replaces(r, before *peerv1.IntentRecord) bool {
+	switch {
+	case before.Renews != "": // a database that rejects the renewal would keep the account forever
+		return true
+	case r.Ended != "": // the same revocation, or a creation that only waits to be made once more
+		return r.Ended == before.Ended || before.Lease != "" && before.Answered
+	}
+	return IsRotation(r) && IsRotation(before) && before.Rejected
 }
 
 // pathOf is where the intent for a subject lies, which may hold any text. There is one for each
@@ -126,7 +147,7 @@ func (s *Store) Answer(tx *state.Tx, answer string) (paths []string, err error) 
 				return nil, err
 			}
 		}
-		if err := state.Write(tx, at.Path, r, 0); err != nil {
+		if err := write(tx, at.Path, r); err != nil {
 			return nil, err
 		}
 		paths = append(paths, at.Path)
@@ -167,4 +188,8 @@ func (s *Store) Answered(tx *state.Tx, intents []string, answer string) error {
 // ToPeer is how intents are stored.
 func ToPeer(in *engine.Intent) *peerv1.Intent {
 	return &peerv1.Intent{Kind: in.Kind, Subject: in.Subject, Data: in.Data}
+}
+
+func fromPeer(in *peerv1.Intent) *engine.Intent {
+	return &engine.Intent{Kind: in.GetKind(), Subject: in.GetSubject(), Data: in.GetData()}
 }

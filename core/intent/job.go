@@ -19,16 +19,22 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/queue"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 const (
-	// looks is how often the leader looks for intents that nobody has announced to it, and soonest
-	// the least time between two looks.
+	// The job scans the intents at least once per looks, and at most once per soonest.
 	looks   = 500 * time.Millisecond
 	soonest = 10 * time.Millisecond
 	alarm   = "changes-outside"
+	// alarmAfter is how long a change may fail before the alarm is raised.
+	alarmAfter = 30 * time.Second
 )
+
+// retries is the backoff of a single change. It applies even while other changes of the same target
+// succeed.
+var retries = queue.Pauses{First: 500 * time.Millisecond, Max: 20 * time.Second}
 
 var recordKinds = engine.Declare(engine.RestoreNever, state.IntentsPrefix+"*")
 
@@ -37,275 +43,225 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{Records: recordKinds, Jobs: []cluster.Job{{Name: "intents", Run: s.settleAll}}}
 }
 
-// settleAll settles what calls have left behind, those of former leaders included, until the term
-// ends.
+// Retry ends the backoff of all targets and changes. It has an effect only on the leader.
+func (s *Store) Retry() {
+	s.retry.Store(true)
+	s.queues.Reset()
+}
+
+// job queues the intents that no caller waits for, during one term.
+type job struct {
+	*Store
+	workers sync.WaitGroup
+	made    chan *done
+
+	// known guards entries and their fields.
+	known   sync.Mutex
+	entries map[state.Key]*entry
+	scans   int
+}
+
+// entry is what the job knows about an intent.
+type entry struct {
+	// revision is that of the record which the next fields were read from.
+	revision uint64
+	kind     string
+	target   target
+	change   queue.Change
+	// late is when a change that has succeeded is due again, in Unix milliseconds of cluster time.
+	late int64
+
+	backoff queue.Backoff
+	since   time.Time
+	// cancel is set while the change is in its queue or running.
+	cancel func()
+	// removed is set once the mount is removed.
+	removed bool
+	// scan is the last scan that found the intent.
+	scan int
+}
+
+// settleAll settles what requests have left behind, including those of former leaders, until the
+// term ends.
 func (s *Store) settleAll(ctx context.Context, _ uint64) error {
-	s.begin()
-	defer s.host.Node().Alarm(alarm, "")
-	var group sync.WaitGroup
-	tick := time.NewTimer(sleep.Rounded(looks))
-	defer tick.Stop()
+	s.queues.Reset()
+	j := &job{Store: s, made: make(chan *done, 2*maxConfirmed), entries: map[state.Key]*entry{}}
 	var settled atomic.Int64
-	made := make(chan *done, atOnce*perWorker)
-	confirming := make(chan struct{})
-	go func() {
-		defer close(confirming)
-		s.confirmMany(ctx, made, &settled)
-	}()
+	var confirming sync.WaitGroup
+	confirming.Go(func() { s.confirmMany(ctx, j.made, &settled) })
 	defer func() {
-		group.Wait()
-		close(made)
-		<-confirming
+		j.forget(func(*entry) bool { return true })
+		j.workers.Wait()
+		close(j.made)
+		confirming.Wait()
+		s.publish(backlog{})
 	}()
-	for sleep.For(ctx, soonest) {
+	for pause := soonest; sleep.For(ctx, pause); {
 		if n := settled.Swap(0); n > 0 {
 			if err := s.host.Note("jobs/intents", audit.Field{Name: "settled", Value: strconv.FormatInt(n, 10)}); err != nil {
 				return err
 			}
 		}
-		for of, claims := range s.due() {
-			s.employ(&group, of, claims, func(c *Claim) {
-				if change := s.try(ctx, of, c.at[0]); change != nil {
-					made <- &done{c, change}
-				} else {
-					c.Drop()
-				}
-			})
-		}
+		began := time.Now()
+		_ = domain.Read(s.host, func(root *state.View) error { j.scan(ctx, root); return nil }) // a sealed node has nothing to do
+		pause = min(soonest+10*time.Since(began), looks)
 		select {
 		case <-ctx.Done():
-			return nil
 		case <-s.wake:
-		case <-tick.C:
-			tick.Reset(sleep.Rounded(looks))
-			s.watch()
+		case <-time.After(sleep.Rounded(looks)):
 		}
 	}
 	return nil
 }
 
-// begin forgets what a former term has left, and knows again what was put off before: a new leader
-// does not try all of that at once.
-func (s *Store) begin() {
-	rests := map[state.Key]rest{}
-	if done, err := s.host.Use(); err == nil {
-		defer done()
-		if v, err := s.host.View(); err == nil {
-			for of := range mountsWithIntents(v, s.host.Node().Now()) {
-				in, _ := v.In(of.Namespace)
-				for path := range in.Scan(of.Path, "") {
-					if r, err := state.Read(in.Begin(false), path, new(peerv1.IntentRecord)); err == nil && r.Failure != "" {
-						rests[in.Key(path)] = rest{time.Now().Add(jittered(maxRest)), maxFailed}
-					}
-				}
-			}
-		}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.rests, s.lanes = rests, lanes{}
-	maps.DeleteFunc(s.fresh, func(at state.Key, _ committed) bool { return s.claims[at] == nil })
-}
-
-// mountsWithIntents yields where the intents of mounts are, as far as there are some.
-func mountsWithIntents(root *state.View, now time.Time) func(yield func(state.Key) bool) {
-	return func(yield func(state.Key) bool) {
-		for of := range root.Overdue(now) {
-			if strings.HasPrefix(of.Path, mount.Intents) && !yield(of) {
-				return
-			}
-		}
-	}
-}
-
-// employ has workers of a mount do something with each claim.
-func (s *Store) employ(group *sync.WaitGroup, of state.Key, claims []*Claim, do func(*Claim)) {
-	queue := make(chan *Claim, len(claims))
-	for _, c := range claims {
-		queue <- c
-	}
-	close(queue)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l := s.lanes.of(of)
-	for range min(atOnce-l.workers, len(claims)) {
-		l.workers++
-		group.Go(func() {
-			for c := range queue {
-				do(c)
-			}
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			l.workers--
-		})
-	}
-}
-
-// try makes one attempt, and returns what is to be confirmed, nil if the change is not made.
-func (s *Store) try(ctx context.Context, of, at state.Key) (made *step) {
-	if ctx.Err() != nil {
-		return nil
-	}
-	made, err := s.attempt(ctx, at)
-	s.mu.Lock()
-	now, l, before := time.Now(), s.lanes.of(of), s.rests[at]
-	failed := err != nil && err != errGone && ctx.Err() == nil && before.isOver(now)
-	switch {
-	case failed:
-		s.rests[at] = l.fail(before, now)
-	case err == nil || err == errGone:
-		if before.isOver(now) { // otherwise the change is made once more
-			delete(s.rests, at)
-		}
-		if err == nil && l.succeed() {
-			s.release(of)
-		}
-	}
-	after := s.rests[at]
-	s.mu.Unlock()
-	if failed {
-		s.host.Logger().Warn("a change outside of the cluster is not made yet", "again_in", after.until.Sub(now).Round(time.Millisecond).String(), "cause", fault.Detail(err))
-		if after.failed == maxFailed {
-			s.putOff(ctx, at, err)
-		}
-	}
-	if err != nil {
-		return nil
-	}
-	return made
-}
-
-// release lets what has failed at a mount be tried again now, but for what was tried in vain while
-// others succeeded.
-func (s *Store) release(of state.Key) {
-	for at, r := range s.rests {
-		if at.Namespace == of.Namespace && strings.HasPrefix(at.Path, of.Path) && r.failed > 0 {
-			s.rests[at] = rest{failed: r.failed}
-		}
-	}
-}
-
-// Retry tries everything again now that targets have not done. It is for the leader.
-func (s *Store) Retry() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for at, r := range s.rests {
-		if r.failed > 0 {
-			s.rests[at] = rest{failed: r.failed}
-		}
-	}
-	for _, l := range s.lanes {
-		l.until = time.Time{}
-	}
-}
-
-// attempt makes the change of an intent. An engine that panics would otherwise end one leader after
-// the other.
-func (s *Store) attempt(ctx context.Context, at state.Key) (made *step, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fault.Caught(p)
-		}
-	}()
-	return s.make(ctx, at, false)
-}
-
-func (s *Store) restFor(at state.Key, d time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.rests[at] = rest{until: time.Now().Add(d)}
-}
-
-// putOff notes in an intent why its target does not make the change, for lists and for the next
-// leader.
-func (s *Store) putOff(ctx context.Context, at state.Key, cause error) {
-	var lease string
-	err := s.change(ctx, at, func(tx *state.Tx, r *peerv1.IntentRecord) error {
-		lease, r.Failure = r.Ended, fault.From(cause).Msg
-		return state.Write(tx, at.Path, r, 0)
-	})
-	if err == nil {
-		_ = s.host.Note("jobs/intents", audit.Field{Name: "put_off", Value: lease}) // a log that fails ends the node
-	}
-}
-
-// due claims the intents that nobody settles and whose rest is over, as many for each mount as it
-// has room for.
-func (s *Store) due() map[state.Key][]*Claim {
-	done, err := s.host.Use()
-	if err != nil {
-		return nil
-	}
-	defer done()
-	v, err := s.host.View()
-	if err != nil || hold.Of(v) != nil {
-		return nil
-	}
-	found, now := map[state.Key][]*Claim{}, time.Now()
-	for of := range mountsWithIntents(v, s.host.Node().Now()) {
-		in, _ := v.In(of.Namespace)
-		for _, at := range s.next(in, of, now) {
-			if c := s.Claim(at); c != nil {
-				found[of] = append(found[of], c)
-			}
-		}
-	}
-	return found
-}
-
-// next are the changes of a mount to try now. While its target is down, that is the one that has
-// failed the least: one that can never be made must not hide that the target is back.
-func (s *Store) next(in *state.View, of state.Key, now time.Time) (found []state.Key) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l := s.lanes.of(of)
-	room, down := l.room(now), l.failures >= downAfter
-	if room <= 0 {
-		return nil
-	}
-	for path := range in.Scan(of.Path, "") {
-		at := in.Key(path)
-		r := s.rests[at]
-		switch {
-		case s.claims[at] != nil || !r.isOver(now) && (!down || r.failed == 0):
-		case !down:
-			found = append(found, at)
-		case len(found) == 0 || r.failed < s.rests[found[0]].failed:
-			found = []state.Key{at}
-		}
-		if !down && len(found) == room {
-			break
-		}
-	}
-	return found
-}
-
-// watch forgets the rests of intents that somebody else has settled, and raises an alarm for those
-// that are put off. At a target that is down one change after the other fails, and none often
-// enough for that, so all that wait for it count.
-func (s *Store) watch() {
-	v, err := s.host.View()
-	if err != nil {
+// scan queues the intents that are due, and forgets those that are gone.
+func (j *job) scan(ctx context.Context, root *state.View) {
+	if hold.Of(root) != nil {
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	waiting := 0
-	for at, r := range s.rests {
-		if in, open := v.In(at.Namespace); !open || in.RevisionOf(at.Path) == 0 {
-			delete(s.rests, at)
-		} else if r.failed >= maxFailed {
-			waiting++
+	j.known.Lock()
+	j.scans++
+	now, clusterNow, retry := time.Now(), j.host.Node().Now(), j.retry.Swap(false)
+	count, down := backlog{}, map[target]bool{}
+	for of := range root.Overdue(clusterNow) {
+		if !strings.HasPrefix(of.Path, mount.Intents) {
+			continue
+		}
+		in, _ := root.In(of.Namespace)
+		removed := !j.mounts.Has(in, mountOf(of.Path))
+		for path := range in.Scan(of.Path, "") {
+			at := in.Key(path)
+			e, free := j.entries[at], j.claimed(at) == nil
+			if free {
+				e = j.load(in, at, e)
+			}
+			if e == nil {
+				continue
+			}
+			if retry || removed != e.removed { // the rotations of a removed mount are withdrawn now
+				e.backoff, e.removed = queue.Backoff{}, removed
+			}
+			if free && e.cancel == nil && e.backoff.Ready(now) && e.late <= clusterNow.UnixMilli() {
+				j.enqueue(ctx, at, e)
+			}
+			if _, checked := down[e.target]; !checked {
+				down[e.target] = j.queues.Down(e.target) != nil
+			}
+			e.scan = j.scans
+			count.add(e, down[e.target], now)
 		}
 	}
-	for of, l := range s.lanes {
-		if in, open := v.In(of.Namespace); open && l.failures >= maxFailed {
-			waiting = max(waiting, in.Count(of.Path))
-		}
+	j.known.Unlock()
+	j.forget(func(e *entry) bool { return e.scan != j.scans })
+	j.mu.Lock()
+	maps.DeleteFunc(j.fresh, func(at state.Key, c committed) bool { // removed before the first attempt
+		return j.entries[at] == nil && c.revision < root.Revision().Index && !exists(root, at)
+	})
+	j.mu.Unlock()
+	j.publish(count)
+}
+
+func exists(root *state.View, at state.Key) bool {
+	in, open := root.In(at.Namespace)
+	return open && in.RevisionOf(at.Path) != 0
+}
+
+// load returns the entry of an intent, and reads the record if it has changed.
+func (j *job) load(in *state.View, at state.Key, before *entry) *entry {
+	revision := in.RevisionOf(at.Path)
+	if before != nil && before.revision == revision {
+		return before
 	}
+	r, err := state.Read(in.Begin(false), at.Path, new(peerv1.IntentRecord))
+	if err != nil { // the attempt reports the error
+		r = new(peerv1.IntentRecord)
+	}
+	e := &entry{revision: revision, kind: r.Intent.GetKind(), since: time.Now()}
+	e.target, e.change = j.route(in, at, r, false)
+	if r.Until == 0 {
+		e.late = r.Late
+	}
+	if before != nil && before.cancel != nil {
+		before.cancel()
+	}
+	if before != nil && before.kind == e.kind && e.late == 0 { // the same change, after a failure
+		e.backoff, e.since, e.removed = before.backoff, before.since, before.removed
+	}
+	j.entries[at] = e
+	return e
+}
+
+func (j *job) forget(gone func(*entry) bool) {
+	j.known.Lock()
+	defer j.known.Unlock()
+	maps.DeleteFunc(j.entries, func(_ state.Key, e *entry) bool {
+		if gone(e) && e.cancel != nil {
+			e.cancel()
+		}
+		return gone(e)
+	})
+}
+
+func (j *job) enqueue(ctx context.Context, at state.Key, e *entry) {
+	e.cancel = j.queues.Add(e.target, e.change, func(turn *queue.Turn) {
+		j.workers.Go(func() { j.try(ctx, turn, at, e) })
+	})
+}
+
+// try makes one attempt, unless a caller has claimed the intent in the meantime.
+func (j *job) try(ctx context.Context, turn *queue.Turn, at state.Key, e *entry) {
+	var claim *Claim
+	if v, err := j.host.View(); err == nil && hold.Of(v) == nil && ctx.Err() == nil {
+		claim = j.Claim(at)
+	}
+	var made *step
+	var err error
+	if claim == nil {
+		turn.End(queue.Skipped, nil)
+	} else {
+		made, err = j.attempt(ctx, turn, at, false)
+	}
+	j.known.Lock()
+	if e.cancel = nil; claim != nil { // also after a success, in case it cannot be confirmed
+		e.backoff.Fail(retries, time.Now())
+	}
+	j.known.Unlock()
+	if made != nil {
+		j.made <- &done{claim, made}
+		return
+	}
+	if err != nil && err != errGone && ctx.Err() == nil {
+		j.host.Logger().Warn("a change outside of the cluster failed", "kind", e.kind, "target", e.target.name, "cause", fault.Detail(err))
+	}
+	claim.Drop()
+}
+
+// backlog counts the changes that are not made yet.
+type backlog struct {
+	waiting, failing int
+	// overdue counts the failing changes that are older than alarmAfter.
+	overdue int
+}
+
+func (b *backlog) add(e *entry, down bool, now time.Time) {
+	switch {
+	case e.late != 0:
+	case down || e.change.Class.Retries():
+		if b.failing++; now.Sub(e.since) >= alarmAfter {
+			b.overdue++
+		}
+	default:
+		b.waiting++
+	}
+}
+
+// publish updates the metrics and the alarm.
+func (s *Store) publish(b backlog) {
+	s.changes.WithLabelValues("waiting").Set(float64(b.waiting))
+	s.changes.WithLabelValues("failing").Set(float64(b.failing))
 	text := ""
-	if waiting > 0 {
-		text = fmt.Sprintf("%d changes outside of the cluster, such as accounts to take back, fail again and again: 'conclave database health' tells which servers answer, 'conclave read sys/leases' lists the changes that are put off, with the cause, 'conclave write sys/leases/tidy' tries them now", waiting)
+	if b.overdue > 0 {
+		text = fmt.Sprintf("%d changes outside of the cluster, such as account revocations, keep failing; run `conclave read sys/leases` for the causes, and `conclave write sys/leases/tidy` to retry now", b.overdue)
 	}
 	s.host.Node().Alarm(alarm, text)
 }

@@ -15,104 +15,18 @@ import (
 	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
-// step is one attempt at a change.
-type step struct {
-	change func(context.Context, engine.Fence) error
-	fence  engine.Fence
-	left   time.Duration
-	// creates says that the change can be undone.
-	creates bool
-	kind    string
-}
-
-// errGone says that there is no such intent: another leader has settled it.
-var errGone = fault.New(fault.Unknown, "the leader has changed meanwhile, and what was to be made may have been taken back; try again")
-
-// settle makes the change and commits that it is made. Wanted says that somebody waits for what it
-// creates: without that it is undone.
-func (s *Store) settle(ctx context.Context, at state.Key, wanted bool) error {
-	made, err := s.make(ctx, at, wanted)
-	if err != nil {
-		return err
-	}
-	if err := s.confirm(ctx, at, made.fence.Index); err != nil {
-		return fault.Wrap(err, fault.Unknown, "the change is made, but not recorded yet: read before you repeat it (%s)", fault.From(err).Msg)
-	}
-	inject.Point("confirmed", made.kind)
-	return nil
-}
-
-// make makes the change, and returns what is to be confirmed.
-func (s *Store) make(ctx context.Context, at state.Key, wanted bool) (made *step, err error) {
-	next, err := s.prepare(ctx, at, wanted)
-	if err == errUnsaved {
-		if err = s.save(ctx, at); err == nil {
-			next, err = s.prepare(ctx, at, wanted)
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	limit, cancel := context.WithTimeout(ctx, next.left)
-	defer cancel()
-	inject.Point("prepared", next.kind)
-	if err := next.change(limit, next.fence); err != nil {
-		if next.creates {
-			s.host.Logger().Warn("a change outside of the cluster has failed and is undone", "cause", fault.Detail(err))
-			// Whoever waits may be gone. The record says that it is to be undone, and the job does
-			// the rest.
-			after, cancel := context.WithTimeout(context.WithoutCancel(ctx), Patience)
-			defer cancel()
-			if undone := s.giveUp(after, at, fault.Is(err, fault.AlreadyExists)); undone != nil {
-				return nil, undone
-			}
-			return nil, fault.Wrap(err, fault.Precondition, "nothing was created: %s", reason(err))
-		}
-		return nil, fault.Wrap(err, fault.Unknown, "the change is not made yet, and the cluster keeps trying: %s", reason(err))
-	}
-	inject.Point("changed", next.kind)
-	return next, nil
-}
-
-// reason is what callers hear of an error of the target. One without a kind is for the log alone.
-func reason(err error) string {
-	if f := fault.From(err); f.Kind != fault.Internal {
-		return f.Msg
-	}
-	return "the log of the leader has the cause"
-}
-
-// giveUp commits that what an intent creates is to be undone. If that is somebody else's, only the
-// records go.
-func (s *Store) giveUp(ctx context.Context, at state.Key, theirs bool) error {
-	if theirs {
-		return s.change(ctx, at, func(tx *state.Tx, r *peerv1.IntentRecord) error {
-			undone, err := undo(tx, r)
-			if err != nil {
-				return err
-			}
-			undone.Once = true // and nothing is taken back
-			return s.made(tx, at, undone, tx.View.RevisionOf(at.Path))
-		})
-	}
-	done, err := s.host.Use()
-	if err != nil {
-		return err
-	}
-	defer done()
-	if _, _, err = s.take(ctx, at, false); err == errGone { // there was nothing to take back
-		return nil
-	}
-	return err
-}
-
 // prepare reads what the change needs, with the keys in use.
-func (s *Store) prepare(ctx context.Context, at state.Key, wanted bool) (*step, error) {
+func (s *Store) prepare(ctx context.Context, at state.Key, wanted bool) (next *step, err error) {
 	done, err := s.host.Use()
 	if err != nil {
 		return nil, err
 	}
 	defer done()
+	defer func() { // see step.run
+		if p := recover(); p != nil {
+			next, err = nil, fault.Caught(p)
+		}
+	}()
 	r, fence, err := s.take(ctx, at, wanted)
 	if err != nil {
 		return nil, err
@@ -126,11 +40,11 @@ func (s *Store) prepare(ctx context.Context, at state.Key, wanted bool) (*step, 
 	}
 	m := s.mounts.ByPrefix(v, mountOf(at.Path))
 	if m == nil || m.Engine.Effects[r.Intent.Kind] == nil {
-		return nil, fault.New(fault.Internal, "no engine knows how to make the change %q", r.Intent.Kind)
+		return nil, fault.New(fault.Internal, "no engine can make a change of kind %q", r.Intent.Kind)
 	}
 	now := s.host.Node().Now()
-	next := &step{fence: fence, left: time.UnixMilli(r.Until).Sub(now), creates: creates(r), kind: r.Intent.Kind}
 	call := &engine.Call{Now: now, Options: m.Options, Tx: v.Begin(false).Below(m.Prefix)}
+	next = &step{record: r, fence: fence, left: time.UnixMilli(r.Until).Sub(now), call: call}
 	if lease := cmp.Or(r.Lease, r.Renews); lease != "" {
 		x := v.Index(lease)
 		if x == nil { // it has ended, and so nobody may be told that it goes on
@@ -139,22 +53,29 @@ func (s *Store) prepare(ctx context.Context, at state.Key, wanted bool) (*step, 
 		}
 		call.Expires = time.Unix(x.Expires, 0)
 	}
-	next.change, err = m.Engine.Effects[r.Intent.Kind](call, r.Intent.Data)
-	return next, err
+	change, cause := m.Engine.Effects[r.Intent.Kind](call, r.Intent.Data)
+	if next.change = change; cause != nil { // reported like a failure at the target
+		next.change = func(context.Context, engine.Fence) error { return cause }
+	}
+	return next, nil
 }
 
 // errUnsaved says that no archive has the new values of an intent yet.
-var errUnsaved = fault.New(fault.Unavailable, "an archive of the cluster has to be saved before this change is made")
+var errUnsaved = fault.New(fault.Unavailable, "a snapshot must be saved before this change is made")
 
 // save has an archive saved that knows an intent, and notes that in it.
 func (s *Store) save(ctx context.Context, at state.Key) error {
 	if err := s.archives.Save(ctx); err != nil {
-		return fault.Wrap(err, fault.Unknown, "nothing has changed at the target yet, since no archive of the cluster could be saved before; the cluster keeps trying: %s", reason(err))
+		err = fault.Wrap(err, fault.Unknown, "nothing has changed at the target yet, because no snapshot could be saved first; the cluster keeps trying: %s", reason(err))
+		if v, closed := s.view(at); closed == nil {
+			s.noteFailure(ctx, at, v.RevisionOf(at.Path), err)
+		}
+		return err
 	}
 	return s.change(ctx, at, func(tx *state.Tx, r *peerv1.IntentRecord) error {
 		inject.Point("saved", r.Intent.Kind)
-		r.Backup, r.Until = false, 0
-		return state.Write(tx, at.Path, r, 0)
+		r.Backup, r.Until, r.Failure = false, 0, ""
+		return write(tx, at.Path, r)
 	})
 }
 
@@ -181,14 +102,17 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 	if err != nil {
 		return nil, fence, err
 	}
+	if IsRotation(r) && !s.mounts.Has(v, mountOf(at.Path)) { // nobody could read the new value
+		return nil, fence, cmp.Or(s.withdraw(ctx, at, fence.Index, "the mount was removed", false), error(errGone))
+	}
 	if r.Backup {
 		return nil, fence, errUnsaved
 	}
-	if s.isFresh(at, fence) && (wanted || !creates(r)) && now.Add(Patience/2).UnixMilli() < r.Until {
+	fresh := s.isFresh(at, fence)
+	if fresh && (wanted || !creates(r)) && now.Add(Patience/2).UnixMilli() < r.Until {
 		return r, fence, nil
 	}
 	if late := time.UnixMilli(r.Late); r.Until == 0 && now.Before(late) {
-		s.restFor(at, late.Sub(now))
 		err := fault.New(fault.Unavailable, "an earlier attempt at this change may still take effect; try again in %v", late.Sub(now).Round(time.Second))
 		err.After = late.Sub(now)
 		return nil, fence, err
@@ -198,7 +122,10 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 		_, err = s.commit(ctx, tx)
 		return nil, fence, cmp.Or(err, error(errGone))
 	}
-	r.Late, r.Until = max(r.Late, r.Until), now.Add(Patience).UnixMilli()
+	if !fresh { // a change that only waited for its turn has no earlier attempt
+		r.Late = max(r.Late, r.Until)
+	}
+	r.Until = now.Add(Patience).UnixMilli()
 	if creates(r) && !wanted {
 		if r, err = undo(tx, r); err != nil {
 			return nil, fence, err
@@ -209,7 +136,7 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 			return nil, fence, cmp.Or(err, error(errGone))
 		}
 	}
-	if err = state.Write(tx, at.Path, r, 0); err == nil {
+	if err = write(tx, at.Path, r); err == nil {
 		fence.Index, err = s.commit(ctx, tx)
 	}
 	return r, fence, err
@@ -224,12 +151,16 @@ func undo(tx *state.Tx, r *peerv1.IntentRecord) (*peerv1.IntentRecord, error) {
 	if err != nil {
 		return nil, err
 	}
+	undone := &peerv1.IntentRecord{Intent: lease.End, Until: r.Until, Late: r.Late}
+	if x := tx.View.Index(r.Lease); x != nil {
+		undone.Holder, undone.Origin = x.Owner, x.Environment
+	}
 	tx.Delete(r.Lease)
 	if r.Answer != "" {
 		tx.Delete(r.Answer)
 	}
-	_, ended, _ := strings.Cut(strings.TrimPrefix(r.Lease, mount.Leases), "/")
-	return &peerv1.IntentRecord{Intent: lease.End, Until: r.Until, Late: r.Late, Ended: ended}, nil
+	_, undone.Ended, _ = strings.Cut(strings.TrimPrefix(r.Lease, mount.Leases), "/")
+	return undone, nil
 }
 
 // isFresh reports whether nobody has tried the change yet. Asked once, it is not fresh any more.
@@ -264,12 +195,12 @@ func (s *Store) made(tx *state.Tx, at state.Key, r *peerv1.IntentRecord, revisio
 		tx.Delete(at.Path)
 		return nil
 	}
-	s.restFor(at, left)
 	next := &peerv1.IntentRecord{Intent: r.Intent, Late: r.Late, Renews: r.Renews, Made: last}
 	if !last { // the target needs the end of the lease again, and operators may give it up
 		next.Lease, next.Answered, next.Ended = r.Lease, true, r.Ended
+		next.Holder, next.Origin = r.Holder, r.Origin
 	}
-	return state.Write(tx, at.Path, next, 0)
+	return write(tx, at.Path, next)
 }
 
 // Note lets the engine of a mount note that a change is made, or that it is given up.
@@ -279,7 +210,7 @@ func (s *Store) Note(tx *state.Tx, now time.Time, mountPrefix string, in *peerv1
 		return nil
 	}
 	call := &engine.Call{Now: now, Options: m.Options, Tx: tx.Below(m.Prefix)}
-	return m.Engine.Settled(call, &engine.Intent{Kind: in.GetKind(), Subject: in.GetSubject(), Data: in.GetData()}, last)
+	return m.Engine.Settled(call, fromPeer(in), last)
 }
 
 // change commits a change of an intent and what goes with it.
@@ -298,7 +229,7 @@ func (s *Store) change(ctx context.Context, at state.Key, do func(*state.Tx, *pe
 	return err
 }
 
-var errClosed = fault.New(fault.Sealed, "the namespace was closed meanwhile")
+var errClosed = fault.New(fault.Sealed, "the namespace was sealed during the request")
 
 func (s *Store) commit(ctx context.Context, tx *state.Tx) (revision uint64, err error) {
 	verdict, err := s.host.Node().Propose(ctx, tx.Txn())

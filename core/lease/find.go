@@ -1,12 +1,14 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -15,7 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-var errNone = fault.New(fault.NotFound, "lease not found: it has ended, or was never given")
+var errNone = fault.New(fault.NotFound, "lease not found: it has expired, was revoked, or never existed")
 
 // errOutOfReach reads like errNone, and is for a lease that is or may be there.
 var errOutOfReach = fault.New(fault.NotFound, "%s", errNone.Msg)
@@ -24,12 +26,35 @@ var errOutOfReach = fault.New(fault.NotFound, "%s", errNone.Msg)
 type found struct {
 	tx *state.Tx
 	at string
-	r  *peerv1.LeaseRecord
+	// r is nil for a lease that is ending.
+	r      *peerv1.LeaseRecord
+	ending *intent.Ending
 }
 
 func (f *found) holder() token.Holder {
+	if f.ending != nil {
+		return token.Holder{Name: f.ending.Holder, Origin: f.ending.Origin}
+	}
 	x := f.tx.View.Index(f.at)
 	return token.Holder{Name: x.Owner, Origin: x.Environment}
+}
+
+// findActive is find for a lease that has not ended.
+func (s *Store) findActive(ctx context.Context, call *engine.Call, id string) (*found, error) {
+	f, err := s.find(ctx, call, id)
+	switch {
+	case err != nil:
+		return nil, err
+	case f.ending != nil:
+		cause, err := s.causeOf(f.tx.View, f.ending)
+		if err != nil {
+			return nil, err
+		}
+		return nil, fault.New(fault.NotFound, "lease not found: it is ending, and its credentials are not revoked yet: %s", cmp.Or(cause, queued))
+	case isRevoked(f.tx, f.at) || !s.lasts(f, call.Now):
+		return nil, errNone
+	}
+	return f, nil
 }
 
 // find returns the lease of an id, which begins with the path that gave it: with namespaces below
@@ -48,11 +73,8 @@ func (s *Store) find(ctx context.Context, call *engine.Call, id string) (*found,
 		return nil, err
 	}
 	f := &found{tx: tx}
-	if f.at, err = s.locate(tx.View, id[len(way):]); err != nil {
+	if f.at, f.ending, err = s.locate(tx.View, id[len(way):]); err != nil {
 		return nil, err
-	}
-	if isRevoked(tx, f.at) {
-		return nil, errNone
 	}
 	if now := s.idOf(tx.View, f.at); way != "" || now != id {
 		own, _ := s.tokens.Holder(tx.View, access.CallerOf(ctx))
@@ -60,7 +82,9 @@ func (s *Store) find(ctx context.Context, call *engine.Call, id string) (*found,
 			return nil, errOutOfReach
 		}
 	}
-	f.r, err = state.Read(tx, f.at, new(peerv1.LeaseRecord))
+	if f.ending == nil {
+		f.r, err = state.Read(tx, f.at, new(peerv1.LeaseRecord))
+	}
 	return f, err
 }
 
@@ -99,10 +123,10 @@ func (s *Store) enter(tx *state.Tx, path string) (in *state.Tx, way string, err 
 
 // locate returns the record of a lease. Its mount may be at another path now. The last part of the
 // id is unique, so the rest can be found under one mount alone.
-func (s *Store) locate(v *state.View, id string) (at string, err error) {
+func (s *Store) locate(v *state.View, id string) (at string, ending *intent.Ending, err error) {
 	table, err := s.mounts.Table(v)
 	if err != nil {
-		return "", err
+		return "", nil, err
 	}
 	for i := range min(len(id), mount.MaxPath+1) {
 		if id[i] != '/' {
@@ -110,19 +134,26 @@ func (s *Store) locate(v *state.View, id string) (at string, err error) {
 		}
 		for _, e := range entries(table) {
 			if at = mount.Leases + e.Id + id[i:]; v.RevisionOf(at) != 0 {
-				return at, nil
+				return at, nil, nil
 			}
 		}
 	}
-	return "", errNone
+	for _, e := range entries(table) {
+		for l, err := range intent.Endings(v, e.Id+"/") {
+			if before, ok := strings.CutSuffix(id, l.Lease); err != nil || ok && strings.HasSuffix(before, "/") {
+				return mount.Leases + e.Id + "/" + l.Lease, &l, err
+			}
+		}
+	}
+	return "", nil, errNone
 }
 
 // isElsewhere reports whether another namespace has a lease: an id does not name the namespace that
 // it was asked for in. Callers learn nothing of those above or beside their own.
 func (s *Store) isElsewhere(v *state.View, caller *access.Caller, id string) bool {
 	return v.AnyOther(caller.Namespace, func(in *state.View) bool {
-		at, err := s.locate(in, id)
-		return err == nil && !isRevoked(in.Begin(false), at)
+		_, _, err := s.locate(in, id)
+		return err == nil
 	})
 }
 

@@ -30,6 +30,8 @@ const (
 	busy = 20 * time.Millisecond
 	// maxEnded is about how many bytes the intents have that the job writes at once.
 	maxEnded = 1 << 20
+	// perSearch is how many leases of one mount a search takes, so that other mounts need not wait.
+	perSearch = 1000
 	// stirPause is the least time between two searches of all leases.
 	stirPause = 2 * time.Second
 )
@@ -66,7 +68,7 @@ func (s *Store) endDue(ctx context.Context, _ uint64) error {
 		switch {
 		case ended > 0:
 			pause = busy
-		case f.full || next != state.Holding{}: // a target may be down for long
+		case next != state.Holding{}:
 			pause = min(2*pause, idle)
 		default:
 			pause = idle
@@ -75,14 +77,14 @@ func (s *Store) endDue(ctx context.Context, _ uint64) error {
 	return nil
 }
 
-// search gathers leases that are to end now: of each mount as many as its target can take soon.
+// search gathers leases that are to end now.
 type search struct {
-	intents *intent.Store
-	root    *state.View
-	now     time.Time
-	room    map[state.Key]int
-	leases  []state.Key
-	// full says that some mount has no room for all of its leases.
+	root *state.View
+	now  time.Time
+	// taken counts the leases by mount.
+	taken  map[state.Key]int
+	leases []state.Key
+	// full says that some mount has more leases for the next search.
 	full bool
 	// over are marks whose leases have all ended.
 	over []state.Key
@@ -101,7 +103,7 @@ func (s *Store) search() (f *search, done func()) {
 		done()
 		return nil, nil
 	}
-	return &search{intents: s.intents, root: root, now: s.host.Node().Now(), room: map[state.Key]int{}}, done
+	return &search{root: root, now: s.host.Node().Now(), taken: map[state.Key]int{}}, done
 }
 
 // add returns false if the mount of the lease takes no more.
@@ -111,14 +113,10 @@ func (f *search) add(at state.Key) bool {
 		return false
 	}
 	of := in.Key(mountOf(at.Path))
-	if _, known := f.room[of]; !known {
-		f.room[of] = f.intents.Room(in, of.Path)
-	}
-	if f.room[of] <= 0 {
+	if f.taken[of]++; f.taken[of] > perSearch {
 		f.full = true
 		return false
 	}
-	f.room[of]--
 	f.leases = append(f.leases, at)
 	return true
 }
@@ -225,7 +223,7 @@ func (s *Store) endPiece(ctx context.Context, leases []state.Key) (looked, n int
 		if err != nil {
 			return 0, 0, err
 		}
-		if r.Id == "" || !isRevoked(reader.In(in), at.Path) && s.lasts(&found{reader.In(in), at.Path, r}, f.now) {
+		if r.Id == "" || !isRevoked(reader.In(in), at.Path) && s.lasts(&found{tx: reader.In(in), at: at.Path, r: r}, f.now) {
 			continue // it has ended, or was renewed right after an election
 		}
 		err = s.end(tx.In(in), f.now, at.Path, r)

@@ -53,7 +53,7 @@ func New(host domain.Host, mounts *mount.Router, tokens *token.Store, intents *i
 // named by its path from the root.
 func (s *Store) Follow(tx *state.Tx, m *mount.Mount, call *engine.Call, caller *access.Caller, namespace, path string) (*conclavev1.Lease, error) {
 	if state.FormatOf(tx.View) < 2 {
-		return nil, fault.New(fault.Precondition, "nodes of an earlier version cannot take back what this gives; upgrade all nodes first")
+		return nil, fault.New(fault.Precondition, "nodes of an earlier version cannot revoke leases; upgrade all nodes first")
 	}
 	record := new(peerv1.IntentRecord)
 	var lease *conclavev1.Lease
@@ -62,7 +62,7 @@ func (s *Store) Follow(tx *state.Tx, m *mount.Mount, call *engine.Call, caller *
 			return nil, access.ErrAnonymous
 		}
 		if caller.Token.GetUses() == 1 {
-			return nil, fault.New(fault.Invalid, "the token ends with this call, and what it gives would end at once; use a token with more uses")
+			return nil, fault.New(fault.Invalid, "this request is the token's last use, so its lease would be revoked immediately; use a token with more uses")
 		}
 		if err := s.quotas.CheckLeases(tx, namespace, path); err != nil {
 			return nil, err
@@ -157,11 +157,13 @@ func Name(out proto.Message, asked, path string) {
 	}
 }
 
-// end removes a lease, and begins to take back what it covers.
+// end replaces a lease with the intent that revokes its credentials. The lease is ending until
+// then.
 func (s *Store) end(tx *state.Tx, now time.Time, at string, r *peerv1.LeaseRecord) error {
 	if r.End.GetKind() != "" {
-		ended := strings.TrimPrefix(at, mount.Leases+mountOf(at))
-		if err := s.intents.Begin(tx, now, mountOf(at), &peerv1.IntentRecord{Intent: r.End, Ended: ended}); err != nil {
+		x := tx.View.Index(at)
+		end := &peerv1.IntentRecord{Intent: r.End, Ended: strings.TrimPrefix(at, mount.Leases+mountOf(at)), Holder: x.Owner, Origin: x.Environment}
+		if err := s.intents.Begin(tx, now, mountOf(at), end); err != nil {
 			return err
 		}
 	}

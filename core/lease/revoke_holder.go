@@ -7,7 +7,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/identity"
-	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
@@ -19,44 +18,40 @@ var identities = map[string]string{"entity": identity.EntitiesPrefix, "token": t
 
 // revokeHolder revokes the leases that an identity has in the namespace and those in it. An entity
 // has those of its tokens as well, and a token those of the batch tokens that were made with it.
-func (s *Store) revokeHolder(_ context.Context, call *engine.Call, _ *conclavev1.LeaseRequest) (*conclavev1.LeaseCount, error) {
+func (s *Store) revokeHolder(_ context.Context, call *engine.Call, in *conclavev1.LeaseRequest) (*conclavev1.LeaseCount, error) {
 	kind, id, _ := strings.Cut(call.Path, "/")
 	if identities[kind] == "" || id == "" {
-		return nil, fault.New(fault.Invalid, "name whose leases to revoke: entity/ID, token/ACCESSOR or certificate/SERIAL; 'conclave read sys/leases/top' shows who has some")
+		return nil, fault.New(fault.Invalid, "the path must end with entity/ID, token/ACCESSOR or certificate/SERIAL; run `conclave read sys/leases/top` to see who holds leases")
 	}
 	tx := state.Whole(call.Tx)
-	holders, err := s.holdersOf(tx.View, kind, id)
+	is := s.standsWith(tx.View, kind, id)
+	holders, err := holdersOf(tx.View, is)
 	if err != nil {
 		return nil, err
 	}
-	out, first, counts := new(conclavev1.LeaseCount), []state.Key(nil), map[state.Key]int64{}
+	out, counts := &conclavev1.LeaseCount{Counts: map[string]int64{}}, map[state.Key]int64{}
+	b := &bulk{selects: func(e *endingLease) bool {
+		selected, err := is(e.Holder)
+		return selected || err != nil // a holder that cannot be read must not look revoked
+	}}
 	for _, holder := range holders {
+		b.marks = append(b.marks, ofHolder+holder)
 		eachHeld(tx.View, holder, func(at state.Key) bool {
-			if out.LeaseCount++; out.LeaseCount <= maxAwaited {
-				first = append(first, at)
+			if out.LeaseCount++; len(b.active) <= maxAwaited {
+				b.active = append(b.active, at)
 			}
 			counts[state.Key{Namespace: at.Namespace, Path: mountOf(at.Path)}]++
 			return true
 		})
 	}
-	later := out.LeaseCount > maxAwaited
-	for _, at := range first {
-		if later {
-			break
-		}
-		in, _ := tx.View.In(at.Namespace)
-		err := s.endAt(tx.In(in), call.Now, at.Path)
-		if _, later = err.(*intent.Pending); err != nil && !later {
-			return nil, err
-		}
+	ending, err := s.revokeAll(call, in, b)
+	if err != nil {
+		return nil, err
 	}
-	if later {
-		for _, holder := range holders {
-			tx.Put(state.RevokedPrefix+ofHolder+holder, new(engine.Record))
-		}
-		call.Warn(inBackground)
+	for _, e := range ending {
+		out.LeaseCount++
+		counts[state.Key{Namespace: e.in.Namespace(), Path: e.mount}]++
 	}
-	out.Counts = map[string]int64{}
 	for of, n := range counts {
 		in, _ := tx.View.In(of.Namespace)
 		if m := s.mounts.ByPrefix(in, of.Path); m != nil {
@@ -66,30 +61,41 @@ func (s *Store) revokeHolder(_ context.Context, call *engine.Call, _ *conclavev1
 	return out, nil
 }
 
-// holdersOf returns the holders of leases that stand with an identity.
-func (s *Store) holdersOf(v *state.View, kind, id string) (found []string, err error) {
+// standsWith returns a function that reports whether a holder belongs to an identity.
+func (s *Store) standsWith(v *state.View, kind, id string) func(holder string) (bool, error) {
 	record := identities[kind] + id
+	return func(holder string) (bool, error) {
+		at, _ := state.RecordOf(holder)
+		if at.Path == record || strings.HasPrefix(at.Path, record+"/") { // that of a certificate ends with its fingerprint
+			return true, nil
+		}
+		home, open := v.In(at.Namespace)
+		if kind != "entity" || !open || at.Path == "" {
+			return false, nil
+		}
+		caller, err := s.tokens.Caller(home, at.Path)
+		return caller != nil && caller.Entity != nil && caller.Entity.ID == id, err
+	}
+}
+
+// holdersOf returns the holders of active leases that a function selects.
+func holdersOf(v *state.View, is func(holder string) (bool, error)) (found []string, err error) {
 	for from, more := (state.Holding{}), true; more; {
 		more = false
 		for h := range v.Holdings(from) {
 			from, more = state.Holding{Holder: h.Holder + "\x00"}, true // the next holder
-			at, _ := state.RecordOf(h.Holder)
-			if at.Path == record || strings.HasPrefix(at.Path, record+"/") { // that of a certificate ends with its fingerprint
+			selected, err := is(h.Holder)
+			if err != nil {
+				return nil, err
+			}
+			if selected {
 				found = append(found, h.Holder)
-			} else if home, open := v.In(at.Namespace); kind == "entity" && open && at.Path != "" {
-				caller, err := s.tokens.Caller(home, at.Path)
-				if err != nil {
-					return nil, err
-				}
-				if caller != nil && caller.Entity != nil && caller.Entity.ID == id {
-					found = append(found, h.Holder)
-				}
 			}
 			break
 		}
 	}
 	if len(found) > state.MaxChanged {
-		return nil, fault.New(fault.Exhausted, "more than %d tokens of this entity have leases; delete the entity: its leases end with it", state.MaxChanged)
+		return nil, fault.New(fault.Exhausted, "more than %d tokens of this entity have leases; delete the entity to revoke all of them", state.MaxChanged)
 	}
 	return found, nil
 }

@@ -19,37 +19,32 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// also are the older endpoints that Vault still has for a route.
-func also(patterns ...string) engine.Vault {
-	v := engine.Vault{}
-	for _, p := range patterns {
+// inVault names the older endpoints that Vault still has for a route, and the response when there
+// is no such lease. Vault's clients request new credentials only after a 400, and a revocation of
+// what is gone succeeds.
+func inVault(missing engine.Missing, also ...string) engine.Vault {
+	v := engine.Vault{Missing: missing}
+	for _, p := range also {
 		v.Also = append(v.Also, engine.Spelling{Pattern: p})
 	}
 	return v
 }
 
-// repeatable is also for a revocation, which succeeds if there is nothing to revoke.
-func repeatable(patterns ...string) engine.Vault {
-	v := also(patterns...)
-	v.Missing = engine.Empty
-	return v
-}
-
 func (s *Store) routes() []engine.Route {
 	routes := []engine.Route{
-		engine.Handle(engine.Write, "leases/lookup", "tell what a lease is and when it ends", s.lookup),
-		engine.Handle(engine.Write, "leases/renew/*", "let a lease last longer", s.renew).Freeing().InVault(also("renew", "renew/*")),
-		engine.Handle(engine.Write, "leases/revoke/*", "take back at once what a lease covers", s.revoke).Freeing().InVault(repeatable("revoke", "revoke/*")),
+		engine.Handle(engine.Write, "leases/lookup", "show a lease and when it expires", s.lookup).InVault(inVault(engine.BadRequest)),
+		engine.Handle(engine.Write, "leases/renew/*", "renew a lease", s.renew).Freeing().InVault(inVault(engine.BadRequest, "renew", "renew/*")),
+		engine.Handle(engine.Write, "leases/revoke/*", "revoke a lease, and wait until its credentials are gone", s.revoke).Freeing().InVault(inVault(engine.Empty, "revoke", "revoke/*")),
 	}
 	operate := []engine.Route{
-		engine.Handle(engine.List, "leases/lookup/*", "list the leases on what a path has given", s.list),
-		engine.Handle(engine.Write, "leases/revoke-prefix/*", "take back what all leases below a path cover", s.revokePrefix).Freeing().InVault(repeatable("revoke-prefix/*")),
-		engine.Handle(engine.Write, "leases/revoke-holder/*", "take back what all leases of an entity, token or certificate cover", s.revokeHolder).Freeing(),
-		engine.Handle(engine.Write, "leases/revoke-force/*", "forget the leases below a path, whatever their targets say", s.revokeForce).Freeing().InVault(repeatable("revoke-force/*")),
-		engine.Handle(engine.Write, "leases/tidy", "ask targets again that do not take back what they have given", s.tidy).Freeing(),
-		engine.Handle(engine.Read, "leases/count", "count leases by their mounts", s.count),
+		engine.Handle(engine.List, "leases/lookup/*", "list the leases below a path", s.list),
+		engine.Handle(engine.Write, "leases/revoke-prefix/*", "revoke all leases below a path", s.revokePrefix).Freeing().InVault(inVault(engine.Empty, "revoke-prefix/*")),
+		engine.Handle(engine.Write, "leases/revoke-holder/*", "revoke all leases of an entity, token or certificate", s.revokeHolder).Freeing(),
+		engine.Handle(engine.Write, "leases/revoke-force/*", "remove the leases below a path without revoking their credentials", s.revokeForce).Freeing().InVault(inVault(engine.Empty, "revoke-force/*")),
+		engine.Handle(engine.Write, "leases/tidy", "retry failed revocations and rotations now", s.tidy).Freeing(),
+		engine.Handle(engine.Read, "leases/count", "count leases by mount", s.count).ByLeader(),
 		engine.Handle(engine.Read, "leases/top", "list who holds the most leases", s.top),
-		engine.Handle(engine.Read, "leases", "list leases that have ended while what they cover is still there", s.irrevocable),
+		engine.Handle(engine.Read, "leases", "list ending leases and failing rotations, with the cause", s.irrevocable).ByLeader(),
 	}
 	for i := range operate {
 		operate[i].Sudo = true
@@ -58,7 +53,7 @@ func (s *Store) routes() []engine.Route {
 }
 
 func (s *Store) lookup(ctx context.Context, call *engine.Call, in *conclavev1.LeaseRequest) (*conclavev1.LeaseInfo, error) {
-	f, err := s.find(ctx, call, in.LeaseId)
+	f, err := s.findActive(ctx, call, in.LeaseId)
 	if err != nil {
 		return nil, err
 	}
@@ -67,19 +62,42 @@ func (s *Store) lookup(ctx context.Context, call *engine.Call, in *conclavev1.Le
 		Id: in.LeaseId, IssueTime: timestamppb.New(time.Unix(f.r.Issued, 0)), ExpireTime: timestamppb.New(time.Unix(expires, 0)),
 		Renewable: f.r.Renewable, Ttl: left(expires, call.Now),
 	}
+	latest := expires
+	if _, last, err := s.limits(f, call.Now); err == nil && f.r.Renewable {
+		latest = max(expires, last)
+	}
+	holderEnds, holderLatest, err := s.tokens.HolderEnds(f.tx.View, f.holder())
+	if err != nil {
+		return nil, err
+	}
+	out.EffectiveExpireTime = timestamppb.New(time.Unix(min(expires, holderEnds), 0))
+	out.MaxExpireTime = timestamppb.New(time.Unix(min(latest, holderLatest), 0))
 	if f.r.Renewed != 0 {
 		out.LastRenewal = timestamppb.New(time.Unix(f.r.Renewed, 0))
 	}
 	return out, nil
 }
 
+// list names the active and the ending leases in a folder.
 func (s *Store) list(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
 	tx := state.Whole(call.Tx)
-	m, rest := s.mounts.Of(tx.View, call.Path)
-	if m == nil {
-		return engine.PageOfNames(in, s.listMounts(tx, call.Path)), nil
+	names, err := s.endingNames(tx.View, call.Path)
+	if err != nil {
+		return nil, err
 	}
-	return engine.ListNames(in, engine.Names(tx.Below(mount.Leases+m.Prefix), rest, in.After)), nil
+	if m, rest := s.mounts.Of(tx.View, call.Path); m == nil {
+		names = append(names, s.listMounts(tx, call.Path)...)
+	} else {
+		page := engine.ListNames(in, engine.Names(tx.Below(mount.Leases+m.Prefix), rest, in.After))
+		if len(names) == 0 {
+			return page, nil
+		}
+		if names = append(names, page.Keys...); page.NextAfter != nil { // so that the merged page is not the last
+			names = append(names, *page.NextAfter+"\x00")
+		}
+	}
+	slices.Sort(names)
+	return engine.PageOfNames(in, slices.Compact(names)), nil
 }
 
 // listMounts names what stands directly in a folder of mounts, as far as it has leases.
@@ -93,12 +111,14 @@ func (s *Store) listMounts(tx *state.Tx, folder string) (found []string) {
 			found = append(found, name+"/")
 		}
 	}
-	slices.Sort(found)
-	return slices.Compact(found)
+	return found
 }
 
 // idIn is the id of a lease in the path or in the input. Policies may bound the one in the path.
 func idIn(call *engine.Call, in *conclavev1.LeaseRequest) (string, error) {
+	if in.Prefix != "" {
+		return "", fault.New(fault.Invalid, "prefix is only for revoke-prefix and revoke-force; name one lease in lease_id")
+	}
 	if in.LeaseId != "" && call.Path != "" && in.LeaseId != call.Path {
 		return "", fault.New(fault.Invalid, "the path and lease_id name different leases; leave one of them out")
 	}
@@ -110,25 +130,26 @@ func (s *Store) renew(ctx context.Context, call *engine.Call, in *conclavev1.Lea
 	if err != nil {
 		return nil, err
 	}
-	f, err := s.find(ctx, call, id)
+	f, err := s.findActive(ctx, call, id)
 	if err != nil {
 		return nil, err
 	}
 	switch {
-	case !s.lasts(f, call.Now):
-		return nil, errNone
 	case !f.r.Renewable:
-		return nil, fault.New(fault.Invalid, "lease is not renewable; ask for a new one before it ends")
+		return nil, fault.New(fault.Invalid, "lease is not renewable; request new credentials before it expires")
 	case in.Increment > engine.Century:
-		return nil, fault.New(fault.Invalid, "increment is the number of seconds that the lease shall last")
+		return nil, fault.New(fault.Invalid, "increment is too large; it is the new TTL of the lease in seconds")
 	}
 	holder := f.holder()
 	s.tokens.GuardHolder(f.tx, holder)
-	last := f.r.Issued + int64(f.r.MaxTtl)
-	wanted := endOf(call.Now, time.Duration(cmp.Or(in.Increment, f.r.Ttl))*time.Second)
+	ttl, last, err := s.limits(f, call.Now)
+	if err != nil {
+		return nil, err
+	}
+	wanted := endOf(call.Now, cmp.Or(time.Duration(in.Increment)*time.Second, ttl))
 	expires := min(wanted, last)
 	if expires < wanted {
-		call.Warn("The lease cannot be renewed beyond its maximum TTL, and expires then")
+		call.Warn("The lease cannot be renewed beyond its maximum TTL, so its TTL was capped")
 	}
 	f.r.Renewed = call.Now.Unix()
 	if f.r.Renew != "" {
@@ -141,7 +162,30 @@ func (s *Store) renew(ctx context.Context, call *engine.Call, in *conclavev1.Lea
 	return &conclavev1.Leased{Lease: renewed}, put(f.tx, f.at, f.r, expires, holder)
 }
 
-// revoke waits for the target. If that does not answer, the leader goes on.
+// limits returns the default increment of a renewal, and the latest expiration in Unix seconds. The
+// role and the mount count as they are now, but cannot raise the maximum TTL that the lease was
+// issued with.
+func (s *Store) limits(f *found, now time.Time) (ttl time.Duration, last int64, err error) {
+	m := s.mounts.ByPrefix(f.tx.View, mountOf(f.at))
+	if m == nil {
+		return 0, 0, errNone
+	}
+	var most time.Duration
+	if m.Engine.Renewal != nil {
+		call := &engine.Call{Path: f.r.Path, Now: now, Options: m.Options, Tx: f.tx.Below(m.Prefix)}
+		if ttl, most, err = m.Engine.Renewal(call); err != nil {
+			return 0, 0, err
+		}
+	}
+	issued := time.Duration(f.r.MaxTtl) * time.Second
+	most = shortest(issued, most, m.MaxTTL)
+	if last = f.r.Issued + int64(most/time.Second); most < issued && last <= now.Unix() {
+		return 0, 0, fault.New(fault.Precondition, "the lease is past the max TTL that its role or mount has now, so it cannot be renewed; request new credentials")
+	}
+	return cmp.Or(ttl, time.Duration(f.r.Ttl)*time.Second), last, nil
+}
+
+// revoke waits for the target. If the attempt fails, the request fails, and the leader retries.
 func (s *Store) revoke(ctx context.Context, call *engine.Call, in *conclavev1.LeaseRequest) (*conclavev1.LeaseEmpty, error) {
 	id, err := idIn(call, in)
 	if err != nil {
@@ -156,6 +200,9 @@ func (s *Store) revoke(ctx context.Context, call *engine.Call, in *conclavev1.Le
 	}
 	if err != nil {
 		return nil, err
+	}
+	if f.ending != nil {
+		return new(conclavev1.LeaseEmpty), s.endAgain(f.tx, call.Now, mountOf(f.at), f.ending)
 	}
 	return new(conclavev1.LeaseEmpty), s.end(f.tx, call.Now, f.at, f.r)
 }

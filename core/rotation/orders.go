@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/object"
+	"github.com/conclave-secrets/conclave/internal/queue"
 )
 
 // patience is how long a service has for a step.
@@ -53,6 +54,9 @@ type order struct {
 	value   *conclavev1.Value
 	failure error
 }
+
+// external reports whether the step sends a request to a webhook.
+func (o *order) external() bool { return o != nil && o.webhook != "" && o.failure == nil }
 
 // prepare returns the next step of a secret, nil if nothing can be done now.
 func (s *Store) prepare(at place) (*order, error) {
@@ -162,13 +166,21 @@ func (t *turn) ask(o *order) error {
 
 // carryOut does what is to be done outside of the cluster, and returns the new value if the step
 // makes one.
-func (s *Store) carryOut(ctx context.Context, o *order) (*conclavev1.Value, error) {
-	if o.webhook == "" || o.failure != nil {
+func (s *Store) carryOut(ctx context.Context, o *order, slot *queue.Turn) (*conclavev1.Value, error) {
+	if !o.external() {
 		return o.value, o.failure
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	answer, err := s.webhooks.Call(ctx, o.view, o.webhook, o.key, o.body)
+	switch {
+	case err == nil:
+		slot.End(queue.Done, nil)
+	case isRefusal(err):
+		slot.End(queue.Rejected, err)
+	default:
+		slot.End(queue.Unknown, err)
+	}
 	if err != nil || o.step != stepCreate {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package rotation
 
 import (
 	"context"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/queue"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -25,50 +27,89 @@ const (
 	maxSteps = 32
 )
 
+// stepper is the job that takes rotations through their steps, during one term.
+type stepper struct {
+	*Store
+	workers sync.WaitGroup
+
+	busyMu sync.Mutex
+	// busy are the secrets whose step is running or queued.
+	busy map[place]bool
+	// rests delay steps whose error could not be stored.
+	rests map[place]time.Time
+	// running counts the steps that need no webhook. A webhook's queue limits its own.
+	running int
+
+	// queued cancels the steps that wait for a webhook. Only the job's own goroutine uses it.
+	queued map[place]func()
+}
+
 // proceed takes the rotations that are under way through their steps.
 func (s *Store) proceed(ctx context.Context, _ uint64) error {
-	var mu sync.Mutex
-	// What has ended with an error that is not on record rests for a while.
-	busy, rests := map[place]bool{}, map[place]time.Time{}
-	free := func(at place) bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return !busy[at] && !time.Now().Before(rests[at])
-	}
-	take := func(at place) bool {
-		mu.Lock()
-		defer mu.Unlock()
-		if busy[at] || len(busy) == maxSteps {
-			return false
+	s.rotators.Reset()
+	j := &stepper{Store: s, busy: map[place]bool{}, rests: map[place]time.Time{}, queued: map[place]func(){}}
+	defer func() {
+		for _, cancel := range j.queued {
+			cancel()
 		}
-		busy[at] = true
-		delete(rests, at)
-		return true
-	}
-	var workers sync.WaitGroup
-	defer workers.Wait()
+		j.workers.Wait()
+	}()
 	for pause := steps; sleep.About(ctx, pause); {
-		due := s.planned(free)
+		maps.DeleteFunc(j.queued, func(at place, _ func()) bool { return j.free(at) })
+		due := s.planned(j.free)
 		if pause = steps; len(due) >= maxSteps { // more are waiting
 			pause = steps / 20
 		}
 		for _, p := range due {
-			if !take(p.place) {
-				continue
-			}
-			workers.Go(func() {
-				err := s.step(ctx, p)
-				mu.Lock()
-				defer mu.Unlock()
-				delete(busy, p.place)
-				if err != nil && ctx.Err() == nil {
-					s.warn("a rotation step failed", err)
-					rests[p.place] = time.Now().Add(retry)
-				}
-			})
+			j.begin(ctx, p)
 		}
 	}
 	return nil
+}
+
+func (j *stepper) free(at place) bool {
+	j.busyMu.Lock()
+	defer j.busyMu.Unlock()
+	return !j.busy[at] && !time.Now().Before(j.rests[at])
+}
+
+// begin runs a step, or adds it to the queue of its webhook. The step is prepared again when it
+// runs.
+func (j *stepper) begin(ctx context.Context, p plan) {
+	o, err := j.prepare(p.place)
+	external := err == nil && o.external()
+	j.busyMu.Lock()
+	defer j.busyMu.Unlock()
+	if !external && j.running == maxSteps {
+		return
+	}
+	j.busy[p.place] = true
+	delete(j.rests, p.place)
+	if !external {
+		j.running++
+		j.workers.Go(func() { j.run(ctx, p, nil) })
+		return
+	}
+	change := queue.Change{Class: queue.Background}
+	if o.attempts > 0 {
+		change.Class = queue.Unsettled
+	}
+	j.queued[p.place] = j.rotators.Add(state.Key{Namespace: p.namespace, Path: o.webhook}, change, func(slot *queue.Turn) {
+		j.workers.Go(func() { j.run(ctx, p, slot) })
+	})
+}
+
+func (j *stepper) run(ctx context.Context, p plan, slot *queue.Turn) {
+	err := j.step(ctx, p, slot)
+	j.busyMu.Lock()
+	defer j.busyMu.Unlock()
+	if delete(j.busy, p.place); slot == nil {
+		j.running--
+	}
+	if err != nil && ctx.Err() == nil {
+		j.warn("a rotation step failed", err)
+		j.rests[p.place] = time.Now().Add(retry)
+	}
 }
 
 // plan is a step that is due.
@@ -107,8 +148,12 @@ func (s *Store) planned(free func(place) bool) (found []plan) {
 }
 
 // step does what is next for a secret. A service is asked while nothing is held.
-func (s *Store) step(ctx context.Context, p plan) error {
+func (s *Store) step(ctx context.Context, p plan, slot *queue.Turn) error {
 	order, err := s.prepare(p.place)
+	if slot != nil && (err != nil || !order.external()) {
+		slot.End(queue.Skipped, nil)
+		slot = nil
+	}
 	switch {
 	case fault.Is(err, fault.NotFound):
 		return s.drop(ctx, p)
@@ -118,9 +163,11 @@ func (s *Store) step(ctx context.Context, p plan) error {
 		return s.change(ctx, p.place, (*turn).glance)
 	case order.engine:
 		return s.start(ctx, p.place, order)
+	case order.external() && slot == nil: // the step changed after it was started; the next scan queues it
+		return nil
 	}
 	inject.Point("before", order.step)
-	answer, failure := s.carryOut(ctx, order)
+	answer, failure := s.carryOut(ctx, order, slot)
 	inject.Point("after", order.step)
 	if ctx.Err() != nil {
 		return nil // the next leader asks again
@@ -164,7 +211,7 @@ func (s *Store) drop(ctx context.Context, p plan) error {
 		case tx.View.RevisionOf(name) == 0 || !s.mounts.Has(tx.View, p.mount):
 			tx.Delete(statesPrefix + name)
 		case r.Id != "" && r.Next == p.at.Unix():
-			next := s.host.Node().Now().Add(longest)
+			next := s.host.Node().Now().Add(retries.Max)
 			r.Next = next.Unix()
 			engine.Plan(tx.Below(plansPrefix), next, name)
 			return state.Write(tx, statesPrefix+name, r, 0)

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/queue"
 )
 
 // Store rotates secrets. Make it with New.
@@ -28,6 +29,8 @@ type Store struct {
 	intents  *intent.Store
 	webhooks *webhook.Store
 	readers  *readers.Store
+	// rotators has the queue of each webhook that rotates secrets, by namespace and name.
+	rotators queue.Queues[state.Key]
 
 	// mu guards counts: how many secrets under a policy have each note, as the leader has found
 	// last.
@@ -37,6 +40,7 @@ type Store struct {
 
 // New returns a store.
 func New(host domain.Host, mounts *mount.Router, intents *intent.Store, webhooks *webhook.Store, readers *readers.Store) *Store {
+	intents.Withdrawn = withdrawn
 	return &Store{host: host, mounts: mounts, intents: intents, webhooks: webhooks, readers: readers}
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/queue"
 )
 
 // The steps of a rotation. Each is committed before the next begins, so whoever leads goes on with
@@ -44,9 +44,10 @@ const (
 	// glances is the pause between two looks whether all readers have the new value. What they have
 	// read reaches the record within that time.
 	glances = time.Minute
-	// A step that has failed is tried again after a time that grows from shortest to longest.
-	shortest, longest = 10 * time.Second, time.Hour
 )
+
+// retries is the backoff of a step that has failed, and of a secret whose rotation has failed.
+var retries = queue.Pauses{First: 20 * time.Second, Max: time.Hour}
 
 // turn is a look at a secret whose rotation goes on, in a transaction of its own.
 type turn struct {
@@ -214,14 +215,9 @@ func (t *turn) end(why string) error {
 	}
 	if why != "" {
 		t.r.Former, t.r.Failures = before.Former, before.Failures+1
-		t.r.Next = t.now.Add(pauseAfter(t.r.Failures)).Unix()
+		t.r.Next = t.now.Add(retries.After(int(t.r.Failures))).Unix()
 	}
 	return t.keep()
-}
-
-func pauseAfter(attempts uint32) time.Duration {
-	pause := min(shortest<<min(attempts, 20), longest)
-	return pause + rand.N(pause/5)
 }
 
 // await has the next step wait for a change at a target.
@@ -232,6 +228,12 @@ func (t *turn) await(intent string) error {
 
 // settled ends the rotation once the target has the new value.
 func (t *turn) settled() error {
+	if t.r.Step == stepUndo { // see withdrawn
+		if err := t.tell("rotation.failed", map[string]any{"id": t.r.Id, "step": stepSet, "reason": t.r.Failure}); err != nil {
+			return err
+		}
+		return t.end(t.r.Failure)
+	}
 	if t.tx.View.RevisionOf(t.r.Intent) == 0 && t.r.Attempts > 0 {
 		if err := t.tell("rotation.finished", map[string]any{"id": t.r.Id}); err != nil {
 			return err
@@ -240,6 +242,24 @@ func (t *turn) settled() error {
 	}
 	t.r.Attempts++
 	return t.plan(t.now.Add(min(time.Second<<min(t.r.Attempts, 10), glances)))
+}
+
+// withdrawn fails the rotation that waits for an intent. Without it, the intent's absence would
+// look like a success.
+func withdrawn(tx *state.Tx, mountPrefix, intent, why string) error {
+	reader := tx.View.Begin(false)
+	for path := range tx.View.Scan(statesPrefix+mountPrefix, "") {
+		r, err := state.Read(reader, path, new(peerv1.RotationRecord))
+		if err != nil {
+			return err
+		}
+		if r.Intent == intent {
+			tx.Guard(path)
+			r.Step, r.Failure = stepUndo, why
+			return state.Write(tx, path, r, 0)
+		}
+	}
+	return nil
 }
 
 // isRefusal reports whether a step would fail again.
@@ -274,7 +294,7 @@ func (t *turn) stumble(why error) error {
 	case t.r.Step == stepGrace && refused:
 		return t.retire()
 	}
-	return t.plan(t.now.Add(pauseAfter(t.r.Attempts)))
+	return t.plan(t.now.Add(retries.After(int(t.r.Attempts))))
 }
 
 // take goes on after a step has succeeded. The answer is a value that a service has made.

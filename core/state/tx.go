@@ -29,6 +29,7 @@ type buffer struct {
 	checks []fsm.Guard
 	after  []func(context.Context) error
 	settle []Key
+	awaits bool
 }
 
 // Begin starts a transaction. Without guards it can only read, which is cheaper.
@@ -66,7 +67,9 @@ func (t *Tx) Get(path string) (*engine.Record, bool, error) {
 }
 
 // Reset forgets all changes and effects, but not what was read.
-func (t *Tx) Reset() { t.writes, t.order, t.open, t.after, t.settle = nil, nil, nil, nil, nil }
+func (t *Tx) Reset() {
+	t.writes, t.order, t.open, t.after, t.settle, t.awaits = nil, nil, nil, nil, nil, false
+}
 
 // Guard makes the commit depend on the record being unchanged.
 func (t *Tx) Guard(path string) {
@@ -118,6 +121,16 @@ func (t *Tx) Touched() int { return len(t.guards) + len(t.order) }
 // After asks for an effect that is no change of the state, once the transaction is committed or
 // known to change nothing.
 func (t *Tx) After(effect func(context.Context) error) { t.after = append(t.after, effect) }
+
+// Await is After for a function whose error decides the response. The response is not stored, so a
+// repeated request runs again.
+func (t *Tx) Await(wait func(context.Context) error) {
+	t.After(wait)
+	t.awaits = true
+}
+
+// Awaits reports whether Await was called.
+func (t *Tx) Awaits() bool { return t.awaits }
 
 // HasAfter reports whether there is such an effect.
 func (t *Tx) HasAfter() bool { return len(t.after) > 0 }

@@ -2,6 +2,7 @@ package token
 
 import (
 	"cmp"
+	"math"
 	"strings"
 	"time"
 
@@ -59,6 +60,41 @@ func (s *Store) Holds(v *state.View, h Holder, position uint64, now time.Time) b
 		return false
 	}
 	return h.Origin == "" || !s.ended(home, h.Origin, 0, position)
+}
+
+// HolderEnds returns when a holder or one of its parent tokens expires, without renewals and with
+// as many as possible. Both times are Unix seconds, and math.MaxInt64 means never.
+func (s *Store) HolderEnds(v *state.View, h Holder) (ends, latest int64, err error) {
+	ends, latest = math.MaxInt64, math.MaxInt64
+	at, mark := state.RecordOf(h.Name)
+	home, open := v.In(at.Namespace)
+	if !open || at.Path == "" || mark == state.HolderEntity {
+		return ends, latest, nil
+	}
+	c, err := s.Caller(home, at.Path)
+	if err != nil || c == nil {
+		return ends, latest, err
+	}
+	for _, path := range append([]string{at.Path}, c.Parents...) {
+		in, record := access.Parent(home, path)
+		x := in.Index(record)
+		if x == nil || x.Gone { // a parent that has let its tokens go
+			break
+		}
+		if x.Expires == 0 {
+			continue
+		}
+		owner, err := s.Caller(in, record)
+		if err != nil {
+			return 0, 0, err
+		}
+		last := x.Expires
+		if owner != nil && owner.Token.GetRenewable() {
+			last = cmp.Or(owner.Token.Latest, math.MaxInt64)
+		}
+		ends, latest = min(ends, x.Expires), min(latest, last)
+	}
+	return ends, latest, nil
 }
 
 // GuardHolder makes a write depend on the record of a holder, on the role that they came by, and on

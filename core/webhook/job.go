@@ -200,5 +200,5 @@ func (s *Store) learn(d *delivery, err error) {
 		return
 	}
 	l.fail(d.at, fault.From(err).Msg, time.Now())
-	s.host.Logger().Warn("a webhook did not accept an event", "again_in", time.Until(l.rests[d.at].until).Round(time.Millisecond).String(), "cause", fault.Detail(err))
+	s.host.Logger().Warn("a webhook did not accept an event", "again_in", time.Until(l.rests[d.at].Until).Round(time.Millisecond).String(), "cause", fault.Detail(err))
 }

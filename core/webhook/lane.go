@@ -2,18 +2,17 @@ package webhook
 
 import (
 	"iter"
-	"math/rand/v2"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/queue"
 )
 
-const (
-	// Pauses after failures double from the first to the last.
-	firstRest = time.Second
-	lastRest  = time.Hour
-	// patience is how often an event can fail before others pass it. Until then they arrive in the
-	// order of their time; a single one that the webhook never takes must not keep all others.
-	patience = 5
-)
+// patience is how often an event can fail before others pass it. Until then they arrive in the
+// order of their time; a single one that the webhook never takes must not keep all others.
+const patience = 5
+
+// retries stays within an hour, including its jitter.
+var retries = queue.Pauses{First: 750 * time.Millisecond, Max: 50 * time.Minute}
 
 // lane is what the leader knows of its deliveries to one webhook. The events are named by the paths
 // of their records.
@@ -23,24 +22,18 @@ type lane struct {
 	// failures are those since the last success, and failure says why the last attempt has failed.
 	failures int
 	failure  string
-	rests    map[string]rest
+	rests    map[string]queue.Backoff
 	// lossy says that events were lost since the last success.
 	lossy bool
-}
-
-// rest says when an event is to be tried again.
-type rest struct {
-	until  time.Time
-	failed int
 }
 
 // next returns the event to send now, "" if there is none. They come in the order of their time.
 func (l *lane) next(events iter.Seq[string], now time.Time) string {
 	for at := range events {
 		switch r := l.rests[at]; {
-		case !now.Before(r.until):
+		case r.Ready(now):
 			return at
-		case r.failed < patience:
+		case r.Failures < patience:
 			return ""
 		}
 	}
@@ -51,18 +44,12 @@ func (l *lane) next(events iter.Seq[string], now time.Time) string {
 // whichever event it was.
 func (l *lane) fail(at, why string, now time.Time) {
 	if l.rests == nil {
-		l.rests = map[string]rest{}
+		l.rests = map[string]queue.Backoff{}
 	}
 	l.failures++
-	failed := l.rests[at].failed + 1
-	l.rests[at] = rest{now.Add(pause(max(l.failures, failed))), failed}
+	failed := l.rests[at].Failures + 1
+	l.rests[at] = queue.Backoff{Failures: failed, Until: now.Add(retries.After(max(l.failures, failed)))}
 	l.failure = why
-}
-
-// pause has jitter, so that what has failed together is not tried again together.
-func pause(failures int) time.Duration {
-	d := min(firstRest<<min(failures-1, 20), lastRest)
-	return d/2 + rand.N(d/2)
 }
 
 // succeed follows an event that was taken. If the webhook was down, the others need not rest any
@@ -78,15 +65,15 @@ func (l *lane) succeed(at string) {
 // retry ends all rests.
 func (l *lane) retry() {
 	for at, r := range l.rests {
-		l.rests[at] = rest{failed: r.failed}
+		l.rests[at] = queue.Backoff{Failures: r.Failures}
 	}
 }
 
 // due is when the first event that rests is tried again, the zero time if none does.
 func (l *lane) due() (first time.Time) {
 	for _, r := range l.rests {
-		if first.IsZero() || r.until.Before(first) {
-			first = r.until
+		if first.IsZero() || r.Until.Before(first) {
+			first = r.Until
 		}
 	}
 	return first

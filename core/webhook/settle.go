@@ -108,7 +108,7 @@ func (s *Store) hopeless(d *delivery) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.lanes[d.to]
-	return max(l.failures, l.rests[d.at].failed) >= patience
+	return max(l.failures, l.rests[d.at].Failures) >= patience
 }
 
 // lose removes events that a webhook has not taken, and puts them on record. Until it takes one,

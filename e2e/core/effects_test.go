@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -69,7 +70,9 @@ func (b *bankers) leases() ([]string, error) {
 type given struct {
 	account
 	lease string
-	ended bool
+	// revoked says that a revocation succeeded, and doubtful that one failed: it may have taken
+	// effect or not.
+	revoked, doubtful bool
 }
 
 // TestEffects lets leaders die, or sleep, before, in and after changes of a target that has faults
@@ -89,9 +92,9 @@ func TestEffects(t *testing.T) {
 		switch last := len(all) - 1; {
 		case i%3 == 1:
 			_, err = b.call(ctx, "write", "ledger/rotate/boss", "")
-		case i%3 == 2 && last >= 0 && !all[last].ended:
-			all[last].ended = true // in the end, whatever the caller hears now
+		case i%3 == 2 && last >= 0 && !all[last].revoked:
 			_, err = b.call(ctx, "write", "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, all[last].lease))
+			all[last].revoked, all[last].doubtful = err == nil, err != nil
 		default:
 			var out *conclavev1.CallResponse
 			if out, err = b.call(ctx, "read", "ledger/creds/app", ""); err == nil {
@@ -118,7 +121,10 @@ func TestEffects(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, id := range left {
-		b.must("write", "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, id))
+		// A lease that was ending may be gone by now.
+		if _, err := b.call(t.Context(), "write", "sys/leases/revoke", fmt.Sprintf(`{"lease_id": %q}`, id)); err != nil && !errors.Is(err, client.ErrNotFound) {
+			t.Fatal(err)
+		}
 	}
 	testwait.Within(t, time.Minute, func() error { return b.agree(nil) })
 	harness.Report(t, "the target has exactly what the state says", "%d changes while the target had faults, and %d leaders died or slept in them: the target has exactly what the state says",
@@ -173,8 +179,9 @@ func (b *bankers) agree(all []*given) error {
 		return fmt.Errorf("%d accounts and %d leases", len(accounts), len(leases))
 	}
 	for _, g := range all {
-		if password, there := accounts[g.Name]; there == g.ended || there && password != g.Password {
-			return fmt.Errorf("an account that was given is there: %v, its lease has ended: %v", there, g.ended)
+		password, there := accounts[g.Name]
+		if there != slices.Contains(leases, g.lease) || there && password != g.Password || !g.doubtful && there == g.revoked {
+			return fmt.Errorf("an issued account exists: %v, its lease is listed: %v, it was revoked: %v", there, slices.Contains(leases, g.lease), g.revoked)
 		}
 	}
 	return nil

@@ -52,6 +52,8 @@ func newEngine(drivers []*driver.Driver) engine.Engine {
 		Records:    recordKinds,
 		Compare:    d.compare,
 		Settled:    d.settled,
+		Withdrawn:  withdrawn,
+		Renewal:    renewal,
 		Due:        d.due,
 		Rotation:   d.rotation(),
 		Stale:      stale,

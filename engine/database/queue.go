@@ -2,13 +2,56 @@ package database
 
 import (
 	"strings"
+	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// queueOf gives each connection its own queue. Creations and drops grant and revoke privileges on
-// shared objects, so they can collide.
+// queueOf gives each connection its own queue. It is serial because statements grant and revoke
+// privileges on shared objects.
 func queueOf(in *engine.Intent) engine.Target {
 	connection, _, _ := strings.Cut(in.Subject, "/")
-	return engine.Target{Name: connection, Serial: in.Kind == createAccount || in.Kind == dropAccount}
+	return engine.Target{Name: connection, Serial: true}
+}
+
+// renewal returns the present limits of the role that issued a lease.
+func renewal(call *engine.Call) (ttl, maxTTL time.Duration, err error) {
+	name := strings.TrimPrefix(call.Path, "creds/")
+	r, ok, err := read(call.Tx, rolePath+name, new(conclavev1.DatabaseRole))
+	if err != nil || !ok {
+		return 0, 0, orNone(err, fault.New(fault.Precondition, "the lease cannot be renewed because role %q was deleted; request new credentials from another role", name))
+	}
+	return time.Duration(r.DefaultTtl) * time.Second, time.Duration(r.MaxTtl) * time.Second, nil
+}
+
+// withdrawn forgets the pending password of a rotation that certainly did not happen.
+func withdrawn(call *engine.Call, in *engine.Intent, certain bool) error {
+	c, err := changeOf(in.Data)
+	if err != nil {
+		return err
+	}
+	forgetAccount(call.Tx, c.Connection, c.Username)
+	switch {
+	case !certain:
+		return nil
+	case in.Kind == setRoot:
+		return withdrawnRoot(call, c)
+	}
+	return withdrawnStatic(call, c)
+}
+
+func withdrawnRoot(call *engine.Call, change *peerv1.DatabaseChange) error {
+	c, err := connectionAt(call.Tx, change.Connection)
+	if fault.Is(err, fault.NotFound) {
+		return nil
+	}
+	if err != nil || c.Pending.GetPassword() != change.Password {
+		return err
+	}
+	c.Pending = nil
+	c.save(call.Tx)
+	return nil
 }

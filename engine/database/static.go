@@ -183,15 +183,51 @@ func rotate(ctx context.Context, call *engine.Call, t *target, r *peerv1.Databas
 	if err != nil {
 		return err
 	}
+	_, stored, err := call.Tx.Get(staticPath + call.Path)
+	if err != nil {
+		return err
+	}
+	change := &peerv1.DatabaseChange{
+		Connection: r.Connection, Password: password, StaticRole: call.Path, CreatesRole: !stored, FormerPending: r.Pending, FormerNext: r.Next,
+	}
 	r.Pending = &peerv1.DatabaseLogin{Username: r.Role.Username, Password: password}
 	if other := r.Role.AlternateUsername; other != "" && r.Current.GetUsername() == r.Role.Username {
 		r.Pending.Username = other
 	}
 	planStatic(call, r, p.next(call.Now))
 	keepAccount(call.Tx, r.Connection, r.Pending.Username)
-	call.Intent = intentOf(setPassword, &peerv1.DatabaseChange{
-		Connection: r.Connection, Username: r.Pending.Username, Password: password, StaticRole: call.Path,
-	})
+	change.Username = r.Pending.Username
+	call.Intent = intentOf(setPassword, change)
+	return nil
+}
+
+// retryRejected is when a scheduled rotation that was rejected is tried again, with a new password.
+const retryRejected = 10 * time.Minute
+
+// withdrawnStatic restores a static role to what it was before a rejected rotation.
+func withdrawnStatic(call *engine.Call, c *peerv1.DatabaseChange) error {
+	r, err := staticRole(call.Tx, c.StaticRole)
+	if fault.Is(err, fault.NotFound) {
+		return nil
+	}
+	if err != nil || r.Pending.GetPassword() != c.Password {
+		return err
+	}
+	call.Path = c.StaticRole
+	if c.CreatesRole {
+		unplanStatic(call, r)
+		call.Tx.Delete(staticPath + call.Path)
+		return nil
+	}
+	next := r.Next
+	switch {
+	case c.FormerNext > call.Now.Unix(): // a manual rotation, which must not postpone the scheduled one
+		next = min(next, c.FormerNext)
+	case r.Role.RotationWindow == 0:
+		next = min(next, call.Now.Add(retryRejected).Unix())
+	}
+	r.Pending = c.FormerPending
+	planStatic(call, r, time.Unix(next, 0))
 	return nil
 }
 

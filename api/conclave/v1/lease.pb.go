@@ -144,8 +144,12 @@ type LeaseRequest struct {
 	LeaseId string                 `protobuf:"bytes,1,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
 	// How long it shall last from now, in seconds; 0 means as long as at first. Only for renewals.
 	Increment uint64 `protobuf:"varint,2,opt,name=increment,proto3" json:"increment,omitempty"`
-	// Wait for the target. That is always so.
-	Sync          bool `protobuf:"varint,3,opt,name=sync,proto3" json:"sync,omitempty"`
+	// A revocation waits until the credentials are gone. Given as false, a revocation of more than 50 leases does not wait.
+	Sync bool `protobuf:"varint,3,opt,name=sync,proto3" json:"sync,omitempty"`
+	// Repeats the prefix in the path of revoke-prefix and revoke-force.
+	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// The names of the fields that were given, including empty ones.
+	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,14 +205,32 @@ func (x *LeaseRequest) GetSync() bool {
 	return false
 }
 
+func (x *LeaseRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *LeaseRequest) GetGiven() []string {
+	if x != nil {
+		return x.Given
+	}
+	return nil
+}
+
 type LeaseInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	IssueTime     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=issue_time,json=issueTime,proto3" json:"issue_time,omitempty"`
-	ExpireTime    *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
-	LastRenewal   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last_renewal,json=lastRenewal,proto3" json:"last_renewal,omitempty"`
-	Renewable     bool                   `protobuf:"varint,5,opt,name=renewable,proto3" json:"renewable,omitempty"`
-	Ttl           uint64                 `protobuf:"varint,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	IssueTime   *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=issue_time,json=issueTime,proto3" json:"issue_time,omitempty"`
+	ExpireTime  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
+	LastRenewal *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last_renewal,json=lastRenewal,proto3" json:"last_renewal,omitempty"`
+	Renewable   bool                   `protobuf:"varint,5,opt,name=renewable,proto3" json:"renewable,omitempty"`
+	Ttl         uint64                 `protobuf:"varint,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// When the lease ends if neither it nor its token is renewed.
+	EffectiveExpireTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=effective_expire_time,json=effectiveExpireTime,proto3" json:"effective_expire_time,omitempty"`
+	// When the lease ends at the latest, given its maximum TTL and that of its token.
+	MaxExpireTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=max_expire_time,json=maxExpireTime,proto3" json:"max_expire_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -283,6 +305,20 @@ func (x *LeaseInfo) GetTtl() uint64 {
 		return x.Ttl
 	}
 	return 0
+}
+
+func (x *LeaseInfo) GetEffectiveExpireTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EffectiveExpireTime
+	}
+	return nil
+}
+
+func (x *LeaseInfo) GetMaxExpireTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.MaxExpireTime
+	}
+	return nil
 }
 
 type LeaseEmpty struct {
@@ -393,9 +429,11 @@ func (x *LeasesRequest) GetAfter() string {
 
 // LeaseCount has them by the accessor of their mount.
 type LeaseCount struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LeaseCount    int64                  `protobuf:"varint,1,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
-	Counts        map[string]int64       `protobuf:"bytes,2,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	LeaseCount int64                  `protobuf:"varint,1,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
+	Counts     map[string]int64       `protobuf:"bytes,2,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// How many of the leases are ending. Absent if none is.
+	Ending        *int64 `protobuf:"varint,3,opt,name=ending,proto3,oneof" json:"ending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -444,6 +482,13 @@ func (x *LeaseCount) GetCounts() map[string]int64 {
 	return nil
 }
 
+func (x *LeaseCount) GetEnding() int64 {
+	if x != nil && x.Ending != nil {
+		return *x.Ending
+	}
+	return 0
+}
+
 // LeaseHolders are those who hold the most leases.
 type LeaseHolders struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -489,7 +534,7 @@ func (x *LeaseHolders) GetHolders() []*LeaseHolders_Holder {
 	return nil
 }
 
-// Irrevocable are leases that have ended, while what they cover is still there.
+// Irrevocable lists the leases that are ending, and the rotations that fail.
 type Irrevocable struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	LeaseCount int64                  `protobuf:"varint,1,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
@@ -626,8 +671,10 @@ type Irrevocable_Lease struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	LeaseId string                 `protobuf:"bytes,1,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
 	// What remains at the target, such as the name of an account.
-	Subject       string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
-	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
+	Error   string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// "ending" for a lease, and "rotating" for a rotation. Absent in the response of revoke-force.
+	State         *string `protobuf:"bytes,4,opt,name=state,proto3,oneof" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -683,6 +730,13 @@ func (x *Irrevocable_Lease) GetError() string {
 	return ""
 }
 
+func (x *Irrevocable_Lease) GetState() string {
+	if x != nil && x.State != nil {
+		return *x.State
+	}
+	return ""
+}
+
 var File_conclave_v1_lease_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_lease_proto_rawDesc = "" +
@@ -694,11 +748,13 @@ const file_conclave_v1_lease_proto_rawDesc = "" +
 	"\trenewable\x18\x03 \x01(\bR\trenewable\"`\n" +
 	"\x06Leased\x12(\n" +
 	"\x05lease\x18\x01 \x01(\v2\x12.conclave.v1.LeaseR\x05lease\x12,\n" +
-	"\x06answer\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x06answer\"[\n" +
+	"\x06answer\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x06answer\"\x89\x01\n" +
 	"\fLeaseRequest\x12\x19\n" +
 	"\blease_id\x18\x01 \x01(\tR\aleaseId\x12\x1c\n" +
 	"\tincrement\x18\x02 \x01(\x04R\tincrement\x12\x12\n" +
-	"\x04sync\x18\x03 \x01(\bR\x04sync\"\x82\x02\n" +
+	"\x04sync\x18\x03 \x01(\bR\x04sync\x12\x16\n" +
+	"\x06prefix\x18\x04 \x01(\tR\x06prefix\x12\x14\n" +
+	"\x05given\x18d \x03(\tR\x05given\"\x96\x03\n" +
 	"\tLeaseInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
 	"\n" +
@@ -707,39 +763,45 @@ const file_conclave_v1_lease_proto_rawDesc = "" +
 	"expireTime\x12=\n" +
 	"\flast_renewal\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vlastRenewal\x12\x1c\n" +
 	"\trenewable\x18\x05 \x01(\bR\trenewable\x12\x10\n" +
-	"\x03ttl\x18\x06 \x01(\x04R\x03ttl\"\f\n" +
+	"\x03ttl\x18\x06 \x01(\x04R\x03ttl\x12N\n" +
+	"\x15effective_expire_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x13effectiveExpireTime\x12B\n" +
+	"\x0fmax_expire_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\rmaxExpireTime\"\f\n" +
 	"\n" +
 	"LeaseEmpty\"\x89\x01\n" +
 	"\rLeasesRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x03R\x05limit\x128\n" +
 	"\x18include_child_namespaces\x18\x03 \x01(\bR\x16includeChildNamespaces\x12\x14\n" +
-	"\x05after\x18\x04 \x01(\tR\x05after\"\xa5\x01\n" +
+	"\x05after\x18\x04 \x01(\tR\x05after\"\xcd\x01\n" +
 	"\n" +
 	"LeaseCount\x12\x1f\n" +
 	"\vlease_count\x18\x01 \x01(\x03R\n" +
 	"leaseCount\x12;\n" +
-	"\x06counts\x18\x02 \x03(\v2#.conclave.v1.LeaseCount.CountsEntryR\x06counts\x1a9\n" +
+	"\x06counts\x18\x02 \x03(\v2#.conclave.v1.LeaseCount.CountsEntryR\x06counts\x12\x1b\n" +
+	"\x06ending\x18\x03 \x01(\x03H\x00R\x06ending\x88\x01\x01\x1a9\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x90\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\t\n" +
+	"\a_ending\"\x90\x01\n" +
 	"\fLeaseHolders\x12:\n" +
 	"\aholders\x18\x01 \x03(\v2 .conclave.v1.LeaseHolders.HolderR\aholders\x1aD\n" +
 	"\x06Holder\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
-	"\x06leases\x18\x03 \x01(\x04R\x06leases\"\x8f\x02\n" +
+	"\x06leases\x18\x03 \x01(\x04R\x06leases\"\xb4\x02\n" +
 	"\vIrrevocable\x12\x1f\n" +
 	"\vlease_count\x18\x01 \x01(\x03R\n" +
 	"leaseCount\x126\n" +
 	"\x06leases\x18\x02 \x03(\v2\x1e.conclave.v1.Irrevocable.LeaseR\x06leases\x12\x17\n" +
 	"\x04more\x18\x03 \x01(\bH\x00R\x04more\x88\x01\x01\x12\"\n" +
 	"\n" +
-	"next_after\x18\x04 \x01(\tH\x01R\tnextAfter\x88\x01\x01\x1aR\n" +
+	"next_after\x18\x04 \x01(\tH\x01R\tnextAfter\x88\x01\x01\x1aw\n" +
 	"\x05Lease\x12\x19\n" +
 	"\blease_id\x18\x01 \x01(\tR\aleaseId\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05errorB\a\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x19\n" +
+	"\x05state\x18\x04 \x01(\tH\x00R\x05state\x88\x01\x01B\b\n" +
+	"\x06_stateB\a\n" +
 	"\x05_moreB\r\n" +
 	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
@@ -778,14 +840,16 @@ var file_conclave_v1_lease_proto_depIdxs = []int32{
 	13, // 2: conclave.v1.LeaseInfo.issue_time:type_name -> google.protobuf.Timestamp
 	13, // 3: conclave.v1.LeaseInfo.expire_time:type_name -> google.protobuf.Timestamp
 	13, // 4: conclave.v1.LeaseInfo.last_renewal:type_name -> google.protobuf.Timestamp
-	9,  // 5: conclave.v1.LeaseCount.counts:type_name -> conclave.v1.LeaseCount.CountsEntry
-	10, // 6: conclave.v1.LeaseHolders.holders:type_name -> conclave.v1.LeaseHolders.Holder
-	11, // 7: conclave.v1.Irrevocable.leases:type_name -> conclave.v1.Irrevocable.Lease
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	13, // 5: conclave.v1.LeaseInfo.effective_expire_time:type_name -> google.protobuf.Timestamp
+	13, // 6: conclave.v1.LeaseInfo.max_expire_time:type_name -> google.protobuf.Timestamp
+	9,  // 7: conclave.v1.LeaseCount.counts:type_name -> conclave.v1.LeaseCount.CountsEntry
+	10, // 8: conclave.v1.LeaseHolders.holders:type_name -> conclave.v1.LeaseHolders.Holder
+	11, // 9: conclave.v1.Irrevocable.leases:type_name -> conclave.v1.Irrevocable.Lease
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_lease_proto_init() }
@@ -793,7 +857,9 @@ func file_conclave_v1_lease_proto_init() {
 	if File_conclave_v1_lease_proto != nil {
 		return
 	}
+	file_conclave_v1_lease_proto_msgTypes[6].OneofWrappers = []any{}
 	file_conclave_v1_lease_proto_msgTypes[8].OneofWrappers = []any{}
+	file_conclave_v1_lease_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -244,11 +244,15 @@ type DatabaseChange struct {
 	// Empty for accounts with a certificate.
 	Password string `protobuf:"bytes,3,opt,name=password,proto3" json:"password,omitempty"`
 	// The static role whose account it is.
-	StaticRole string   `protobuf:"bytes,4,opt,name=static_role,json=staticRole,proto3" json:"static_role,omitempty"`
-	Creation   []string `protobuf:"bytes,5,rep,name=creation,proto3" json:"creation,omitempty"`
-	Renewal    []string `protobuf:"bytes,6,rep,name=renewal,proto3" json:"renewal,omitempty"`
-	Revocation []string `protobuf:"bytes,7,rep,name=revocation,proto3" json:"revocation,omitempty"`
-	Rollback   []string `protobuf:"bytes,8,rep,name=rollback,proto3" json:"rollback,omitempty"`
+	StaticRole string `protobuf:"bytes,4,opt,name=static_role,json=staticRole,proto3" json:"static_role,omitempty"`
+	// What a rejected rotation of a static role restores: no role, or its pending password and the time of its next rotation.
+	CreatesRole   bool           `protobuf:"varint,20,opt,name=creates_role,json=createsRole,proto3" json:"creates_role,omitempty"`
+	FormerPending *DatabaseLogin `protobuf:"bytes,21,opt,name=former_pending,json=formerPending,proto3" json:"former_pending,omitempty"`
+	FormerNext    int64          `protobuf:"varint,22,opt,name=former_next,json=formerNext,proto3" json:"former_next,omitempty"`
+	Creation      []string       `protobuf:"bytes,5,rep,name=creation,proto3" json:"creation,omitempty"`
+	Renewal       []string       `protobuf:"bytes,6,rep,name=renewal,proto3" json:"renewal,omitempty"`
+	Revocation    []string       `protobuf:"bytes,7,rep,name=revocation,proto3" json:"revocation,omitempty"`
+	Rollback      []string       `protobuf:"bytes,8,rep,name=rollback,proto3" json:"rollback,omitempty"`
 	// The role that issued the account. Empty in leases of release 0.2.0.
 	Role            string `protobuf:"bytes,9,opt,name=role,proto3" json:"role,omitempty"`
 	ReassignOwnedTo string `protobuf:"bytes,10,opt,name=reassign_owned_to,json=reassignOwnedTo,proto3" json:"reassign_owned_to,omitempty"`
@@ -314,6 +318,27 @@ func (x *DatabaseChange) GetStaticRole() string {
 	return ""
 }
 
+func (x *DatabaseChange) GetCreatesRole() bool {
+	if x != nil {
+		return x.CreatesRole
+	}
+	return false
+}
+
+func (x *DatabaseChange) GetFormerPending() *DatabaseLogin {
+	if x != nil {
+		return x.FormerPending
+	}
+	return nil
+}
+
+func (x *DatabaseChange) GetFormerNext() int64 {
+	if x != nil {
+		return x.FormerNext
+	}
+	return 0
+}
+
 func (x *DatabaseChange) GetCreation() []string {
 	if x != nil {
 		return x.Creation
@@ -377,7 +402,7 @@ const file_peer_v1_database_proto_rawDesc = "" +
 	"\acurrent\x18\x03 \x01(\v2\x16.peer.v1.DatabaseLoginR\acurrent\x120\n" +
 	"\apending\x18\x04 \x01(\v2\x16.peer.v1.DatabaseLoginR\apending\x12\x18\n" +
 	"\arotated\x18\x05 \x01(\x03R\arotated\x12\x12\n" +
-	"\x04next\x18\x06 \x01(\x03R\x04next\"\xbb\x02\n" +
+	"\x04next\x18\x06 \x01(\x03R\x04next\"\xbe\x03\n" +
 	"\x0eDatabaseChange\x12\x1e\n" +
 	"\n" +
 	"connection\x18\x01 \x01(\tR\n" +
@@ -385,7 +410,11 @@ const file_peer_v1_database_proto_rawDesc = "" +
 	"\busername\x18\x02 \x01(\tR\busername\x12\x1a\n" +
 	"\bpassword\x18\x03 \x01(\tR\bpassword\x12\x1f\n" +
 	"\vstatic_role\x18\x04 \x01(\tR\n" +
-	"staticRole\x12\x1a\n" +
+	"staticRole\x12!\n" +
+	"\fcreates_role\x18\x14 \x01(\bR\vcreatesRole\x12=\n" +
+	"\x0eformer_pending\x18\x15 \x01(\v2\x16.peer.v1.DatabaseLoginR\rformerPending\x12\x1f\n" +
+	"\vformer_next\x18\x16 \x01(\x03R\n" +
+	"formerNext\x12\x1a\n" +
 	"\bcreation\x18\x05 \x03(\tR\bcreation\x12\x18\n" +
 	"\arenewal\x18\x06 \x03(\tR\arenewal\x12\x1e\n" +
 	"\n" +
@@ -424,11 +453,12 @@ var file_peer_v1_database_proto_depIdxs = []int32{
 	5, // 3: peer.v1.DatabaseStaticRecord.role:type_name -> conclave.v1.DatabaseStaticRole
 	0, // 4: peer.v1.DatabaseStaticRecord.current:type_name -> peer.v1.DatabaseLogin
 	0, // 5: peer.v1.DatabaseStaticRecord.pending:type_name -> peer.v1.DatabaseLogin
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	0, // 6: peer.v1.DatabaseChange.former_pending:type_name -> peer.v1.DatabaseLogin
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_database_proto_init() }

@@ -931,14 +931,19 @@ type IntentRecord struct {
 	Backup bool `protobuf:"varint,7,opt,name=backup,proto3" json:"backup,omitempty"`
 	// The path of the lease that the change takes back, below the id of its mount.
 	Ended string `protobuf:"bytes,8,opt,name=ended,proto3" json:"ended,omitempty"`
-	// Why the target does not make the change, once that is put off.
+	// Why the last attempt failed.
 	Failure string `protobuf:"bytes,9,opt,name=failure,proto3" json:"failure,omitempty"`
 	// The change is made. The record only keeps the next change of the subject waiting until an earlier attempt cannot come late any more.
 	Made bool `protobuf:"varint,10,opt,name=made,proto3" json:"made,omitempty"`
 	// All attempts at the change are the same, and none at another one can come late: so it is not made once more.
 	Once bool `protobuf:"varint,11,opt,name=once,proto3" json:"once,omitempty"`
 	// The change was made, and its caller has the answer: so it is not undone any more.
-	Answered      bool `protobuf:"varint,12,opt,name=answered,proto3" json:"answered,omitempty"`
+	Answered bool `protobuf:"varint,12,opt,name=answered,proto3" json:"answered,omitempty"`
+	// The target rejected the last attempt.
+	Rejected bool `protobuf:"varint,13,opt,name=rejected,proto3" json:"rejected,omitempty"`
+	// Who held the lease that the change revokes, as in the index of a LeaseRecord.
+	Holder        string `protobuf:"bytes,14,opt,name=holder,proto3" json:"holder,omitempty"`
+	Origin        string `protobuf:"bytes,15,opt,name=origin,proto3" json:"origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1055,6 +1060,27 @@ func (x *IntentRecord) GetAnswered() bool {
 		return x.Answered
 	}
 	return false
+}
+
+func (x *IntentRecord) GetRejected() bool {
+	if x != nil {
+		return x.Rejected
+	}
+	return false
+}
+
+func (x *IntentRecord) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *IntentRecord) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
 }
 
 // LeaseRecord lies below the id of its mount. Its index has the holder as owner, the role that the holder came by as environment, and the end.
@@ -1865,7 +1891,7 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06Intent\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"\xb3\x02\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\"\xff\x02\n" +
 	"\fIntentRecord\x12'\n" +
 	"\x06intent\x18\x01 \x01(\v2\x0f.peer.v1.IntentR\x06intent\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\tR\x05lease\x12\x16\n" +
@@ -1879,7 +1905,10 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x04made\x18\n" +
 	" \x01(\bR\x04made\x12\x12\n" +
 	"\x04once\x18\v \x01(\bR\x04once\x12\x1a\n" +
-	"\banswered\x18\f \x01(\bR\banswered\"\xfd\x01\n" +
+	"\banswered\x18\f \x01(\bR\banswered\x12\x1a\n" +
+	"\brejected\x18\r \x01(\bR\brejected\x12\x16\n" +
+	"\x06holder\x18\x0e \x01(\tR\x06holder\x12\x16\n" +
+	"\x06origin\x18\x0f \x01(\tR\x06origin\"\xfd\x01\n" +
 	"\vLeaseRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
