@@ -16,7 +16,7 @@ import (
 // follow buffers the lease and the intent that a route has asked for, beside its own changes.
 func (c *call) follow(a *attempt, t mount.Target, call *engine.Call, op *Op, out proto.Message) (proto.Message, error) {
 	if len(c.request.Ops) > 1 { // one that fails would leave the others without an answer
-		return nil, fault.New(fault.Invalid, "a batch is for secrets; call %s by itself", op.Path)
+		return nil, fault.New(fault.Invalid, "a batch can contain only secrets; send %s as a separate request", op.Path)
 	}
 	if !a.writes {
 		a.outcome = leaders

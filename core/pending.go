@@ -41,7 +41,7 @@ func (c *call) asks(err error) bool {
 func (c *call) resolve(ctx context.Context) error {
 	pending := c.pending
 	if c.pending, c.waited = nil, c.waited+1; c.waited > maxWaits*len(c.request.Ops) {
-		return fault.New(fault.Unavailable, "the call needs more and more before it can be answered; try again")
+		return fault.New(fault.Unavailable, "the request had to wait for too many other changes; try again")
 	}
 	switch e := pending.(type) {
 	case *engine.Pending:

@@ -397,6 +397,28 @@ func TestRejectedRotation(t *testing.T) {
 	})
 }
 
+// The deletion waited for the rotation, and then destroyed the only copy of the new value.
+func TestDeletedNamespaceWithdrawsRotations(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, d := setUpSafe(t)
+		s.op(engine.Write, "sys/namespaces/team", "")
+		team := s.in("team")
+		team.op(engine.Write, "sys/mounts/safe", `{"type": "safe"}`)
+		d.jammed = "code"
+		if _, err := team.as("", engine.Write, "safe/turn/now", ""); !fault.Is(err, fault.Unknown) {
+			t.Fatal(err)
+		}
+		s.op(engine.Delete, "sys/namespaces/team", "")
+		d.jammed = ""
+		stop := s.runJobs()
+		testwait.Eventually(t, func() error { return s.hasBelow(state.NamespacesPrefix, 0) })
+		if stop(); d.code != "" {
+			t.Error("the rotation was made")
+		}
+	})
+}
+
 // The intent of a withdrawn rotation is gone, like that of a finished one.
 func TestRejectedRotationOfAPolicyFails(t *testing.T) {
 	t.Parallel()

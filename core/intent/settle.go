@@ -102,8 +102,8 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 	if err != nil {
 		return nil, fence, err
 	}
-	if IsRotation(r) && !s.mounts.Has(v, mountOf(at.Path)) { // nobody could read the new value
-		return nil, fence, cmp.Or(s.withdraw(ctx, at, fence.Index, "the mount was removed", false), error(errGone))
+	if IsRotation(r) && (!s.mounts.Has(v, mountOf(at.Path)) || v.Deleting()) { // nobody could read the new value
+		return nil, fence, cmp.Or(s.withdraw(ctx, at, fence.Index, "the mount or its namespace was deleted", false), error(errGone))
 	}
 	if r.Backup {
 		return nil, fence, errUnsaved

@@ -68,7 +68,7 @@ func (s *Store) Follow(tx *state.Tx, m *mount.Mount, call *engine.Call, caller *
 			return nil, err
 		}
 		if call.Intent != nil && l.End.Subject != call.Intent.Subject {
-			return nil, fault.New(fault.Internal, "a lease has to end what the intent of its call creates")
+			return nil, fault.New(fault.Internal, "a lease must revoke what the intent of its request creates")
 		}
 		var err error
 		if lease, record.Lease, err = s.grant(tx, m, call, caller, path); err != nil {

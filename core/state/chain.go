@@ -95,6 +95,23 @@ func (v *View) Path() (string, error) {
 	return "", fault.New(fault.NotFound, "the namespace was deleted during the request")
 }
 
+// Deleting reports whether the view's namespace, or one above it, is being deleted.
+func (v *View) Deleting() bool {
+	above, inside := v.Above()
+	if !inside {
+		return false
+	}
+	for path, x := range above.Scan(NamespacesPrefix, "") {
+		if x.Expires == 0 { // only a namespace that is ending expires
+			continue
+		}
+		if r, err := Read(above.Begin(false), path, new(peerv1.NamespaceRecord)); err == nil && r.Id == v.Namespace() && r.Ending == Deleting {
+			return true
+		}
+	}
+	return above.Deleting()
+}
+
 // View is the namespace of the request. Without one that serves it is empty, and refuses what an
 // empty one refuses, so that others than its callers do not learn the difference.
 func (c *Chain) View() *View {

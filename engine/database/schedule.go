@@ -26,14 +26,14 @@ func planOf(r *conclavev1.DatabaseStaticRole) (*plan, error) {
 	p := &plan{period: time.Duration(r.RotationPeriod) * time.Second, window: time.Duration(r.RotationWindow) * time.Second}
 	switch {
 	case (r.RotationPeriod == 0) == (r.RotationSchedule == ""):
-		return nil, fault.New(fault.Invalid, "a static role has either a rotation_period, such as 24h, or a rotation_schedule, such as '0 3 * * SAT'")
+		return nil, fault.New(fault.Invalid, "a static role requires either rotation_period, such as 24h, or rotation_schedule, such as '0 3 * * SAT'")
 	case r.RotationSchedule == "":
 		if p.period < minPeriod || r.RotationPeriod > engine.Century || r.RotationWindow != 0 {
-			return nil, fault.New(fault.Invalid, "rotation_period is at least %v, and rotation_window is for a rotation_schedule", minPeriod)
+			return nil, fault.New(fault.Invalid, "rotation_period must be at least %v, and rotation_window requires rotation_schedule", minPeriod)
 		}
 		return p, nil
 	case r.RotationWindow != 0 && p.window < minWindow || r.RotationWindow > engine.Century:
-		return nil, fault.New(fault.Invalid, "rotation_window is at least %v", minWindow)
+		return nil, fault.New(fault.Invalid, "rotation_window must be at least %v", minWindow)
 	}
 	var err error
 	if p.times, err = schedule.Parse(r.RotationSchedule); err != nil {

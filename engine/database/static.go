@@ -16,7 +16,7 @@ import (
 )
 
 func noStaticRole(name string) error {
-	return fault.New(fault.NotFound, "there is no static role %q; 'conclave database static-role' lists those there are", name)
+	return fault.New(fault.NotFound, "there is no static role %q; run 'conclave database static-role' to list static roles", name)
 }
 
 func staticRole(tx engine.Tx, name string) (*peerv1.DatabaseStaticRecord, error) {
@@ -66,7 +66,7 @@ func (d *databases) writeStatic(ctx context.Context, call *engine.Call, in *conc
 		r.Role.RotationSchedule, r.Role.RotationWindow = "", in.RotationWindow
 	}
 	if !isNew && (before.Username != r.Role.Username || before.DbName != r.Role.DbName || before.AlternateUsername != r.Role.AlternateUsername) {
-		return nil, fault.New(fault.Invalid, "the account of a static role stays; make another role for another account")
+		return nil, fault.New(fault.Invalid, "username, alternate_username and db_name of a static role cannot be changed; create another role")
 	}
 	p, err := checkStatic(call, r.Role)
 	if err != nil {
@@ -90,7 +90,7 @@ func (d *databases) writeStatic(ctx context.Context, call *engine.Call, in *conc
 			return has(x, r.Role.Username) || has(x, r.Role.AlternateUsername)
 		})
 		if err != nil || other != "" {
-			return nil, orNone(err, fault.New(fault.Invalid, "the static role %s changes the password of this account already", other))
+			return nil, orNone(err, fault.New(fault.Invalid, "the static role %s already rotates the password of this account", other))
 		}
 	}
 	if isNew || in.Password != "" {
@@ -115,9 +115,9 @@ func checkStatic(call *engine.Call, r *conclavev1.DatabaseStaticRole) (*plan, er
 	}
 	switch {
 	case r.CredentialType != byPassword:
-		return nil, fault.New(fault.Invalid, "the credential_type of a static role is %s", byPassword)
+		return nil, fault.New(fault.Invalid, "credential_type of a static role must be %s", byPassword)
 	case r.Username == "" || r.Username == r.AlternateUsername || len(r.Username)+len(r.AlternateUsername) > maxUsername:
-		return nil, fault.New(fault.Invalid, "username names an account of the database, and alternate_username perhaps another one")
+		return nil, fault.New(fault.Invalid, "username must name a database account, and the optional alternate_username a different one")
 	}
 	if err := checkCredential(call, r.CredentialType, r.CredentialConfig); err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func (t *target) hasAccounts(ctx context.Context, call *engine.Call, r *conclave
 			}
 			for _, name := range []string{r.Username, r.AlternateUsername} {
 				if name != "" && !slices.Contains(all, name) {
-					return fault.New(fault.Invalid, "the database has no account of the name in username or alternate_username; create it there first")
+					return fault.New(fault.Invalid, "the account in username or alternate_username does not exist in the database; create it first")
 				}
 			}
 			if password == "" {
@@ -151,13 +151,13 @@ func (t *target) hasAccounts(ctx context.Context, call *engine.Call, r *conclave
 			}
 			err = server.Login(ctx, &driver.Account{Name: r.Username, Password: password})
 			if fault.Is(err, fault.Unauthenticated) {
-				err = fault.New(fault.Invalid, "the database refuses this password for the account in username; correct it, or leave it out to have a new one made")
+				err = fault.New(fault.Invalid, "the database rejects this password for the account in username; correct it, or omit it to generate a new one")
 			}
 			return err
 		})
 	})
 	if err == nil && has(r, t.Current.Username) {
-		err = fault.New(fault.Invalid, "the connection logs in with this account: 'conclave database rotate-root' changes its password")
+		err = fault.New(fault.Invalid, "the connection logs in with this account; use 'conclave database rotate-root' to rotate its password")
 	}
 	return err
 }
@@ -328,7 +328,7 @@ func staticCredentials(_ context.Context, call *engine.Call, _ *conclavev1.Datab
 		now = r.Pending
 	}
 	if now == nil {
-		return nil, fault.New(fault.Precondition, "nobody has told the present password; 'conclave database rotate %s' makes a new one", call.Path)
+		return nil, fault.New(fault.Precondition, "the current password is not known; run 'conclave database rotate %s' to set a new one", call.Path)
 	}
 	out := &conclavev1.DatabaseStaticCredentials{
 		Username: now.Username, Password: now.Password, Ttl: uint64(max(r.Next-call.Now.Unix(), 0)),

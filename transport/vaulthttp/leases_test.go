@@ -40,7 +40,7 @@ func TestLeasesOverHTTP(t *testing.T) {
 			if status, a := call("revoke"); status != http.StatusNoContent {
 				t.Errorf("%srevoke: %d %v", spelling, status, a)
 			}
-			if status, a := call("renew"); status != http.StatusNotFound {
+			if status, a := call("renew"); status != http.StatusBadRequest {
 				t.Errorf("%srenew after that: %d %v", spelling, status, a)
 			}
 		}
