@@ -2,6 +2,7 @@ package database
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -82,8 +83,8 @@ func (d *databases) setRoot(call *engine.Call, data []byte) (func(context.Contex
 		}
 		inject.Point("set", setRoot)
 		fresh, err := t.dialAs(ctx, &peerv1.DatabaseLogin{Username: c.Username, Password: c.Password}, 0)
-		if err != nil {
-			return fault.Wrap(err, fault.Precondition, "the database does not take the new password of the connection")
+		if err != nil { // never a rejection, because the database has the new password
+			return fault.Wrap(errors.New(fault.Detail(err)), fault.Precondition, "the database does not take the new password of the connection")
 		}
 		fresh.Close()
 		return nil
