@@ -145,6 +145,13 @@ var postgreSQLCases = map[string]func(*site){
 		}
 		requests.Wait()
 	},
+	"an application holds the advisory lock": func(s *site) {
+		s.role(createRole+`; GRANT USAGE ON SCHEMA $ADMIN TO "{{name}}"`, nil)
+		holder, u := s.user(), s.user()
+		s.run(holder, "SELECT pg_advisory_lock(7165066905520862821)")
+		s.dropRole(u)
+		s.dropRole(holder)
+	},
 	"names inside a longer string": func(s *site) {
 		s.m.From.Caller = "o'a b--c"
 		s.put("roles/billing-ro", object{"db_name": "db", "default_ttl": "1h", "creation_statements": createRole + `; COMMENT ON ROLE "{{name}}" IS 'lease of {{name}}'`})

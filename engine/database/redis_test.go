@@ -91,6 +91,17 @@ func TestRedisReplicaRejectsTheConnection(t *testing.T) {
 	s.lockedOut(before)
 }
 
+func TestRedisPrimaryCannotSave(t *testing.T) {
+	t.Parallel()
+	s, replica := withReplica(t)
+	u := s.user()
+	open := s.login(replica, u)
+	s.exec("ACL SETUSER $ADMIN -acl|save")
+	s.rejected(s.m.End(u.lease), "lacks a permission")
+	s.lockedOut(u)
+	s.lockedOutOf(replica, u, open)
+}
+
 // After rotate-root and a restart, the cluster was locked out.
 func TestRedisWithoutACLFile(t *testing.T) {
 	t.Parallel()

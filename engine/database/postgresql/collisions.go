@@ -26,22 +26,32 @@ var takeTurn = []string{"SET LOCAL lock_timeout = '2s'", "SELECT pg_advisory_xac
 // The numbers of attempts. Each wait for a lock also stalls the queries that queue behind it.
 const collisionAttempts, lockAttempts = 8, 3
 
-// apply runs setup and statements as one transaction, and retries it after a collision. Errors
-// count the statements only.
+// apply runs setup and statements as one transaction, and retries it after a collision. Errors count
+// the statements only.
 func apply(ctx context.Context, c *pgconn.PgConn, setup, statements []string, after ...string) error {
-	var turn []string
-	if slices.ContainsFunc(slices.Concat(setup, statements), changesPrivileges.MatchString) {
-		turn = takeTurn
-	}
-	for attempt := 1; ; attempt++ {
-		err := transaction(ctx, c, slices.Concat(turn, setup, statements), after...)
+	run := func(first []string) error {
+		err := transaction(ctx, c, slices.Concat(first, setup, statements), after...)
 		if f, ok := errors.AsType[*failed](err); ok {
-			if f.statement >= 0 && f.statement < len(turn) && declined(err) {
-				turn = nil // any user can hold the lock, and must not block accounts that way
-				continue
-			}
-			f.statement -= len(turn) + len(setup)
+			f.statement -= len(first) + len(setup)
 		}
+		return err
+	}
+	if !slices.ContainsFunc(slices.Concat(setup, statements), changesPrivileges.MatchString) {
+		return retry(ctx, func() error { return run(nil) })
+	}
+	return retry(ctx, func() error {
+		err := run(takeTurn)
+		if f, ok := errors.AsType[*failed](err); ok && f.statement < -len(setup) && declined(err) {
+			return run(nil) // any user can hold the lock, and must not block accounts that way
+		}
+		return err
+	})
+}
+
+// retry repeats a transaction that has collided with another one.
+func retry(ctx context.Context, do func() error) error {
+	for attempt := 1; ; attempt++ {
+		err := do()
 		if !collided(err) || attempt >= collisionAttempts || code(err) == lockTimedOut && attempt >= lockAttempts {
 			return err
 		}

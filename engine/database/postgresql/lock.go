@@ -83,7 +83,7 @@ func join(ctx context.Context, c *pgconn.PgConn, name string) error {
 	if version(c) >= 16 {
 		grant += " WITH INHERIT TRUE"
 	}
-	err := transaction(ctx, c, []string{lockTimeout, grant})
+	err := retry(ctx, func() error { return transaction(ctx, c, []string{lockTimeout, grant}) })
 	if code(err) != circularGrant {
 		return err
 	}
@@ -95,5 +95,5 @@ func join(ctx context.Context, c *pgconn.PgConn, name string) error {
 	for _, row := range rows {
 		all = append(all, "REVOKE "+row[0]+" FROM "+who) // regrole quotes the name
 	}
-	return transaction(ctx, c, append(all, grant))
+	return retry(ctx, func() error { return transaction(ctx, c, append(all, grant)) })
 }

@@ -61,7 +61,7 @@ func (s *server) Remove(ctx context.Context, name string, st *driver.Statements)
 			return explain(err, "cannot close the sessions of the account: ")
 		}
 		if kept, err = s.remove(ctx, c, name, st, statements); kept != "" {
-			return explain(transaction(ctx, c, []string{lockTimeout, noLoginFor(name)}), "") // Lock did not wait for the disk
+			return explain(apply(ctx, c, []string{lockTimeout}, []string{noLoginFor(name)}), "") // Lock did not wait for the disk
 		}
 		return err
 	})

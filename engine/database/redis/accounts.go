@@ -170,13 +170,18 @@ func (s *server) Remove(ctx context.Context, name string, _ *driver.Statements) 
 		return unread
 	}
 	holding := l.holding(name)
+	var unsaved error // must not keep the replicas from deleting the account
 	others, err := s.each(ctx, holding, func(ctx context.Context, c *redis.Client) error {
 		if err := c.Do(ctx, "ACL", "DELUSER", name).Err(); err != nil {
 			return err
 		}
-		return save(ctx, c)
+		err := save(ctx, c)
+		if c.Options().Addr == s.address {
+			unsaved, err = explain(err), nil
+		}
+		return err
 	})
-	if err = cmp.Or(err, unread); err != nil {
+	if err = cmp.Or(err, unsaved, unread); err != nil {
 		return err
 	}
 	if err := s.forget(ctx, l, others, name); err != nil {
