@@ -26,8 +26,8 @@ var takeTurn = []string{"SET LOCAL lock_timeout = '2s'", "SELECT pg_advisory_xac
 // The numbers of attempts. Each wait for a lock also stalls the queries that queue behind it.
 const collisionAttempts, lockAttempts = 8, 3
 
-// apply runs setup and statements as one transaction, and retries it after a collision. Errors count
-// the statements only.
+// apply runs setup and statements as one transaction, and retries it after a collision. Errors
+// count the statements only.
 func apply(ctx context.Context, c *pgconn.PgConn, setup, statements []string, after ...string) error {
 	run := func(first []string) error {
 		err := transaction(ctx, c, slices.Concat(first, setup, statements), after...)

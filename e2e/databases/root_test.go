@@ -1,0 +1,61 @@
+//go:build accept && linux
+
+package databases
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// A follower forwards the rotation and saves the snapshot, and the leader has the alarm.
+func TestRotateRootWithoutASchedule(t *testing.T) {
+	t.Parallel()
+	redis := dbtest.Redis(t)
+	c := harness.Start(t, harness.Options{})
+	k := c.Client()
+	write(t, k, "sys/mounts/database", map[string]string{"type": "database"})
+	write(t, k, "database/config/cache", map[string]any{"plugin_name": "redis", "host": redis.Host, "port": redis.Port, "username": redis.User, "password": redis.Password})
+	follower := c.Others(c.Leader())[0]
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, follower.HTTP()+"/v1/database/rotate-root/cache", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header.Set("X-Vault-Token", c.RootToken)
+	response, err := harness.HTTPS(t, string(c.Config().CA)).Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if body, _ := io.ReadAll(response.Body); response.StatusCode != http.StatusOK || !strings.Contains(string(body), "snapshot save") {
+		t.Fatalf("%s: %s", response.Status, body)
+	}
+	if _, err := redis.Login(redis.User, redis.Password); err == nil {
+		t.Error("the former password still works")
+	}
+	alarm := func(want bool) error {
+		leader := c.Client(c.Leader())
+		defer leader.Close()
+		status, err := leader.Sys().Status(t.Context(), new(conclavev1.StatusRequest))
+		if all := strings.Join(status.GetAlarms(), "\n"); err == nil && strings.Contains(all, "no snapshot holds") != want {
+			err = fmt.Errorf("the alarms are %q", all)
+		}
+		return err
+	}
+	testwait.Eventually(t, func() error { return alarm(true) })
+	stream, err := c.Client(follower).Sys().SaveSnapshot(t.Context(), new(conclavev1.SaveSnapshotRequest))
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if err != io.EOF {
+		t.Fatal(err)
+	}
+	testwait.Eventually(t, func() error { return alarm(false) })
+}
