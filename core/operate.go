@@ -169,7 +169,7 @@ func (c *call) handle(ctx context.Context, a *attempt, t mount.Target, call *eng
 func (c *call) engineCall(a *attempt, t mount.Target) *engine.Call {
 	call := &engine.Call{Path: t.Rest, Now: a.now, Options: t.Mount.Options, Tx: a.tx.Below(t.Mount.Prefix), Answers: &c.answers}
 	call.Caller, call.Passwords, call.Options.Tenant = c.identity.Display(), password.In(a.tx), a.tx.View.Namespace() != ""
-	call.VaultAPI = strings.HasPrefix(c.request.Edge, "http")
+	call.VaultAPI = c.request.overVaultAPI()
 	if t.Route.Anonymous || t.Mount.BuiltIn {
 		call.Certificates = c.request.certificates()
 		if at, err := netip.ParseAddrPort(c.request.Remote); err == nil {

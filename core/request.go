@@ -132,6 +132,9 @@ func (op *Op) asJSON() (text []byte, login, ok bool) {
 	return nil, false, false
 }
 
+// overVaultAPI reports whether the request came over Vault's HTTP API.
+func (r *Request) overVaultAPI() bool { return strings.HasPrefix(r.Edge, "http") }
+
 // fits reports whether a route takes the input of an operation.
 func (op *Op) fits(r *engine.Route) bool {
 	if _, login, ok := op.asJSON(); ok {

@@ -3,6 +3,7 @@ package core
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"sync"
@@ -333,7 +334,7 @@ func (c *Core) gather(ctx context.Context, r *Request, in *conclavev1.UnsealRequ
 	share := secret.Copy(in.Share)
 	defer share.Wipe()
 	progress, root, err := ceremony.Add(share)
-	if err != nil {
+	if repeated := errors.Is(err, seal.ErrRepeated) && r.overVaultAPI(); err != nil && !repeated { // scripts send each share to each node
 		return nil, err
 	}
 	out.Sealed, out.Progress, out.Nonce = root == nil, uint32(progress), ceremony.Nonce()

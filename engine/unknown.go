@@ -83,7 +83,7 @@ func (k *knower) object(in proto.Message, text []byte) ([]byte, error) {
 }
 
 // inPath are Vault's names for what stands in a path. Some clients send that as fields, too.
-var inPath = []string{"mount_point", "name", "path", "path_prefix", "role_name", "username"}
+var inPath = []string{"alias_identifier", "mount_point", "name", "path", "path_prefix", "role_name", "urlalgorithm", "urlbytes", "username"}
 
 func ignorable(m proto.Message, name string) bool {
 	return slices.Contains(inPath, name) || slices.Contains(proto.GetExtension(m.ProtoReflect().Descriptor().Options(), conclavev1.E_Ignorable).([]string), name)

@@ -34,6 +34,9 @@ func (c *Ceremony) Of(p Params) bool {
 	return c != nil && c.params.Generation == p.Generation && bytes.Equal(c.params.Salt, p.Salt)
 }
 
+// ErrRepeated is for a valid share that the ceremony already has.
+var ErrRepeated error = fault.New(fault.Invalid, "this share was already entered; enter another key holder's share")
+
 // Add takes a share and returns how many the ceremony has. With the last share that is needed it
 // returns the root key too, and forgets all shares. A share that does not count is fault.Invalid,
 // and the error says why; what was gathered before stays. The piece remains the caller's to wipe.
@@ -55,7 +58,7 @@ func (c *Ceremony) add(piece *secret.Bytes) (int, *secret.Bytes, error) {
 	}
 	for _, g := range c.gathered {
 		if g.number == s.number {
-			return len(c.gathered), nil, fault.New(fault.Invalid, "this share was already entered; enter another key holder's share")
+			return len(c.gathered), nil, ErrRepeated
 		}
 	}
 	if len(c.gathered) == 0 {

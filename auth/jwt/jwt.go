@@ -10,6 +10,7 @@ package jwt
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth"
@@ -64,7 +65,7 @@ func named(kind string) engine.Engine {
 // configForm has the fields that clients of Vault look for, with what holds here, and no secret.
 func configForm(fields map[string]any) {
 	delete(fields, "oidc_client_secret")
-	fields["oidc_response_mode"], fields["oidc_response_types"], fields["provider_config"] = "", []string{}, struct{}{}
+	fields["namespace_in_state"], fields["provider_config"] = fields["namespace_in_state"] != false, struct{}{}
 }
 
 // roleForm has bound_claims when there are none, too.
@@ -162,6 +163,12 @@ func (m *method) writeConfig(ctx context.Context, call *engine.Call, in *conclav
 		if _, err := engine.Ask(ctx, call, "provider", s.try); err != nil {
 			return nil, err
 		}
+	}
+	if in.OidcResponseMode != "" && in.OidcResponseMode != "query" {
+		call.Warn("oidc_response_mode has no effect: OIDC logins always use query")
+	}
+	if slices.ContainsFunc(in.OidcResponseTypes, func(kind string) bool { return kind != "code" }) {
+		call.Warn("oidc_response_types has no effect: OIDC logins always use code")
 	}
 	if in.OidcClientId != "" {
 		if err := keepStateKey(ctx, call); err != nil {

@@ -34,7 +34,7 @@ func Engine() engine.Engine {
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*"),
 		Routes: []engine.Route{
 			login,
-			engine.Handle(engine.Read, "config", "read the Kubernetes API configuration", readConfig).Shaped(engine.Changed(func(fields map[string]any) { delete(fields, "token_reviewer_jwt") })),
+			engine.Handle(engine.Read, "config", "read the Kubernetes API configuration", readConfig).Shaped(engine.Changed(configForm)),
 			engine.Handle(engine.Write, "config", "configure the Kubernetes API", writeConfig),
 			engine.Handle(engine.List, "role", "list roles", roles.List),
 			engine.Handle(engine.Read, "role/*", "read a role", roles.Read).Shaped(auth.Shape),
@@ -121,6 +121,12 @@ func among(list []string, name string) bool {
 	return false
 }
 
+// configForm has the fields that Vault's clients look for, and no secret.
+func configForm(fields map[string]any) {
+	delete(fields, "token_reviewer_jwt")
+	fields["disable_iss_validation"], fields["use_annotations_as_alias_metadata"] = fields["disable_iss_validation"] != false, false
+}
+
 func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.KubernetesRequest) (*conclavev1.KubernetesConfig, error) {
 	config, ok, err := auth.Read(call.Tx, configPath, new(conclavev1.KubernetesConfig))
 	if err == nil && !ok {
@@ -142,6 +148,9 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.Kubernetes
 	}
 	if in.TokenReviewerJwtSet {
 		return nil, fault.New(fault.Invalid, "token_reviewer_jwt_set is read-only")
+	}
+	if in.Issuer != "" || len(in.PemKeys) > 0 || in.DisableIssValidation != nil && !*in.DisableIssValidation {
+		call.Warn("issuer, disable_iss_validation and pem_keys have no effect: the Kubernetes API verifies the issuer and signature of each token")
 	}
 	return new(conclavev1.KubernetesEmpty), auth.Write(call.Tx, configPath, in)
 }

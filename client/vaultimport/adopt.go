@@ -64,7 +64,7 @@ func (i *importer) adopt(ctx context.Context, t thing) (outcome, error) {
 		return behind, err
 	}
 	if ours := decode(t.route, found); ours != nil {
-		if proto.Equal(ours, plain(theirs)) {
+		if proto.Equal(expanded(ours), expanded(plain(theirs))) {
 			i.present(t.kind, 1)
 			return present, nil
 		}
@@ -107,6 +107,9 @@ func decode(r *engine.Route, found json.RawMessage) proto.Message {
 		delete(fields, name)
 	}
 	delete(fields, "password_unset")
+	for _, name := range inert {
+		delete(fields, name)
+	}
 	known, _, err := r.Known(encode(fields))
 	if err != nil {
 		return nil
@@ -133,12 +136,19 @@ var usual = map[string]string{
 	"namespace_in_state": "true", "ocsp_cache_size": "100", "role_cache_size": "200",
 }
 
+// inert are fields that the cluster stores, but that have no effect. They are neither imported nor
+// compared.
+var inert = []string{"disable_iss_validation", "issuer", "pem_keys", "namespace_in_state", "oidc_response_mode", "oidc_response_types"}
+
 // known leaves out the fields that the cluster does not have. If one of them could be a limit, the
 // object stays behind.
 func (i *importer) known(t thing) (known object, ok bool) {
 	var limits, lost []string
 	for _, name := range slices.Sorted(maps.Keys(t.fields)) {
 		_, ignored, err := t.route.Known(encode(object{name: t.fields[name]}))
+		if slices.Contains(inert, name) {
+			ignored = slices.Collect(maps.Keys(chosenOf(object{name: t.fields[name]})))
+		}
 		switch value, silent := usual[name]; {
 		case err != nil:
 			limits = append(limits, called(name))
@@ -156,6 +166,9 @@ func (i *importer) known(t thing) (known object, ok bool) {
 	text, _, err := t.route.Known(encode(t.fields))
 	if err == nil {
 		err = json.Unmarshal(text, &known)
+	}
+	for _, name := range inert {
+		delete(known, name)
 	}
 	if err != nil {
 		i.left(t.path, "%s", err)
@@ -216,6 +229,9 @@ func refusal(ctx context.Context, e *engine.Engine, o engine.Options, path strin
 		return err
 	}
 	call := &engine.Call{Path: rest, Now: time.Now(), Options: o, Tx: empty{}, Answers: new(engine.Answers)}
+	if e == &databaseEngine { // it asks for an ID before it checks anything, and verifies no connection here
+		call.Answers = nil
+	}
 	_, err = r.Handle(ctx, call, in)
 	if _, asks := errors.AsType[*engine.Pending](err); asks { // it has no objection, and would begin with the work
 		return nil

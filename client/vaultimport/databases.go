@@ -4,9 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"net/url"
 	"slices"
+	"strings"
 
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine/database"
+	"github.com/conclave-secrets/conclave/engine/database/driver"
 )
 
 var databaseEngine = database.Engine()
@@ -21,6 +27,7 @@ func (i *importer) databases(ctx context.Context, mount string) error {
 			return err
 		}
 		unfold(fields)
+		restoreURL(fields)
 		delete(fields, "verify_connection") // each write says it
 		t := thing{
 			kind: "connections", path: mount + "/" + within, within: within, of: &databaseEngine, fields: fields,
@@ -51,6 +58,48 @@ func (i *importer) databases(ctx context.Context, mount string) error {
 		i.left(mount+"/static-roles/"+name, "the source rotates its password, and only one system can do that: delete the role at the source, then create it here")
 		return nil
 	})
+}
+
+// restoreURL undoes how Vault shows a connection_url that is not a URL, such as "host=db
+// port=5432": Vault parses it as a relative URL, and percent-encodes the path. What does not parse,
+// or has a scheme, is shown as written.
+func restoreURL(fields object) {
+	var shown string
+	if json.Unmarshal(fields["connection_url"], &shown) != nil {
+		return
+	}
+	u, err := url.Parse(shown)
+	if err != nil || u.Scheme != "" || u.Host != "" || u.String() != shown {
+		return
+	}
+	written := u.Path
+	if u.ForceQuery || u.RawQuery != "" {
+		written += "?" + u.RawQuery
+	}
+	if strings.Contains(shown, "#") {
+		written += "#" + u.Fragment
+	}
+	fields["connection_url"], _ = json.Marshal(written) // a string always encodes
+}
+
+// expanded returns a connection or role as gRPC returns it. Vault returns
+// statements as written, also if a string holds a JSON list or Base64.
+func expanded(m proto.Message) proto.Message {
+	var all []*[]string
+	m = proto.Clone(m)
+	switch m := m.(type) {
+	case *conclavev1.DatabaseConfig:
+		all = append(all, &m.RootRotationStatements)
+		if m.TlsCa == "0" { // Terraform's placeholder for no CA, which gRPC omits
+			m.TlsCa = ""
+		}
+	case *conclavev1.DatabaseRole:
+		all = append(all, &m.CreationStatements, &m.RenewStatements, &m.RevocationStatements, &m.RollbackStatements)
+	}
+	for _, statements := range all {
+		*statements = driver.Expand(*statements)
+	}
+	return m
 }
 
 // settings reads those that somebody has chosen.

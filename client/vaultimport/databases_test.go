@@ -1,6 +1,8 @@
 package vaultimport_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -42,5 +44,59 @@ func TestImportOfDatabases(t *testing.T) {
 	}
 	if again := run(t, vault(t, answers), to); len(again.Copied) != 0 || again.Present["connections"] != 1 || again.Present["roles"] != 1 {
 		t.Errorf("an import again copies %v, finds %v, and leaves %v: %v", again.Copied, again.Present, again.Left, read(t, to, "database/config/pg"))
+	}
+}
+
+// Vault 2.0.1 parses a connection_url as a URL before it shows it: it percent-encodes what has no
+// scheme, and redacts a password.
+func TestImportOfConnectionURLs(t *testing.T) {
+	t.Parallel()
+	to := clienttest.New(t)
+	const escaped = "postgresql://{{username}}:{{password}}@db.example/my%20shop"
+	cases := map[string]struct{ plugin, shown, want string }{
+		"keywords": {"postgresql", "host=db%20port=5432%20user=%7B%7Busername%7D%7D%20password=%7B%7Bpassword%7D%7D%20dbname=shop", "host=db port=5432 user={{username}} password={{password}} dbname=shop"},
+		"quoted":   {"postgresql", "host=db%20dbname=%27my%20shop%27", "host=db dbname='my shop'"},
+		"raw":      {"postgresql", "host=::1 dbname=100%25", "host=::1 dbname=100%25"},
+		"url":      {"postgresql", escaped, escaped},
+		"mysql":    {"mysql", "%7B%7Busername%7D%7D@tcp%28db%29/shop?timeout=5s", "{{username}}@tcp(db)/shop?timeout=5s"},
+		"redacted": {"postgresql", "postgresql://vault:xxxxx@db.example/shop", ""},
+		"literal":  {"postgresql", "host=db%20user=vault%20password=literal", ""},
+	}
+	answers := map[string]string{"sys/mounts": `{"database/": {"type": "database"}}`, "sys/auth": `{}`}
+	for name, c := range cases {
+		answers["database/config/"+name] = fmt.Sprintf(`{"plugin_name": "%s-database-plugin", "connection_details": {"connection_url": %q, "username": "vault", "max_connection_lifetime": "300s"}}`, c.plugin, c.shown)
+	}
+	reasons := map[string]string{}
+	for _, left := range run(t, vault(t, answers), to).Left {
+		reasons[left.Path] = left.Reason
+	}
+	for name, c := range cases {
+		path := "database/config/" + name
+		if rejected := strings.Contains(reasons[path], "must not contain a password"); rejected != (c.want == "") || !rejected && !strings.Contains(reasons[path], "password cannot be read") {
+			t.Errorf("%s: %s", name, reasons[path])
+		} else if !rejected {
+			if got := read(t, to, path)["connection_details"].(map[string]any)["connection_url"]; got != c.want {
+				t.Errorf("%s is imported as %q, want %q", name, got, c.want)
+			}
+		}
+	}
+	if again := run(t, vault(t, answers), to); again.Present["connections"] != 5 {
+		t.Errorf("a second import finds %v, and reports %v", again.Present, again.Left)
+	}
+}
+
+// Terraform's provider writes the CA "0" for Redis, and Vault returns statements as they were
+// written.
+func TestImportOfRedisAsTerraformWritesIt(t *testing.T) {
+	t.Parallel()
+	to := clienttest.New(t)
+	answers := map[string]string{
+		"sys/mounts": `{"database/": {"type": "database"}}`, "sys/auth": `{}`,
+		"database/config/redis": `{"plugin_name": "redis-database-plugin", "connection_details": {"host": "127.0.0.1", "port": 6379, "username": "vault", "ca_cert": "0"}}`,
+		"database/roles/app":    `{"db_name": "redis", "creation_statements": ["[\"~app:*\",\"+@read\"]"], "credential_type": "password"}`,
+	}
+	run(t, vault(t, answers), to)
+	if again := run(t, vault(t, answers), to); again.Present["connections"] != 1 || again.Present["roles"] != 1 {
+		t.Errorf("a second import finds %v, and reports %v", again.Present, again.Left)
 	}
 }

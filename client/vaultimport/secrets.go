@@ -87,6 +87,8 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 		}
 		if isDatabase {
 			input["type"] = m.Type
+		}
+		if isDatabase || m.Options["version"] == "" {
 			delete(input, "options")
 		}
 		if made, err := i.make(ctx, "mounts", "sys/mounts/"+path, input); err != nil || !made {

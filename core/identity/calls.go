@@ -93,6 +93,9 @@ func (s *Store) changeEntity(ctx context.Context, call *engine.Call, in *conclav
 			return nil, err
 		}
 	}
+	if byID && mergedAway(call, id) {
+		return nil, ErrNoEntity
+	}
 	if id != "" {
 		if id, before, err = entity(tx, id); err != nil || id == "" {
 			return nil, cmp.Or(err, ErrNoEntity)
@@ -140,6 +143,9 @@ func entityChange(before, after *peerv1.EntityRecord) access.Change {
 }
 
 func (s *Store) readEntity(ctx context.Context, call *engine.Call, _ *conclavev1.IdentityRequest) (*conclavev1.Entity, error) {
+	if mergedAway(call, call.Path) {
+		return nil, ErrNoEntity
+	}
 	return s.entityAnswer(ctx, call, call.Path)
 }
 
@@ -168,6 +174,8 @@ func (s *Store) lookupEntity(ctx context.Context, call *engine.Call, in *conclav
 	tx := state.Whole(call.Tx)
 	id, err := in.Id, error(nil)
 	switch {
+	case mergedAway(call, id):
+		return nil, ErrNoEntity
 	case id != "":
 	case in.Name != "":
 		id, err = Named(tx, in.Name)
@@ -286,7 +294,7 @@ func (s *Store) dropEntities(ctx context.Context, call *engine.Call, ids ...stri
 		if err != nil {
 			return nil, err
 		}
-		if e == nil {
+		if e == nil || mergedAway(call, id) {
 			if len(ids) == 1 {
 				return nil, ErrNoEntity
 			}

@@ -91,3 +91,9 @@ func joinAliases(tx *state.Tx, id string, to, from *peerv1.EntityRecord, keep []
 	}
 	return dropped, nil
 }
+
+// mergedAway reports whether the ID of a merged entity is treated as missing. Vault's clients
+// expect that, and would otherwise change or delete the entity that it was merged into.
+func mergedAway(call *engine.Call, id string) bool {
+	return call.VaultAPI && id != "" && state.Whole(call.Tx).View.Index(mergedPrefix+id) != nil
+}

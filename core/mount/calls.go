@@ -51,7 +51,7 @@ func (s *Router) listMounts(_ context.Context, call *engine.Call, in *conclavev1
 	out := new(conclavev1.ListMountsResponse)
 	for _, e := range table.Entries {
 		if !strings.HasPrefix(e.Mount.Path, Auth) {
-			out.Mounts = append(out.Mounts, describe(e))
+			out.Mounts = append(out.Mounts, describeFor(call, e))
 		}
 	}
 	out.Mounts, out.NextAfter = engine.Page(out.Mounts, in.After, in.Limit, (*conclavev1.Mount).GetPath)
@@ -60,7 +60,15 @@ func (s *Router) listMounts(_ context.Context, call *engine.Call, in *conclavev1
 
 func describe(e *peerv1.MountTable_Entry) *conclavev1.Mount {
 	m := proto.CloneOf(e.Mount)
-	m.Accessor, m.Uuid = AccessorOf(e), e.Id
+	m.Accessor, m.Uuid, m.VersionOmitted = AccessorOf(e), e.Id, false
+	return m
+}
+
+// describeFor shows Vault's clients only the options that were set. Terraform would plan to remove
+// any other.
+func describeFor(call *engine.Call, e *peerv1.MountTable_Entry) *conclavev1.Mount {
+	m := describe(e)
+	m.VersionOmitted = call.VaultAPI && e.Mount.VersionOmitted && m.Type == plain
 	return m
 }
 
@@ -69,6 +77,7 @@ func (s *Router) enableMount(_ context.Context, call *engine.Call, in *conclavev
 		return nil, fault.New(fault.Invalid, "missing mount path")
 	}
 	m := &conclavev1.Mount{Path: call.Path, Type: in.Mount.Type, Description: in.Mount.Description, RequiredMetadata: in.Mount.RequiredMetadata}
+	m.VersionOmitted = in.Mount.VersionOmitted
 	if s.Engines[m.Type] == nil {
 		return nil, s.noType(m.Type, false)
 	}
@@ -175,7 +184,7 @@ func (s *Router) readMount(_ context.Context, call *engine.Call, _ *conclavev1.R
 	if err != nil {
 		return nil, err
 	}
-	return describe(e), nil
+	return describeFor(call, e), nil
 }
 
 func (s *Router) readMountConfig(ctx context.Context, call *engine.Call, in *conclavev1.ReadMountRequest) (*conclavev1.TuneMountRequest, error) {
@@ -196,6 +205,7 @@ func (s *Router) tuneMount(_ context.Context, call *engine.Call, in *conclavev1.
 	if err != nil {
 		return nil, err
 	}
+	e.Mount.VersionOmitted = e.Mount.VersionOmitted && in.Type == ""
 	if in.Type != "" && in.Type != e.Mount.Type {
 		if err := s.upgrade(call, e, in.Type); err != nil {
 			return nil, err

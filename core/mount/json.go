@@ -60,7 +60,9 @@ func formOf(m *conclavev1.Mount) *mountForm {
 		Accessor: m.Accessor, Config: leasesOf(m.Config), Description: m.Description, Local: m.Config.GetLocal(), SealWrap: m.Config.GetSealWrap(),
 		ExternalEntropyAccess: m.Config.GetExternalEntropyAccess(), RequiredMetadata: m.RequiredMetadata, RunningVersion: engine.BuiltInVersion, UUID: m.Uuid,
 	}
-	f.Type, f.Options = vaultType(m.Type)
+	if f.Type, f.Options = vaultType(m.Type); m.VersionOmitted {
+		f.Options = nil
+	}
 	if !slices.Contains([]string{"system", "identity", "cubbyhole", "token"}, f.Type) { // these are no plugins
 		f.DeprecationStatus = "supported"
 	}
@@ -187,6 +189,7 @@ func decodeEnable(text []byte) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
+	in.mount.VersionOmitted = (in.mount.Type == "kv" || in.mount.Type == "generic") && in.options["version"] == ""
 	if in.mount.Type, err = typeOf(in.mount.Type, in.options); err != nil {
 		return nil, err
 	}
@@ -201,6 +204,7 @@ func enableFields(m proto.Message) map[string]any {
 	if mount, ok := all["mount"].(map[string]any); ok {
 		all = mount
 		delete(all, "path")
+		delete(all, "version_omitted")
 	}
 	config, _ := all["config"].(map[string]any)
 	for _, name := range beside {

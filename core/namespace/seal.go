@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -219,13 +220,17 @@ func (s *Store) unsealNamespace(ctx context.Context, call *engine.Call, in *conc
 		}
 	}
 	if !record.Sealed {
-		return nil, s.checkHolder(s.scopeOf(record.Id, holders), params, in.Share)
+		err := s.checkHolder(s.scopeOf(record.Id, holders), params, in.Share)
+		if call.VaultAPI && errors.Is(err, errOpen) {
+			return &conclavev1.UnsealNamespaceResponse{Threshold: uint32(params.Threshold)}, nil
+		}
+		return nil, err
 	}
 	// A share counts once, however often the call is computed.
 	g, err := engine.Ask(ctx, call, "share", func(context.Context) (gathered, error) {
 		return s.ceremonies.add(s.scopeOf(record.Id, holders), params, in.Share)
 	})
-	if err != nil {
+	if repeated := errors.Is(err, seal.ErrRepeated) && call.VaultAPI; err != nil && !repeated {
 		return nil, err
 	}
 	out := &conclavev1.UnsealNamespaceResponse{Sealed: g.root == nil, Threshold: uint32(params.Threshold), Progress: uint32(g.progress)}
@@ -273,6 +278,8 @@ func (s *Store) keyOf(ctx context.Context, call *engine.Call, id string, holders
 	return receiver.Open(info, holders.Secret)
 }
 
+var errOpen = fault.New(fault.Precondition, "the namespace is not sealed")
+
 // checkHolder tells nobody but the holders of its shares that a namespace is there and open.
 func (s *Store) checkHolder(scope string, p seal.Params, text string) error {
 	share := secret.Copy([]byte(text))
@@ -286,7 +293,7 @@ func (s *Store) checkHolder(scope string, p seal.Params, text string) error {
 	if root != nil {
 		root.Wipe()
 	}
-	return fault.New(fault.Precondition, "the namespace is not sealed")
+	return errOpen
 }
 
 // ceremonies gather the shares of sealed namespaces in the memory of the leader. The zero value is

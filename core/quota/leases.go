@@ -87,11 +87,16 @@ func (s *Store) readLeaseCount(_ context.Context, call *engine.Call, _ *conclave
 	if i < 0 {
 		return nil, errNoQuota
 	}
-	all[i].Counter = s.CountLeases(v, all[i].Path)
+	table, err := quotaTable(state.Whole(call.Tx))
+	if err != nil {
+		return nil, err
+	}
+	all[i].Counter, all[i].Path = s.CountLeases(v, all[i].Path), shownPath(call, table, leaseCounts, all[i].Path)
 	return all[i], nil
 }
 
 func (s *Store) writeLeaseCount(_ context.Context, call *engine.Call, in *conclavev1.LeaseCountQuota) (*conclavev1.QuotaEmpty, error) {
+	written := in.Path
 	in.Name, in.Path, in.Counter = call.Path, quotaPath(in.Path), 0
 	if err := engine.CheckName("the name of a quota", in.Name); err != nil {
 		return nil, err
@@ -104,7 +109,7 @@ func (s *Store) writeLeaseCount(_ context.Context, call *engine.Call, in *concla
 	if in.MaxLeases == 0 {
 		return nil, fault.New(fault.Invalid, "max_leases must be greater than 0")
 	}
-	return s.changeLeaseCounts(call, func(all []*conclavev1.LeaseCountQuota) ([]*conclavev1.LeaseCountQuota, error) {
+	return s.changeLeaseCounts(call, written, func(all []*conclavev1.LeaseCountQuota) ([]*conclavev1.LeaseCountQuota, error) {
 		all = slices.DeleteFunc(all, func(q *conclavev1.LeaseCountQuota) bool { return q.Name == in.Name })
 		if len(all) >= maxQuotas {
 			return nil, fault.New(fault.Exhausted, "a namespace can have at most %d quotas", maxQuotas)
@@ -117,7 +122,7 @@ func (s *Store) writeLeaseCount(_ context.Context, call *engine.Call, in *concla
 }
 
 func (s *Store) deleteLeaseCount(_ context.Context, call *engine.Call, _ *conclavev1.QuotaRequest) (*conclavev1.QuotaEmpty, error) {
-	return s.changeLeaseCounts(call, func(all []*conclavev1.LeaseCountQuota) ([]*conclavev1.LeaseCountQuota, error) {
+	return s.changeLeaseCounts(call, "", func(all []*conclavev1.LeaseCountQuota) ([]*conclavev1.LeaseCountQuota, error) {
 		n := len(all)
 		if all = slices.DeleteFunc(all, func(q *conclavev1.LeaseCountQuota) bool { return q.Name == call.Path }); len(all) == n {
 			return nil, errNoQuota
@@ -126,7 +131,7 @@ func (s *Store) deleteLeaseCount(_ context.Context, call *engine.Call, _ *concla
 	})
 }
 
-func (s *Store) changeLeaseCounts(call *engine.Call, change func([]*conclavev1.LeaseCountQuota) ([]*conclavev1.LeaseCountQuota, error)) (*conclavev1.QuotaEmpty, error) {
+func (s *Store) changeLeaseCounts(call *engine.Call, writtenPath string, change func([]*conclavev1.LeaseCountQuota) ([]*conclavev1.LeaseCountQuota, error)) (*conclavev1.QuotaEmpty, error) {
 	tx := state.Whole(call.Tx)
 	table, err := state.Read(tx, Path, new(peerv1.QuotaTable))
 	if err == nil {
@@ -135,5 +140,6 @@ func (s *Store) changeLeaseCounts(call *engine.Call, change func([]*conclavev1.L
 	if err != nil {
 		return nil, err
 	}
+	notePath(call, table, leaseCounts, writtenPath)
 	return new(conclavev1.QuotaEmpty), state.Write(tx, Path, table, 0)
 }

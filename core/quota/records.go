@@ -129,16 +129,6 @@ func (s *Store) rules(v *state.View) (*limits, error) {
 	return l, nil
 }
 
-// quotaPath puts the path of a quota in its one form. A quota is for all that lies below its path,
-// so the star that may stand at its end adds nothing.
-func quotaPath(path string) string {
-	path = strings.Trim(path, "/")
-	if path == "*" {
-		return ""
-	}
-	return strings.TrimSuffix(path, "/*")
-}
-
 // quotaTable reads the quotas of a namespace, with the usual one unless there is another of its
 // name or for all paths.
 func quotaTable(tx *state.Tx) (*peerv1.QuotaTable, error) {
@@ -305,12 +295,15 @@ func (s *Store) readQuota(_ context.Context, call *engine.Call, _ *conclavev1.Qu
 		return nil, err
 	}
 	if i := findQuota(table, call.Path); i >= 0 {
-		return table.RateLimits[i], nil
+		q := table.RateLimits[i]
+		q.Path = shownPath(call, table, rateLimits, q.Path)
+		return q, nil
 	}
 	return nil, errNoQuota
 }
 
 func (s *Store) writeQuota(_ context.Context, call *engine.Call, in *conclavev1.RateLimitQuota) (*conclavev1.QuotaEmpty, error) {
+	written := in.Path
 	in.Name, in.Path = call.Path, quotaPath(in.Path)
 	if in.GroupBy == "" {
 		in.GroupBy = byEntityOrAddress
@@ -335,6 +328,7 @@ func (s *Store) writeQuota(_ context.Context, call *engine.Call, in *conclavev1.
 		}
 	}
 	table.RateLimits = append(table.RateLimits, in)
+	notePath(call, table, rateLimits, written)
 	return new(conclavev1.QuotaEmpty), state.Write(tx, Path, table, 0)
 }
 
@@ -373,5 +367,6 @@ func (s *Store) deleteQuota(_ context.Context, call *engine.Call, _ *conclavev1.
 		return nil, errNoQuota
 	}
 	table.RateLimits = slices.Delete(table.RateLimits, i, i+1)
+	notePath(call, table, rateLimits, "")
 	return new(conclavev1.QuotaEmpty), state.Write(tx, Path, table, 0)
 }

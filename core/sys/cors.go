@@ -20,10 +20,13 @@ const corsPath = "core/cors"
 // maxCORS bounds the origins, and the headers.
 const maxCORS = 100
 
-// apiHeaders are always allowed: those that Vault allows, and the one for namespaces.
-var apiHeaders = []string{
+// namespaceHeader is always allowed, although Vault does not list it.
+const namespaceHeader = "X-Vault-Namespace"
+
+// vaultHeaders are always allowed, as in Vault.
+var vaultHeaders = []string{
 	"Content-Type", "X-Requested-With", "X-Vault-AWS-IAM-Server-ID", "X-Vault-MFA", "X-Vault-No-Request-Forwarding", "X-Vault-Wrap-Format",
-	"X-Vault-Wrap-TTL", "X-Vault-Policy-Override", "Authorization", "X-Vault-Token", "X-Vault-Namespace",
+	"X-Vault-Wrap-TTL", "X-Vault-Policy-Override", "Authorization", "X-Vault-Token",
 }
 
 var headerName = regexp.MustCompile(`^[\w-]{1,128}$`)
@@ -48,21 +51,27 @@ func CORS(host domain.Host) (origins, headers []string) {
 	if err != nil {
 		return nil, nil
 	}
-	c, err := corsOf(v.Begin(false))
+	c, err := corsOf(v.Begin(false), false)
 	if err != nil {
 		return nil, nil
 	}
 	return c.AllowedOrigins, c.AllowedHeaders
 }
 
-func corsOf(root *state.Tx) (*conclavev1.CorsConfig, error) {
+// corsOf lists namespaceHeader, unless the result is for Vault's clients and nobody has written it:
+// Terraform fails on a header that it neither knows nor wrote.
+func corsOf(root *state.Tx, asWritten bool) (*conclavev1.CorsConfig, error) {
 	c, err := state.Read(root, corsPath, new(conclavev1.CorsConfig))
-	c.AllowedHeaders = slices.Concat(apiHeaders, c.AllowedHeaders)
+	if !asWritten {
+		others := slices.DeleteFunc(c.AllowedHeaders, func(h string) bool { return strings.EqualFold(h, namespaceHeader) })
+		c.AllowedHeaders = append([]string{namespaceHeader}, others...)
+	}
+	c.AllowedHeaders = slices.Concat(vaultHeaders, c.AllowedHeaders)
 	return c, err
 }
 
 func readCORS(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {
-	c, err := corsOf(state.Whole(call.Tx))
+	c, err := corsOf(state.Whole(call.Tx), call.VaultAPI)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +102,7 @@ func writeCORS(_ context.Context, call *engine.Call, in *conclavev1.CorsConfig) 
 		if !headerName.MatchString(name) {
 			return nil, fault.New(fault.Invalid, "value %d of allowed_headers is not a header name such as X-Trace-Id", i+1)
 		}
-		if !slices.ContainsFunc(apiHeaders, func(h string) bool { return strings.EqualFold(h, name) }) {
+		if !slices.ContainsFunc(vaultHeaders, func(h string) bool { return strings.EqualFold(h, name) }) {
 			c.AllowedHeaders = append(c.AllowedHeaders, name)
 		}
 	}

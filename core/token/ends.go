@@ -163,6 +163,9 @@ func (s *Store) revokeSelf(ctx context.Context, call *engine.Call, _ *conclavev1
 func (s *Store) revokeToken(ctx context.Context, call *engine.Call, in *conclavev1.RevokeTokenRequest) (*conclavev1.RevokeTokenResponse, error) {
 	tx := state.Whole(call.Tx)
 	path, _, err := s.Find(tx, in.Token, in.Accessor)
+	if wrapping := wrappingRecord(call, in.Accessor); wrapping != "" && fault.Is(err, fault.NotFound) {
+		path, err = wrapping, nil
+	}
 	if fault.Is(err, fault.NotFound) && s.isElsewhere(tx.View, access.CallerOf(ctx), in.Token, in.Accessor) {
 		return nil, errElsewhere
 	}

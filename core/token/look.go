@@ -71,6 +71,9 @@ func (s *Store) lookupToken(ctx context.Context, call *engine.Call, in *conclave
 	if in.Token == "" && in.Accessor == "" {
 		return s.lookupSelf(ctx, call, in)
 	}
+	if path := wrappingRecord(call, in.Accessor); path != "" && in.Token == "" {
+		return describeWrapping(call, path)
+	}
 	id, err := s.CallerNamed(state.Whole(call.Tx), call.Now, in)
 	if err != nil {
 		return nil, err

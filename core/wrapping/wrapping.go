@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -62,12 +63,16 @@ func (s *Store) Wrap(now time.Time, answer proto.Message, path string, ttl time.
 		return nil, nil, err
 	}
 	token := token.Generate()
-	r := &peerv1.WrappedRecord{Answer: packed, Accessor: state.NewID(), Created: now.Unix(), Path: path, TtlSeconds: uint64(ttl / time.Second)}
+	accessor := strings.TrimPrefix(s.Path(token), wrappedPrefix) // it names the record, as for other tokens
+	r := &peerv1.WrappedRecord{Answer: packed, Accessor: accessor, Created: now.Unix(), Path: path, TtlSeconds: uint64(ttl / time.Second)}
 	info := &conclavev1.WrapInfo{
 		Token: token, Accessor: r.Accessor, Ttl: r.TtlSeconds, CreationTime: &timestamppb.Timestamp{Seconds: r.Created}, CreationPath: path,
 	}
-	if login, ok := answer.(*conclavev1.LoginResponse); ok {
-		info.WrappedAccessor = login.Accessor
+	switch answer := answer.(type) {
+	case *conclavev1.LoginResponse:
+		info.WrappedAccessor = answer.Accessor
+	case *conclavev1.AppRoleSecretIDResponse:
+		info.WrappedAccessor = answer.SecretIdAccessor
 	}
 	b, err := proto.Marshal(r)
 	return info, &engine.Record{Index: engine.Index{Expires: now.Add(ttl).Unix()}, Value: b}, err

@@ -28,6 +28,9 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	if err != nil {
 		return nil, err
 	}
+	if in.TlsCa == noCA && engine.FormatBelow(call.Tx, 3) { // nodes of earlier releases could not use the connection
+		in.TlsCa = ""
+	}
 	before := proto.CloneOf(c.DatabaseConnectionRecord)
 	if err := c.update(in); err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ var details = []string{
 }
 
 func configForm(fields map[string]any) {
-	inside := map[string]any{}
+	inside, ca := map[string]any{}, fields["tls_ca"]
 	for _, name := range details {
 		if value := fmt.Sprint(fields[name]); value != "" && value != "0" && value != "false" {
 			inside[name] = fields[name]
@@ -48,7 +48,9 @@ func configForm(fields map[string]any) {
 	fields["root_credentials_rotate_statements"] = fields["root_rotation_statements"]
 	delete(fields, "root_rotation_statements")
 	if _, overHTTP := fields["verify_connection"]; overHTTP { // see readConfig
-		vaultDetails(inside)
+		if vaultDetails(inside); ca == noCA {
+			inside["ca_cert"] = noCA
+		}
 	} else {
 		delete(fields, "plugin_version")
 	}

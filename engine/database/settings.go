@@ -39,17 +39,22 @@ func settingsOf(c *conclavev1.DatabaseConfig, login *peerv1.DatabaseLogin, optio
 	return s, nil
 }
 
+// noCA is what Terraform's provider sends for Redis if ca_cert is not set, and expects to read
+// back.
+const noCA = "0"
+
 // tlsOf is nil if the settings say nothing of TLS.
 func tlsOf(c *conclavev1.DatabaseConfig) (*tls.Config, error) {
 	certificate, key := c.TlsCertificate, c.PrivateKey
 	if certificate == "" && key == "" {
 		certificate, key = c.TlsCertificateKey, c.TlsCertificateKey
 	}
-	if !c.Tls && c.TlsCa == "" && certificate == "" && key == "" && c.TlsServerName == "" && !c.TlsSkipVerify {
+	hasCA := c.TlsCa != "" && c.TlsCa != noCA
+	if !c.Tls && !hasCA && certificate == "" && key == "" && c.TlsServerName == "" && !c.TlsSkipVerify {
 		return nil, nil
 	}
 	out := &tls.Config{ServerName: c.TlsServerName, InsecureSkipVerify: c.TlsSkipVerify, MinVersion: tls.VersionTLS12}
-	if c.TlsCa != "" {
+	if hasCA {
 		out.RootCAs = x509.NewCertPool()
 		if !out.RootCAs.AppendCertsFromPEM([]byte(c.TlsCa)) {
 			return nil, fault.New(fault.Invalid, "tls_ca must contain PEM certificates")

@@ -125,6 +125,8 @@ func decodeMetadata(merge bool) func(text []byte) (proto.Message, error) {
 		if err != nil {
 			return nil, err
 		}
+		delete(given, "path") // some clients repeat the parts of the URL in the body
+		delete(given, "mount_point")
 		if custom, ok := given["custom_metadata"]; ok {
 			fields, err := engine.Texts("custom_metadata", custom)
 			if err != nil {

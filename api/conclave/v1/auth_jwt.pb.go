@@ -50,8 +50,12 @@ type JWTConfig struct {
 	AllowLoopback bool `protobuf:"varint,11,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
 	// Read only: whether oidc_client_secret is set.
 	HasClientSecret bool `protobuf:"varint,12,opt,name=has_client_secret,json=hasClientSecret,proto3" json:"has_client_secret,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// These settings of Vault have no effect. They are stored so that they read back as written. OIDC logins always use the response type "code" in the query.
+	NamespaceInState  *bool    `protobuf:"varint,13,opt,name=namespace_in_state,json=namespaceInState,proto3,oneof" json:"namespace_in_state,omitempty"`
+	OidcResponseMode  string   `protobuf:"bytes,14,opt,name=oidc_response_mode,json=oidcResponseMode,proto3" json:"oidc_response_mode,omitempty"`
+	OidcResponseTypes []string `protobuf:"bytes,15,rep,name=oidc_response_types,json=oidcResponseTypes,proto3" json:"oidc_response_types,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *JWTConfig) Reset() {
@@ -166,6 +170,27 @@ func (x *JWTConfig) GetHasClientSecret() bool {
 		return x.HasClientSecret
 	}
 	return false
+}
+
+func (x *JWTConfig) GetNamespaceInState() bool {
+	if x != nil && x.NamespaceInState != nil {
+		return *x.NamespaceInState
+	}
+	return false
+}
+
+func (x *JWTConfig) GetOidcResponseMode() string {
+	if x != nil {
+		return x.OidcResponseMode
+	}
+	return ""
+}
+
+func (x *JWTConfig) GetOidcResponseTypes() []string {
+	if x != nil {
+		return x.OidcResponseTypes
+	}
+	return nil
 }
 
 // JWTRole says who may log in and what their tokens are like.
@@ -762,7 +787,7 @@ var File_conclave_v1_auth_jwt_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/auth_jwt.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cgoogle/protobuf/struct.proto\"\xd6\x04\n" +
+	"\x1aconclave/v1/auth_jwt.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cgoogle/protobuf/struct.proto\"\xbb\x05\n" +
 	"\tJWTConfig\x12,\n" +
 	"\x12oidc_discovery_url\x18\x01 \x01(\tR\x10oidcDiscoveryUrl\x121\n" +
 	"\x15oidc_discovery_ca_pem\x18\x02 \x01(\tR\x12oidcDiscoveryCaPem\x12$\n" +
@@ -776,7 +801,11 @@ const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\fdefault_role\x18\n" +
 	" \x01(\tR\vdefaultRole\x12%\n" +
 	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x12*\n" +
-	"\x11has_client_secret\x18\f \x01(\bR\x0fhasClientSecret:V\x9a\xb2\x19\x12namespace_in_state\x9a\xb2\x19\x12oidc_response_mode\x9a\xb2\x19\x13oidc_response_types\x9a\xb2\x19\x0fprovider_config\"\x84\t\n" +
+	"\x11has_client_secret\x18\f \x01(\bR\x0fhasClientSecret\x121\n" +
+	"\x12namespace_in_state\x18\r \x01(\bH\x00R\x10namespaceInState\x88\x01\x01\x12,\n" +
+	"\x12oidc_response_mode\x18\x0e \x01(\tR\x10oidcResponseMode\x12.\n" +
+	"\x13oidc_response_types\x18\x0f \x03(\tR\x11oidcResponseTypes:\x13\x9a\xb2\x19\x0fprovider_configB\x15\n" +
+	"\x13_namespace_in_state\"\x84\t\n" +
 	"\aJWTRole\x12\x1b\n" +
 	"\trole_type\x18\x01 \x01(\tR\broleType\x12\x1d\n" +
 	"\n" +
@@ -872,6 +901,7 @@ func file_conclave_v1_auth_jwt_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_auth_jwt_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

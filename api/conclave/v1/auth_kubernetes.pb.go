@@ -39,8 +39,12 @@ type KubernetesConfig struct {
 	AllowLoopback bool `protobuf:"varint,5,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
 	// Read only: whether token_reviewer_jwt is set.
 	TokenReviewerJwtSet bool `protobuf:"varint,6,opt,name=token_reviewer_jwt_set,json=tokenReviewerJwtSet,proto3" json:"token_reviewer_jwt_set,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// These settings of Vault have no effect. They are stored so that they read back as written. The Kubernetes API verifies each token's issuer and signature.
+	DisableIssValidation *bool    `protobuf:"varint,7,opt,name=disable_iss_validation,json=disableIssValidation,proto3,oneof" json:"disable_iss_validation,omitempty"`
+	Issuer               string   `protobuf:"bytes,8,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	PemKeys              []string `protobuf:"bytes,9,rep,name=pem_keys,json=pemKeys,proto3" json:"pem_keys,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *KubernetesConfig) Reset() {
@@ -113,6 +117,27 @@ func (x *KubernetesConfig) GetTokenReviewerJwtSet() bool {
 		return x.TokenReviewerJwtSet
 	}
 	return false
+}
+
+func (x *KubernetesConfig) GetDisableIssValidation() bool {
+	if x != nil && x.DisableIssValidation != nil {
+		return *x.DisableIssValidation
+	}
+	return false
+}
+
+func (x *KubernetesConfig) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *KubernetesConfig) GetPemKeys() []string {
+	if x != nil {
+		return x.PemKeys
+	}
+	return nil
 }
 
 type KubernetesRole struct {
@@ -442,14 +467,18 @@ var File_conclave_v1_auth_kubernetes_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_kubernetes_proto_rawDesc = "" +
 	"\n" +
-	"!conclave/v1/auth_kubernetes.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x81\x03\n" +
+	"!conclave/v1/auth_kubernetes.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xda\x03\n" +
 	"\x10KubernetesConfig\x12'\n" +
 	"\x0fkubernetes_host\x18\x01 \x01(\tR\x0ekubernetesHost\x12,\n" +
 	"\x12kubernetes_ca_cert\x18\x02 \x01(\tR\x10kubernetesCaCert\x122\n" +
 	"\x12token_reviewer_jwt\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\x10tokenReviewerJwt\x12/\n" +
 	"\x14disable_local_ca_jwt\x18\x04 \x01(\bR\x11disableLocalCaJwt\x12%\n" +
 	"\x0eallow_loopback\x18\x05 \x01(\bR\rallowLoopback\x123\n" +
-	"\x16token_reviewer_jwt_set\x18\x06 \x01(\bR\x13tokenReviewerJwtSet:U\x9a\xb2\x19\x16disable_iss_validation\x9a\xb2\x19\x06issuer\x9a\xb2\x19\bpem_keys\x9a\xb2\x19!use_annotations_as_alias_metadata\"\xf2\x04\n" +
+	"\x16token_reviewer_jwt_set\x18\x06 \x01(\bR\x13tokenReviewerJwtSet\x129\n" +
+	"\x16disable_iss_validation\x18\a \x01(\bH\x00R\x14disableIssValidation\x88\x01\x01\x12\x16\n" +
+	"\x06issuer\x18\b \x01(\tR\x06issuer\x12\x19\n" +
+	"\bpem_keys\x18\t \x03(\tR\apemKeys:%\x9a\xb2\x19!use_annotations_as_alias_metadataB\x19\n" +
+	"\x17_disable_iss_validation\"\xf2\x04\n" +
 	"\x0eKubernetesRole\x12=\n" +
 	"\x1bbound_service_account_names\x18\x01 \x03(\tR\x18boundServiceAccountNames\x12G\n" +
 	" bound_service_account_namespaces\x18\x02 \x03(\tR\x1dboundServiceAccountNamespaces\x12\x1a\n" +
@@ -509,6 +538,7 @@ func file_conclave_v1_auth_kubernetes_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_auth_kubernetes_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

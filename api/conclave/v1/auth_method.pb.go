@@ -674,8 +674,8 @@ var File_conclave_v1_auth_method_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_method_proto_rawDesc = "" +
 	"\n" +
-	"\x1dconclave/v1/auth_method.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x13\n" +
-	"\x11AuthMethodRequest\"\x11\n" +
+	"\x1dconclave/v1/auth_method.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"'\n" +
+	"\x11AuthMethodRequest:\x12\x9a\xb2\x19\x0emount_accessor\"\x11\n" +
 	"\x0fAuthMethodEmpty\"\x86\x01\n" +
 	"\x17EnableAuthMethodRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12 \n" +

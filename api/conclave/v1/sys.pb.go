@@ -2694,10 +2694,12 @@ type Mount struct {
 	RequiredMetadata []string     `protobuf:"bytes,4,rep,name=required_metadata,json=requiredMetadata,proto3" json:"required_metadata,omitempty"`
 	Config           *MountConfig `protobuf:"bytes,5,opt,name=config,proto3" json:"config,omitempty"`
 	// These name the mount for good, wherever it moves. The cluster makes them up.
-	Accessor      string `protobuf:"bytes,6,opt,name=accessor,proto3" json:"accessor,omitempty"`
-	Uuid          string `protobuf:"bytes,7,opt,name=uuid,proto3" json:"uuid,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Accessor string `protobuf:"bytes,6,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	Uuid     string `protobuf:"bytes,7,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	// A version 1 kv mount was enabled without the version option. The HTTP API then returns no options, as Vault does. Never set in gRPC responses.
+	VersionOmitted bool `protobuf:"varint,8,opt,name=version_omitted,json=versionOmitted,proto3" json:"version_omitted,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Mount) Reset() {
@@ -2777,6 +2779,13 @@ func (x *Mount) GetUuid() string {
 		return x.Uuid
 	}
 	return ""
+}
+
+func (x *Mount) GetVersionOmitted() bool {
+	if x != nil {
+		return x.VersionOmitted
+	}
+	return false
 }
 
 // MountConfig are settings of a mount.
@@ -3933,7 +3942,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\v_next_after\"2\n" +
 	"\x18RevokeCertificateRequest\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\"\x1b\n" +
-	"\x19RevokeCertificateResponse\"\xc5\x02\n" +
+	"\x19RevokeCertificateResponse\"\xee\x02\n" +
 	"\x05Mount\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12 \n" +
@@ -3941,7 +3950,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x11required_metadata\x18\x04 \x03(\tR\x10requiredMetadata\x120\n" +
 	"\x06config\x18\x05 \x01(\v2\x18.conclave.v1.MountConfigR\x06config\x12\x1a\n" +
 	"\baccessor\x18\x06 \x01(\tR\baccessor\x12\x12\n" +
-	"\x04uuid\x18\a \x01(\tR\x04uuid:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"\x81\x06\n" +
+	"\x04uuid\x18\a \x01(\tR\x04uuid\x12'\n" +
+	"\x0fversion_omitted\x18\b \x01(\bR\x0eversionOmitted:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"\x81\x06\n" +
 	"\vMountConfig\x12 \n" +
 	"\vdescription\x18\x01 \x01(\tR\vdescription\x12*\n" +
 	"\x11default_lease_ttl\x18\x02 \x01(\x04R\x0fdefaultLeaseTtl\x12\"\n" +

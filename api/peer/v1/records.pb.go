@@ -1551,10 +1551,12 @@ func (x *WrappedRecord) GetTtlSeconds() uint64 {
 
 // QuotaTable holds the quotas of a namespace.
 type QuotaTable struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RateLimits    []*v1.RateLimitQuota   `protobuf:"bytes,1,rep,name=rate_limits,json=rateLimits,proto3" json:"rate_limits,omitempty"`
-	Config        *v1.QuotaConfig        `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
-	LeaseCounts   []*v1.LeaseCountQuota  `protobuf:"bytes,3,rep,name=lease_counts,json=leaseCounts,proto3" json:"lease_counts,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	RateLimits  []*v1.RateLimitQuota   `protobuf:"bytes,1,rep,name=rate_limits,json=rateLimits,proto3" json:"rate_limits,omitempty"`
+	Config      *v1.QuotaConfig        `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
+	LeaseCounts []*v1.LeaseCountQuota  `protobuf:"bytes,3,rep,name=lease_counts,json=leaseCounts,proto3" json:"lease_counts,omitempty"`
+	// How the path of a quota was written, such as "kv/", if that differs from its stored form. The key is "rate-limit/NAME" or "lease-count/NAME".
+	WrittenPaths  map[string]string `protobuf:"bytes,4,rep,name=written_paths,json=writtenPaths,proto3" json:"written_paths,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1606,6 +1608,13 @@ func (x *QuotaTable) GetConfig() *v1.QuotaConfig {
 func (x *QuotaTable) GetLeaseCounts() []*v1.LeaseCountQuota {
 	if x != nil {
 		return x.LeaseCounts
+	}
+	return nil
+}
+
+func (x *QuotaTable) GetWrittenPaths() map[string]string {
+	if x != nil {
+		return x.WrittenPaths
 	}
 	return nil
 }
@@ -1958,13 +1967,17 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\acreated\x18\x03 \x01(\x03R\acreated\x12\x12\n" +
 	"\x04path\x18\x04 \x01(\tR\x04path\x12\x1f\n" +
 	"\vttl_seconds\x18\x05 \x01(\x04R\n" +
-	"ttlSeconds\"\xbd\x01\n" +
+	"ttlSeconds\"\xca\x02\n" +
 	"\n" +
 	"QuotaTable\x12<\n" +
 	"\vrate_limits\x18\x01 \x03(\v2\x1b.conclave.v1.RateLimitQuotaR\n" +
 	"rateLimits\x120\n" +
 	"\x06config\x18\x02 \x01(\v2\x18.conclave.v1.QuotaConfigR\x06config\x12?\n" +
-	"\flease_counts\x18\x03 \x03(\v2\x1c.conclave.v1.LeaseCountQuotaR\vleaseCountsB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\flease_counts\x18\x03 \x03(\v2\x1c.conclave.v1.LeaseCountQuotaR\vleaseCounts\x12J\n" +
+	"\rwritten_paths\x18\x04 \x03(\v2%.peer.v1.QuotaTable.WrittenPathsEntryR\fwrittenPaths\x1a?\n" +
+	"\x11WrittenPathsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_records_proto_rawDescOnce sync.Once
@@ -1978,7 +1991,7 @@ func file_peer_v1_records_proto_rawDescGZIP() []byte {
 	return file_peer_v1_records_proto_rawDescData
 }
 
-var file_peer_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_peer_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_peer_v1_records_proto_goTypes = []any{
 	(*MemberRecord)(nil),                 // 0: peer.v1.MemberRecord
 	(*FormerAuthorities)(nil),            // 1: peer.v1.FormerAuthorities
@@ -2005,21 +2018,22 @@ var file_peer_v1_records_proto_goTypes = []any{
 	nil,                                  // 22: peer.v1.ShareChecks.CheckedEntry
 	nil,                                  // 23: peer.v1.NamespaceRecord.CustomMetadataEntry
 	(*NamespaceSealRecord_Restored)(nil), // 24: peer.v1.NamespaceSealRecord.Restored
-	(*v1.FormerAuthority)(nil),           // 25: conclave.v1.FormerAuthority
-	(*LoginRecord)(nil),                  // 26: peer.v1.LoginRecord
-	(*anypb.Any)(nil),                    // 27: google.protobuf.Any
-	(*v1.RateLimitQuota)(nil),            // 28: conclave.v1.RateLimitQuota
-	(*v1.QuotaConfig)(nil),               // 29: conclave.v1.QuotaConfig
-	(*v1.LeaseCountQuota)(nil),           // 30: conclave.v1.LeaseCountQuota
-	(*v1.Mount)(nil),                     // 31: conclave.v1.Mount
-	(*v1.AuthMethodConfig)(nil),          // 32: conclave.v1.AuthMethodConfig
+	nil,                                  // 25: peer.v1.QuotaTable.WrittenPathsEntry
+	(*v1.FormerAuthority)(nil),           // 26: conclave.v1.FormerAuthority
+	(*LoginRecord)(nil),                  // 27: peer.v1.LoginRecord
+	(*anypb.Any)(nil),                    // 28: google.protobuf.Any
+	(*v1.RateLimitQuota)(nil),            // 29: conclave.v1.RateLimitQuota
+	(*v1.QuotaConfig)(nil),               // 30: conclave.v1.QuotaConfig
+	(*v1.LeaseCountQuota)(nil),           // 31: conclave.v1.LeaseCountQuota
+	(*v1.Mount)(nil),                     // 32: conclave.v1.Mount
+	(*v1.AuthMethodConfig)(nil),          // 33: conclave.v1.AuthMethodConfig
 }
 var file_peer_v1_records_proto_depIdxs = []int32{
-	25, // 0: peer.v1.FormerAuthorities.authorities:type_name -> conclave.v1.FormerAuthority
+	26, // 0: peer.v1.FormerAuthorities.authorities:type_name -> conclave.v1.FormerAuthority
 	19, // 1: peer.v1.MountTable.entries:type_name -> peer.v1.MountTable.Entry
 	19, // 2: peer.v1.MountTable.removed:type_name -> peer.v1.MountTable.Entry
 	20, // 3: peer.v1.TokenRecord.metadata:type_name -> peer.v1.TokenRecord.MetadataEntry
-	26, // 4: peer.v1.TokenRecord.login:type_name -> peer.v1.LoginRecord
+	27, // 4: peer.v1.TokenRecord.login:type_name -> peer.v1.LoginRecord
 	21, // 5: peer.v1.LockoutRecord.names:type_name -> peer.v1.LockoutRecord.Name
 	22, // 6: peer.v1.ShareChecks.checked:type_name -> peer.v1.ShareChecks.CheckedEntry
 	11, // 7: peer.v1.IntentRecord.intent:type_name -> peer.v1.Intent
@@ -2028,17 +2042,18 @@ var file_peer_v1_records_proto_depIdxs = []int32{
 	15, // 10: peer.v1.NamespaceSealRecord.unconfirmed:type_name -> peer.v1.NamespaceSealRecord
 	16, // 11: peer.v1.NamespaceSealRecord.rekey:type_name -> peer.v1.UnconfirmedRekey
 	24, // 12: peer.v1.NamespaceSealRecord.restored:type_name -> peer.v1.NamespaceSealRecord.Restored
-	27, // 13: peer.v1.WrappedRecord.answer:type_name -> google.protobuf.Any
-	28, // 14: peer.v1.QuotaTable.rate_limits:type_name -> conclave.v1.RateLimitQuota
-	29, // 15: peer.v1.QuotaTable.config:type_name -> conclave.v1.QuotaConfig
-	30, // 16: peer.v1.QuotaTable.lease_counts:type_name -> conclave.v1.LeaseCountQuota
-	31, // 17: peer.v1.MountTable.Entry.mount:type_name -> conclave.v1.Mount
-	32, // 18: peer.v1.MountTable.Entry.config:type_name -> conclave.v1.AuthMethodConfig
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	28, // 13: peer.v1.WrappedRecord.answer:type_name -> google.protobuf.Any
+	29, // 14: peer.v1.QuotaTable.rate_limits:type_name -> conclave.v1.RateLimitQuota
+	30, // 15: peer.v1.QuotaTable.config:type_name -> conclave.v1.QuotaConfig
+	31, // 16: peer.v1.QuotaTable.lease_counts:type_name -> conclave.v1.LeaseCountQuota
+	25, // 17: peer.v1.QuotaTable.written_paths:type_name -> peer.v1.QuotaTable.WrittenPathsEntry
+	32, // 18: peer.v1.MountTable.Entry.mount:type_name -> conclave.v1.Mount
+	33, // 19: peer.v1.MountTable.Entry.config:type_name -> conclave.v1.AuthMethodConfig
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_records_proto_init() }
@@ -2053,7 +2068,7 @@ func file_peer_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_records_proto_rawDesc), len(file_peer_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
