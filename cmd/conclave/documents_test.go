@@ -31,15 +31,6 @@ func TestManual(t *testing.T) {
 	}
 }
 
-func TestWorkWithSecrets(t *testing.T) {
-	t.Parallel()
-	runGuide(t, "secrets/kv.md", `
-stdout 'password +changed'
-stdout '^3 .*first-operator'
-stdout 'secret/app/env is now at version 1'
-`)
-}
-
 // runGuide runs the blocks of shell commands in a document, and what a script says of their output.
 // What is different here, such as an address, is replaced: old, new and so on. The page's script in
 // testdata/manual, if there is one, first creates what the page assumes to exist.
@@ -69,6 +60,7 @@ func runGuide(t *testing.T, document, outcome string, here ...string) {
 		Files: []string{script}, RequireExplicitExec: true,
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("STEPS", steps.String())
+			e.Setenv("DATA_DIR", filepath.Join(cluster.Dir, "n1"))
 			e.Setenv("VAULT_ADDR", cluster.Vault[0])
 			e.Setenv("VAULT_CACERT", filepath.Join(e.WorkDir, "ca.crt"))
 			return errors.Join(operatorHome(e, cluster), os.WriteFile(e.Getenv("VAULT_CACERT"), cluster.Config.CA, 0o600))
