@@ -127,13 +127,16 @@ func TestOneOfThreeTargetsIsDown(t *testing.T) {
 		defer s.runJobs()()
 		f.fail("a", errAway)
 		var load sync.WaitGroup
-		for range 240 {
+		for i := range 240 {
 			load.Go(func() {
 				if _, err := s.give("db/creds/a/10s"); err != nil && !fault.Is(err, fault.Precondition) {
 					s.Errorf("a request for the server that is down: %v", err)
 				}
 			})
-			s.leases("db/creds/b/3s", 1)
+			if s.leases("db/creds/b/3s", 1); i%20 == 0 { // a bulk revocation must not end the backoff of another target
+				s.leases("db/creds/c/1h", 51)
+				s.op(engine.Write, "sys/leases/revoke-prefix/db/creds/c/1h", "")
+			}
 			s.leases("db/creds/c/3s", 1)
 			<-time.After(500 * time.Millisecond)
 		}

@@ -45,9 +45,12 @@ func (s *Store) Domain() domain.Domain {
 
 // Retry ends the backoff of all targets and changes. It has an effect only on the leader.
 func (s *Store) Retry() {
-	s.retry.Store(true)
+	s.Requeue()
 	s.queues.Reset()
 }
+
+// Requeue ends the backoff of all changes, but not that of their targets.
+func (s *Store) Requeue() { s.retry.Store(true) }
 
 // job queues the intents that no caller waits for, during one term.
 type job struct {

@@ -93,7 +93,7 @@ func (s *Store) endAt(tx *state.Tx, now time.Time, at string) error {
 
 // await waits until the job has revoked the credentials of marked leases.
 func (s *Store) await(ctx context.Context, namespace string, b *bulk) error {
-	s.intents.Retry()
+	s.intents.Requeue()
 	began := time.Now()
 	for fewest, progress := 0, began; ; {
 		looked := time.Now()

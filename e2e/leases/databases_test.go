@@ -26,8 +26,6 @@ func TestDatabaseLeases(t *testing.T) {
 	t.Parallel()
 	s := &servers{cluster: harness.Start(t, harness.Options{Nodes: 1}), pg: dbtest.PostgreSQL(t), maria: dbtest.MariaDB(t), redis: dbtest.Redis(t)}
 	s.client = s.cluster.Client()
-	// A revocation of many leases retries all targets, which would add to the counted attempts.
-	// None of these tests makes one.
 	for name, test := range map[string]func(*mount){
 		"outage": outage, "hot-loop": hotLoop, "revoked-but-there": revokedButThere, "bad-statement": badStatement, "ended": endedLease,
 		"changed-role": changedRole, "rejected-rotation": rejectedRotation, "removed-mount": removedMount,
@@ -85,7 +83,7 @@ func outage(m *mount) {
 	attempts, returned := l.set(false), time.Now()
 	for i := 20; i < len(attempts); i++ {
 		if span := attempts[i].Sub(attempts[i-20]); span < time.Minute {
-			m.Fatalf("21 connections to the failing server within %v", span)
+			m.Fatalf("21 logins to the failing server within %v", span)
 		}
 	}
 	m.awaitNoLeases(testsize.Deadline(time.Minute))

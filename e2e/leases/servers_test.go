@@ -5,6 +5,7 @@ package leases
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -188,7 +189,7 @@ type link struct {
 	mu   sync.Mutex
 	down bool
 	open []net.Conn
-	// refused are the times of the connections during the outage.
+	// refused are the times of the logins during the outage.
 	refused []time.Time
 }
 
@@ -208,8 +209,7 @@ func newLink(t *testing.T, to string) *link {
 				out, _ = net.Dial("tcp", to)
 			}
 			if out == nil {
-				l.refused = append(l.refused, time.Now())
-				_ = in.Close()
+				group.Go(func() { l.refuse(in) })
 			} else {
 				l.open = append(l.open, in, out)
 				group.Go(func() { _, _ = io.Copy(in, out); _ = in.Close() })
@@ -219,6 +219,19 @@ func newLink(t *testing.T, to string) *link {
 		}
 	})
 	return l
+}
+
+// refuse counts a login to PostgreSQL. After a broken connection the driver also sends a cancel
+// request, which is not a login.
+func (l *link) refuse(c net.Conn) {
+	defer func() { _ = c.Close() }()
+	const cancelRequest = 80877102
+	var header [8]byte
+	if _, err := io.ReadFull(c, header[:]); err == nil && binary.BigEndian.Uint32(header[4:]) != cancelRequest {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.refused = append(l.refused, time.Now())
+	}
 }
 
 func (l *link) set(down bool) (refused []time.Time) {
