@@ -9,8 +9,6 @@ package core
 import (
 	"context"
 	"log/slog"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -31,8 +29,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/intent"
-	"github.com/conclave-secrets/conclave/core/keys"
-	"github.com/conclave-secrets/conclave/core/keyterm"
 	"github.com/conclave-secrets/conclave/core/lease"
 	"github.com/conclave-secrets/conclave/core/lockout"
 	"github.com/conclave-secrets/conclave/core/member"
@@ -42,23 +38,20 @@ import (
 	"github.com/conclave-secrets/conclave/core/quota"
 	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/replication"
-	"github.com/conclave-secrets/conclave/core/reply"
-	"github.com/conclave-secrets/conclave/core/restart"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/rotation"
-	"github.com/conclave-secrets/conclave/core/share"
 	"github.com/conclave-secrets/conclave/core/sharing"
 	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/core/trail"
-	"github.com/conclave-secrets/conclave/core/turn"
+	"github.com/conclave-secrets/conclave/core/unseal"
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/core/wrapping"
+	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/seal"
 )
 
 // Config says what a Core is made of.
@@ -93,16 +86,15 @@ type Config struct {
 // fails with a fault kind other than Unknown.
 type Peers interface {
 	Forward(ctx context.Context, server string, call *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error)
-	Handover(ctx context.Context, server string, request *peerv1.HandoverRequest) (*peerv1.HandoverResponse, error)
 	member.Peers
-	NextKey(ctx context.Context, server string, request *peerv1.NextKeyRequest) (*peerv1.NextKeyResponse, error)
-	Restart(ctx context.Context, server string, request *peerv1.RestartRequest) (*peerv1.RestartResponse, error)
+	member.RestartPeers
+	unseal.Peers
 }
 
 // Core answers requests. Make it with New, give it its Node, and Run it.
 type Core struct {
 	// Restarts lets the nodes restart one at a time.
-	Restarts *restart.Store
+	Restarts *member.Restarts
 
 	cfg        Config
 	node       domain.Node
@@ -129,16 +121,10 @@ type Core struct {
 	shapes     map[protoreflect.FullName]func(proto.Message) ([]byte, error)
 	feed       state.Feed
 
-	keys atomic.Pointer[keys.Keys]
-	// turning is held while the node goes from sealed to unsealed or back.
-	turning  sync.Mutex
-	ceremony atomic.Pointer[seal.Ceremony]
-	sealNow  chan struct{}
-	// dismissed says that this node is no member any more.
-	dismissed atomic.Bool
+	unsealer *unseal.Unsealer
 
 	inlines   state.Cache[credential, struct{}, *inline]
-	turns     *turn.Lines
+	turns     *turnLines
 	durations trail.Durations
 	metrics   []prometheus.Collector
 	waiting   member.Waiting
@@ -150,7 +136,7 @@ type Core struct {
 
 // New returns a sealed core.
 func New(cfg Config) *Core {
-	c := &Core{cfg: cfg, sealNow: make(chan struct{}, 1), durations: trail.NewDurations(), turns: turn.NewLines()}
+	c := &Core{cfg: cfg, durations: trail.NewDurations(), turns: newTurnLines()}
 	c.host = host{c}
 	c.mounts = mount.NewRouter(cfg.Engines, cfg.Methods)
 	c.identities = identity.New(c.mounts, &c.access)
@@ -160,11 +146,11 @@ func New(cfg Config) *Core {
 		ID: cfg.ID, Incarnation: cfg.Incarnation, Version: cfg.Version, CertificateTTL: cfg.CertificateTTL, AdoptFormat: cfg.AdoptFormat, Peers: cfg.Peers,
 	}
 	c.members = member.New(c.host, c.authority, about)
-	c.Restarts = restart.New(c.host, restart.Config{Self: c.self(), Sealed: c.Sealed, Peers: cfg.Peers})
+	c.Restarts = member.NewRestarts(c.host, member.RestartConfig{Self: c.self(), Sealed: c.Sealed, Peers: cfg.Peers})
 	c.quotas = quota.New(c.host, c.tokens, cfg.ID, c.report)
 	c.readers = readers.New(c.host, c.mounts, c.tokens, cfg.Audit, c.report, cfg.Full)
 	c.backups = backup.New(c.host, cfg.ID, c.saveArchive)
-	hash := func(value []byte) []byte { return c.keys.Load().Hash(value) }
+	hash := func(value []byte) []byte { return c.unsealer.Keys().Hash(value) }
 	c.cutoffs = cutoff.NewGate(c.tokens)
 	c.tokens.LeastTerm = c.cutoffs.LeastTerm
 	c.sharing = sharing.New(c.mounts, c.identities, c.tokens, c.cutoffs)
@@ -176,15 +162,16 @@ func New(cfg Config) *Core {
 	})
 	c.leases = lease.New(c.host, c.mounts, c.tokens, c.intents, c.quotas)
 	c.namespaces = namespace.New(c.host, c.mounts, c.authority, c.leases, c.backups.Holding, c.snapshots.Unpark)
-	terms := keyterm.New(c.host, c.authority, func() keyterm.Ring { return c.keys.Load() })
-	c.ceremonies = ceremony.New(c.host, terms, c.namespaces, c.tokens, c.offer)
-	c.Replication = replication.New(c.host, c.mounts, c.ceremonies, func() replication.Keys { return c.keys.Load() }, c.snapshots.Holds)
+	terms := ceremony.NewTerms(c.host, c.authority, func() ceremony.Ring { return c.unsealer.Keys() })
+	c.ceremonies = ceremony.New(c.host, terms, c.namespaces, c.tokens, func(ctx context.Context, root *secret.Bytes) error { return c.unsealer.Offer(ctx, root) })
+	c.Replication = replication.New(c.host, c.mounts, c.ceremonies, func() replication.Keys { return c.unsealer.Keys() }, c.snapshots.Holds)
+	c.unsealer = c.newUnsealer()
 	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash, DRMode: c.Replication.Mode}
 	webhooks := webhook.New(c.host)
 	rotations := rotation.New(c.host, c.mounts, c.intents, webhooks, c.readers)
 	c.domains = []domain.Domain{
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
-		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), share.Domain(c.ceremonies.Shown), lockout.Domain(),
+		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), ceremony.ShareDomain(c.ceremonies.Shown), lockout.Domain(),
 		c.intents.Domain(), c.leases.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts, backup.Resume),
 		breakglass.New(breakglass.Parts{
 			Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
@@ -192,7 +179,7 @@ func New(cfg Config) *Core {
 		}).Domain(),
 		c.sharing.Domain(), c.Replication.Domain(), auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
-		{Records: engine.Declare(engine.RestoreNever, reply.Prefix+"*"), Stale: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: reply.Surplus}}},
+		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.metrics = []prometheus.Collector{c.durations, c.backups, c.intents, rotations, c.Replication}
 	c.mounts.BuiltIn = c.builtInMounts()
@@ -207,30 +194,22 @@ func (c *Core) Join(node domain.Node) { c.node = node }
 func (c *Core) Members() *member.Store { return c.members }
 
 // Sealed reports whether this node lacks the keys, or has them only for calls that are under way.
-func (c *Core) Sealed() bool { return c.keys.Load().Closed() }
+func (c *Core) Sealed() bool { return c.unsealer.Sealed() }
 
 // use returns the keys for the time of a call. The caller calls done.
-func (c *Core) use() (k *keys.Keys, done func(), err error) {
-	k = c.keys.Load()
-	if done, ok := k.Use(); ok && !c.dismissed.Load() {
-		return k, done, nil
-	} else if ok {
-		done()
-	}
-	return nil, nil, state.ErrSealed
-}
+func (c *Core) use() (k *unseal.Keys, done func(), err error) { return c.unsealer.Use() }
 
 // servable returns the view that a request is served from. The node may have applied its own
 // removal while the request waited for s, and it wipes the keys only after the request is done.
 func (c *Core) servable(s *fsm.State) (*state.View, error) {
-	if c.dismissed.Load() {
+	if c.unsealer.Removed() {
 		return nil, state.ErrSealed
 	}
 	return state.Unsealed(s)
 }
 
 // tokenPath is where a token is kept.
-func (c *Core) tokenPath(of string) string { return c.keys.Load().TokenPath(of) }
+func (c *Core) tokenPath(of string) string { return c.unsealer.Keys().TokenPath(of) }
 
 // cluster is the id of the cluster, "" before init.
 func (c *Core) cluster() string { return state.Cluster(c.cfg.FSM.State()) }

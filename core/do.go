@@ -7,12 +7,11 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/keys"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/replication"
 	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/core/turn"
+	"github.com/conclave-secrets/conclave/core/unseal"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -120,7 +119,7 @@ func (c *call) end(results []Result, err error) outcome {
 // call is a request on its way through core.
 type call struct {
 	core    *Core
-	keys    *keys.Keys
+	keys    *unseal.Keys
 	request *Request
 	began   time.Time
 	// identity is set once the caller is known.
@@ -205,8 +204,8 @@ func (c *call) read(ctx context.Context) outcome {
 // whether it still leads: the commit will tell. An answer that commits nothing is a read, though,
 // and is computed again behind the read index.
 func (c *call) write(ctx context.Context) outcome {
-	var turn turn.Turn
-	defer turn.End()
+	var turn turn
+	defer turn.end()
 	for indexed := false; ; {
 		if indexed {
 			if _, _, err := c.core.node.View(ctx); err != nil {
@@ -249,7 +248,7 @@ func (c *call) write(ctx context.Context) outcome {
 		claim.Drop()
 		if err == nil && !verdict.Committed() {
 			if contended, wait := a.tx.Contended(verdict.Failed); wait {
-				err = turn.Take(ctx, c.core.turns, string(contended))
+				err = turn.take(ctx, c.core.turns, string(contended))
 			}
 			if err == nil {
 				continue
@@ -258,7 +257,7 @@ func (c *call) write(ctx context.Context) outcome {
 		if err != nil {
 			a.err, a.certain = err, false
 		}
-		turn.End() // the next writer need not wait for the records of this call
+		turn.end() // the next writer need not wait for the records of this call
 		c.recorded.done = a.err == nil || fault.Is(a.err, fault.Unknown)
 		a.err = c.refusal(a)
 		return c.finish(ctx, a, verdict.Revision)

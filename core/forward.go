@@ -12,11 +12,10 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/keys"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/mount"
-	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/unseal"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -43,9 +42,9 @@ func (c *call) forward(ctx context.Context) outcome {
 	}
 	c.leader = w.ApiAddress
 	if r := w.Results[0]; len(w.Results) == 1 && r.ErrorKind != "" {
-		return c.end(nil, reply.Failed(r))
+		return c.end(nil, decodeError(r))
 	}
-	return c.end(reply.FromWire(w, len(c.request.Ops)))
+	return c.end(decodeResults(w, len(c.request.Ops)))
 }
 
 func (c *call) unknown(ctx context.Context, err error) error {
@@ -61,7 +60,7 @@ func (c *call) unknown(ctx context.Context, err error) error {
 
 // pass relays a request. If the leader is gone, or does not serve yet, it has not seen the call:
 // that waits for a leader, as reads do.
-func (c *Core) pass(ctx context.Context, r *Request, k *keys.Keys) (*peerv1.ForwardResponse, outcome, error) {
+func (c *Core) pass(ctx context.Context, r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, outcome, error) {
 	w, err := c.relay(ctx, r, k)
 	if !fault.Is(err, fault.Unavailable) {
 		return w, answered, err
@@ -80,7 +79,7 @@ func (c *Core) pass(ctx context.Context, r *Request, k *keys.Keys) (*peerv1.Forw
 func (c *Core) self() string { return member.ServerID(c.cfg.ID, c.cfg.Incarnation) }
 
 // relay sends a request to the leader. Keys are nil for what a sealed node relays.
-func (c *Core) relay(ctx context.Context, r *Request, k *keys.Keys) (*peerv1.ForwardResponse, error) {
+func (c *Core) relay(ctx context.Context, r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, error) {
 	leader := c.node.Leader()
 	if leader == "" || leader == c.self() {
 		return nil, fault.New(fault.Unavailable, "the cluster has no leader; a quorum of its nodes must be running")
@@ -99,7 +98,7 @@ func (c *Core) relay(ctx context.Context, r *Request, k *keys.Keys) (*peerv1.For
 const sealGrace = 5 * time.Second
 
 // send brings a member a request.
-func (c *Core) send(ctx context.Context, server string, r *Request, k *keys.Keys) (*peerv1.ForwardResponse, error) {
+func (c *Core) send(ctx context.Context, server string, r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, error) {
 	wire := &peerv1.Call{
 		Introduce: r.register,
 		Id:        r.ID, Edge: r.Edge, Remote: r.Remote, Token: r.Token, Namespace: r.Namespace, IdempotencyKey: r.IdempotencyKey,
@@ -129,7 +128,7 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *keys.Keys
 	}
 	message := &peerv1.ForwardRequest{Call: b}
 	if k != nil {
-		term, err := c.proofTerm(k)
+		term, err := c.unsealer.ProofTerm(k)
 		if err != nil {
 			return nil, err
 		}
@@ -150,16 +149,16 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *keys.Keys
 // report tells the leader what a domain knows on this node, and returns the answer, nil without
 // one.
 func (c *Core) report(ctx context.Context, report proto.Message) proto.Message {
-	answer, _ := c.exchange(report, func(r *Request, k *keys.Keys) (*peerv1.ForwardResponse, error) { return c.relay(ctx, r, k) })
+	answer, _ := c.exchange(report, func(r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, error) { return c.relay(ctx, r, k) })
 	return answer
 }
 
 // ask returns what a domain of any member answers to a message.
 func (c *Core) ask(ctx context.Context, server string, message proto.Message) (proto.Message, error) {
-	return c.exchange(message, func(r *Request, k *keys.Keys) (*peerv1.ForwardResponse, error) { return c.send(ctx, server, r, k) })
+	return c.exchange(message, func(r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, error) { return c.send(ctx, server, r, k) })
 }
 
-func (c *Core) exchange(message proto.Message, send func(*Request, *keys.Keys) (*peerv1.ForwardResponse, error)) (proto.Message, error) {
+func (c *Core) exchange(message proto.Message, send func(*Request, *unseal.Keys) (*peerv1.ForwardResponse, error)) (proto.Message, error) {
 	k, done, err := c.use()
 	if err != nil {
 		return nil, err
@@ -169,7 +168,7 @@ func (c *Core) exchange(message proto.Message, send func(*Request, *keys.Keys) (
 	if err != nil {
 		return nil, err
 	}
-	results, err := reply.FromWire(w, 1)
+	results, err := decodeResults(w, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -219,7 +218,7 @@ func (c *Core) Forwarded(ctx context.Context, message *peerv1.ForwardRequest) (*
 }
 
 func (c *Core) respond(results []Result) *peerv1.ForwardResponse {
-	w := reply.ToWire(results)
+	w := encodeResults(results)
 	w.ApiAddress = c.cfg.APIAddress
 	return w
 }

@@ -11,7 +11,6 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/quota"
-	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -28,7 +27,7 @@ func (c *call) answerPath() string {
 	default:
 		id = c.identity.ID
 	}
-	return reply.Path(id, c.request.IdempotencyKey)
+	return responsePath(id, c.request.IdempotencyKey)
 }
 
 // repeated looks for the answer that an earlier request with the same key was given, and gives it
@@ -60,7 +59,7 @@ func (c *call) repeated(a *attempt) bool {
 		}
 	}
 	if a.err = c.core.intents.Answered(a.tx, stored.Intents, c.answerPath()); a.err == nil {
-		a.results, a.err = reply.Open(c.request.IdempotencyKey, stored, len(c.request.Ops))
+		a.results, a.err = decryptResponse(c.request.IdempotencyKey, stored, len(c.request.Ops))
 	}
 	if a.err == nil && c.request.writes() {
 		a.err = a.results[0].Err
@@ -99,14 +98,14 @@ func (c *call) remember(a *attempt) error {
 }
 
 func (c *call) store(a *attempt) error {
-	record, err := reply.Seal(c.request.IdempotencyKey, c.digest(), a.results)
+	record, err := encryptResponse(c.request.IdempotencyKey, c.digest(), a.results)
 	if err != nil {
 		return err
 	}
 	if record.Intents, err = c.core.intents.Answer(a.tx, c.answerPath()); err != nil {
 		return err
 	}
-	return state.Write(a.tx, c.answerPath(), record, a.now.Add(reply.KeptFor).Unix())
+	return state.Write(a.tx, c.answerPath(), record, a.now.Add(responseTTL).Unix())
 }
 
 // refusal is the error of a write as its caller gets it. A refusal that is not stored is not final

@@ -77,10 +77,10 @@ func (c *Core) Init(ctx context.Context, f InitConfig) (*conclavev1.InitResponse
 	if verdict, err := c.node.Propose(ctx, begin); err != nil || !verdict.Committed() {
 		return nil, fault.Wrap(err, fault.Precondition, "the cluster is already initialized")
 	}
-	if err := c.open(root, ring); err != nil {
+	if err := c.unsealer.Open(root, ring); err != nil {
 		return nil, err
 	}
-	defer c.lock()
+	defer c.unsealer.Seal()
 	return out, c.writeFirst(ctx, f, out)
 }
 

@@ -4,28 +4,9 @@ import (
 	"context"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/keys"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
-
-// proofTerm returns the key term for proofs between nodes. It is 0, the permanent key, until a term
-// is retired, and while the cluster has nodes that know no other key.
-func (c *Core) proofTerm(k *keys.Keys) (uint32, error) {
-	if k.Term() == 1 {
-		return 0, nil
-	}
-	v, ok := state.From(c.cfg.FSM.State())
-	if !ok {
-		return 0, state.ErrSealed
-	}
-	if state.FormatOf(v) < 3 {
-		return 0, nil
-	}
-	least, err := c.cutoffs.LeastTerm(v)
-	return min(least, k.Term()), err
-}
 
 // checkProof rejects a forwarded request unless an unsealed member has sent it.
 func (c *Core) checkProof(ctx context.Context, message *peerv1.ForwardRequest) error {
@@ -50,7 +31,7 @@ func (c *Core) trustIn(message *peerv1.ForwardRequest) (keyring.Trust, error) {
 		return keyring.Forged, err
 	}
 	defer done()
-	term, err := c.proofTerm(k)
+	term, err := c.unsealer.ProofTerm(k)
 	if err != nil {
 		return keyring.Forged, err
 	}

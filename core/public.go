@@ -29,9 +29,7 @@ func (c *Core) PublicStatus() PublicStatus {
 	if params, err := seal.ParseParams(c.openValue(state.OpenParams)); err == nil {
 		o.Threshold, o.Shares = params.Threshold, params.Shares
 	}
-	if ceremony := c.ceremony.Load(); ceremony != nil {
-		o.Progress, o.Nonce = ceremony.Progress(), ceremony.Nonce()
-	}
+	o.Progress, o.Nonce = c.unsealer.Progress()
 	if !o.Sealed {
 		o.Leads, o.Leader = c.node.IsLeader(), member.All(c.cfg.FSM.State())[c.node.Leader()]
 	}

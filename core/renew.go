@@ -9,15 +9,15 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/keys"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/unseal"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // auditPeer does what a member has asked for and puts it on record.
-func (c *Core) auditPeer(ctx context.Context, k *keys.Keys, server, path string, in proto.Message, do func() error) error {
+func (c *Core) auditPeer(ctx context.Context, k *unseal.Keys, server, path string, in proto.Message, do func() error) error {
 	id := member.NodeID(server)
 	call := &call{
 		core: c, keys: k, began: time.Now(), identity: &access.Caller{Identity: audit.Identity{Kind: "node", Name: id, ID: server}},

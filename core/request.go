@@ -10,7 +10,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
-	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
@@ -71,9 +70,6 @@ type Op struct {
 	// Mount is set by Do: the type of the mount that has taken the call, "" if none has.
 	Mount string
 }
-
-// Result is the answer to one operation.
-type Result = reply.Result
 
 // stranger reports whether the caller shows nothing that could tell who it is.
 func (r *Request) stranger() bool { return r.Token == "" && r.Certificate == nil && r.Method == "" }

@@ -10,7 +10,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/reply"
 	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
@@ -96,7 +95,7 @@ func (c *Core) relayRestore(ctx context.Context, r *Request, in *snapshot.Reques
 	case err != nil:
 		return nil, answered, here.refuse(ctx, err)
 	case w.Results[0].ErrorKind != "":
-		return nil, answered, reply.Failed(w.Results[0])
+		return nil, answered, decodeError(w.Results[0])
 	}
 	out = new(conclavev1.RestoreSnapshotResponse)
 	return out, answered, w.Results[0].Output.UnmarshalTo(out)

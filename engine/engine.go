@@ -49,9 +49,9 @@ type Engine struct {
 	Routes  []Route
 	// Upgrade is set by an engine that mounts of another type can be changed to.
 	Upgrade *Upgrade
-	// Stale names records that serve nothing any more, such as one whose time is over. Core removes
+	// Tidy names records that serve nothing any more, such as one whose time is over. Core removes
 	// them in the background, and nothing may depend on when.
-	Stale func(tx Tx, now time.Time) iter.Seq[string]
+	Tidy func(tx Tx, now time.Time) iter.Seq[string]
 	// Records declares what a restore and a promotion do with each kind of record.
 	Records Kinds
 	// Restorer is set by engines that declare records as RestoreSecret.

@@ -29,7 +29,7 @@ func Engine() engine.Engine {
 	role.Exists = roles.Exists
 	return engine.Engine{
 		Type: "approle", Summary: "authenticates services with a role ID and a secret ID",
-		Stale:   stale,
+		Tidy:    garbage,
 		Records: append(engine.Declare(engine.RestoreWithCluster, rolePrefix+"*", idPrefix+"*"), engine.Declare(engine.RestoreNever, secretPrefix+"*", accessorPrefix+"*")...),
 		Roles:   &engine.Roles{Prefix: rolePrefix, AnyCase: true, Metadata: roleName, Proofs: secretIDsOf, EndProof: endSecretID},
 		Terms:   auth.TermsOf(func(r *peerv1.AppRoleRecord) auth.Terms { return r.Role }),

@@ -122,7 +122,7 @@ func TestSecretIDEnds(t *testing.T) {
 
 func (w *world) tidy() {
 	tx := w.State.Begin()
-	for path := range w.Engine.Stale(tx, w.now) {
+	for path := range w.Engine.Tidy(tx, w.now) {
 		tx.Delete(path)
 	}
 	w.State.Commit(tx)

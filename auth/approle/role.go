@@ -146,8 +146,8 @@ func tidy(_ context.Context, call *engine.Call, _ *conclavev1.AppRoleRequest) (*
 	return new(conclavev1.AppRoleEmpty), nil
 }
 
-// stale finds secret ids whose time is over or whose role is gone.
-func stale(tx engine.Tx, now time.Time) iter.Seq[string] {
+// garbage finds secret ids whose time is over or whose role is gone.
+func garbage(tx engine.Tx, now time.Time) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		editions := map[string]bool{}
 		for path := range tx.Scan(rolePrefix, "") {

@@ -15,11 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/authority"
+	"github.com/conclave-secrets/conclave/core/ceremony"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/intent"
-	"github.com/conclave-secrets/conclave/core/keyterm"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/readers"
@@ -43,7 +43,7 @@ type Parts struct {
 	Rotations  *rotation.Store
 	Members    *member.Store
 	Authority  *authority.Store
-	Terms      *keyterm.Store
+	Terms      *ceremony.Terms
 }
 
 // Store plans orders and carries them out. Make it with New.
@@ -84,7 +84,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
 		Sys:     append(routes, ask, claim),
-		Stale:   []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
 		Jobs:    []cluster.Job{{Name: "breakglass", Run: s.run}, {Name: "breakglass-alarms", Run: s.watch}},
 		Keep: func(open func(namespace string) bool) {
 			if !open("") {

@@ -4,6 +4,8 @@
 // The state holds what they are asked for, under an id that each of them names with their share.
 // Shares, and new ones that are not confirmed yet, are in the memory of the leader alone. When
 // another node leads, they are given again.
+//
+// The package also owns the key terms, which a rekey advances, and the verification of shares.
 package ceremony
 
 import (
@@ -17,7 +19,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/keyterm"
 	"github.com/conclave-secrets/conclave/core/namespace"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
@@ -39,7 +40,7 @@ const lasts = 24 * time.Hour
 // Store has the ceremonies. Make it with New.
 type Store struct {
 	host       domain.Host
-	terms      *keyterm.Store
+	terms      *Terms
 	namespaces *namespace.Store
 	tokens     *token.Store
 	// offer gives the next root key to all open members.
@@ -72,7 +73,7 @@ type gathering struct {
 }
 
 // New returns a store.
-func New(host domain.Host, terms *keyterm.Store, n *namespace.Store, t *token.Store, offer func(context.Context, *secret.Bytes) error) *Store {
+func New(host domain.Host, terms *Terms, n *namespace.Store, t *token.Store, offer func(context.Context, *secret.Bytes) error) *Store {
 	return &Store{host: host, terms: terms, namespaces: n, tokens: t, offer: offer, open: map[string]*gathering{}}
 }
 

@@ -45,7 +45,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
 		Mounts:  map[string]*engine.Engine{"cubbyhole": s.cubbyholeEngine()},
-		Stale:   []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.stale}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.garbage}},
 	}
 }
 
@@ -110,8 +110,8 @@ func listCubby(ctx context.Context, call *engine.Call, in *conclavev1.NamesReque
 	return engine.ListNames(in, engine.Names(folder, call.Path, in.After)), nil
 }
 
-// stale finds cubbyholes whose token is gone.
-func (s *Store) stale(v *state.View, _ time.Time) (found []string) {
+// garbage finds cubbyholes whose token is gone.
+func (s *Store) garbage(v *state.View, _ time.Time) (found []string) {
 	for path := range v.Scan(cubbyholesPrefix, "") {
 		accessor, _, _ := strings.Cut(strings.TrimPrefix(path, cubbyholesPrefix), "/")
 		if v.Index(token.Prefix+accessor) == nil {

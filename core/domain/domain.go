@@ -26,8 +26,8 @@ type Domain struct {
 	// Records declares what a restore and a promotion do with each kind of its records, by their
 	// whole paths. It is empty only if the domain stores nothing.
 	Records engine.Kinds
-	// Stale finds the records that serve nothing any more. The leader removes them.
-	Stale []Search
+	// Tidy finds the records that serve nothing any more. The leader removes them.
+	Tidy []Search
 	// Jobs are the leader's.
 	Jobs []cluster.Job
 	// Keep forgets what was worked out from records of namespaces that are not open.

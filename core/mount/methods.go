@@ -164,17 +164,17 @@ func describeMethod(e *peerv1.MountTable_Entry) *conclavev1.AuthMethod {
 	}
 }
 
-// stale finds the records that mounts have no use for any more.
-func (s *Router) stale(v *state.View, now time.Time) (found []string) {
+// garbage finds the records that mounts have no use for any more.
+func (s *Router) garbage(v *state.View, now time.Time) (found []string) {
 	table, err := s.Table(v)
 	if err != nil {
 		return nil
 	}
 	for _, m := range table.ByPath {
-		if m.Engine.Stale == nil {
+		if m.Engine.Tidy == nil {
 			continue
 		}
-		for path := range m.Engine.Stale(v.Begin(false).Below(m.Prefix), now) {
+		for path := range m.Engine.Tidy(v.Begin(false).Below(m.Prefix), now) {
 			if found = append(found, m.Prefix+path); len(found) > state.Piece {
 				return found
 			}

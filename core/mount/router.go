@@ -52,7 +52,7 @@ func (s *Router) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
 		Sys:     append(s.routes(), s.methodRoutes()...),
-		Stale:   []domain.Search{{Job: "sweep", Every: 2 * time.Second, Find: s.orphans}, {Job: "stale", Every: 10 * time.Second, Find: s.stale}},
+		Tidy:    []domain.Search{{Job: "sweep", Every: 2 * time.Second, Find: s.orphans}, {Job: "stale", Every: 10 * time.Second, Find: s.garbage}},
 		Keep:    s.tables.Keep,
 	}
 }

@@ -90,7 +90,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
 		Sys:     s.routes(),
-		Stale:   []domain.Search{{Job: "readers", Every: time.Minute, Find: orphans}},
+		Tidy:    []domain.Search{{Job: "readers", Every: time.Minute, Find: orphans}},
 		Keep:    s.seen.keep,
 		Answer:  s.answer,
 	}

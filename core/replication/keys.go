@@ -10,7 +10,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/authority"
-	"github.com/conclave-secrets/conclave/core/keyterm"
+	"github.com/conclave-secrets/conclave/core/ceremony"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/crypto/secret"
@@ -201,7 +201,7 @@ func (s *Store) replaceKeyring(tx *state.Tx, ring *keyring.Keyring, shared uint3
 		}
 		changes = append(changes, moved...)
 	}
-	keyterm.LimitExposed(tx, shared)
+	ceremony.LimitExposed(tx, shared)
 	if shared == 0 {
 		tx.PutOpen(openOrigin, []byte{1})
 	}

@@ -20,8 +20,8 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/ceremony"
 	"github.com/conclave-secrets/conclave/core/hold"
-	"github.com/conclave-secrets/conclave/core/keyterm"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -284,7 +284,7 @@ func (s *Store) unpair(_ context.Context, call *engine.Call, in *conclavev1.Unpa
 
 func forgetPartner(tx *state.Tx, r *peerv1.PairRecord) {
 	if len(r.PartnerKey) > 0 {
-		keyterm.NoteUnpaired(tx)
+		ceremony.NoteUnpaired(tx)
 	}
 	r.Key, r.Untold = nil, false
 	r.Partner, r.PartnerKey, r.PartnerAddresses, r.PartnerApi = "", nil, nil, nil

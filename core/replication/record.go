@@ -12,8 +12,8 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/ceremony"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/keyterm"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -175,7 +175,7 @@ func (s *Store) noteRole(before, after *peerv1.PairRecord) error {
 func (s *Store) standing(v *state.View, r *peerv1.PairRecord) *peerv1.PairStanding {
 	out := &peerv1.PairStanding{
 		Cluster: state.Cluster(v.State()), Role: r.Role, Promoted: r.Promoted, Epoch: v.Revision().Epoch, Format: state.FormatOf(v),
-		Position: r.Position, Switches: r.Switches, Planned: r.Planned, ExposedTerm: keyterm.Exposed(v),
+		Position: r.Position, Switches: r.Switches, Planned: r.Planned, ExposedTerm: ceremony.Exposed(v),
 	}
 	for _, m := range member.All(v.State()) {
 		out.Addresses, out.Api = append(out.Addresses, m.PeerAddress), append(out.Api, m.ApiAddress)

@@ -7,7 +7,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/keyterm"
+	"github.com/conclave-secrets/conclave/core/ceremony"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -47,7 +47,7 @@ func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.
 			tx.PutOpen(state.OpenDemoted, []byte{1})
 		}
 		if r.Role == primary && theirs.LagMs != nil { // only a follower with a copy has this keyring
-			keyterm.NoteExposed(tx, theirs.ExposedTerm)
+			ceremony.NoteExposed(tx, theirs.ExposedTerm)
 		}
 		return nil
 	})

@@ -51,7 +51,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
 		Sys:     s.routes(),
-		Stale:   []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
 		Jobs: []cluster.Job{
 			{Name: "rotations", Run: s.run},
 			{Name: "rotation-policies", Run: s.follow},

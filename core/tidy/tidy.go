@@ -44,7 +44,7 @@ func Searches(domains []domain.Domain) (all []domain.Search) {
 	}
 	add(domain.Search{Job: "tidy", Every: 2 * time.Second, Find: expired})
 	for _, d := range domains {
-		for _, s := range d.Stale {
+		for _, s := range d.Tidy {
 			add(s)
 		}
 	}

@@ -441,7 +441,7 @@ func (s *Store) Domain() domain.Domain {
 		Records: recordKinds,
 		Mounts:  map[string]*engine.Engine{mount.Tokens: s.engine()},
 		Sys:     []engine.Route{revoke},
-		Stale:   []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead}, {Job: "tokens", Every: time.Minute, Find: unchosen}},
+		Tidy:    []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead}, {Job: "tokens", Every: time.Minute, Find: unchosen}},
 		Keep: func(open func(namespace string) bool) {
 			s.callers.Keep(open)
 			s.paths.Keep(open)

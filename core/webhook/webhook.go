@@ -61,7 +61,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
 		Sys:     s.routes(),
-		Stale:   []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
 		Jobs:    []cluster.Job{{Name: "webhooks", Run: s.run}},
 	}
 }

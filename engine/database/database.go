@@ -56,7 +56,7 @@ func newEngine(drivers []*driver.Driver) engine.Engine {
 		Renewal:    renewal,
 		Due:        d.due,
 		Rotation:   d.rotation(),
-		Stale:      stale,
+		Tidy:       garbage,
 		Failing:    d.pools.failing,
 		Disconnect: d.pools.close,
 	}

@@ -87,7 +87,7 @@ func TestAccountLivesAsLongAsItsLease(t *testing.T) {
 }
 
 func staleRecords(m *enginetest.Mount) (n int) {
-	for range m.Engine.Stale(m.State.Begin(), m.Now()) {
+	for range m.Engine.Tidy(m.State.Begin(), m.Now()) {
 		n++
 	}
 	return n

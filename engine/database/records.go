@@ -146,8 +146,8 @@ func accounts(tx engine.Tx, connection string) iter.Seq[string] {
 	}
 }
 
-// stale finds what deleted connections have left that have no accounts any more.
-func stale(tx engine.Tx, _ time.Time) iter.Seq[string] {
+// garbage finds what deleted connections have left that have no accounts any more.
+func garbage(tx engine.Tx, _ time.Time) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for path, x := range tx.Scan(connectionPath, "") {
 			if x.Gone && !some(accounts(tx, path[len(connectionPath):])) && !yield(path) {

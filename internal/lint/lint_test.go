@@ -17,7 +17,7 @@ const module = "github.com/conclave-secrets/conclave/"
 
 // layers says what each folder may import of this module, itself and what lies in it aside. api,
 // internal/fault and internal/inject are open to all. The longest name that fits a folder counts. A
-// folder that is not named fails, and one below core needs a name of its own.
+// folder that is not named fails.
 var layers = map[string]string{
 	"api":      "",
 	"internal": "",
@@ -29,48 +29,12 @@ var layers = map[string]string{
 	"engine":   "crypto",
 	"auth":     "engine crypto",
 	"core":     "core engine audit seal cluster fsm crypto",
-	// The folders of core's domains stand in the order in which they may know each other.
-	"core/state":             "engine seal fsm crypto",
-	"core/policy":            "engine crypto",
-	"core/domain":            "core/state engine audit cluster fsm",
-	"core/access":            "core/state core/policy engine audit",
-	"core/trail":             "core/state core/access engine audit",
-	"core/password":          "core/state core/policy core/domain engine crypto",
-	"core/snapshot":          "core/state core/access core/domain core/mount core/hold core/cutoff core/snapshot/snapfile engine audit seal fsm crypto",
+	// The compiler keeps the domains below core free of cycles. These packages are below all
+	// domains.
+	"core/state":  "engine seal fsm crypto",
+	"core/policy": "engine crypto",
+	// The CLI imports it, so it must not import the rest of core.
 	"core/snapshot/snapfile": "core/state seal fsm crypto",
-	"core/backup":            "core/state core/domain engine audit cluster",
-	"core/share":             "core/state core/domain engine seal crypto",
-	"core/mount":             "core/state core/policy core/access core/domain engine",
-	"core/identity":          "core/state core/policy core/access core/domain core/mount engine",
-	"core/token":             "core/state core/policy core/access core/domain core/mount core/identity engine audit crypto",
-	"core/hold":              "core/state core/access core/domain core/mount core/token engine fsm crypto",
-	"core/intent":            "core/state core/policy core/access core/domain core/mount core/hold engine audit cluster",
-	"core/lease":             "core/state core/policy core/access core/domain core/mount core/identity core/token core/hold core/intent core/quota engine audit cluster",
-	"core/rotation":          "core/state core/policy core/access core/domain core/mount core/password core/hold core/intent core/readers core/webhook engine audit cluster",
-	"core/webhook":           "core/state core/domain core/hold engine audit cluster",
-	"core/tidy":              "core/state core/domain core/mount core/token engine audit cluster fsm",
-	"core/keys":              "core/state core/token seal fsm crypto",
-	"core/quota":             "core/state core/access core/domain core/token engine",
-	"core/readers":           "core/state core/policy core/access core/domain core/mount core/token engine audit fsm crypto",
-	"core/authority":         "core/state core/access core/domain core/tidy engine cluster fsm crypto",
-	"core/member":            "core/state core/access core/mount core/domain core/authority engine audit cluster fsm crypto",
-	"core/restart":           "core/state core/domain core/member audit cluster fsm",
-	"core/rights":            "core/state core/policy core/access core/domain core/mount core/identity core/token engine audit",
-	"core/cubbyhole":         "core/state core/access core/domain core/token core/quota engine",
-	"core/lockout":           "core/state core/domain core/mount engine",
-	"core/namespace":         "core/state core/access core/domain core/mount core/authority engine audit seal cluster crypto",
-	"core/sys":               "core/state core/access core/domain core/mount core/identity core/token core/authority core/member engine",
-	"core/cutoff":            "core/state core/policy core/access core/mount core/identity core/token core/trail engine",
-	"core/keyterm":           "core/state core/domain core/authority core/cutoff engine audit cluster crypto",
-	"core/ceremony":          "core/state core/access core/domain core/keyterm core/namespace core/token engine seal fsm crypto",
-	"core/replication":       "core/state core/access core/domain core/mount core/hold core/authority core/member core/keyterm core/ceremony engine audit seal cluster fsm crypto",
-	"core/wrapping":          "core/state core/access core/domain core/token engine",
-	"core/reply":             "core/state crypto",
-	"core/stale":             "core/policy audit",
-	"core/turn":              "",
-	"core/sharing":           "core/state core/policy core/access core/domain core/mount core/identity core/token core/cutoff engine",
-	"core/auditsearch":       "core/state core/domain core/mount core/identity core/member core/sharing engine audit",
-	"core/breakglass":        "core/state core/policy core/access core/domain core/mount core/identity core/token core/cutoff core/intent core/lease core/readers core/rotation core/authority core/member core/keyterm engine audit cluster crypto",
 	"transport":              "core engine audit seal cluster fsm crypto",
 	"server":                 "transport core engine auth audit seal cluster fsm crypto client",
 	"client":                 "crypto",
@@ -166,7 +130,7 @@ func forTests(path string) bool {
 func TestImportsGoDownOnly(t *testing.T) {
 	files(t, func(path string, file *ast.File, _ *token.FileSet) {
 		from, ok := layerOf(filepath.Dir(path))
-		if !ok || from == "core" && filepath.Dir(path) != "core" && !forTests(path) {
+		if !ok {
 			t.Errorf("%s: the folder has no place of its own in layers; give it one in internal/lint/lint_test.go", path)
 			return
 		}

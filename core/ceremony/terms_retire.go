@@ -1,4 +1,4 @@
-package keyterm
+package ceremony
 
 import (
 	"encoding/binary"
@@ -71,7 +71,7 @@ func isInUse(tx *state.Tx, term uint32) (bool, error) {
 }
 
 // retire retires all existing key terms if there is a reason. The transaction begins the next one.
-func (s *Store) retire(tx *state.Tx, rekey bool) error {
+func (s *Terms) retire(tx *state.Tx, rekey bool) error {
 	if _, unpaired := tx.Open(openUnpaired); unpaired {
 		tx.PutOpen(openUnpaired, nil)
 	}

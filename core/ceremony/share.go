@@ -1,5 +1,4 @@
-// Package share tells the holders of the cluster's key shares whether these still count.
-package share
+package ceremony
 
 import (
 	"context"
@@ -18,16 +17,16 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-const checksPath = "core/share-checks"
+const shareChecksPath = "core/share-checks"
 
-var recordKinds = engine.DeclareLocal(checksPath)
+var shareCheckKinds = engine.DeclareLocal(shareChecksPath)
 
-// Domain has the route for holders, who need no identity: the share proves who they are. Shown
+// ShareDomain has the route for holders, who need no identity: the share proves who they are. Shown
 // is told the number of each valid share.
-func Domain(shown func(tx *state.Tx, number int) error) domain.Domain {
+func ShareDomain(shown func(tx *state.Tx, number int) error) domain.Domain {
 	verify := engine.Handle(engine.Write, "share/verify", "check whether a key share is still valid", verifier{shown}.verify)
 	verify.Anonymous, verify.RootNamespace = true, true
-	return domain.Domain{Records: recordKinds, Sys: []engine.Route{verify}}
+	return domain.Domain{Records: shareCheckKinds, Sys: []engine.Route{verify}}
 }
 
 type verifier struct {
@@ -52,7 +51,7 @@ func (v verifier) verify(_ context.Context, call *engine.Call, in *conclavev1.Ve
 		return nil, err
 	}
 	out := &conclavev1.VerifyShareResponse{Number: uint32(number), Shares: uint32(params.Shares), Threshold: uint32(params.Threshold)}
-	checks, err := state.Read(tx, checksPath, new(peerv1.ShareChecks))
+	checks, err := state.Read(tx, shareChecksPath, new(peerv1.ShareChecks))
 	if err != nil {
 		return nil, err
 	}
@@ -67,12 +66,12 @@ func (v verifier) verify(_ context.Context, call *engine.Call, in *conclavev1.Ve
 		checks.Checked = map[uint32]int64{}
 	}
 	checks.Checked[out.Number] = call.Now.Unix()
-	return out, state.Write(tx, checksPath, checks, 0)
+	return out, state.Write(tx, shareChecksPath, checks, 0)
 }
 
-// Checks tells when shares were last found to count.
-func Checks(v *state.View, p seal.Params) (all []*conclavev1.ShareCheck) {
-	checks, err := state.Read(v.Begin(false), checksPath, new(peerv1.ShareChecks))
+// ShareChecks tells when shares were last found to count.
+func ShareChecks(v *state.View, p seal.Params) (all []*conclavev1.ShareCheck) {
+	checks, err := state.Read(v.Begin(false), shareChecksPath, new(peerv1.ShareChecks))
 	if err != nil || checks.Generation != p.Generation {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package reply
+package core
 
 import (
 	"crypto/rand"
@@ -13,29 +13,29 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// KeptFor is how long a stored answer counts.
-const KeptFor = 10 * time.Minute
+// responseTTL is how long a stored answer counts.
+const responseTTL = 10 * time.Minute
 
-// Path is where the answer to a caller's request lies.
-func Path(caller, idempotencyKey string) string {
+// responsePath is where the answer to a caller's request lies.
+func responsePath(caller, idempotencyKey string) string {
 	sum := sha256.Sum256([]byte(idempotencyKey))
-	return Prefix + caller + "/" + hex.EncodeToString(sum[:16])
+	return responsePrefix + caller + "/" + hex.EncodeToString(sum[:16])
 }
 
-// keyOf derives a key from the client's. The state holds only hashes of tokens, and this keeps it
-// so for those that stand in answers.
-func keyOf(idempotencyKey string) (*xaes.AEAD, error) {
+// responseKey derives a key from the client's. The state holds only hashes of tokens, and this
+// keeps it so for those that stand in answers.
+func responseKey(idempotencyKey string) (*xaes.AEAD, error) {
 	sum := sha256.Sum256([]byte("answer " + idempotencyKey))
 	return xaes.New(sum[:])
 }
 
-// Seal returns the stored form of the answer to a request with a digest.
-func Seal(idempotencyKey string, digest []byte, results []Result) (*peerv1.AnswerRecord, error) {
-	key, err := keyOf(idempotencyKey)
+// encryptResponse returns the stored form of the answer to a request with a digest.
+func encryptResponse(idempotencyKey string, digest []byte, results []Result) (*peerv1.AnswerRecord, error) {
+	key, err := responseKey(idempotencyKey)
 	if err != nil {
 		return nil, err
 	}
-	plain, err := proto.Marshal(ToWire(results))
+	plain, err := proto.Marshal(encodeResults(results))
 	if err != nil {
 		return nil, err
 	}
@@ -44,9 +44,9 @@ func Seal(idempotencyKey string, digest []byte, results []Result) (*peerv1.Answe
 	return &peerv1.AnswerRecord{Request: digest, Answer: key.Seal(nonce, nonce, plain, digest)}, nil
 }
 
-// Open returns the results of so many operations from a stored answer.
-func Open(idempotencyKey string, r *peerv1.AnswerRecord, want int) ([]Result, error) {
-	key, err := keyOf(idempotencyKey)
+// decryptResponse returns the results of so many operations from a stored answer.
+func decryptResponse(idempotencyKey string, r *peerv1.AnswerRecord, want int) ([]Result, error) {
+	key, err := responseKey(idempotencyKey)
 	if err != nil || len(r.Answer) < xaes.NonceSize {
 		return nil, fault.Wrap(err, fault.Internal, "a stored response is damaged")
 	}
@@ -58,5 +58,5 @@ func Open(idempotencyKey string, r *peerv1.AnswerRecord, want int) ([]Result, er
 	if err := proto.Unmarshal(plain, answer); err != nil {
 		return nil, err
 	}
-	return FromWire(answer, want)
+	return decodeResults(answer, want)
 }

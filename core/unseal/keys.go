@@ -1,5 +1,4 @@
-// Package keys holds what an unsealed node has in memory and a sealed one has not.
-package keys
+package unseal
 
 import (
 	"context"
@@ -19,7 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// Keys are those of one time that the node is unsealed. Make them with New.
+// Keys are those of one time that the node is unsealed. Make them with newKeys.
 type Keys struct {
 	// changing guards root, ring, and what is in next.go.
 	changing sync.RWMutex
@@ -36,8 +35,8 @@ type Keys struct {
 	end   context.CancelFunc
 }
 
-// New returns keys that wipe the root key and the keyring at their end.
-func New(root *secret.Bytes, ring *keyring.Keyring) *Keys {
+// newKeys returns keys that wipe the root key and the keyring at their end.
+func newKeys(root *secret.Bytes, ring *keyring.Keyring) *Keys {
 	k := &Keys{root: root, ring: ring}
 	k.life, k.end = context.WithCancel(context.Background())
 	k.purposes.Store(purposesOf(ring))

@@ -1,4 +1,4 @@
-package keyterm
+package ceremony
 
 import (
 	"google.golang.org/protobuf/proto"

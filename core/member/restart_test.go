@@ -1,4 +1,4 @@
-package restart
+package member
 
 import (
 	"strings"
@@ -12,7 +12,7 @@ func TestWhoMayRestart(t *testing.T) {
 		return cluster.Server{ID: id + ".1", Voter: true, Ready: true, Index: 5000}
 	}
 	sealed, behind, standby := well("n3"), well("n3"), well("n4")
-	sealed.Ready, behind.Index, standby.Voter, standby.Ready = false, 5000-lag-1, false, false
+	sealed.Ready, behind.Index, standby.Voter, standby.Ready = false, 5000-maxRestartLag-1, false, false
 	for _, x := range []struct {
 		name    string
 		servers []cluster.Server

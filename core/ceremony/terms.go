@@ -1,5 +1,4 @@
-// Package keyterm gives the keyring new key terms, and lets all records move to the newest.
-package keyterm
+package ceremony
 
 import (
 	"cmp"
@@ -40,20 +39,23 @@ type Ring interface {
 	Wrap(ring *keyring.Keyring, root *secret.Bytes) ([]byte, error)
 }
 
-// Store begins key terms. Make it with New.
-type Store struct {
+// Terms adds key terms to the keyring and re-encrypts records with the newest. Make it with
+// NewTerms.
+type Terms struct {
 	host      domain.Host
 	authority *authority.Store
 	ring      func() Ring
 }
 
-// New returns a store.
-func New(host domain.Host, a *authority.Store, ring func() Ring) *Store { return &Store{host, a, ring} }
+// NewTerms returns the key terms of a node.
+func NewTerms(host domain.Host, a *authority.Store, ring func() Ring) *Terms {
+	return &Terms{host, a, ring}
+}
 
-var recordKinds = engine.Kinds{{Pattern: termPath, Restore: engine.RestoreWithCluster, Promotion: engine.Replicated, Adapt: restoreSettings}}
+var termKinds = engine.Kinds{{Pattern: termPath, Restore: engine.RestoreWithCluster, Promotion: engine.Replicated, Adapt: restoreSettings}}
 
 // Domain has the routes and the leader's job.
-func (s *Store) Domain() domain.Domain {
+func (s *Terms) Domain() domain.Domain {
 	status := engine.Handle(engine.Read, "key-status", "read the current encryption key term and the re-encryption progress", s.status)
 	status.RootNamespace, status.Vault.Beside = true, true
 	rotate := engine.Handle(engine.Write, "rotate", "rotate the encryption key", s.rotate).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring"}}})
@@ -61,12 +63,12 @@ func (s *Store) Domain() domain.Domain {
 		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring/config"}}})
 	write := engine.Handle(engine.Write, "rotate/config", "configure automatic key rotation", s.configure).
 		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring/config"}}})
-	return domain.Domain{Records: recordKinds, Sys: append(domain.ForOperators(rotate, read, write), status), Jobs: []cluster.Job{{Name: "key-terms", Run: s.keep}}}
+	return domain.Domain{Records: termKinds, Sys: append(domain.ForOperators(rotate, read, write), status), Jobs: []cluster.Job{{Name: "key-terms", Run: s.keep}}}
 }
 
 // Begin begins a new key term in a transaction. A new root key takes the place of the present one
 // with it, and retires all earlier terms.
-func (s *Store) Begin(tx *state.Tx, now time.Time, root *secret.Bytes) error {
+func (s *Terms) Begin(tx *state.Tx, now time.Time, root *secret.Bytes) error {
 	if state.FormatOf(tx.View) < 2 {
 		return fault.New(fault.Precondition, "some nodes run an older version that does not support key rotation; upgrade all nodes first")
 	}
@@ -98,14 +100,14 @@ func (s *Store) Begin(tx *state.Tx, now time.Time, root *secret.Bytes) error {
 }
 
 // Term is the newest key term.
-func (s *Store) Term() uint32 { return s.ring().Term() }
+func (s *Terms) Term() uint32 { return s.ring().Term() }
 
-func (s *Store) rotate(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+func (s *Terms) rotate(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 	return new(conclavev1.Nothing), s.Begin(state.Whole(call.Tx), call.Now, nil)
 }
 
 // age returns when the newest term began, and how many writes it has seen.
-func (s *Store) age(v *state.View, r *peerv1.KeyTermRecord) (began time.Time, writes uint64, err error) {
+func (s *Terms) age(v *state.View, r *peerv1.KeyTermRecord) (began time.Time, writes uint64, err error) {
 	if r.Began == 0 {
 		began, err = s.authority.Made()
 		return began, v.Revision().Index, err
@@ -113,7 +115,7 @@ func (s *Store) age(v *state.View, r *peerv1.KeyTermRecord) (began time.Time, wr
 	return time.Unix(r.Began, 0), v.Revision().Index - min(r.Revision, v.Revision().Index), nil
 }
 
-func (s *Store) status(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {
+func (s *Terms) status(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Json, error) {
 	tx := state.Whole(call.Tx)
 	r, err := state.Read(tx, termPath, new(peerv1.KeyTermRecord))
 	if err != nil {
@@ -140,7 +142,7 @@ func limits(r *peerv1.KeyTermRecord) (off bool, age time.Duration, writes uint64
 	return set.GetOff(), cmp.Or(time.Duration(set.GetSeconds())*time.Second, usualAge), cmp.Or(set.GetWrites(), usualWrites)
 }
 
-func (s *Store) settings(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.RotateSettings, error) {
+func (s *Terms) settings(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.RotateSettings, error) {
 	r, err := state.Read(state.Whole(call.Tx), termPath, new(peerv1.KeyTermRecord))
 	if err != nil {
 		return nil, err
@@ -156,7 +158,7 @@ const (
 	leastWrites = 1_000_000
 )
 
-func (s *Store) configure(_ context.Context, call *engine.Call, in *conclavev1.RotateSettings) (*conclavev1.Nothing, error) {
+func (s *Terms) configure(_ context.Context, call *engine.Call, in *conclavev1.RotateSettings) (*conclavev1.Nothing, error) {
 	tx := state.Whole(call.Tx)
 	r, err := state.Read(tx, termPath, new(peerv1.KeyTermRecord))
 	if err != nil {
@@ -184,7 +186,7 @@ func (s *Store) configure(_ context.Context, call *engine.Call, in *conclavev1.R
 }
 
 // keep begins key terms in time, and seals anew what lags behind.
-func (s *Store) keep(ctx context.Context, _ uint64) error {
+func (s *Terms) keep(ctx context.Context, _ uint64) error {
 	for sleep.About(ctx, time.Second) {
 		if err := s.beginIfDue(ctx); err != nil {
 			return err
@@ -196,7 +198,7 @@ func (s *Store) keep(ctx context.Context, _ uint64) error {
 	return nil
 }
 
-func (s *Store) beginIfDue(ctx context.Context) error {
+func (s *Terms) beginIfDue(ctx context.Context) error {
 	done, err := s.host.Use()
 	if err != nil {
 		return nil
@@ -233,7 +235,7 @@ func (s *Store) beginIfDue(ctx context.Context) error {
 }
 
 // reseal goes through all records once, if some lag behind.
-func (s *Store) reseal(ctx context.Context) error {
+func (s *Terms) reseal(ctx context.Context) error {
 	moved, from := 0, ""
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -255,7 +257,7 @@ func (s *Store) reseal(ctx context.Context) error {
 }
 
 // piece seals some records anew, and returns where to go on.
-func (s *Store) piece(ctx context.Context, from string) (moved int, next string, err error) {
+func (s *Terms) piece(ctx context.Context, from string) (moved int, next string, err error) {
 	done, err := s.host.Use()
 	if err != nil {
 		return 0, "", nil

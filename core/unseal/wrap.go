@@ -1,4 +1,4 @@
-package keys
+package unseal
 
 import (
 	"github.com/conclave-secrets/conclave/crypto/keyring"

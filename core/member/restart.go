@@ -1,9 +1,4 @@
-// Package restart lets the nodes of a cluster restart one at a time.
-//
-// A node that restarts forgets the keys and gets them back from the others. If all did so at once,
-// nobody would have them. So a node asks the leader first, and the leader grants one restart after
-// the other. The grant is a record of the state, which a new leader has too.
-package restart
+package member
 
 import (
 	"context"
@@ -16,48 +11,51 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
-// Valid is how long a grant lasts when its node does not come back.
-const Valid = 5 * time.Minute
+// restartGrantTTL is how long a grant lasts when its node does not come back.
+const restartGrantTTL = 5 * time.Minute
 
-// lag is how many entries a node may lack and still count as caught up: under load there are always
-// some on their way.
-const lag = 1024
+// maxRestartLag is how many entries a node may lack and still count as caught up: under load there
+// are always some on their way.
+const maxRestartLag = 1024
 
-// Store grants restarts, and asks for them. Make it with New.
-type Store struct {
+// Restarts lets the nodes of a cluster restart one at a time. Make it with NewRestarts.
+//
+// A node that restarts forgets the keys and gets them back from the others. If all did so at once,
+// nobody would have them. So a node asks the leader first, and the leader grants one restart after
+// the other. The grant is a record of the state, which a new leader has too.
+type Restarts struct {
 	host domain.Host
-	cfg  Config
+	cfg  RestartConfig
 	boot string
 }
 
-// Config says which node this is.
-type Config struct {
+// RestartConfig says which node this is.
+type RestartConfig struct {
 	// Self is its server id.
 	Self   string
 	Sealed func() bool
-	Peers  Peers
+	Peers  RestartPeers
 }
 
-// Peers carries requests to the leader.
-type Peers interface {
+// RestartPeers carries requests to the leader.
+type RestartPeers interface {
 	Restart(ctx context.Context, server string, in *peerv1.RestartRequest) (*peerv1.RestartResponse, error)
 }
 
-// New returns a store for the life of this process.
-func New(host domain.Host, cfg Config) *Store {
-	return &Store{host: host, cfg: cfg, boot: state.NewID()}
+// NewRestarts returns a store for the life of this process.
+func NewRestarts(host domain.Host, cfg RestartConfig) *Restarts {
+	return &Restarts{host: host, cfg: cfg, boot: state.NewID()}
 }
 
 // Request asks whether this node may restart now. If it leads, another node does so before it
 // returns.
-func (s *Store) Request(ctx context.Context) error {
+func (s *Restarts) Request(ctx context.Context) error {
 	sealed := s.cfg.Sealed()
 	if err := s.ask(ctx, &peerv1.RestartRequest{Boot: s.boot, Sealed: sealed}); err != nil {
 		return err
@@ -75,7 +73,7 @@ func (s *Store) Request(ctx context.Context) error {
 }
 
 // ask asks the leader, which may be this node.
-func (s *Store) ask(ctx context.Context, in *peerv1.RestartRequest) error {
+func (s *Restarts) ask(ctx context.Context, in *peerv1.RestartRequest) error {
 	leader := s.host.Node().Leader()
 	switch leader {
 	case "":
@@ -86,13 +84,13 @@ func (s *Store) ask(ctx context.Context, in *peerv1.RestartRequest) error {
 	}
 	_, err := s.cfg.Peers.Restart(ctx, leader, in)
 	if fault.Is(err, fault.Unimplemented) {
-		return fault.Wrap(err, fault.Precondition, "the leader %s runs a version that does not coordinate restarts: restart the nodes manually, one at a time", member.NodeID(leader))
+		return fault.Wrap(err, fault.Precondition, "the leader %s runs a version that does not coordinate restarts: restart the nodes manually, one at a time", NodeID(leader))
 	}
 	return err
 }
 
 // Answer answers a member, as long as this node leads.
-func (s *Store) Answer(ctx context.Context, server string, in *peerv1.RestartRequest) (*peerv1.RestartResponse, error) {
+func (s *Restarts) Answer(ctx context.Context, server string, in *peerv1.RestartRequest) (*peerv1.RestartResponse, error) {
 	at, now, err := s.host.Node().View(ctx)
 	if err != nil {
 		return nil, err
@@ -107,8 +105,8 @@ func (s *Store) Answer(ctx context.Context, server string, in *peerv1.RestartReq
 		if last.Server != server {
 			return out, nil
 		}
-	case last.Server != "" && last.Server != server && age < Valid:
-		return nil, fault.New(fault.Unavailable, "%s is restarting; another node can restart when it is back in service, or in %v", member.NodeID(last.Server), (Valid - age).Round(time.Second))
+	case last.Server != "" && last.Server != server && age < restartGrantTTL:
+		return nil, fault.New(fault.Unavailable, "%s is restarting; another node can restart when it is back in service, or in %v", NodeID(last.Server), (restartGrantTTL - age).Round(time.Second))
 	case in.Sealed:
 		return out, nil // it has no keys to lose
 	default:
@@ -131,7 +129,7 @@ func granted(at *fsm.State) (fsm.Record, *peerv1.RestartGrant) {
 }
 
 // write replaces the grant, or ends it when next is nil.
-func (s *Store) write(ctx context.Context, server string, revision uint64, next *peerv1.RestartGrant) (err error) {
+func (s *Restarts) write(ctx context.Context, server string, revision uint64, next *peerv1.RestartGrant) (err error) {
 	what, change := "restart/done", fsm.Change{Name: fsm.Open(state.OpenRestart)}
 	if next != nil {
 		what = "restart/granted"
@@ -148,7 +146,7 @@ func (s *Store) write(ctx context.Context, server string, revision uint64, next 
 	if err != nil {
 		return err
 	}
-	return s.host.Note(what, audit.Field{Name: "node", Value: member.NodeID(server)})
+	return s.host.Note(what, audit.Field{Name: "node", Value: NodeID(server)})
 }
 
 // hindrance tells why a member must not restart now, as the leader sees the others.
@@ -164,10 +162,10 @@ func hindrance(servers []cluster.Server, server string) error {
 		}
 		voters++
 		if !other.Ready {
-			return fault.New(fault.Unavailable, "%s is down, sealed or starting; it must be in service before another node restarts", member.NodeID(other.ID))
+			return fault.New(fault.Unavailable, "%s is down, sealed or starting; it must be in service before another node restarts", NodeID(other.ID))
 		}
-		if other.Index+lag < newest {
-			return fault.New(fault.Unavailable, "%s must catch up before another node restarts", member.NodeID(other.ID))
+		if other.Index+maxRestartLag < newest {
+			return fault.New(fault.Unavailable, "%s must catch up before another node restarts", NodeID(other.ID))
 		}
 	}
 	if voters == 0 {
@@ -177,7 +175,7 @@ func hindrance(servers []cluster.Server, server string) error {
 }
 
 // End ends the grant by which this node has restarted. Call it once the node serves again.
-func (s *Store) End(ctx context.Context) error {
+func (s *Restarts) End(ctx context.Context) error {
 	for {
 		_, grant := granted(s.host.State())
 		if grant.Server != s.cfg.Self || grant.Boot == s.boot {

@@ -1,6 +1,4 @@
-// Package reply has the results of operations as they travel between members, and as they are
-// stored for writes that are repeated.
-package reply
+package core
 
 import (
 	"cmp"
@@ -17,10 +15,10 @@ import (
 )
 
 const (
-	// Prefix holds the answers of writes that carried an idempotency key.
-	Prefix = "core/answers/"
-	// kept bounds the answers of one identity. The oldest go first.
-	kept = 10_000
+	// responsePrefix holds the answers of writes that carried an idempotency key.
+	responsePrefix = "core/answers/"
+	// maxResponses bounds the answers of one identity. The oldest go first.
+	maxResponses = 10_000
 )
 
 // Result is the answer to one operation.
@@ -31,17 +29,17 @@ type Result struct {
 	Warnings []string
 }
 
-// Surplus finds the stored answers that an identity has too many of.
-func Surplus(v *state.View, now time.Time) (found []string) {
+// surplusResponses finds the stored answers that an identity has too many of.
+func surplusResponses(v *state.View, now time.Time) (found []string) {
 	answers := map[string][]string{}
-	for path, index := range v.Scan(Prefix, "") {
+	for path, index := range v.Scan(responsePrefix, "") {
 		if index.Expires > now.Unix() {
-			id, _, _ := strings.Cut(path[len(Prefix):], "/")
+			id, _, _ := strings.Cut(path[len(responsePrefix):], "/")
 			answers[id] = append(answers[id], path)
 		}
 	}
 	for _, paths := range answers {
-		if surplus := len(paths) - kept; surplus > 0 {
+		if surplus := len(paths) - maxResponses; surplus > 0 {
 			slices.SortFunc(paths, func(a, b string) int { return cmp.Compare(v.RevisionOf(a), v.RevisionOf(b)) })
 			found = append(found, paths[:surplus]...)
 		}
@@ -49,8 +47,8 @@ func Surplus(v *state.View, now time.Time) (found []string) {
 	return found
 }
 
-// ToWire encodes results.
-func ToWire(results []Result) *peerv1.ForwardResponse {
+// encodeResults encodes results.
+func encodeResults(results []Result) *peerv1.ForwardResponse {
 	out := &peerv1.ForwardResponse{Results: make([]*peerv1.ForwardResponse_Result, len(results))}
 	for i, r := range results {
 		w := new(peerv1.ForwardResponse_Result)
@@ -66,8 +64,8 @@ func ToWire(results []Result) *peerv1.ForwardResponse {
 	return out
 }
 
-// FromWire decodes the results of so many operations.
-func FromWire(w *peerv1.ForwardResponse, want int) ([]Result, error) {
+// decodeResults decodes the results of so many operations.
+func decodeResults(w *peerv1.ForwardResponse, want int) ([]Result, error) {
 	if len(w.Results) != want {
 		return nil, fault.New(fault.Internal, "%d responses for %d operations", len(w.Results), want)
 	}
@@ -75,7 +73,7 @@ func FromWire(w *peerv1.ForwardResponse, want int) ([]Result, error) {
 	for i, r := range w.Results {
 		results[i].Warnings = r.Warnings
 		if r.ErrorKind != "" {
-			results[i].Err = Failed(r)
+			results[i].Err = decodeError(r)
 			continue
 		}
 		m, err := r.Output.UnmarshalNew()
@@ -87,8 +85,8 @@ func FromWire(w *peerv1.ForwardResponse, want int) ([]Result, error) {
 	return results, nil
 }
 
-// Failed is the error that another node gave.
-func Failed(r *peerv1.ForwardResponse_Result) error {
+// decodeError is the error that another node gave.
+func decodeError(r *peerv1.ForwardResponse_Result) error {
 	return &fault.Error{
 		Kind: fault.ParseKind(r.ErrorKind), Msg: r.ErrorMessage, After: time.Duration(r.RetryAfterMs) * time.Millisecond, Data: r.ErrorData,
 	}
