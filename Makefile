@@ -59,18 +59,21 @@ contract: ## check the API against its style and against the releases
 	for release in $(RELEASES); do git archive $$release:api | (cd api && $(BUF) breaking --against -#format=tar) || exit 1; done
 
 GENERATE_INTO := api
+DESCRIPTIONS  := internal/apidoc/descriptions.tsv
 generate: ## regenerate the Go code of the API
 	@mkdir -p bin
 	$(GO) build -modfile=internal/tools/go.mod -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
 	cd api && PATH="$(CURDIR)/bin:$$PATH" $(BUF) generate -o "$(CURDIR)/$(GENERATE_INTO)"
 	@# The options stay out of protobuf's global registry, see api/conclave/v1/registry.go.
 	perl -pi -e 's/^(\t+)GoPackagePath:/$$1TypeResolver:  options,\n$$&/; s/^(\t+)ExtensionInfos:/$$1TypeRegistry:      typeRegistry,\n$$&/' $(GENERATE_INTO)/conclave/v1/*.pb.go
+	cd api && $(BUF) build -o ../bin/api.binpb
+	$(GO) run ./internal/apidoc/extract <bin/api.binpb >$(DESCRIPTIONS)
 
 generated: ## check that the Go code of the API is current
 	@rm -rf bin/.generated
-	@$(MAKE) -s generate GENERATE_INTO=bin/.generated
+	@$(MAKE) -s generate GENERATE_INTO=bin/.generated DESCRIPTIONS=bin/.generated/descriptions.tsv
 	@sums() { (cd $$1 && find . -name '*.pb.go' | sort | xargs cksum); }; \
-	  test "$$(sums api)" = "$$(sums bin/.generated)" || { echo 'The generated code in api/ is out of date; run make generate, and delete the code of removed .proto files.'; exit 1; }
+	  test "$$(sums api)" = "$$(sums bin/.generated)" && cmp -s $(DESCRIPTIONS) bin/.generated/descriptions.tsv || { echo 'The generated code in api/ is out of date; run make generate, and delete the code of removed .proto files.'; exit 1; }
 
 # The fuzzer of Go sometimes reports the end of its own time as a failure, in a line without a file.
 fuzz: ## run each fuzz target for TIME (default 10s)

@@ -23,3 +23,13 @@ func TestSDKLinksOnlyWhatItNeeds(t *testing.T) {
 		}
 	}
 }
+
+func TestSDKLinksNoDescriptions(t *testing.T) {
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+"client", module+"agent").Output()
+	if err != nil || len(out) == 0 {
+		t.Fatalf("go list: %v", err)
+	}
+	if slices.Contains(strings.Fields(string(out)), module+"internal/apidoc") {
+		t.Error("the SDK links internal/apidoc")
+	}
+}

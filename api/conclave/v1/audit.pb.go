@@ -22,16 +22,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// AuditSearchRequest asks for the calls in a namespace, at sys/audit-search/PATH. PATH is a secret or a folder, and may be left out.
+// AuditSearchRequest searches the audit records of a namespace, at sys/audit-search/PATH. PATH is an optional secret or
+// directory.
 type AuditSearchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name or id of a caller as audit records have it, or of their entity.
+	// Returns only the requests of this caller or entity, by the name or ID in audit records.
 	By string `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
-	// Absent means a day before until.
+	// The start of the time range. The default is one day before until.
 	Since *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
-	// Calls at this time and later are left out. Absent means now.
+	// The end of the time range, exclusive. The default is now.
 	Until *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
-	// How many of the newest calls to answer: 0 means 100, and 1000 is the most. Calls of the same moment are never parted.
+	// The number of most recent requests to return, at most 1000. Requests with the same timestamp are never split across
+	// pages.
 	Limit         uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -97,11 +99,11 @@ func (x *AuditSearchRequest) GetLimit() uint32 {
 
 type AuditSearchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The oldest first.
+	// The matching requests, oldest first.
 	Entries []*AuditEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	// The nodes whose calls are missing, in whole or in part.
+	// The nodes whose records are missing or incomplete.
 	Gaps []*AuditGap `protobuf:"bytes,2,rep,name=gaps,proto3" json:"gaps,omitempty"`
-	// Present if the search has not reached since. It goes on with this as until.
+	// The value of until that continues the search. Absent if the search reached since.
 	NextUntil     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=next_until,json=nextUntil,proto3" json:"next_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -158,23 +160,32 @@ func (x *AuditSearchResponse) GetNextUntil() *timestamppb.Timestamp {
 	return nil
 }
 
-// AuditEntry is one call.
+// AuditEntry is one audited request.
 type AuditEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Time  *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
-	// The node whose log has the records, and their id there.
-	Node         string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	RequestId    string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Verb         string `protobuf:"bytes,4,opt,name=verb,proto3" json:"verb,omitempty"`
-	Path         string `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
+	// The time of the request.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The node whose audit log has the records.
+	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// The ID of the request in that log.
+	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The operation, such as "read".
+	Verb string `protobuf:"bytes,4,opt,name=verb,proto3" json:"verb,omitempty"`
+	// The request path.
+	Path string `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
+	// The kind of caller, such as "token".
 	IdentityKind string `protobuf:"bytes,6,opt,name=identity_kind,json=identityKind,proto3" json:"identity_kind,omitempty"`
+	// The display name of the caller.
 	IdentityName string `protobuf:"bytes,7,opt,name=identity_name,json=identityName,proto3" json:"identity_name,omitempty"`
-	IdentityId   string `protobuf:"bytes,8,opt,name=identity_id,json=identityId,proto3" json:"identity_id,omitempty"`
-	EntityId     string `protobuf:"bytes,9,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
-	Remote       string `protobuf:"bytes,10,opt,name=remote,proto3" json:"remote,omitempty"`
-	// "ok", the reason of an error such as "denied", or "unknown" if no answer is on record.
+	// The ID of the caller, such as a token accessor.
+	IdentityId string `protobuf:"bytes,8,opt,name=identity_id,json=identityId,proto3" json:"identity_id,omitempty"`
+	// The ID of the caller's entity.
+	EntityId string `protobuf:"bytes,9,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
+	// The address of the client.
+	Remote string `protobuf:"bytes,10,opt,name=remote,proto3" json:"remote,omitempty"`
+	// "ok", an error reason such as "denied", or "unknown" if no response was recorded.
 	Result string `protobuf:"bytes,11,opt,name=result,proto3" json:"result,omitempty"`
-	// Who has shared the secret with the caller, if that is what allowed the call.
+	// The user who shared the secret with the caller, if sharing authorized the request.
 	SharedBy      string `protobuf:"bytes,12,opt,name=shared_by,json=sharedBy,proto3" json:"shared_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -295,10 +306,12 @@ func (x *AuditEntry) GetSharedBy() string {
 }
 
 type AuditGap struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Node   string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The node has answered, but has no records from before this time.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the node.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Why the records are missing.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Set if the node responded but has no records before this time.
 	Before        *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -359,37 +372,37 @@ var File_conclave_v1_audit_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x17conclave/v1/audit.proto\x12\vconclave.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9e\x01\n" +
-	"\x12AuditSearchRequest\x12\x0e\n" +
-	"\x02by\x18\x01 \x01(\tR\x02by\x120\n" +
+	"\x17conclave/v1/audit.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xad\x01\n" +
+	"\x12AuditSearchRequest\x12\x14\n" +
+	"\x02by\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02by\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
-	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"\xae\x01\n" +
+	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x1d\n" +
+	"\x05limit\x18\x04 \x01(\rB\a\xba\xb2\x19\x03100R\x05limit\"\xae\x01\n" +
 	"\x13AuditSearchResponse\x121\n" +
 	"\aentries\x18\x01 \x03(\v2\x17.conclave.v1.AuditEntryR\aentries\x12)\n" +
 	"\x04gaps\x18\x02 \x03(\v2\x15.conclave.v1.AuditGapR\x04gaps\x129\n" +
 	"\n" +
-	"next_until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tnextUntil\"\xec\x02\n" +
+	"next_until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tnextUntil\"\xae\x03\n" +
 	"\n" +
 	"AuditEntry\x12.\n" +
-	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
+	"\x04node\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04node\x12#\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\x12\x12\n" +
-	"\x04verb\x18\x04 \x01(\tR\x04verb\x12\x12\n" +
-	"\x04path\x18\x05 \x01(\tR\x04path\x12#\n" +
-	"\ridentity_kind\x18\x06 \x01(\tR\fidentityKind\x12#\n" +
-	"\ridentity_name\x18\a \x01(\tR\fidentityName\x12\x1f\n" +
-	"\videntity_id\x18\b \x01(\tR\n" +
-	"identityId\x12\x1b\n" +
-	"\tentity_id\x18\t \x01(\tR\bentityId\x12\x16\n" +
+	"request_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\trequestId\x12\x18\n" +
+	"\x04verb\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x04verb\x12\x18\n" +
+	"\x04path\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12)\n" +
+	"\ridentity_kind\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\fidentityKind\x12)\n" +
+	"\ridentity_name\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\fidentityName\x12%\n" +
+	"\videntity_id\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"identityId\x12!\n" +
+	"\tentity_id\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12\x1c\n" +
 	"\x06remote\x18\n" +
-	" \x01(\tR\x06remote\x12\x16\n" +
-	"\x06result\x18\v \x01(\tR\x06result\x12\x1b\n" +
-	"\tshared_by\x18\f \x01(\tR\bsharedBy\"j\n" +
-	"\bAuditGap\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\x122\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\x06remote\x12\x1c\n" +
+	"\x06result\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x06result\x12!\n" +
+	"\tshared_by\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\bsharedBy\"v\n" +
+	"\bAuditGap\x12\x18\n" +
+	"\x04node\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04node\x12\x1c\n" +
+	"\x06reason\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x122\n" +
 	"\x06before\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06beforeBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
@@ -432,6 +445,7 @@ func file_conclave_v1_audit_proto_init() {
 	if File_conclave_v1_audit_proto != nil {
 		return
 	}
+	file_conclave_v1_options_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

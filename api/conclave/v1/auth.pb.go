@@ -24,14 +24,15 @@ const (
 
 type CallRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// read, list, write, patch or delete.
+	// The operation: read, list, scan, write, patch or delete.
 	Verb string `protobuf:"bytes,1,opt,name=verb,proto3" json:"verb,omitempty"`
+	// The API path, without /v1/.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// A JSON object with the fields of the route's input; empty means none.
+	// The input of the route, as a JSON object. It can be empty.
 	Input []byte `protobuf:"bytes,3,opt,name=input,proto3" json:"input,omitempty"`
-	// Answer with a WrapInfo instead, whose token opens the answer once within so many seconds.
+	// Wraps the response: the result is a WrapInfo with a single-use token that has this TTL.
 	WrapTtlSeconds uint64 `protobuf:"varint,4,opt,name=wrap_ttl_seconds,json=wrapTtlSeconds,proto3" json:"wrap_ttl_seconds,omitempty"`
-	// Leave out fields that the route does not know, and warn of them, as Vault does. Otherwise they are an error.
+	// Ignores unknown fields with a warning, as Vault does. By default they are an error.
 	IgnoreUnknown bool `protobuf:"varint,5,opt,name=ignore_unknown,json=ignoreUnknown,proto3" json:"ignore_unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -104,11 +105,11 @@ func (x *CallRequest) GetIgnoreUnknown() bool {
 
 type CallResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A JSON object, empty when there is nothing to tell.
+	// The response, as a JSON object. Empty if the route returns no data.
 	Output []byte `protobuf:"bytes,1,opt,name=output,proto3" json:"output,omitempty"`
-	// What the caller should know although the call has succeeded.
+	// Warnings about the successful request.
 	Warnings []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// Of an answer that gives something to be taken back.
+	// The lease, if the response contains leased credentials.
 	Lease         *Lease `protobuf:"bytes,3,opt,name=lease,proto3" json:"lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -167,8 +168,9 @@ func (x *CallResponse) GetLease() *Lease {
 
 type LoginRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// A JSON object with the fields of the login route's input.
+	// The path of the login route, such as "auth/approle/login".
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The input of the login route, as a JSON object.
 	Input         []byte `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -218,26 +220,33 @@ func (x *LoginRequest) GetInput() []byte {
 	return nil
 }
 
-// LoginResponse is a new token, or what is left of an old one. Login routes answer it.
+// LoginResponse describes a new or renewed token. All login routes return it.
 type LoginResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The new token, or the one that was renewed unless it was named by its accessor.
+	// The token. Empty if it was renewed by accessor.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// Names the token wherever it must not be shown.
-	Accessor string   `protobuf:"bytes,2,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	// The accessor, which identifies the token without revealing it.
+	Accessor string `protobuf:"bytes,2,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	// The policies of the token.
 	Policies []string `protobuf:"bytes,3,rep,name=policies,proto3" json:"policies,omitempty"`
-	// How long it lives from now; 0 means for ever.
-	TtlSeconds uint64            `protobuf:"varint,4,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
-	Renewable  bool              `protobuf:"varint,5,opt,name=renewable,proto3" json:"renewable,omitempty"`
-	EntityId   string            `protobuf:"bytes,6,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
-	Metadata   map[string]string `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Orphan     bool              `protobuf:"varint,8,opt,name=orphan,proto3" json:"orphan,omitempty"`
-	Type       string            `protobuf:"bytes,9,opt,name=type,proto3" json:"type,omitempty"`
-	// Policies that come from the entity and its groups.
+	// The remaining TTL. 0 means that the token never expires.
+	TtlSeconds uint64 `protobuf:"varint,4,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	// Whether the token can be renewed.
+	Renewable bool `protobuf:"varint,5,opt,name=renewable,proto3" json:"renewable,omitempty"`
+	// The ID of the token's entity.
+	EntityId string `protobuf:"bytes,6,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
+	// The metadata of the token.
+	Metadata map[string]string `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Whether the token has no parent.
+	Orphan bool `protobuf:"varint,8,opt,name=orphan,proto3" json:"orphan,omitempty"`
+	// The type of the token.
+	Type string `protobuf:"bytes,9,opt,name=type,proto3" json:"type,omitempty"`
+	// The policies inherited from the entity and its groups.
 	IdentityPolicies []string `protobuf:"bytes,10,rep,name=identity_policies,json=identityPolicies,proto3" json:"identity_policies,omitempty"`
-	NumUses          uint32   `protobuf:"varint,11,opt,name=num_uses,json=numUses,proto3" json:"num_uses,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The number of remaining uses. 0 is unlimited.
+	NumUses       uint32 `protobuf:"varint,11,opt,name=num_uses,json=numUses,proto3" json:"num_uses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LoginResponse) Reset() {
@@ -349,33 +358,37 @@ func (x *LoginResponse) GetNumUses() uint32 {
 
 type CreateTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty means those of the caller. Nobody can give what they do not have.
-	Policies   []string `protobuf:"bytes,1,rep,name=policies,proto3" json:"policies,omitempty"`
-	TtlSeconds uint64   `protobuf:"varint,2,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
-	// The token cannot be renewed beyond this age.
+	// The policies of the token, which must be a subset of the caller's. Empty inherits the caller's policies.
+	Policies []string `protobuf:"bytes,1,rep,name=policies,proto3" json:"policies,omitempty"`
+	// The initial TTL. 0 uses the default.
+	TtlSeconds uint64 `protobuf:"varint,2,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	// A hard limit on the lifetime of the token, including renewals.
 	ExplicitMaxTtlSeconds uint64 `protobuf:"varint,3,opt,name=explicit_max_ttl_seconds,json=explicitMaxTtlSeconds,proto3" json:"explicit_max_ttl_seconds,omitempty"`
-	// The token lives as long as it is renewed within this time.
+	// Makes the token periodic: it stays valid as long as it is renewed within this period.
 	PeriodSeconds uint64 `protobuf:"varint,4,opt,name=period_seconds,json=periodSeconds,proto3" json:"period_seconds,omitempty"`
-	// How many operations it is good for; 0 means any number.
-	NumUses     uint32            `protobuf:"varint,5,opt,name=num_uses,json=numUses,proto3" json:"num_uses,omitempty"`
-	DisplayName string            `protobuf:"bytes,6,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
-	Meta        map[string]string `protobuf:"bytes,7,rep,name=meta,proto3" json:"meta,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Unless it is false.
+	// The number of requests that the token can make. 0 is unlimited.
+	NumUses uint32 `protobuf:"varint,5,opt,name=num_uses,json=numUses,proto3" json:"num_uses,omitempty"`
+	// The name of the token in audit records and lookups.
+	DisplayName string `protobuf:"bytes,6,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
+	// Metadata to attach to the token.
+	Meta map[string]string `protobuf:"bytes,7,rep,name=meta,proto3" json:"meta,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Whether the token can be renewed.
 	Renewable *bool `protobuf:"varint,8,opt,name=renewable,proto3,oneof" json:"renewable,omitempty"`
-	// The token outlives its creator's.
-	NoParent        bool `protobuf:"varint,9,opt,name=no_parent,json=noParent,proto3" json:"no_parent,omitempty"`
+	// Creates an orphan token, which is not revoked with the caller's token.
+	NoParent bool `protobuf:"varint,9,opt,name=no_parent,json=noParent,proto3" json:"no_parent,omitempty"`
+	// Omits the default policy.
 	NoDefaultPolicy bool `protobuf:"varint,10,opt,name=no_default_policy,json=noDefaultPolicy,proto3" json:"no_default_policy,omitempty"`
-	// "service", the default, or "batch": one that is stored nowhere. It cannot be renewed, and ends with what it was made with.
+	// The type of the token. A batch token is not stored, cannot be renewed, and is revoked with its parent.
 	Type string `protobuf:"bytes,11,opt,name=type,proto3" json:"type,omitempty"`
-	// Addresses it may be used from, in CIDR notation.
+	// The CIDR blocks from which the token can be used.
 	BoundCidrs []string `protobuf:"bytes,12,rep,name=bound_cidrs,json=boundCidrs,proto3" json:"bound_cidrs,omitempty"`
-	// The token works only together with the client certificate of this SHA-256 (RFC 8705).
+	// Binds the token to the client certificate with this SHA-256 fingerprint (RFC 8705).
 	CertificateSha256 []byte `protobuf:"bytes,13,opt,name=certificate_sha256,json=certificateSha256,proto3" json:"certificate_sha256,omitempty"`
-	// A token role that says what the token is like. It stands in the path.
+	// The token role to apply. It is part of the request path.
 	Role string `protobuf:"bytes,14,opt,name=role,proto3" json:"role,omitempty"`
-	// The token belongs to the entity with this alias of the method "token", instead of the caller's. The role must allow it.
+	// Assigns the token to the entity with this alias on the token auth method. The role must allow the alias.
 	EntityAlias string `protobuf:"bytes,15,opt,name=entity_alias,json=entityAlias,proto3" json:"entity_alias,omitempty"`
-	// The token itself, instead of a random one. It needs the capability sudo, in the root namespace.
+	// The value of the token, instead of a random one. It requires the sudo capability in the root namespace.
 	Id            string `protobuf:"bytes,16,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -523,11 +536,13 @@ func (x *CreateTokenRequest) GetId() string {
 	return ""
 }
 
-// LookupTokenRequest names a token by one of its fields; none means the caller's own.
+// LookupTokenRequest identifies a token by value or accessor. An empty request looks up the caller's token.
 type LookupTokenRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	Accessor      string                 `protobuf:"bytes,2,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token to look up.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The accessor of the token to look up.
+	Accessor      string `protobuf:"bytes,2,opt,name=accessor,proto3" json:"accessor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -577,43 +592,58 @@ func (x *LookupTokenRequest) GetAccessor() string {
 }
 
 type LookupTokenResponse struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Accessor    string                 `protobuf:"bytes,1,opt,name=accessor,proto3" json:"accessor,omitempty"`
-	DisplayName string                 `protobuf:"bytes,2,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
-	Policies    []string               `protobuf:"bytes,3,rep,name=policies,proto3" json:"policies,omitempty"`
-	// Policies that come from the entity and its groups.
-	IdentityPolicies []string               `protobuf:"bytes,4,rep,name=identity_policies,json=identityPolicies,proto3" json:"identity_policies,omitempty"`
-	Created          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=created,proto3" json:"created,omitempty"`
-	// Absent when it lives for ever.
-	Expires           *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires,proto3" json:"expires,omitempty"`
-	Latest            *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=latest,proto3" json:"latest,omitempty"`
-	PeriodSeconds     uint64                 `protobuf:"varint,8,opt,name=period_seconds,json=periodSeconds,proto3" json:"period_seconds,omitempty"`
-	NumUses           uint32                 `protobuf:"varint,9,opt,name=num_uses,json=numUses,proto3" json:"num_uses,omitempty"`
-	Renewable         bool                   `protobuf:"varint,10,opt,name=renewable,proto3" json:"renewable,omitempty"`
-	Orphan            bool                   `protobuf:"varint,11,opt,name=orphan,proto3" json:"orphan,omitempty"`
-	EntityId          string                 `protobuf:"bytes,12,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
-	Metadata          map[string]string      `protobuf:"bytes,13,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	BoundCidrs        []string               `protobuf:"bytes,14,rep,name=bound_cidrs,json=boundCidrs,proto3" json:"bound_cidrs,omitempty"`
-	CertificateSha256 []byte                 `protobuf:"bytes,15,opt,name=certificate_sha256,json=certificateSha256,proto3" json:"certificate_sha256,omitempty"`
-	Type              string                 `protobuf:"bytes,16,opt,name=type,proto3" json:"type,omitempty"`
-	// Where it was made, such as "auth/approle/login".
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The accessor, which identifies the token without revealing it.
+	Accessor string `protobuf:"bytes,1,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	// The display name of the token.
+	DisplayName string `protobuf:"bytes,2,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
+	// The policies of the token.
+	Policies []string `protobuf:"bytes,3,rep,name=policies,proto3" json:"policies,omitempty"`
+	// The policies inherited from the entity and its groups.
+	IdentityPolicies []string `protobuf:"bytes,4,rep,name=identity_policies,json=identityPolicies,proto3" json:"identity_policies,omitempty"`
+	// The creation time.
+	Created *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=created,proto3" json:"created,omitempty"`
+	// The expiration time. Absent if the token never expires.
+	Expires *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The time beyond which the token cannot be renewed.
+	Latest *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=latest,proto3" json:"latest,omitempty"`
+	// The renewal period of a periodic token.
+	PeriodSeconds uint64 `protobuf:"varint,8,opt,name=period_seconds,json=periodSeconds,proto3" json:"period_seconds,omitempty"`
+	// The number of remaining uses. 0 is unlimited.
+	NumUses uint32 `protobuf:"varint,9,opt,name=num_uses,json=numUses,proto3" json:"num_uses,omitempty"`
+	// Whether the token can be renewed.
+	Renewable bool `protobuf:"varint,10,opt,name=renewable,proto3" json:"renewable,omitempty"`
+	// Whether the token has no parent.
+	Orphan bool `protobuf:"varint,11,opt,name=orphan,proto3" json:"orphan,omitempty"`
+	// The ID of the token's entity.
+	EntityId string `protobuf:"bytes,12,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
+	// The metadata of the token.
+	Metadata map[string]string `protobuf:"bytes,13,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The CIDR blocks from which the token can be used.
+	BoundCidrs []string `protobuf:"bytes,14,rep,name=bound_cidrs,json=boundCidrs,proto3" json:"bound_cidrs,omitempty"`
+	// The SHA-256 fingerprint of the client certificate that the token is bound to.
+	CertificateSha256 []byte `protobuf:"bytes,15,opt,name=certificate_sha256,json=certificateSha256,proto3" json:"certificate_sha256,omitempty"`
+	// The type of the token.
+	Type string `protobuf:"bytes,16,opt,name=type,proto3" json:"type,omitempty"`
+	// The path that created the token, such as "auth/approle/login".
 	Path string `protobuf:"bytes,17,opt,name=path,proto3" json:"path,omitempty"`
-	// The role or user of the auth method, or the token role, that it ends with.
+	// The role, user or token role whose deletion revokes the token.
 	Role string `protobuf:"bytes,18,opt,name=role,proto3" json:"role,omitempty"`
-	// When and why it ends, in sentences.
+	// An explanation of when and why the token expires.
 	End string `protobuf:"bytes,19,opt,name=end,proto3" json:"end,omitempty"`
-	// The token itself, if the call named or used it.
+	// The token, if the request contained it or was authenticated with it.
 	Token string `protobuf:"bytes,20,opt,name=token,proto3" json:"token,omitempty"`
-	// How long it lives from now, and how long it could live when it was made; 0 means for ever.
-	TtlSeconds         uint64 `protobuf:"varint,21,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	// The remaining TTL. 0 means that the token never expires.
+	TtlSeconds uint64 `protobuf:"varint,21,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	// The TTL at creation. 0 means that the token never expires.
 	CreationTtlSeconds uint64 `protobuf:"varint,22,opt,name=creation_ttl_seconds,json=creationTtlSeconds,proto3" json:"creation_ttl_seconds,omitempty"`
-	// 0 without a limit of its own.
+	// The hard limit on the lifetime of the token. 0 means none.
 	ExplicitMaxTtlSeconds uint64 `protobuf:"varint,23,opt,name=explicit_max_ttl_seconds,json=explicitMaxTtlSeconds,proto3" json:"explicit_max_ttl_seconds,omitempty"`
-	// Absent when it never was.
+	// The time of the last renewal. Absent if the token was never renewed.
 	Renewed *timestamppb.Timestamp `protobuf:"bytes,24,opt,name=renewed,proto3" json:"renewed,omitempty"`
-	// The namespace that it belongs to, with a slash at the end; empty for the root namespace.
+	// The namespace of the token, with a trailing slash. Empty for the root namespace.
 	NamespacePath string `protobuf:"bytes,25,opt,name=namespace_path,json=namespacePath,proto3" json:"namespace_path,omitempty"`
-	// That of its token role when it was made.
+	// The path suffix that the token role had when the token was created.
 	PathSuffix    string `protobuf:"bytes,26,opt,name=path_suffix,json=pathSuffix,proto3" json:"path_suffix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -832,10 +862,13 @@ func (x *LookupTokenResponse) GetPathSuffix() string {
 }
 
 type RenewTokenRequest struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Token            string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	Accessor         string                 `protobuf:"bytes,2,opt,name=accessor,proto3" json:"accessor,omitempty"`
-	IncrementSeconds uint64                 `protobuf:"varint,3,opt,name=increment_seconds,json=incrementSeconds,proto3" json:"increment_seconds,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token to renew.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The accessor of the token to renew.
+	Accessor string `protobuf:"bytes,2,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	// The requested TTL, counted from now. 0 uses the original TTL.
+	IncrementSeconds uint64 `protobuf:"varint,3,opt,name=increment_seconds,json=incrementSeconds,proto3" json:"increment_seconds,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -892,10 +925,12 @@ func (x *RenewTokenRequest) GetIncrementSeconds() uint64 {
 }
 
 type RevokeTokenRequest struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Token    string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	Accessor string                 `protobuf:"bytes,2,opt,name=accessor,proto3" json:"accessor,omitempty"`
-	// Tokens made with it live on.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token to revoke.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The accessor of the token to revoke.
+	Accessor string `protobuf:"bytes,2,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	// Keeps the child tokens, which become orphans.
 	Orphan        bool `protobuf:"varint,3,opt,name=orphan,proto3" json:"orphan,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -988,7 +1023,8 @@ func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{9}
 }
 
-// RevokeByOriginRequest is for a path like auth/approle, or auth/approle/role/billing: all tokens that have come by it end, batch tokens too.
+// RevokeByOriginRequest revokes all tokens, including batch tokens, issued by a path such as auth/approle or
+// auth/approle/role/billing.
 type RevokeByOriginRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1027,9 +1063,9 @@ func (*RevokeByOriginRequest) Descriptor() ([]byte, []int) {
 
 type AccessorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Continue after this key: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many; 0 means 1000000, which is also the maximum.
+	// The maximum number of accessors to return, at most 1000000.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1081,8 +1117,9 @@ func (x *AccessorsRequest) GetLimit() uint32 {
 
 type AccessorsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Keys  []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	// Empty on the last page.
+	// The token accessors.
+	Keys []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1132,30 +1169,41 @@ func (x *AccessorsResponse) GetNextAfter() string {
 	return ""
 }
 
-// TokenRole says what the tokens made with it are like. Its fields are Vault's.
+// TokenRole defines the properties of the tokens created with it. Its fields match Vault's.
 type TokenRole struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// With one of these two, the role gives these policies whether or not its user has them.
-	AllowedPolicies        []string `protobuf:"bytes,2,rep,name=allowed_policies,json=allowedPolicies,proto3" json:"allowed_policies,omitempty"`
-	AllowedPoliciesGlob    []string `protobuf:"bytes,3,rep,name=allowed_policies_glob,json=allowedPoliciesGlob,proto3" json:"allowed_policies_glob,omitempty"`
-	DisallowedPolicies     []string `protobuf:"bytes,4,rep,name=disallowed_policies,json=disallowedPolicies,proto3" json:"disallowed_policies,omitempty"`
+	// The name of the role.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The policies that tokens can have, even if the caller does not have them.
+	AllowedPolicies []string `protobuf:"bytes,2,rep,name=allowed_policies,json=allowedPolicies,proto3" json:"allowed_policies,omitempty"`
+	// Like allowed_policies, with "*" as a wildcard.
+	AllowedPoliciesGlob []string `protobuf:"bytes,3,rep,name=allowed_policies_glob,json=allowedPoliciesGlob,proto3" json:"allowed_policies_glob,omitempty"`
+	// The policies that tokens cannot have.
+	DisallowedPolicies []string `protobuf:"bytes,4,rep,name=disallowed_policies,json=disallowedPolicies,proto3" json:"disallowed_policies,omitempty"`
+	// Like disallowed_policies, with "*" as a wildcard.
 	DisallowedPoliciesGlob []string `protobuf:"bytes,5,rep,name=disallowed_policies_glob,json=disallowedPoliciesGlob,proto3" json:"disallowed_policies_glob,omitempty"`
-	Orphan                 bool     `protobuf:"varint,6,opt,name=orphan,proto3" json:"orphan,omitempty"`
-	// Unless it is false.
-	Renewable            *bool    `protobuf:"varint,7,opt,name=renewable,proto3,oneof" json:"renewable,omitempty"`
-	TokenBoundCidrs      []string `protobuf:"bytes,8,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
-	TokenExplicitMaxTtl  uint64   `protobuf:"varint,9,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
-	TokenPeriod          uint64   `protobuf:"varint,10,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
-	TokenNumUses         uint32   `protobuf:"varint,11,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
-	TokenNoDefaultPolicy bool     `protobuf:"varint,12,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
-	// "service", "batch", or "default-service" and "default-batch", which leave it to the request.
+	// Creates tokens without a parent.
+	Orphan bool `protobuf:"varint,6,opt,name=orphan,proto3" json:"orphan,omitempty"`
+	// Whether tokens can be renewed.
+	Renewable *bool `protobuf:"varint,7,opt,name=renewable,proto3,oneof" json:"renewable,omitempty"`
+	// The CIDR blocks from which issued tokens can be used. Empty allows all addresses.
+	TokenBoundCidrs []string `protobuf:"bytes,8,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
+	// A hard limit on the lifetime of issued tokens, including periodic tokens. 0 sets no limit.
+	TokenExplicitMaxTtl uint64 `protobuf:"varint,9,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
+	// Makes issued tokens periodic: they stay valid as long as they are renewed within this period.
+	TokenPeriod uint64 `protobuf:"varint,10,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
+	// The number of requests that an issued token can make. 0 is unlimited.
+	TokenNumUses uint32 `protobuf:"varint,11,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
+	// Omits the default policy from issued tokens.
+	TokenNoDefaultPolicy bool `protobuf:"varint,12,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
+	// The type of issued tokens. With a "default-" value, the request can choose the type.
 	TokenType string `protobuf:"bytes,13,opt,name=token_type,json=tokenType,proto3" json:"token_type,omitempty"`
-	// Aliases that tokens made with it may have, in any case; "*" stands for any text.
+	// The entity aliases that tokens can use. Matching is case-insensitive, and "*" is a wildcard.
 	AllowedEntityAliases []string `protobuf:"bytes,14,rep,name=allowed_entity_aliases,json=allowedEntityAliases,proto3" json:"allowed_entity_aliases,omitempty"`
-	// Ends the path of the tokens that are made from now on, by which they can be revoked together.
+	// A suffix for the path of new tokens, so that they can be revoked together by prefix.
 	PathSuffix string `protobuf:"bytes,15,opt,name=path_suffix,json=pathSuffix,proto3" json:"path_suffix,omitempty"`
-	// The fields that a change is about, see engine.Update.
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1339,10 +1387,11 @@ func (*TokenRoleRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_proto_rawDescGZIP(), []int{14}
 }
 
-// TokenRoles is what the first release answers in place of NameList.
+// TokenRoles is what release 0.1.0 returns instead of NameList.
 type TokenRoles struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names, in sorted order.
+	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1422,8 +1471,9 @@ func (*TokenRoleEmpty) Descriptor() ([]byte, []int) {
 
 type WritePolicyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// HCL or JSON, in Vault's policy language.
+	// The name of the policy.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The policy document, in Vault's policy language (HCL or JSON).
 	Policy        string `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1475,7 +1525,7 @@ func (x *WritePolicyRequest) GetPolicy() string {
 
 type WritePolicyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rules that are valid and yet unlikely to do what was meant.
+	// Rules that are valid but probably do not have the intended effect.
 	Warnings      []string `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1519,8 +1569,9 @@ func (x *WritePolicyResponse) GetWarnings() []string {
 }
 
 type ReadPolicyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the policy.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1563,9 +1614,11 @@ func (x *ReadPolicyRequest) GetName() string {
 }
 
 type ReadPolicyResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Policy        string                 `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the policy.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The policy document.
+	Policy        string `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1616,9 +1669,9 @@ func (x *ReadPolicyResponse) GetPolicy() string {
 
 type ListPoliciesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Continue after this: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many; 0 means all.
+	// The maximum number of entries to return. 0 returns all entries.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1670,8 +1723,9 @@ func (x *ListPoliciesRequest) GetLimit() uint32 {
 
 type ListPoliciesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Names []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
-	// Absent on the last page.
+	// The names of the policies.
+	Names []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1722,8 +1776,9 @@ func (x *ListPoliciesResponse) GetNextAfter() string {
 }
 
 type DeletePolicyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the policy.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1803,11 +1858,13 @@ func (*DeletePolicyResponse) Descriptor() ([]byte, []int) {
 
 type WhyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whose rights: by the accessor of a token, by the id of an entity, or the caller's own.
+	// Evaluates the token with this accessor instead of the caller.
 	Accessor string `protobuf:"bytes,1,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	// Evaluates the entity with this ID instead of the caller.
 	EntityId string `protobuf:"bytes,2,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
-	// create, read, update, patch, delete, list.
-	Capability    string `protobuf:"bytes,3,opt,name=capability,proto3" json:"capability,omitempty"`
+	// The capability to check, such as create, read, update, patch, delete or list.
+	Capability string `protobuf:"bytes,3,opt,name=capability,proto3" json:"capability,omitempty"`
+	// The path to check.
 	Path          string `protobuf:"bytes,4,opt,name=path,proto3" json:"path,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1872,14 +1929,18 @@ func (x *WhyRequest) GetPath() string {
 }
 
 type WhyResponse struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Allowed bool                   `protobuf:"varint,1,opt,name=allowed,proto3" json:"allowed,omitempty"`
-	// The rule that decides, or the one that is missing.
-	Explanation string   `protobuf:"bytes,2,opt,name=explanation,proto3" json:"explanation,omitempty"`
-	Policy      string   `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
-	Line        uint32   `protobuf:"varint,4,opt,name=line,proto3" json:"line,omitempty"`
-	Policies    []string `protobuf:"bytes,5,rep,name=policies,proto3" json:"policies,omitempty"`
-	// All that the path may be used for.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the request would be allowed.
+	Allowed bool `protobuf:"varint,1,opt,name=allowed,proto3" json:"allowed,omitempty"`
+	// The rule that decides, or the rule that is missing.
+	Explanation string `protobuf:"bytes,2,opt,name=explanation,proto3" json:"explanation,omitempty"`
+	// The policy that contains the deciding rule.
+	Policy string `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
+	// The line of that rule in the policy.
+	Line uint32 `protobuf:"varint,4,opt,name=line,proto3" json:"line,omitempty"`
+	// All policies of the identity.
+	Policies []string `protobuf:"bytes,5,rep,name=policies,proto3" json:"policies,omitempty"`
+	// All capabilities of the identity on the path.
 	Capabilities  []string `protobuf:"bytes,6,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1961,70 +2022,70 @@ var File_conclave_v1_auth_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\n" +
-	"\x16conclave/v1/auth.proto\x12\vconclave.v1\x1a\x1aconclave/v1/identity.proto\x1a\x17conclave/v1/lease.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa2\x01\n" +
-	"\vCallRequest\x12\x12\n" +
-	"\x04verb\x18\x01 \x01(\tR\x04verb\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
+	"\x16conclave/v1/auth.proto\x12\vconclave.v1\x1a\x1aconclave/v1/identity.proto\x1a\x17conclave/v1/lease.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x01\n" +
+	"\vCallRequest\x12\x1c\n" +
+	"\x04verb\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04verb\x12\x1c\n" +
+	"\x04path\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05input\x18\x03 \x01(\fB\x04\x88\xb2\x19\x01R\x05input\x12(\n" +
 	"\x10wrap_ttl_seconds\x18\x04 \x01(\x04R\x0ewrapTtlSeconds\x12%\n" +
-	"\x0eignore_unknown\x18\x05 \x01(\bR\rignoreUnknown\"r\n" +
+	"\x0eignore_unknown\x18\x05 \x01(\bR\rignoreUnknown\"x\n" +
 	"\fCallResponse\x12\x1c\n" +
-	"\x06output\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x06output\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12(\n" +
-	"\x05lease\x18\x03 \x01(\v2\x12.conclave.v1.LeaseR\x05lease\">\n" +
-	"\fLoginRequest\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
-	"\x05input\x18\x02 \x01(\fB\x04\x88\xb2\x19\x01R\x05input\"\xb6\x03\n" +
+	"\x06output\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x06output\x12 \n" +
+	"\bwarnings\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\bwarnings\x12(\n" +
+	"\x05lease\x18\x03 \x01(\v2\x12.conclave.v1.LeaseR\x05lease\"H\n" +
+	"\fLoginRequest\x12\x1c\n" +
+	"\x04path\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04path\x12\x1a\n" +
+	"\x05input\x18\x02 \x01(\fB\x04\x88\xb2\x19\x01R\x05input\"\xeb\x03\n" +
 	"\rLoginResponse\x12\x1a\n" +
-	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1a\n" +
-	"\baccessor\x18\x02 \x01(\tR\baccessor\x12\x1a\n" +
-	"\bpolicies\x18\x03 \x03(\tR\bpolicies\x12\x1f\n" +
+	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12 \n" +
+	"\baccessor\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12 \n" +
+	"\bpolicies\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12\x1f\n" +
 	"\vttl_seconds\x18\x04 \x01(\x04R\n" +
 	"ttlSeconds\x12\x1c\n" +
-	"\trenewable\x18\x05 \x01(\bR\trenewable\x12\x1b\n" +
-	"\tentity_id\x18\x06 \x01(\tR\bentityId\x12D\n" +
-	"\bmetadata\x18\a \x03(\v2(.conclave.v1.LoginResponse.MetadataEntryR\bmetadata\x12\x16\n" +
-	"\x06orphan\x18\b \x01(\bR\x06orphan\x12\x12\n" +
-	"\x04type\x18\t \x01(\tR\x04type\x12+\n" +
+	"\trenewable\x18\x05 \x01(\bR\trenewable\x12!\n" +
+	"\tentity_id\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12J\n" +
+	"\bmetadata\x18\a \x03(\v2(.conclave.v1.LoginResponse.MetadataEntryB\x04\xa8\xb2\x19\x01R\bmetadata\x12\x16\n" +
+	"\x06orphan\x18\b \x01(\bR\x06orphan\x12)\n" +
+	"\x04type\x18\t \x01(\tB\x15\xa8\xb2\x19\x01²\x19\rservice batchR\x04type\x121\n" +
 	"\x11identity_policies\x18\n" +
-	" \x03(\tR\x10identityPolicies\x12\x19\n" +
+	" \x03(\tB\x04\xa8\xb2\x19\x01R\x10identityPolicies\x12\x19\n" +
 	"\bnum_uses\x18\v \x01(\rR\anumUses\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9d\x05\n" +
-	"\x12CreateTokenRequest\x12\x1a\n" +
-	"\bpolicies\x18\x01 \x03(\tR\bpolicies\x12*\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x05\n" +
+	"\x12CreateTokenRequest\x12 \n" +
+	"\bpolicies\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12*\n" +
 	"\vttl_seconds\x18\x02 \x01(\x04B\t\x92\xb2\x19\x05leaseR\n" +
 	"ttlSeconds\x127\n" +
 	"\x18explicit_max_ttl_seconds\x18\x03 \x01(\x04R\x15explicitMaxTtlSeconds\x12%\n" +
 	"\x0eperiod_seconds\x18\x04 \x01(\x04R\rperiodSeconds\x12\x19\n" +
-	"\bnum_uses\x18\x05 \x01(\rR\anumUses\x12!\n" +
-	"\fdisplay_name\x18\x06 \x01(\tR\vdisplayName\x12=\n" +
-	"\x04meta\x18\a \x03(\v2).conclave.v1.CreateTokenRequest.MetaEntryR\x04meta\x12!\n" +
-	"\trenewable\x18\b \x01(\bH\x00R\trenewable\x88\x01\x01\x12\x1b\n" +
+	"\bnum_uses\x18\x05 \x01(\rR\anumUses\x12'\n" +
+	"\fdisplay_name\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\vdisplayName\x12C\n" +
+	"\x04meta\x18\a \x03(\v2).conclave.v1.CreateTokenRequest.MetaEntryB\x04\xa8\xb2\x19\x01R\x04meta\x12+\n" +
+	"\trenewable\x18\b \x01(\bB\b\xba\xb2\x19\x04trueH\x00R\trenewable\x88\x01\x01\x12\x1b\n" +
 	"\tno_parent\x18\t \x01(\bR\bnoParent\x12*\n" +
 	"\x11no_default_policy\x18\n" +
-	" \x01(\bR\x0fnoDefaultPolicy\x12\x12\n" +
-	"\x04type\x18\v \x01(\tR\x04type\x12\x1f\n" +
-	"\vbound_cidrs\x18\f \x03(\tR\n" +
-	"boundCidrs\x12-\n" +
-	"\x12certificate_sha256\x18\r \x01(\fR\x11certificateSha256\x12\x12\n" +
-	"\x04role\x18\x0e \x01(\tR\x04role\x12!\n" +
-	"\fentity_alias\x18\x0f \x01(\tR\ventityAlias\x12\x14\n" +
+	" \x01(\bR\x0fnoDefaultPolicy\x124\n" +
+	"\x04type\x18\v \x01(\tB \xa8\xb2\x19\x01\xba\xb2\x19\aservice²\x19\rservice batchR\x04type\x12%\n" +
+	"\vbound_cidrs\x18\f \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"boundCidrs\x123\n" +
+	"\x12certificate_sha256\x18\r \x01(\fB\x04\xa8\xb2\x19\x01R\x11certificateSha256\x12\x18\n" +
+	"\x04role\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\x04role\x12'\n" +
+	"\fentity_alias\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\ventityAlias\x12\x14\n" +
 	"\x02id\x18\x10 \x01(\tB\x04\x88\xb2\x19\x01R\x02id\x1a7\n" +
 	"\tMetaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\f\n" +
 	"\n" +
-	"_renewable\"L\n" +
+	"_renewable\"R\n" +
 	"\x12LookupTokenRequest\x12\x1a\n" +
-	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1a\n" +
-	"\baccessor\x18\x02 \x01(\tR\baccessor\"\x9f\b\n" +
-	"\x13LookupTokenResponse\x12\x1a\n" +
-	"\baccessor\x18\x01 \x01(\tR\baccessor\x12!\n" +
-	"\fdisplay_name\x18\x02 \x01(\tR\vdisplayName\x12\x1a\n" +
-	"\bpolicies\x18\x03 \x03(\tR\bpolicies\x12+\n" +
-	"\x11identity_policies\x18\x04 \x03(\tR\x10identityPolicies\x124\n" +
+	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12 \n" +
+	"\baccessor\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\"\x84\t\n" +
+	"\x13LookupTokenResponse\x12 \n" +
+	"\baccessor\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12'\n" +
+	"\fdisplay_name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vdisplayName\x12 \n" +
+	"\bpolicies\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x121\n" +
+	"\x11identity_policies\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x10identityPolicies\x124\n" +
 	"\acreated\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x124\n" +
 	"\aexpires\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x122\n" +
 	"\x06latest\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x06latest\x12%\n" +
@@ -2032,108 +2093,108 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\bnum_uses\x18\t \x01(\rR\anumUses\x12\x1c\n" +
 	"\trenewable\x18\n" +
 	" \x01(\bR\trenewable\x12\x16\n" +
-	"\x06orphan\x18\v \x01(\bR\x06orphan\x12\x1b\n" +
-	"\tentity_id\x18\f \x01(\tR\bentityId\x12J\n" +
-	"\bmetadata\x18\r \x03(\v2..conclave.v1.LookupTokenResponse.MetadataEntryR\bmetadata\x12\x1f\n" +
-	"\vbound_cidrs\x18\x0e \x03(\tR\n" +
-	"boundCidrs\x12-\n" +
-	"\x12certificate_sha256\x18\x0f \x01(\fR\x11certificateSha256\x12\x12\n" +
-	"\x04type\x18\x10 \x01(\tR\x04type\x12\x12\n" +
-	"\x04path\x18\x11 \x01(\tR\x04path\x12\x12\n" +
-	"\x04role\x18\x12 \x01(\tR\x04role\x12\x10\n" +
-	"\x03end\x18\x13 \x01(\tR\x03end\x12\x1a\n" +
+	"\x06orphan\x18\v \x01(\bR\x06orphan\x12!\n" +
+	"\tentity_id\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12P\n" +
+	"\bmetadata\x18\r \x03(\v2..conclave.v1.LookupTokenResponse.MetadataEntryB\x04\xa8\xb2\x19\x01R\bmetadata\x12%\n" +
+	"\vbound_cidrs\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"boundCidrs\x123\n" +
+	"\x12certificate_sha256\x18\x0f \x01(\fB\x04\xa8\xb2\x19\x01R\x11certificateSha256\x12)\n" +
+	"\x04type\x18\x10 \x01(\tB\x15\xa8\xb2\x19\x01²\x19\rservice batchR\x04type\x12\x18\n" +
+	"\x04path\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
+	"\x04role\x18\x12 \x01(\tB\x04\xa8\xb2\x19\x01R\x04role\x12\x16\n" +
+	"\x03end\x18\x13 \x01(\tB\x04\xa8\xb2\x19\x01R\x03end\x12\x1a\n" +
 	"\x05token\x18\x14 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1f\n" +
 	"\vttl_seconds\x18\x15 \x01(\x04R\n" +
 	"ttlSeconds\x120\n" +
 	"\x14creation_ttl_seconds\x18\x16 \x01(\x04R\x12creationTtlSeconds\x127\n" +
 	"\x18explicit_max_ttl_seconds\x18\x17 \x01(\x04R\x15explicitMaxTtlSeconds\x124\n" +
-	"\arenewed\x18\x18 \x01(\v2\x1a.google.protobuf.TimestampR\arenewed\x12%\n" +
-	"\x0enamespace_path\x18\x19 \x01(\tR\rnamespacePath\x12\x1f\n" +
-	"\vpath_suffix\x18\x1a \x01(\tR\n" +
+	"\arenewed\x18\x18 \x01(\v2\x1a.google.protobuf.TimestampR\arenewed\x12+\n" +
+	"\x0enamespace_path\x18\x19 \x01(\tB\x04\xa8\xb2\x19\x01R\rnamespacePath\x12%\n" +
+	"\vpath_suffix\x18\x1a \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"pathSuffix\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"x\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"~\n" +
 	"\x11RenewTokenRequest\x12\x1a\n" +
-	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1a\n" +
-	"\baccessor\x18\x02 \x01(\tR\baccessor\x12+\n" +
-	"\x11increment_seconds\x18\x03 \x01(\x04R\x10incrementSeconds\"d\n" +
+	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12 \n" +
+	"\baccessor\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12+\n" +
+	"\x11increment_seconds\x18\x03 \x01(\x04R\x10incrementSeconds\"j\n" +
 	"\x12RevokeTokenRequest\x12\x1a\n" +
-	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1a\n" +
-	"\baccessor\x18\x02 \x01(\tR\baccessor\x12\x16\n" +
+	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12 \n" +
+	"\baccessor\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12\x16\n" +
 	"\x06orphan\x18\x03 \x01(\bR\x06orphan\"\x15\n" +
 	"\x13RevokeTokenResponse\"!\n" +
-	"\x15RevokeByOriginRequest:\b\x9a\xb2\x19\x04sync\">\n" +
-	"\x10AccessorsRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"F\n" +
-	"\x11AccessorsResponse\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\x1d\n" +
+	"\x15RevokeByOriginRequest:\b\x9a\xb2\x19\x04sync\"Q\n" +
+	"\x10AccessorsRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12!\n" +
+	"\x05limit\x18\x02 \x01(\rB\v\xba\xb2\x19\a1000000R\x05limit\"R\n" +
+	"\x11AccessorsResponse\x12\x18\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\x12#\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tR\tnextAfter\"\x9f\x05\n" +
-	"\tTokenRole\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
-	"\x10allowed_policies\x18\x02 \x03(\tR\x0fallowedPolicies\x122\n" +
-	"\x15allowed_policies_glob\x18\x03 \x03(\tR\x13allowedPoliciesGlob\x12/\n" +
-	"\x13disallowed_policies\x18\x04 \x03(\tR\x12disallowedPolicies\x128\n" +
-	"\x18disallowed_policies_glob\x18\x05 \x03(\tR\x16disallowedPoliciesGlob\x12\x16\n" +
-	"\x06orphan\x18\x06 \x01(\bR\x06orphan\x12!\n" +
-	"\trenewable\x18\a \x01(\bH\x00R\trenewable\x88\x01\x01\x12*\n" +
-	"\x11token_bound_cidrs\x18\b \x03(\tR\x0ftokenBoundCidrs\x123\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnextAfter\"\xa7\x06\n" +
+	"\tTokenRole\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12/\n" +
+	"\x10allowed_policies\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x0fallowedPolicies\x128\n" +
+	"\x15allowed_policies_glob\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x13allowedPoliciesGlob\x125\n" +
+	"\x13disallowed_policies\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x12disallowedPolicies\x12>\n" +
+	"\x18disallowed_policies_glob\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\x16disallowedPoliciesGlob\x12\x16\n" +
+	"\x06orphan\x18\x06 \x01(\bR\x06orphan\x12+\n" +
+	"\trenewable\x18\a \x01(\bB\b\xba\xb2\x19\x04trueH\x00R\trenewable\x88\x01\x01\x120\n" +
+	"\x11token_bound_cidrs\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\x0ftokenBoundCidrs\x123\n" +
 	"\x16token_explicit_max_ttl\x18\t \x01(\x04R\x13tokenExplicitMaxTtl\x12!\n" +
 	"\ftoken_period\x18\n" +
 	" \x01(\x04R\vtokenPeriod\x12$\n" +
 	"\x0etoken_num_uses\x18\v \x01(\rR\ftokenNumUses\x125\n" +
-	"\x17token_no_default_policy\x18\f \x01(\bR\x14tokenNoDefaultPolicy\x12\x1d\n" +
+	"\x17token_no_default_policy\x18\f \x01(\bR\x14tokenNoDefaultPolicy\x12e\n" +
 	"\n" +
-	"token_type\x18\r \x01(\tR\ttokenType\x124\n" +
-	"\x16allowed_entity_aliases\x18\x0e \x03(\tR\x14allowedEntityAliases\x12\x1f\n" +
-	"\vpath_suffix\x18\x0f \x01(\tR\n" +
-	"pathSuffix\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05givenB\f\n" +
+	"token_type\x18\r \x01(\tBF\xa8\xb2\x19\x01\xba\xb2\x19\x0fdefault-service²\x19+service batch default-service default-batchR\ttokenType\x12:\n" +
+	"\x16allowed_entity_aliases\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\x14allowedEntityAliases\x12%\n" +
+	"\vpath_suffix\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"pathSuffix\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05givenB\f\n" +
 	"\n" +
 	"_renewable\"\x12\n" +
-	"\x10TokenRoleRequest\" \n" +
+	"\x10TokenRoleRequest\"&\n" +
 	"\n" +
-	"TokenRoles\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\"\x10\n" +
-	"\x0eTokenRoleEmpty\"K\n" +
-	"\x12WritePolicyRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
-	"\x06policy\x18\x02 \x01(\tB\t\x92\xb2\x19\x05rulesR\x06policy\"1\n" +
-	"\x13WritePolicyResponse\x12\x1a\n" +
-	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"'\n" +
-	"\x11ReadPolicyRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"@\n" +
-	"\x12ReadPolicyResponse\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06policy\x18\x02 \x01(\tR\x06policy\"A\n" +
-	"\x13ListPoliciesRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"_\n" +
-	"\x14ListPoliciesResponse\x12\x14\n" +
-	"\x05names\x18\x01 \x03(\tR\x05names\x12\"\n" +
+	"TokenRoles\x12\x18\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"\x10\n" +
+	"\x0eTokenRoleEmpty\"Y\n" +
+	"\x12WritePolicyRequest\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12)\n" +
+	"\x06policy\x18\x02 \x01(\tB\x11\x92\xb2\x19\x05rules\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06policy\"7\n" +
+	"\x13WritePolicyResponse\x12 \n" +
+	"\bwarnings\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\bwarnings\"-\n" +
+	"\x11ReadPolicyRequest\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"L\n" +
+	"\x12ReadPolicyResponse\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1c\n" +
+	"\x06policy\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06policy\"G\n" +
+	"\x13ListPoliciesRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"k\n" +
+	"\x14ListPoliciesResponse\x12\x1a\n" +
+	"\x05names\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x05names\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\")\n" +
-	"\x13DeletePolicyRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
-	"\x14DeletePolicyResponse\"y\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"/\n" +
+	"\x13DeletePolicyRequest\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"\x16\n" +
+	"\x14DeletePolicyResponse\"\x95\x01\n" +
 	"\n" +
-	"WhyRequest\x12\x1a\n" +
-	"\baccessor\x18\x01 \x01(\tR\baccessor\x12\x1b\n" +
-	"\tentity_id\x18\x02 \x01(\tR\bentityId\x12\x1e\n" +
+	"WhyRequest\x12 \n" +
+	"\baccessor\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12!\n" +
+	"\tentity_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12$\n" +
 	"\n" +
-	"capability\x18\x03 \x01(\tR\n" +
-	"capability\x12\x12\n" +
-	"\x04path\x18\x04 \x01(\tR\x04path\"\xb5\x01\n" +
+	"capability\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"capability\x12\x1c\n" +
+	"\x04path\x18\x04 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04path\"\xcd\x01\n" +
 	"\vWhyResponse\x12\x18\n" +
-	"\aallowed\x18\x01 \x01(\bR\aallowed\x12 \n" +
-	"\vexplanation\x18\x02 \x01(\tR\vexplanation\x12\x16\n" +
-	"\x06policy\x18\x03 \x01(\tR\x06policy\x12\x12\n" +
-	"\x04line\x18\x04 \x01(\rR\x04line\x12\x1a\n" +
-	"\bpolicies\x18\x05 \x03(\tR\bpolicies\x12\"\n" +
-	"\fcapabilities\x18\x06 \x03(\tR\fcapabilities2\xc9\x06\n" +
+	"\aallowed\x18\x01 \x01(\bR\aallowed\x12&\n" +
+	"\vexplanation\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vexplanation\x12\x1c\n" +
+	"\x06policy\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06policy\x12\x12\n" +
+	"\x04line\x18\x04 \x01(\rR\x04line\x12 \n" +
+	"\bpolicies\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12(\n" +
+	"\fcapabilities\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\fcapabilities2\xc9\x06\n" +
 	"\x04Auth\x12>\n" +
 	"\x05Login\x12\x19.conclave.v1.LoginRequest\x1a\x1a.conclave.v1.LoginResponse\x12J\n" +
 	"\vCreateToken\x12\x1f.conclave.v1.CreateTokenRequest\x1a\x1a.conclave.v1.LoginResponse\x12P\n" +

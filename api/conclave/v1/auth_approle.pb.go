@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: conclave/v1/auth_approle.proto
 
-// The auth method approle: a service shows the id of its role and a secret id that was made for it. Paths, fields and defaults are those of Vault's
-// method. Numbers of seconds may be given like "1h".
+// The AppRole auth method: a service logs in with a role ID and a secret ID. Paths, fields and defaults match Vault's.
+// Durations accept seconds or strings such as "1h".
 
 package conclavev1
 
@@ -25,30 +25,39 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// AppRole says what a login needs and what the tokens are like.
+// AppRole defines the login constraints and the token settings of a role.
 type AppRole struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The role's name for logins. It is no secret. Empty means a random one.
+	// The identifier that clients log in with. It is not treated as a secret. Empty generates a random ID.
 	RoleId string `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
-	// Whether a login needs a secret id. True unless it is given as false; the addresses must be bound then.
+	// Whether a login requires a secret ID. If false, the role must be bound to CIDR blocks.
 	BindSecretId bool `protobuf:"varint,2,opt,name=bind_secret_id,json=bindSecretId,proto3" json:"bind_secret_id,omitempty"`
-	// The networks that logins may come from.
+	// The CIDR blocks from which clients can log in.
 	SecretIdBoundCidrs []string `protobuf:"bytes,3,rep,name=secret_id_bound_cidrs,json=secretIdBoundCidrs,proto3" json:"secret_id_bound_cidrs,omitempty"`
-	// How often and how long a secret id can be used; 0 means without end.
+	// The number of logins that a secret ID allows. 0 is unlimited.
 	SecretIdNumUses uint32 `protobuf:"varint,4,opt,name=secret_id_num_uses,json=secretIdNumUses,proto3" json:"secret_id_num_uses,omitempty"`
-	SecretIdTtl     uint64 `protobuf:"varint,5,opt,name=secret_id_ttl,json=secretIdTtl,proto3" json:"secret_id_ttl,omitempty"`
-	// The token. 0 and empty mean the usual.
-	TokenTtl             uint64   `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
-	TokenMaxTtl          uint64   `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
-	TokenExplicitMaxTtl  uint64   `protobuf:"varint,32,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
-	TokenPeriod          uint64   `protobuf:"varint,33,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
-	TokenPolicies        []string `protobuf:"bytes,34,rep,name=token_policies,json=tokenPolicies,proto3" json:"token_policies,omitempty"`
-	TokenBoundCidrs      []string `protobuf:"bytes,35,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
-	TokenNoDefaultPolicy bool     `protobuf:"varint,36,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
-	TokenNumUses         uint32   `protobuf:"varint,37,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
-	// "default", "service" or "batch".
+	// The TTL of secret IDs. 0 means that they never expire.
+	SecretIdTtl uint64 `protobuf:"varint,5,opt,name=secret_id_ttl,json=secretIdTtl,proto3" json:"secret_id_ttl,omitempty"`
+	// The initial TTL of issued tokens. 0 uses the default of the auth method.
+	TokenTtl uint64 `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
+	// The maximum lifetime of issued tokens, including renewals. 0 uses the maximum of the auth method.
+	TokenMaxTtl uint64 `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
+	// A hard limit on the lifetime of issued tokens, including periodic tokens. 0 sets no limit.
+	TokenExplicitMaxTtl uint64 `protobuf:"varint,32,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
+	// Makes issued tokens periodic: they stay valid as long as they are renewed within this period.
+	TokenPeriod uint64 `protobuf:"varint,33,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
+	// The policies of issued tokens.
+	TokenPolicies []string `protobuf:"bytes,34,rep,name=token_policies,json=tokenPolicies,proto3" json:"token_policies,omitempty"`
+	// The CIDR blocks from which issued tokens can be used. Empty allows all addresses.
+	TokenBoundCidrs []string `protobuf:"bytes,35,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
+	// Omits the default policy from issued tokens.
+	TokenNoDefaultPolicy bool `protobuf:"varint,36,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
+	// The number of requests that an issued token can make. 0 is unlimited.
+	TokenNumUses uint32 `protobuf:"varint,37,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
+	// The type of issued tokens. "default" uses the setting of the auth method.
 	TokenType string `protobuf:"bytes,38,opt,name=token_type,json=tokenType,proto3" json:"token_type,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -261,10 +270,11 @@ func (*AppRoleEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_approle_proto_rawDescGZIP(), []int{2}
 }
 
-// AppRoleKeys is what the first release answers in place of NameList.
+// AppRoleKeys is what release 0.1.0 returns instead of NameList.
 type AppRoleKeys struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names, in sorted order.
+	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -307,8 +317,9 @@ func (x *AppRoleKeys) GetKeys() []string {
 }
 
 type AppRoleID struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RoleId        string                 `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The identifier that clients log in with.
+	RoleId        string `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -350,21 +361,23 @@ func (x *AppRoleID) GetRoleId() string {
 	return ""
 }
 
-// AppRoleSecretIDRequest makes a secret id. Its limits may be narrower than the role's, and never wider; 0 and empty mean the role's.
+// AppRoleSecretIDRequest creates a secret ID. Its limits can be stricter than the role's, but not looser.
 type AppRoleSecretIDRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A secret id of the caller's own choice, for custom-secret-id. Nothing protects one that can be guessed.
+	// The secret ID to register, for custom-secret-id. It must be hard to guess.
 	SecretId string `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
-	// Becomes part of the token's metadata.
+	// Metadata that is added to the tokens issued for the secret ID.
 	Metadata map[string]string `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The networks that logins with it may come from.
+	// The CIDR blocks from which the secret ID can be used.
 	CidrList []string `protobuf:"bytes,3,rep,name=cidr_list,json=cidrList,proto3" json:"cidr_list,omitempty"`
-	// The networks that its tokens work from.
+	// The CIDR blocks from which issued tokens can be used. Empty allows all addresses.
 	TokenBoundCidrs []string `protobuf:"bytes,4,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
-	NumUses         uint32   `protobuf:"varint,5,opt,name=num_uses,json=numUses,proto3" json:"num_uses,omitempty"`
-	Ttl             uint64   `protobuf:"varint,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The number of logins that the secret ID allows. 0 uses the role's limit.
+	NumUses uint32 `protobuf:"varint,5,opt,name=num_uses,json=numUses,proto3" json:"num_uses,omitempty"`
+	// The TTL of the secret ID. 0 uses the role's TTL.
+	Ttl           uint64 `protobuf:"varint,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppRoleSecretIDRequest) Reset() {
@@ -439,16 +452,19 @@ func (x *AppRoleSecretIDRequest) GetTtl() uint64 {
 	return 0
 }
 
-// AppRoleSecretIDResponse holds the secret id, the only time that it is seen.
+// AppRoleSecretIDResponse contains a new secret ID, which cannot be read again.
 type AppRoleSecretIDResponse struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	SecretId string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
-	// Names the secret id wherever it must not be shown.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The secret ID. It is returned only once.
+	SecretId string `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	// The accessor, which identifies the secret ID without revealing it.
 	SecretIdAccessor string `protobuf:"bytes,2,opt,name=secret_id_accessor,json=secretIdAccessor,proto3" json:"secret_id_accessor,omitempty"`
-	SecretIdTtl      uint64 `protobuf:"varint,3,opt,name=secret_id_ttl,json=secretIdTtl,proto3" json:"secret_id_ttl,omitempty"`
-	SecretIdNumUses  uint32 `protobuf:"varint,4,opt,name=secret_id_num_uses,json=secretIdNumUses,proto3" json:"secret_id_num_uses,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The TTL of the secret ID. 0 means that it never expires.
+	SecretIdTtl uint64 `protobuf:"varint,3,opt,name=secret_id_ttl,json=secretIdTtl,proto3" json:"secret_id_ttl,omitempty"`
+	// The number of logins that the secret ID allows. 0 is unlimited.
+	SecretIdNumUses uint32 `protobuf:"varint,4,opt,name=secret_id_num_uses,json=secretIdNumUses,proto3" json:"secret_id_num_uses,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AppRoleSecretIDResponse) Reset() {
@@ -509,11 +525,13 @@ func (x *AppRoleSecretIDResponse) GetSecretIdNumUses() uint32 {
 	return 0
 }
 
-// AppRoleSecretIDName names a secret id by one of its fields, as the path says.
+// AppRoleSecretIDName identifies a secret ID by value or accessor, depending on the path.
 type AppRoleSecretIDName struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	SecretId         string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
-	SecretIdAccessor string                 `protobuf:"bytes,2,opt,name=secret_id_accessor,json=secretIdAccessor,proto3" json:"secret_id_accessor,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The secret ID.
+	SecretId string `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	// The accessor of the secret ID.
+	SecretIdAccessor string `protobuf:"bytes,2,opt,name=secret_id_accessor,json=secretIdAccessor,proto3" json:"secret_id_accessor,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -564,17 +582,23 @@ func (x *AppRoleSecretIDName) GetSecretIdAccessor() string {
 
 // AppRoleSecretID describes a secret id.
 type AppRoleSecretID struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	SecretIdAccessor string                 `protobuf:"bytes,1,opt,name=secret_id_accessor,json=secretIdAccessor,proto3" json:"secret_id_accessor,omitempty"`
-	// How often it can still be used; 0 means without end.
-	SecretIdNumUses uint32                 `protobuf:"varint,2,opt,name=secret_id_num_uses,json=secretIdNumUses,proto3" json:"secret_id_num_uses,omitempty"`
-	SecretIdTtl     uint64                 `protobuf:"varint,3,opt,name=secret_id_ttl,json=secretIdTtl,proto3" json:"secret_id_ttl,omitempty"`
-	CreationTime    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
-	// Absent when it lasts for ever.
-	ExpirationTime  *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expiration_time,json=expirationTime,proto3" json:"expiration_time,omitempty"`
-	Metadata        map[string]string      `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	CidrList        []string               `protobuf:"bytes,7,rep,name=cidr_list,json=cidrList,proto3" json:"cidr_list,omitempty"`
-	TokenBoundCidrs []string               `protobuf:"bytes,8,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The accessor of the secret ID.
+	SecretIdAccessor string `protobuf:"bytes,1,opt,name=secret_id_accessor,json=secretIdAccessor,proto3" json:"secret_id_accessor,omitempty"`
+	// The number of remaining logins. 0 is unlimited.
+	SecretIdNumUses uint32 `protobuf:"varint,2,opt,name=secret_id_num_uses,json=secretIdNumUses,proto3" json:"secret_id_num_uses,omitempty"`
+	// The TTL of the secret ID. 0 means that it never expires.
+	SecretIdTtl uint64 `protobuf:"varint,3,opt,name=secret_id_ttl,json=secretIdTtl,proto3" json:"secret_id_ttl,omitempty"`
+	// The creation time.
+	CreationTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
+	// The expiration time, if the secret ID expires.
+	ExpirationTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expiration_time,json=expirationTime,proto3" json:"expiration_time,omitempty"`
+	// Metadata that is added to the tokens issued for the secret ID.
+	Metadata map[string]string `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The CIDR blocks from which the secret ID can be used.
+	CidrList []string `protobuf:"bytes,7,rep,name=cidr_list,json=cidrList,proto3" json:"cidr_list,omitempty"`
+	// The CIDR blocks from which issued tokens can be used. Empty allows all addresses.
+	TokenBoundCidrs []string `protobuf:"bytes,8,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -666,9 +690,11 @@ func (x *AppRoleSecretID) GetTokenBoundCidrs() []string {
 }
 
 type AppRoleLoginRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RoleId        string                 `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
-	SecretId      string                 `protobuf:"bytes,2,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The role ID.
+	RoleId string `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
+	// A secret ID of the role. Required unless bind_secret_id is false.
+	SecretId      string `protobuf:"bytes,2,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -721,62 +747,62 @@ var File_conclave_v1_auth_approle_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_approle_proto_rawDesc = "" +
 	"\n" +
-	"\x1econclave/v1/auth_approle.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x87\x05\n" +
-	"\aAppRole\x12\x17\n" +
-	"\arole_id\x18\x01 \x01(\tR\x06roleId\x12$\n" +
-	"\x0ebind_secret_id\x18\x02 \x01(\bR\fbindSecretId\x12F\n" +
-	"\x15secret_id_bound_cidrs\x18\x03 \x03(\tB\x13\x92\xb2\x19\x0fbound_cidr_listR\x12secretIdBoundCidrs\x12+\n" +
+	"\x1econclave/v1/auth_approle.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xcc\x05\n" +
+	"\aAppRole\x12\x1d\n" +
+	"\arole_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06roleId\x12.\n" +
+	"\x0ebind_secret_id\x18\x02 \x01(\bB\b\xba\xb2\x19\x04trueR\fbindSecretId\x12J\n" +
+	"\x15secret_id_bound_cidrs\x18\x03 \x03(\tB\x17\x92\xb2\x19\x0fbound_cidr_list\xa8\xb2\x19\x01R\x12secretIdBoundCidrs\x12+\n" +
 	"\x12secret_id_num_uses\x18\x04 \x01(\rR\x0fsecretIdNumUses\x12\"\n" +
 	"\rsecret_id_ttl\x18\x05 \x01(\x04R\vsecretIdTtl\x12\x1b\n" +
 	"\ttoken_ttl\x18\x1e \x01(\x04R\btokenTtl\x12\"\n" +
 	"\rtoken_max_ttl\x18\x1f \x01(\x04R\vtokenMaxTtl\x123\n" +
 	"\x16token_explicit_max_ttl\x18  \x01(\x04R\x13tokenExplicitMaxTtl\x12!\n" +
-	"\ftoken_period\x18! \x01(\x04R\vtokenPeriod\x12%\n" +
-	"\x0etoken_policies\x18\" \x03(\tR\rtokenPolicies\x12*\n" +
-	"\x11token_bound_cidrs\x18# \x03(\tR\x0ftokenBoundCidrs\x125\n" +
+	"\ftoken_period\x18! \x01(\x04R\vtokenPeriod\x12+\n" +
+	"\x0etoken_policies\x18\" \x03(\tB\x04\xa8\xb2\x19\x01R\rtokenPolicies\x120\n" +
+	"\x11token_bound_cidrs\x18# \x03(\tB\x04\xa8\xb2\x19\x01R\x0ftokenBoundCidrs\x125\n" +
 	"\x17token_no_default_policy\x18$ \x01(\bR\x14tokenNoDefaultPolicy\x12$\n" +
-	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12\x1d\n" +
+	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12<\n" +
 	"\n" +
-	"token_type\x18& \x01(\tR\ttokenType\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given:&\x9a\xb2\x19\x10local_secret_ids\x9a\xb2\x19\x0ealias_metadata\"\x10\n" +
+	"token_type\x18& \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15default service batchR\ttokenType\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:&\x9a\xb2\x19\x10local_secret_ids\x9a\xb2\x19\x0ealias_metadata\"\x10\n" +
 	"\x0eAppRoleRequest\"\x0e\n" +
-	"\fAppRoleEmpty\"!\n" +
-	"\vAppRoleKeys\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\"$\n" +
-	"\tAppRoleID\x12\x17\n" +
-	"\arole_id\x18\x01 \x01(\tR\x06roleId\"\xbd\x02\n" +
+	"\fAppRoleEmpty\"'\n" +
+	"\vAppRoleKeys\x12\x18\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"*\n" +
+	"\tAppRoleID\x12\x1d\n" +
+	"\arole_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06roleId\"\xcf\x02\n" +
 	"\x16AppRoleSecretIDRequest\x12!\n" +
-	"\tsecret_id\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bsecretId\x12M\n" +
-	"\bmetadata\x18\x02 \x03(\v21.conclave.v1.AppRoleSecretIDRequest.MetadataEntryR\bmetadata\x12\x1b\n" +
-	"\tcidr_list\x18\x03 \x03(\tR\bcidrList\x12*\n" +
-	"\x11token_bound_cidrs\x18\x04 \x03(\tR\x0ftokenBoundCidrs\x12\x19\n" +
+	"\tsecret_id\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bsecretId\x12S\n" +
+	"\bmetadata\x18\x02 \x03(\v21.conclave.v1.AppRoleSecretIDRequest.MetadataEntryB\x04\xa8\xb2\x19\x01R\bmetadata\x12!\n" +
+	"\tcidr_list\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\bcidrList\x120\n" +
+	"\x11token_bound_cidrs\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x0ftokenBoundCidrs\x12\x19\n" +
 	"\bnum_uses\x18\x05 \x01(\rR\anumUses\x12\x10\n" +
 	"\x03ttl\x18\x06 \x01(\x04R\x03ttl\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbb\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc1\x01\n" +
 	"\x17AppRoleSecretIDResponse\x12!\n" +
-	"\tsecret_id\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bsecretId\x12,\n" +
-	"\x12secret_id_accessor\x18\x02 \x01(\tR\x10secretIdAccessor\x12\"\n" +
+	"\tsecret_id\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bsecretId\x122\n" +
+	"\x12secret_id_accessor\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x10secretIdAccessor\x12\"\n" +
 	"\rsecret_id_ttl\x18\x03 \x01(\x04R\vsecretIdTtl\x12+\n" +
-	"\x12secret_id_num_uses\x18\x04 \x01(\rR\x0fsecretIdNumUses\"f\n" +
+	"\x12secret_id_num_uses\x18\x04 \x01(\rR\x0fsecretIdNumUses\"l\n" +
 	"\x13AppRoleSecretIDName\x12!\n" +
-	"\tsecret_id\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bsecretId\x12,\n" +
-	"\x12secret_id_accessor\x18\x02 \x01(\tR\x10secretIdAccessor\"\xe4\x03\n" +
-	"\x0fAppRoleSecretID\x12,\n" +
-	"\x12secret_id_accessor\x18\x01 \x01(\tR\x10secretIdAccessor\x12+\n" +
+	"\tsecret_id\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bsecretId\x122\n" +
+	"\x12secret_id_accessor\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x10secretIdAccessor\"\xfc\x03\n" +
+	"\x0fAppRoleSecretID\x122\n" +
+	"\x12secret_id_accessor\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x10secretIdAccessor\x12+\n" +
 	"\x12secret_id_num_uses\x18\x02 \x01(\rR\x0fsecretIdNumUses\x12\"\n" +
 	"\rsecret_id_ttl\x18\x03 \x01(\x04R\vsecretIdTtl\x12?\n" +
 	"\rcreation_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fcreationTime\x12C\n" +
-	"\x0fexpiration_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x0eexpirationTime\x12F\n" +
-	"\bmetadata\x18\x06 \x03(\v2*.conclave.v1.AppRoleSecretID.MetadataEntryR\bmetadata\x12\x1b\n" +
-	"\tcidr_list\x18\a \x03(\tR\bcidrList\x12*\n" +
-	"\x11token_bound_cidrs\x18\b \x03(\tR\x0ftokenBoundCidrs\x1a;\n" +
+	"\x0fexpiration_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x0eexpirationTime\x12L\n" +
+	"\bmetadata\x18\x06 \x03(\v2*.conclave.v1.AppRoleSecretID.MetadataEntryB\x04\xa8\xb2\x19\x01R\bmetadata\x12!\n" +
+	"\tcidr_list\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\bcidrList\x120\n" +
+	"\x11token_bound_cidrs\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\x0ftokenBoundCidrs\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"Q\n" +
-	"\x13AppRoleLoginRequest\x12\x17\n" +
-	"\arole_id\x18\x01 \x01(\tR\x06roleId\x12!\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"[\n" +
+	"\x13AppRoleLoginRequest\x12!\n" +
+	"\arole_id\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06roleId\x12!\n" +
 	"\tsecret_id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bsecretIdBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: conclave/v1/auth_cert.proto
 
-// The auth method cert: the client certificate of the connection says who calls. Its authority is not the cluster's own.
-// Paths, fields and defaults are those of Vault's method. Numbers of seconds may be given like "1h".
+// The cert auth method: a client logs in with a TLS certificate from an external CA. Paths, fields and defaults match
+// Vault's. Durations accept seconds or strings such as "1h".
 
 package conclavev1
 
@@ -25,52 +25,66 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// CertRole trusts certificates: those of an authority, or one alone. Of the lists that are not empty each must match; one entry is enough, and "*"
-// in it stands for any text. When several roles match a caller who names none, a role for one certificate comes before those of authorities, and
-// then the first by name counts.
+// CertRole trusts a CA or a single certificate. A client must match one entry of each non-empty list, where "*" is a
+// wildcard. If a login names no role and several match, a role for a single certificate takes precedence over CA roles,
+// and then the first role by name.
 type CertRole struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Certificates in PEM. An authority vouches for what it has issued, any other certificate for itself alone.
+	// The trusted certificates, in PEM format. A CA certificate trusts the certificates that it issued. Any other
+	// certificate trusts only itself.
 	Certificate string `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	// Common name, DNS or email names.
-	AllowedNames       []string `protobuf:"bytes,2,rep,name=allowed_names,json=allowedNames,proto3" json:"allowed_names,omitempty"`
+	// The allowed common names, DNS names or email addresses. "*" is a wildcard.
+	AllowedNames []string `protobuf:"bytes,2,rep,name=allowed_names,json=allowedNames,proto3" json:"allowed_names,omitempty"`
+	// The allowed common names. "*" is a wildcard.
 	AllowedCommonNames []string `protobuf:"bytes,3,rep,name=allowed_common_names,json=allowedCommonNames,proto3" json:"allowed_common_names,omitempty"`
-	AllowedDnsSans     []string `protobuf:"bytes,4,rep,name=allowed_dns_sans,json=allowedDnsSans,proto3" json:"allowed_dns_sans,omitempty"`
-	AllowedEmailSans   []string `protobuf:"bytes,5,rep,name=allowed_email_sans,json=allowedEmailSans,proto3" json:"allowed_email_sans,omitempty"`
-	// SPIFFE ids, such as spiffe://prod.example/ns/billing/*.
-	AllowedUriSans             []string `protobuf:"bytes,6,rep,name=allowed_uri_sans,json=allowedUriSans,proto3" json:"allowed_uri_sans,omitempty"`
+	// The allowed DNS subject alternative names. "*" is a wildcard.
+	AllowedDnsSans []string `protobuf:"bytes,4,rep,name=allowed_dns_sans,json=allowedDnsSans,proto3" json:"allowed_dns_sans,omitempty"`
+	// The allowed email subject alternative names. "*" is a wildcard.
+	AllowedEmailSans []string `protobuf:"bytes,5,rep,name=allowed_email_sans,json=allowedEmailSans,proto3" json:"allowed_email_sans,omitempty"`
+	// The allowed URI subject alternative names, such as "spiffe://prod.example/ns/billing/*".
+	AllowedUriSans []string `protobuf:"bytes,6,rep,name=allowed_uri_sans,json=allowedUriSans,proto3" json:"allowed_uri_sans,omitempty"`
+	// The allowed organizational units. "*" is a wildcard.
 	AllowedOrganizationalUnits []string `protobuf:"bytes,7,rep,name=allowed_organizational_units,json=allowedOrganizationalUnits,proto3" json:"allowed_organizational_units,omitempty"`
-	// Extensions as OID:value, or hex:OID:value with the value's DER in hexadecimal.
+	// The required extensions, as OID:value, or as hex:OID:value with the DER value in hexadecimal.
 	RequiredExtensions []string `protobuf:"bytes,8,rep,name=required_extensions,json=requiredExtensions,proto3" json:"required_extensions,omitempty"`
-	// OIDs of extensions whose text becomes metadata; their dots become hyphens.
+	// The OIDs of extensions to copy to the token metadata. Dots in the key become hyphens.
 	AllowedMetadataExtensions []string `protobuf:"bytes,9,rep,name=allowed_metadata_extensions,json=allowedMetadataExtensions,proto3" json:"allowed_metadata_extensions,omitempty"`
-	// Asks the authority, at each login and then whenever its answer is over, whether the certificate was revoked.
+	// Checks revocation with OCSP at each login, and again when the OCSP response expires.
 	OcspEnabled bool `protobuf:"varint,10,opt,name=ocsp_enabled,json=ocspEnabled,proto3" json:"ocsp_enabled,omitempty"`
-	// More certificates that may sign the answers, in PEM.
+	// Additional certificates that can sign OCSP responses, in PEM format.
 	OcspCaCertificates string `protobuf:"bytes,11,opt,name=ocsp_ca_certificates,json=ocspCaCertificates,proto3" json:"ocsp_ca_certificates,omitempty"`
-	// Addresses to ask instead of those in the certificate.
+	// The OCSP servers to query instead of those in the certificate.
 	OcspServersOverride []string `protobuf:"bytes,12,rep,name=ocsp_servers_override,json=ocspServersOverride,proto3" json:"ocsp_servers_override,omitempty"`
-	// Takes callers when no server answers.
+	// Allows the login if no OCSP server responds.
 	OcspFailOpen bool `protobuf:"varint,13,opt,name=ocsp_fail_open,json=ocspFailOpen,proto3" json:"ocsp_fail_open,omitempty"`
-	// How old an answer may be; 0 means as old as it says itself.
+	// The maximum age of an OCSP response. 0 accepts a response until it expires.
 	OcspThisUpdateMaxAge uint64 `protobuf:"varint,14,opt,name=ocsp_this_update_max_age,json=ocspThisUpdateMaxAge,proto3" json:"ocsp_this_update_max_age,omitempty"`
-	DisplayName          string `protobuf:"bytes,15,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
-	// Asks all servers, and takes the worst answer, instead of the first that answers.
+	// The display name of issued tokens.
+	DisplayName string `protobuf:"bytes,15,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
+	// Queries all OCSP servers and uses the worst result instead of the first response.
 	OcspQueryAllServers bool `protobuf:"varint,16,opt,name=ocsp_query_all_servers,json=ocspQueryAllServers,proto3" json:"ocsp_query_all_servers,omitempty"`
-	// How often a server that does not answer is asked again, up to 4 times.
+	// The number of retries for an OCSP server that does not respond, at most 4.
 	OcspMaxRetries uint32 `protobuf:"varint,17,opt,name=ocsp_max_retries,json=ocspMaxRetries,proto3" json:"ocsp_max_retries,omitempty"`
-	// The token. 0 and empty mean the usual.
-	TokenTtl             uint64   `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
-	TokenMaxTtl          uint64   `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
-	TokenExplicitMaxTtl  uint64   `protobuf:"varint,32,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
-	TokenPeriod          uint64   `protobuf:"varint,33,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
-	TokenPolicies        []string `protobuf:"bytes,34,rep,name=token_policies,json=tokenPolicies,proto3" json:"token_policies,omitempty"`
-	TokenBoundCidrs      []string `protobuf:"bytes,35,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
-	TokenNoDefaultPolicy bool     `protobuf:"varint,36,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
-	TokenNumUses         uint32   `protobuf:"varint,37,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
-	// "default", "service" or "batch".
+	// The initial TTL of issued tokens. 0 uses the default of the auth method.
+	TokenTtl uint64 `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
+	// The maximum lifetime of issued tokens, including renewals. 0 uses the maximum of the auth method.
+	TokenMaxTtl uint64 `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
+	// A hard limit on the lifetime of issued tokens, including periodic tokens. 0 sets no limit.
+	TokenExplicitMaxTtl uint64 `protobuf:"varint,32,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
+	// Makes issued tokens periodic: they stay valid as long as they are renewed within this period.
+	TokenPeriod uint64 `protobuf:"varint,33,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
+	// The policies of issued tokens.
+	TokenPolicies []string `protobuf:"bytes,34,rep,name=token_policies,json=tokenPolicies,proto3" json:"token_policies,omitempty"`
+	// The CIDR blocks from which issued tokens can be used. Empty allows all addresses.
+	TokenBoundCidrs []string `protobuf:"bytes,35,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
+	// Omits the default policy from issued tokens.
+	TokenNoDefaultPolicy bool `protobuf:"varint,36,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
+	// The number of requests that an issued token can make. 0 is unlimited.
+	TokenNumUses uint32 `protobuf:"varint,37,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
+	// The type of issued tokens. "default" uses the setting of the auth method.
 	TokenType string `protobuf:"bytes,38,opt,name=token_type,json=tokenType,proto3" json:"token_type,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -297,9 +311,10 @@ func (x *CertRole) GetGiven() []string {
 
 type CertConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Tokens work without the certificate that they were made with. Otherwise they are useless to whoever lacks its key (RFC 8705).
+	// Allows tokens to be used without the certificate that they were issued for. By default they are bound to it (RFC
+	// 8705).
 	DisableBinding bool `protobuf:"varint,1,opt,name=disable_binding,json=disableBinding,proto3" json:"disable_binding,omitempty"`
-	// OCSP servers and lists of revocations may be at a loopback address of the nodes. Other local addresses are never called.
+	// Allows OCSP servers and CRL URLs at a loopback address. Other local addresses are always rejected.
 	AllowLoopback bool `protobuf:"varint,2,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -421,10 +436,11 @@ func (*CertEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_cert_proto_rawDescGZIP(), []int{3}
 }
 
-// CertKeys is what the first release answers in place of NameList.
+// CertKeys is what release 0.1.0 returns instead of NameList.
 type CertKeys struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names, in sorted order.
+	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -468,7 +484,7 @@ func (x *CertKeys) GetKeys() []string {
 
 type CertLoginRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The role; empty means the first that matches.
+	// The role to log in with. Empty uses the first matching role.
 	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -511,13 +527,13 @@ func (x *CertLoginRequest) GetName() string {
 	return ""
 }
 
-// CertCRL is a list of revoked certificates, signed by the authority that issued them.
+// CertCRL is a certificate revocation list, signed by the issuing CA.
 type CertCRL struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In PEM.
+	// The CRL, in PEM format. Specify either crl or url.
 	Crl string `protobuf:"bytes,1,opt,name=crl,proto3" json:"crl,omitempty"`
-	// Where it is fetched from instead, again and again. Newer ones count if the authority has signed them, or come by https for a certificate that is
-	// trusted by itself.
+	// The URL from which the CRL is fetched periodically. An update must be signed by the CA, or be served over HTTPS if
+	// the certificate is trusted directly.
 	Url           string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -568,14 +584,19 @@ func (x *CertCRL) GetUrl() string {
 }
 
 type CertCRLResponse struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	Issuer     string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The issuer of the CRL.
+	Issuer string `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	// The time at which the CRL was issued.
 	ThisUpdate *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=this_update,json=thisUpdate,proto3" json:"this_update,omitempty"`
+	// The time by which the next CRL is issued.
 	NextUpdate *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=next_update,json=nextUpdate,proto3" json:"next_update,omitempty"`
-	// Serial numbers that it revokes, in hexadecimal, the first thousand.
-	Serials       []string `protobuf:"bytes,4,rep,name=serials,proto3" json:"serials,omitempty"`
-	Count         uint64   `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
-	Url           string   `protobuf:"bytes,6,opt,name=url,proto3" json:"url,omitempty"`
+	// The first 1,000 revoked serial numbers, in hexadecimal.
+	Serials []string `protobuf:"bytes,4,rep,name=serials,proto3" json:"serials,omitempty"`
+	// The total number of revoked certificates.
+	Count uint64 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
+	// The URL from which the CRL is fetched.
+	Url           string `protobuf:"bytes,6,opt,name=url,proto3" json:"url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -656,59 +677,60 @@ var File_conclave_v1_auth_cert_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_cert_proto_rawDesc = "" +
 	"\n" +
-	"\x1bconclave/v1/auth_cert.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb3\t\n" +
-	"\bCertRole\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\tR\vcertificate\x12#\n" +
-	"\rallowed_names\x18\x02 \x03(\tR\fallowedNames\x120\n" +
-	"\x14allowed_common_names\x18\x03 \x03(\tR\x12allowedCommonNames\x12(\n" +
-	"\x10allowed_dns_sans\x18\x04 \x03(\tR\x0eallowedDnsSans\x12,\n" +
-	"\x12allowed_email_sans\x18\x05 \x03(\tR\x10allowedEmailSans\x12(\n" +
-	"\x10allowed_uri_sans\x18\x06 \x03(\tR\x0eallowedUriSans\x12@\n" +
-	"\x1callowed_organizational_units\x18\a \x03(\tR\x1aallowedOrganizationalUnits\x12/\n" +
-	"\x13required_extensions\x18\b \x03(\tR\x12requiredExtensions\x12>\n" +
-	"\x1ballowed_metadata_extensions\x18\t \x03(\tR\x19allowedMetadataExtensions\x12!\n" +
+	"\x1bconclave/v1/auth_cert.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb0\n" +
+	"\n" +
+	"\bCertRole\x12*\n" +
+	"\vcertificate\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\vcertificate\x12)\n" +
+	"\rallowed_names\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\fallowedNames\x126\n" +
+	"\x14allowed_common_names\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x12allowedCommonNames\x12.\n" +
+	"\x10allowed_dns_sans\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x0eallowedDnsSans\x122\n" +
+	"\x12allowed_email_sans\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\x10allowedEmailSans\x12.\n" +
+	"\x10allowed_uri_sans\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\x0eallowedUriSans\x12F\n" +
+	"\x1callowed_organizational_units\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\x1aallowedOrganizationalUnits\x125\n" +
+	"\x13required_extensions\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\x12requiredExtensions\x12D\n" +
+	"\x1ballowed_metadata_extensions\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\x19allowedMetadataExtensions\x12!\n" +
 	"\focsp_enabled\x18\n" +
-	" \x01(\bR\vocspEnabled\x120\n" +
-	"\x14ocsp_ca_certificates\x18\v \x01(\tR\x12ocspCaCertificates\x122\n" +
-	"\x15ocsp_servers_override\x18\f \x03(\tR\x13ocspServersOverride\x12$\n" +
+	" \x01(\bR\vocspEnabled\x126\n" +
+	"\x14ocsp_ca_certificates\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x12ocspCaCertificates\x128\n" +
+	"\x15ocsp_servers_override\x18\f \x03(\tB\x04\xa8\xb2\x19\x01R\x13ocspServersOverride\x12$\n" +
 	"\x0eocsp_fail_open\x18\r \x01(\bR\focspFailOpen\x126\n" +
-	"\x18ocsp_this_update_max_age\x18\x0e \x01(\x04R\x14ocspThisUpdateMaxAge\x12!\n" +
-	"\fdisplay_name\x18\x0f \x01(\tR\vdisplayName\x123\n" +
+	"\x18ocsp_this_update_max_age\x18\x0e \x01(\x04R\x14ocspThisUpdateMaxAge\x12'\n" +
+	"\fdisplay_name\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\vdisplayName\x123\n" +
 	"\x16ocsp_query_all_servers\x18\x10 \x01(\bR\x13ocspQueryAllServers\x12(\n" +
 	"\x10ocsp_max_retries\x18\x11 \x01(\rR\x0eocspMaxRetries\x12\x1b\n" +
 	"\ttoken_ttl\x18\x1e \x01(\x04R\btokenTtl\x12\"\n" +
 	"\rtoken_max_ttl\x18\x1f \x01(\x04R\vtokenMaxTtl\x123\n" +
 	"\x16token_explicit_max_ttl\x18  \x01(\x04R\x13tokenExplicitMaxTtl\x12!\n" +
-	"\ftoken_period\x18! \x01(\x04R\vtokenPeriod\x12%\n" +
-	"\x0etoken_policies\x18\" \x03(\tR\rtokenPolicies\x12*\n" +
-	"\x11token_bound_cidrs\x18# \x03(\tR\x0ftokenBoundCidrs\x125\n" +
+	"\ftoken_period\x18! \x01(\x04R\vtokenPeriod\x12+\n" +
+	"\x0etoken_policies\x18\" \x03(\tB\x04\xa8\xb2\x19\x01R\rtokenPolicies\x120\n" +
+	"\x11token_bound_cidrs\x18# \x03(\tB\x04\xa8\xb2\x19\x01R\x0ftokenBoundCidrs\x125\n" +
 	"\x17token_no_default_policy\x18$ \x01(\bR\x14tokenNoDefaultPolicy\x12$\n" +
-	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12\x1d\n" +
+	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12<\n" +
 	"\n" +
-	"token_type\x18& \x01(\tR\ttokenType\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given:\x12\x9a\xb2\x19\x0ealias_metadata\"\xc5\x01\n" +
+	"token_type\x18& \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15default service batchR\ttokenType\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x12\x9a\xb2\x19\x0ealias_metadata\"\xc5\x01\n" +
 	"\n" +
 	"CertConfig\x12'\n" +
 	"\x0fdisable_binding\x18\x01 \x01(\bR\x0edisableBinding\x12%\n" +
 	"\x0eallow_loopback\x18\x02 \x01(\bR\rallowLoopback:g\x9a\xb2\x19\x1eenable_identity_alias_metadata\x9a\xb2\x19\x1benable_metadata_on_failures\x9a\xb2\x19\x0focsp_cache_size\x9a\xb2\x19\x0frole_cache_size\"\r\n" +
 	"\vCertRequest\"\v\n" +
-	"\tCertEmpty\"\x1e\n" +
-	"\bCertKeys\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\"&\n" +
-	"\x10CertLoginRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"-\n" +
-	"\aCertCRL\x12\x10\n" +
-	"\x03crl\x18\x01 \x01(\tR\x03crl\x12\x10\n" +
-	"\x03url\x18\x02 \x01(\tR\x03url\"\xe5\x01\n" +
-	"\x0fCertCRLResponse\x12\x16\n" +
-	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12;\n" +
+	"\tCertEmpty\"$\n" +
+	"\bCertKeys\x12\x18\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\",\n" +
+	"\x10CertLoginRequest\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"9\n" +
+	"\aCertCRL\x12\x16\n" +
+	"\x03crl\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x03crl\x12\x16\n" +
+	"\x03url\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x03url\"\xf7\x01\n" +
+	"\x0fCertCRLResponse\x12\x1c\n" +
+	"\x06issuer\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06issuer\x12;\n" +
 	"\vthis_update\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"thisUpdate\x12;\n" +
 	"\vnext_update\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"nextUpdate\x12\x18\n" +
-	"\aserials\x18\x04 \x03(\tR\aserials\x12\x14\n" +
-	"\x05count\x18\x05 \x01(\x04R\x05count\x12\x10\n" +
-	"\x03url\x18\x06 \x01(\tR\x03urlBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"nextUpdate\x12\x1e\n" +
+	"\aserials\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\aserials\x12\x14\n" +
+	"\x05count\x18\x05 \x01(\x04R\x05count\x12\x16\n" +
+	"\x03url\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x03urlBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_auth_cert_proto_rawDescOnce sync.Once

@@ -36,24 +36,24 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Auth makes, shows and ends tokens, and keeps the policies that say what their holders may do.
+// Auth manages tokens and policies.
 type AuthClient interface {
-	// Login exchanges the proof of an identity for a token. Its path is that of a login route, such as "auth/approle/login".
+	// Login authenticates with an auth method and returns a token.
 	Login(ctx context.Context, in *LoginRequest, opts ...grpc.CallOption) (*LoginResponse, error)
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*LoginResponse, error)
-	// LookupToken describes a token, the caller's own unless it is named. It is what `token explain` shows.
+	// LookupToken describes a token. By default it describes the caller's token.
 	LookupToken(ctx context.Context, in *LookupTokenRequest, opts ...grpc.CallOption) (*LookupTokenResponse, error)
-	// RenewToken makes a token last for another while, up to its maximum.
+	// RenewToken extends the TTL of a token, up to its maximum.
 	RenewToken(ctx context.Context, in *RenewTokenRequest, opts ...grpc.CallOption) (*LoginResponse, error)
-	// RevokeToken ends a token and all that were made with it, on every node at once.
+	// RevokeToken revokes a token and its children on all nodes.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
 	WritePolicy(ctx context.Context, in *WritePolicyRequest, opts ...grpc.CallOption) (*WritePolicyResponse, error)
 	ReadPolicy(ctx context.Context, in *ReadPolicyRequest, opts ...grpc.CallOption) (*ReadPolicyResponse, error)
 	ListPolicies(ctx context.Context, in *ListPoliciesRequest, opts ...grpc.CallOption) (*ListPoliciesResponse, error)
 	DeletePolicy(ctx context.Context, in *DeletePolicyRequest, opts ...grpc.CallOption) (*DeletePolicyResponse, error)
-	// Why names the rule that decides whether an identity may do something.
+	// Why explains which rule allows or denies a request.
 	Why(ctx context.Context, in *WhyRequest, opts ...grpc.CallOption) (*WhyResponse, error)
-	// ListPaths tells what an identity may do at all.
+	// ListPaths lists the paths that an identity can access.
 	ListPaths(ctx context.Context, in *PathsRequest, opts ...grpc.CallOption) (*PathsResponse, error)
 }
 
@@ -179,24 +179,24 @@ func (c *authClient) ListPaths(ctx context.Context, in *PathsRequest, opts ...gr
 // All implementations should embed UnimplementedAuthServer
 // for forward compatibility.
 //
-// Auth makes, shows and ends tokens, and keeps the policies that say what their holders may do.
+// Auth manages tokens and policies.
 type AuthServer interface {
-	// Login exchanges the proof of an identity for a token. Its path is that of a login route, such as "auth/approle/login".
+	// Login authenticates with an auth method and returns a token.
 	Login(context.Context, *LoginRequest) (*LoginResponse, error)
 	CreateToken(context.Context, *CreateTokenRequest) (*LoginResponse, error)
-	// LookupToken describes a token, the caller's own unless it is named. It is what `token explain` shows.
+	// LookupToken describes a token. By default it describes the caller's token.
 	LookupToken(context.Context, *LookupTokenRequest) (*LookupTokenResponse, error)
-	// RenewToken makes a token last for another while, up to its maximum.
+	// RenewToken extends the TTL of a token, up to its maximum.
 	RenewToken(context.Context, *RenewTokenRequest) (*LoginResponse, error)
-	// RevokeToken ends a token and all that were made with it, on every node at once.
+	// RevokeToken revokes a token and its children on all nodes.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
 	WritePolicy(context.Context, *WritePolicyRequest) (*WritePolicyResponse, error)
 	ReadPolicy(context.Context, *ReadPolicyRequest) (*ReadPolicyResponse, error)
 	ListPolicies(context.Context, *ListPoliciesRequest) (*ListPoliciesResponse, error)
 	DeletePolicy(context.Context, *DeletePolicyRequest) (*DeletePolicyResponse, error)
-	// Why names the rule that decides whether an identity may do something.
+	// Why explains which rule allows or denies a request.
 	Why(context.Context, *WhyRequest) (*WhyResponse, error)
-	// ListPaths tells what an identity may do at all.
+	// ListPaths lists the paths that an identity can access.
 	ListPaths(context.Context, *PathsRequest) (*PathsResponse, error)
 }
 
@@ -522,7 +522,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Generic reaches every path with JSON, as Vault's HTTP API does. Engines and auth methods need no method of their own.
+// Generic calls any path with JSON, like the HTTP API. Secrets engines and auth methods need no RPCs of their own.
 type GenericClient interface {
 	Call(ctx context.Context, in *CallRequest, opts ...grpc.CallOption) (*CallResponse, error)
 }
@@ -549,7 +549,7 @@ func (c *genericClient) Call(ctx context.Context, in *CallRequest, opts ...grpc.
 // All implementations should embed UnimplementedGenericServer
 // for forward compatibility.
 //
-// Generic reaches every path with JSON, as Vault's HTTP API does. Engines and auth methods need no method of their own.
+// Generic calls any path with JSON, like the HTTP API. Secrets engines and auth methods need no RPCs of their own.
 type GenericServer interface {
 	Call(context.Context, *CallRequest) (*CallResponse, error)
 }

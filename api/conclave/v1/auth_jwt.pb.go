@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: conclave/v1/auth_jwt.proto
 
-// The auth method jwt: who holds a token signed by an identity provider that the method trusts, or logs in there in person (OpenID Connect).
-// Paths, fields and defaults are those of Vault's method. Numbers of seconds may be given like "1h".
+// The JWT auth method: a client logs in with a token signed by a trusted identity provider, or through OpenID Connect.
+// Paths, fields and defaults match Vault's. Durations accept seconds or strings such as "1h".
 
 package conclavev1
 
@@ -25,34 +25,41 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// JWTConfig says whose signatures count: exactly one of oidc_discovery_url, jwks_url and jwt_validation_pubkeys.
+// JWTConfig defines the trusted signing keys. Set exactly one of oidc_discovery_url, jwks_url and
+// jwt_validation_pubkeys.
 type JWTConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The provider's address without ".well-known/openid-configuration". The issuer of tokens must be this address.
+	// The URL of the provider, without ".well-known/openid-configuration". It must equal the issuer of tokens. Set
+	// exactly one of oidc_discovery_url, jwks_url and jwt_validation_pubkeys.
 	OidcDiscoveryUrl string `protobuf:"bytes,1,opt,name=oidc_discovery_url,json=oidcDiscoveryUrl,proto3" json:"oidc_discovery_url,omitempty"`
-	// The authorities that vouch for the provider's TLS certificate, in PEM; empty means those of the node's system.
+	// The CA certificates that verify the provider's TLS certificate, in PEM format. Empty uses the system CAs.
 	OidcDiscoveryCaPem string `protobuf:"bytes,2,opt,name=oidc_discovery_ca_pem,json=oidcDiscoveryCaPem,proto3" json:"oidc_discovery_ca_pem,omitempty"`
-	// For people's logins: what the provider knows this cluster as.
-	OidcClientId     string `protobuf:"bytes,3,opt,name=oidc_client_id,json=oidcClientId,proto3" json:"oidc_client_id,omitempty"`
+	// The OAuth client ID, for OIDC logins.
+	OidcClientId string `protobuf:"bytes,3,opt,name=oidc_client_id,json=oidcClientId,proto3" json:"oidc_client_id,omitempty"`
+	// The OAuth client secret, for OIDC logins.
 	OidcClientSecret string `protobuf:"bytes,4,opt,name=oidc_client_secret,json=oidcClientSecret,proto3" json:"oidc_client_secret,omitempty"`
-	// Where the provider's keys are.
-	JwksUrl   string `protobuf:"bytes,5,opt,name=jwks_url,json=jwksUrl,proto3" json:"jwks_url,omitempty"`
+	// The URL of the provider's JSON Web Key Set.
+	JwksUrl string `protobuf:"bytes,5,opt,name=jwks_url,json=jwksUrl,proto3" json:"jwks_url,omitempty"`
+	// The CA certificates that verify the TLS certificate of jwks_url, in PEM format. Empty uses the system CAs.
 	JwksCaPem string `protobuf:"bytes,6,opt,name=jwks_ca_pem,json=jwksCaPem,proto3" json:"jwks_ca_pem,omitempty"`
-	// Public keys or certificates in PEM.
+	// The public keys or certificates that verify signatures, in PEM format.
 	JwtValidationPubkeys []string `protobuf:"bytes,7,rep,name=jwt_validation_pubkeys,json=jwtValidationPubkeys,proto3" json:"jwt_validation_pubkeys,omitempty"`
-	// What the claim iss must be.
+	// The required value of the iss claim.
 	BoundIssuer string `protobuf:"bytes,8,opt,name=bound_issuer,json=boundIssuer,proto3" json:"bound_issuer,omitempty"`
-	// Signature algorithms that are accepted, such as RS256, ES256 or EdDSA. Empty means all with a public key; others are never accepted.
+	// The accepted signature algorithms, such as RS256, ES256 or EdDSA. Empty accepts all asymmetric algorithms.
+	// Symmetric algorithms are never accepted.
 	JwtSupportedAlgs []string `protobuf:"bytes,9,rep,name=jwt_supported_algs,json=jwtSupportedAlgs,proto3" json:"jwt_supported_algs,omitempty"`
-	// The role of logins that name none.
+	// The role for logins that specify none.
 	DefaultRole string `protobuf:"bytes,10,opt,name=default_role,json=defaultRole,proto3" json:"default_role,omitempty"`
-	// The provider may be at a loopback address of the nodes, and without TLS there. Other local addresses are never called.
+	// Allows a provider at a loopback address, with or without TLS. Other local addresses are always rejected.
 	AllowLoopback bool `protobuf:"varint,11,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
-	// Read only: whether oidc_client_secret is set.
+	// Whether oidc_client_secret is set.
 	HasClientSecret bool `protobuf:"varint,12,opt,name=has_client_secret,json=hasClientSecret,proto3" json:"has_client_secret,omitempty"`
-	// These settings of Vault have no effect. They are stored so that they read back as written. OIDC logins always use the response type "code" in the query.
-	NamespaceInState  *bool    `protobuf:"varint,13,opt,name=namespace_in_state,json=namespaceInState,proto3,oneof" json:"namespace_in_state,omitempty"`
-	OidcResponseMode  string   `protobuf:"bytes,14,opt,name=oidc_response_mode,json=oidcResponseMode,proto3" json:"oidc_response_mode,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	NamespaceInState *bool `protobuf:"varint,13,opt,name=namespace_in_state,json=namespaceInState,proto3,oneof" json:"namespace_in_state,omitempty"`
+	// Stored and returned for compatibility with Vault. OIDC logins always use the query response mode.
+	OidcResponseMode string `protobuf:"bytes,14,opt,name=oidc_response_mode,json=oidcResponseMode,proto3" json:"oidc_response_mode,omitempty"`
+	// Stored and returned for compatibility with Vault. OIDC logins always use the response type "code".
 	OidcResponseTypes []string `protobuf:"bytes,15,rep,name=oidc_response_types,json=oidcResponseTypes,proto3" json:"oidc_response_types,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -193,49 +200,59 @@ func (x *JWTConfig) GetOidcResponseTypes() []string {
 	return nil
 }
 
-// JWTRole says who may log in and what their tokens are like.
+// JWTRole defines who can log in and the settings of their tokens.
 type JWTRole struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "jwt" for tokens that the caller brings, "oidc", the default, for people's logins.
+	// "jwt" for a token that the client presents, or "oidc" for a browser login.
 	RoleType string `protobuf:"bytes,1,opt,name=role_type,json=roleType,proto3" json:"role_type,omitempty"`
-	// The claim that is the caller's one name, such as sub. A JSON pointer with user_claim_json_pointer.
-	UserClaim            string `protobuf:"bytes,2,opt,name=user_claim,json=userClaim,proto3" json:"user_claim,omitempty"`
-	UserClaimJsonPointer bool   `protobuf:"varint,3,opt,name=user_claim_json_pointer,json=userClaimJsonPointer,proto3" json:"user_claim_json_pointer,omitempty"`
-	// One of them must be in the claim aud.
+	// The claim that uniquely identifies the user, such as "sub".
+	UserClaim string `protobuf:"bytes,2,opt,name=user_claim,json=userClaim,proto3" json:"user_claim,omitempty"`
+	// Interprets user_claim as a JSON pointer.
+	UserClaimJsonPointer bool `protobuf:"varint,3,opt,name=user_claim_json_pointer,json=userClaimJsonPointer,proto3" json:"user_claim_json_pointer,omitempty"`
+	// The accepted audiences. The aud claim must contain one of them.
 	BoundAudiences []string `protobuf:"bytes,4,rep,name=bound_audiences,json=boundAudiences,proto3" json:"bound_audiences,omitempty"`
-	BoundSubject   string   `protobuf:"bytes,5,opt,name=bound_subject,json=boundSubject,proto3" json:"bound_subject,omitempty"`
-	// Claims with what they must be, or lists of what they may be. A name that begins with "/" is a JSON pointer.
+	// The required value of the sub claim.
+	BoundSubject string `protobuf:"bytes,5,opt,name=bound_subject,json=boundSubject,proto3" json:"bound_subject,omitempty"`
+	// The required claims, each with a value or a list of accepted values. A name that starts with "/" is a JSON pointer.
 	BoundClaims *structpb.Struct `protobuf:"bytes,6,opt,name=bound_claims,json=boundClaims,proto3" json:"bound_claims,omitempty"`
-	// "string", the default, or "glob", in which "*" stands for any text.
+	// How bound_claims are matched. With "glob", "*" is a wildcard.
 	BoundClaimsType string `protobuf:"bytes,7,opt,name=bound_claims_type,json=boundClaimsType,proto3" json:"bound_claims_type,omitempty"`
-	// A claim with names of external groups.
+	// The claim that lists the user's external groups.
 	GroupsClaim string `protobuf:"bytes,8,opt,name=groups_claim,json=groupsClaim,proto3" json:"groups_claim,omitempty"`
-	// Claims that become metadata, and its names.
+	// Maps claims to the metadata keys that they are copied to.
 	ClaimMappings map[string]string `protobuf:"bytes,9,rep,name=claim_mappings,json=claimMappings,proto3" json:"claim_mappings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// How far clocks may differ; 0 means 60 seconds and -1 none.
+	// The tolerated clock skew. -1 tolerates none.
 	ClockSkewLeeway int64 `protobuf:"varint,10,opt,name=clock_skew_leeway,json=clockSkewLeeway,proto3" json:"clock_skew_leeway,omitempty"`
-	// How long a token without an end (claim exp) counts from its beginning; 0 means 150 seconds and -1 not at all.
+	// How long a token without an exp claim is valid after its start. -1 rejects such tokens.
 	ExpirationLeeway int64 `protobuf:"varint,11,opt,name=expiration_leeway,json=expirationLeeway,proto3" json:"expiration_leeway,omitempty"`
-	// How long before its end a token without a beginning (claims nbf and iat) begins to count; 0 means at any time.
+	// How long before its expiration a token without nbf and iat claims becomes valid. 0 sets no limit.
 	NotBeforeLeeway int64 `protobuf:"varint,12,opt,name=not_before_leeway,json=notBeforeLeeway,proto3" json:"not_before_leeway,omitempty"`
-	// For people's logins: what to ask the provider for besides openid.
+	// The scopes to request in addition to "openid".
 	OidcScopes []string `protobuf:"bytes,13,rep,name=oidc_scopes,json=oidcScopes,proto3" json:"oidc_scopes,omitempty"`
-	// Where the provider may send people back to. The command line listens at http://localhost:8250/oidc/callback.
+	// The allowed redirect URIs of OIDC logins. The CLI listens at http://localhost:8250/oidc/callback.
 	AllowedRedirectUris []string `protobuf:"bytes,14,rep,name=allowed_redirect_uris,json=allowedRedirectUris,proto3" json:"allowed_redirect_uris,omitempty"`
-	// How many seconds ago the person may have proved themselves to the provider at most; 0 means any time.
+	// The maximum time since the user last authenticated with the provider. 0 sets no limit.
 	MaxAge uint64 `protobuf:"varint,15,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
-	// The token. 0 and empty mean the usual.
-	TokenTtl             uint64   `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
-	TokenMaxTtl          uint64   `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
-	TokenExplicitMaxTtl  uint64   `protobuf:"varint,32,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
-	TokenPeriod          uint64   `protobuf:"varint,33,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
-	TokenPolicies        []string `protobuf:"bytes,34,rep,name=token_policies,json=tokenPolicies,proto3" json:"token_policies,omitempty"`
-	TokenBoundCidrs      []string `protobuf:"bytes,35,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
-	TokenNoDefaultPolicy bool     `protobuf:"varint,36,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
-	TokenNumUses         uint32   `protobuf:"varint,37,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
-	// "default", "service" or "batch".
+	// The initial TTL of issued tokens. 0 uses the default of the auth method.
+	TokenTtl uint64 `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
+	// The maximum lifetime of issued tokens, including renewals. 0 uses the maximum of the auth method.
+	TokenMaxTtl uint64 `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
+	// A hard limit on the lifetime of issued tokens, including periodic tokens. 0 sets no limit.
+	TokenExplicitMaxTtl uint64 `protobuf:"varint,32,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
+	// Makes issued tokens periodic: they stay valid as long as they are renewed within this period.
+	TokenPeriod uint64 `protobuf:"varint,33,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
+	// The policies of issued tokens.
+	TokenPolicies []string `protobuf:"bytes,34,rep,name=token_policies,json=tokenPolicies,proto3" json:"token_policies,omitempty"`
+	// The CIDR blocks from which issued tokens can be used. Empty allows all addresses.
+	TokenBoundCidrs []string `protobuf:"bytes,35,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
+	// Omits the default policy from issued tokens.
+	TokenNoDefaultPolicy bool `protobuf:"varint,36,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
+	// The number of requests that an issued token can make. 0 is unlimited.
+	TokenNumUses uint32 `protobuf:"varint,37,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
+	// The type of issued tokens. "default" uses the setting of the auth method.
 	TokenType string `protobuf:"bytes,38,opt,name=token_type,json=tokenType,proto3" json:"token_type,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -518,10 +535,11 @@ func (*JWTEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_jwt_proto_rawDescGZIP(), []int{3}
 }
 
-// JWTRoles is what the first release answers in place of NameList.
+// JWTRoles is what release 0.1.0 returns instead of NameList.
 type JWTRoles struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names, in sorted order.
+	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -564,9 +582,11 @@ func (x *JWTRoles) GetKeys() []string {
 }
 
 type JWTLoginRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
-	Jwt           string                 `protobuf:"bytes,2,opt,name=jwt,proto3" json:"jwt,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The role to log in with. Empty uses default_role.
+	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
+	// The signed JSON Web Token.
+	Jwt           string `protobuf:"bytes,2,opt,name=jwt,proto3" json:"jwt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -615,12 +635,14 @@ func (x *JWTLoginRequest) GetJwt() string {
 	return ""
 }
 
-// OIDCAuthURLRequest begins a person's login.
+// OIDCAuthURLRequest starts a browser login.
 type OIDCAuthURLRequest struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Role        string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
-	RedirectUri string                 `protobuf:"bytes,2,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"`
-	// A random text of the caller's, who must show it again at the end.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The role to log in with. Empty uses default_role.
+	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
+	// The URI that the provider redirects to. It must be in the role's allowed_redirect_uris.
+	RedirectUri string `protobuf:"bytes,2,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"`
+	// A random string that the client must repeat in the callback.
 	ClientNonce   string `protobuf:"bytes,3,opt,name=client_nonce,json=clientNonce,proto3" json:"client_nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -679,7 +701,7 @@ func (x *OIDCAuthURLRequest) GetClientNonce() string {
 
 type OIDCAuthURLResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Where the person proves who they are.
+	// The provider URL at which the user authenticates. It contains the state of the login.
 	AuthUrl       string `protobuf:"bytes,1,opt,name=auth_url,json=authUrl,proto3" json:"auth_url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -722,12 +744,15 @@ func (x *OIDCAuthURLResponse) GetAuthUrl() string {
 	return ""
 }
 
-// OIDCCallbackRequest ends it with what the provider sent back through the person's browser.
+// OIDCCallbackRequest completes a browser login with the parameters of the provider's redirect.
 type OIDCCallbackRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         string                 `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
-	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
-	ClientNonce   string                 `protobuf:"bytes,3,opt,name=client_nonce,json=clientNonce,proto3" json:"client_nonce,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The state parameter of the provider's redirect.
+	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// The authorization code of the provider's redirect.
+	Code string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	// The client_nonce that started the login.
+	ClientNonce   string `protobuf:"bytes,3,opt,name=client_nonce,json=clientNonce,proto3" json:"client_nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -787,76 +812,77 @@ var File_conclave_v1_auth_jwt_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/auth_jwt.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cgoogle/protobuf/struct.proto\"\xbb\x05\n" +
-	"\tJWTConfig\x12,\n" +
-	"\x12oidc_discovery_url\x18\x01 \x01(\tR\x10oidcDiscoveryUrl\x121\n" +
-	"\x15oidc_discovery_ca_pem\x18\x02 \x01(\tR\x12oidcDiscoveryCaPem\x12$\n" +
-	"\x0eoidc_client_id\x18\x03 \x01(\tR\foidcClientId\x122\n" +
-	"\x12oidc_client_secret\x18\x04 \x01(\tB\x04\x88\xb2\x19\x01R\x10oidcClientSecret\x12\x19\n" +
-	"\bjwks_url\x18\x05 \x01(\tR\ajwksUrl\x12\x1e\n" +
-	"\vjwks_ca_pem\x18\x06 \x01(\tR\tjwksCaPem\x124\n" +
-	"\x16jwt_validation_pubkeys\x18\a \x03(\tR\x14jwtValidationPubkeys\x12!\n" +
-	"\fbound_issuer\x18\b \x01(\tR\vboundIssuer\x12,\n" +
-	"\x12jwt_supported_algs\x18\t \x03(\tR\x10jwtSupportedAlgs\x12!\n" +
+	"\x1aconclave/v1/auth_jwt.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cgoogle/protobuf/struct.proto\"\x87\x06\n" +
+	"\tJWTConfig\x122\n" +
+	"\x12oidc_discovery_url\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x10oidcDiscoveryUrl\x127\n" +
+	"\x15oidc_discovery_ca_pem\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x12oidcDiscoveryCaPem\x12*\n" +
+	"\x0eoidc_client_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\foidcClientId\x126\n" +
+	"\x12oidc_client_secret\x18\x04 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x10oidcClientSecret\x12\x1f\n" +
+	"\bjwks_url\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\ajwksUrl\x12$\n" +
+	"\vjwks_ca_pem\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\tjwksCaPem\x12:\n" +
+	"\x16jwt_validation_pubkeys\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\x14jwtValidationPubkeys\x12'\n" +
+	"\fbound_issuer\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\vboundIssuer\x122\n" +
+	"\x12jwt_supported_algs\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\x10jwtSupportedAlgs\x12'\n" +
 	"\fdefault_role\x18\n" +
-	" \x01(\tR\vdefaultRole\x12%\n" +
-	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x12*\n" +
-	"\x11has_client_secret\x18\f \x01(\bR\x0fhasClientSecret\x121\n" +
-	"\x12namespace_in_state\x18\r \x01(\bH\x00R\x10namespaceInState\x88\x01\x01\x12,\n" +
-	"\x12oidc_response_mode\x18\x0e \x01(\tR\x10oidcResponseMode\x12.\n" +
-	"\x13oidc_response_types\x18\x0f \x03(\tR\x11oidcResponseTypes:\x13\x9a\xb2\x19\x0fprovider_configB\x15\n" +
-	"\x13_namespace_in_state\"\x84\t\n" +
-	"\aJWTRole\x12\x1b\n" +
-	"\trole_type\x18\x01 \x01(\tR\broleType\x12\x1d\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\vdefaultRole\x12%\n" +
+	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x120\n" +
+	"\x11has_client_secret\x18\f \x01(\bB\x04Ȳ\x19\x01R\x0fhasClientSecret\x121\n" +
+	"\x12namespace_in_state\x18\r \x01(\bH\x00R\x10namespaceInState\x88\x01\x01\x122\n" +
+	"\x12oidc_response_mode\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\x10oidcResponseMode\x124\n" +
+	"\x13oidc_response_types\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\x11oidcResponseTypes:\x13\x9a\xb2\x19\x0fprovider_configB\x15\n" +
+	"\x13_namespace_in_state\"\xad\n" +
 	"\n" +
-	"user_claim\x18\x02 \x01(\tR\tuserClaim\x125\n" +
-	"\x17user_claim_json_pointer\x18\x03 \x01(\bR\x14userClaimJsonPointer\x12'\n" +
-	"\x0fbound_audiences\x18\x04 \x03(\tR\x0eboundAudiences\x12#\n" +
-	"\rbound_subject\x18\x05 \x01(\tR\fboundSubject\x12:\n" +
-	"\fbound_claims\x18\x06 \x01(\v2\x17.google.protobuf.StructR\vboundClaims\x12*\n" +
-	"\x11bound_claims_type\x18\a \x01(\tR\x0fboundClaimsType\x12!\n" +
-	"\fgroups_claim\x18\b \x01(\tR\vgroupsClaim\x12N\n" +
-	"\x0eclaim_mappings\x18\t \x03(\v2'.conclave.v1.JWTRole.ClaimMappingsEntryR\rclaimMappings\x12*\n" +
+	"\aJWTRole\x125\n" +
+	"\trole_type\x18\x01 \x01(\tB\x18\xa8\xb2\x19\x01\xba\xb2\x19\x04oidc²\x19\bjwt oidcR\broleType\x12'\n" +
+	"\n" +
+	"user_claim\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\tuserClaim\x125\n" +
+	"\x17user_claim_json_pointer\x18\x03 \x01(\bR\x14userClaimJsonPointer\x12-\n" +
+	"\x0fbound_audiences\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x0eboundAudiences\x12)\n" +
+	"\rbound_subject\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\fboundSubject\x12:\n" +
+	"\fbound_claims\x18\x06 \x01(\v2\x17.google.protobuf.StructR\vboundClaims\x12I\n" +
+	"\x11bound_claims_type\x18\a \x01(\tB\x1d\xa8\xb2\x19\x01\xba\xb2\x19\x06string²\x19\vstring globR\x0fboundClaimsType\x12'\n" +
+	"\fgroups_claim\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\vgroupsClaim\x12T\n" +
+	"\x0eclaim_mappings\x18\t \x03(\v2'.conclave.v1.JWTRole.ClaimMappingsEntryB\x04\xa8\xb2\x19\x01R\rclaimMappings\x122\n" +
 	"\x11clock_skew_leeway\x18\n" +
-	" \x01(\x03R\x0fclockSkewLeeway\x12+\n" +
-	"\x11expiration_leeway\x18\v \x01(\x03R\x10expirationLeeway\x12*\n" +
-	"\x11not_before_leeway\x18\f \x01(\x03R\x0fnotBeforeLeeway\x12\x1f\n" +
-	"\voidc_scopes\x18\r \x03(\tR\n" +
-	"oidcScopes\x122\n" +
-	"\x15allowed_redirect_uris\x18\x0e \x03(\tR\x13allowedRedirectUris\x12\x17\n" +
+	" \x01(\x03B\x06\xba\xb2\x19\x0260R\x0fclockSkewLeeway\x124\n" +
+	"\x11expiration_leeway\x18\v \x01(\x03B\a\xba\xb2\x19\x03150R\x10expirationLeeway\x12*\n" +
+	"\x11not_before_leeway\x18\f \x01(\x03R\x0fnotBeforeLeeway\x12%\n" +
+	"\voidc_scopes\x18\r \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"oidcScopes\x128\n" +
+	"\x15allowed_redirect_uris\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\x13allowedRedirectUris\x12\x17\n" +
 	"\amax_age\x18\x0f \x01(\x04R\x06maxAge\x12\x1b\n" +
 	"\ttoken_ttl\x18\x1e \x01(\x04R\btokenTtl\x12\"\n" +
 	"\rtoken_max_ttl\x18\x1f \x01(\x04R\vtokenMaxTtl\x123\n" +
 	"\x16token_explicit_max_ttl\x18  \x01(\x04R\x13tokenExplicitMaxTtl\x12!\n" +
-	"\ftoken_period\x18! \x01(\x04R\vtokenPeriod\x12%\n" +
-	"\x0etoken_policies\x18\" \x03(\tR\rtokenPolicies\x12*\n" +
-	"\x11token_bound_cidrs\x18# \x03(\tR\x0ftokenBoundCidrs\x125\n" +
+	"\ftoken_period\x18! \x01(\x04R\vtokenPeriod\x12+\n" +
+	"\x0etoken_policies\x18\" \x03(\tB\x04\xa8\xb2\x19\x01R\rtokenPolicies\x120\n" +
+	"\x11token_bound_cidrs\x18# \x03(\tB\x04\xa8\xb2\x19\x01R\x0ftokenBoundCidrs\x125\n" +
 	"\x17token_no_default_policy\x18$ \x01(\bR\x14tokenNoDefaultPolicy\x12$\n" +
-	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12\x1d\n" +
+	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12<\n" +
 	"\n" +
-	"token_type\x18& \x01(\tR\ttokenType\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\x1a@\n" +
+	"token_type\x18& \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15default service batchR\ttokenType\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\x1a@\n" +
 	"\x12ClaimMappingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01:*\x9a\xb2\x19\x14verbose_oidc_logging\x9a\xb2\x19\x0ealias_metadata\"\f\n" +
 	"\n" +
 	"JWTRequest\"\n" +
 	"\n" +
-	"\bJWTEmpty\"\x1e\n" +
-	"\bJWTRoles\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\"=\n" +
-	"\x0fJWTLoginRequest\x12\x12\n" +
-	"\x04role\x18\x01 \x01(\tR\x04role\x12\x16\n" +
-	"\x03jwt\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x03jwt\"t\n" +
-	"\x12OIDCAuthURLRequest\x12\x12\n" +
-	"\x04role\x18\x01 \x01(\tR\x04role\x12!\n" +
-	"\fredirect_uri\x18\x02 \x01(\tR\vredirectUri\x12'\n" +
-	"\fclient_nonce\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vclientNonce\"0\n" +
-	"\x13OIDCAuthURLResponse\x12\x19\n" +
-	"\bauth_url\x18\x01 \x01(\tR\aauthUrl\"t\n" +
-	"\x13OIDCCallbackRequest\x12\x1a\n" +
-	"\x05state\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05state\x12\x18\n" +
-	"\x04code\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x04code\x12'\n" +
+	"\bJWTEmpty\"$\n" +
+	"\bJWTRoles\x12\x18\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"G\n" +
+	"\x0fJWTLoginRequest\x12\x18\n" +
+	"\x04role\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04role\x12\x1a\n" +
+	"\x03jwt\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x03jwt\"\x84\x01\n" +
+	"\x12OIDCAuthURLRequest\x12\x18\n" +
+	"\x04role\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04role\x12+\n" +
+	"\fredirect_uri\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\vredirectUri\x12'\n" +
+	"\fclient_nonce\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vclientNonce\"6\n" +
+	"\x13OIDCAuthURLResponse\x12\x1f\n" +
+	"\bauth_url\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\aauthUrl\"|\n" +
+	"\x13OIDCCallbackRequest\x12\x1e\n" +
+	"\x05state\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x05state\x12\x1c\n" +
+	"\x04code\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x04code\x12'\n" +
 	"\fclient_nonce\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vclientNonceBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: conclave/v1/auth_kubernetes.proto
 
-// The auth method kubernetes: a pod shows the token of its service account, and the Kubernetes API says whether it is good (TokenReview).
-// Paths, fields and defaults are those of Vault's method. Numbers of seconds may be given like "1h".
+// The Kubernetes auth method: a pod logs in with its service account token, which the TokenReview API verifies. Paths,
+// fields and defaults match Vault's. Durations accept seconds or strings such as "1h".
 
 package conclavev1
 
@@ -26,25 +26,31 @@ const (
 
 type KubernetesConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The API's address, such as https://10.0.0.1:6443.
+	// The URL of the Kubernetes API, such as "https://10.0.0.1:6443".
 	KubernetesHost string `protobuf:"bytes,1,opt,name=kubernetes_host,json=kubernetesHost,proto3" json:"kubernetes_host,omitempty"`
-	// The authorities that vouch for its TLS certificate, in PEM; empty means the one in the node's pod, or else those of the node's system.
+	// The CA certificates that verify the API's TLS certificate, in PEM format. Empty uses the CA of the node's pod, or
+	// else the system CAs.
 	KubernetesCaCert string `protobuf:"bytes,2,opt,name=kubernetes_ca_cert,json=kubernetesCaCert,proto3" json:"kubernetes_ca_cert,omitempty"`
-	// A service account that may review tokens (system:auth-delegator). Empty means that of the node's pod if the API
-	// is that of its own cluster, by kubernetes_ca_cert, or else the caller's own.
+	// The token of a service account that can review tokens (system:auth-delegator). Empty uses the token of the node's
+	// pod if kubernetes_ca_cert identifies the pod's own cluster, or else the client's token.
 	TokenReviewerJwt string `protobuf:"bytes,3,opt,name=token_reviewer_jwt,json=tokenReviewerJwt,proto3" json:"token_reviewer_jwt,omitempty"`
-	// Leaves the files of the node's pod alone.
+	// Never uses the CA certificate and token of the node's pod.
 	DisableLocalCaJwt bool `protobuf:"varint,4,opt,name=disable_local_ca_jwt,json=disableLocalCaJwt,proto3" json:"disable_local_ca_jwt,omitempty"`
-	// The API may be at a loopback address of the nodes, and without TLS there. Other local addresses are never called.
+	// Allows an API at a loopback address, with or without TLS. Other local addresses are always rejected.
 	AllowLoopback bool `protobuf:"varint,5,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
-	// Read only: whether token_reviewer_jwt is set.
+	// Whether token_reviewer_jwt is set.
 	TokenReviewerJwtSet bool `protobuf:"varint,6,opt,name=token_reviewer_jwt_set,json=tokenReviewerJwtSet,proto3" json:"token_reviewer_jwt_set,omitempty"`
-	// These settings of Vault have no effect. They are stored so that they read back as written. The Kubernetes API verifies each token's issuer and signature.
-	DisableIssValidation *bool    `protobuf:"varint,7,opt,name=disable_iss_validation,json=disableIssValidation,proto3,oneof" json:"disable_iss_validation,omitempty"`
-	Issuer               string   `protobuf:"bytes,8,opt,name=issuer,proto3" json:"issuer,omitempty"`
-	PemKeys              []string `protobuf:"bytes,9,rep,name=pem_keys,json=pemKeys,proto3" json:"pem_keys,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Stored and returned for compatibility with Vault. It has no effect, because the Kubernetes API verifies each
+	// token's issuer and signature.
+	DisableIssValidation *bool `protobuf:"varint,7,opt,name=disable_iss_validation,json=disableIssValidation,proto3,oneof" json:"disable_iss_validation,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect, because the Kubernetes API verifies each
+	// token's issuer and signature.
+	Issuer string `protobuf:"bytes,8,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect, because the Kubernetes API verifies each
+	// token's issuer and signature.
+	PemKeys       []string `protobuf:"bytes,9,rep,name=pem_keys,json=pemKeys,proto3" json:"pem_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KubernetesConfig) Reset() {
@@ -142,25 +148,34 @@ func (x *KubernetesConfig) GetPemKeys() []string {
 
 type KubernetesRole struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names, or "*" for all. Not both lists may be "*".
-	BoundServiceAccountNames      []string `protobuf:"bytes,1,rep,name=bound_service_account_names,json=boundServiceAccountNames,proto3" json:"bound_service_account_names,omitempty"`
+	// The service accounts that can log in, or "*" for all.
+	BoundServiceAccountNames []string `protobuf:"bytes,1,rep,name=bound_service_account_names,json=boundServiceAccountNames,proto3" json:"bound_service_account_names,omitempty"`
+	// The Kubernetes namespaces that can log in, or "*" for all. The names and the namespaces cannot both be "*".
 	BoundServiceAccountNamespaces []string `protobuf:"bytes,2,rep,name=bound_service_account_namespaces,json=boundServiceAccountNamespaces,proto3" json:"bound_service_account_namespaces,omitempty"`
-	// What the token must be made for; empty means for the Kubernetes API.
+	// The required audience of the token. Empty requires the audience of the Kubernetes API.
 	Audience string `protobuf:"bytes,3,opt,name=audience,proto3" json:"audience,omitempty"`
-	// "serviceaccount_uid", the default, or "serviceaccount_name": what the caller's one name is.
+	// The source of the entity alias name.
 	AliasNameSource string `protobuf:"bytes,4,opt,name=alias_name_source,json=aliasNameSource,proto3" json:"alias_name_source,omitempty"`
-	// The token. 0 and empty mean the usual.
-	TokenTtl             uint64   `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
-	TokenMaxTtl          uint64   `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
-	TokenExplicitMaxTtl  uint64   `protobuf:"varint,32,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
-	TokenPeriod          uint64   `protobuf:"varint,33,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
-	TokenPolicies        []string `protobuf:"bytes,34,rep,name=token_policies,json=tokenPolicies,proto3" json:"token_policies,omitempty"`
-	TokenBoundCidrs      []string `protobuf:"bytes,35,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
-	TokenNoDefaultPolicy bool     `protobuf:"varint,36,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
-	TokenNumUses         uint32   `protobuf:"varint,37,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
-	// "default", "service" or "batch".
+	// The initial TTL of issued tokens. 0 uses the default of the auth method.
+	TokenTtl uint64 `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
+	// The maximum lifetime of issued tokens, including renewals. 0 uses the maximum of the auth method.
+	TokenMaxTtl uint64 `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
+	// A hard limit on the lifetime of issued tokens, including periodic tokens. 0 sets no limit.
+	TokenExplicitMaxTtl uint64 `protobuf:"varint,32,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
+	// Makes issued tokens periodic: they stay valid as long as they are renewed within this period.
+	TokenPeriod uint64 `protobuf:"varint,33,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
+	// The policies of issued tokens.
+	TokenPolicies []string `protobuf:"bytes,34,rep,name=token_policies,json=tokenPolicies,proto3" json:"token_policies,omitempty"`
+	// The CIDR blocks from which issued tokens can be used. Empty allows all addresses.
+	TokenBoundCidrs []string `protobuf:"bytes,35,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
+	// Omits the default policy from issued tokens.
+	TokenNoDefaultPolicy bool `protobuf:"varint,36,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
+	// The number of requests that an issued token can make. 0 is unlimited.
+	TokenNumUses uint32 `protobuf:"varint,37,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
+	// The type of issued tokens. "default" uses the setting of the auth method.
 	TokenType string `protobuf:"bytes,38,opt,name=token_type,json=tokenType,proto3" json:"token_type,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -366,10 +381,11 @@ func (*KubernetesEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_kubernetes_proto_rawDescGZIP(), []int{3}
 }
 
-// KubernetesRoles is what the first release answers in place of NameList.
+// KubernetesRoles is what release 0.1.0 returns instead of NameList.
 type KubernetesRoles struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names, in sorted order.
+	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -412,9 +428,11 @@ func (x *KubernetesRoles) GetKeys() []string {
 }
 
 type KubernetesLoginRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
-	Jwt           string                 `protobuf:"bytes,2,opt,name=jwt,proto3" json:"jwt,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The role to log in with.
+	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
+	// The service account token.
+	Jwt           string `protobuf:"bytes,2,opt,name=jwt,proto3" json:"jwt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,41 +485,41 @@ var File_conclave_v1_auth_kubernetes_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_kubernetes_proto_rawDesc = "" +
 	"\n" +
-	"!conclave/v1/auth_kubernetes.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xda\x03\n" +
-	"\x10KubernetesConfig\x12'\n" +
-	"\x0fkubernetes_host\x18\x01 \x01(\tR\x0ekubernetesHost\x12,\n" +
-	"\x12kubernetes_ca_cert\x18\x02 \x01(\tR\x10kubernetesCaCert\x122\n" +
-	"\x12token_reviewer_jwt\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\x10tokenReviewerJwt\x12/\n" +
+	"!conclave/v1/auth_kubernetes.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x80\x04\n" +
+	"\x10KubernetesConfig\x121\n" +
+	"\x0fkubernetes_host\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x0ekubernetesHost\x122\n" +
+	"\x12kubernetes_ca_cert\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x10kubernetesCaCert\x126\n" +
+	"\x12token_reviewer_jwt\x18\x03 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x10tokenReviewerJwt\x12/\n" +
 	"\x14disable_local_ca_jwt\x18\x04 \x01(\bR\x11disableLocalCaJwt\x12%\n" +
-	"\x0eallow_loopback\x18\x05 \x01(\bR\rallowLoopback\x123\n" +
-	"\x16token_reviewer_jwt_set\x18\x06 \x01(\bR\x13tokenReviewerJwtSet\x129\n" +
-	"\x16disable_iss_validation\x18\a \x01(\bH\x00R\x14disableIssValidation\x88\x01\x01\x12\x16\n" +
-	"\x06issuer\x18\b \x01(\tR\x06issuer\x12\x19\n" +
-	"\bpem_keys\x18\t \x03(\tR\apemKeys:%\x9a\xb2\x19!use_annotations_as_alias_metadataB\x19\n" +
-	"\x17_disable_iss_validation\"\xf2\x04\n" +
-	"\x0eKubernetesRole\x12=\n" +
-	"\x1bbound_service_account_names\x18\x01 \x03(\tR\x18boundServiceAccountNames\x12G\n" +
-	" bound_service_account_namespaces\x18\x02 \x03(\tR\x1dboundServiceAccountNamespaces\x12\x1a\n" +
-	"\baudience\x18\x03 \x01(\tR\baudience\x12*\n" +
-	"\x11alias_name_source\x18\x04 \x01(\tR\x0faliasNameSource\x12\x1b\n" +
+	"\x0eallow_loopback\x18\x05 \x01(\bR\rallowLoopback\x129\n" +
+	"\x16token_reviewer_jwt_set\x18\x06 \x01(\bB\x04Ȳ\x19\x01R\x13tokenReviewerJwtSet\x129\n" +
+	"\x16disable_iss_validation\x18\a \x01(\bH\x00R\x14disableIssValidation\x88\x01\x01\x12\x1c\n" +
+	"\x06issuer\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\x06issuer\x12\x1f\n" +
+	"\bpem_keys\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\apemKeys:%\x9a\xb2\x19!use_annotations_as_alias_metadataB\x19\n" +
+	"\x17_disable_iss_validation\"\x83\x06\n" +
+	"\x0eKubernetesRole\x12G\n" +
+	"\x1bbound_service_account_names\x18\x01 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x18boundServiceAccountNames\x12Q\n" +
+	" bound_service_account_namespaces\x18\x02 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x1dboundServiceAccountNamespaces\x12 \n" +
+	"\baudience\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\baudience\x12p\n" +
+	"\x11alias_name_source\x18\x04 \x01(\tBD\xa8\xb2\x19\x01\xba\xb2\x19\x12serviceaccount_uid²\x19&serviceaccount_uid serviceaccount_nameR\x0faliasNameSource\x12\x1b\n" +
 	"\ttoken_ttl\x18\x1e \x01(\x04R\btokenTtl\x12\"\n" +
 	"\rtoken_max_ttl\x18\x1f \x01(\x04R\vtokenMaxTtl\x123\n" +
 	"\x16token_explicit_max_ttl\x18  \x01(\x04R\x13tokenExplicitMaxTtl\x12!\n" +
-	"\ftoken_period\x18! \x01(\x04R\vtokenPeriod\x12%\n" +
-	"\x0etoken_policies\x18\" \x03(\tR\rtokenPolicies\x12*\n" +
-	"\x11token_bound_cidrs\x18# \x03(\tR\x0ftokenBoundCidrs\x125\n" +
+	"\ftoken_period\x18! \x01(\x04R\vtokenPeriod\x12+\n" +
+	"\x0etoken_policies\x18\" \x03(\tB\x04\xa8\xb2\x19\x01R\rtokenPolicies\x120\n" +
+	"\x11token_bound_cidrs\x18# \x03(\tB\x04\xa8\xb2\x19\x01R\x0ftokenBoundCidrs\x125\n" +
 	"\x17token_no_default_policy\x18$ \x01(\bR\x14tokenNoDefaultPolicy\x12$\n" +
-	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12\x1d\n" +
+	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12<\n" +
 	"\n" +
-	"token_type\x18& \x01(\tR\ttokenType\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given:\x12\x9a\xb2\x19\x0ealias_metadata\"\x13\n" +
+	"token_type\x18& \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15default service batchR\ttokenType\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x12\x9a\xb2\x19\x0ealias_metadata\"\x13\n" +
 	"\x11KubernetesRequest\"\x11\n" +
-	"\x0fKubernetesEmpty\"%\n" +
-	"\x0fKubernetesRoles\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\"D\n" +
-	"\x16KubernetesLoginRequest\x12\x12\n" +
-	"\x04role\x18\x01 \x01(\tR\x04role\x12\x16\n" +
-	"\x03jwt\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x03jwtBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x0fKubernetesEmpty\"+\n" +
+	"\x0fKubernetesRoles\x12\x18\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"R\n" +
+	"\x16KubernetesLoginRequest\x12\x1c\n" +
+	"\x04role\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04role\x12\x1a\n" +
+	"\x03jwt\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x03jwtBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_auth_kubernetes_proto_rawDescOnce sync.Once

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: conclave/v1/auth_method.proto
 
-// Auth methods are mounts below "auth/". They are enabled and tuned at the paths and with the fields of Vault: sys/auth, sys/auth/PATH and
-// sys/auth/PATH/tune. Numbers of seconds may be given like "1h".
+// Auth methods are mounts below "auth/", managed at sys/auth, sys/auth/PATH and sys/auth/PATH/tune. Paths, fields and
+// defaults match Vault's. Durations accept seconds or strings such as "1h".
 
 package conclavev1
 
@@ -99,9 +99,11 @@ func (*AuthMethodEmpty) Descriptor() ([]byte, []int) {
 
 type EnableAuthMethodRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The kind of method, such as "approle".
-	Type          string            `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	Description   string            `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
+	// The type of the auth method, such as "approle".
+	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// A human-readable description.
+	Description string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
+	// The settings of the auth method.
 	Config        *AuthMethodConfig `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -160,14 +162,18 @@ func (x *EnableAuthMethodRequest) GetConfig() *AuthMethodConfig {
 
 type AuthMethod struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Where it is, without "auth/".
-	Path        string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	Type        string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	// The path of the auth method, without "auth/".
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The type of the auth method, such as "approle".
+	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	// A human-readable description.
 	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	// Names the method in templates of policies and wherever a path could change.
-	Accessor      string            `protobuf:"bytes,4,opt,name=accessor,proto3" json:"accessor,omitempty"`
-	Config        *AuthMethodConfig `protobuf:"bytes,5,opt,name=config,proto3" json:"config,omitempty"`
-	Uuid          string            `protobuf:"bytes,6,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	// The stable identifier of the auth method, used in aliases and policy templates.
+	Accessor string `protobuf:"bytes,4,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	// The settings of the auth method.
+	Config *AuthMethodConfig `protobuf:"bytes,5,opt,name=config,proto3" json:"config,omitempty"`
+	// The UUID of the auth method.
+	Uuid          string `protobuf:"bytes,6,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -245,9 +251,10 @@ func (x *AuthMethod) GetUuid() string {
 }
 
 type AuthMethods struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Methods []*AuthMethod          `protobuf:"bytes,1,rep,name=methods,proto3" json:"methods,omitempty"`
-	// Absent on the last page.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The enabled auth methods.
+	Methods []*AuthMethod `protobuf:"bytes,1,rep,name=methods,proto3" json:"methods,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -297,31 +304,42 @@ func (x *AuthMethods) GetNextAfter() string {
 	return ""
 }
 
-// AuthMethodConfig is what a method's tokens are like unless a role says more, and who is locked out.
+// AuthMethodConfig holds the token defaults and lockout settings of an auth method.
 type AuthMethodConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 0 means the usual time.
-	DefaultLeaseTtl   uint64             `protobuf:"varint,1,opt,name=default_lease_ttl,json=defaultLeaseTtl,proto3" json:"default_lease_ttl,omitempty"`
-	MaxLeaseTtl       uint64             `protobuf:"varint,2,opt,name=max_lease_ttl,json=maxLeaseTtl,proto3" json:"max_lease_ttl,omitempty"`
-	Description       string             `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	// The default TTL of tokens. 0 uses the system default.
+	DefaultLeaseTtl uint64 `protobuf:"varint,1,opt,name=default_lease_ttl,json=defaultLeaseTtl,proto3" json:"default_lease_ttl,omitempty"`
+	// The maximum TTL of tokens. 0 uses the system maximum.
+	MaxLeaseTtl uint64 `protobuf:"varint,2,opt,name=max_lease_ttl,json=maxLeaseTtl,proto3" json:"max_lease_ttl,omitempty"`
+	// A human-readable description.
+	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	// The settings for locking out users after failed logins.
 	UserLockoutConfig *UserLockoutConfig `protobuf:"bytes,4,opt,name=user_lockout_config,json=userLockoutConfig,proto3" json:"user_lockout_config,omitempty"`
-	// "service" or "batch" for all tokens; "default-service" or "default-batch" for those whose role does not say.
+	// The type of issued tokens. With a "default-" value, a role can choose the type.
 	TokenType string `protobuf:"bytes,5,opt,name=token_type,json=tokenType,proto3" json:"token_type,omitempty"`
-	// "unauth" shows the method to strangers who ask which there are.
+	// "unauth" lists the auth method to unauthenticated clients. "hidden" or empty does not.
 	ListingVisibility string `protobuf:"bytes,6,opt,name=listing_visibility,json=listingVisibility,proto3" json:"listing_visibility,omitempty"`
-	// The accessor of the auth method of another server whose names stand for the same callers here. An
-	// import sets it for the methods that it enables.
+	// The accessor of the auth method on another server whose alias names identify the same users. An import sets it for
+	// the methods that it enables.
 	ImportedFrom string `protobuf:"bytes,7,opt,name=imported_from,json=importedFrom,proto3" json:"imported_from,omitempty"`
-	// What follows changes nothing here. It is kept for tools that compare what they have set with what they read.
-	ForceNoCache              bool     `protobuf:"varint,10,opt,name=force_no_cache,json=forceNoCache,proto3" json:"force_no_cache,omitempty"`
-	Local                     bool     `protobuf:"varint,11,opt,name=local,proto3" json:"local,omitempty"`
-	SealWrap                  bool     `protobuf:"varint,12,opt,name=seal_wrap,json=sealWrap,proto3" json:"seal_wrap,omitempty"`
-	ExternalEntropyAccess     bool     `protobuf:"varint,13,opt,name=external_entropy_access,json=externalEntropyAccess,proto3" json:"external_entropy_access,omitempty"`
-	AuditNonHmacRequestKeys   []string `protobuf:"bytes,14,rep,name=audit_non_hmac_request_keys,json=auditNonHmacRequestKeys,proto3" json:"audit_non_hmac_request_keys,omitempty"`
-	AuditNonHmacResponseKeys  []string `protobuf:"bytes,15,rep,name=audit_non_hmac_response_keys,json=auditNonHmacResponseKeys,proto3" json:"audit_non_hmac_response_keys,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	ForceNoCache bool `protobuf:"varint,10,opt,name=force_no_cache,json=forceNoCache,proto3" json:"force_no_cache,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	Local bool `protobuf:"varint,11,opt,name=local,proto3" json:"local,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	SealWrap bool `protobuf:"varint,12,opt,name=seal_wrap,json=sealWrap,proto3" json:"seal_wrap,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	ExternalEntropyAccess bool `protobuf:"varint,13,opt,name=external_entropy_access,json=externalEntropyAccess,proto3" json:"external_entropy_access,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	AuditNonHmacRequestKeys []string `protobuf:"bytes,14,rep,name=audit_non_hmac_request_keys,json=auditNonHmacRequestKeys,proto3" json:"audit_non_hmac_request_keys,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	AuditNonHmacResponseKeys []string `protobuf:"bytes,15,rep,name=audit_non_hmac_response_keys,json=auditNonHmacResponseKeys,proto3" json:"audit_non_hmac_response_keys,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
 	PassthroughRequestHeaders []string `protobuf:"bytes,16,rep,name=passthrough_request_headers,json=passthroughRequestHeaders,proto3" json:"passthrough_request_headers,omitempty"`
-	AllowedResponseHeaders    []string `protobuf:"bytes,17,rep,name=allowed_response_headers,json=allowedResponseHeaders,proto3" json:"allowed_response_headers,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// Stored and returned for compatibility with Vault. It has no effect.
+	AllowedResponseHeaders []string `protobuf:"bytes,17,rep,name=allowed_response_headers,json=allowedResponseHeaders,proto3" json:"allowed_response_headers,omitempty"`
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -469,15 +487,19 @@ func (x *AuthMethodConfig) GetGiven() []string {
 	return nil
 }
 
-// UserLockoutConfig says when a name is refused after failed logins. 0 means the usual: after 5, for 15 minutes, and counts are forgotten after 15.
+// UserLockoutConfig defines when a user is locked out after failed logins. 0 selects the default of a field.
 type UserLockoutConfig struct {
-	state                       protoimpl.MessageState `protogen:"open.v1"`
-	LockoutThreshold            uint32                 `protobuf:"varint,1,opt,name=lockout_threshold,json=lockoutThreshold,proto3" json:"lockout_threshold,omitempty"`
-	LockoutDuration             uint64                 `protobuf:"varint,2,opt,name=lockout_duration,json=lockoutDuration,proto3" json:"lockout_duration,omitempty"`
-	LockoutCounterResetDuration uint64                 `protobuf:"varint,3,opt,name=lockout_counter_reset_duration,json=lockoutCounterResetDuration,proto3" json:"lockout_counter_reset_duration,omitempty"`
-	LockoutDisable              bool                   `protobuf:"varint,4,opt,name=lockout_disable,json=lockoutDisable,proto3" json:"lockout_disable,omitempty"`
-	unknownFields               protoimpl.UnknownFields
-	sizeCache                   protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of failed logins that locks out a user.
+	LockoutThreshold uint32 `protobuf:"varint,1,opt,name=lockout_threshold,json=lockoutThreshold,proto3" json:"lockout_threshold,omitempty"`
+	// How long a user stays locked out.
+	LockoutDuration uint64 `protobuf:"varint,2,opt,name=lockout_duration,json=lockoutDuration,proto3" json:"lockout_duration,omitempty"`
+	// The time after which the count of failed logins is reset.
+	LockoutCounterResetDuration uint64 `protobuf:"varint,3,opt,name=lockout_counter_reset_duration,json=lockoutCounterResetDuration,proto3" json:"lockout_counter_reset_duration,omitempty"`
+	// Disables the lockout.
+	LockoutDisable bool `protobuf:"varint,4,opt,name=lockout_disable,json=lockoutDisable,proto3" json:"lockout_disable,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UserLockoutConfig) Reset() {
@@ -540,10 +562,11 @@ func (x *UserLockoutConfig) GetLockoutDisable() bool {
 
 type LockedUsers struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Users []*LockedUser          `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
-	// The id of their namespace, empty for the root.
+	// The users that are locked out.
+	Users []*LockedUser `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
+	// The ID of their namespace. Empty for the root namespace.
 	NamespaceId string `protobuf:"bytes,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
-	// Absent on the last page.
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,3,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -602,14 +625,16 @@ func (x *LockedUsers) GetNextAfter() string {
 
 type LockedUser struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The method's accessor.
+	// The accessor of the auth method.
 	MountAccessor string `protobuf:"bytes,1,opt,name=mount_accessor,json=mountAccessor,proto3" json:"mount_accessor,omitempty"`
-	Path          string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// The name as the method knows it, whether or not there is such a user.
-	AliasIdentifier string                 `protobuf:"bytes,3,opt,name=alias_identifier,json=aliasIdentifier,proto3" json:"alias_identifier,omitempty"`
-	Until           *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The path of the auth method.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The login name, whether or not such a user exists.
+	AliasIdentifier string `protobuf:"bytes,3,opt,name=alias_identifier,json=aliasIdentifier,proto3" json:"alias_identifier,omitempty"`
+	// The time at which the lockout expires.
+	Until         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockedUser) Reset() {
@@ -676,59 +701,59 @@ const file_conclave_v1_auth_method_proto_rawDesc = "" +
 	"\n" +
 	"\x1dconclave/v1/auth_method.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"'\n" +
 	"\x11AuthMethodRequest:\x12\x9a\xb2\x19\x0emount_accessor\"\x11\n" +
-	"\x0fAuthMethodEmpty\"\x86\x01\n" +
-	"\x17EnableAuthMethodRequest\x12\x12\n" +
-	"\x04type\x18\x01 \x01(\tR\x04type\x12 \n" +
-	"\vdescription\x18\x02 \x01(\tR\vdescription\x125\n" +
-	"\x06config\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\"\xa2\x02\n" +
+	"\x0fAuthMethodEmpty\"\x96\x01\n" +
+	"\x17EnableAuthMethodRequest\x12\x1c\n" +
+	"\x04type\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04type\x12&\n" +
+	"\vdescription\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x125\n" +
+	"\x06config\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\"\xc0\x02\n" +
 	"\n" +
-	"AuthMethod\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
-	"\x04type\x18\x02 \x01(\tR\x04type\x12 \n" +
-	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1a\n" +
-	"\baccessor\x18\x04 \x01(\tR\baccessor\x125\n" +
-	"\x06config\x18\x05 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\x12\x12\n" +
-	"\x04uuid\x18\x06 \x01(\tR\x04uuid:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"s\n" +
+	"AuthMethod\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
+	"\x04type\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04type\x12&\n" +
+	"\vdescription\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x12 \n" +
+	"\baccessor\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x125\n" +
+	"\x06config\x18\x05 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\x12\x18\n" +
+	"\x04uuid\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x04uuid:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"y\n" +
 	"\vAuthMethods\x121\n" +
-	"\amethods\x18\x01 \x03(\v2\x17.conclave.v1.AuthMethodR\amethods\x12\"\n" +
+	"\amethods\x18\x01 \x03(\v2\x17.conclave.v1.AuthMethodR\amethods\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xf5\x06\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\xed\a\n" +
 	"\x10AuthMethodConfig\x12*\n" +
 	"\x11default_lease_ttl\x18\x01 \x01(\x04R\x0fdefaultLeaseTtl\x12\"\n" +
-	"\rmax_lease_ttl\x18\x02 \x01(\x04R\vmaxLeaseTtl\x12 \n" +
-	"\vdescription\x18\x03 \x01(\tR\vdescription\x12N\n" +
-	"\x13user_lockout_config\x18\x04 \x01(\v2\x1e.conclave.v1.UserLockoutConfigR\x11userLockoutConfig\x12\x1d\n" +
+	"\rmax_lease_ttl\x18\x02 \x01(\x04R\vmaxLeaseTtl\x12&\n" +
+	"\vdescription\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x12N\n" +
+	"\x13user_lockout_config\x18\x04 \x01(\v2\x1e.conclave.v1.UserLockoutConfigR\x11userLockoutConfig\x12e\n" +
 	"\n" +
-	"token_type\x18\x05 \x01(\tR\ttokenType\x12-\n" +
-	"\x12listing_visibility\x18\x06 \x01(\tR\x11listingVisibility\x12#\n" +
-	"\rimported_from\x18\a \x01(\tR\fimportedFrom\x12$\n" +
+	"token_type\x18\x05 \x01(\tBF\xa8\xb2\x19\x01\xba\xb2\x19\x0fdefault-service²\x19+service batch default-service default-batchR\ttokenType\x123\n" +
+	"\x12listing_visibility\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x11listingVisibility\x12)\n" +
+	"\rimported_from\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\fimportedFrom\x12$\n" +
 	"\x0eforce_no_cache\x18\n" +
 	" \x01(\bR\fforceNoCache\x12\x14\n" +
 	"\x05local\x18\v \x01(\bR\x05local\x12\x1b\n" +
 	"\tseal_wrap\x18\f \x01(\bR\bsealWrap\x126\n" +
-	"\x17external_entropy_access\x18\r \x01(\bR\x15externalEntropyAccess\x12<\n" +
-	"\x1baudit_non_hmac_request_keys\x18\x0e \x03(\tR\x17auditNonHmacRequestKeys\x12>\n" +
-	"\x1caudit_non_hmac_response_keys\x18\x0f \x03(\tR\x18auditNonHmacResponseKeys\x12>\n" +
-	"\x1bpassthrough_request_headers\x18\x10 \x03(\tR\x19passthroughRequestHeaders\x128\n" +
-	"\x18allowed_response_headers\x18\x11 \x03(\tR\x16allowedResponseHeaders\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given:\x8c\x01\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x12identity_token_key\x9a\xb2\x19\x14allowed_managed_keys\x9a\xb2\x19\x18delegated_auth_accessors\x9a\xb2\x19\x1dtrim_request_trailing_slashes\"\xd9\x01\n" +
-	"\x11UserLockoutConfig\x12+\n" +
-	"\x11lockout_threshold\x18\x01 \x01(\rR\x10lockoutThreshold\x12)\n" +
-	"\x10lockout_duration\x18\x02 \x01(\x04R\x0flockoutDuration\x12C\n" +
-	"\x1elockout_counter_reset_duration\x18\x03 \x01(\x04R\x1blockoutCounterResetDuration\x12'\n" +
-	"\x0flockout_disable\x18\x04 \x01(\bR\x0elockoutDisable\"\x92\x01\n" +
+	"\x17external_entropy_access\x18\r \x01(\bR\x15externalEntropyAccess\x12B\n" +
+	"\x1baudit_non_hmac_request_keys\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\x17auditNonHmacRequestKeys\x12D\n" +
+	"\x1caudit_non_hmac_response_keys\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\x18auditNonHmacResponseKeys\x12D\n" +
+	"\x1bpassthrough_request_headers\x18\x10 \x03(\tB\x04\xa8\xb2\x19\x01R\x19passthroughRequestHeaders\x12>\n" +
+	"\x18allowed_response_headers\x18\x11 \x03(\tB\x04\xa8\xb2\x19\x01R\x16allowedResponseHeaders\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x8c\x01\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x12identity_token_key\x9a\xb2\x19\x14allowed_managed_keys\x9a\xb2\x19\x18delegated_auth_accessors\x9a\xb2\x19\x1dtrim_request_trailing_slashes\"\xf2\x01\n" +
+	"\x11UserLockoutConfig\x122\n" +
+	"\x11lockout_threshold\x18\x01 \x01(\rB\x05\xba\xb2\x19\x015R\x10lockoutThreshold\x122\n" +
+	"\x10lockout_duration\x18\x02 \x01(\x04B\a\xba\xb2\x19\x03900R\x0flockoutDuration\x12L\n" +
+	"\x1elockout_counter_reset_duration\x18\x03 \x01(\x04B\a\xba\xb2\x19\x03900R\x1blockoutCounterResetDuration\x12'\n" +
+	"\x0flockout_disable\x18\x04 \x01(\bR\x0elockoutDisable\"\x9e\x01\n" +
 	"\vLockedUsers\x12-\n" +
-	"\x05users\x18\x01 \x03(\v2\x17.conclave.v1.LockedUserR\x05users\x12!\n" +
-	"\fnamespace_id\x18\x02 \x01(\tR\vnamespaceId\x12\"\n" +
+	"\x05users\x18\x01 \x03(\v2\x17.conclave.v1.LockedUserR\x05users\x12'\n" +
+	"\fnamespace_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vnamespaceId\x12(\n" +
 	"\n" +
-	"next_after\x18\x03 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xa4\x01\n" +
+	"next_after\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\xb6\x01\n" +
 	"\n" +
-	"LockedUser\x12%\n" +
-	"\x0emount_accessor\x18\x01 \x01(\tR\rmountAccessor\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12)\n" +
-	"\x10alias_identifier\x18\x03 \x01(\tR\x0faliasIdentifier\x120\n" +
+	"LockedUser\x12+\n" +
+	"\x0emount_accessor\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\rmountAccessor\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12/\n" +
+	"\x10alias_identifier\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x0faliasIdentifier\x120\n" +
 	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05untilBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: conclave/v1/auth_userpass.proto
 
-// The auth method userpass: people with a name, a password and, if they want or must, a second factor. Paths, fields and defaults are those of
-// Vault's method; what concerns passcodes is our own. Numbers of seconds may be given like "1h".
+// The userpass auth method: a user logs in with a password and an optional second factor, which is specific to
+// Conclave. Paths, fields and defaults match Vault's. Durations accept seconds or strings such as "1h".
 
 package conclavev1
 
@@ -26,19 +26,22 @@ const (
 
 type UserpassConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rules for new passwords. 0 means the usual: at least 8 characters of any kind.
+	// The minimum length of new passwords.
 	PasswordMinLength uint32 `protobuf:"varint,1,opt,name=password_min_length,json=passwordMinLength,proto3" json:"password_min_length,omitempty"`
-	// How many of the four classes must be there: lower case, upper case, digits, others.
+	// The number of character classes that new passwords must contain, out of lowercase, uppercase, digits and others.
 	PasswordMinClasses uint32 `protobuf:"varint,2,opt,name=password_min_classes,json=passwordMinClasses,proto3" json:"password_min_classes,omitempty"`
-	// Words that no password may contain, in any case. The user's own name is always one of them.
+	// Words that passwords cannot contain, ignoring case. The username is always forbidden.
 	PasswordForbiddenWords []string `protobuf:"bytes,3,rep,name=password_forbidden_words,json=passwordForbiddenWords,proto3" json:"password_forbidden_words,omitempty"`
-	// What authenticator apps show beside the user's name; empty means "Conclave".
+	// The issuer that authenticator apps show next to the username.
 	TotpIssuer string `protobuf:"bytes,4,opt,name=totp_issuer,json=totpIssuer,proto3" json:"totp_issuer,omitempty"`
-	// A password policy, at sys/policies/password/NAME, that takes the place of the usual rules. Those that are set above still hold.
-	PasswordPolicy string   `protobuf:"bytes,5,opt,name=password_policy,json=passwordPolicy,proto3" json:"password_policy,omitempty"`
-	Given          []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// A password policy at sys/policies/password/NAME that replaces the default rules. Rules set in the other fields
+	// still apply.
+	PasswordPolicy string `protobuf:"bytes,5,opt,name=password_policy,json=passwordPolicy,proto3" json:"password_policy,omitempty"`
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
+	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UserpassConfig) Reset() {
@@ -115,28 +118,36 @@ func (x *UserpassConfig) GetGiven() []string {
 
 type UserpassUser struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Written, and never read.
+	// The password. A new user requires either password or password_hash.
 	Password string `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
-	// The user cannot log in without a second factor.
+	// Rejects logins until the user has enrolled a second factor.
 	TotpRequired bool `protobuf:"varint,2,opt,name=totp_required,json=totpRequired,proto3" json:"totp_required,omitempty"`
-	// Read only: whether the user has one.
+	// Whether the user has enrolled a second factor.
 	TotpEnabled bool `protobuf:"varint,3,opt,name=totp_enabled,json=totpEnabled,proto3" json:"totp_enabled,omitempty"`
-	// Beside a password: nobody knows it, as after an import. True until another one is written.
+	// Marks the password as unknown to the user, as after an import. It stays true until a new password is set.
 	PasswordUnset bool `protobuf:"varint,4,opt,name=password_unset,json=passwordUnset,proto3" json:"password_unset,omitempty"`
-	// Instead of a password: its bcrypt hash. Written, and never read.
+	// The bcrypt hash of the password, instead of password.
 	PasswordHash string `protobuf:"bytes,5,opt,name=password_hash,json=passwordHash,proto3" json:"password_hash,omitempty"`
-	// The token. 0 and empty mean the usual.
-	TokenTtl             uint64   `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
-	TokenMaxTtl          uint64   `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
-	TokenExplicitMaxTtl  uint64   `protobuf:"varint,32,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
-	TokenPeriod          uint64   `protobuf:"varint,33,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
-	TokenPolicies        []string `protobuf:"bytes,34,rep,name=token_policies,json=tokenPolicies,proto3" json:"token_policies,omitempty"`
-	TokenBoundCidrs      []string `protobuf:"bytes,35,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
-	TokenNoDefaultPolicy bool     `protobuf:"varint,36,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
-	TokenNumUses         uint32   `protobuf:"varint,37,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
-	// "default", "service" or "batch".
+	// The initial TTL of issued tokens. 0 uses the default of the auth method.
+	TokenTtl uint64 `protobuf:"varint,30,opt,name=token_ttl,json=tokenTtl,proto3" json:"token_ttl,omitempty"`
+	// The maximum lifetime of issued tokens, including renewals. 0 uses the maximum of the auth method.
+	TokenMaxTtl uint64 `protobuf:"varint,31,opt,name=token_max_ttl,json=tokenMaxTtl,proto3" json:"token_max_ttl,omitempty"`
+	// A hard limit on the lifetime of issued tokens, including periodic tokens. 0 sets no limit.
+	TokenExplicitMaxTtl uint64 `protobuf:"varint,32,opt,name=token_explicit_max_ttl,json=tokenExplicitMaxTtl,proto3" json:"token_explicit_max_ttl,omitempty"`
+	// Makes issued tokens periodic: they stay valid as long as they are renewed within this period.
+	TokenPeriod uint64 `protobuf:"varint,33,opt,name=token_period,json=tokenPeriod,proto3" json:"token_period,omitempty"`
+	// The policies of issued tokens.
+	TokenPolicies []string `protobuf:"bytes,34,rep,name=token_policies,json=tokenPolicies,proto3" json:"token_policies,omitempty"`
+	// The CIDR blocks from which issued tokens can be used. Empty allows all addresses.
+	TokenBoundCidrs []string `protobuf:"bytes,35,rep,name=token_bound_cidrs,json=tokenBoundCidrs,proto3" json:"token_bound_cidrs,omitempty"`
+	// Omits the default policy from issued tokens.
+	TokenNoDefaultPolicy bool `protobuf:"varint,36,opt,name=token_no_default_policy,json=tokenNoDefaultPolicy,proto3" json:"token_no_default_policy,omitempty"`
+	// The number of requests that an issued token can make. 0 is unlimited.
+	TokenNumUses uint32 `protobuf:"varint,37,opt,name=token_num_uses,json=tokenNumUses,proto3" json:"token_num_uses,omitempty"`
+	// The type of issued tokens. "default" uses the setting of the auth method.
 	TokenType string `protobuf:"bytes,38,opt,name=token_type,json=tokenType,proto3" json:"token_type,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -349,10 +360,11 @@ func (*UserpassEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_auth_userpass_proto_rawDescGZIP(), []int{3}
 }
 
-// UserpassKeys is what the first release answers in place of NameList.
+// UserpassKeys is what release 0.1.0 returns instead of NameList.
 type UserpassKeys struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names, in sorted order.
+	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -395,9 +407,10 @@ func (x *UserpassKeys) GetKeys() []string {
 }
 
 type UserpassPasswordRequest struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Password string                 `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
-	// Instead of a password: its bcrypt hash.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new password. Specify either password or password_hash.
+	Password string `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
+	// The bcrypt hash of the new password.
 	PasswordHash  string `protobuf:"bytes,2,opt,name=password_hash,json=passwordHash,proto3" json:"password_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -448,9 +461,10 @@ func (x *UserpassPasswordRequest) GetPasswordHash() string {
 }
 
 type UserpassLoginRequest struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Password string                 `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
-	// Six digits of the authenticator app, or a recovery code. Users without a second factor leave it empty.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user's password.
+	Password string `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
+	// The six-digit TOTP code or a recovery code, if the user has a second factor.
 	Passcode      string `protobuf:"bytes,2,opt,name=passcode,proto3" json:"passcode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -500,12 +514,15 @@ func (x *UserpassLoginRequest) GetPasscode() string {
 	return ""
 }
 
-// UserpassChangeRequest is made by the users themselves: the old password, and the passcode if they have a second factor, prove who asks.
+// UserpassChangeRequest changes a user's own password. The current password and passcode authenticate the request.
 type UserpassChangeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Password      string                 `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
-	Passcode      string                 `protobuf:"bytes,2,opt,name=passcode,proto3" json:"passcode,omitempty"`
-	NewPassword   string                 `protobuf:"bytes,3,opt,name=new_password,json=newPassword,proto3" json:"new_password,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The current password.
+	Password string `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
+	// The TOTP code or a recovery code, if the user has a second factor.
+	Passcode string `protobuf:"bytes,2,opt,name=passcode,proto3" json:"passcode,omitempty"`
+	// The new password.
+	NewPassword   string `protobuf:"bytes,3,opt,name=new_password,json=newPassword,proto3" json:"new_password,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -561,13 +578,15 @@ func (x *UserpassChangeRequest) GetNewPassword() string {
 	return ""
 }
 
-// UserpassTOTPRequest gives the user a second factor in two calls. The first answers with a secret for the authenticator app; the second
-// shows with new_passcode that the app has it. From then on logins need a passcode.
+// UserpassTOTPRequest enrolls a second factor in two requests. The first returns a secret for the authenticator app.
+// The second confirms it with new_passcode.
 type UserpassTOTPRequest struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Password string                 `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
-	// Of the second factor that is there already.
-	Passcode      string `protobuf:"bytes,2,opt,name=passcode,proto3" json:"passcode,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user's password.
+	Password string `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
+	// A code of the current second factor, if the user has one.
+	Passcode string `protobuf:"bytes,2,opt,name=passcode,proto3" json:"passcode,omitempty"`
+	// A code generated from the new secret, which completes the enrollment. Omit it to get a new secret.
 	NewPasscode   string `protobuf:"bytes,3,opt,name=new_passcode,json=newPasscode,proto3" json:"new_passcode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -626,13 +645,13 @@ func (x *UserpassTOTPRequest) GetNewPasscode() string {
 
 type UserpassTOTPResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// otpauth://..., as a link or a QR code for the app.
+	// The otpauth:// URL for the authenticator app.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// The same for typing.
+	// The TOTP secret, for manual entry.
 	Secret string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	// Each stands once for a passcode, when the app is lost.
+	// Single-use codes that replace a passcode if the authenticator is lost.
 	RecoveryCodes []string `protobuf:"bytes,3,rep,name=recovery_codes,json=recoveryCodes,proto3" json:"recovery_codes,omitempty"`
-	// Whether logins need a passcode now.
+	// Whether logins now require a passcode.
 	Enabled       bool `protobuf:"varint,4,opt,name=enabled,proto3" json:"enabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -700,48 +719,48 @@ var File_conclave_v1_auth_userpass_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_userpass_proto_rawDesc = "" +
 	"\n" +
-	"\x1fconclave/v1/auth_userpass.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x8c\x02\n" +
-	"\x0eUserpassConfig\x12.\n" +
-	"\x13password_min_length\x18\x01 \x01(\rR\x11passwordMinLength\x120\n" +
-	"\x14password_min_classes\x18\x02 \x01(\rR\x12passwordMinClasses\x128\n" +
-	"\x18password_forbidden_words\x18\x03 \x03(\tR\x16passwordForbiddenWords\x12\x1f\n" +
-	"\vtotp_issuer\x18\x04 \x01(\tR\n" +
-	"totpIssuer\x12'\n" +
-	"\x0fpassword_policy\x18\x05 \x01(\tR\x0epasswordPolicy\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\"\xdc\x04\n" +
-	"\fUserpassUser\x12 \n" +
-	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12#\n" +
-	"\rtotp_required\x18\x02 \x01(\bR\ftotpRequired\x12!\n" +
-	"\ftotp_enabled\x18\x03 \x01(\bR\vtotpEnabled\x12%\n" +
-	"\x0epassword_unset\x18\x04 \x01(\bR\rpasswordUnset\x12)\n" +
-	"\rpassword_hash\x18\x05 \x01(\tB\x04\x88\xb2\x19\x01R\fpasswordHash\x12\x1b\n" +
+	"\x1fconclave/v1/auth_userpass.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xb7\x02\n" +
+	"\x0eUserpassConfig\x125\n" +
+	"\x13password_min_length\x18\x01 \x01(\rB\x05\xba\xb2\x19\x018R\x11passwordMinLength\x120\n" +
+	"\x14password_min_classes\x18\x02 \x01(\rR\x12passwordMinClasses\x12>\n" +
+	"\x18password_forbidden_words\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x16passwordForbiddenWords\x121\n" +
+	"\vtotp_issuer\x18\x04 \x01(\tB\x10\xa8\xb2\x19\x01\xba\xb2\x19\bConclaveR\n" +
+	"totpIssuer\x12-\n" +
+	"\x0fpassword_policy\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x0epasswordPolicy\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\"\x9b\x05\n" +
+	"\fUserpassUser\x12$\n" +
+	"\bpassword\x18\x01 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\bpassword\x12#\n" +
+	"\rtotp_required\x18\x02 \x01(\bR\ftotpRequired\x12'\n" +
+	"\ftotp_enabled\x18\x03 \x01(\bB\x04Ȳ\x19\x01R\vtotpEnabled\x12%\n" +
+	"\x0epassword_unset\x18\x04 \x01(\bR\rpasswordUnset\x12-\n" +
+	"\rpassword_hash\x18\x05 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\fpasswordHash\x12\x1b\n" +
 	"\ttoken_ttl\x18\x1e \x01(\x04R\btokenTtl\x12\"\n" +
 	"\rtoken_max_ttl\x18\x1f \x01(\x04R\vtokenMaxTtl\x123\n" +
 	"\x16token_explicit_max_ttl\x18  \x01(\x04R\x13tokenExplicitMaxTtl\x12!\n" +
-	"\ftoken_period\x18! \x01(\x04R\vtokenPeriod\x12%\n" +
-	"\x0etoken_policies\x18\" \x03(\tR\rtokenPolicies\x12*\n" +
-	"\x11token_bound_cidrs\x18# \x03(\tR\x0ftokenBoundCidrs\x125\n" +
+	"\ftoken_period\x18! \x01(\x04R\vtokenPeriod\x12+\n" +
+	"\x0etoken_policies\x18\" \x03(\tB\x04\xa8\xb2\x19\x01R\rtokenPolicies\x120\n" +
+	"\x11token_bound_cidrs\x18# \x03(\tB\x04\xa8\xb2\x19\x01R\x0ftokenBoundCidrs\x125\n" +
 	"\x17token_no_default_policy\x18$ \x01(\bR\x14tokenNoDefaultPolicy\x12$\n" +
-	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12\x1d\n" +
+	"\x0etoken_num_uses\x18% \x01(\rR\ftokenNumUses\x12<\n" +
 	"\n" +
-	"token_type\x18& \x01(\tR\ttokenType\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given:\x12\x9a\xb2\x19\x0ealias_metadata\"\x11\n" +
+	"token_type\x18& \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15default service batchR\ttokenType\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x12\x9a\xb2\x19\x0ealias_metadata\"\x11\n" +
 	"\x0fUserpassRequest\"\x0f\n" +
-	"\rUserpassEmpty\"\"\n" +
-	"\fUserpassKeys\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\"f\n" +
+	"\rUserpassEmpty\"(\n" +
+	"\fUserpassKeys\x12\x18\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"f\n" +
 	"\x17UserpassPasswordRequest\x12 \n" +
 	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12)\n" +
-	"\rpassword_hash\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\fpasswordHash\"Z\n" +
-	"\x14UserpassLoginRequest\x12 \n" +
-	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12 \n" +
-	"\bpasscode\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\"\x84\x01\n" +
-	"\x15UserpassChangeRequest\x12 \n" +
-	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12 \n" +
-	"\bpasscode\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\x12'\n" +
-	"\fnew_password\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vnewPassword\"\x82\x01\n" +
-	"\x13UserpassTOTPRequest\x12 \n" +
-	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12 \n" +
+	"\rpassword_hash\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\fpasswordHash\"^\n" +
+	"\x14UserpassLoginRequest\x12$\n" +
+	"\bpassword\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\bpassword\x12 \n" +
+	"\bpasscode\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\"\x8c\x01\n" +
+	"\x15UserpassChangeRequest\x12$\n" +
+	"\bpassword\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\bpassword\x12 \n" +
+	"\bpasscode\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\x12+\n" +
+	"\fnew_password\x18\x03 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\vnewPassword\"\x86\x01\n" +
+	"\x13UserpassTOTPRequest\x12$\n" +
+	"\bpassword\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\bpassword\x12 \n" +
 	"\bpasscode\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpasscode\x12'\n" +
 	"\fnew_passcode\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vnewPasscode\"\x93\x01\n" +
 	"\x14UserpassTOTPResponse\x12\x16\n" +

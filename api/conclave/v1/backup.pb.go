@@ -22,28 +22,32 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// BackupSchedule says how often the cluster saves its state to an archive, and where: in a directory, or in a bucket of an S3-compatible store.
+// BackupSchedule defines how often the cluster saves a snapshot to a directory or an S3-compatible bucket.
 type BackupSchedule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Seconds between two archives.
+	// The time between two snapshots.
 	IntervalSeconds uint64 `protobuf:"varint,1,opt,name=interval_seconds,json=intervalSeconds,proto3" json:"interval_seconds,omitempty"`
 	// A snapshot is deleted once it is older than this many intervals and this many newer scheduled snapshots exist.
 	Keep uint32 `protobuf:"varint,2,opt,name=keep,proto3" json:"keep,omitempty"`
-	// A directory on the machine of the node that leads. It has to exist.
+	// An existing directory on the leader's machine. Specify either directory or bucket.
 	Directory string `protobuf:"bytes,3,opt,name=directory,proto3" json:"directory,omitempty"`
-	// The URL of the store, such as https://s3.eu-central-1.amazonaws.com.
+	// The URL of the object store, such as "https://s3.eu-central-1.amazonaws.com".
 	Endpoint string `protobuf:"bytes,4,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
-	Region   string `protobuf:"bytes,5,opt,name=region,proto3" json:"region,omitempty"`
-	Bucket   string `protobuf:"bytes,6,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// What the names of the objects begin with.
-	Prefix          string `protobuf:"bytes,7,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	AccessKeyId     string `protobuf:"bytes,8,opt,name=access_key_id,json=accessKeyId,proto3" json:"access_key_id,omitempty"`
+	// The region of the bucket.
+	Region string `protobuf:"bytes,5,opt,name=region,proto3" json:"region,omitempty"`
+	// The name of the bucket.
+	Bucket string `protobuf:"bytes,6,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	// The prefix of the object names.
+	Prefix string `protobuf:"bytes,7,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// The access key ID.
+	AccessKeyId string `protobuf:"bytes,8,opt,name=access_key_id,json=accessKeyId,proto3" json:"access_key_id,omitempty"`
+	// The secret access key.
 	SecretAccessKey string `protobuf:"bytes,9,opt,name=secret_access_key,json=secretAccessKey,proto3" json:"secret_access_key,omitempty"`
-	// Authorities that vouch for the store, in PEM. Empty means those of the system.
+	// The CA certificates that verify the object store, in PEM format. Empty uses the system CAs.
 	Ca string `protobuf:"bytes,10,opt,name=ca,proto3" json:"ca,omitempty"`
-	// The store may be at a loopback address of the nodes, and without TLS there.
+	// Allows an object store at a loopback address, with or without TLS.
 	AllowLoopback bool `protobuf:"varint,11,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
-	// Accompanies temporary credentials.
+	// The session token of temporary credentials.
 	SessionToken  string `protobuf:"bytes,12,opt,name=session_token,json=sessionToken,proto3" json:"session_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -235,18 +239,18 @@ func (*BackupEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_backup_proto_rawDescGZIP(), []int{2}
 }
 
-// BackupStatus is a schedule and how it goes.
+// BackupStatus is the snapshot schedule and its status.
 type BackupStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Without its secret access key and session token.
+	// The schedule, without its secret access key and session token.
 	Schedule *BackupSchedule `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	// The newest archive at the place that the schedule names.
+	// The latest snapshot at the scheduled location.
 	Newest *BackupArchive `protobuf:"bytes,2,opt,name=newest,proto3" json:"newest,omitempty"`
-	// When the next archive is due.
+	// The time at which the next snapshot is due.
 	Next *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`
-	// Why the last attempt has failed. Empty means that it has not.
+	// The error of the last attempt. Empty if it succeeded.
 	Failure string `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
-	// An archive is due now, or being made.
+	// Whether a snapshot is due or in progress.
 	Due bool `protobuf:"varint,5,opt,name=due,proto3" json:"due,omitempty"`
 	// Weaknesses of the schedule that are not failures.
 	Advice []string `protobuf:"bytes,6,rep,name=advice,proto3" json:"advice,omitempty"`
@@ -346,9 +350,9 @@ func (x *BackupStatus) GetPaused() bool {
 
 type BackupArchives struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The newest first.
+	// The snapshots, newest first.
 	Archives []*BackupArchive `protobuf:"bytes,1,rep,name=archives,proto3" json:"archives,omitempty"`
-	// Absent on the last page.
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -398,21 +402,24 @@ func (x *BackupArchives) GetNextAfter() string {
 	return ""
 }
 
-// BackupArchive is an archive that the schedule has made.
+// BackupArchive is a snapshot that the schedule saved.
 type BackupArchive struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The file or object name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The creation time.
 	Created *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=created,proto3" json:"created,omitempty"`
-	Size    uint64                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
-	// The node that has made it. A directory is one of its machine.
+	// The size in bytes.
+	Size uint64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
+	// The node that saved the snapshot. A directory is on that node's machine.
 	Node string `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
-	// The directory, or the URL of the bucket with the prefix.
+	// The directory, or the URL of the bucket and prefix.
 	Location string `protobuf:"bytes,5,opt,name=location,proto3" json:"location,omitempty"`
-	// When the schedule deletes it, if it goes on as it is. Without it, nobody deletes the archive but you.
+	// The time at which the current schedule deletes the snapshot. Absent if it is never deleted automatically.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires,proto3" json:"expires,omitempty"`
-	// The generation of the key shares that open it. Zero if an earlier version saved it.
+	// The generation of the key shares that decrypt the snapshot. 0 if an earlier version saved it.
 	ShareGeneration uint32 `protobuf:"varint,7,opt,name=share_generation,json=shareGeneration,proto3" json:"share_generation,omitempty"`
-	// It was saved between two intervals: before a password rotation, after a rekey, or for a new schedule.
+	// Whether the snapshot was saved between intervals: before a password rotation, after a rekey, or for a new schedule.
 	Extra         bool `protobuf:"varint,8,opt,name=extra,proto3" json:"extra,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -506,7 +513,7 @@ func (x *BackupArchive) GetExtra() bool {
 
 type FetchSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A snapshot in the bucket of the schedule.
+	// The name of a snapshot in the schedule's bucket.
 	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -554,9 +561,10 @@ type FetchSnapshotResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A presigned URL that is valid for five minutes.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// As in the schedule.
-	Ca            string `protobuf:"bytes,2,opt,name=ca,proto3" json:"ca,omitempty"`
-	AllowLoopback bool   `protobuf:"varint,3,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
+	// The CA certificates of the schedule, in PEM format.
+	Ca string `protobuf:"bytes,2,opt,name=ca,proto3" json:"ca,omitempty"`
+	// Whether the schedule allows a loopback address.
+	AllowLoopback bool `protobuf:"varint,3,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -616,51 +624,51 @@ var File_conclave_v1_backup_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x18conclave/v1/backup.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x89\x03\n" +
+	"\x18conclave/v1/backup.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbb\x03\n" +
 	"\x0eBackupSchedule\x12)\n" +
 	"\x10interval_seconds\x18\x01 \x01(\x04R\x0fintervalSeconds\x12\x12\n" +
-	"\x04keep\x18\x02 \x01(\rR\x04keep\x12\x1c\n" +
-	"\tdirectory\x18\x03 \x01(\tR\tdirectory\x12\x1a\n" +
-	"\bendpoint\x18\x04 \x01(\tR\bendpoint\x12\x16\n" +
-	"\x06region\x18\x05 \x01(\tR\x06region\x12\x16\n" +
-	"\x06bucket\x18\x06 \x01(\tR\x06bucket\x12\x16\n" +
-	"\x06prefix\x18\a \x01(\tR\x06prefix\x12\"\n" +
-	"\raccess_key_id\x18\b \x01(\tR\vaccessKeyId\x120\n" +
-	"\x11secret_access_key\x18\t \x01(\tB\x04\x88\xb2\x19\x01R\x0fsecretAccessKey\x12\x0e\n" +
+	"\x04keep\x18\x02 \x01(\rR\x04keep\x12\"\n" +
+	"\tdirectory\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\tdirectory\x12 \n" +
+	"\bendpoint\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\bendpoint\x12\x1c\n" +
+	"\x06region\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x06region\x12\x1c\n" +
+	"\x06bucket\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x06bucket\x12\x1c\n" +
+	"\x06prefix\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x06prefix\x12(\n" +
+	"\raccess_key_id\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\vaccessKeyId\x124\n" +
+	"\x11secret_access_key\x18\t \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x0fsecretAccessKey\x12\x14\n" +
 	"\x02ca\x18\n" +
-	" \x01(\tR\x02ca\x12%\n" +
-	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x12)\n" +
-	"\rsession_token\x18\f \x01(\tB\x04\x88\xb2\x19\x01R\fsessionToken\"\x0f\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
+	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x12-\n" +
+	"\rsession_token\x18\f \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\fsessionToken\"\x0f\n" +
 	"\rBackupRequest\"\r\n" +
-	"\vBackupEmpty\"\xa3\x02\n" +
+	"\vBackupEmpty\"\xaf\x02\n" +
 	"\fBackupStatus\x127\n" +
 	"\bschedule\x18\x01 \x01(\v2\x1b.conclave.v1.BackupScheduleR\bschedule\x122\n" +
 	"\x06newest\x18\x02 \x01(\v2\x1a.conclave.v1.BackupArchiveR\x06newest\x12.\n" +
-	"\x04next\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x18\n" +
-	"\afailure\x18\x04 \x01(\tR\afailure\x12\x10\n" +
-	"\x03due\x18\x05 \x01(\bR\x03due\x12\x16\n" +
-	"\x06advice\x18\x06 \x03(\tR\x06advice\x12\x1a\n" +
+	"\x04next\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x1e\n" +
+	"\afailure\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\afailure\x12\x10\n" +
+	"\x03due\x18\x05 \x01(\bR\x03due\x12\x1c\n" +
+	"\x06advice\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\x06advice\x12\x1a\n" +
 	"\bretained\x18\a \x01(\rR\bretained\x12\x16\n" +
-	"\x06paused\x18\x14 \x01(\bR\x06paused\"{\n" +
+	"\x06paused\x18\x14 \x01(\bR\x06paused\"\x81\x01\n" +
 	"\x0eBackupArchives\x126\n" +
-	"\barchives\x18\x01 \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchives\x12\"\n" +
+	"\barchives\x18\x01 \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchives\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\x94\x02\n" +
-	"\rBackupArchive\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\xa6\x02\n" +
+	"\rBackupArchive\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x124\n" +
 	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\x12\n" +
-	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
-	"\x04node\x18\x04 \x01(\tR\x04node\x12\x1a\n" +
-	"\blocation\x18\x05 \x01(\tR\blocation\x124\n" +
+	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x18\n" +
+	"\x04node\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x04node\x12 \n" +
+	"\blocation\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\blocation\x124\n" +
 	"\aexpires\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12)\n" +
 	"\x10share_generation\x18\a \x01(\rR\x0fshareGeneration\x12\x14\n" +
-	"\x05extra\x18\b \x01(\bR\x05extra\"*\n" +
-	"\x14FetchSnapshotRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"f\n" +
+	"\x05extra\x18\b \x01(\bR\x05extra\"4\n" +
+	"\x14FetchSnapshotRequest\x12\x1c\n" +
+	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\"l\n" +
 	"\x15FetchSnapshotResponse\x12\x16\n" +
-	"\x03url\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03url\x12\x0e\n" +
-	"\x02ca\x18\x02 \x01(\tR\x02ca\x12%\n" +
+	"\x03url\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03url\x12\x14\n" +
+	"\x02ca\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
 	"\x0eallow_loopback\x18\x03 \x01(\bR\rallowLoopbackBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (

@@ -22,13 +22,16 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// BreakGlassSettings say who approves orders, and how many of them have to.
+// BreakGlassSettings defines who approves orders and how many approvals are required.
 type BreakGlassSettings struct {
-	state     protoimpl.MessageState         `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The operators who can approve orders.
 	Approvers []*BreakGlassSettings_Approver `protobuf:"bytes,1,rep,name=approvers,proto3" json:"approvers,omitempty"`
-	Threshold uint32                         `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	Rules     []*BreakGlassSettings_Rule     `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
-	// An alarm is raised when no drill has passed for so long; 0 means never.
+	// The number of approvals that an order requires.
+	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	// Higher thresholds for orders that affect specific targets.
+	Rules []*BreakGlassSettings_Rule `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
+	// Raises an alarm if no drill has passed for this long. 0 disables the alarm.
 	DrillIntervalSeconds uint64 `protobuf:"varint,4,opt,name=drill_interval_seconds,json=drillIntervalSeconds,proto3" json:"drill_interval_seconds,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -92,12 +95,14 @@ func (x *BreakGlassSettings) GetDrillIntervalSeconds() uint64 {
 	return 0
 }
 
-// BreakGlassReadiness says whether an order could be given now.
+// BreakGlassReadiness reports whether an order could be approved now.
 type BreakGlassReadiness struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Settings *BreakGlassSettings    `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
-	// Approvers without a valid certificate, and those whom an order shuts out.
-	Unable        []string               `protobuf:"bytes,2,rep,name=unable,proto3" json:"unable,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The approval settings.
+	Settings *BreakGlassSettings `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	// The approvers who have no valid certificate or are locked out by an order.
+	Unable []string `protobuf:"bytes,2,rep,name=unable,proto3" json:"unable,omitempty"`
+	// The time of the last successful drill.
 	LastDrill     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_drill,json=lastDrill,proto3" json:"last_drill,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -154,34 +159,40 @@ func (x *BreakGlassReadiness) GetLastDrill() *timestamppb.Timestamp {
 	return nil
 }
 
-// OrderStatement is what approvers sign. It never changes.
+// OrderStatement is the immutable text that approvers sign.
 type OrderStatement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster sets these two.
-	Id       string   `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Cluster  string   `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Incident string   `protobuf:"bytes,3,opt,name=incident,proto3" json:"incident,omitempty"`
-	Reason   string   `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The ID of the order. The cluster sets it.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The ID of the cluster. The cluster sets it.
+	Cluster string `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The incident reference, such as a ticket number.
+	Incident string `protobuf:"bytes,3,opt,name=incident,proto3" json:"incident,omitempty"`
+	// The reason for the order.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Terms such as "group=ci", all of which a target must match.
 	Selector []string `protobuf:"bytes,5,rep,name=selector,proto3" json:"selector,omitempty"`
 	// Any of revoke, disable, rotate, quarantine, lock, read-only and seal; or one of access, undo and configure.
 	Actions []string `protobuf:"bytes,6,rep,name=actions,proto3" json:"actions,omitempty"`
-	// How many targets there may be when the order is approved. 0 in a request means twice as many as now, and 1,000 more.
+	// The maximum number of targets at approval. In a request, 0 means twice the current number plus 1,000.
 	Bound uint32 `protobuf:"varint,7,opt,name=bound,proto3" json:"bound,omitempty"`
-	// Until when it can be approved.
+	// The deadline for approvals.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=expires,proto3" json:"expires,omitempty"`
-	// One approver is enough, and an alarm is raised.
+	// Requires only one approver, and raises an alarm.
 	Emergency bool `protobuf:"varint,9,opt,name=emergency,proto3" json:"emergency,omitempty"`
-	// The selector names the namespace of a drill, and one operator is enough.
+	// Marks a drill: the selector names the drill's namespace, and one operator is sufficient.
 	Drill bool `protobuf:"varint,10,opt,name=drill,proto3" json:"drill,omitempty"`
-	// For undo: the order to lift.
+	// For undo, the ID of the order to lift.
 	Undoes string `protobuf:"bytes,11,opt,name=undoes,proto3" json:"undoes,omitempty"`
-	// For configure.
+	// For configure, the new settings.
 	Settings *BreakGlassSettings `protobuf:"bytes,12,opt,name=settings,proto3" json:"settings,omitempty"`
-	// For access: a token role, and for how long. The cluster sets the policies, which are those that the role allows.
-	Role       string   `protobuf:"bytes,13,opt,name=role,proto3" json:"role,omitempty"`
-	TtlSeconds uint64   `protobuf:"varint,14,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
-	Policies   []string `protobuf:"bytes,15,rep,name=policies,proto3" json:"policies,omitempty"`
-	// The cluster sets it. Access is for this caller.
+	// For access, the token role to use.
+	Role string `protobuf:"bytes,13,opt,name=role,proto3" json:"role,omitempty"`
+	// For access, the TTL of the token.
+	TtlSeconds uint64 `protobuf:"varint,14,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	// For access, the policies that the role allows. The cluster sets them.
+	Policies []string `protobuf:"bytes,15,rep,name=policies,proto3" json:"policies,omitempty"`
+	// The caller who proposed the order and receives any access. The cluster sets it.
 	Proposer      string `protobuf:"bytes,16,opt,name=proposer,proto3" json:"proposer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -331,12 +342,16 @@ func (x *OrderStatement) GetProposer() string {
 
 type OrderApproval struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ECDSA in ASN.1, or RSA by PKCS #1 v1.5, over the SHA-256 of the text of the statement; Ed25519 over the text.
+	// The signature of the statement text: ECDSA (ASN.1) or RSA (PKCS #1 v1.5) over its SHA-256 hash, or Ed25519 over the
+	// text.
 	Signature []byte `protobuf:"bytes,1,opt,name=signature,proto3" json:"signature,omitempty"`
-	// The cluster sets the others.
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Certificate   []byte                 `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
+	// The name of the approver. The cluster sets it.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The approver's certificate, in DER format. The cluster sets it.
+	Certificate []byte `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// The approver's network address. The cluster sets it.
+	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
+	// The time of the approval. The cluster sets it.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -407,19 +422,23 @@ func (x *OrderApproval) GetTime() *timestamppb.Timestamp {
 	return nil
 }
 
-// OrderTarget is something that an order hits.
+// OrderTarget is an object that an order affects.
 type OrderTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// lease, wrapped-answer, secret-id, token, certificate, entity, role, mount, static-credential, secret; of a node: node, key-term, authority, root-key.
-	Kind      string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The kind of target: lease, wrapped-answer, secret-id, token, certificate, entity, role, mount, static-credential,
+	// secret, node, key-term, authority or root-key.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The namespace of the target.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// An accessor, serial number, id or path.
-	Id   string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// The accessor, serial number, ID or path of the target.
+	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// The display name of the target.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
-	// planned, waiting, done, manual (a person has to do it), failed or skipped.
+	// The status: planned, waiting, done, manual (requires an operator), failed or skipped.
 	Status string `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
+	// An explanation of the status.
 	Detail string `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
-	// It was not in the plan.
+	// Whether the target was found after planning.
 	Late          bool `protobuf:"varint,7,opt,name=late,proto3" json:"late,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -505,10 +524,13 @@ func (x *OrderTarget) GetLate() bool {
 }
 
 type OrderCount struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	Status        string                 `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
-	Count         uint32                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of target.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The status of the targets.
+	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	// The number of targets.
+	Count         uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -565,10 +587,13 @@ func (x *OrderCount) GetCount() uint32 {
 }
 
 type OrderEvent struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Time          *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
-	Event         string                 `protobuf:"bytes,2,opt,name=event,proto3" json:"event,omitempty"`
-	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time of the event.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The name of the event.
+	Event string `protobuf:"bytes,2,opt,name=event,proto3" json:"event,omitempty"`
+	// The details of the event.
+	Detail        string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -625,19 +650,25 @@ func (x *OrderEvent) GetDetail() string {
 }
 
 type Order struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Statement *OrderStatement        `protobuf:"bytes,1,opt,name=statement,proto3" json:"statement,omitempty"`
-	// pending, running, done, expired or withdrawn.
-	State     string           `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	Required  uint32           `protobuf:"varint,3,opt,name=required,proto3" json:"required,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The statement that approvers sign.
+	Statement *OrderStatement `protobuf:"bytes,1,opt,name=statement,proto3" json:"statement,omitempty"`
+	// The state: pending, running, done, expired or withdrawn.
+	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	// The number of approvals required.
+	Required uint32 `protobuf:"varint,3,opt,name=required,proto3" json:"required,omitempty"`
+	// The approvals so far.
 	Approvals []*OrderApproval `protobuf:"bytes,4,rep,name=approvals,proto3" json:"approvals,omitempty"`
-	// Calls are refused by it now.
-	InForce bool          `protobuf:"varint,5,opt,name=in_force,json=inForce,proto3" json:"in_force,omitempty"`
-	Counts  []*OrderCount `protobuf:"bytes,6,rep,name=counts,proto3" json:"counts,omitempty"`
-	// How many targets were not in the plan.
-	Late          uint32        `protobuf:"varint,7,opt,name=late,proto3" json:"late,omitempty"`
-	Timeline      []*OrderEvent `protobuf:"bytes,8,rep,name=timeline,proto3" json:"timeline,omitempty"`
-	Warnings      []string      `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Whether the order currently blocks requests.
+	InForce bool `protobuf:"varint,5,opt,name=in_force,json=inForce,proto3" json:"in_force,omitempty"`
+	// The number of targets by kind and status.
+	Counts []*OrderCount `protobuf:"bytes,6,rep,name=counts,proto3" json:"counts,omitempty"`
+	// The number of targets found after planning.
+	Late uint32 `protobuf:"varint,7,opt,name=late,proto3" json:"late,omitempty"`
+	// The events of the order.
+	Timeline []*OrderEvent `protobuf:"bytes,8,rep,name=timeline,proto3" json:"timeline,omitempty"`
+	// Warnings about the order.
+	Warnings      []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -737,9 +768,9 @@ func (x *Order) GetWarnings() []string {
 
 type Orders struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The newest first.
+	// The orders, newest first.
 	Orders []*Order `protobuf:"bytes,1,rep,name=orders,proto3" json:"orders,omitempty"`
-	// Absent on the last page.
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -791,9 +822,9 @@ func (x *Orders) GetNextAfter() string {
 
 type OrderTargetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Continue after this: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many; 0 means as many as fit into one answer.
+	// The maximum number of targets to return. 0 returns as many as fit in one response.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -844,9 +875,10 @@ func (x *OrderTargetsRequest) GetLimit() uint32 {
 }
 
 type OrderTargets struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Targets []*OrderTarget         `protobuf:"bytes,1,rep,name=targets,proto3" json:"targets,omitempty"`
-	// Absent on the last page.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The targets of the order.
+	Targets []*OrderTarget `protobuf:"bytes,1,rep,name=targets,proto3" json:"targets,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -897,11 +929,12 @@ func (x *OrderTargets) GetNextAfter() string {
 }
 
 type PlanRequest struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Selector []string               `protobuf:"bytes,1,rep,name=selector,proto3" json:"selector,omitempty"`
-	// Empty means revoke, disable and rotate.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Terms such as "group=ci", all of which a target must match.
+	Selector []string `protobuf:"bytes,1,rep,name=selector,proto3" json:"selector,omitempty"`
+	// The actions to plan. Empty means revoke, disable and rotate.
 	Actions []string `protobuf:"bytes,2,rep,name=actions,proto3" json:"actions,omitempty"`
-	// How many targets of each kind are listed at most; 0 means 20.
+	// The maximum number of targets to list for each kind.
 	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -958,22 +991,26 @@ func (x *PlanRequest) GetLimit() uint32 {
 	return 0
 }
 
-// Plan is what an order would hit, and whom else it concerns.
+// Plan describes the targets and the impact of an order.
 type Plan struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Counts  []*OrderCount          `protobuf:"bytes,1,rep,name=counts,proto3" json:"counts,omitempty"`
-	Targets []*OrderTarget         `protobuf:"bytes,2,rep,name=targets,proto3" json:"targets,omitempty"`
-	// The policies that allow reading any of the secrets.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of targets by kind and status.
+	Counts []*OrderCount `protobuf:"bytes,1,rep,name=counts,proto3" json:"counts,omitempty"`
+	// The targets, up to the limit.
+	Targets []*OrderTarget `protobuf:"bytes,2,rep,name=targets,proto3" json:"targets,omitempty"`
+	// The policies that allow reading any of the affected secrets.
 	Policies []string `protobuf:"bytes,3,rep,name=policies,proto3" json:"policies,omitempty"`
-	// Who has read them: those who are not selected first, as many as the limit allows.
+	// The clients that read the affected secrets, up to the limit. Those that are not selected come first.
 	Readers []*Plan_Reader `protobuf:"bytes,4,rep,name=readers,proto3" json:"readers,omitempty"`
-	// How many leases are live, by the path that has given them.
+	// The number of active leases, by the path that issued them.
 	Leases map[string]uint32 `protobuf:"bytes,5,rep,name=leases,proto3" json:"leases,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// What stops working.
+	// What would stop working.
 	Consequences []string `protobuf:"bytes,6,rep,name=consequences,proto3" json:"consequences,omitempty"`
-	Warnings     []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	Required     uint32   `protobuf:"varint,8,opt,name=required,proto3" json:"required,omitempty"`
-	// Why the order would be refused.
+	// Warnings about the plan.
+	Warnings []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The number of approvals that the order would require.
+	Required uint32 `protobuf:"varint,8,opt,name=required,proto3" json:"required,omitempty"`
+	// Why the order would be rejected. Empty if it would be accepted.
 	Obstacle      string `protobuf:"bytes,9,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1072,13 +1109,14 @@ func (x *Plan) GetObstacle() string {
 	return ""
 }
 
-// OrderAudit is what the last 32 MiB of one node's audit log have of an order.
+// OrderAudit summarizes the records of an order in the last 32 MiB of one node's audit log.
 type OrderAudit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Places in the timeline.
-	Events  []uint32 `protobuf:"varint,1,rep,packed,name=events,proto3" json:"events,omitempty"`
-	Targets uint32   `protobuf:"varint,2,opt,name=targets,proto3" json:"targets,omitempty"`
-	// Successful reads in the namespace of a drill.
+	// The timeline positions of the recorded events.
+	Events []uint32 `protobuf:"varint,1,rep,packed,name=events,proto3" json:"events,omitempty"`
+	// The number of recorded targets.
+	Targets uint32 `protobuf:"varint,2,opt,name=targets,proto3" json:"targets,omitempty"`
+	// The number of successful reads in the namespace of a drill.
 	Reads         uint32 `protobuf:"varint,3,opt,name=reads,proto3" json:"reads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1136,20 +1174,27 @@ func (x *OrderAudit) GetReads() uint32 {
 }
 
 type DrillReport struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Checks []*DrillReport_Check   `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"`
-	// Empty for a dry run.
-	Order    string        `protobuf:"bytes,2,opt,name=order,proto3" json:"order,omitempty"`
-	Selector []string      `protobuf:"bytes,3,rep,name=selector,proto3" json:"selector,omitempty"`
-	Counts   []*OrderCount `protobuf:"bytes,4,rep,name=counts,proto3" json:"counts,omitempty"`
-	// What the drill has not tried.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The checks of the drill.
+	Checks []*DrillReport_Check `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"`
+	// The ID of the drill's order. Empty for a dry run.
+	Order string `protobuf:"bytes,2,opt,name=order,proto3" json:"order,omitempty"`
+	// The selector of the order.
+	Selector []string `protobuf:"bytes,3,rep,name=selector,proto3" json:"selector,omitempty"`
+	// The number of targets by kind and status.
+	Counts []*OrderCount `protobuf:"bytes,4,rep,name=counts,proto3" json:"counts,omitempty"`
+	// What the drill did not test.
 	Omitted []string `protobuf:"bytes,5,rep,name=omitted,proto3" json:"omitted,omitempty"`
-	// The cluster sets the others.
-	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Operator      string                 `protobuf:"bytes,7,opt,name=operator,proto3" json:"operator,omitempty"`
-	Time          *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=time,proto3" json:"time,omitempty"`
-	Timeline      []*OrderEvent          `protobuf:"bytes,9,rep,name=timeline,proto3" json:"timeline,omitempty"`
-	Passed        bool                   `protobuf:"varint,10,opt,name=passed,proto3" json:"passed,omitempty"`
+	// The ID of the cluster. The cluster sets it.
+	Cluster string `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The operator who ran the drill. The cluster sets it.
+	Operator string `protobuf:"bytes,7,opt,name=operator,proto3" json:"operator,omitempty"`
+	// The time of the report. The cluster sets it.
+	Time *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=time,proto3" json:"time,omitempty"`
+	// The events of the order. The cluster sets them.
+	Timeline []*OrderEvent `protobuf:"bytes,9,rep,name=timeline,proto3" json:"timeline,omitempty"`
+	// Whether the drill passed. The cluster sets it.
+	Passed        bool `protobuf:"varint,10,opt,name=passed,proto3" json:"passed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1255,12 +1300,15 @@ func (x *DrillReport) GetPassed() bool {
 }
 
 type SignedDrillReport struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Report *DrillReport           `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
-	// ECDSA in ASN.1 by the cluster's authority, over the SHA-256 of "conclave drill report\n" and the report with its fields in the order of their numbers.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The report.
+	Report *DrillReport `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
+	// The ECDSA signature (ASN.1) of the cluster CA over the SHA-256 hash of "conclave drill report\n" and the report,
+	// serialized in field number order.
 	Signature []byte `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	// The CA certificate, in DER format.
 	Authority []byte `protobuf:"bytes,3,opt,name=authority,proto3" json:"authority,omitempty"`
-	// Certificates of each authority by the one before it.
+	// The certificate of each CA, signed by its predecessor.
 	Proofs        [][]byte `protobuf:"bytes,4,rep,name=proofs,proto3" json:"proofs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1326,8 +1374,10 @@ func (x *SignedDrillReport) GetProofs() [][]byte {
 
 type BreakGlassSettings_Approver struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The operator's certificate. Those that its holder issues under the same name count, too. Empty in a request means the only one of this name.
+	// The name of the operator.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The serial number of the operator's certificate. Certificates that its holder issues under the same name are also
+	// valid. In a request, empty selects the only certificate with this name.
 	Serial        string `protobuf:"bytes,2,opt,name=serial,proto3" json:"serial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1377,11 +1427,13 @@ func (x *BreakGlassSettings_Approver) GetSerial() string {
 	return ""
 }
 
-// Rule demands more approvals for orders that hit anything that its selector matches.
+// Rule requires more approvals for orders that affect anything that its selector matches.
 type BreakGlassSettings_Rule struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Selector      []string               `protobuf:"bytes,1,rep,name=selector,proto3" json:"selector,omitempty"`
-	Threshold     uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Terms such as "group=ci", all of which must match.
+	Selector []string `protobuf:"bytes,1,rep,name=selector,proto3" json:"selector,omitempty"`
+	// The number of approvals that a matching order requires.
+	Threshold     uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1432,12 +1484,16 @@ func (x *BreakGlassSettings_Rule) GetThreshold() uint32 {
 
 type Plan_Reader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	Id    string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	Name  string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// How many of the secrets they have read.
-	Secrets       uint32 `protobuf:"varint,4,opt,name=secrets,proto3" json:"secrets,omitempty"`
-	Selected      bool   `protobuf:"varint,5,opt,name=selected,proto3" json:"selected,omitempty"`
+	// The kind of client.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The ID of the client.
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The display name of the client.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The number of affected secrets that the client read.
+	Secrets uint32 `protobuf:"varint,4,opt,name=secrets,proto3" json:"secrets,omitempty"`
+	// Whether the selector matches the client.
+	Selected      bool `protobuf:"varint,5,opt,name=selected,proto3" json:"selected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1508,11 +1564,15 @@ func (x *Plan_Reader) GetSelected() bool {
 }
 
 type DrillReport_Check struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Objective     string                 `protobuf:"bytes,2,opt,name=objective,proto3" json:"objective,omitempty"`
-	Result        string                 `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
-	Passed        bool                   `protobuf:"varint,4,opt,name=passed,proto3" json:"passed,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the check.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The expected result.
+	Objective string `protobuf:"bytes,2,opt,name=objective,proto3" json:"objective,omitempty"`
+	// The observed result.
+	Result string `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	// Whether the check passed.
+	Passed        bool `protobuf:"varint,4,opt,name=passed,proto3" json:"passed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1579,107 +1639,107 @@ var File_conclave_v1_breakglass_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\n" +
-	"\x1cconclave/v1/breakglass.proto\x12\vconclave.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe6\x02\n" +
+	"\x1cconclave/v1/breakglass.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf8\x02\n" +
 	"\x12BreakGlassSettings\x12F\n" +
 	"\tapprovers\x18\x01 \x03(\v2(.conclave.v1.BreakGlassSettings.ApproverR\tapprovers\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12:\n" +
 	"\x05rules\x18\x03 \x03(\v2$.conclave.v1.BreakGlassSettings.RuleR\x05rules\x124\n" +
-	"\x16drill_interval_seconds\x18\x04 \x01(\x04R\x14drillIntervalSeconds\x1a6\n" +
-	"\bApprover\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06serial\x18\x02 \x01(\tR\x06serial\x1a@\n" +
-	"\x04Rule\x12\x1a\n" +
-	"\bselector\x18\x01 \x03(\tR\bselector\x12\x1c\n" +
-	"\tthreshold\x18\x02 \x01(\rR\tthreshold\"\xa5\x01\n" +
+	"\x16drill_interval_seconds\x18\x04 \x01(\x04R\x14drillIntervalSeconds\x1aB\n" +
+	"\bApprover\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1c\n" +
+	"\x06serial\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x1aF\n" +
+	"\x04Rule\x12 \n" +
+	"\bselector\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\bselector\x12\x1c\n" +
+	"\tthreshold\x18\x02 \x01(\rR\tthreshold\"\xab\x01\n" +
 	"\x13BreakGlassReadiness\x12;\n" +
-	"\bsettings\x18\x01 \x01(\v2\x1f.conclave.v1.BreakGlassSettingsR\bsettings\x12\x16\n" +
-	"\x06unable\x18\x02 \x03(\tR\x06unable\x129\n" +
+	"\bsettings\x18\x01 \x01(\v2\x1f.conclave.v1.BreakGlassSettingsR\bsettings\x12\x1c\n" +
+	"\x06unable\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x06unable\x129\n" +
 	"\n" +
-	"last_drill\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tlastDrill\"\xe6\x03\n" +
-	"\x0eOrderStatement\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
-	"\acluster\x18\x02 \x01(\tR\acluster\x12\x1a\n" +
-	"\bincident\x18\x03 \x01(\tR\bincident\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1a\n" +
-	"\bselector\x18\x05 \x03(\tR\bselector\x12\x18\n" +
-	"\aactions\x18\x06 \x03(\tR\aactions\x12\x14\n" +
+	"last_drill\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tlastDrill\"\xa2\x04\n" +
+	"\x0eOrderStatement\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1e\n" +
+	"\acluster\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\acluster\x12 \n" +
+	"\bincident\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\bincident\x12\x1c\n" +
+	"\x06reason\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x12 \n" +
+	"\bselector\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\bselector\x12\x1e\n" +
+	"\aactions\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\aactions\x12\x14\n" +
 	"\x05bound\x18\a \x01(\rR\x05bound\x124\n" +
 	"\aexpires\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x1c\n" +
 	"\temergency\x18\t \x01(\bR\temergency\x12\x14\n" +
 	"\x05drill\x18\n" +
-	" \x01(\bR\x05drill\x12\x16\n" +
-	"\x06undoes\x18\v \x01(\tR\x06undoes\x12;\n" +
-	"\bsettings\x18\f \x01(\v2\x1f.conclave.v1.BreakGlassSettingsR\bsettings\x12\x12\n" +
-	"\x04role\x18\r \x01(\tR\x04role\x12\x1f\n" +
+	" \x01(\bR\x05drill\x12\x1c\n" +
+	"\x06undoes\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x06undoes\x12;\n" +
+	"\bsettings\x18\f \x01(\v2\x1f.conclave.v1.BreakGlassSettingsR\bsettings\x12\x18\n" +
+	"\x04role\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\x04role\x12\x1f\n" +
 	"\vttl_seconds\x18\x0e \x01(\x04R\n" +
-	"ttlSeconds\x12\x1a\n" +
-	"\bpolicies\x18\x0f \x03(\tR\bpolicies\x12\x1a\n" +
-	"\bproposer\x18\x10 \x01(\tR\bproposer\"\xad\x01\n" +
-	"\rOrderApproval\x12\x1c\n" +
-	"\tsignature\x18\x01 \x01(\fR\tsignature\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
-	"\vcertificate\x18\x03 \x01(\fR\vcertificate\x12\x18\n" +
-	"\aaddress\x18\x04 \x01(\tR\aaddress\x12.\n" +
-	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xa7\x01\n" +
-	"\vOrderTarget\x12\x12\n" +
-	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1c\n" +
-	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x04 \x01(\tR\x04name\x12\x16\n" +
-	"\x06status\x18\x05 \x01(\tR\x06status\x12\x16\n" +
-	"\x06detail\x18\x06 \x01(\tR\x06detail\x12\x12\n" +
-	"\x04late\x18\a \x01(\bR\x04late\"N\n" +
+	"ttlSeconds\x12 \n" +
+	"\bpolicies\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12 \n" +
+	"\bproposer\x18\x10 \x01(\tB\x04\xa8\xb2\x19\x01R\bproposer\"\xc5\x01\n" +
+	"\rOrderApproval\x12\"\n" +
+	"\tsignature\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\tsignature\x12\x18\n" +
+	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12&\n" +
+	"\vcertificate\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x1e\n" +
+	"\aaddress\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\aaddress\x12.\n" +
+	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xcb\x01\n" +
+	"\vOrderTarget\x12\x18\n" +
+	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\"\n" +
+	"\tnamespace\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x14\n" +
+	"\x02id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
+	"\x04name\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1c\n" +
+	"\x06status\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x06status\x12\x1c\n" +
+	"\x06detail\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x12\x12\n" +
+	"\x04late\x18\a \x01(\bR\x04late\"Z\n" +
 	"\n" +
-	"OrderCount\x12\x12\n" +
-	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06status\x18\x02 \x01(\tR\x06status\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\rR\x05count\"j\n" +
+	"OrderCount\x12\x18\n" +
+	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x1c\n" +
+	"\x06status\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06status\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\"v\n" +
 	"\n" +
 	"OrderEvent\x12.\n" +
-	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
-	"\x05event\x18\x02 \x01(\tR\x05event\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\tR\x06detail\"\xdf\x02\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1a\n" +
+	"\x05event\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05event\x12\x1c\n" +
+	"\x06detail\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\"\xeb\x02\n" +
 	"\x05Order\x129\n" +
-	"\tstatement\x18\x01 \x01(\v2\x1b.conclave.v1.OrderStatementR\tstatement\x12\x14\n" +
-	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1a\n" +
+	"\tstatement\x18\x01 \x01(\v2\x1b.conclave.v1.OrderStatementR\tstatement\x12\x1a\n" +
+	"\x05state\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05state\x12\x1a\n" +
 	"\brequired\x18\x03 \x01(\rR\brequired\x128\n" +
 	"\tapprovals\x18\x04 \x03(\v2\x1a.conclave.v1.OrderApprovalR\tapprovals\x12\x19\n" +
 	"\bin_force\x18\x05 \x01(\bR\ainForce\x12/\n" +
 	"\x06counts\x18\x06 \x03(\v2\x17.conclave.v1.OrderCountR\x06counts\x12\x12\n" +
 	"\x04late\x18\a \x01(\rR\x04late\x123\n" +
-	"\btimeline\x18\b \x03(\v2\x17.conclave.v1.OrderEventR\btimeline\x12\x1a\n" +
-	"\bwarnings\x18\t \x03(\tR\bwarnings\"g\n" +
+	"\btimeline\x18\b \x03(\v2\x17.conclave.v1.OrderEventR\btimeline\x12 \n" +
+	"\bwarnings\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\bwarnings\"m\n" +
 	"\x06Orders\x12*\n" +
-	"\x06orders\x18\x01 \x03(\v2\x12.conclave.v1.OrderR\x06orders\x12\"\n" +
+	"\x06orders\x18\x01 \x03(\v2\x12.conclave.v1.OrderR\x06orders\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"A\n" +
-	"\x13OrderTargetsRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"u\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"G\n" +
+	"\x13OrderTargetsRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"{\n" +
 	"\fOrderTargets\x122\n" +
-	"\atargets\x18\x01 \x03(\v2\x18.conclave.v1.OrderTargetR\atargets\x12\"\n" +
+	"\atargets\x18\x01 \x03(\v2\x18.conclave.v1.OrderTargetR\atargets\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"Y\n" +
-	"\vPlanRequest\x12\x1a\n" +
-	"\bselector\x18\x01 \x03(\tR\bselector\x12\x18\n" +
-	"\aactions\x18\x02 \x03(\tR\aactions\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\x9d\x04\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"q\n" +
+	"\vPlanRequest\x12$\n" +
+	"\bselector\x18\x01 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\bselector\x12\x1e\n" +
+	"\aactions\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\aactions\x12\x1c\n" +
+	"\x05limit\x18\x03 \x01(\rB\x06\xba\xb2\x19\x0220R\x05limit\"\xce\x04\n" +
 	"\x04Plan\x12/\n" +
 	"\x06counts\x18\x01 \x03(\v2\x17.conclave.v1.OrderCountR\x06counts\x122\n" +
-	"\atargets\x18\x02 \x03(\v2\x18.conclave.v1.OrderTargetR\atargets\x12\x1a\n" +
-	"\bpolicies\x18\x03 \x03(\tR\bpolicies\x122\n" +
-	"\areaders\x18\x04 \x03(\v2\x18.conclave.v1.Plan.ReaderR\areaders\x125\n" +
-	"\x06leases\x18\x05 \x03(\v2\x1d.conclave.v1.Plan.LeasesEntryR\x06leases\x12\"\n" +
-	"\fconsequences\x18\x06 \x03(\tR\fconsequences\x12\x1a\n" +
-	"\bwarnings\x18\a \x03(\tR\bwarnings\x12\x1a\n" +
-	"\brequired\x18\b \x01(\rR\brequired\x12\x1a\n" +
-	"\bobstacle\x18\t \x01(\tR\bobstacle\x1av\n" +
-	"\x06Reader\x12\x12\n" +
-	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\x12\x18\n" +
+	"\atargets\x18\x02 \x03(\v2\x18.conclave.v1.OrderTargetR\atargets\x12 \n" +
+	"\bpolicies\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x122\n" +
+	"\areaders\x18\x04 \x03(\v2\x18.conclave.v1.Plan.ReaderR\areaders\x12;\n" +
+	"\x06leases\x18\x05 \x03(\v2\x1d.conclave.v1.Plan.LeasesEntryB\x04\xa8\xb2\x19\x01R\x06leases\x12(\n" +
+	"\fconsequences\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\fconsequences\x12 \n" +
+	"\bwarnings\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\bwarnings\x12\x1a\n" +
+	"\brequired\x18\b \x01(\rR\brequired\x12 \n" +
+	"\bobstacle\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\bobstacle\x1a\x88\x01\n" +
+	"\x06Reader\x12\x18\n" +
+	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x14\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
+	"\x04name\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x18\n" +
 	"\asecrets\x18\x04 \x01(\rR\asecrets\x12\x1a\n" +
 	"\bselected\x18\x05 \x01(\bR\bselected\x1a9\n" +
 	"\vLeasesEntry\x12\x10\n" +
@@ -1689,29 +1749,29 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"OrderAudit\x12\x16\n" +
 	"\x06events\x18\x01 \x03(\rR\x06events\x12\x18\n" +
 	"\atargets\x18\x02 \x01(\rR\atargets\x12\x14\n" +
-	"\x05reads\x18\x03 \x01(\rR\x05reads\"\xe0\x03\n" +
+	"\x05reads\x18\x03 \x01(\rR\x05reads\"\x90\x04\n" +
 	"\vDrillReport\x126\n" +
-	"\x06checks\x18\x01 \x03(\v2\x1e.conclave.v1.DrillReport.CheckR\x06checks\x12\x14\n" +
-	"\x05order\x18\x02 \x01(\tR\x05order\x12\x1a\n" +
-	"\bselector\x18\x03 \x03(\tR\bselector\x12/\n" +
-	"\x06counts\x18\x04 \x03(\v2\x17.conclave.v1.OrderCountR\x06counts\x12\x18\n" +
-	"\aomitted\x18\x05 \x03(\tR\aomitted\x12\x18\n" +
-	"\acluster\x18\x06 \x01(\tR\acluster\x12\x1a\n" +
-	"\boperator\x18\a \x01(\tR\boperator\x12.\n" +
+	"\x06checks\x18\x01 \x03(\v2\x1e.conclave.v1.DrillReport.CheckR\x06checks\x12\x1a\n" +
+	"\x05order\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05order\x12 \n" +
+	"\bselector\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\bselector\x12/\n" +
+	"\x06counts\x18\x04 \x03(\v2\x17.conclave.v1.OrderCountR\x06counts\x12\x1e\n" +
+	"\aomitted\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\aomitted\x12\x1e\n" +
+	"\acluster\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\acluster\x12 \n" +
+	"\boperator\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\boperator\x12.\n" +
 	"\x04time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x123\n" +
 	"\btimeline\x18\t \x03(\v2\x17.conclave.v1.OrderEventR\btimeline\x12\x16\n" +
 	"\x06passed\x18\n" +
-	" \x01(\bR\x06passed\x1ai\n" +
-	"\x05Check\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tobjective\x18\x02 \x01(\tR\tobjective\x12\x16\n" +
-	"\x06result\x18\x03 \x01(\tR\x06result\x12\x16\n" +
-	"\x06passed\x18\x04 \x01(\bR\x06passed\"\x99\x01\n" +
+	" \x01(\bR\x06passed\x1a{\n" +
+	"\x05Check\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\"\n" +
+	"\tobjective\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tobjective\x12\x1c\n" +
+	"\x06result\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06result\x12\x16\n" +
+	"\x06passed\x18\x04 \x01(\bR\x06passed\"\xab\x01\n" +
 	"\x11SignedDrillReport\x120\n" +
-	"\x06report\x18\x01 \x01(\v2\x18.conclave.v1.DrillReportR\x06report\x12\x1c\n" +
-	"\tsignature\x18\x02 \x01(\fR\tsignature\x12\x1c\n" +
-	"\tauthority\x18\x03 \x01(\fR\tauthority\x12\x16\n" +
-	"\x06proofs\x18\x04 \x03(\fR\x06proofsBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x06report\x18\x01 \x01(\v2\x18.conclave.v1.DrillReportR\x06report\x12\"\n" +
+	"\tsignature\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\tsignature\x12\"\n" +
+	"\tauthority\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\tauthority\x12\x1c\n" +
+	"\x06proofs\x18\x04 \x03(\fB\x04\xa8\xb2\x19\x01R\x06proofsBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_breakglass_proto_rawDescOnce sync.Once
@@ -1786,6 +1846,7 @@ func file_conclave_v1_breakglass_proto_init() {
 	if File_conclave_v1_breakglass_proto != nil {
 		return
 	}
+	file_conclave_v1_options_proto_init()
 	file_conclave_v1_breakglass_proto_msgTypes[8].OneofWrappers = []any{}
 	file_conclave_v1_breakglass_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: conclave/v1/ceremony.proto
 
-// Ceremonies: the holders of key shares agree to something. The names are those of Vault's API.
+// Ceremonies are operations that key holders approve with their shares. Field names match Vault's.
 
 package conclavev1
 
@@ -25,16 +25,18 @@ const (
 
 type StartRekeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 5 and 3 when both are left out.
-	SecretShares    uint32 `protobuf:"varint,1,opt,name=secret_shares,json=secretShares,proto3" json:"secret_shares,omitempty"`
+	// The number of new key shares. If both counts are omitted, there are 5 shares with a threshold of 3.
+	SecretShares uint32 `protobuf:"varint,1,opt,name=secret_shares,json=secretShares,proto3" json:"secret_shares,omitempty"`
+	// The number of new key shares required to unseal.
 	SecretThreshold uint32 `protobuf:"varint,2,opt,name=secret_threshold,json=secretThreshold,proto3" json:"secret_threshold,omitempty"`
-	// An age recipient or SSH key of each new holder. Without them the shares are answered in clear.
+	// An age recipient or SSH public key for each key holder. Without recipients, the shares are returned unencrypted.
 	Recipients []string `protobuf:"bytes,3,rep,name=recipients,proto3" json:"recipients,omitempty"`
-	// The new shares count only once so many of their holders as open the cluster have given theirs. Until then the old ones do.
+	// Keeps the old shares valid until a threshold of the new shares has been submitted.
 	RequireVerification bool `protobuf:"varint,4,opt,name=require_verification,json=requireVerification,proto3" json:"require_verification,omitempty"`
-	// Refused: recipients take their place.
-	PgpKeys       []string `protobuf:"bytes,5,rep,name=pgp_keys,json=pgpKeys,proto3" json:"pgp_keys,omitempty"`
-	Backup        bool     `protobuf:"varint,6,opt,name=backup,proto3" json:"backup,omitempty"`
+	// Not supported. Use recipients.
+	PgpKeys []string `protobuf:"bytes,5,rep,name=pgp_keys,json=pgpKeys,proto3" json:"pgp_keys,omitempty"`
+	// Not supported. The cluster keeps no copy of the shares.
+	Backup        bool `protobuf:"varint,6,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,11 +113,12 @@ func (x *StartRekeyRequest) GetBackup() bool {
 	return false
 }
 
-// CeremonyShare is a holder's answer to a ceremony.
+// CeremonyShare submits a key share to a ceremony.
 type CeremonyShare struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// The id of the ceremony that the holder agrees to.
+	// The key share.
+	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The ID of the ceremony that the key holder approves.
 	Nonce         string `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -167,24 +170,33 @@ func (x *CeremonyShare) GetNonce() string {
 
 type RekeyStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of the ceremony, empty without one.
-	Nonce   string `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Started bool   `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
-	// How many new shares there will be, and how many of them open the cluster.
+	// The ID of the ceremony. Empty if none is in progress.
+	Nonce string `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// Whether a ceremony is in progress.
+	Started bool `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
+	// The number of new key shares.
 	N uint32 `protobuf:"varint,3,opt,name=n,proto3" json:"n,omitempty"`
+	// The number of new key shares required to unseal.
 	T uint32 `protobuf:"varint,4,opt,name=t,proto3" json:"t,omitempty"`
-	// How many shares of now were given, and how many it takes.
-	Progress             uint32 `protobuf:"varint,5,opt,name=progress,proto3" json:"progress,omitempty"`
-	Required             uint32 `protobuf:"varint,6,opt,name=required,proto3" json:"required,omitempty"`
-	Backup               bool   `protobuf:"varint,7,opt,name=backup,proto3" json:"backup,omitempty"`
-	VerificationRequired bool   `protobuf:"varint,8,opt,name=verification_required,json=verificationRequired,proto3" json:"verification_required,omitempty"`
-	// The id under which the holders of the new shares confirm them, once these are made.
+	// The number of key shares submitted so far.
+	Progress uint32 `protobuf:"varint,5,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The number of key shares required.
+	Required uint32 `protobuf:"varint,6,opt,name=required,proto3" json:"required,omitempty"`
+	// Always false.
+	Backup bool `protobuf:"varint,7,opt,name=backup,proto3" json:"backup,omitempty"`
+	// Whether the new shares must be verified before they take effect.
+	VerificationRequired bool `protobuf:"varint,8,opt,name=verification_required,json=verificationRequired,proto3" json:"verification_required,omitempty"`
+	// The ID under which the new shares are verified, once they exist.
 	VerificationNonce string `protobuf:"bytes,9,opt,name=verification_nonce,json=verificationNonce,proto3" json:"verification_nonce,omitempty"`
-	Complete          bool   `protobuf:"varint,10,opt,name=complete,proto3" json:"complete,omitempty"`
-	// The new shares, in the answer to the last share that it took and nowhere else.
-	Keys          []string `protobuf:"bytes,11,rep,name=keys,proto3" json:"keys,omitempty"`
-	KeysBase64    []string `protobuf:"bytes,12,rep,name=keys_base64,json=keysBase64,proto3" json:"keys_base64,omitempty"`
-	Starter       string   `protobuf:"bytes,13,opt,name=starter,proto3" json:"starter,omitempty"`
+	// Whether enough key shares have been submitted.
+	Complete bool `protobuf:"varint,10,opt,name=complete,proto3" json:"complete,omitempty"`
+	// The new key shares. Only the response to the last required share contains them.
+	Keys []string `protobuf:"bytes,11,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The new key shares, in base64.
+	KeysBase64 []string `protobuf:"bytes,12,rep,name=keys_base64,json=keysBase64,proto3" json:"keys_base64,omitempty"`
+	// The name of the caller who started the ceremony.
+	Starter string `protobuf:"bytes,13,opt,name=starter,proto3" json:"starter,omitempty"`
+	// The recipients to which the new shares are encrypted.
 	Recipients    []string `protobuf:"bytes,14,rep,name=recipients,proto3" json:"recipients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -320,14 +332,15 @@ func (x *RekeyStatus) GetRecipients() []string {
 
 type StartRootRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Hides the token; made by the cluster when it is left out and there is no recipient.
+	// The one-time password that encodes the token. The cluster generates it if otp and recipient are both omitted.
 	Otp string `protobuf:"bytes,1,opt,name=otp,proto3" json:"otp,omitempty"`
-	// Refused: a recipient takes its place.
+	// Not supported. Use recipient.
 	PgpKey string `protobuf:"bytes,2,opt,name=pgp_key,json=pgpKey,proto3" json:"pgp_key,omitempty"`
-	// For whom the token is, and their age recipient or SSH key.
-	Operator  string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
+	// The name of the operator who receives the token.
+	Operator string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
+	// The age recipient or SSH public key to which the token is encrypted.
 	Recipient string `protobuf:"bytes,4,opt,name=recipient,proto3" json:"recipient,omitempty"`
-	// A key share in place of an identity, for the day on which no operator has one. It is not given for the token yet.
+	// A key share that authenticates the request if no operator can. It does not count toward the threshold.
 	Key           string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -399,23 +412,35 @@ func (x *StartRootRequest) GetKey() string {
 }
 
 type RootStatus struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Nonce    string                 `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Started  bool                   `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
-	Progress uint32                 `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"`
-	Required uint32                 `protobuf:"varint,4,opt,name=required,proto3" json:"required,omitempty"`
-	Complete bool                   `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
-	// The token, hidden by the one-time password or encrypted to the recipient.
-	EncodedToken     string `protobuf:"bytes,6,opt,name=encoded_token,json=encodedToken,proto3" json:"encoded_token,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the ceremony. Empty if none is in progress.
+	Nonce string `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// Whether a ceremony is in progress.
+	Started bool `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
+	// The number of key shares submitted so far.
+	Progress uint32 `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The number of key shares required.
+	Required uint32 `protobuf:"varint,4,opt,name=required,proto3" json:"required,omitempty"`
+	// Whether enough key shares have been submitted.
+	Complete bool `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
+	// The root token, encoded with the one-time password or encrypted to the recipient.
+	EncodedToken string `protobuf:"bytes,6,opt,name=encoded_token,json=encodedToken,proto3" json:"encoded_token,omitempty"`
+	// The same as encoded_token, for older clients.
 	EncodedRootToken string `protobuf:"bytes,7,opt,name=encoded_root_token,json=encodedRootToken,proto3" json:"encoded_root_token,omitempty"`
-	Otp              string `protobuf:"bytes,8,opt,name=otp,proto3" json:"otp,omitempty"`
-	OtpLength        uint32 `protobuf:"varint,9,opt,name=otp_length,json=otpLength,proto3" json:"otp_length,omitempty"`
-	PgpFingerprint   string `protobuf:"bytes,10,opt,name=pgp_fingerprint,json=pgpFingerprint,proto3" json:"pgp_fingerprint,omitempty"`
-	Starter          string `protobuf:"bytes,11,opt,name=starter,proto3" json:"starter,omitempty"`
-	Operator         string `protobuf:"bytes,12,opt,name=operator,proto3" json:"operator,omitempty"`
-	Recipient        string `protobuf:"bytes,13,opt,name=recipient,proto3" json:"recipient,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The generated one-time password. It is returned only once.
+	Otp string `protobuf:"bytes,8,opt,name=otp,proto3" json:"otp,omitempty"`
+	// The length of the one-time password.
+	OtpLength uint32 `protobuf:"varint,9,opt,name=otp_length,json=otpLength,proto3" json:"otp_length,omitempty"`
+	// Always empty.
+	PgpFingerprint string `protobuf:"bytes,10,opt,name=pgp_fingerprint,json=pgpFingerprint,proto3" json:"pgp_fingerprint,omitempty"`
+	// The name of the caller who started the ceremony.
+	Starter string `protobuf:"bytes,11,opt,name=starter,proto3" json:"starter,omitempty"`
+	// The name of the operator who receives the token.
+	Operator string `protobuf:"bytes,12,opt,name=operator,proto3" json:"operator,omitempty"`
+	// The recipient to which the token is encrypted.
+	Recipient     string `protobuf:"bytes,13,opt,name=recipient,proto3" json:"recipient,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RootStatus) Reset() {
@@ -540,10 +565,12 @@ func (x *RootStatus) GetRecipient() string {
 }
 
 type RotateSettings struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Enabled *bool                  `protobuf:"varint,1,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
-	// How old a key term gets, and how many writes it sees, before the next one begins by itself.
-	Interval      *uint64 `protobuf:"varint,2,opt,name=interval,proto3,oneof" json:"interval,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the encryption key is rotated automatically.
+	Enabled *bool `protobuf:"varint,1,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
+	// The age at which the encryption key is rotated.
+	Interval *uint64 `protobuf:"varint,2,opt,name=interval,proto3,oneof" json:"interval,omitempty"`
+	// The number of writes after which the encryption key is rotated.
 	MaxOperations *uint64 `protobuf:"varint,3,opt,name=max_operations,json=maxOperations,proto3,oneof" json:"max_operations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -604,62 +631,62 @@ var File_conclave_v1_ceremony_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_ceremony_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/ceremony.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x88\x02\n" +
+	"\x1aconclave/v1/ceremony.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x94\x02\n" +
 	"\x11StartRekeyRequest\x12#\n" +
 	"\rsecret_shares\x18\x01 \x01(\rR\fsecretShares\x12)\n" +
-	"\x10secret_threshold\x18\x02 \x01(\rR\x0fsecretThreshold\x12\x1e\n" +
+	"\x10secret_threshold\x18\x02 \x01(\rR\x0fsecretThreshold\x12$\n" +
 	"\n" +
-	"recipients\x18\x03 \x03(\tR\n" +
+	"recipients\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"recipients\x121\n" +
-	"\x14require_verification\x18\x04 \x01(\bR\x13requireVerification\x12\x19\n" +
-	"\bpgp_keys\x18\x05 \x03(\tR\apgpKeys\x12\"\n" +
+	"\x14require_verification\x18\x04 \x01(\bR\x13requireVerification\x12\x1f\n" +
+	"\bpgp_keys\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\apgpKeys\x12\"\n" +
 	"\x06backup\x18\x06 \x01(\bB\n" +
-	"\x92\xb2\x19\x06BackupR\x06backup:\x11\x9a\xb2\x19\rstored_shares\"=\n" +
-	"\rCeremonyShare\x12\x16\n" +
-	"\x03key\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03key\x12\x14\n" +
-	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"\xa4\x03\n" +
-	"\vRekeyStatus\x12\x14\n" +
-	"\x05nonce\x18\x01 \x01(\tR\x05nonce\x12\x18\n" +
+	"\x92\xb2\x19\x06BackupR\x06backup:\x11\x9a\xb2\x19\rstored_shares\"K\n" +
+	"\rCeremonyShare\x12\x1a\n" +
+	"\x03key\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x03key\x12\x1e\n" +
+	"\x05nonce\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x05nonce\"\xbc\x03\n" +
+	"\vRekeyStatus\x12\x1a\n" +
+	"\x05nonce\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05nonce\x12\x18\n" +
 	"\astarted\x18\x02 \x01(\bR\astarted\x12\f\n" +
 	"\x01n\x18\x03 \x01(\rR\x01n\x12\f\n" +
 	"\x01t\x18\x04 \x01(\rR\x01t\x12\x1a\n" +
 	"\bprogress\x18\x05 \x01(\rR\bprogress\x12\x1a\n" +
 	"\brequired\x18\x06 \x01(\rR\brequired\x12\x16\n" +
 	"\x06backup\x18\a \x01(\bR\x06backup\x123\n" +
-	"\x15verification_required\x18\b \x01(\bR\x14verificationRequired\x12-\n" +
-	"\x12verification_nonce\x18\t \x01(\tR\x11verificationNonce\x12\x1a\n" +
+	"\x15verification_required\x18\b \x01(\bR\x14verificationRequired\x123\n" +
+	"\x12verification_nonce\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\x11verificationNonce\x12\x1a\n" +
 	"\bcomplete\x18\n" +
 	" \x01(\bR\bcomplete\x12\x18\n" +
 	"\x04keys\x18\v \x03(\tB\x04\x88\xb2\x19\x01R\x04keys\x12%\n" +
 	"\vkeys_base64\x18\f \x03(\tB\x04\x88\xb2\x19\x01R\n" +
-	"keysBase64\x12\x18\n" +
-	"\astarter\x18\r \x01(\tR\astarter\x12\x1e\n" +
+	"keysBase64\x12\x1e\n" +
+	"\astarter\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\astarter\x12$\n" +
 	"\n" +
-	"recipients\x18\x0e \x03(\tR\n" +
-	"recipients\"\x95\x01\n" +
+	"recipients\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"recipients\"\xa7\x01\n" +
 	"\x10StartRootRequest\x12\x16\n" +
-	"\x03otp\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03otp\x12\x17\n" +
-	"\apgp_key\x18\x02 \x01(\tR\x06pgpKey\x12\x1a\n" +
-	"\boperator\x18\x03 \x01(\tR\boperator\x12\x1c\n" +
-	"\trecipient\x18\x04 \x01(\tR\trecipient\x12\x16\n" +
-	"\x03key\x18\x05 \x01(\tB\x04\x88\xb2\x19\x01R\x03key\"\x97\x03\n" +
+	"\x03otp\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03otp\x12\x1d\n" +
+	"\apgp_key\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06pgpKey\x12 \n" +
+	"\boperator\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\boperator\x12\"\n" +
+	"\trecipient\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\trecipient\x12\x16\n" +
+	"\x03key\x18\x05 \x01(\tB\x04\x88\xb2\x19\x01R\x03key\"\xc1\x03\n" +
 	"\n" +
-	"RootStatus\x12\x14\n" +
-	"\x05nonce\x18\x01 \x01(\tR\x05nonce\x12\x18\n" +
+	"RootStatus\x12\x1a\n" +
+	"\x05nonce\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05nonce\x12\x18\n" +
 	"\astarted\x18\x02 \x01(\bR\astarted\x12\x1a\n" +
 	"\bprogress\x18\x03 \x01(\rR\bprogress\x12\x1a\n" +
 	"\brequired\x18\x04 \x01(\rR\brequired\x12\x1a\n" +
-	"\bcomplete\x18\x05 \x01(\bR\bcomplete\x12#\n" +
-	"\rencoded_token\x18\x06 \x01(\tR\fencodedToken\x12,\n" +
-	"\x12encoded_root_token\x18\a \x01(\tR\x10encodedRootToken\x12\x16\n" +
+	"\bcomplete\x18\x05 \x01(\bR\bcomplete\x12)\n" +
+	"\rencoded_token\x18\x06 \x01(\tB\x04\x88\xb2\x19\x01R\fencodedToken\x122\n" +
+	"\x12encoded_root_token\x18\a \x01(\tB\x04\x88\xb2\x19\x01R\x10encodedRootToken\x12\x16\n" +
 	"\x03otp\x18\b \x01(\tB\x04\x88\xb2\x19\x01R\x03otp\x12\x1d\n" +
 	"\n" +
-	"otp_length\x18\t \x01(\rR\totpLength\x12'\n" +
+	"otp_length\x18\t \x01(\rR\totpLength\x12-\n" +
 	"\x0fpgp_fingerprint\x18\n" +
-	" \x01(\tR\x0epgpFingerprint\x12\x18\n" +
-	"\astarter\x18\v \x01(\tR\astarter\x12\x1a\n" +
-	"\boperator\x18\f \x01(\tR\boperator\x12\x1c\n" +
-	"\trecipient\x18\r \x01(\tR\trecipient\"\xa8\x01\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\x0epgpFingerprint\x12\x1e\n" +
+	"\astarter\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\astarter\x12 \n" +
+	"\boperator\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\boperator\x12\"\n" +
+	"\trecipient\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\trecipient\"\xa8\x01\n" +
 	"\x0eRotateSettings\x12\x1d\n" +
 	"\aenabled\x18\x01 \x01(\bH\x00R\aenabled\x88\x01\x01\x12\x1f\n" +
 	"\binterval\x18\x02 \x01(\x04H\x01R\binterval\x88\x01\x01\x12*\n" +

@@ -21,14 +21,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// CorsConfig says which web pages may call the HTTP API from a browser.
+// CorsConfig defines which web origins can call the HTTP API from a browser.
 type CorsConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Origins such as "https://tools.example.com", or "*" alone for all.
+	// The allowed origins, such as "https://tools.example.com", or only "*" for all.
 	AllowedOrigins []string `protobuf:"bytes,1,rep,name=allowed_origins,json=allowedOrigins,proto3" json:"allowed_origins,omitempty"`
-	// Request headers that pages may send besides those of the API.
+	// The request headers to allow in addition to those of the API.
 	AllowedHeaders []string `protobuf:"bytes,2,rep,name=allowed_headers,json=allowedHeaders,proto3" json:"allowed_headers,omitempty"`
-	// Has no effect in a write, as in Vault: a write enables CORS and a deletion disables it.
+	// Whether CORS is enabled. A write ignores it, as in Vault: writing enables CORS and deleting disables it.
 	Enabled       *bool `protobuf:"varint,3,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -89,11 +89,11 @@ var File_conclave_v1_cors_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_cors_proto_rawDesc = "" +
 	"\n" +
-	"\x16conclave/v1/cors.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x95\x01\n" +
+	"\x16conclave/v1/cors.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xa5\x01\n" +
 	"\n" +
-	"CorsConfig\x12'\n" +
-	"\x0fallowed_origins\x18\x01 \x03(\tR\x0eallowedOrigins\x12'\n" +
-	"\x0fallowed_headers\x18\x02 \x03(\tR\x0eallowedHeaders\x12)\n" +
+	"CorsConfig\x121\n" +
+	"\x0fallowed_origins\x18\x01 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x0eallowedOrigins\x12-\n" +
+	"\x0fallowed_headers\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x0eallowedHeaders\x12)\n" +
 	"\aenabled\x18\x03 \x01(\bB\n" +
 	"\x92\xb2\x19\x06enableH\x00R\aenabled\x88\x01\x01B\n" +
 	"\n" +

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: conclave/v1/database.proto
 
-// The database engine: accounts that live as long as their lease, and rotated passwords of accounts that stay. Paths, fields and defaults are those of
-// Vault's engine; what it lacks is our own. Numbers of seconds may be given like "1h".
+// The database secrets engine: dynamic credentials, and password rotation for existing accounts. Paths, fields and
+// defaults match Vault's. Durations accept seconds or strings such as "1h".
 
 package conclavev1
 
@@ -24,48 +24,60 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// DatabaseConfig is a connection, at config/NAME. It names the account that looks after the others.
+// DatabaseConfig is a database connection, at config/NAME. Its account manages the other accounts.
 type DatabaseConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The kind of database: "postgresql", "mysql" or "redis", or the name of Vault's plugin for it, such as "postgresql-database-plugin".
+	// The database type: "postgresql", "mysql" or "redis", or the name of Vault's plugin, such as
+	// "postgresql-database-plugin".
 	PluginName string `protobuf:"bytes,1,opt,name=plugin_name,json=pluginName,proto3" json:"plugin_name,omitempty"`
-	// Where the server is. {{username}} and {{password}} stand for the credential of the connection.
+	// The connection string. {{username}} and {{password}} are replaced with the credentials of the connection.
 	ConnectionUrl string `protobuf:"bytes,2,opt,name=connection_url,json=connectionUrl,proto3" json:"connection_url,omitempty"`
-	Username      string `protobuf:"bytes,3,opt,name=username,proto3" json:"username,omitempty"`
-	// Written, and never read.
+	// The account that manages the other accounts.
+	Username string `protobuf:"bytes,3,opt,name=username,proto3" json:"username,omitempty"`
+	// The password of that account.
 	Password string `protobuf:"bytes,4,opt,name=password,proto3" json:"password,omitempty"`
-	// The roles that may use the connection. "*" stands for any text, and no role may without a name here.
+	// The roles that can use the connection. "*" is a wildcard. Empty allows none.
 	AllowedRoles []string `protobuf:"bytes,5,rep,name=allowed_roles,json=allowedRoles,proto3" json:"allowed_roles,omitempty"`
-	// Whether a write first tries to log in. It does so unless this is false.
+	// Whether the write tests the connection first.
 	VerifyConnection *bool `protobuf:"varint,6,opt,name=verify_connection,json=verifyConnection,proto3,oneof" json:"verify_connection,omitempty"`
-	// How the connection's own password is changed. Empty means the usual way of the database.
+	// The statements that change the connection's own password. Empty uses the default statements.
 	RootRotationStatements []string `protobuf:"bytes,7,rep,name=root_rotation_statements,json=rootRotationStatements,proto3" json:"root_rotation_statements,omitempty"`
-	// The policy below sys/policies/password by which passwords are made.
+	// The password policy, at sys/policies/password/NAME, for generated passwords.
 	PasswordPolicy string `protobuf:"bytes,8,opt,name=password_policy,json=passwordPolicy,proto3" json:"password_policy,omitempty"`
-	// How accounts are called, such as "{{.RoleName}}-{{random 20}}".
+	// The template for generated usernames, such as "{{.RoleName}}-{{random 20}}".
 	UsernameTemplate string `protobuf:"bytes,9,opt,name=username_template,json=usernameTemplate,proto3" json:"username_template,omitempty"`
-	// 0 means 4 open connections, as many idle ones, and that they last for ever.
-	MaxOpenConnections    int32  `protobuf:"varint,10,opt,name=max_open_connections,json=maxOpenConnections,proto3" json:"max_open_connections,omitempty"`
-	MaxIdleConnections    int32  `protobuf:"varint,11,opt,name=max_idle_connections,json=maxIdleConnections,proto3" json:"max_idle_connections,omitempty"`
+	// The maximum number of open connections.
+	MaxOpenConnections int32 `protobuf:"varint,10,opt,name=max_open_connections,json=maxOpenConnections,proto3" json:"max_open_connections,omitempty"`
+	// The maximum number of idle connections. 0 uses max_open_connections.
+	MaxIdleConnections int32 `protobuf:"varint,11,opt,name=max_idle_connections,json=maxIdleConnections,proto3" json:"max_idle_connections,omitempty"`
+	// The maximum time for which a connection is reused. 0 is unlimited.
 	MaxConnectionLifetime uint64 `protobuf:"varint,12,opt,name=max_connection_lifetime,json=maxConnectionLifetime,proto3" json:"max_connection_lifetime,omitempty"`
-	// How passwords are sent to PostgreSQL: "scram-sha-256" (the default) sends a verifier, and "password" sends the password itself.
+	// How passwords are sent to PostgreSQL: as a SCRAM verifier, or as the password itself.
 	PasswordAuthentication string `protobuf:"bytes,13,opt,name=password_authentication,json=passwordAuthentication,proto3" json:"password_authentication,omitempty"`
-	// Stored for Vault's clients, and without effect: drivers are built in, and values are always escaped.
-	PluginVersion   string `protobuf:"bytes,14,opt,name=plugin_version,json=pluginVersion,proto3" json:"plugin_version,omitempty"`
-	DisableEscaping bool   `protobuf:"varint,15,opt,name=disable_escaping,json=disableEscaping,proto3" json:"disable_escaping,omitempty"`
-	// The authorities that vouch for the server, and the client's certificate with its key, in PEM.
-	TlsCa          string `protobuf:"bytes,20,opt,name=tls_ca,json=tlsCa,proto3" json:"tls_ca,omitempty"`
+	// Stored for compatibility with Vault. It has no effect, because drivers are built in.
+	PluginVersion string `protobuf:"bytes,14,opt,name=plugin_version,json=pluginVersion,proto3" json:"plugin_version,omitempty"`
+	// Stored for compatibility with Vault. It has no effect, because values are always escaped.
+	DisableEscaping bool `protobuf:"varint,15,opt,name=disable_escaping,json=disableEscaping,proto3" json:"disable_escaping,omitempty"`
+	// The CA certificates that verify the server, in PEM format.
+	TlsCa string `protobuf:"bytes,20,opt,name=tls_ca,json=tlsCa,proto3" json:"tls_ca,omitempty"`
+	// The client certificate, in PEM format.
 	TlsCertificate string `protobuf:"bytes,21,opt,name=tls_certificate,json=tlsCertificate,proto3" json:"tls_certificate,omitempty"`
-	PrivateKey     string `protobuf:"bytes,22,opt,name=private_key,json=privateKey,proto3" json:"private_key,omitempty"`
-	// The certificate and the key in one text, as for MySQL in Vault.
+	// The private key of the client certificate, in PEM format.
+	PrivateKey string `protobuf:"bytes,22,opt,name=private_key,json=privateKey,proto3" json:"private_key,omitempty"`
+	// The client certificate and its private key in one PEM string, as Vault accepts for MySQL.
 	TlsCertificateKey string `protobuf:"bytes,23,opt,name=tls_certificate_key,json=tlsCertificateKey,proto3" json:"tls_certificate_key,omitempty"`
-	TlsServerName     string `protobuf:"bytes,24,opt,name=tls_server_name,json=tlsServerName,proto3" json:"tls_server_name,omitempty"`
-	TlsSkipVerify     bool   `protobuf:"varint,25,opt,name=tls_skip_verify,json=tlsSkipVerify,proto3" json:"tls_skip_verify,omitempty"`
-	// For Redis, in place of connection_url.
+	// The name to verify in the server's certificate.
+	TlsServerName string `protobuf:"bytes,24,opt,name=tls_server_name,json=tlsServerName,proto3" json:"tls_server_name,omitempty"`
+	// Disables verification of the server's certificate.
+	TlsSkipVerify bool `protobuf:"varint,25,opt,name=tls_skip_verify,json=tlsSkipVerify,proto3" json:"tls_skip_verify,omitempty"`
+	// The host of a Redis server, instead of connection_url.
 	Host string `protobuf:"bytes,30,opt,name=host,proto3" json:"host,omitempty"`
+	// The port of a Redis server.
 	Port uint32 `protobuf:"varint,31,opt,name=port,proto3" json:"port,omitempty"`
-	Tls  bool   `protobuf:"varint,32,opt,name=tls,proto3" json:"tls,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// Connects to a Redis server with TLS.
+	Tls bool `protobuf:"varint,32,opt,name=tls,proto3" json:"tls,omitempty"`
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -276,30 +288,37 @@ func (x *DatabaseConfig) GetGiven() []string {
 	return nil
 }
 
-// DatabaseRole says what accounts are like that creds/NAME gives, at roles/NAME.
+// DatabaseRole defines the dynamic credentials that creds/NAME generates, at roles/NAME.
 type DatabaseRole struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The connection.
+	// The name of the connection.
 	DbName string `protobuf:"bytes,1,opt,name=db_name,json=dbName,proto3" json:"db_name,omitempty"`
-	// 0 means that of the mount.
+	// The default lease TTL. 0 uses the default of the mount.
 	DefaultTtl uint64 `protobuf:"varint,2,opt,name=default_ttl,json=defaultTtl,proto3" json:"default_ttl,omitempty"`
-	MaxTtl     uint64 `protobuf:"varint,3,opt,name=max_ttl,json=maxTtl,proto3" json:"max_ttl,omitempty"`
-	// Statements in the language of the database, in which {{name}}, {{password}} and {{expiration}} stand for the account. Empty means the usual ones.
-	CreationStatements   []string `protobuf:"bytes,4,rep,name=creation_statements,json=creationStatements,proto3" json:"creation_statements,omitempty"`
+	// The maximum lease TTL. 0 uses the maximum of the mount.
+	MaxTtl uint64 `protobuf:"varint,3,opt,name=max_ttl,json=maxTtl,proto3" json:"max_ttl,omitempty"`
+	// The statements that create an account, with the placeholders {{name}}, {{password}} and {{expiration}}.
+	CreationStatements []string `protobuf:"bytes,4,rep,name=creation_statements,json=creationStatements,proto3" json:"creation_statements,omitempty"`
+	// The statements that remove an account. Empty uses the default statements.
 	RevocationStatements []string `protobuf:"bytes,5,rep,name=revocation_statements,json=revocationStatements,proto3" json:"revocation_statements,omitempty"`
-	RollbackStatements   []string `protobuf:"bytes,6,rep,name=rollback_statements,json=rollbackStatements,proto3" json:"rollback_statements,omitempty"`
-	RenewStatements      []string `protobuf:"bytes,7,rep,name=renew_statements,json=renewStatements,proto3" json:"renew_statements,omitempty"`
-	// "password" or "client_certificate".
+	// The statements that undo a failed creation. Empty uses the default statements.
+	RollbackStatements []string `protobuf:"bytes,6,rep,name=rollback_statements,json=rollbackStatements,proto3" json:"rollback_statements,omitempty"`
+	// The statements that extend an account. Empty uses the default statements.
+	RenewStatements []string `protobuf:"bytes,7,rep,name=renew_statements,json=renewStatements,proto3" json:"renew_statements,omitempty"`
+	// The type of credentials to generate.
 	CredentialType string `protobuf:"bytes,8,opt,name=credential_type,json=credentialType,proto3" json:"credential_type,omitempty"`
-	// For passwords: password_policy. For certificates: common_name_template, ca_cert, ca_private_key, key_type and key_bits.
+	// For passwords, password_policy. For certificates, common_name_template, ca_cert, ca_private_key, key_type and
+	// key_bits.
 	CredentialConfig map[string]string `protobuf:"bytes,9,rep,name=credential_config,json=credentialConfig,proto3" json:"credential_config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Whether credentials also have host, port, database and database_url.
+	// Adds host, port, database and database_url to generated credentials.
 	ConnectionDetails bool `protobuf:"varint,10,opt,name=connection_details,json=connectionDetails,proto3" json:"connection_details,omitempty"`
 	// The PostgreSQL role that receives the objects of a revoked account. Without it, an account that owns objects stays locked.
-	ReassignOwnedTo string   `protobuf:"bytes,11,opt,name=reassign_owned_to,json=reassignOwnedTo,proto3" json:"reassign_owned_to,omitempty"`
-	Given           []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	ReassignOwnedTo string `protobuf:"bytes,11,opt,name=reassign_owned_to,json=reassignOwnedTo,proto3" json:"reassign_owned_to,omitempty"`
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
+	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DatabaseRole) Reset() {
@@ -416,19 +435,26 @@ func (x *DatabaseRole) GetGiven() []string {
 	return nil
 }
 
-// DatabaseCredentials are an account that ends with the lease of the answer.
+// DatabaseCredentials are dynamic credentials, which are revoked when their lease expires.
 type DatabaseCredentials struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Username string                 `protobuf:"bytes,1,opt,name=username,proto3" json:"username,omitempty"`
-	Password string                 `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
-	// In PEM, for accounts of the type client_certificate.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the account.
+	Username string `protobuf:"bytes,1,opt,name=username,proto3" json:"username,omitempty"`
+	// The password of the account.
+	Password string `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
+	// The client certificate, in PEM format, for the credential type client_certificate.
 	ClientCertificate string `protobuf:"bytes,3,opt,name=client_certificate,json=clientCertificate,proto3" json:"client_certificate,omitempty"`
-	PrivateKey        string `protobuf:"bytes,4,opt,name=private_key,json=privateKey,proto3" json:"private_key,omitempty"`
-	PrivateKeyType    string `protobuf:"bytes,5,opt,name=private_key_type,json=privateKeyType,proto3" json:"private_key_type,omitempty"`
-	// Set for roles with connection_details. The URL contains the username and password of this account.
-	Host          string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
-	Port          uint32 `protobuf:"varint,7,opt,name=port,proto3" json:"port,omitempty"`
-	Database      string `protobuf:"bytes,8,opt,name=database,proto3" json:"database,omitempty"`
+	// The private key of the client certificate, in PEM format.
+	PrivateKey string `protobuf:"bytes,4,opt,name=private_key,json=privateKey,proto3" json:"private_key,omitempty"`
+	// The type of the private key.
+	PrivateKeyType string `protobuf:"bytes,5,opt,name=private_key_type,json=privateKeyType,proto3" json:"private_key_type,omitempty"`
+	// The database host, for roles with connection_details.
+	Host string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
+	// The database port, for roles with connection_details.
+	Port uint32 `protobuf:"varint,7,opt,name=port,proto3" json:"port,omitempty"`
+	// The database name, for roles with connection_details.
+	Database string `protobuf:"bytes,8,opt,name=database,proto3" json:"database,omitempty"`
+	// A connection URL that contains the username and password, for roles with connection_details.
 	DatabaseUrl   string `protobuf:"bytes,9,opt,name=database_url,json=databaseUrl,proto3" json:"database_url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -527,33 +553,41 @@ func (x *DatabaseCredentials) GetDatabaseUrl() string {
 	return ""
 }
 
-// DatabaseStaticRole is an account that stays and whose password is rotated, at static-roles/NAME.
+// DatabaseStaticRole is an existing account whose password is rotated, at static-roles/NAME.
 type DatabaseStaticRole struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	DbName   string                 `protobuf:"bytes,1,opt,name=db_name,json=dbName,proto3" json:"db_name,omitempty"`
-	Username string                 `protobuf:"bytes,2,opt,name=username,proto3" json:"username,omitempty"`
-	// A second account with the same rights. Each rotation changes the password of the one that is not in use, so that the credential last read works
-	// until the next rotation.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the connection.
+	DbName string `protobuf:"bytes,1,opt,name=db_name,json=dbName,proto3" json:"db_name,omitempty"`
+	// The name of the existing account.
+	Username string `protobuf:"bytes,2,opt,name=username,proto3" json:"username,omitempty"`
+	// A second account with the same privileges. Each rotation changes the account that is not in use, so the credentials
+	// last read stay valid until the next rotation.
 	AlternateUsername string `protobuf:"bytes,3,opt,name=alternate_username,json=alternateUsername,proto3" json:"alternate_username,omitempty"`
-	// Seconds between two rotations; or a schedule such as "0 3 * * SAT", in UTC or with "CRON_TZ=Europe/Berlin " before it.
-	RotationPeriod   uint64 `protobuf:"varint,4,opt,name=rotation_period,json=rotationPeriod,proto3" json:"rotation_period,omitempty"`
+	// The time between rotations. Specify either rotation_period or rotation_schedule.
+	RotationPeriod uint64 `protobuf:"varint,4,opt,name=rotation_period,json=rotationPeriod,proto3" json:"rotation_period,omitempty"`
+	// A cron schedule such as "0 3 * * SAT". It is in UTC unless it has a prefix such as "CRON_TZ=Europe/Berlin ".
 	RotationSchedule string `protobuf:"bytes,5,opt,name=rotation_schedule,json=rotationSchedule,proto3" json:"rotation_schedule,omitempty"`
-	// For how many seconds after the time of the schedule a rotation may begin; 0 means until the next one.
-	RotationWindow     uint64   `protobuf:"varint,6,opt,name=rotation_window,json=rotationWindow,proto3" json:"rotation_window,omitempty"`
+	// How long after the scheduled time a rotation can start. 0 allows it until the next scheduled time.
+	RotationWindow uint64 `protobuf:"varint,6,opt,name=rotation_window,json=rotationWindow,proto3" json:"rotation_window,omitempty"`
+	// The statements that change the password. Empty uses the default statements.
 	RotationStatements []string `protobuf:"bytes,7,rep,name=rotation_statements,json=rotationStatements,proto3" json:"rotation_statements,omitempty"`
-	CredentialType     string   `protobuf:"bytes,8,opt,name=credential_type,json=credentialType,proto3" json:"credential_type,omitempty"`
-	// password_policy.
+	// The type of credentials. Only "password" is supported.
+	CredentialType string `protobuf:"bytes,8,opt,name=credential_type,json=credentialType,proto3" json:"credential_type,omitempty"`
+	// The settings for generated passwords: password_policy.
 	CredentialConfig map[string]string `protobuf:"bytes,9,rep,name=credential_config,json=credentialConfig,proto3" json:"credential_config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The present password, if it is known. Written, and never read.
+	// The current password, if it is known.
 	Password string `protobuf:"bytes,10,opt,name=password,proto3" json:"password,omitempty"`
-	// Leave the password as it is until the first rotation is due.
+	// Keeps the current password until the first rotation is due.
 	SkipImportRotation bool `protobuf:"varint,11,opt,name=skip_import_rotation,json=skipImportRotation,proto3" json:"skip_import_rotation,omitempty"`
-	// Read only. Times are as in RFC 3339.
-	LastVaultRotation string   `protobuf:"bytes,20,opt,name=last_vault_rotation,json=lastVaultRotation,proto3" json:"last_vault_rotation,omitempty"`
-	NextVaultRotation string   `protobuf:"bytes,21,opt,name=next_vault_rotation,json=nextVaultRotation,proto3" json:"next_vault_rotation,omitempty"`
-	Given             []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The time of the last rotation, in RFC 3339 format.
+	LastVaultRotation string `protobuf:"bytes,20,opt,name=last_vault_rotation,json=lastVaultRotation,proto3" json:"last_vault_rotation,omitempty"`
+	// The time of the next rotation, in RFC 3339 format.
+	NextVaultRotation string `protobuf:"bytes,21,opt,name=next_vault_rotation,json=nextVaultRotation,proto3" json:"next_vault_rotation,omitempty"`
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
+	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DatabaseStaticRole) Reset() {
@@ -684,19 +718,27 @@ func (x *DatabaseStaticRole) GetGiven() []string {
 	return nil
 }
 
-// DatabaseStaticCredentials answer static-creds/NAME.
+// DatabaseStaticCredentials is the response of static-creds/NAME.
 type DatabaseStaticCredentials struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Username string                 `protobuf:"bytes,1,opt,name=username,proto3" json:"username,omitempty"`
-	Password string                 `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
-	// Seconds until the next rotation.
-	Ttl               uint64 `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	RotationPeriod    uint64 `protobuf:"varint,4,opt,name=rotation_period,json=rotationPeriod,proto3" json:"rotation_period,omitempty"`
-	RotationSchedule  string `protobuf:"bytes,5,opt,name=rotation_schedule,json=rotationSchedule,proto3" json:"rotation_schedule,omitempty"`
-	RotationWindow    uint64 `protobuf:"varint,6,opt,name=rotation_window,json=rotationWindow,proto3" json:"rotation_window,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the account.
+	Username string `protobuf:"bytes,1,opt,name=username,proto3" json:"username,omitempty"`
+	// The current password.
+	Password string `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
+	// The time until the next rotation.
+	Ttl uint64 `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// The time between rotations.
+	RotationPeriod uint64 `protobuf:"varint,4,opt,name=rotation_period,json=rotationPeriod,proto3" json:"rotation_period,omitempty"`
+	// The cron schedule of rotations.
+	RotationSchedule string `protobuf:"bytes,5,opt,name=rotation_schedule,json=rotationSchedule,proto3" json:"rotation_schedule,omitempty"`
+	// How long after the scheduled time a rotation can start.
+	RotationWindow uint64 `protobuf:"varint,6,opt,name=rotation_window,json=rotationWindow,proto3" json:"rotation_window,omitempty"`
+	// The time of the last rotation, in RFC 3339 format.
 	LastVaultRotation string `protobuf:"bytes,7,opt,name=last_vault_rotation,json=lastVaultRotation,proto3" json:"last_vault_rotation,omitempty"`
+	// The time of the next rotation, in RFC 3339 format.
 	NextVaultRotation string `protobuf:"bytes,8,opt,name=next_vault_rotation,json=nextVaultRotation,proto3" json:"next_vault_rotation,omitempty"`
-	// Set while a rotation is under way: the database takes one of the two passwords, and this one for sure once the rotation has ended.
+	// The new credentials while a rotation is in progress. The database accepts one of the two passwords, and this one
+	// after the rotation.
 	Pending       *DatabasePendingCredentials `protobuf:"bytes,9,opt,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -796,9 +838,11 @@ func (x *DatabaseStaticCredentials) GetPending() *DatabasePendingCredentials {
 }
 
 type DatabasePendingCredentials struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Username      string                 `protobuf:"bytes,1,opt,name=username,proto3" json:"username,omitempty"`
-	Password      string                 `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the account.
+	Username string `protobuf:"bytes,1,opt,name=username,proto3" json:"username,omitempty"`
+	// The new password.
+	Password      string `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -847,10 +891,12 @@ func (x *DatabasePendingCredentials) GetPassword() string {
 	return ""
 }
 
-// DatabaseRotateRootRequest has the password of a connection changed to one that nobody else knows, at rotate-root/NAME.
+// DatabaseRotateRootRequest changes the password of a connection to one that only the cluster knows, at
+// rotate-root/NAME.
 type DatabaseRotateRootRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Go on although no archive of the cluster would have the new password: a restore could lock the cluster out of the database.
+	// Rotates even if no snapshot would contain the new password. A restore could then lock the cluster out of the
+	// database.
 	WithoutBackup bool `protobuf:"varint,1,opt,name=without_backup,json=withoutBackup,proto3" json:"without_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -893,17 +939,18 @@ func (x *DatabaseRotateRootRequest) GetWithoutBackup() bool {
 	return false
 }
 
-// DatabaseHealth answers health/NAME.
+// DatabaseHealth is the response of health/NAME.
 type DatabaseHealth struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Healthy bool                   `protobuf:"varint,1,opt,name=healthy,proto3" json:"healthy,omitempty"`
-	// Why not.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the connection works.
+	Healthy bool `protobuf:"varint,1,opt,name=healthy,proto3" json:"healthy,omitempty"`
+	// Why the connection does not work.
 	Error string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	// How long the server took to answer.
+	// The response time of the server, in milliseconds.
 	LatencyMs float64 `protobuf:"fixed64,3,opt,name=latency_ms,json=latencyMs,proto3" json:"latency_ms,omitempty"`
-	// Accounts that the cluster has given out and will take back.
+	// The number of leased accounts.
 	Accounts uint64 `protobuf:"varint,4,opt,name=accounts,proto3" json:"accounts,omitempty"`
-	// Accounts of the server that look like those of the cluster, and that no lease covers: a restore has forgotten them, say.
+	// Accounts that look like generated ones but have no lease, for example after a restore.
 	UnknownAccounts []string `protobuf:"bytes,5,rep,name=unknown_accounts,json=unknownAccounts,proto3" json:"unknown_accounts,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1050,107 +1097,107 @@ var File_conclave_v1_database_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_database_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/database.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xe0\b\n" +
-	"\x0eDatabaseConfig\x12\x1f\n" +
-	"\vplugin_name\x18\x01 \x01(\tR\n" +
+	"\x1aconclave/v1/database.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xf6\t\n" +
+	"\x0eDatabaseConfig\x12)\n" +
+	"\vplugin_name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\n" +
 	"pluginName\x12+\n" +
-	"\x0econnection_url\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\rconnectionUrl\x12\x1a\n" +
-	"\busername\x18\x03 \x01(\tR\busername\x12 \n" +
-	"\bpassword\x18\x04 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12#\n" +
-	"\rallowed_roles\x18\x05 \x03(\tR\fallowedRoles\x120\n" +
-	"\x11verify_connection\x18\x06 \x01(\bH\x00R\x10verifyConnection\x88\x01\x01\x12d\n" +
-	"\x18root_rotation_statements\x18\a \x03(\tB*\x92\xb2\x19\"root_credentials_rotate_statements\xa0\xb2\x19\x01R\x16rootRotationStatements\x12'\n" +
-	"\x0fpassword_policy\x18\b \x01(\tR\x0epasswordPolicy\x12+\n" +
-	"\x11username_template\x18\t \x01(\tR\x10usernameTemplate\x120\n" +
+	"\x0econnection_url\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\rconnectionUrl\x12 \n" +
+	"\busername\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\busername\x12$\n" +
+	"\bpassword\x18\x04 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\bpassword\x12)\n" +
+	"\rallowed_roles\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\fallowedRoles\x12:\n" +
+	"\x11verify_connection\x18\x06 \x01(\bB\b\xba\xb2\x19\x04trueH\x00R\x10verifyConnection\x88\x01\x01\x12h\n" +
+	"\x18root_rotation_statements\x18\a \x03(\tB.\x92\xb2\x19\"root_credentials_rotate_statements\xa0\xb2\x19\x01\xa8\xb2\x19\x01R\x16rootRotationStatements\x12-\n" +
+	"\x0fpassword_policy\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\x0epasswordPolicy\x121\n" +
+	"\x11username_template\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\x10usernameTemplate\x127\n" +
 	"\x14max_open_connections\x18\n" +
-	" \x01(\x05R\x12maxOpenConnections\x120\n" +
+	" \x01(\x05B\x05\xba\xb2\x19\x014R\x12maxOpenConnections\x120\n" +
 	"\x14max_idle_connections\x18\v \x01(\x05R\x12maxIdleConnections\x126\n" +
-	"\x17max_connection_lifetime\x18\f \x01(\x04R\x15maxConnectionLifetime\x127\n" +
-	"\x17password_authentication\x18\r \x01(\tR\x16passwordAuthentication\x12%\n" +
-	"\x0eplugin_version\x18\x0e \x01(\tR\rpluginVersion\x12)\n" +
-	"\x10disable_escaping\x18\x0f \x01(\bR\x0fdisableEscaping\x12\"\n" +
-	"\x06tls_ca\x18\x14 \x01(\tB\v\x92\xb2\x19\aca_certR\x05tlsCa\x12'\n" +
-	"\x0ftls_certificate\x18\x15 \x01(\tR\x0etlsCertificate\x12%\n" +
-	"\vprivate_key\x18\x16 \x01(\tB\x04\x88\xb2\x19\x01R\n" +
-	"privateKey\x124\n" +
-	"\x13tls_certificate_key\x18\x17 \x01(\tB\x04\x88\xb2\x19\x01R\x11tlsCertificateKey\x12&\n" +
-	"\x0ftls_server_name\x18\x18 \x01(\tR\rtlsServerName\x128\n" +
-	"\x0ftls_skip_verify\x18\x19 \x01(\bB\x10\x92\xb2\x19\finsecure_tlsR\rtlsSkipVerify\x12\x12\n" +
-	"\x04host\x18\x1e \x01(\tR\x04host\x12\x12\n" +
+	"\x17max_connection_lifetime\x18\f \x01(\x04R\x15maxConnectionLifetime\x12h\n" +
+	"\x17password_authentication\x18\r \x01(\tB/\xa8\xb2\x19\x01\xba\xb2\x19\rscram-sha-256²\x19\x16scram-sha-256 passwordR\x16passwordAuthentication\x12+\n" +
+	"\x0eplugin_version\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\rpluginVersion\x12)\n" +
+	"\x10disable_escaping\x18\x0f \x01(\bR\x0fdisableEscaping\x12&\n" +
+	"\x06tls_ca\x18\x14 \x01(\tB\x0f\x92\xb2\x19\aca_cert\xa8\xb2\x19\x01R\x05tlsCa\x12-\n" +
+	"\x0ftls_certificate\x18\x15 \x01(\tB\x04\xa8\xb2\x19\x01R\x0etlsCertificate\x12)\n" +
+	"\vprivate_key\x18\x16 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\n" +
+	"privateKey\x128\n" +
+	"\x13tls_certificate_key\x18\x17 \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\x11tlsCertificateKey\x12,\n" +
+	"\x0ftls_server_name\x18\x18 \x01(\tB\x04\xa8\xb2\x19\x01R\rtlsServerName\x128\n" +
+	"\x0ftls_skip_verify\x18\x19 \x01(\bB\x10\x92\xb2\x19\finsecure_tlsR\rtlsSkipVerify\x12\x18\n" +
+	"\x04host\x18\x1e \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x12\n" +
 	"\x04port\x18\x1f \x01(\rR\x04port\x12\x10\n" +
-	"\x03tls\x18  \x01(\bR\x03tls\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given:\x16\x9a\xb2\x19\x12connection_detailsB\x14\n" +
-	"\x12_verify_connection\"\xfe\x04\n" +
-	"\fDatabaseRole\x12\x17\n" +
-	"\adb_name\x18\x01 \x01(\tR\x06dbName\x12\x1f\n" +
+	"\x03tls\x18  \x01(\bR\x03tls\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x16\x9a\xb2\x19\x12connection_detailsB\x14\n" +
+	"\x12_verify_connection\"\xd5\x05\n" +
+	"\fDatabaseRole\x12!\n" +
+	"\adb_name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06dbName\x12\x1f\n" +
 	"\vdefault_ttl\x18\x02 \x01(\x04R\n" +
 	"defaultTtl\x12\x17\n" +
-	"\amax_ttl\x18\x03 \x01(\x04R\x06maxTtl\x125\n" +
-	"\x13creation_statements\x18\x04 \x03(\tB\x04\xa0\xb2\x19\x01R\x12creationStatements\x129\n" +
-	"\x15revocation_statements\x18\x05 \x03(\tB\x04\xa0\xb2\x19\x01R\x14revocationStatements\x125\n" +
-	"\x13rollback_statements\x18\x06 \x03(\tB\x04\xa0\xb2\x19\x01R\x12rollbackStatements\x12/\n" +
-	"\x10renew_statements\x18\a \x03(\tB\x04\xa0\xb2\x19\x01R\x0frenewStatements\x12'\n" +
-	"\x0fcredential_type\x18\b \x01(\tR\x0ecredentialType\x12b\n" +
+	"\amax_ttl\x18\x03 \x01(\x04R\x06maxTtl\x129\n" +
+	"\x13creation_statements\x18\x04 \x03(\tB\b\xa0\xb2\x19\x01\xa8\xb2\x19\x01R\x12creationStatements\x12=\n" +
+	"\x15revocation_statements\x18\x05 \x03(\tB\b\xa0\xb2\x19\x01\xa8\xb2\x19\x01R\x14revocationStatements\x129\n" +
+	"\x13rollback_statements\x18\x06 \x03(\tB\b\xa0\xb2\x19\x01\xa8\xb2\x19\x01R\x12rollbackStatements\x123\n" +
+	"\x10renew_statements\x18\a \x03(\tB\b\xa0\xb2\x19\x01\xa8\xb2\x19\x01R\x0frenewStatements\x12X\n" +
+	"\x0fcredential_type\x18\b \x01(\tB/\xa8\xb2\x19\x01\xba\xb2\x19\bpassword²\x19\x1bpassword client_certificateR\x0ecredentialType\x12b\n" +
 	"\x11credential_config\x18\t \x03(\v2/.conclave.v1.DatabaseRole.CredentialConfigEntryB\x04\x88\xb2\x19\x01R\x10credentialConfig\x12-\n" +
 	"\x12connection_details\x18\n" +
-	" \x01(\bR\x11connectionDetails\x12*\n" +
-	"\x11reassign_owned_to\x18\v \x01(\tR\x0freassignOwnedTo\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\x1aC\n" +
+	" \x01(\bR\x11connectionDetails\x120\n" +
+	"\x11reassign_owned_to\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x0freassignOwnedTo\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\x1aC\n" +
 	"\x15CredentialConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc0\x02\n" +
-	"\x13DatabaseCredentials\x12\x1a\n" +
-	"\busername\x18\x01 \x01(\tR\busername\x12 \n" +
-	"\bpassword\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12-\n" +
-	"\x12client_certificate\x18\x03 \x01(\tR\x11clientCertificate\x12%\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x02\n" +
+	"\x13DatabaseCredentials\x12 \n" +
+	"\busername\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\busername\x12 \n" +
+	"\bpassword\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x123\n" +
+	"\x12client_certificate\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x11clientCertificate\x12%\n" +
 	"\vprivate_key\x18\x04 \x01(\tB\x04\x88\xb2\x19\x01R\n" +
-	"privateKey\x12(\n" +
-	"\x10private_key_type\x18\x05 \x01(\tR\x0eprivateKeyType\x12\x12\n" +
-	"\x04host\x18\x06 \x01(\tR\x04host\x12\x12\n" +
-	"\x04port\x18\a \x01(\rR\x04port\x12\x1a\n" +
-	"\bdatabase\x18\b \x01(\tR\bdatabase\x12'\n" +
-	"\fdatabase_url\x18\t \x01(\tB\x04\x88\xb2\x19\x01R\vdatabaseUrl\"\xd0\x05\n" +
-	"\x12DatabaseStaticRole\x12\x17\n" +
-	"\adb_name\x18\x01 \x01(\tR\x06dbName\x12\x1a\n" +
-	"\busername\x18\x02 \x01(\tR\busername\x12-\n" +
-	"\x12alternate_username\x18\x03 \x01(\tR\x11alternateUsername\x12'\n" +
-	"\x0frotation_period\x18\x04 \x01(\x04R\x0erotationPeriod\x12+\n" +
-	"\x11rotation_schedule\x18\x05 \x01(\tR\x10rotationSchedule\x12'\n" +
-	"\x0frotation_window\x18\x06 \x01(\x04R\x0erotationWindow\x125\n" +
-	"\x13rotation_statements\x18\a \x03(\tB\x04\xa0\xb2\x19\x01R\x12rotationStatements\x12'\n" +
-	"\x0fcredential_type\x18\b \x01(\tR\x0ecredentialType\x12h\n" +
-	"\x11credential_config\x18\t \x03(\v25.conclave.v1.DatabaseStaticRole.CredentialConfigEntryB\x04\x88\xb2\x19\x01R\x10credentialConfig\x12 \n" +
+	"privateKey\x12.\n" +
+	"\x10private_key_type\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x0eprivateKeyType\x12\x18\n" +
+	"\x04host\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x12\n" +
+	"\x04port\x18\a \x01(\rR\x04port\x12 \n" +
+	"\bdatabase\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\bdatabase\x12'\n" +
+	"\fdatabase_url\x18\t \x01(\tB\x04\x88\xb2\x19\x01R\vdatabaseUrl\"\xa4\x06\n" +
+	"\x12DatabaseStaticRole\x12!\n" +
+	"\adb_name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06dbName\x12$\n" +
+	"\busername\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\busername\x123\n" +
+	"\x12alternate_username\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x11alternateUsername\x12'\n" +
+	"\x0frotation_period\x18\x04 \x01(\x04R\x0erotationPeriod\x121\n" +
+	"\x11rotation_schedule\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x10rotationSchedule\x12'\n" +
+	"\x0frotation_window\x18\x06 \x01(\x04R\x0erotationWindow\x129\n" +
+	"\x13rotation_statements\x18\a \x03(\tB\b\xa0\xb2\x19\x01\xa8\xb2\x19\x01R\x12rotationStatements\x129\n" +
+	"\x0fcredential_type\x18\b \x01(\tB\x10\xa8\xb2\x19\x01\xba\xb2\x19\bpasswordR\x0ecredentialType\x12h\n" +
+	"\x11credential_config\x18\t \x03(\v25.conclave.v1.DatabaseStaticRole.CredentialConfigEntryB\x04\x88\xb2\x19\x01R\x10credentialConfig\x12$\n" +
 	"\bpassword\x18\n" +
-	" \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x120\n" +
-	"\x14skip_import_rotation\x18\v \x01(\bR\x12skipImportRotation\x12.\n" +
-	"\x13last_vault_rotation\x18\x14 \x01(\tR\x11lastVaultRotation\x12.\n" +
-	"\x13next_vault_rotation\x18\x15 \x01(\tR\x11nextVaultRotation\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\x1aC\n" +
+	" \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\bpassword\x120\n" +
+	"\x14skip_import_rotation\x18\v \x01(\bR\x12skipImportRotation\x128\n" +
+	"\x13last_vault_rotation\x18\x14 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x11lastVaultRotation\x128\n" +
+	"\x13next_vault_rotation\x18\x15 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x11nextVaultRotation\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\x1aC\n" +
 	"\x15CredentialConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8d\x03\n" +
-	"\x19DatabaseStaticCredentials\x12\x1a\n" +
-	"\busername\x18\x01 \x01(\tR\busername\x12 \n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xad\x03\n" +
+	"\x19DatabaseStaticCredentials\x12 \n" +
+	"\busername\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\busername\x12 \n" +
 	"\bpassword\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12\x10\n" +
 	"\x03ttl\x18\x03 \x01(\x04R\x03ttl\x12'\n" +
-	"\x0frotation_period\x18\x04 \x01(\x04R\x0erotationPeriod\x12+\n" +
-	"\x11rotation_schedule\x18\x05 \x01(\tR\x10rotationSchedule\x12'\n" +
-	"\x0frotation_window\x18\x06 \x01(\x04R\x0erotationWindow\x12.\n" +
-	"\x13last_vault_rotation\x18\a \x01(\tR\x11lastVaultRotation\x12.\n" +
-	"\x13next_vault_rotation\x18\b \x01(\tR\x11nextVaultRotation\x12A\n" +
-	"\apending\x18\t \x01(\v2'.conclave.v1.DatabasePendingCredentialsR\apending\"Z\n" +
-	"\x1aDatabasePendingCredentials\x12\x1a\n" +
-	"\busername\x18\x01 \x01(\tR\busername\x12 \n" +
+	"\x0frotation_period\x18\x04 \x01(\x04R\x0erotationPeriod\x121\n" +
+	"\x11rotation_schedule\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x10rotationSchedule\x12'\n" +
+	"\x0frotation_window\x18\x06 \x01(\x04R\x0erotationWindow\x128\n" +
+	"\x13last_vault_rotation\x18\a \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x11lastVaultRotation\x128\n" +
+	"\x13next_vault_rotation\x18\b \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x11nextVaultRotation\x12A\n" +
+	"\apending\x18\t \x01(\v2'.conclave.v1.DatabasePendingCredentialsR\apending\"`\n" +
+	"\x1aDatabasePendingCredentials\x12 \n" +
+	"\busername\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\busername\x12 \n" +
 	"\bpassword\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\"B\n" +
 	"\x19DatabaseRotateRootRequest\x12%\n" +
-	"\x0ewithout_backup\x18\x01 \x01(\bR\rwithoutBackup\"\xa6\x01\n" +
+	"\x0ewithout_backup\x18\x01 \x01(\bR\rwithoutBackup\"\xb2\x01\n" +
 	"\x0eDatabaseHealth\x12\x18\n" +
-	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1d\n" +
+	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12\x1a\n" +
+	"\x05error\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05error\x12\x1d\n" +
 	"\n" +
 	"latency_ms\x18\x03 \x01(\x01R\tlatencyMs\x12\x1a\n" +
-	"\baccounts\x18\x04 \x01(\x04R\baccounts\x12)\n" +
-	"\x10unknown_accounts\x18\x05 \x03(\tR\x0funknownAccounts\"\x11\n" +
+	"\baccounts\x18\x04 \x01(\x04R\baccounts\x12/\n" +
+	"\x10unknown_accounts\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\x0funknownAccounts\"\x11\n" +
 	"\x0fDatabaseRequest\"\x0f\n" +
 	"\rDatabaseEmptyBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 

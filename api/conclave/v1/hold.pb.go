@@ -22,20 +22,28 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// HoldResponse says whether the cluster serves operators alone until one of them confirms, and what waits for that.
+// HoldResponse reports whether the cluster serves only operators until one of them confirms its state.
 type HoldResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Held  bool                   `protobuf:"varint,1,opt,name=held,proto3" json:"held,omitempty"`
-	Why   string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
+	// Whether the cluster is waiting for confirmation.
+	Held bool `protobuf:"varint,1,opt,name=held,proto3" json:"held,omitempty"`
+	// The reason for the hold.
+	Why string `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
+	// The start of the hold.
 	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
-	// What may be out of date, such as a policy that was changed after the archive was made.
+	// What might be out of date, such as a policy that changed after the snapshot.
 	Notes []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
-	// What counts again, or goes on, once somebody has confirmed.
-	Policies       uint64 `protobuf:"varint,5,opt,name=policies,proto3" json:"policies,omitempty"`
-	Entities       uint64 `protobuf:"varint,6,opt,name=entities,proto3" json:"entities,omitempty"`
-	AuthMethods    uint64 `protobuf:"varint,7,opt,name=auth_methods,json=authMethods,proto3" json:"auth_methods,omitempty"`
-	Tokens         uint64 `protobuf:"varint,8,opt,name=tokens,proto3" json:"tokens,omitempty"`
-	Leases         uint64 `protobuf:"varint,9,opt,name=leases,proto3" json:"leases,omitempty"`
+	// The number of policies that take effect on confirmation.
+	Policies uint64 `protobuf:"varint,5,opt,name=policies,proto3" json:"policies,omitempty"`
+	// The number of entities that take effect on confirmation.
+	Entities uint64 `protobuf:"varint,6,opt,name=entities,proto3" json:"entities,omitempty"`
+	// The number of auth methods that take effect on confirmation.
+	AuthMethods uint64 `protobuf:"varint,7,opt,name=auth_methods,json=authMethods,proto3" json:"auth_methods,omitempty"`
+	// The number of tokens that become valid on confirmation.
+	Tokens uint64 `protobuf:"varint,8,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	// The number of leases that resume on confirmation.
+	Leases uint64 `protobuf:"varint,9,opt,name=leases,proto3" json:"leases,omitempty"`
+	// The number of changes to external systems that resume on confirmation.
 	ChangesOutside uint64 `protobuf:"varint,10,opt,name=changes_outside,json=changesOutside,proto3" json:"changes_outside,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -145,12 +153,12 @@ var File_conclave_v1_hold_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_hold_proto_rawDesc = "" +
 	"\n" +
-	"\x16conclave/v1/hold.proto\x12\vconclave.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb0\x02\n" +
+	"\x16conclave/v1/hold.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbc\x02\n" +
 	"\fHoldResponse\x12\x12\n" +
-	"\x04held\x18\x01 \x01(\bR\x04held\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why\x120\n" +
-	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x14\n" +
-	"\x05notes\x18\x04 \x03(\tR\x05notes\x12\x1a\n" +
+	"\x04held\x18\x01 \x01(\bR\x04held\x12\x16\n" +
+	"\x03why\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x03why\x120\n" +
+	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
+	"\x05notes\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x05notes\x12\x1a\n" +
 	"\bpolicies\x18\x05 \x01(\x04R\bpolicies\x12\x1a\n" +
 	"\bentities\x18\x06 \x01(\x04R\bentities\x12!\n" +
 	"\fauth_methods\x18\a \x01(\x04R\vauthMethods\x12\x16\n" +
@@ -190,6 +198,7 @@ func file_conclave_v1_hold_proto_init() {
 	if File_conclave_v1_hold_proto != nil {
 		return
 	}
+	file_conclave_v1_options_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -24,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// IdentityRequest reads or deletes what its path names.
+// IdentityRequest reads or deletes the object that the path identifies.
 type IdentityRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -99,9 +99,9 @@ func (*IdentityEmpty) Descriptor() ([]byte, []int) {
 
 type IdentityListRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Continue after this key: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many keys; 0 means 100000, which is also the maximum.
+	// The maximum number of keys to return, at most 100000.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -152,10 +152,12 @@ func (x *IdentityListRequest) GetLimit() uint32 {
 }
 
 type IdentityList struct {
-	state   protoimpl.MessageState        `protogen:"open.v1"`
-	Keys    []string                      `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The IDs or names.
+	Keys []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The details of each key.
 	KeyInfo map[string]*IdentityList_Info `protobuf:"bytes,2,rep,name=key_info,json=keyInfo,proto3" json:"key_info,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Empty on the last page.
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     string `protobuf:"bytes,3,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -212,27 +214,35 @@ func (x *IdentityList) GetNextAfter() string {
 	return ""
 }
 
-// Entity is a person or a program, however it logs in.
+// Entity is a person or an application, independent of how it logs in.
 type Entity struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name     string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Metadata map[string]string      `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Every token of the entity has these besides its own, and those of the entity's groups.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the entity.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The name of the entity.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The metadata of the entity.
+	Metadata map[string]string `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The policies that all tokens of the entity have, in addition to their own and those of its groups.
 	Policies []string `protobuf:"bytes,4,rep,name=policies,proto3" json:"policies,omitempty"`
-	// No token of the entity works, on any node.
-	Disabled bool           `protobuf:"varint,5,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	Aliases  []*EntityAlias `protobuf:"bytes,6,rep,name=aliases,proto3" json:"aliases,omitempty"`
-	// All groups: those with the entity as a member, and those that have such a group as a member.
-	GroupIds          []string `protobuf:"bytes,7,rep,name=group_ids,json=groupIds,proto3" json:"group_ids,omitempty"`
-	DirectGroupIds    []string `protobuf:"bytes,8,rep,name=direct_group_ids,json=directGroupIds,proto3" json:"direct_group_ids,omitempty"`
+	// Whether all tokens of the entity are rejected.
+	Disabled bool `protobuf:"varint,5,opt,name=disabled,proto3" json:"disabled,omitempty"`
+	// The aliases of the entity.
+	Aliases []*EntityAlias `protobuf:"bytes,6,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	// The IDs of all direct and inherited groups.
+	GroupIds []string `protobuf:"bytes,7,rep,name=group_ids,json=groupIds,proto3" json:"group_ids,omitempty"`
+	// The IDs of the groups that have the entity as a member.
+	DirectGroupIds []string `protobuf:"bytes,8,rep,name=direct_group_ids,json=directGroupIds,proto3" json:"direct_group_ids,omitempty"`
+	// The IDs of the groups that contain those groups.
 	InheritedGroupIds []string `protobuf:"bytes,9,rep,name=inherited_group_ids,json=inheritedGroupIds,proto3" json:"inherited_group_ids,omitempty"`
-	// Entities that were merged into this one.
-	MergedEntityIds []string               `protobuf:"bytes,10,rep,name=merged_entity_ids,json=mergedEntityIds,proto3" json:"merged_entity_ids,omitempty"`
-	CreationTime    *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
-	LastUpdateTime  *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=last_update_time,json=lastUpdateTime,proto3" json:"last_update_time,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The IDs of the entities that were merged into this entity.
+	MergedEntityIds []string `protobuf:"bytes,10,rep,name=merged_entity_ids,json=mergedEntityIds,proto3" json:"merged_entity_ids,omitempty"`
+	// The creation time.
+	CreationTime *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
+	// The time of the last update.
+	LastUpdateTime *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=last_update_time,json=lastUpdateTime,proto3" json:"last_update_time,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Entity) Reset() {
@@ -349,20 +359,28 @@ func (x *Entity) GetLastUpdateTime() *timestamppb.Timestamp {
 	return nil
 }
 
-// EntityAlias is the name by which an auth method knows an entity.
+// EntityAlias is the name of an entity in an auth method.
 type EntityAlias struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The entity.
-	CanonicalId   string `protobuf:"bytes,2,opt,name=canonical_id,json=canonicalId,proto3" json:"canonical_id,omitempty"`
-	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The ID of the alias.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The ID of the entity.
+	CanonicalId string `protobuf:"bytes,2,opt,name=canonical_id,json=canonicalId,proto3" json:"canonical_id,omitempty"`
+	// The name of the entity in the auth method.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The accessor of the auth method.
 	MountAccessor string `protobuf:"bytes,4,opt,name=mount_accessor,json=mountAccessor,proto3" json:"mount_accessor,omitempty"`
-	MountPath     string `protobuf:"bytes,5,opt,name=mount_path,json=mountPath,proto3" json:"mount_path,omitempty"`
-	MountType     string `protobuf:"bytes,6,opt,name=mount_type,json=mountType,proto3" json:"mount_type,omitempty"`
-	// What the auth method has said at some login not long ago.
-	Metadata       map[string]string      `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	CustomMetadata map[string]string      `protobuf:"bytes,8,rep,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	CreationTime   *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
+	// The path of the auth method.
+	MountPath string `protobuf:"bytes,5,opt,name=mount_path,json=mountPath,proto3" json:"mount_path,omitempty"`
+	// The type of the auth method.
+	MountType string `protobuf:"bytes,6,opt,name=mount_type,json=mountType,proto3" json:"mount_type,omitempty"`
+	// The metadata that the auth method reported at a recent login.
+	Metadata map[string]string `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// User-defined metadata.
+	CustomMetadata map[string]string `protobuf:"bytes,8,rep,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The creation time.
+	CreationTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
+	// The time of the last update.
 	LastUpdateTime *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=last_update_time,json=lastUpdateTime,proto3" json:"last_update_time,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -470,13 +488,18 @@ func (x *EntityAlias) GetLastUpdateTime() *timestamppb.Timestamp {
 
 type WriteEntityRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With an id the entity is changed, and may get another name. Without one it is found by its name or made.
-	Id       string            `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name     string            `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The ID of the entity to update or rename. Without an ID, the entity is found by name or created.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The name of the entity.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The metadata of the entity.
 	Metadata map[string]string `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Policies []string          `protobuf:"bytes,4,rep,name=policies,proto3" json:"policies,omitempty"`
-	Disabled bool              `protobuf:"varint,5,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// The policies that all tokens of the entity have.
+	Policies []string `protobuf:"bytes,4,rep,name=policies,proto3" json:"policies,omitempty"`
+	// Rejects all tokens of the entity.
+	Disabled bool `protobuf:"varint,5,opt,name=disabled,proto3" json:"disabled,omitempty"`
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -555,10 +578,13 @@ func (x *WriteEntityRequest) GetGiven() []string {
 }
 
 type WriteEntityResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Aliases       []*EntityAlias         `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the entity.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The name of the entity.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The aliases of the entity.
+	Aliases       []*EntityAlias `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -615,8 +641,9 @@ func (x *WriteEntityResponse) GetAliases() []*EntityAlias {
 }
 
 type BatchDeleteEntitiesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	EntityIds     []string               `protobuf:"bytes,1,rep,name=entity_ids,json=entityIds,proto3" json:"entity_ids,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The IDs of the entities to delete.
+	EntityIds     []string `protobuf:"bytes,1,rep,name=entity_ids,json=entityIds,proto3" json:"entity_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -659,12 +686,14 @@ func (x *BatchDeleteEntitiesRequest) GetEntityIds() []string {
 }
 
 type MergeEntitiesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	FromEntityIds []string               `protobuf:"bytes,1,rep,name=from_entity_ids,json=fromEntityIds,proto3" json:"from_entity_ids,omitempty"`
-	ToEntityId    string                 `protobuf:"bytes,2,opt,name=to_entity_id,json=toEntityId,proto3" json:"to_entity_id,omitempty"`
-	// An entity has one alias of each auth method. Where both have one, those named here stay.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The IDs of the entities to merge and delete.
+	FromEntityIds []string `protobuf:"bytes,1,rep,name=from_entity_ids,json=fromEntityIds,proto3" json:"from_entity_ids,omitempty"`
+	// The ID of the entity to merge into.
+	ToEntityId string `protobuf:"bytes,2,opt,name=to_entity_id,json=toEntityId,proto3" json:"to_entity_id,omitempty"`
+	// The aliases to keep where several entities have an alias on the same auth method.
 	ConflictingAliasIdsToKeep []string `protobuf:"bytes,3,rep,name=conflicting_alias_ids_to_keep,json=conflictingAliasIdsToKeep,proto3" json:"conflicting_alias_ids_to_keep,omitempty"`
-	// Without effect: there is nothing that it could overwrite.
+	// Accepted for compatibility with Vault. It has no effect.
 	Force         bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -728,20 +757,24 @@ func (x *MergeEntitiesRequest) GetForce() bool {
 	return false
 }
 
-// WriteAliasRequest makes or changes the alias of an entity or of an external group.
+// WriteAliasRequest creates or updates the alias of an entity or an external group.
 type WriteAliasRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// As the auth method knows the caller or the group.
+	// The ID of the alias to update.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The name of the user or group in the auth method.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The entity or the group.
-	CanonicalId   string `protobuf:"bytes,3,opt,name=canonical_id,json=canonicalId,proto3" json:"canonical_id,omitempty"`
+	// The ID of the entity or group.
+	CanonicalId string `protobuf:"bytes,3,opt,name=canonical_id,json=canonicalId,proto3" json:"canonical_id,omitempty"`
+	// The accessor of the auth method.
 	MountAccessor string `protobuf:"bytes,4,opt,name=mount_accessor,json=mountAccessor,proto3" json:"mount_accessor,omitempty"`
-	// Of entities only.
+	// User-defined metadata, for entity aliases only.
 	CustomMetadata map[string]string `protobuf:"bytes,5,rep,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Given          []string          `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
+	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteAliasRequest) Reset() {
@@ -817,9 +850,11 @@ func (x *WriteAliasRequest) GetGiven() []string {
 }
 
 type WriteAliasResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	CanonicalId   string                 `protobuf:"bytes,2,opt,name=canonical_id,json=canonicalId,proto3" json:"canonical_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the alias.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The ID of the entity or group.
+	CanonicalId   string `protobuf:"bytes,2,opt,name=canonical_id,json=canonicalId,proto3" json:"canonical_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -868,21 +903,30 @@ func (x *WriteAliasResponse) GetCanonicalId() string {
 	return ""
 }
 
-// Group gives its policies to its members, and to those of the groups in it.
+// Group grants its policies to its members and to the members of its subgroups.
 type Group struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// "internal", or "external": an auth method then says at each login who belongs to it.
-	Type            string            `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
-	Metadata        map[string]string `protobuf:"bytes,4,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Policies        []string          `protobuf:"bytes,5,rep,name=policies,proto3" json:"policies,omitempty"`
-	MemberEntityIds []string          `protobuf:"bytes,6,rep,name=member_entity_ids,json=memberEntityIds,proto3" json:"member_entity_ids,omitempty"`
-	MemberGroupIds  []string          `protobuf:"bytes,7,rep,name=member_group_ids,json=memberGroupIds,proto3" json:"member_group_ids,omitempty"`
-	ParentGroupIds  []string          `protobuf:"bytes,8,rep,name=parent_group_ids,json=parentGroupIds,proto3" json:"parent_group_ids,omitempty"`
-	// Of external groups.
-	Alias          *GroupAlias            `protobuf:"bytes,9,opt,name=alias,proto3" json:"alias,omitempty"`
-	CreationTime   *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
+	// The ID of the group.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The name of the group.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The type of the group. An auth method determines the members of an external group at each login.
+	Type string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
+	// The metadata of the group.
+	Metadata map[string]string `protobuf:"bytes,4,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The policies that members inherit.
+	Policies []string `protobuf:"bytes,5,rep,name=policies,proto3" json:"policies,omitempty"`
+	// The IDs of the member entities.
+	MemberEntityIds []string `protobuf:"bytes,6,rep,name=member_entity_ids,json=memberEntityIds,proto3" json:"member_entity_ids,omitempty"`
+	// The IDs of the subgroups.
+	MemberGroupIds []string `protobuf:"bytes,7,rep,name=member_group_ids,json=memberGroupIds,proto3" json:"member_group_ids,omitempty"`
+	// The IDs of the groups that contain this group.
+	ParentGroupIds []string `protobuf:"bytes,8,rep,name=parent_group_ids,json=parentGroupIds,proto3" json:"parent_group_ids,omitempty"`
+	// The alias of an external group.
+	Alias *GroupAlias `protobuf:"bytes,9,opt,name=alias,proto3" json:"alias,omitempty"`
+	// The creation time.
+	CreationTime *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
+	// The time of the last update.
 	LastUpdateTime *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=last_update_time,json=lastUpdateTime,proto3" json:"last_update_time,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -995,17 +1039,24 @@ func (x *Group) GetLastUpdateTime() *timestamppb.Timestamp {
 	return nil
 }
 
-// GroupAlias is the name by which an auth method knows an external group.
+// GroupAlias is the name of an external group in an auth method.
 type GroupAlias struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The group.
-	CanonicalId    string                 `protobuf:"bytes,2,opt,name=canonical_id,json=canonicalId,proto3" json:"canonical_id,omitempty"`
-	Name           string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	MountAccessor  string                 `protobuf:"bytes,4,opt,name=mount_accessor,json=mountAccessor,proto3" json:"mount_accessor,omitempty"`
-	MountPath      string                 `protobuf:"bytes,5,opt,name=mount_path,json=mountPath,proto3" json:"mount_path,omitempty"`
-	MountType      string                 `protobuf:"bytes,6,opt,name=mount_type,json=mountType,proto3" json:"mount_type,omitempty"`
-	CreationTime   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
+	// The ID of the alias.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The ID of the group.
+	CanonicalId string `protobuf:"bytes,2,opt,name=canonical_id,json=canonicalId,proto3" json:"canonical_id,omitempty"`
+	// The name of the group in the auth method.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The accessor of the auth method.
+	MountAccessor string `protobuf:"bytes,4,opt,name=mount_accessor,json=mountAccessor,proto3" json:"mount_accessor,omitempty"`
+	// The path of the auth method.
+	MountPath string `protobuf:"bytes,5,opt,name=mount_path,json=mountPath,proto3" json:"mount_path,omitempty"`
+	// The type of the auth method.
+	MountType string `protobuf:"bytes,6,opt,name=mount_type,json=mountType,proto3" json:"mount_type,omitempty"`
+	// The creation time.
+	CreationTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
+	// The time of the last update.
 	LastUpdateTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=last_update_time,json=lastUpdateTime,proto3" json:"last_update_time,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1099,17 +1150,25 @@ func (x *GroupAlias) GetLastUpdateTime() *timestamppb.Timestamp {
 
 type WriteGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With an id the group is changed, and may get another name. Without one it is found by its name or made.
-	Id              string            `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name            string            `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Type            string            `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
-	Metadata        map[string]string `protobuf:"bytes,4,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Policies        []string          `protobuf:"bytes,5,rep,name=policies,proto3" json:"policies,omitempty"`
-	MemberEntityIds []string          `protobuf:"bytes,6,rep,name=member_entity_ids,json=memberEntityIds,proto3" json:"member_entity_ids,omitempty"`
-	MemberGroupIds  []string          `protobuf:"bytes,7,rep,name=member_group_ids,json=memberGroupIds,proto3" json:"member_group_ids,omitempty"`
-	Given           []string          `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The ID of the group to update or rename. Without an ID, the group is found by name or created.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The name of the group.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The type of the group. An auth method determines the members of an external group at each login.
+	Type string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
+	// The metadata of the group.
+	Metadata map[string]string `protobuf:"bytes,4,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The policies that members inherit.
+	Policies []string `protobuf:"bytes,5,rep,name=policies,proto3" json:"policies,omitempty"`
+	// The IDs of the member entities.
+	MemberEntityIds []string `protobuf:"bytes,6,rep,name=member_entity_ids,json=memberEntityIds,proto3" json:"member_entity_ids,omitempty"`
+	// The IDs of the subgroups.
+	MemberGroupIds []string `protobuf:"bytes,7,rep,name=member_group_ids,json=memberGroupIds,proto3" json:"member_group_ids,omitempty"`
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
+	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteGroupRequest) Reset() {
@@ -1199,9 +1258,11 @@ func (x *WriteGroupRequest) GetGiven() []string {
 }
 
 type WriteGroupResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the group.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The name of the group.
+	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1250,14 +1311,18 @@ func (x *WriteGroupResponse) GetName() string {
 	return ""
 }
 
-// IdentityLookupRequest names an entity or a group by one of its names.
+// IdentityLookupRequest finds an entity or a group by exactly one criterion.
 type IdentityLookupRequest struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Id      string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	AliasId string                 `protobuf:"bytes,3,opt,name=alias_id,json=aliasId,proto3" json:"alias_id,omitempty"`
-	// Both together.
-	AliasName          string `protobuf:"bytes,4,opt,name=alias_name,json=aliasName,proto3" json:"alias_name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the entity or group. Specify exactly one of name, id, alias_id and alias_name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The ID of the entity or group.
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The ID of an alias.
+	AliasId string `protobuf:"bytes,3,opt,name=alias_id,json=aliasId,proto3" json:"alias_id,omitempty"`
+	// The name of an alias. It requires alias_mount_accessor.
+	AliasName string `protobuf:"bytes,4,opt,name=alias_name,json=aliasName,proto3" json:"alias_name,omitempty"`
+	// The accessor of the auth method that has alias_name.
 	AliasMountAccessor string `protobuf:"bytes,5,opt,name=alias_mount_accessor,json=aliasMountAccessor,proto3" json:"alias_mount_accessor,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -1328,16 +1393,18 @@ func (x *IdentityLookupRequest) GetAliasMountAccessor() string {
 	return ""
 }
 
-// PathsRequest asks for the paths that policies let an identity use: by the accessor of a token, by the id of an entity, or the caller's own.
+// PathsRequest lists the paths that the policies of an identity allow.
 type PathsRequest struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Accessor string                 `protobuf:"bytes,1,opt,name=accessor,proto3" json:"accessor,omitempty"`
-	EntityId string                 `protobuf:"bytes,2,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
-	// Only paths with this capability, such as read.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Evaluates the token with this accessor instead of the caller.
+	Accessor string `protobuf:"bytes,1,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	// Evaluates the entity with this ID instead of the caller.
+	EntityId string `protobuf:"bytes,2,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
+	// Returns only paths with this capability, such as "read".
 	Capability string `protobuf:"bytes,3,opt,name=capability,proto3" json:"capability,omitempty"`
-	// Continue after this: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many; 0 means all.
+	// The maximum number of entries to return. 0 returns all entries.
 	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1409,10 +1476,12 @@ func (x *PathsRequest) GetLimit() uint32 {
 }
 
 type PathsResponse struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Paths    []*PathsResponse_Entry `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
-	Policies []string               `protobuf:"bytes,2,rep,name=policies,proto3" json:"policies,omitempty"`
-	// Absent on the last page.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The allowed paths.
+	Paths []*PathsResponse_Entry `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
+	// The policies of the identity.
+	Policies []string `protobuf:"bytes,2,rep,name=policies,proto3" json:"policies,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,3,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1471,12 +1540,13 @@ func (x *PathsResponse) GetNextAfter() string {
 
 type IdentityList_Info struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Of an entity.
+	// The name of the entity, group or alias.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The aliases of an entity.
 	Aliases []*EntityAlias `protobuf:"bytes,2,rep,name=aliases,proto3" json:"aliases,omitempty"`
-	// What an alias is, when aliases are listed.
+	// The alias, in a list of aliases.
 	Alias *EntityAlias `protobuf:"bytes,3,opt,name=alias,proto3" json:"alias,omitempty"`
-	// Of a group.
+	// The size of a group.
 	Size          *IdentityList_GroupSize `protobuf:"bytes,4,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1541,11 +1611,13 @@ func (x *IdentityList_Info) GetSize() *IdentityList_GroupSize {
 }
 
 type IdentityList_GroupSize struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	NumMemberEntities uint32                 `protobuf:"varint,1,opt,name=num_member_entities,json=numMemberEntities,proto3" json:"num_member_entities,omitempty"`
-	NumParentGroups   uint32                 `protobuf:"varint,2,opt,name=num_parent_groups,json=numParentGroups,proto3" json:"num_parent_groups,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of member entities.
+	NumMemberEntities uint32 `protobuf:"varint,1,opt,name=num_member_entities,json=numMemberEntities,proto3" json:"num_member_entities,omitempty"`
+	// The number of parent groups.
+	NumParentGroups uint32 `protobuf:"varint,2,opt,name=num_parent_groups,json=numParentGroups,proto3" json:"num_parent_groups,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *IdentityList_GroupSize) Reset() {
@@ -1594,10 +1666,11 @@ func (x *IdentityList_GroupSize) GetNumParentGroups() uint32 {
 
 type PathsResponse_Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As a policy writes it, with templates filled in.
-	Path         string   `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The path pattern of the policy, with templates expanded.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The capabilities on the path.
 	Capabilities []string `protobuf:"bytes,2,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
-	// Of secrets, those of these environments alone; empty means all.
+	// The environments to which the rule is restricted. Empty means all.
 	Environments  []string `protobuf:"bytes,3,rep,name=environments,proto3" json:"environments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1660,17 +1733,18 @@ const file_conclave_v1_identity_proto_rawDesc = "" +
 	"\n" +
 	"\x1aconclave/v1/identity.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x11\n" +
 	"\x0fIdentityRequest\"\x0f\n" +
-	"\rIdentityEmpty\"A\n" +
-	"\x13IdentityListRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x83\x04\n" +
-	"\fIdentityList\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\x12A\n" +
-	"\bkey_info\x18\x02 \x03(\v2&.conclave.v1.IdentityList.KeyInfoEntryR\akeyInfo\x12\x1d\n" +
+	"\rIdentityEmpty\"S\n" +
+	"\x13IdentityListRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12 \n" +
+	"\x05limit\x18\x02 \x01(\rB\n" +
+	"\xba\xb2\x19\x06100000R\x05limit\"\x9b\x04\n" +
+	"\fIdentityList\x12\x18\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\x12G\n" +
+	"\bkey_info\x18\x02 \x03(\v2&.conclave.v1.IdentityList.KeyInfoEntryB\x04\xa8\xb2\x19\x01R\akeyInfo\x12#\n" +
 	"\n" +
-	"next_after\x18\x03 \x01(\tR\tnextAfter\x1a\xb7\x01\n" +
-	"\x04Info\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
+	"next_after\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\tnextAfter\x1a\xbd\x01\n" +
+	"\x04Info\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x122\n" +
 	"\aaliases\x18\x02 \x03(\v2\x18.conclave.v1.EntityAliasR\aaliases\x12.\n" +
 	"\x05alias\x18\x03 \x01(\v2\x18.conclave.v1.EntityAliasR\x05alias\x127\n" +
 	"\x04size\x18\x04 \x01(\v2#.conclave.v1.IdentityList.GroupSizeR\x04size\x1ag\n" +
@@ -1679,35 +1753,35 @@ const file_conclave_v1_identity_proto_rawDesc = "" +
 	"\x11num_parent_groups\x18\x02 \x01(\rR\x0fnumParentGroups\x1aZ\n" +
 	"\fKeyInfoEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x124\n" +
-	"\x05value\x18\x02 \x01(\v2\x1e.conclave.v1.IdentityList.InfoR\x05value:\x028\x01\"\xbe\x04\n" +
-	"\x06Entity\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12=\n" +
-	"\bmetadata\x18\x03 \x03(\v2!.conclave.v1.Entity.MetadataEntryR\bmetadata\x12\x1a\n" +
-	"\bpolicies\x18\x04 \x03(\tR\bpolicies\x12\x1a\n" +
+	"\x05value\x18\x02 \x01(\v2\x1e.conclave.v1.IdentityList.InfoR\x05value:\x028\x01\"\xee\x04\n" +
+	"\x06Entity\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
+	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12C\n" +
+	"\bmetadata\x18\x03 \x03(\v2!.conclave.v1.Entity.MetadataEntryB\x04\xa8\xb2\x19\x01R\bmetadata\x12 \n" +
+	"\bpolicies\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12\x1a\n" +
 	"\bdisabled\x18\x05 \x01(\bR\bdisabled\x122\n" +
-	"\aaliases\x18\x06 \x03(\v2\x18.conclave.v1.EntityAliasR\aaliases\x12\x1b\n" +
-	"\tgroup_ids\x18\a \x03(\tR\bgroupIds\x12(\n" +
-	"\x10direct_group_ids\x18\b \x03(\tR\x0edirectGroupIds\x12.\n" +
-	"\x13inherited_group_ids\x18\t \x03(\tR\x11inheritedGroupIds\x12*\n" +
+	"\aaliases\x18\x06 \x03(\v2\x18.conclave.v1.EntityAliasR\aaliases\x12!\n" +
+	"\tgroup_ids\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\bgroupIds\x12.\n" +
+	"\x10direct_group_ids\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\x0edirectGroupIds\x124\n" +
+	"\x13inherited_group_ids\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\x11inheritedGroupIds\x120\n" +
 	"\x11merged_entity_ids\x18\n" +
-	" \x03(\tR\x0fmergedEntityIds\x12?\n" +
+	" \x03(\tB\x04\xa8\xb2\x19\x01R\x0fmergedEntityIds\x12?\n" +
 	"\rcreation_time\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\fcreationTime\x12D\n" +
 	"\x10last_update_time\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x0elastUpdateTime\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdb\x04\n" +
-	"\vEntityAlias\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
-	"\fcanonical_id\x18\x02 \x01(\tR\vcanonicalId\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\x12%\n" +
-	"\x0emount_accessor\x18\x04 \x01(\tR\rmountAccessor\x12\x1d\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8b\x05\n" +
+	"\vEntityAlias\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12'\n" +
+	"\fcanonical_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vcanonicalId\x12\x18\n" +
+	"\x04name\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12+\n" +
+	"\x0emount_accessor\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\rmountAccessor\x12#\n" +
 	"\n" +
-	"mount_path\x18\x05 \x01(\tR\tmountPath\x12\x1d\n" +
+	"mount_path\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\tmountPath\x12#\n" +
 	"\n" +
-	"mount_type\x18\x06 \x01(\tR\tmountType\x12B\n" +
-	"\bmetadata\x18\a \x03(\v2&.conclave.v1.EntityAlias.MetadataEntryR\bmetadata\x12U\n" +
-	"\x0fcustom_metadata\x18\b \x03(\v2,.conclave.v1.EntityAlias.CustomMetadataEntryR\x0ecustomMetadata\x12?\n" +
+	"mount_type\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\tmountType\x12H\n" +
+	"\bmetadata\x18\a \x03(\v2&.conclave.v1.EntityAlias.MetadataEntryB\x04\xa8\xb2\x19\x01R\bmetadata\x12[\n" +
+	"\x0fcustom_metadata\x18\b \x03(\v2,.conclave.v1.EntityAlias.CustomMetadataEntryB\x04\xa8\xb2\x19\x01R\x0ecustomMetadata\x12?\n" +
 	"\rcreation_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\fcreationTime\x12D\n" +
 	"\x10last_update_time\x18\n" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\x0elastUpdateTime\x1a;\n" +
@@ -1716,110 +1790,110 @@ const file_conclave_v1_identity_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
 	"\x13CustomMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x02\n" +
-	"\x12WriteEntityRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12I\n" +
-	"\bmetadata\x18\x03 \x03(\v2-.conclave.v1.WriteEntityRequest.MetadataEntryR\bmetadata\x12\x1a\n" +
-	"\bpolicies\x18\x04 \x03(\tR\bpolicies\x12\x1a\n" +
-	"\bdisabled\x18\x05 \x01(\bR\bdisabled\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\x1a;\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xac\x02\n" +
+	"\x12WriteEntityRequest\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
+	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12O\n" +
+	"\bmetadata\x18\x03 \x03(\v2-.conclave.v1.WriteEntityRequest.MetadataEntryB\x04\xa8\xb2\x19\x01R\bmetadata\x12 \n" +
+	"\bpolicies\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12\x1a\n" +
+	"\bdisabled\x18\x05 \x01(\bR\bdisabled\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"m\n" +
-	"\x13WriteEntityResponse\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x122\n" +
-	"\aaliases\x18\x03 \x03(\v2\x18.conclave.v1.EntityAliasR\aaliases\";\n" +
-	"\x1aBatchDeleteEntitiesRequest\x12\x1d\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"y\n" +
+	"\x13WriteEntityResponse\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
+	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x122\n" +
+	"\aaliases\x18\x03 \x03(\v2\x18.conclave.v1.EntityAliasR\aaliases\"E\n" +
+	"\x1aBatchDeleteEntitiesRequest\x12'\n" +
 	"\n" +
-	"entity_ids\x18\x01 \x03(\tR\tentityIds\"\xb8\x01\n" +
-	"\x14MergeEntitiesRequest\x12&\n" +
-	"\x0ffrom_entity_ids\x18\x01 \x03(\tR\rfromEntityIds\x12 \n" +
-	"\fto_entity_id\x18\x02 \x01(\tR\n" +
-	"toEntityId\x12@\n" +
-	"\x1dconflicting_alias_ids_to_keep\x18\x03 \x03(\tR\x19conflictingAliasIdsToKeep\x12\x14\n" +
-	"\x05force\x18\x04 \x01(\bR\x05force\"\xc6\x02\n" +
-	"\x11WriteAliasRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
-	"\fcanonical_id\x18\x03 \x01(\tB\r\x92\xb2\x19\tentity_idR\vcanonicalId\x12%\n" +
-	"\x0emount_accessor\x18\x04 \x01(\tR\rmountAccessor\x12[\n" +
-	"\x0fcustom_metadata\x18\x05 \x03(\v22.conclave.v1.WriteAliasRequest.CustomMetadataEntryR\x0ecustomMetadata\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\x1aA\n" +
+	"entity_ids\x18\x01 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\tentityIds\"\xd2\x01\n" +
+	"\x14MergeEntitiesRequest\x120\n" +
+	"\x0ffrom_entity_ids\x18\x01 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\rfromEntityIds\x12*\n" +
+	"\fto_entity_id\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\n" +
+	"toEntityId\x12F\n" +
+	"\x1dconflicting_alias_ids_to_keep\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x19conflictingAliasIdsToKeep\x12\x14\n" +
+	"\x05force\x18\x04 \x01(\bR\x05force\"\xf0\x02\n" +
+	"\x11WriteAliasRequest\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1c\n" +
+	"\x04name\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\x124\n" +
+	"\fcanonical_id\x18\x03 \x01(\tB\x11\x92\xb2\x19\tentity_id\xa8\xb2\x19\x01R\vcanonicalId\x12/\n" +
+	"\x0emount_accessor\x18\x04 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\rmountAccessor\x12a\n" +
+	"\x0fcustom_metadata\x18\x05 \x03(\v22.conclave.v1.WriteAliasRequest.CustomMetadataEntryB\x04\xa8\xb2\x19\x01R\x0ecustomMetadata\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\x1aA\n" +
 	"\x13CustomMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"G\n" +
-	"\x12WriteAliasResponse\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
-	"\fcanonical_id\x18\x02 \x01(\tR\vcanonicalId\"\x8c\x04\n" +
-	"\x05Group\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04type\x18\x03 \x01(\tR\x04type\x12<\n" +
-	"\bmetadata\x18\x04 \x03(\v2 .conclave.v1.Group.MetadataEntryR\bmetadata\x12\x1a\n" +
-	"\bpolicies\x18\x05 \x03(\tR\bpolicies\x12*\n" +
-	"\x11member_entity_ids\x18\x06 \x03(\tR\x0fmemberEntityIds\x12(\n" +
-	"\x10member_group_ids\x18\a \x03(\tR\x0ememberGroupIds\x12(\n" +
-	"\x10parent_group_ids\x18\b \x03(\tR\x0eparentGroupIds\x12-\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"S\n" +
+	"\x12WriteAliasResponse\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12'\n" +
+	"\fcanonical_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vcanonicalId\"\xd1\x04\n" +
+	"\x05Group\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
+	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12-\n" +
+	"\x04type\x18\x03 \x01(\tB\x19\xa8\xb2\x19\x01²\x19\x11internal externalR\x04type\x12B\n" +
+	"\bmetadata\x18\x04 \x03(\v2 .conclave.v1.Group.MetadataEntryB\x04\xa8\xb2\x19\x01R\bmetadata\x12 \n" +
+	"\bpolicies\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x120\n" +
+	"\x11member_entity_ids\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\x0fmemberEntityIds\x12.\n" +
+	"\x10member_group_ids\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\x0ememberGroupIds\x12.\n" +
+	"\x10parent_group_ids\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\x0eparentGroupIds\x12-\n" +
 	"\x05alias\x18\t \x01(\v2\x17.conclave.v1.GroupAliasR\x05alias\x12?\n" +
 	"\rcreation_time\x18\n" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\fcreationTime\x12D\n" +
 	"\x10last_update_time\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\x0elastUpdateTime\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbf\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x02\n" +
 	"\n" +
-	"GroupAlias\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
-	"\fcanonical_id\x18\x02 \x01(\tR\vcanonicalId\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\x12%\n" +
-	"\x0emount_accessor\x18\x04 \x01(\tR\rmountAccessor\x12\x1d\n" +
+	"GroupAlias\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12'\n" +
+	"\fcanonical_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vcanonicalId\x12\x18\n" +
+	"\x04name\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12+\n" +
+	"\x0emount_accessor\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\rmountAccessor\x12#\n" +
 	"\n" +
-	"mount_path\x18\x05 \x01(\tR\tmountPath\x12\x1d\n" +
+	"mount_path\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\tmountPath\x12#\n" +
 	"\n" +
-	"mount_type\x18\x06 \x01(\tR\tmountType\x12?\n" +
+	"mount_type\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\tmountType\x12?\n" +
 	"\rcreation_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\fcreationTime\x12D\n" +
-	"\x10last_update_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x0elastUpdateTime\"\xda\x02\n" +
-	"\x11WriteGroupRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04type\x18\x03 \x01(\tR\x04type\x12H\n" +
-	"\bmetadata\x18\x04 \x03(\v2,.conclave.v1.WriteGroupRequest.MetadataEntryR\bmetadata\x12\x1a\n" +
-	"\bpolicies\x18\x05 \x03(\tR\bpolicies\x12*\n" +
-	"\x11member_entity_ids\x18\x06 \x03(\tR\x0fmemberEntityIds\x12(\n" +
-	"\x10member_group_ids\x18\a \x03(\tR\x0ememberGroupIds\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\x1a;\n" +
+	"\x10last_update_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x0elastUpdateTime\"\xab\x03\n" +
+	"\x11WriteGroupRequest\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
+	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x129\n" +
+	"\x04type\x18\x03 \x01(\tB%\xa8\xb2\x19\x01\xba\xb2\x19\binternal²\x19\x11internal externalR\x04type\x12N\n" +
+	"\bmetadata\x18\x04 \x03(\v2,.conclave.v1.WriteGroupRequest.MetadataEntryB\x04\xa8\xb2\x19\x01R\bmetadata\x12 \n" +
+	"\bpolicies\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x120\n" +
+	"\x11member_entity_ids\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\x0fmemberEntityIds\x12.\n" +
+	"\x10member_group_ids\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\x0ememberGroupIds\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +
-	"\x12WriteGroupResponse\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xa7\x01\n" +
-	"\x15IdentityLookupRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\x12\x19\n" +
-	"\balias_id\x18\x03 \x01(\tR\aaliasId\x12\x1d\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"D\n" +
+	"\x12WriteGroupResponse\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
+	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"\xc5\x01\n" +
+	"\x15IdentityLookupRequest\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x14\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1f\n" +
+	"\balias_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\aaliasId\x12#\n" +
 	"\n" +
-	"alias_name\x18\x04 \x01(\tR\taliasName\x120\n" +
-	"\x14alias_mount_accessor\x18\x05 \x01(\tR\x12aliasMountAccessor\"\x93\x01\n" +
-	"\fPathsRequest\x12\x1a\n" +
-	"\baccessor\x18\x01 \x01(\tR\baccessor\x12\x1b\n" +
-	"\tentity_id\x18\x02 \x01(\tR\bentityId\x12\x1e\n" +
+	"alias_name\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\taliasName\x126\n" +
+	"\x14alias_mount_accessor\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x12aliasMountAccessor\"\xab\x01\n" +
+	"\fPathsRequest\x12 \n" +
+	"\baccessor\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12!\n" +
+	"\tentity_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12$\n" +
 	"\n" +
-	"capability\x18\x03 \x01(\tR\n" +
-	"capability\x12\x14\n" +
-	"\x05after\x18\x04 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\"\xfb\x01\n" +
+	"capability\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"capability\x12\x1a\n" +
+	"\x05after\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\"\x99\x02\n" +
 	"\rPathsResponse\x126\n" +
-	"\x05paths\x18\x01 \x03(\v2 .conclave.v1.PathsResponse.EntryR\x05paths\x12\x1a\n" +
-	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12\"\n" +
+	"\x05paths\x18\x01 \x03(\v2 .conclave.v1.PathsResponse.EntryR\x05paths\x12 \n" +
+	"\bpolicies\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12(\n" +
 	"\n" +
-	"next_after\x18\x03 \x01(\tH\x00R\tnextAfter\x88\x01\x01\x1ac\n" +
-	"\x05Entry\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\"\n" +
-	"\fcapabilities\x18\x02 \x03(\tR\fcapabilities\x12\"\n" +
-	"\fenvironments\x18\x03 \x03(\tR\fenvironmentsB\r\n" +
+	"next_after\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x1au\n" +
+	"\x05Entry\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12(\n" +
+	"\fcapabilities\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\fcapabilities\x12(\n" +
+	"\fenvironments\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\fenvironmentsB\r\n" +
 	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (

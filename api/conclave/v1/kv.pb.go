@@ -90,7 +90,7 @@ func (Class) EnumDescriptor() ([]byte, []int) {
 	return file_conclave_v1_kv_proto_rawDescGZIP(), []int{0}
 }
 
-// Value is what a version holds: at most 1 MiB.
+// Value is the content of a version, at most 1 MiB.
 type Value struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -162,7 +162,7 @@ type isValue_Kind interface {
 }
 
 type Value_Binary struct {
-	// Any bytes.
+	// Arbitrary bytes.
 	Binary []byte `protobuf:"bytes,1,opt,name=binary,proto3,oneof"`
 }
 
@@ -175,23 +175,28 @@ func (*Value_Binary) isValue_Kind() {}
 
 func (*Value_Object) isValue_Kind() {}
 
-// Metadata is what is known of a secret besides its value. It is searchable and must hold nothing secret.
+// Metadata describes a secret. It is searchable and must not contain secret values.
 type Metadata struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Class       *Class                 `protobuf:"varint,1,opt,name=class,proto3,enum=conclave.v1.Class,oneof" json:"class,omitempty"`
-	Owner       *string                `protobuf:"bytes,2,opt,name=owner,proto3,oneof" json:"owner,omitempty"`
-	Environment *string                `protobuf:"bytes,3,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
-	Sensitivity *string                `protobuf:"bytes,4,opt,name=sensitivity,proto3,oneof" json:"sensitivity,omitempty"`
-	Description *string                `protobuf:"bytes,5,opt,name=description,proto3,oneof" json:"description,omitempty"`
-	// When the secret itself stops to work; derived for certificates and JWTs. The time 0 removes it.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The class of the secret, which determines how its value is validated.
+	Class *Class `protobuf:"varint,1,opt,name=class,proto3,enum=conclave.v1.Class,oneof" json:"class,omitempty"`
+	// The owner of the secret.
+	Owner *string `protobuf:"bytes,2,opt,name=owner,proto3,oneof" json:"owner,omitempty"`
+	// The environment of the secret, such as "prod".
+	Environment *string `protobuf:"bytes,3,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
+	// The sensitivity label of the secret.
+	Sensitivity *string `protobuf:"bytes,4,opt,name=sensitivity,proto3,oneof" json:"sensitivity,omitempty"`
+	// A human-readable description.
+	Description *string `protobuf:"bytes,5,opt,name=description,proto3,oneof" json:"description,omitempty"`
+	// The time at which the secret itself expires. It is derived for certificates and JWTs. The zero time removes it.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires,proto3" json:"expires,omitempty"`
-	// How many versions are kept; 0 means 10.
+	// The number of versions to keep. 0 uses the setting of the mount, which is 10 by default.
 	MaxVersions *uint32 `protobuf:"varint,7,opt,name=max_versions,json=maxVersions,proto3,oneof" json:"max_versions,omitempty"`
-	// Versions are deleted this many seconds after they were written; 0 means never.
+	// The age at which versions are deleted. 0 means never.
 	DeleteVersionAfterSeconds *uint64 `protobuf:"varint,8,opt,name=delete_version_after_seconds,json=deleteVersionAfterSeconds,proto3,oneof" json:"delete_version_after_seconds,omitempty"`
-	// Every write must carry check_and_set.
+	// Requires check-and-set for every write.
 	CasRequired *bool `protobuf:"varint,9,opt,name=cas_required,json=casRequired,proto3,oneof" json:"cas_required,omitempty"`
-	// Facts of the owner's own choice. They are not searched.
+	// User-defined metadata. It is not searchable.
 	CustomMetadata *CustomMetadata `protobuf:"bytes,10,opt,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -297,11 +302,13 @@ func (x *Metadata) GetCustomMetadata() *CustomMetadata {
 	return nil
 }
 
-// CustomMetadata has up to 64 fields, with names of up to 128 bytes and texts of up to 512. When it is written it replaces what was there.
+// CustomMetadata has up to 64 keys of up to 128 bytes, with values of up to 512 bytes. A write replaces it unless merge
+// is set.
 type CustomMetadata struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Fields map[string]string      `protobuf:"bytes,1,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Keep the fields that are not named, and remove those whose text is empty.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The keys and their values.
+	Fields map[string]string `protobuf:"bytes,1,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Keeps the keys that are not in fields, and removes those with an empty value.
 	Merge         bool `protobuf:"varint,2,opt,name=merge,proto3" json:"merge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -352,14 +359,17 @@ func (x *CustomMetadata) GetMerge() bool {
 }
 
 type Version struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The version number.
+	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// The creation time.
 	Created *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=created,proto3" json:"created,omitempty"`
-	// Set when the version is deleted, or will be at this time.
-	Deleted   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	Destroyed bool                   `protobuf:"varint,4,opt,name=destroyed,proto3" json:"destroyed,omitempty"`
-	// The name of the identity that wrote the version, or "rotation". Empty if that is not known, as
-	// for imported versions. It is ignored in requests.
+	// The time at which the version was or will be deleted.
+	Deleted *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// Whether the value was permanently destroyed.
+	Destroyed bool `protobuf:"varint,4,opt,name=destroyed,proto3" json:"destroyed,omitempty"`
+	// The name of the identity that wrote the version, or "rotation". Empty if unknown, as for imported versions.
+	// Requests ignore it.
 	CreatedBy     string `protobuf:"bytes,5,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -432,12 +442,15 @@ func (x *Version) GetCreatedBy() string {
 
 type PutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Mount string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Path  string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	Value *Value                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	// The version that must be current: 0 means that the secret must not exist.
+	// The path of the KV mount. Empty means "secret".
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The path of the secret in the mount.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The value to store.
+	Value *Value `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	// The version that must be current. 0 requires that the secret does not exist.
 	CheckAndSet *uint32 `protobuf:"varint,4,opt,name=check_and_set,json=checkAndSet,proto3,oneof" json:"check_and_set,omitempty"`
-	// Fields that are present change the secret's metadata in the same write.
+	// The metadata fields to update in the same write.
 	Metadata      *Metadata `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -509,10 +522,12 @@ func (x *PutRequest) GetMetadata() *Metadata {
 }
 
 type PutResponse struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Version        *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	CustomMetadata *CustomMetadata        `protobuf:"bytes,2,opt,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty"`
-	// What the writer should know of the value, empty as a rule.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new version.
+	Version *Version `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	// The user-defined metadata of the secret.
+	CustomMetadata *CustomMetadata `protobuf:"bytes,2,opt,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty"`
+	// A warning about the value. It is usually empty.
 	Warning       string `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -570,11 +585,15 @@ func (x *PutResponse) GetWarning() string {
 }
 
 type PatchRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	MergePatch    []byte                 `protobuf:"bytes,3,opt,name=merge_patch,json=mergePatch,proto3" json:"merge_patch,omitempty"`
-	CheckAndSet   *uint32                `protobuf:"varint,4,opt,name=check_and_set,json=checkAndSet,proto3,oneof" json:"check_and_set,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path of the KV mount. Empty means "secret".
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The path of the secret in the mount.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// A JSON merge patch (RFC 7396).
+	MergePatch []byte `protobuf:"bytes,3,opt,name=merge_patch,json=mergePatch,proto3" json:"merge_patch,omitempty"`
+	// The version that must be current. 0 requires that the secret does not exist.
+	CheckAndSet   *uint32 `protobuf:"varint,4,opt,name=check_and_set,json=checkAndSet,proto3,oneof" json:"check_and_set,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -639,11 +658,13 @@ func (x *PatchRequest) GetCheckAndSet() uint32 {
 
 type GetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Mount string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Path  string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// 0 means the newest.
+	// The path of the KV mount. Empty means "secret".
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The path of the secret in the mount.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The version to read. 0 reads the latest version.
 	Version uint32 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	// In place of a version: current, pending while a rotation sets a new value at its target, or previous for the one before the current.
+	// The stage to read instead of a version. "pending" exists while a rotation sets a new value at its target.
 	Stage         string `protobuf:"bytes,4,opt,name=stage,proto3" json:"stage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -708,10 +729,13 @@ func (x *GetRequest) GetStage() string {
 }
 
 type GetResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Value         *Value                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
-	Metadata      *Metadata              `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The value of the version.
+	Value *Value `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	// The version that was read.
+	Version *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// The metadata of the secret.
+	Metadata      *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -769,11 +793,13 @@ func (x *GetResponse) GetMetadata() *Metadata {
 
 type VersionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Mount string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Path  string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// Empty means the newest.
+	// The path of the KV mount. Empty means "secret".
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The path of the secret in the mount.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The version numbers. Empty selects the latest version.
 	Versions []uint32 `protobuf:"varint,3,rep,packed,name=versions,proto3" json:"versions,omitempty"`
-	// Pass over what is not there, instead of failing.
+	// Skips missing secrets and versions instead of failing.
 	IgnoreMissing bool `protobuf:"varint,4,opt,name=ignore_missing,json=ignoreMissing,proto3" json:"ignore_missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -874,9 +900,11 @@ func (*VersionsResponse) Descriptor() ([]byte, []int) {
 }
 
 type ReadMetadataRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path of the KV mount. Empty means "secret".
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The path of the secret in the mount.
+	Path          string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -926,14 +954,19 @@ func (x *ReadMetadataRequest) GetPath() string {
 }
 
 type ReadMetadataResponse struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Metadata       *Metadata              `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	Versions       []*Version             `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`
-	CurrentVersion uint32                 `protobuf:"varint,3,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
-	Created        *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
-	Updated        *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=updated,proto3" json:"updated,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The metadata of the secret.
+	Metadata *Metadata `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The retained versions.
+	Versions []*Version `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`
+	// The latest version number.
+	CurrentVersion uint32 `protobuf:"varint,3,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
+	// The creation time.
+	Created *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
+	// The time of the last update.
+	Updated       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=updated,proto3" json:"updated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadMetadataResponse) Reset() {
@@ -1002,10 +1035,13 @@ func (x *ReadMetadataResponse) GetUpdated() *timestamppb.Timestamp {
 }
 
 type WriteMetadataRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	Metadata      *Metadata              `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path of the KV mount. Empty means "secret".
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The path of the secret in the mount.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The metadata fields to update.
+	Metadata      *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1097,13 +1133,14 @@ func (*WriteMetadataResponse) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_kv_proto_rawDescGZIP(), []int{14}
 }
 
-// HistoryRequest takes over a secret from elsewhere with its versions as they were there. They go on where the secret ends here: repeating
-// the request fails with ABORTED and changes nothing.
+// HistoryRequest imports a secret with its version history. The versions must continue the existing history, so a
+// repeated request fails with ABORTED and changes nothing.
 type HistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In order and without gaps.
-	Versions      []*HistoryRequest_Entry `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
-	Metadata      *Metadata               `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The versions to import, in order and without gaps.
+	Versions []*HistoryRequest_Entry `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
+	// The metadata of the secret.
+	Metadata      *Metadata `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1189,9 +1226,11 @@ func (*HistoryResponse) Descriptor() ([]byte, []int) {
 }
 
 type PurgeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path of the KV mount. Empty means "secret".
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The path of the secret in the mount.
+	Path          string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1278,14 +1317,15 @@ func (*PurgeResponse) Descriptor() ([]byte, []int) {
 
 type ListRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Mount string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	// A folder without trailing slash; empty is the whole mount.
+	// The path of the KV mount. Empty means "secret".
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The directory to list, without a trailing slash. Empty lists the whole mount.
 	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// All secrets below the prefix, instead of the names directly in it.
+	// Lists all secrets below the prefix instead of its direct entries.
 	Recursive bool `protobuf:"varint,3,opt,name=recursive,proto3" json:"recursive,omitempty"`
-	// Continue after this name: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many names; 0 means 1000, which is also the maximum.
+	// The maximum number of names to return, at most 1000.
 	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1357,11 +1397,12 @@ func (x *ListRequest) GetLimit() uint32 {
 }
 
 type ListResponse struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Entries []*ListResponse_Entry  `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	// Empty when this page is the last. Other pages may be shorter than the limit, even empty.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The secrets and directories.
+	Entries []*ListResponse_Entry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	// The value of after for the next page. Empty on the last page. Other pages can be shorter than the limit, or empty.
 	NextAfter string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
-	// The state that was listed: watch from here to miss nothing.
+	// The revision that was listed. A watch from this revision misses no change.
 	Revision      *Revision `protobuf:"bytes,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1420,15 +1461,18 @@ func (x *ListResponse) GetRevision() *Revision {
 
 type SearchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Mount string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	// Only below this folder.
+	// The path of the KV mount. Empty means "secret".
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// Searches only below this directory.
 	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// A part of the path, in any case of letters.
+	// A case-insensitive substring of the path.
 	Contains string `protobuf:"bytes,3,opt,name=contains,proto3" json:"contains,omitempty"`
-	// Fields that are present must be equal; expires means at or before.
-	Metadata      *Metadata `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	After         string    `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
-	Limit         uint32    `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The metadata fields that must be equal. For expires, secrets that expire at or before that time match.
+	Metadata *Metadata `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// Returns the entries after this key. Use next_after from the previous page.
+	After string `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
+	// The maximum number of secrets to return, at most 1000.
+	Limit         uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1507,7 +1551,7 @@ func (x *SearchRequest) GetLimit() uint32 {
 
 type BatchGetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 256.
+	// The secrets to read, at most 256.
 	Reads         []*GetRequest `protobuf:"bytes,1,rep,name=reads,proto3" json:"reads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1551,7 +1595,8 @@ func (x *BatchGetRequest) GetReads() []*GetRequest {
 }
 
 type BatchGetResponse struct {
-	state         protoimpl.MessageState     `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One result for each read, in order.
 	Results       []*BatchGetResponse_Result `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1596,7 +1641,7 @@ func (x *BatchGetResponse) GetResults() []*BatchGetResponse_Result {
 
 type BatchWriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 256, each on its own path.
+	// The writes, at most 256, each to a different path.
 	Writes        []*BatchWriteRequest_Write `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1641,7 +1686,7 @@ func (x *BatchWriteRequest) GetWrites() []*BatchWriteRequest_Write {
 
 type BatchWriteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each write, in order; without version for a delete or purge.
+	// One result for each write, in order. A delete or purge has no version.
 	Results       []*PutResponse `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1684,12 +1729,12 @@ func (x *BatchWriteResponse) GetResults() []*PutResponse {
 	return nil
 }
 
-// SubkeysRequest asks for the names of the fields in a secret, without their values.
+// SubkeysRequest reads the keys of a secret without their values.
 type SubkeysRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 0 means the newest.
+	// The version to read. 0 reads the latest version.
 	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// How deep to look into objects; 0 means to the end.
+	// The maximum nesting depth to return. 0 is unlimited.
 	Depth         uint32 `protobuf:"varint,2,opt,name=depth,proto3" json:"depth,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1775,16 +1820,17 @@ func (*KvConfigRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_kv_proto_rawDescGZIP(), []int{27}
 }
 
-// KvConfig holds for all secrets of a mount that say nothing else.
+// KvConfig holds the defaults for all secrets of a mount.
 type KvConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 0 means 10.
+	// The number of versions to keep for each secret. 0 keeps 10.
 	MaxVersions uint32 `protobuf:"varint,1,opt,name=max_versions,json=maxVersions,proto3" json:"max_versions,omitempty"`
-	// Every write to any secret must carry check_and_set.
+	// Requires check-and-set for every write to the mount.
 	CasRequired bool `protobuf:"varint,2,opt,name=cas_required,json=casRequired,proto3" json:"cas_required,omitempty"`
-	// Versions are deleted after this time, or sooner if their secret says so; 0 means never.
+	// The age at which versions are deleted, unless a secret sets a shorter one. 0 means never.
 	DeleteVersionAfterSeconds uint64 `protobuf:"varint,3,opt,name=delete_version_after_seconds,json=deleteVersionAfterSeconds,proto3" json:"delete_version_after_seconds,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1850,13 +1896,15 @@ func (x *KvConfig) GetGiven() []string {
 
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Mount string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Path  string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// Everything below the folder path, instead of the one secret.
+	// The path of the KV mount. Empty means "secret".
+	Mount string `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The path of the secret or directory in the mount.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// Watches all secrets below path.
 	Prefix bool `protobuf:"varint,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Changes after this state; absent means from now on.
+	// Streams the changes after this revision. Absent starts now.
 	After *Revision `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
-	// Send the new value with each event; needs the right to read each secret.
+	// Includes the new value in each event. It requires permission to read each secret.
 	Values        bool `protobuf:"varint,5,opt,name=values,proto3" json:"values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1929,14 +1977,15 @@ func (x *WatchRequest) GetValues() bool {
 
 type WatchEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Relative to the mount. Empty in the first event of a stream, which tells the revision that it starts from.
-	Path     string    `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The path in the mount. Empty in the first event, which reports the starting revision.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The revision of the change.
 	Revision *Revision `protobuf:"bytes,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// 0 when the secret was purged.
+	// The latest version number. 0 if the secret was purged.
 	CurrentVersion uint32 `protobuf:"varint,3,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
-	// The newest version is deleted, destroyed or purged.
+	// Whether the latest version is deleted, destroyed or purged.
 	Deleted bool `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	// Only when asked for, and only for a version that is not deleted.
+	// The new value, if values was requested and the version is not deleted.
 	Secret        *GetResponse `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2008,9 +2057,10 @@ func (x *WatchEvent) GetSecret() *GetResponse {
 }
 
 type HistoryRequest_Entry struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Version *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	// Absent for a version that is destroyed.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number, times and state of the version.
+	Version *Version `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	// The value. Absent for a destroyed version.
 	Value         *Value `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2062,12 +2112,13 @@ func (x *HistoryRequest_Entry) GetValue() *Value {
 
 type ListResponse_Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Relative to the prefix of the request; folders end with a slash.
+	// The name, relative to the prefix. Directories end with a slash.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Absent for folders.
-	Metadata       *Metadata `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	CurrentVersion uint32    `protobuf:"varint,3,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
-	// The newest version is deleted or destroyed.
+	// The metadata of the secret. Absent for directories.
+	Metadata *Metadata `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The latest version number.
+	CurrentVersion uint32 `protobuf:"varint,3,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
+	// Whether the latest version is deleted or destroyed.
 	Deleted       bool `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2132,9 +2183,11 @@ func (x *ListResponse_Entry) GetDeleted() bool {
 }
 
 type BatchGetResponse_Result struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Secret        *GetResponse           `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
-	Error         *Error                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The secret, if the read succeeded.
+	Secret *GetResponse `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
+	// The error, if the read failed.
+	Error         *Error `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2274,18 +2327,22 @@ type isBatchWriteRequest_Write_Kind interface {
 }
 
 type BatchWriteRequest_Write_Put struct {
+	// Writes a new version.
 	Put *PutRequest `protobuf:"bytes,1,opt,name=put,proto3,oneof"`
 }
 
 type BatchWriteRequest_Write_Patch struct {
+	// Patches the latest version.
 	Patch *PatchRequest `protobuf:"bytes,2,opt,name=patch,proto3,oneof"`
 }
 
 type BatchWriteRequest_Write_Delete struct {
+	// Soft-deletes versions.
 	Delete *VersionsRequest `protobuf:"bytes,3,opt,name=delete,proto3,oneof"`
 }
 
 type BatchWriteRequest_Write_Purge struct {
+	// Permanently deletes a secret.
 	Purge *PurgeRequest `protobuf:"bytes,4,opt,name=purge,proto3,oneof"`
 }
 
@@ -2305,13 +2362,13 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\x05Value\x12\x1e\n" +
 	"\x06binary\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01H\x00R\x06binary\x12\x1e\n" +
 	"\x06object\x18\x02 \x01(\fB\x04\x88\xb2\x19\x01H\x00R\x06objectB\x06\n" +
-	"\x04kind\"\xe2\x04\n" +
+	"\x04kind\"\xfa\x04\n" +
 	"\bMetadata\x12-\n" +
-	"\x05class\x18\x01 \x01(\x0e2\x12.conclave.v1.ClassH\x00R\x05class\x88\x01\x01\x12\x19\n" +
-	"\x05owner\x18\x02 \x01(\tH\x01R\x05owner\x88\x01\x01\x12%\n" +
-	"\venvironment\x18\x03 \x01(\tH\x02R\venvironment\x88\x01\x01\x12%\n" +
-	"\vsensitivity\x18\x04 \x01(\tH\x03R\vsensitivity\x88\x01\x01\x12%\n" +
-	"\vdescription\x18\x05 \x01(\tH\x04R\vdescription\x88\x01\x01\x124\n" +
+	"\x05class\x18\x01 \x01(\x0e2\x12.conclave.v1.ClassH\x00R\x05class\x88\x01\x01\x12\x1f\n" +
+	"\x05owner\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\x05owner\x88\x01\x01\x12+\n" +
+	"\venvironment\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01H\x02R\venvironment\x88\x01\x01\x12+\n" +
+	"\vsensitivity\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x03R\vsensitivity\x88\x01\x01\x12+\n" +
+	"\vdescription\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01H\x04R\vdescription\x88\x01\x01\x124\n" +
 	"\aexpires\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12&\n" +
 	"\fmax_versions\x18\a \x01(\rH\x05R\vmaxVersions\x88\x01\x01\x12D\n" +
 	"\x1cdelete_version_after_seconds\x18\b \x01(\x04H\x06R\x19deleteVersionAfterSeconds\x88\x01\x01\x12&\n" +
@@ -2325,103 +2382,103 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\f_descriptionB\x0f\n" +
 	"\r_max_versionsB\x1f\n" +
 	"\x1d_delete_version_after_secondsB\x0f\n" +
-	"\r_cas_required\"\xa2\x01\n" +
-	"\x0eCustomMetadata\x12?\n" +
-	"\x06fields\x18\x01 \x03(\v2'.conclave.v1.CustomMetadata.FieldsEntryR\x06fields\x12\x14\n" +
+	"\r_cas_required\"\xa8\x01\n" +
+	"\x0eCustomMetadata\x12E\n" +
+	"\x06fields\x18\x01 \x03(\v2'.conclave.v1.CustomMetadata.FieldsEntryB\x04\xa8\xb2\x19\x01R\x06fields\x12\x14\n" +
 	"\x05merge\x18\x02 \x01(\bR\x05merge\x1a9\n" +
 	"\vFieldsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcc\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd2\x01\n" +
 	"\aVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
 	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x124\n" +
 	"\adeleted\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\adeleted\x12\x1c\n" +
-	"\tdestroyed\x18\x04 \x01(\bR\tdestroyed\x12\x1d\n" +
+	"\tdestroyed\x18\x04 \x01(\bR\tdestroyed\x12#\n" +
 	"\n" +
-	"created_by\x18\x05 \x01(\tR\tcreatedBy\"\xce\x01\n" +
+	"created_by\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\tcreatedBy\"\xe0\x01\n" +
 	"\n" +
-	"PutRequest\x12\x14\n" +
-	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12(\n" +
-	"\x05value\x18\x03 \x01(\v2\x12.conclave.v1.ValueR\x05value\x12'\n" +
+	"PutRequest\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12.\n" +
+	"\x05value\x18\x03 \x01(\v2\x12.conclave.v1.ValueB\x04\xb0\xb2\x19\x01R\x05value\x12'\n" +
 	"\rcheck_and_set\x18\x04 \x01(\rH\x00R\vcheckAndSet\x88\x01\x01\x121\n" +
 	"\bmetadata\x18\x05 \x01(\v2\x15.conclave.v1.MetadataR\bmetadataB\x10\n" +
-	"\x0e_check_and_set\"\x9d\x01\n" +
+	"\x0e_check_and_set\"\xa3\x01\n" +
 	"\vPutResponse\x12.\n" +
 	"\aversion\x18\x01 \x01(\v2\x14.conclave.v1.VersionR\aversion\x12D\n" +
-	"\x0fcustom_metadata\x18\x02 \x01(\v2\x1b.conclave.v1.CustomMetadataR\x0ecustomMetadata\x12\x18\n" +
-	"\awarning\x18\x03 \x01(\tR\awarning\"\x9a\x01\n" +
-	"\fPatchRequest\x12\x14\n" +
-	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12%\n" +
-	"\vmerge_patch\x18\x03 \x01(\fB\x04\x88\xb2\x19\x01R\n" +
+	"\x0fcustom_metadata\x18\x02 \x01(\v2\x1b.conclave.v1.CustomMetadataR\x0ecustomMetadata\x12\x1e\n" +
+	"\awarning\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\awarning\"\xaa\x01\n" +
+	"\fPatchRequest\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12)\n" +
+	"\vmerge_patch\x18\x03 \x01(\fB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\n" +
 	"mergePatch\x12'\n" +
 	"\rcheck_and_set\x18\x04 \x01(\rH\x00R\vcheckAndSet\x88\x01\x01B\x10\n" +
-	"\x0e_check_and_set\"f\n" +
+	"\x0e_check_and_set\"\x94\x01\n" +
 	"\n" +
-	"GetRequest\x12\x14\n" +
-	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\rR\aversion\x12\x14\n" +
-	"\x05stage\x18\x04 \x01(\tR\x05stage\"\x9a\x01\n" +
+	"GetRequest\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\x126\n" +
+	"\x05stage\x18\x04 \x01(\tB \xa8\xb2\x19\x01²\x19\x18current pending previousR\x05stage\"\x9a\x01\n" +
 	"\vGetResponse\x12(\n" +
 	"\x05value\x18\x01 \x01(\v2\x12.conclave.v1.ValueR\x05value\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.conclave.v1.VersionR\aversion\x121\n" +
-	"\bmetadata\x18\x03 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\"~\n" +
-	"\x0fVersionsRequest\x12\x14\n" +
-	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
+	"\bmetadata\x18\x03 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\"\x8a\x01\n" +
+	"\x0fVersionsRequest\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\bversions\x18\x03 \x03(\rR\bversions\x12%\n" +
 	"\x0eignore_missing\x18\x04 \x01(\bR\rignoreMissing\"\x12\n" +
-	"\x10VersionsResponse\"?\n" +
-	"\x13ReadMetadataRequest\x12\x14\n" +
-	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\"\x90\x02\n" +
+	"\x10VersionsResponse\"K\n" +
+	"\x13ReadMetadataRequest\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\"\x90\x02\n" +
 	"\x14ReadMetadataResponse\x121\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\x120\n" +
 	"\bversions\x18\x02 \x03(\v2\x14.conclave.v1.VersionR\bversions\x12'\n" +
 	"\x0fcurrent_version\x18\x03 \x01(\rR\x0ecurrentVersion\x124\n" +
 	"\acreated\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x124\n" +
-	"\aupdated\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aupdated\"s\n" +
-	"\x14WriteMetadataRequest\x12\x14\n" +
-	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x121\n" +
+	"\aupdated\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aupdated\"\x7f\n" +
+	"\x14WriteMetadataRequest\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x121\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\"\x17\n" +
-	"\x15WriteMetadataResponse\"\xe5\x01\n" +
-	"\x0eHistoryRequest\x12=\n" +
-	"\bversions\x18\x01 \x03(\v2!.conclave.v1.HistoryRequest.EntryR\bversions\x121\n" +
-	"\bmetadata\x18\x02 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\x1aa\n" +
-	"\x05Entry\x12.\n" +
-	"\aversion\x18\x01 \x01(\v2\x14.conclave.v1.VersionR\aversion\x12(\n" +
+	"\x15WriteMetadataResponse\"\xf1\x01\n" +
+	"\x0eHistoryRequest\x12C\n" +
+	"\bversions\x18\x01 \x03(\v2!.conclave.v1.HistoryRequest.EntryB\x04\xb0\xb2\x19\x01R\bversions\x121\n" +
+	"\bmetadata\x18\x02 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\x1ag\n" +
+	"\x05Entry\x124\n" +
+	"\aversion\x18\x01 \x01(\v2\x14.conclave.v1.VersionB\x04\xb0\xb2\x19\x01R\aversion\x12(\n" +
 	"\x05value\x18\x02 \x01(\v2\x12.conclave.v1.ValueR\x05value\"\x11\n" +
-	"\x0fHistoryResponse\"8\n" +
-	"\fPurgeRequest\x12\x14\n" +
-	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\"\x0f\n" +
-	"\rPurgeResponse\"\x85\x01\n" +
-	"\vListRequest\x12\x14\n" +
-	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x16\n" +
-	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1c\n" +
-	"\trecursive\x18\x03 \x01(\bR\trecursive\x12\x14\n" +
-	"\x05after\x18\x04 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\"\xaf\x02\n" +
+	"\x0fHistoryResponse\"D\n" +
+	"\fPurgeRequest\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\"\x0f\n" +
+	"\rPurgeResponse\"\xa1\x01\n" +
+	"\vListRequest\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x1c\n" +
+	"\x06prefix\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06prefix\x12\x1c\n" +
+	"\trecursive\x18\x03 \x01(\bR\trecursive\x12\x1a\n" +
+	"\x05after\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x1e\n" +
+	"\x05limit\x18\x05 \x01(\rB\b\xba\xb2\x19\x041000R\x05limit\"\xbb\x02\n" +
 	"\fListResponse\x129\n" +
-	"\aentries\x18\x01 \x03(\v2\x1f.conclave.v1.ListResponse.EntryR\aentries\x12\x1d\n" +
+	"\aentries\x18\x01 \x03(\v2\x1f.conclave.v1.ListResponse.EntryR\aentries\x12#\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tR\tnextAfter\x121\n" +
-	"\brevision\x18\x03 \x01(\v2\x15.conclave.v1.RevisionR\brevision\x1a\x91\x01\n" +
-	"\x05Entry\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnextAfter\x121\n" +
+	"\brevision\x18\x03 \x01(\v2\x15.conclave.v1.RevisionR\brevision\x1a\x97\x01\n" +
+	"\x05Entry\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x121\n" +
 	"\bmetadata\x18\x02 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\x12'\n" +
 	"\x0fcurrent_version\x18\x03 \x01(\rR\x0ecurrentVersion\x12\x18\n" +
-	"\adeleted\x18\x04 \x01(\bR\adeleted\"\xb8\x01\n" +
-	"\rSearchRequest\x12\x14\n" +
-	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x16\n" +
-	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1a\n" +
-	"\bcontains\x18\x03 \x01(\tR\bcontains\x121\n" +
-	"\bmetadata\x18\x04 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\x12\x14\n" +
-	"\x05after\x18\x05 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x06 \x01(\rR\x05limit\"@\n" +
+	"\adeleted\x18\x04 \x01(\bR\adeleted\"\xda\x01\n" +
+	"\rSearchRequest\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x1c\n" +
+	"\x06prefix\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06prefix\x12 \n" +
+	"\bcontains\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\bcontains\x121\n" +
+	"\bmetadata\x18\x04 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\x12\x1a\n" +
+	"\x05after\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x1e\n" +
+	"\x05limit\x18\x06 \x01(\rB\b\xba\xb2\x19\x041000R\x05limit\"@\n" +
 	"\x0fBatchGetRequest\x12-\n" +
 	"\x05reads\x18\x01 \x03(\v2\x17.conclave.v1.GetRequestR\x05reads\"\xb8\x01\n" +
 	"\x10BatchGetResponse\x12>\n" +
@@ -2442,21 +2499,21 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\x0eSubkeysRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\"\x11\n" +
-	"\x0fKvConfigRequest\"\xa7\x01\n" +
+	"\x0fKvConfigRequest\"\xad\x01\n" +
 	"\bKvConfig\x12!\n" +
 	"\fmax_versions\x18\x01 \x01(\rR\vmaxVersions\x12!\n" +
 	"\fcas_required\x18\x02 \x01(\bR\vcasRequired\x12?\n" +
-	"\x1cdelete_version_after_seconds\x18\x03 \x01(\x04R\x19deleteVersionAfterSeconds\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\"\x95\x01\n" +
-	"\fWatchRequest\x12\x14\n" +
-	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12\x16\n" +
+	"\x1cdelete_version_after_seconds\x18\x03 \x01(\x04R\x19deleteVersionAfterSeconds\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\"\xa1\x01\n" +
+	"\fWatchRequest\x12\x1a\n" +
+	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\bR\x06prefix\x12+\n" +
 	"\x05after\x18\x04 \x01(\v2\x15.conclave.v1.RevisionR\x05after\x12\x16\n" +
-	"\x06values\x18\x05 \x01(\bR\x06values\"\xc8\x01\n" +
+	"\x06values\x18\x05 \x01(\bR\x06values\"\xce\x01\n" +
 	"\n" +
-	"WatchEvent\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x121\n" +
+	"WatchEvent\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x121\n" +
 	"\brevision\x18\x02 \x01(\v2\x15.conclave.v1.RevisionR\brevision\x12'\n" +
 	"\x0fcurrent_version\x18\x03 \x01(\rR\x0ecurrentVersion\x12\x18\n" +
 	"\adeleted\x18\x04 \x01(\bR\adeleted\x120\n" +

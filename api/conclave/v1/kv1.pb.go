@@ -60,9 +60,10 @@ func (*Kv1ReadRequest) Descriptor() ([]byte, []int) {
 }
 
 type Kv1Object struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Object []byte                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
-	// How long the reader may go on with it before reading again: the field "ttl" of the object, or 32 days.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The secret, as a JSON object.
+	Object []byte `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// How long clients can cache the secret: the value of its "ttl" key, or 32 days.
 	LeaseDuration uint64 `protobuf:"varint,2,opt,name=lease_duration,json=leaseDuration,proto3" json:"lease_duration,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -41,7 +41,7 @@ const (
 //
 // KV keeps versioned secrets under the paths of a mount.
 //
-// Every call names its mount; an empty mount means "secret". Paths are relative to the mount, have no leading or trailing
+// Every request names its mount; an empty mount means "secret". Paths are relative to the mount, have no leading or trailing
 // slash and no empty, "." or ".." segment. All reads are linearizable on every node.
 type KVClient interface {
 	// Put writes a new version. It fails with ABORTED when check_and_set does not match the current version.
@@ -50,10 +50,10 @@ type KVClient interface {
 	Patch(ctx context.Context, in *PatchRequest, opts ...grpc.CallOption) (*PutResponse, error)
 	// Get returns one version, the newest unless a version is named.
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
-	// Delete hides versions; Undelete brings them back.
+	// Delete soft-deletes versions. Undelete restores them.
 	Delete(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (*VersionsResponse, error)
 	Undelete(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (*VersionsResponse, error)
-	// Destroy removes the values of versions for good.
+	// Destroy permanently removes the values of versions.
 	Destroy(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (*VersionsResponse, error)
 	// ReadMetadata describes a secret and its versions without any value.
 	ReadMetadata(ctx context.Context, in *ReadMetadataRequest, opts ...grpc.CallOption) (*ReadMetadataResponse, error)
@@ -237,7 +237,7 @@ type KV_WatchClient = grpc.ServerStreamingClient[WatchEvent]
 //
 // KV keeps versioned secrets under the paths of a mount.
 //
-// Every call names its mount; an empty mount means "secret". Paths are relative to the mount, have no leading or trailing
+// Every request names its mount; an empty mount means "secret". Paths are relative to the mount, have no leading or trailing
 // slash and no empty, "." or ".." segment. All reads are linearizable on every node.
 type KVServer interface {
 	// Put writes a new version. It fails with ABORTED when check_and_set does not match the current version.
@@ -246,10 +246,10 @@ type KVServer interface {
 	Patch(context.Context, *PatchRequest) (*PutResponse, error)
 	// Get returns one version, the newest unless a version is named.
 	Get(context.Context, *GetRequest) (*GetResponse, error)
-	// Delete hides versions; Undelete brings them back.
+	// Delete soft-deletes versions. Undelete restores them.
 	Delete(context.Context, *VersionsRequest) (*VersionsResponse, error)
 	Undelete(context.Context, *VersionsRequest) (*VersionsResponse, error)
-	// Destroy removes the values of versions for good.
+	// Destroy permanently removes the values of versions.
 	Destroy(context.Context, *VersionsRequest) (*VersionsResponse, error)
 	// ReadMetadata describes a secret and its versions without any value.
 	ReadMetadata(context.Context, *ReadMetadataRequest) (*ReadMetadataResponse, error)

@@ -23,13 +23,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Lease is the promise to take back what an answer has given.
+// Lease is the validity period of dynamic credentials, which are revoked when it expires.
 type Lease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// How long it lasts from now.
-	Ttl           uint64 `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	Renewable     bool   `protobuf:"varint,3,opt,name=renewable,proto3" json:"renewable,omitempty"`
+	// The ID of the lease.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The remaining TTL.
+	Ttl uint64 `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// Whether the lease can be renewed.
+	Renewable     bool `protobuf:"varint,3,opt,name=renewable,proto3" json:"renewable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -85,11 +87,13 @@ func (x *Lease) GetRenewable() bool {
 	return false
 }
 
-// Leased is an answer with the lease on what it gives.
+// Leased is a response together with its lease.
 type Leased struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lease         *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Answer        *anypb.Any             `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The lease.
+	Lease *Lease `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	// The response of the route.
+	Answer        *anypb.Any `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,17 +142,20 @@ func (x *Leased) GetAnswer() *anypb.Any {
 	return nil
 }
 
-// LeaseRequest names a lease. Its fields are Vault's.
+// LeaseRequest identifies a lease. Its fields match Vault's.
 type LeaseRequest struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	LeaseId string                 `protobuf:"bytes,1,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
-	// How long it shall last from now, in seconds; 0 means as long as at first. Only for renewals.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the lease, unless it is in the path.
+	LeaseId string `protobuf:"bytes,1,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
+	// For a renewal, the requested TTL, counted from now. 0 uses the original TTL.
 	Increment uint64 `protobuf:"varint,2,opt,name=increment,proto3" json:"increment,omitempty"`
-	// A revocation waits until the credentials are gone. Given as false, a revocation of more than 50 leases does not wait.
+	// Whether a revocation waits until the credentials are removed. If set to false, a revocation of more than 50 leases
+	// does not wait.
 	Sync bool `protobuf:"varint,3,opt,name=sync,proto3" json:"sync,omitempty"`
 	// Repeats the prefix in the path of revoke-prefix and revoke-force.
 	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// The names of the fields that were given, including empty ones.
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -220,16 +227,22 @@ func (x *LeaseRequest) GetGiven() []string {
 }
 
 type LeaseInfo struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	IssueTime   *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=issue_time,json=issueTime,proto3" json:"issue_time,omitempty"`
-	ExpireTime  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the lease.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The time at which the lease was issued.
+	IssueTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=issue_time,json=issueTime,proto3" json:"issue_time,omitempty"`
+	// The time at which the lease expires.
+	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
+	// The time of the last renewal.
 	LastRenewal *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last_renewal,json=lastRenewal,proto3" json:"last_renewal,omitempty"`
-	Renewable   bool                   `protobuf:"varint,5,opt,name=renewable,proto3" json:"renewable,omitempty"`
-	Ttl         uint64                 `protobuf:"varint,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// When the lease ends if neither it nor its token is renewed.
+	// Whether the lease can be renewed.
+	Renewable bool `protobuf:"varint,5,opt,name=renewable,proto3" json:"renewable,omitempty"`
+	// The remaining TTL.
+	Ttl uint64 `protobuf:"varint,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// The time at which the lease is revoked if neither it nor its token is renewed.
 	EffectiveExpireTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=effective_expire_time,json=effectiveExpireTime,proto3" json:"effective_expire_time,omitempty"`
-	// When the lease ends at the latest, given its maximum TTL and that of its token.
+	// The latest possible expiration, given the maximum TTLs of the lease and its token.
 	MaxExpireTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=max_expire_time,json=maxExpireTime,proto3" json:"max_expire_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -357,13 +370,16 @@ func (*LeaseEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_lease_proto_rawDescGZIP(), []int{4}
 }
 
-// LeasesRequest asks for all leases, or with the type irrevocable for those whose target does not take back what they cover.
+// LeasesRequest selects all leases, or the irrevocable leases, whose revocation fails at the target.
 type LeasesRequest struct {
-	state                  protoimpl.MessageState `protogen:"open.v1"`
-	Type                   string                 `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	Limit                  int64                  `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
-	IncludeChildNamespaces bool                   `protobuf:"varint,3,opt,name=include_child_namespaces,json=includeChildNamespaces,proto3" json:"include_child_namespaces,omitempty"`
-	// Continue after this: the next_after of the page before.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "irrevocable" selects the leases whose revocation fails. Empty selects all leases.
+	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// The maximum number of leases to return.
+	Limit int64 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Includes the leases of child namespaces.
+	IncludeChildNamespaces bool `protobuf:"varint,3,opt,name=include_child_namespaces,json=includeChildNamespaces,proto3" json:"include_child_namespaces,omitempty"`
+	// Returns the entries after this key. Use next_after from the previous page.
 	After         string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -427,12 +443,14 @@ func (x *LeasesRequest) GetAfter() string {
 	return ""
 }
 
-// LeaseCount has them by the accessor of their mount.
+// LeaseCount counts leases by mount.
 type LeaseCount struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	LeaseCount int64                  `protobuf:"varint,1,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
-	Counts     map[string]int64       `protobuf:"bytes,2,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// How many of the leases are ending. Absent if none is.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The total number of leases.
+	LeaseCount int64 `protobuf:"varint,1,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
+	// The number of leases, by mount accessor.
+	Counts map[string]int64 `protobuf:"bytes,2,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The number of leases that are being revoked. Absent if there are none.
 	Ending        *int64 `protobuf:"varint,3,opt,name=ending,proto3,oneof" json:"ending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -489,9 +507,10 @@ func (x *LeaseCount) GetEnding() int64 {
 	return 0
 }
 
-// LeaseHolders are those who hold the most leases.
+// LeaseHolders lists the clients with the most leases.
 type LeaseHolders struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The clients with the most leases.
 	Holders       []*LeaseHolders_Holder `protobuf:"bytes,1,rep,name=holders,proto3" json:"holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -534,14 +553,16 @@ func (x *LeaseHolders) GetHolders() []*LeaseHolders_Holder {
 	return nil
 }
 
-// Irrevocable lists the leases that are ending, and the rotations that fail.
+// Irrevocable lists the leases that are being revoked and the rotations that fail.
 type Irrevocable struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	LeaseCount int64                  `protobuf:"varint,1,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
-	Leases     []*Irrevocable_Lease   `protobuf:"bytes,2,rep,name=leases,proto3" json:"leases,omitempty"`
-	// There are more: ask again.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of leases.
+	LeaseCount int64 `protobuf:"varint,1,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
+	// The leases and rotations.
+	Leases []*Irrevocable_Lease `protobuf:"bytes,2,rep,name=leases,proto3" json:"leases,omitempty"`
+	// Whether more leases remain. Repeat the request to continue.
 	More *bool `protobuf:"varint,3,opt,name=more,proto3,oneof" json:"more,omitempty"`
-	// Absent on the last page.
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,4,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -607,10 +628,11 @@ func (x *Irrevocable) GetNextAfter() string {
 
 type LeaseHolders_Holder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// token, batch token, certificate, entity, or role for callers whom a role alone knows.
+	// The kind of client: token, batch token, certificate, entity, or role for clients that only a role identifies.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// The accessor, serial number or entity id.
-	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The accessor, serial number or entity ID.
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The number of leases.
 	Leases        uint64 `protobuf:"varint,3,opt,name=leases,proto3" json:"leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -668,11 +690,13 @@ func (x *LeaseHolders_Holder) GetLeases() uint64 {
 }
 
 type Irrevocable_Lease struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	LeaseId string                 `protobuf:"bytes,1,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
-	// What remains at the target, such as the name of an account.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the lease.
+	LeaseId string `protobuf:"bytes,1,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
+	// What remains at the target, such as an account name.
 	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
-	Error   string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// The error of the last attempt.
+	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	// "ending" for a lease, and "rotating" for a rotation. Absent in the response of revoke-force.
 	State         *string `protobuf:"bytes,4,opt,name=state,proto3,oneof" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -741,22 +765,22 @@ var File_conclave_v1_lease_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_lease_proto_rawDesc = "" +
 	"\n" +
-	"\x17conclave/v1/lease.proto\x12\vconclave.v1\x1a\x19google/protobuf/any.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"G\n" +
-	"\x05Lease\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
+	"\x17conclave/v1/lease.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x19google/protobuf/any.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"M\n" +
+	"\x05Lease\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\x04R\x03ttl\x12\x1c\n" +
 	"\trenewable\x18\x03 \x01(\bR\trenewable\"`\n" +
 	"\x06Leased\x12(\n" +
 	"\x05lease\x18\x01 \x01(\v2\x12.conclave.v1.LeaseR\x05lease\x12,\n" +
-	"\x06answer\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x06answer\"\x89\x01\n" +
-	"\fLeaseRequest\x12\x19\n" +
-	"\blease_id\x18\x01 \x01(\tR\aleaseId\x12\x1c\n" +
+	"\x06answer\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x06answer\"\x9b\x01\n" +
+	"\fLeaseRequest\x12\x1f\n" +
+	"\blease_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aleaseId\x12\x1c\n" +
 	"\tincrement\x18\x02 \x01(\x04R\tincrement\x12\x12\n" +
-	"\x04sync\x18\x03 \x01(\bR\x04sync\x12\x16\n" +
-	"\x06prefix\x18\x04 \x01(\tR\x06prefix\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\"\x96\x03\n" +
-	"\tLeaseInfo\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
+	"\x04sync\x18\x03 \x01(\bR\x04sync\x12\x1c\n" +
+	"\x06prefix\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x06prefix\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\"\x9c\x03\n" +
+	"\tLeaseInfo\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x129\n" +
 	"\n" +
 	"issue_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\x12;\n" +
 	"\vexpire_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -767,40 +791,40 @@ const file_conclave_v1_lease_proto_rawDesc = "" +
 	"\x15effective_expire_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x13effectiveExpireTime\x12B\n" +
 	"\x0fmax_expire_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\rmaxExpireTime\"\f\n" +
 	"\n" +
-	"LeaseEmpty\"\x89\x01\n" +
-	"\rLeasesRequest\x12\x12\n" +
-	"\x04type\x18\x01 \x01(\tR\x04type\x12\x14\n" +
+	"LeaseEmpty\"\x95\x01\n" +
+	"\rLeasesRequest\x12\x18\n" +
+	"\x04type\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04type\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x03R\x05limit\x128\n" +
-	"\x18include_child_namespaces\x18\x03 \x01(\bR\x16includeChildNamespaces\x12\x14\n" +
-	"\x05after\x18\x04 \x01(\tR\x05after\"\xcd\x01\n" +
+	"\x18include_child_namespaces\x18\x03 \x01(\bR\x16includeChildNamespaces\x12\x1a\n" +
+	"\x05after\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\"\xd3\x01\n" +
 	"\n" +
 	"LeaseCount\x12\x1f\n" +
 	"\vlease_count\x18\x01 \x01(\x03R\n" +
-	"leaseCount\x12;\n" +
-	"\x06counts\x18\x02 \x03(\v2#.conclave.v1.LeaseCount.CountsEntryR\x06counts\x12\x1b\n" +
+	"leaseCount\x12A\n" +
+	"\x06counts\x18\x02 \x03(\v2#.conclave.v1.LeaseCount.CountsEntryB\x04\xa8\xb2\x19\x01R\x06counts\x12\x1b\n" +
 	"\x06ending\x18\x03 \x01(\x03H\x00R\x06ending\x88\x01\x01\x1a9\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\t\n" +
-	"\a_ending\"\x90\x01\n" +
+	"\a_ending\"\x9c\x01\n" +
 	"\fLeaseHolders\x12:\n" +
-	"\aholders\x18\x01 \x03(\v2 .conclave.v1.LeaseHolders.HolderR\aholders\x1aD\n" +
-	"\x06Holder\x12\x12\n" +
-	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
-	"\x06leases\x18\x03 \x01(\x04R\x06leases\"\xb4\x02\n" +
+	"\aholders\x18\x01 \x03(\v2 .conclave.v1.LeaseHolders.HolderR\aholders\x1aP\n" +
+	"\x06Holder\x12\x18\n" +
+	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x14\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x16\n" +
+	"\x06leases\x18\x03 \x01(\x04R\x06leases\"\xd3\x02\n" +
 	"\vIrrevocable\x12\x1f\n" +
 	"\vlease_count\x18\x01 \x01(\x03R\n" +
 	"leaseCount\x126\n" +
 	"\x06leases\x18\x02 \x03(\v2\x1e.conclave.v1.Irrevocable.LeaseR\x06leases\x12\x17\n" +
-	"\x04more\x18\x03 \x01(\bH\x00R\x04more\x88\x01\x01\x12\"\n" +
+	"\x04more\x18\x03 \x01(\bH\x00R\x04more\x88\x01\x01\x12(\n" +
 	"\n" +
-	"next_after\x18\x04 \x01(\tH\x01R\tnextAfter\x88\x01\x01\x1aw\n" +
-	"\x05Lease\x12\x19\n" +
-	"\blease_id\x18\x01 \x01(\tR\aleaseId\x12\x18\n" +
-	"\asubject\x18\x02 \x01(\tR\asubject\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\x12\x19\n" +
-	"\x05state\x18\x04 \x01(\tH\x00R\x05state\x88\x01\x01B\b\n" +
+	"next_after\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\tnextAfter\x88\x01\x01\x1a\x8f\x01\n" +
+	"\x05Lease\x12\x1f\n" +
+	"\blease_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aleaseId\x12\x1e\n" +
+	"\asubject\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\asubject\x12\x1a\n" +
+	"\x05error\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x05error\x12\x1f\n" +
+	"\x05state\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x05state\x88\x01\x01B\b\n" +
 	"\x06_stateB\a\n" +
 	"\x05_moreB\r\n" +
 	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
@@ -857,6 +881,7 @@ func file_conclave_v1_lease_proto_init() {
 	if File_conclave_v1_lease_proto != nil {
 		return
 	}
+	file_conclave_v1_options_proto_init()
 	file_conclave_v1_lease_proto_msgTypes[6].OneofWrappers = []any{}
 	file_conclave_v1_lease_proto_msgTypes[8].OneofWrappers = []any{}
 	file_conclave_v1_lease_proto_msgTypes[11].OneofWrappers = []any{}

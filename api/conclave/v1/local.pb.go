@@ -21,13 +21,16 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// RecoveryPlan says what the node would go on with if the others are lost.
+// RecoveryPlan describes the state that the node would continue with if the other nodes are lost.
 type RecoveryPlan struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	NodeId    string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Members   []*RecoveryPlan_Member `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
-	Threshold uint32                 `protobuf:"varint,3,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	// Why the node must not go on alone now; empty if it may.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the node.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The members of the cluster.
+	Members []*RecoveryPlan_Member `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
+	// The number of key shares required.
+	Threshold uint32 `protobuf:"varint,3,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	// Why the node cannot be recovered now. Empty if it can.
 	Hindrance     string `protobuf:"bytes,4,opt,name=hindrance,proto3" json:"hindrance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -129,7 +132,7 @@ func (*PlanRecoveryRequest) Descriptor() ([]byte, []int) {
 
 type RecoverRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Key shares, as many as open the cluster.
+	// A threshold of key shares.
 	Shares        []string `protobuf:"bytes,1,rep,name=shares,proto3" json:"shares,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -174,7 +177,7 @@ func (x *RecoverRequest) GetShares() []string {
 
 type RecoverResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The nodes that were removed.
+	// The IDs of the removed nodes.
 	Removed       []string `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -290,12 +293,16 @@ func (*RequestRestartResponse) Descriptor() ([]byte, []int) {
 }
 
 type RecoveryPlan_Member struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	NodeId  string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Voter   bool                   `protobuf:"varint,2,opt,name=voter,proto3" json:"voter,omitempty"`
-	Answers bool                   `protobuf:"varint,3,opt,name=answers,proto3" json:"answers,omitempty"`
-	// The newest entry of its log, where it is known.
-	Term          uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the node.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Whether the member is a voter.
+	Voter bool `protobuf:"varint,2,opt,name=voter,proto3" json:"voter,omitempty"`
+	// Whether the member responds.
+	Answers bool `protobuf:"varint,3,opt,name=answers,proto3" json:"answers,omitempty"`
+	// The term of its last log entry, if known.
+	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	// The index of its last log entry, if known.
 	Index         uint64 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -370,23 +377,23 @@ var File_conclave_v1_local_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_local_proto_rawDesc = "" +
 	"\n" +
-	"\x17conclave/v1/local.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x9c\x02\n" +
-	"\fRecoveryPlan\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12:\n" +
+	"\x17conclave/v1/local.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xaf\x02\n" +
+	"\fRecoveryPlan\x12\x1d\n" +
+	"\anode_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06nodeId\x12:\n" +
 	"\amembers\x18\x02 \x03(\v2 .conclave.v1.RecoveryPlan.MemberR\amembers\x12\x1c\n" +
-	"\tthreshold\x18\x03 \x01(\rR\tthreshold\x12\x1c\n" +
-	"\thindrance\x18\x04 \x01(\tR\thindrance\x1a{\n" +
-	"\x06Member\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
+	"\tthreshold\x18\x03 \x01(\rR\tthreshold\x12\"\n" +
+	"\thindrance\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\thindrance\x1a\x81\x01\n" +
+	"\x06Member\x12\x1d\n" +
+	"\anode_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06nodeId\x12\x14\n" +
 	"\x05voter\x18\x02 \x01(\bR\x05voter\x12\x18\n" +
 	"\aanswers\x18\x03 \x01(\bR\aanswers\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x05 \x01(\x04R\x05index\"\x15\n" +
 	"\x13PlanRecoveryRequest\".\n" +
 	"\x0eRecoverRequest\x12\x1c\n" +
-	"\x06shares\x18\x01 \x03(\tB\x04\x88\xb2\x19\x01R\x06shares\"+\n" +
-	"\x0fRecoverResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x03(\tR\aremoved\"\x17\n" +
+	"\x06shares\x18\x01 \x03(\tB\x04\x88\xb2\x19\x01R\x06shares\"1\n" +
+	"\x0fRecoverResponse\x12\x1e\n" +
+	"\aremoved\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\aremoved\"\x17\n" +
 	"\x15RequestRestartRequest\"\x18\n" +
 	"\x16RequestRestartResponse2\xf5\x01\n" +
 	"\x05Local\x12Y\n" +

@@ -28,14 +28,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Local is served on the socket DIR/node.sock in the data directory of a node that belongs to a cluster, sealed or not. Whoever may enter the
-// directory may call it; nobody else can.
+// Local is served on the socket DIR/node.sock of a cluster member, sealed or not. Access to the data directory
+// authorizes the caller.
 type LocalClient interface {
 	// RequestRestart asks the cluster whether this node may restart now.
 	RequestRestart(ctx context.Context, in *RequestRestartRequest, opts ...grpc.CallOption) (*RequestRestartResponse, error)
-	// PlanRecovery tells what is left of a cluster that has lost its majority.
+	// PlanRecovery reports the state of a cluster that has lost its quorum.
 	PlanRecovery(ctx context.Context, in *PlanRecoveryRequest, opts ...grpc.CallOption) (*RecoveryPlan, error)
-	// Recover makes the node the only member. It takes key shares, and refuses as long as another member answers.
+	// Recover makes the node the only member. It requires key shares, and fails while another member responds.
 	Recover(ctx context.Context, in *RecoverRequest, opts ...grpc.CallOption) (*RecoverResponse, error)
 }
 
@@ -81,14 +81,14 @@ func (c *localClient) Recover(ctx context.Context, in *RecoverRequest, opts ...g
 // All implementations should embed UnimplementedLocalServer
 // for forward compatibility.
 //
-// Local is served on the socket DIR/node.sock in the data directory of a node that belongs to a cluster, sealed or not. Whoever may enter the
-// directory may call it; nobody else can.
+// Local is served on the socket DIR/node.sock of a cluster member, sealed or not. Access to the data directory
+// authorizes the caller.
 type LocalServer interface {
 	// RequestRestart asks the cluster whether this node may restart now.
 	RequestRestart(context.Context, *RequestRestartRequest) (*RequestRestartResponse, error)
-	// PlanRecovery tells what is left of a cluster that has lost its majority.
+	// PlanRecovery reports the state of a cluster that has lost its quorum.
 	PlanRecovery(context.Context, *PlanRecoveryRequest) (*RecoveryPlan, error)
-	// Recover makes the node the only member. It takes key shares, and refuses as long as another member answers.
+	// Recover makes the node the only member. It requires key shares, and fails while another member responds.
 	Recover(context.Context, *RecoverRequest) (*RecoverResponse, error)
 }
 

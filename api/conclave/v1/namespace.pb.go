@@ -22,21 +22,28 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Namespace is a tenant: own mounts, policies, identities and keys.
+// Namespace is an isolated environment with its own mounts, policies, identities and keys.
 type Namespace struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Id          string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	Description string                 `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	Locked      bool                   `protobuf:"varint,4,opt,name=locked,proto3" json:"locked,omitempty"`
-	Created     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=created,proto3" json:"created,omitempty"`
-	// Its keys are with the holders of its shares.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the namespace.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The ID of the namespace.
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// A human-readable description.
+	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	// Whether API access to the namespace is locked.
+	Locked bool `protobuf:"varint,4,opt,name=locked,proto3" json:"locked,omitempty"`
+	// The creation time.
+	Created *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=created,proto3" json:"created,omitempty"`
+	// Whether the namespace is sealed. Only its key shares can unseal it.
 	Sealed bool `protobuf:"varint,6,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	// How many shares it has and how many of them unseal it, 0 when there are none. Lists leave it out.
-	Shares         uint32            `protobuf:"varint,7,opt,name=shares,proto3" json:"shares,omitempty"`
-	Threshold      uint32            `protobuf:"varint,8,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	// The number of key shares of the namespace. 0 if it has none, and in lists.
+	Shares uint32 `protobuf:"varint,7,opt,name=shares,proto3" json:"shares,omitempty"`
+	// The number of key shares required to unseal the namespace.
+	Threshold uint32 `protobuf:"varint,8,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	// User-defined metadata.
 	CustomMetadata map[string]string `protobuf:"bytes,9,rep,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Set while it is being sealed or deleted, and when it was sealed by force.
+	// The progress while the namespace is being sealed or deleted, or after it was sealed by force.
 	Ending        *NamespaceEnd `protobuf:"bytes,10,opt,name=ending,proto3" json:"ending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -142,15 +149,16 @@ func (x *Namespace) GetEnding() *NamespaceEnd {
 	return nil
 }
 
-// NamespaceEnd is what becomes of the leases of a namespace that is sealed or deleted.
+// NamespaceEnd reports the revocation of leases in a namespace that is being sealed or deleted.
 type NamespaceEnd struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// sealing or deleting while what the leases cover is taken back; nobody is served meanwhile. Then sealed or deleted.
-	State       string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// "sealing" or "deleting" while leases are revoked and requests are rejected, and then "sealed" or "deleted".
+	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// The ID of the namespace.
 	NamespaceId string `protobuf:"bytes,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
-	// How many leases, and changes at targets, are left.
+	// The number of remaining leases and changes at targets.
 	Left uint64 `protobuf:"varint,3,opt,name=left,proto3" json:"left,omitempty"`
-	// What remains at the targets if that was not waited for: the first thousand.
+	// The first 1,000 accounts that remain at targets after a forced operation.
 	Accounts      []*NamespaceEnd_Account `protobuf:"bytes,4,rep,name=accounts,proto3" json:"accounts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -215,9 +223,10 @@ func (x *NamespaceEnd) GetAccounts() []*NamespaceEnd_Account {
 }
 
 type CreateNamespaceRequest struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Description string                 `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// Facts of the owner's own choice. A change removes those whose text is empty.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A human-readable description.
+	Description string `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
+	// User-defined metadata. An update removes the keys with an empty value.
 	CustomMetadata map[string]string `protobuf:"bytes,2,rep,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -306,9 +315,9 @@ func (*NamespaceRequest) Descriptor() ([]byte, []int) {
 // EndNamespaceRequest seals or deletes a namespace.
 type EndNamespaceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Do not wait until targets have taken back what leases cover.
+	// Does not wait for leases to be revoked at their targets.
 	Force bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
-	// The id of the namespace that is meant: another one that has its name by now is left alone.
+	// The expected ID of the namespace. A different namespace with the same name is not affected.
 	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -360,15 +369,16 @@ func (x *EndNamespaceRequest) GetId() string {
 
 type ShareNamespaceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 5 and 3 when both are left out.
-	Shares    uint32 `protobuf:"varint,1,opt,name=shares,proto3" json:"shares,omitempty"`
+	// The number of key shares. If both counts are omitted, there are 5 shares with a threshold of 3.
+	Shares uint32 `protobuf:"varint,1,opt,name=shares,proto3" json:"shares,omitempty"`
+	// The number of key shares required to unseal.
 	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	// An age recipient or SSH key of each holder. Without them the shares are answered in clear.
+	// An age recipient or SSH public key for each key holder. Without recipients, the shares are returned unencrypted.
 	Recipients []string `protobuf:"bytes,3,rep,name=recipients,proto3" json:"recipients,omitempty"`
-	// Make shares that count only once they are confirmed. Until then others can be made in their
-	// place, and the namespace is not sealed.
+	// Creates shares that take effect only when confirmed. Until then, they can be replaced and the namespace cannot be
+	// sealed.
 	RequireConfirmation bool `protobuf:"varint,4,opt,name=require_confirmation,json=requireConfirmation,proto3" json:"require_confirmation,omitempty"`
-	// Make none, but confirm those whose answer had this text: they are where they cannot be lost.
+	// Confirms that the shares returned with this value are stored safely, instead of creating shares.
 	Confirmation  string `protobuf:"bytes,5,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -439,12 +449,14 @@ func (x *ShareNamespaceRequest) GetConfirmation() string {
 	return ""
 }
 
-// NamespaceShares are handed out once.
+// NamespaceShares are returned only once.
 type NamespaceShares struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Shares    []string               `protobuf:"bytes,1,rep,name=shares,proto3" json:"shares,omitempty"`
-	Threshold uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	// What confirms them, if that is required.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key shares. They are returned only once.
+	Shares []string `protobuf:"bytes,1,rep,name=shares,proto3" json:"shares,omitempty"`
+	// The number of key shares required to unseal.
+	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	// The value that confirms the shares, if confirmation is required.
 	Confirmation  string `protobuf:"bytes,3,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -502,8 +514,9 @@ func (x *NamespaceShares) GetConfirmation() string {
 }
 
 type UnsealNamespaceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Share         string                 `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A key share of the namespace.
+	Share         string `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -546,10 +559,13 @@ func (x *UnsealNamespaceRequest) GetShare() string {
 }
 
 type UnsealNamespaceResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sealed        bool                   `protobuf:"varint,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	Threshold     uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	Progress      uint32                 `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the namespace is still sealed.
+	Sealed bool `protobuf:"varint,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// The number of key shares required to unseal.
+	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	// The number of key shares submitted so far.
+	Progress      uint32 `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -606,9 +622,10 @@ func (x *UnsealNamespaceResponse) GetProgress() uint32 {
 }
 
 type NamespaceList struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	Namespaces []*Namespace           `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
-	// Absent on the last page.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The child namespaces.
+	Namespaces []*Namespace `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -661,15 +678,16 @@ func (x *NamespaceList) GetNextAfter() string {
 // DestructionReceipt proves that the keys of a namespace were destroyed.
 type DestructionReceipt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A Statement, marshalled.
+	// A serialized DestructionReceipt.Statement.
 	Statement []byte `protobuf:"bytes,1,opt,name=statement,proto3" json:"statement,omitempty"`
-	// ECDSA over the SHA-256 of the statement, in ASN.1, by the cluster's authority.
+	// The ECDSA signature (ASN.1) of the cluster CA over the SHA-256 hash of the statement.
 	Signature []byte `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
-	// The authority's certificate, DER.
+	// The CA certificate, in DER format.
 	Authority []byte `protobuf:"bytes,3,opt,name=authority,proto3" json:"authority,omitempty"`
-	// Each authority certified by the one before it, so that who knows an earlier one can trust the signature. The latest first.
+	// The certificate of each CA, signed by its predecessor, newest first. They link the signature to an earlier CA.
 	Proofs [][]byte `protobuf:"bytes,4,rep,name=proofs,proto3" json:"proofs,omitempty"`
-	// Without a statement: the keys are destroyed once this is over, and the same call answers the receipt then. With one: what was not waited for.
+	// Without a statement, the progress of the deletion; repeat the request to get the receipt. With a statement, what a
+	// forced deletion left at targets.
 	Ending        *NamespaceEnd `protobuf:"bytes,5,opt,name=ending,proto3" json:"ending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -742,10 +760,11 @@ func (x *DestructionReceipt) GetEnding() *NamespaceEnd {
 
 type NamespaceEnd_Account struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The namespace as seen from the one that ends, "" for that one itself.
+	// The namespace of the account, relative to the sealed or deleted namespace.
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	Mount     string `protobuf:"bytes,2,opt,name=mount,proto3" json:"mount,omitempty"`
-	// What there is at the target, such as the name of an account.
+	// The mount that created the account.
+	Mount string `protobuf:"bytes,2,opt,name=mount,proto3" json:"mount,omitempty"`
+	// What remains at the target, such as an account name.
 	Subject       string `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -803,14 +822,20 @@ func (x *NamespaceEnd_Account) GetSubject() string {
 }
 
 type DestructionReceipt_Statement struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	Cluster      string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Namespace    string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	NamespaceId  string                 `protobuf:"bytes,3,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
-	Destroyed    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=destroyed,proto3" json:"destroyed,omitempty"`
-	Covers       string                 `protobuf:"bytes,5,opt,name=covers,proto3" json:"covers,omitempty"`
-	DoesNotCover string                 `protobuf:"bytes,6,opt,name=does_not_cover,json=doesNotCover,proto3" json:"does_not_cover,omitempty"`
-	// Archives of the schedule that were made before, and still have the keys.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the cluster.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The path of the namespace.
+	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The ID of the namespace.
+	NamespaceId string `protobuf:"bytes,3,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	// The time at which the keys were destroyed.
+	Destroyed *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=destroyed,proto3" json:"destroyed,omitempty"`
+	// What the destruction covers.
+	Covers string `protobuf:"bytes,5,opt,name=covers,proto3" json:"covers,omitempty"`
+	// What the destruction does not cover.
+	DoesNotCover string `protobuf:"bytes,6,opt,name=does_not_cover,json=doesNotCover,proto3" json:"does_not_cover,omitempty"`
+	// The earlier scheduled snapshots that still contain the keys.
 	Archives      []*BackupArchive `protobuf:"bytes,7,rep,name=archives,proto3" json:"archives,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -899,79 +924,79 @@ var File_conclave_v1_namespace_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_namespace_proto_rawDesc = "" +
 	"\n" +
-	"\x1bconclave/v1/namespace.proto\x12\vconclave.v1\x1a\x18conclave/v1/backup.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb8\x03\n" +
-	"\tNamespace\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
-	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x16\n" +
+	"\x1bconclave/v1/namespace.proto\x12\vconclave.v1\x1a\x18conclave/v1/backup.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd0\x03\n" +
+	"\tNamespace\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x14\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12&\n" +
+	"\vdescription\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x12\x16\n" +
 	"\x06locked\x18\x04 \x01(\bR\x06locked\x124\n" +
 	"\acreated\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\x16\n" +
 	"\x06sealed\x18\x06 \x01(\bR\x06sealed\x12\x16\n" +
 	"\x06shares\x18\a \x01(\rR\x06shares\x12\x1c\n" +
-	"\tthreshold\x18\b \x01(\rR\tthreshold\x12S\n" +
-	"\x0fcustom_metadata\x18\t \x03(\v2*.conclave.v1.Namespace.CustomMetadataEntryR\x0ecustomMetadata\x121\n" +
+	"\tthreshold\x18\b \x01(\rR\tthreshold\x12Y\n" +
+	"\x0fcustom_metadata\x18\t \x03(\v2*.conclave.v1.Namespace.CustomMetadataEntryB\x04\xa8\xb2\x19\x01R\x0ecustomMetadata\x121\n" +
 	"\x06ending\x18\n" +
 	" \x01(\v2\x19.conclave.v1.NamespaceEndR\x06ending\x1aA\n" +
 	"\x13CustomMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x01\n" +
-	"\fNamespaceEnd\x12\x14\n" +
-	"\x05state\x18\x01 \x01(\tR\x05state\x12!\n" +
-	"\fnamespace_id\x18\x02 \x01(\tR\vnamespaceId\x12\x12\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x91\x02\n" +
+	"\fNamespaceEnd\x12\x1a\n" +
+	"\x05state\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05state\x12'\n" +
+	"\fnamespace_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vnamespaceId\x12\x12\n" +
 	"\x04left\x18\x03 \x01(\x04R\x04left\x12=\n" +
-	"\baccounts\x18\x04 \x03(\v2!.conclave.v1.NamespaceEnd.AccountR\baccounts\x1aW\n" +
-	"\aAccount\x12\x1c\n" +
-	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
-	"\x05mount\x18\x02 \x01(\tR\x05mount\x12\x18\n" +
-	"\asubject\x18\x03 \x01(\tR\asubject\"\xdf\x01\n" +
-	"\x16CreateNamespaceRequest\x12 \n" +
-	"\vdescription\x18\x01 \x01(\tR\vdescription\x12`\n" +
-	"\x0fcustom_metadata\x18\x02 \x03(\v27.conclave.v1.CreateNamespaceRequest.CustomMetadataEntryR\x0ecustomMetadata\x1aA\n" +
+	"\baccounts\x18\x04 \x03(\v2!.conclave.v1.NamespaceEnd.AccountR\baccounts\x1ai\n" +
+	"\aAccount\x12\"\n" +
+	"\tnamespace\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x1a\n" +
+	"\x05mount\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x1e\n" +
+	"\asubject\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\asubject\"\xeb\x01\n" +
+	"\x16CreateNamespaceRequest\x12&\n" +
+	"\vdescription\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x12f\n" +
+	"\x0fcustom_metadata\x18\x02 \x03(\v27.conclave.v1.CreateNamespaceRequest.CustomMetadataEntryB\x04\xa8\xb2\x19\x01R\x0ecustomMetadata\x1aA\n" +
 	"\x13CustomMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x12\n" +
-	"\x10NamespaceRequest\";\n" +
+	"\x10NamespaceRequest\"A\n" +
 	"\x13EndNamespaceRequest\x12\x14\n" +
-	"\x05force\x18\x01 \x01(\bR\x05force\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\xc4\x01\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\x12\x14\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\"\xd0\x01\n" +
 	"\x15ShareNamespaceRequest\x12\x16\n" +
 	"\x06shares\x18\x01 \x01(\rR\x06shares\x12\x1c\n" +
-	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x1e\n" +
+	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12$\n" +
 	"\n" +
-	"recipients\x18\x03 \x03(\tR\n" +
+	"recipients\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"recipients\x121\n" +
-	"\x14require_confirmation\x18\x04 \x01(\bR\x13requireConfirmation\x12\"\n" +
-	"\fconfirmation\x18\x05 \x01(\tR\fconfirmation\"q\n" +
+	"\x14require_confirmation\x18\x04 \x01(\bR\x13requireConfirmation\x12(\n" +
+	"\fconfirmation\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\fconfirmation\"w\n" +
 	"\x0fNamespaceShares\x12\x1c\n" +
 	"\x06shares\x18\x01 \x03(\tB\x04\x88\xb2\x19\x01R\x06shares\x12\x1c\n" +
-	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\"\n" +
-	"\fconfirmation\x18\x03 \x01(\tR\fconfirmation\"4\n" +
+	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12(\n" +
+	"\fconfirmation\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\fconfirmation\"4\n" +
 	"\x16UnsealNamespaceRequest\x12\x1a\n" +
 	"\x05share\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05share\"k\n" +
 	"\x17UnsealNamespaceResponse\x12\x16\n" +
 	"\x06sealed\x18\x01 \x01(\bR\x06sealed\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x1a\n" +
-	"\bprogress\x18\x03 \x01(\rR\bprogress\"z\n" +
+	"\bprogress\x18\x03 \x01(\rR\bprogress\"\x80\x01\n" +
 	"\rNamespaceList\x126\n" +
 	"\n" +
 	"namespaces\x18\x01 \x03(\v2\x16.conclave.v1.NamespaceR\n" +
-	"namespaces\x12\"\n" +
+	"namespaces\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xd2\x03\n" +
-	"\x12DestructionReceipt\x12\x1c\n" +
-	"\tstatement\x18\x01 \x01(\fR\tstatement\x12\x1c\n" +
-	"\tsignature\x18\x02 \x01(\fR\tsignature\x12\x1c\n" +
-	"\tauthority\x18\x03 \x01(\fR\tauthority\x12\x16\n" +
-	"\x06proofs\x18\x04 \x03(\fR\x06proofs\x121\n" +
-	"\x06ending\x18\x05 \x01(\v2\x19.conclave.v1.NamespaceEndR\x06ending\x1a\x96\x02\n" +
-	"\tStatement\x12\x18\n" +
-	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1c\n" +
-	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12!\n" +
-	"\fnamespace_id\x18\x03 \x01(\tR\vnamespaceId\x128\n" +
-	"\tdestroyed\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tdestroyed\x12\x16\n" +
-	"\x06covers\x18\x05 \x01(\tR\x06covers\x12$\n" +
-	"\x0edoes_not_cover\x18\x06 \x01(\tR\fdoesNotCover\x126\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\x88\x04\n" +
+	"\x12DestructionReceipt\x12\"\n" +
+	"\tstatement\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\tstatement\x12\"\n" +
+	"\tsignature\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\tsignature\x12\"\n" +
+	"\tauthority\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\tauthority\x12\x1c\n" +
+	"\x06proofs\x18\x04 \x03(\fB\x04\xa8\xb2\x19\x01R\x06proofs\x121\n" +
+	"\x06ending\x18\x05 \x01(\v2\x19.conclave.v1.NamespaceEndR\x06ending\x1a\xb4\x02\n" +
+	"\tStatement\x12\x1e\n" +
+	"\acluster\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\acluster\x12\"\n" +
+	"\tnamespace\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12'\n" +
+	"\fnamespace_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\vnamespaceId\x128\n" +
+	"\tdestroyed\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tdestroyed\x12\x1c\n" +
+	"\x06covers\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x06covers\x12*\n" +
+	"\x0edoes_not_cover\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\fdoesNotCover\x126\n" +
 	"\barchives\x18\a \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchivesBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (

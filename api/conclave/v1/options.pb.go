@@ -22,11 +22,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Revision names a state of the cluster. A restore starts a new epoch; states of different epochs do not compare.
+// Revision identifies a state of the cluster. A restore starts a new epoch, and revisions of different epochs are not
+// comparable.
 type Revision struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The epoch, which increases with each restore.
+	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The position in the Raft log.
+	Index         uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -75,32 +78,32 @@ func (x *Revision) GetIndex() uint64 {
 	return 0
 }
 
-// Error is the detail of every failed call.
+// Error is the status detail of every failed request.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of these words, with the status code of the call. Their meaning is fixed. Treat a word that you do not know as its status code.
+	// One of these reasons, each with its status code. Their meaning is stable. Handle an unknown reason by its status code.
 	//
-	//	internal         INTERNAL             a fault of the node; its log has the cause
-	//	invalid          INVALID_ARGUMENT     the request is wrong in any state
+	//	internal         INTERNAL             an internal error; its log has the cause
+	//	invalid          INVALID_ARGUMENT     the request is invalid in any state
 	//	unauthenticated  UNAUTHENTICATED      the token, certificate or password is missing, wrong or expired
-	//	denied           PERMISSION_DENIED    no policy allows the call
-	//	not_found        NOT_FOUND            what the call names does not exist
-	//	already_exists   ALREADY_EXISTS       what the call would create exists
+	//	denied           PERMISSION_DENIED    no policy allows the request
+	//	not_found        NOT_FOUND            the object does not exist
+	//	already_exists   ALREADY_EXISTS       the object already exists
 	//	conflict         ABORTED              check-and-set failed, or another change came first; read again
-	//	precondition     FAILED_PRECONDITION  the present state does not allow the call
+	//	precondition     FAILED_PRECONDITION  the current state does not allow the request
 	//	out_of_range     OUT_OF_RANGE         a watch cannot resume at this revision; list again
 	//	exhausted        RESOURCE_EXHAUSTED   a quota or limit is reached; see retry_after_ms
 	//	sealed           UNAVAILABLE          the node or namespace is sealed
-	//	unavailable      UNAVAILABLE          the node cannot answer now; try another or try later
+	//	unavailable      UNAVAILABLE          the node cannot respond now; try another or try later
 	//	unknown          UNKNOWN              a change may or may not have taken effect
-	//	canceled         CANCELLED            the caller gave up
-	//	unimplemented    UNIMPLEMENTED        this server has no such call
+	//	canceled         CANCELLED            the caller canceled the request
+	//	unimplemented    UNIMPLEMENTED        this server does not support the request
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// What happened and what to do next. It never repeats a value of the request.
+	// What happened and what to do next. It never contains a secret value from the request.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// The call certainly had no effect, so it may be repeated.
+	// The request certainly had no effect, so it is safe to retry.
 	NoEffect bool `protobuf:"varint,3,opt,name=no_effect,json=noEffect,proto3" json:"no_effect,omitempty"`
-	// When the reason is "exhausted": how long to wait before the call may pass, if that is known.
+	// For the reason "exhausted", the number of milliseconds to wait before a retry, if known.
 	RetryAfterMs  uint32 `protobuf:"varint,4,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -190,6 +193,54 @@ var file_conclave_v1_options_proto_extTypes = []protoimpl.ExtensionInfo{
 		Filename:      "conclave/v1/options.proto",
 	},
 	{
+		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
+		ExtensionType: (*bool)(nil),
+		Field:         52005,
+		Name:          "conclave.v1.clear",
+		Tag:           "varint,52005,opt,name=clear",
+		Filename:      "conclave/v1/options.proto",
+	},
+	{
+		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
+		ExtensionType: (*bool)(nil),
+		Field:         52006,
+		Name:          "conclave.v1.required",
+		Tag:           "varint,52006,opt,name=required",
+		Filename:      "conclave/v1/options.proto",
+	},
+	{
+		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
+		ExtensionType: (*string)(nil),
+		Field:         52007,
+		Name:          "conclave.v1.default_value",
+		Tag:           "bytes,52007,opt,name=default_value",
+		Filename:      "conclave/v1/options.proto",
+	},
+	{
+		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
+		ExtensionType: (*string)(nil),
+		Field:         52008,
+		Name:          "conclave.v1.allowed_values",
+		Tag:           "bytes,52008,opt,name=allowed_values",
+		Filename:      "conclave/v1/options.proto",
+	},
+	{
+		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
+		ExtensionType: (*bool)(nil),
+		Field:         52009,
+		Name:          "conclave.v1.output_only",
+		Tag:           "varint,52009,opt,name=output_only",
+		Filename:      "conclave/v1/options.proto",
+	},
+	{
+		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
+		ExtensionType: (*bool)(nil),
+		Field:         52010,
+		Name:          "conclave.v1.input_only",
+		Tag:           "varint,52010,opt,name=input_only",
+		Filename:      "conclave/v1/options.proto",
+	},
+	{
 		ExtendedType:  (*descriptorpb.MessageOptions)(nil),
 		ExtensionType: ([]string)(nil),
 		Field:         52003,
@@ -201,27 +252,51 @@ var file_conclave_v1_options_proto_extTypes = []protoimpl.ExtensionInfo{
 
 // Extension fields to descriptorpb.FieldOptions.
 var (
-	// The field holds a secret: audit records carry its keyed hash, and nothing else may print it.
+	// The field holds a secret. Audit records contain its keyed hash, and nothing else may print it.
 	//
 	// optional bool sensitive = 52001;
 	E_Sensitive = &file_conclave_v1_options_proto_extTypes[0]
-	// Names that Vault's API had for the field before. Inputs may still use them.
+	// Former names of the field in Vault's API. Requests can still use them.
 	//
 	// repeated string deprecated_name = 52002;
 	E_DeprecatedName = &file_conclave_v1_options_proto_extTypes[1]
-	// A list whose texts may hold commas, such as statements: text is one of them, and not a list of words.
+	// The items of the list can contain commas, so a single string is one item and is not split.
 	//
 	// optional bool verbatim = 52004;
 	E_Verbatim = &file_conclave_v1_options_proto_extTypes[2]
+	// The field holds no secret and can appear in audit records and logs.
+	//
+	// optional bool clear = 52005;
+	E_Clear = &file_conclave_v1_options_proto_extTypes[3]
+	// A request must set the field. If the message has a "given" field, only a request that creates the object must.
+	//
+	// optional bool required = 52006;
+	E_Required = &file_conclave_v1_options_proto_extTypes[4]
+	// The value that applies if a request omits the field. Durations are in seconds.
+	//
+	// optional string default_value = 52007;
+	E_DefaultValue = &file_conclave_v1_options_proto_extTypes[5]
+	// The valid values of a string field, separated by spaces.
+	//
+	// optional string allowed_values = 52008;
+	E_AllowedValues = &file_conclave_v1_options_proto_extTypes[6]
+	// The server sets the field, and ignores it in requests.
+	//
+	// optional bool output_only = 52009;
+	E_OutputOnly = &file_conclave_v1_options_proto_extTypes[7]
+	// The field is never returned.
+	//
+	// optional bool input_only = 52010;
+	E_InputOnly = &file_conclave_v1_options_proto_extTypes[8]
 )
 
 // Extension fields to descriptorpb.MessageOptions.
 var (
-	// Fields of Vault's API that this message lacks, and that never narrow what it grants. A write may have them, and gets a warning; any other unknown
-	// field is an error there.
+	// Fields of Vault's API that this message lacks and that never restrict access. A write that contains one succeeds
+	// with a warning. Any other unknown field is an error.
 	//
 	// repeated string ignorable = 52003;
-	E_Ignorable = &file_conclave_v1_options_proto_extTypes[3]
+	E_Ignorable = &file_conclave_v1_options_proto_extTypes[9]
 )
 
 var File_conclave_v1_options_proto protoreflect.FileDescriptor
@@ -231,15 +306,23 @@ const file_conclave_v1_options_proto_rawDesc = "" +
 	"\x19conclave/v1/options.proto\x12\vconclave.v1\x1a google/protobuf/descriptor.proto\"6\n" +
 	"\bRevision\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"|\n" +
-	"\x05Error\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1b\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x88\x01\n" +
+	"\x05Error\x12\x1c\n" +
+	"\x06reason\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x12\x1e\n" +
+	"\amessage\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\amessage\x12\x1b\n" +
 	"\tno_effect\x18\x03 \x01(\bR\bnoEffect\x12$\n" +
 	"\x0eretry_after_ms\x18\x04 \x01(\rR\fretryAfterMs:=\n" +
 	"\tsensitive\x12\x1d.google.protobuf.FieldOptions\x18\xa1\x96\x03 \x01(\bR\tsensitive:H\n" +
 	"\x0fdeprecated_name\x12\x1d.google.protobuf.FieldOptions\x18\xa2\x96\x03 \x03(\tR\x0edeprecatedName:;\n" +
-	"\bverbatim\x12\x1d.google.protobuf.FieldOptions\x18\xa4\x96\x03 \x01(\bR\bverbatim:?\n" +
+	"\bverbatim\x12\x1d.google.protobuf.FieldOptions\x18\xa4\x96\x03 \x01(\bR\bverbatim:5\n" +
+	"\x05clear\x12\x1d.google.protobuf.FieldOptions\x18\xa5\x96\x03 \x01(\bR\x05clear:;\n" +
+	"\brequired\x12\x1d.google.protobuf.FieldOptions\x18\xa6\x96\x03 \x01(\bR\brequired:D\n" +
+	"\rdefault_value\x12\x1d.google.protobuf.FieldOptions\x18\xa7\x96\x03 \x01(\tR\fdefaultValue:F\n" +
+	"\x0eallowed_values\x12\x1d.google.protobuf.FieldOptions\x18\xa8\x96\x03 \x01(\tR\rallowedValues:@\n" +
+	"\voutput_only\x12\x1d.google.protobuf.FieldOptions\x18\xa9\x96\x03 \x01(\bR\n" +
+	"outputOnly:>\n" +
+	"\n" +
+	"input_only\x12\x1d.google.protobuf.FieldOptions\x18\xaa\x96\x03 \x01(\bR\tinputOnly:?\n" +
 	"\tignorable\x12\x1f.google.protobuf.MessageOptions\x18\xa3\x96\x03 \x03(\tR\tignorableBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
@@ -262,15 +345,21 @@ var file_conclave_v1_options_proto_goTypes = []any{
 	(*descriptorpb.MessageOptions)(nil), // 3: google.protobuf.MessageOptions
 }
 var file_conclave_v1_options_proto_depIdxs = []int32{
-	2, // 0: conclave.v1.sensitive:extendee -> google.protobuf.FieldOptions
-	2, // 1: conclave.v1.deprecated_name:extendee -> google.protobuf.FieldOptions
-	2, // 2: conclave.v1.verbatim:extendee -> google.protobuf.FieldOptions
-	3, // 3: conclave.v1.ignorable:extendee -> google.protobuf.MessageOptions
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	0, // [0:4] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	2,  // 0: conclave.v1.sensitive:extendee -> google.protobuf.FieldOptions
+	2,  // 1: conclave.v1.deprecated_name:extendee -> google.protobuf.FieldOptions
+	2,  // 2: conclave.v1.verbatim:extendee -> google.protobuf.FieldOptions
+	2,  // 3: conclave.v1.clear:extendee -> google.protobuf.FieldOptions
+	2,  // 4: conclave.v1.required:extendee -> google.protobuf.FieldOptions
+	2,  // 5: conclave.v1.default_value:extendee -> google.protobuf.FieldOptions
+	2,  // 6: conclave.v1.allowed_values:extendee -> google.protobuf.FieldOptions
+	2,  // 7: conclave.v1.output_only:extendee -> google.protobuf.FieldOptions
+	2,  // 8: conclave.v1.input_only:extendee -> google.protobuf.FieldOptions
+	3,  // 9: conclave.v1.ignorable:extendee -> google.protobuf.MessageOptions
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	0,  // [0:10] is the sub-list for extension extendee
+	0,  // [0:0] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_options_proto_init() }
@@ -286,7 +375,7 @@ func file_conclave_v1_options_proto_init() {
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_options_proto_rawDesc), len(file_conclave_v1_options_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   2,
-			NumExtensions: 4,
+			NumExtensions: 10,
 			NumServices:   0,
 		},
 		GoTypes:           file_conclave_v1_options_proto_goTypes,

@@ -22,22 +22,24 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// RateLimitQuota bounds the requests at a path, over all nodes together. Its fields are Vault's.
+// RateLimitQuota limits the request rate at a path across all nodes. Its fields match Vault's.
 type RateLimitQuota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Empty means the whole namespace, with those in it. Of several quotas of a namespace, the one with the longest path counts.
+	// The name of the quota.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The path that the quota applies to. Empty means the namespace and its children. The quota with the longest matching
+	// path takes precedence.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// Requests per interval.
+	// The number of requests allowed per interval.
 	Rate float64 `protobuf:"fixed64,3,opt,name=rate,proto3" json:"rate,omitempty"`
-	// Seconds; 0 means one.
+	// The interval of the rate.
 	Interval uint64 `protobuf:"varint,4,opt,name=interval,proto3" json:"interval,omitempty"`
-	// Refuse everything for so many seconds after the rate was exceeded.
+	// How long all requests are rejected after the rate is exceeded.
 	BlockInterval uint64 `protobuf:"varint,5,opt,name=block_interval,json=blockInterval,proto3" json:"block_interval,omitempty"`
-	// Who has a budget of their own: each caller and, of those that are not known, each address ("entity_then_ip", the default); each known caller
-	// ("entity_then_none"); each address ("ip"); or all have one together ("none").
+	// How requests share the limit: per authenticated caller and otherwise per address, per authenticated caller and
+	// otherwise together, per address, or all together.
 	GroupBy string `protobuf:"bytes,6,opt,name=group_by,json=groupBy,proto3" json:"group_by,omitempty"`
-	// For those that are not known, with the two groupings by entity; 0 means the same rate.
+	// The rate for unauthenticated requests when grouping by entity. 0 uses rate.
 	SecondaryRate float64 `protobuf:"fixed64,7,opt,name=secondary_rate,json=secondaryRate,proto3" json:"secondary_rate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -122,14 +124,16 @@ func (x *RateLimitQuota) GetSecondaryRate() float64 {
 	return 0
 }
 
-// LeaseCountQuota bounds how many leases there are below a path. Its fields are Vault's.
+// LeaseCountQuota limits the number of leases below a path. Its fields match Vault's.
 type LeaseCountQuota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// As that of a rate limit.
-	Path      string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The name of the quota.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The path that the quota applies to. Empty means the namespace and its children.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The maximum number of leases.
 	MaxLeases uint64 `protobuf:"varint,3,opt,name=max_leases,json=maxLeases,proto3" json:"max_leases,omitempty"`
-	// How many there are. Only in answers.
+	// The current number of leases.
 	Counter       uint64 `protobuf:"varint,4,opt,name=counter,proto3" json:"counter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -267,13 +271,15 @@ func (*QuotaEmpty) Descriptor() ([]byte, []int) {
 
 type QuotaConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many tokens each namespace holds at most; 0 means the default.
+	// The maximum number of tokens in each namespace. 0 uses the default.
 	MaxTokens uint64 `protobuf:"varint,1,opt,name=max_tokens,json=maxTokens,proto3" json:"max_tokens,omitempty"`
-	// How many bytes an entity, or a caller without one, holds at most in cubbyholes and wrapped answers; 0 means the default.
+	// The maximum bytes in cubbyholes and wrapped responses for each entity, or caller without an entity. 0 uses the
+	// default.
 	MaxEntityBytes uint64 `protobuf:"varint,2,opt,name=max_entity_bytes,json=maxEntityBytes,proto3" json:"max_entity_bytes,omitempty"`
-	// How many bytes cubbyholes and wrapped answers hold at most in each namespace; 0 means the default.
+	// The maximum bytes in cubbyholes and wrapped responses in each namespace. 0 uses the default.
 	MaxNamespaceBytes uint64 `protobuf:"varint,3,opt,name=max_namespace_bytes,json=maxNamespaceBytes,proto3" json:"max_namespace_bytes,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -337,10 +343,12 @@ func (x *QuotaConfig) GetGiven() []string {
 	return nil
 }
 
-// TopTalkers are those who make the most requests now, over all nodes.
+// TopTalkers lists the clients that currently make the most requests across all nodes.
 type TopTalkers struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Talkers       []*TopTalkers_Talker   `protobuf:"bytes,1,rep,name=talkers,proto3" json:"talkers,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The clients with the most requests.
+	Talkers []*TopTalkers_Talker `protobuf:"bytes,1,rep,name=talkers,proto3" json:"talkers,omitempty"`
+	// The start of the measurement.
 	Since         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -391,13 +399,18 @@ func (x *TopTalkers) GetSince() *timestamppb.Timestamp {
 }
 
 type TopTalkers_Talker struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	Kind      string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Id        string                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
-	Requests  uint64                 `protobuf:"varint,5,opt,name=requests,proto3" json:"requests,omitempty"`
-	// By quotas.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace of the client.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The kind of client.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The display name of the client.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The ID of the client.
+	Id string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	// The number of requests.
+	Requests uint64 `protobuf:"varint,5,opt,name=requests,proto3" json:"requests,omitempty"`
+	// The number of requests that quotas rejected.
 	Refused       uint64 `protobuf:"varint,6,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -479,39 +492,39 @@ var File_conclave_v1_quota_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_quota_proto_rawDesc = "" +
 	"\n" +
-	"\x17conclave/v1/quota.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xea\x01\n" +
-	"\x0eRateLimitQuota\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
-	"\x04rate\x18\x03 \x01(\x01R\x04rate\x12\x1a\n" +
-	"\binterval\x18\x04 \x01(\x04R\binterval\x12%\n" +
-	"\x0eblock_interval\x18\x05 \x01(\x04R\rblockInterval\x12\x19\n" +
-	"\bgroup_by\x18\x06 \x01(\tR\agroupBy\x12%\n" +
-	"\x0esecondary_rate\x18\a \x01(\x01R\rsecondaryRate:\x17\x9a\xb2\x19\vinheritable\x9a\xb2\x19\x04type\"\x8b\x01\n" +
-	"\x0fLeaseCountQuota\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1d\n" +
+	"\x17conclave/v1/quota.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc6\x02\n" +
+	"\x0eRateLimitQuota\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
+	"\x04rate\x18\x03 \x01(\x01B\x04\xb0\xb2\x19\x01R\x04rate\x12!\n" +
+	"\binterval\x18\x04 \x01(\x04B\x05\xba\xb2\x19\x011R\binterval\x12%\n" +
+	"\x0eblock_interval\x18\x05 \x01(\x04R\rblockInterval\x12\\\n" +
+	"\bgroup_by\x18\x06 \x01(\tBA\xa8\xb2\x19\x01\xba\xb2\x19\x0eentity_then_ip²\x19'entity_then_ip entity_then_none ip noneR\agroupBy\x12%\n" +
+	"\x0esecondary_rate\x18\a \x01(\x01R\rsecondaryRate:\x17\x9a\xb2\x19\vinheritable\x9a\xb2\x19\x04type\"\xa3\x01\n" +
+	"\x0fLeaseCountQuota\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12#\n" +
 	"\n" +
-	"max_leases\x18\x03 \x01(\x04R\tmaxLeases\x12\x18\n" +
-	"\acounter\x18\x04 \x01(\x04R\acounter:\x17\x9a\xb2\x19\vinheritable\x9a\xb2\x19\x04type\"\x0e\n" +
+	"max_leases\x18\x03 \x01(\x04B\x04\xb0\xb2\x19\x01R\tmaxLeases\x12\x1e\n" +
+	"\acounter\x18\x04 \x01(\x04B\x04Ȳ\x19\x01R\acounter:\x17\x9a\xb2\x19\vinheritable\x9a\xb2\x19\x04type\"\x0e\n" +
 	"\fQuotaRequest\"\f\n" +
 	"\n" +
-	"QuotaEmpty\"\xa7\x02\n" +
+	"QuotaEmpty\"\xad\x02\n" +
 	"\vQuotaConfig\x12\x1d\n" +
 	"\n" +
 	"max_tokens\x18\x01 \x01(\x04R\tmaxTokens\x12(\n" +
 	"\x10max_entity_bytes\x18\x02 \x01(\x04R\x0emaxEntityBytes\x12.\n" +
-	"\x13max_namespace_bytes\x18\x03 \x01(\x04R\x11maxNamespaceBytes\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given:\x88\x01\x9a\xb2\x19\x1fenable_rate_limit_audit_logging\x9a\xb2\x19\"enable_rate_limit_response_headers\x9a\xb2\x19\x17rate_limit_exempt_paths\x9a\xb2\x19 absolute_rate_limit_exempt_paths\"\x8f\x02\n" +
+	"\x13max_namespace_bytes\x18\x03 \x01(\x04R\x11maxNamespaceBytes\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x88\x01\x9a\xb2\x19\x1fenable_rate_limit_audit_logging\x9a\xb2\x19\"enable_rate_limit_response_headers\x9a\xb2\x19\x17rate_limit_exempt_paths\x9a\xb2\x19 absolute_rate_limit_exempt_paths\"\xa7\x02\n" +
 	"\n" +
 	"TopTalkers\x128\n" +
 	"\atalkers\x18\x01 \x03(\v2\x1e.conclave.v1.TopTalkers.TalkerR\atalkers\x120\n" +
-	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x1a\x94\x01\n" +
-	"\x06Talker\x12\x1c\n" +
-	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
-	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x04 \x01(\tR\x02id\x12\x1a\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x1a\xac\x01\n" +
+	"\x06Talker\x12\"\n" +
+	"\tnamespace\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x18\n" +
+	"\x04kind\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x18\n" +
+	"\x04name\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x14\n" +
+	"\x02id\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1a\n" +
 	"\brequests\x18\x05 \x01(\x04R\brequests\x12\x18\n" +
 	"\arefused\x18\x06 \x01(\x04R\arefusedBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 

@@ -24,9 +24,9 @@ const (
 
 type ReadersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Continue after this: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many; 0 means all.
+	// The maximum number of entries to return. 0 returns all entries.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -76,15 +76,16 @@ func (x *ReadersRequest) GetLimit() uint32 {
 	return 0
 }
 
-// Readers are those who have read a secret, the last one first.
+// Readers lists the clients that read a secret.
 type Readers struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Readers []*Readers_Reader      `protobuf:"bytes,1,rep,name=readers,proto3" json:"readers,omitempty"`
-	// How many others had read it less recently, and are not kept.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The clients that read the secret, most recent first.
+	Readers []*Readers_Reader `protobuf:"bytes,1,rep,name=readers,proto3" json:"readers,omitempty"`
+	// The number of less recent readers that are no longer tracked.
 	Forgotten uint64 `protobuf:"varint,2,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
-	// The newest version of the secret; 0 if it has no versions.
+	// The latest version of the secret. 0 if it is not versioned.
 	CurrentVersion uint32 `protobuf:"varint,3,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
-	// Absent on the last page.
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,4,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -148,10 +149,10 @@ func (x *Readers) GetNextAfter() string {
 	return ""
 }
 
-// ConfirmVersionRequest says which version of a secret the caller uses from now on.
+// ConfirmVersionRequest reports which version of a secret the caller now uses.
 type ConfirmVersionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 0 if the secret has no versions.
+	// The version that the caller now uses. 0 if the secret is not versioned.
 	Version       uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -232,17 +233,19 @@ func (*ConfirmVersionResponse) Descriptor() ([]byte, []int) {
 
 type Readers_Reader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// token, certificate, instance or person.
+	// The kind of client: token, certificate, instance or person.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// The accessor of a token, or the serial number of a certificate. Instances have no token: theirs is the id by which audit records name the
-	// caller, and the address.
-	Id    string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	Name  string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The token accessor or certificate serial number. For an instance, the caller ID of audit records and its address.
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The display name of the client.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The time of the first read.
 	First *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=first,proto3" json:"first,omitempty"`
-	Last  *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`
-	// The newest version that it has read, or the one that it has confirmed; 0 if the secret has no versions.
+	// The time of the last read.
+	Last *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`
+	// The latest version that the client read or confirmed. 0 if the secret is not versioned.
 	Version uint32 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
-	// Only what it confirms counts.
+	// Whether the client confirms versions. If so, reads do not update version.
 	Confirms      bool `protobuf:"varint,7,opt,name=confirms,proto3" json:"confirms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -331,20 +334,20 @@ var File_conclave_v1_readers_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\n" +
-	"\x19conclave/v1/readers.proto\x12\vconclave.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"<\n" +
-	"\x0eReadersRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x95\x03\n" +
+	"\x19conclave/v1/readers.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"B\n" +
+	"\x0eReadersRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xad\x03\n" +
 	"\aReaders\x125\n" +
 	"\areaders\x18\x01 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x1c\n" +
 	"\tforgotten\x18\x02 \x01(\x04R\tforgotten\x12'\n" +
-	"\x0fcurrent_version\x18\x03 \x01(\rR\x0ecurrentVersion\x12\"\n" +
+	"\x0fcurrent_version\x18\x03 \x01(\rR\x0ecurrentVersion\x12(\n" +
 	"\n" +
-	"next_after\x18\x04 \x01(\tH\x00R\tnextAfter\x88\x01\x01\x1a\xd8\x01\n" +
-	"\x06Reader\x12\x12\n" +
-	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\x120\n" +
+	"next_after\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x1a\xea\x01\n" +
+	"\x06Reader\x12\x18\n" +
+	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x14\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
+	"\x04name\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x120\n" +
 	"\x05first\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
 	"\x04last\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x12\x1a\n" +
@@ -391,6 +394,7 @@ func file_conclave_v1_readers_proto_init() {
 	if File_conclave_v1_readers_proto != nil {
 		return
 	}
+	file_conclave_v1_options_proto_init()
 	file_conclave_v1_readers_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -26,9 +26,10 @@ const (
 
 type CreatePairingTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// An hour when left out, a day at most.
+	// The TTL of the pairing token, at most one day.
 	TtlSeconds uint64 `protobuf:"varint,1,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
-	// Where the other cluster reaches the peer ports of this one, as HOST:PORT. The addresses of the nodes when left out.
+	// The peer addresses at which the other cluster reaches this one, as host:port. Empty uses the addresses of the
+	// nodes.
 	Addresses     []string `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -79,10 +80,12 @@ func (x *CreatePairingTokenRequest) GetAddresses() []string {
 }
 
 type PairingTokenResponse struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Token   string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pairing token.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The expiration time of the token.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires,proto3" json:"expires,omitempty"`
-	// Set if the token is valid only after the key holders have agreed: the id of that ceremony.
+	// The ID of the consent ceremony, if key holders must approve the token.
 	ConsentNonce  string `protobuf:"bytes,3,opt,name=consent_nonce,json=consentNonce,proto3" json:"consent_nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -141,11 +144,12 @@ func (x *PairingTokenResponse) GetConsentNonce() string {
 
 type FollowRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A pairing token of the primary. A fenced cluster that is still paired needs none.
+	// A pairing token from the primary. A fenced cluster that is still paired needs none.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// As in CreatePairingTokenRequest.
+	// The peer addresses at which the other cluster reaches this one, as host:port. Empty uses the addresses of the
+	// nodes.
 	Addresses []string `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// Agrees that what a fenced cluster, or the follower of another primary, holds is replaced.
+	// Confirms that the data of a fenced cluster, or of another primary's follower, is replaced.
 	Discard       bool `protobuf:"varint,3,opt,name=discard,proto3" json:"discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -204,7 +208,7 @@ func (x *FollowRequest) GetDiscard() bool {
 
 type UnpairRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Also while a former primary is not fenced yet. Nothing fences it afterwards.
+	// Unpairs even if the former primary is not fenced yet. It is then never fenced.
 	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -249,9 +253,9 @@ func (x *UnpairRequest) GetForce() bool {
 
 type ReplicationSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Bytes a second that this cluster pulls at most while it follows. 0 is no limit.
+	// The maximum bytes per second that this cluster pulls as a follower. 0 is unlimited.
 	MaxRate *uint64 `protobuf:"varint,1,opt,name=max_rate,json=maxRate,proto3,oneof" json:"max_rate,omitempty"`
-	// Pairing a follower needs the consent of this cluster's key holders. Only they can turn it off again.
+	// Requires the consent of key holders to pair a follower. Only key holders can disable it.
 	RequireConsent *bool `protobuf:"varint,2,opt,name=require_consent,json=requireConsent,proto3,oneof" json:"require_consent,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -303,33 +307,38 @@ func (x *ReplicationSettings) GetRequireConsent() bool {
 
 type ReplicationStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "none", "primary", "switching", "follower" or "fenced".
-	Role  string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
+	// The replication role of the cluster.
+	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
+	// The epoch of the cluster.
 	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The id of the other cluster and its API addresses. Empty while there is none.
-	Partner          string   `protobuf:"bytes,3,opt,name=partner,proto3" json:"partner,omitempty"`
+	// The ID of the paired cluster. Empty if there is none.
+	Partner string `protobuf:"bytes,3,opt,name=partner,proto3" json:"partner,omitempty"`
+	// The API addresses of the paired cluster.
 	PartnerAddresses []string `protobuf:"bytes,4,rep,name=partner_addresses,json=partnerAddresses,proto3" json:"partner_addresses,omitempty"`
-	// The follower has every write that was acknowledged before this time. Absent until its first copy is complete.
+	// The follower has every write acknowledged before this time. Absent until the first copy is complete.
 	CurrentAsOf *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=current_as_of,json=currentAsOf,proto3" json:"current_as_of,omitempty"`
-	// The time since then, rounded up: a forced promotion loses at most the writes of this period.
+	// The time since current_as_of, rounded up. A forced promotion loses at most the writes of this period.
 	LagSeconds *uint64 `protobuf:"varint,6,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"`
-	// At the primary: how many entries of its log the follower may lack.
+	// On the primary, the number of log entries that the follower might lack.
 	EntriesBehind *uint64 `protobuf:"varint,7,opt,name=entries_behind,json=entriesBehind,proto3,oneof" json:"entries_behind,omitempty"`
-	// A full copy is under way.
+	// Whether a full copy is in progress.
 	Copying bool `protobuf:"varint,8,opt,name=copying,proto3" json:"copying,omitempty"`
-	// The clusters have heard from each other in the last seconds. If not, problem says why.
-	Connected bool   `protobuf:"varint,9,opt,name=connected,proto3" json:"connected,omitempty"`
-	Problem   string `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`
-	// "planned" or "forced" from the agreement of the key holders until the promotion is done.
+	// Whether the clusters communicated in the last few seconds.
+	Connected bool `protobuf:"varint,9,opt,name=connected,proto3" json:"connected,omitempty"`
+	// Why the clusters are not connected.
+	Problem string `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`
+	// "planned" or "forced" while an approved promotion is in progress.
 	Promotion string `protobuf:"bytes,11,opt,name=promotion,proto3" json:"promotion,omitempty"`
-	// The former primary has not been reached since a promotion, and may still serve.
-	FormerPrimaryUnfenced bool   `protobuf:"varint,12,opt,name=former_primary_unfenced,json=formerPrimaryUnfenced,proto3" json:"former_primary_unfenced,omitempty"`
-	MaxRate               uint64 `protobuf:"varint,13,opt,name=max_rate,json=maxRate,proto3" json:"max_rate,omitempty"`
-	// Bytes that this leader has received on the link.
+	// Whether the former primary has been unreachable since a promotion and might still serve requests.
+	FormerPrimaryUnfenced bool `protobuf:"varint,12,opt,name=former_primary_unfenced,json=formerPrimaryUnfenced,proto3" json:"former_primary_unfenced,omitempty"`
+	// The maximum bytes per second that this cluster pulls as a follower. 0 is unlimited.
+	MaxRate uint64 `protobuf:"varint,13,opt,name=max_rate,json=maxRate,proto3" json:"max_rate,omitempty"`
+	// The number of bytes that this leader has received from the paired cluster.
 	ReceivedBytes uint64 `protobuf:"varint,14,opt,name=received_bytes,json=receivedBytes,proto3" json:"received_bytes,omitempty"`
-	// The follower has no complete copy yet and still has its former data, with which it can be promoted by force.
+	// Whether the follower still has its former data because its first copy is incomplete. A forced promotion uses that
+	// data.
 	FormerDataKept bool `protobuf:"varint,15,opt,name=former_data_kept,json=formerDataKept,proto3" json:"former_data_kept,omitempty"`
-	// As in ReplicationSettings.
+	// Whether pairing a follower requires the consent of key holders.
 	RequireConsent bool `protobuf:"varint,16,opt,name=require_consent,json=requireConsent,proto3" json:"require_consent,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -480,14 +489,19 @@ func (x *ReplicationStatus) GetRequireConsent() bool {
 // PairingConsentStatus is the progress of the key holders' consent.
 type PairingConsentStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of the ceremony, empty without one.
-	Nonce    string `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Started  bool   `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
-	Starter  string `protobuf:"bytes,3,opt,name=starter,proto3" json:"starter,omitempty"`
+	// The ID of the ceremony. Empty if none is in progress.
+	Nonce string `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// Whether a ceremony is in progress.
+	Started bool `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
+	// The name of the caller who started the ceremony.
+	Starter string `protobuf:"bytes,3,opt,name=starter,proto3" json:"starter,omitempty"`
+	// The number of key shares submitted so far.
 	Progress uint32 `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The number of key shares required.
 	Required uint32 `protobuf:"varint,5,opt,name=required,proto3" json:"required,omitempty"`
-	Complete bool   `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
-	// "pair" makes a pairing token valid. "disable" turns require_consent off.
+	// Whether enough key shares have been submitted.
+	Complete bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
+	// "pair" activates a pairing token. "disable" turns off require_consent.
 	Purpose       string `protobuf:"bytes,7,opt,name=purpose,proto3" json:"purpose,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -574,7 +588,7 @@ func (x *PairingConsentStatus) GetPurpose() string {
 
 type StartPromotionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Promote without the primary. Writes that have not arrived are lost.
+	// Promotes without the primary. Writes that were not replicated are lost.
 	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -619,16 +633,21 @@ func (x *StartPromotionRequest) GetForce() bool {
 
 type PromotionStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of the ceremony, empty without one.
-	Nonce    string `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Started  bool   `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
-	Starter  string `protobuf:"bytes,3,opt,name=starter,proto3" json:"starter,omitempty"`
+	// The ID of the ceremony. Empty if none is in progress.
+	Nonce string `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// Whether a ceremony is in progress.
+	Started bool `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
+	// The name of the caller who started the ceremony.
+	Starter string `protobuf:"bytes,3,opt,name=starter,proto3" json:"starter,omitempty"`
+	// The number of key shares submitted so far.
 	Progress uint32 `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The number of key shares required.
 	Required uint32 `protobuf:"varint,5,opt,name=required,proto3" json:"required,omitempty"`
-	Force    bool   `protobuf:"varint,6,opt,name=force,proto3" json:"force,omitempty"`
-	// The key holders have agreed. ReplicationStatus tells when the promotion is done.
+	// Whether the promotion is forced.
+	Force bool `protobuf:"varint,6,opt,name=force,proto3" json:"force,omitempty"`
+	// Whether the key holders have approved. The replication status shows when the promotion is done.
 	Complete bool `protobuf:"varint,7,opt,name=complete,proto3" json:"complete,omitempty"`
-	// As in ReplicationStatus.
+	// The follower has every write acknowledged before this time.
 	CurrentAsOf   *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=current_as_of,json=currentAsOf,proto3" json:"current_as_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -721,9 +740,11 @@ func (x *PromotionStatus) GetCurrentAsOf() *timestamppb.Timestamp {
 }
 
 type ListUnreplicatedRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	After         string                 `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Returns the entries after this key. Use next_after from the previous page.
+	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// The maximum number of changes to return.
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -772,14 +793,16 @@ func (x *ListUnreplicatedRequest) GetLimit() uint32 {
 	return 0
 }
 
-// ListUnreplicatedResponse is what a fenced cluster has changed and its successor lacks.
+// ListUnreplicatedResponse lists the changes of a fenced cluster that the new primary lacks.
 type ListUnreplicatedResponse struct {
-	state     protoimpl.MessageState             `protogen:"open.v1"`
-	Changes   []*ListUnreplicatedResponse_Change `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	NextAfter *string                            `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
-	// Deletions are found by comparing with the new primary. False until that is done.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The changes that were not replicated.
+	Changes []*ListUnreplicatedResponse_Change `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
+	NextAfter *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
+	// Whether the comparison with the new primary, which finds deletions, is complete.
 	DeletionsKnown bool `protobuf:"varint,3,opt,name=deletions_known,json=deletionsKnown,proto3" json:"deletions_known,omitempty"`
-	// Records of sealed namespaces that were written. Their paths cannot be read.
+	// The number of written records in sealed namespaces, whose paths cannot be read.
 	SealedRecords uint64 `protobuf:"varint,4,opt,name=sealed_records,json=sealedRecords,proto3" json:"sealed_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -845,9 +868,10 @@ func (x *ListUnreplicatedResponse) GetSealedRecords() uint64 {
 
 type ListUnreplicatedResponse_Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With the namespace in front. Records of the cluster itself, such as tokens and leases, begin with core/.
-	Path          string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	Deleted       bool   `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// The path, including the namespace. Internal records, such as tokens and leases, start with "core/".
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// Whether the change is a deletion.
+	Deleted       bool `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -900,18 +924,18 @@ var File_conclave_v1_replication_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x1dconclave/v1/replication.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"Z\n" +
-	"\x19CreatePairingTokenRequest\x12\x1f\n" +
-	"\vttl_seconds\x18\x01 \x01(\x04R\n" +
-	"ttlSeconds\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\x8d\x01\n" +
+	"\x1dconclave/v1/replication.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"j\n" +
+	"\x19CreatePairingTokenRequest\x12)\n" +
+	"\vttl_seconds\x18\x01 \x01(\x04B\b\xba\xb2\x19\x043600R\n" +
+	"ttlSeconds\x12\"\n" +
+	"\taddresses\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\x93\x01\n" +
 	"\x14PairingTokenResponse\x12\x1a\n" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x124\n" +
-	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12#\n" +
-	"\rconsent_nonce\x18\x03 \x01(\tR\fconsentNonce\"c\n" +
+	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12)\n" +
+	"\rconsent_nonce\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\fconsentNonce\"i\n" +
 	"\rFollowRequest\x12\x1a\n" +
-	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x18\n" +
+	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\"\n" +
+	"\taddresses\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\x12\x18\n" +
 	"\adiscard\x18\x03 \x01(\bR\adiscard\"%\n" +
 	"\rUnpairRequest\x12\x14\n" +
 	"\x05force\x18\x01 \x01(\bR\x05force\"\x84\x01\n" +
@@ -919,58 +943,58 @@ const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\bmax_rate\x18\x01 \x01(\x04H\x00R\amaxRate\x88\x01\x01\x12,\n" +
 	"\x0frequire_consent\x18\x02 \x01(\bH\x01R\x0erequireConsent\x88\x01\x01B\v\n" +
 	"\t_max_rateB\x12\n" +
-	"\x10_require_consent\"\xf6\x04\n" +
-	"\x11ReplicationStatus\x12\x12\n" +
-	"\x04role\x18\x01 \x01(\tR\x04role\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
-	"\apartner\x18\x03 \x01(\tR\apartner\x12+\n" +
-	"\x11partner_addresses\x18\x04 \x03(\tR\x10partnerAddresses\x12>\n" +
+	"\x10_require_consent\"\xbe\x05\n" +
+	"\x11ReplicationStatus\x12B\n" +
+	"\x04role\x18\x01 \x01(\tB.\xa8\xb2\x19\x01²\x19&none primary switching follower fencedR\x04role\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1e\n" +
+	"\apartner\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\apartner\x121\n" +
+	"\x11partner_addresses\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x10partnerAddresses\x12>\n" +
 	"\rcurrent_as_of\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vcurrentAsOf\x12$\n" +
 	"\vlag_seconds\x18\x06 \x01(\x04H\x00R\n" +
 	"lagSeconds\x88\x01\x01\x12*\n" +
 	"\x0eentries_behind\x18\a \x01(\x04H\x01R\rentriesBehind\x88\x01\x01\x12\x18\n" +
 	"\acopying\x18\b \x01(\bR\acopying\x12\x1c\n" +
-	"\tconnected\x18\t \x01(\bR\tconnected\x12\x18\n" +
+	"\tconnected\x18\t \x01(\bR\tconnected\x12\x1e\n" +
 	"\aproblem\x18\n" +
-	" \x01(\tR\aproblem\x12\x1c\n" +
-	"\tpromotion\x18\v \x01(\tR\tpromotion\x126\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\aproblem\x12\"\n" +
+	"\tpromotion\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\tpromotion\x126\n" +
 	"\x17former_primary_unfenced\x18\f \x01(\bR\x15formerPrimaryUnfenced\x12\x19\n" +
 	"\bmax_rate\x18\r \x01(\x04R\amaxRate\x12%\n" +
 	"\x0ereceived_bytes\x18\x0e \x01(\x04R\rreceivedBytes\x12(\n" +
 	"\x10former_data_kept\x18\x0f \x01(\bR\x0eformerDataKept\x12'\n" +
 	"\x0frequire_consent\x18\x10 \x01(\bR\x0erequireConsentB\x0e\n" +
 	"\f_lag_secondsB\x11\n" +
-	"\x0f_entries_behind\"\xce\x01\n" +
-	"\x14PairingConsentStatus\x12\x14\n" +
-	"\x05nonce\x18\x01 \x01(\tR\x05nonce\x12\x18\n" +
-	"\astarted\x18\x02 \x01(\bR\astarted\x12\x18\n" +
-	"\astarter\x18\x03 \x01(\tR\astarter\x12\x1a\n" +
+	"\x0f_entries_behind\"\xe0\x01\n" +
+	"\x14PairingConsentStatus\x12\x1a\n" +
+	"\x05nonce\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05nonce\x12\x18\n" +
+	"\astarted\x18\x02 \x01(\bR\astarted\x12\x1e\n" +
+	"\astarter\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\astarter\x12\x1a\n" +
 	"\bprogress\x18\x04 \x01(\rR\bprogress\x12\x1a\n" +
 	"\brequired\x18\x05 \x01(\rR\brequired\x12\x1a\n" +
-	"\bcomplete\x18\x06 \x01(\bR\bcomplete\x12\x18\n" +
-	"\apurpose\x18\a \x01(\tR\apurpose\"-\n" +
+	"\bcomplete\x18\x06 \x01(\bR\bcomplete\x12\x1e\n" +
+	"\apurpose\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\apurpose\"-\n" +
 	"\x15StartPromotionRequest\x12\x14\n" +
-	"\x05force\x18\x01 \x01(\bR\x05force\"\x85\x02\n" +
-	"\x0fPromotionStatus\x12\x14\n" +
-	"\x05nonce\x18\x01 \x01(\tR\x05nonce\x12\x18\n" +
-	"\astarted\x18\x02 \x01(\bR\astarted\x12\x18\n" +
-	"\astarter\x18\x03 \x01(\tR\astarter\x12\x1a\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"\x91\x02\n" +
+	"\x0fPromotionStatus\x12\x1a\n" +
+	"\x05nonce\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05nonce\x12\x18\n" +
+	"\astarted\x18\x02 \x01(\bR\astarted\x12\x1e\n" +
+	"\astarter\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\astarter\x12\x1a\n" +
 	"\bprogress\x18\x04 \x01(\rR\bprogress\x12\x1a\n" +
 	"\brequired\x18\x05 \x01(\rR\brequired\x12\x14\n" +
 	"\x05force\x18\x06 \x01(\bR\x05force\x12\x1a\n" +
 	"\bcomplete\x18\a \x01(\bR\bcomplete\x12>\n" +
-	"\rcurrent_as_of\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vcurrentAsOf\"E\n" +
-	"\x17ListUnreplicatedRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x9d\x02\n" +
+	"\rcurrent_as_of\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vcurrentAsOf\"K\n" +
+	"\x17ListUnreplicatedRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xa9\x02\n" +
 	"\x18ListUnreplicatedResponse\x12F\n" +
-	"\achanges\x18\x01 \x03(\v2,.conclave.v1.ListUnreplicatedResponse.ChangeR\achanges\x12\"\n" +
+	"\achanges\x18\x01 \x03(\v2,.conclave.v1.ListUnreplicatedResponse.ChangeR\achanges\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01\x12'\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x12'\n" +
 	"\x0fdeletions_known\x18\x03 \x01(\bR\x0edeletionsKnown\x12%\n" +
-	"\x0esealed_records\x18\x04 \x01(\x04R\rsealedRecords\x1a6\n" +
-	"\x06Change\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
+	"\x0esealed_records\x18\x04 \x01(\x04R\rsealedRecords\x1a<\n" +
+	"\x06Change\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\adeleted\x18\x02 \x01(\bR\adeletedB\r\n" +
 	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 

@@ -22,38 +22,46 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// RotationPolicy says when the secrets that it selects get a new value, and how. Of several policies that select a secret the most specific one counts.
+// RotationPolicy defines when and how the selected secrets are rotated. Empty selector fields match all secrets, and
+// the most specific policy takes precedence.
 type RotationPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// A path with its mount, such as secret/app/db. With "/*" at the end it stands for all that lies below.
+	// The name of the policy.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Selects secrets by path, including the mount, such as "secret/app/db". A trailing "/*" selects everything below.
+	// Empty selects all paths.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// Such as tls-cert.
-	Class       string `protobuf:"bytes,3,opt,name=class,proto3" json:"class,omitempty"`
-	Owner       string `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Selects secrets by class, such as "tls-cert".
+	Class string `protobuf:"bytes,3,opt,name=class,proto3" json:"class,omitempty"`
+	// Selects secrets by owner.
+	Owner string `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Selects secrets by environment.
 	Environment string `protobuf:"bytes,5,opt,name=environment,proto3" json:"environment,omitempty"`
+	// Selects secrets by sensitivity.
 	Sensitivity string `protobuf:"bytes,6,opt,name=sensitivity,proto3" json:"sensitivity,omitempty"`
-	// The age in seconds at which a value is replaced; 0 means that age does not matter.
+	// The age at which a value is rotated. 0 ignores the age.
 	MaxAgeSeconds uint64 `protobuf:"varint,10,opt,name=max_age_seconds,json=maxAgeSeconds,proto3" json:"max_age_seconds,omitempty"`
-	// How many seconds before a secret expires its value is replaced; 0 means that expiry does not matter.
+	// How long before its expiration a secret is rotated. 0 ignores the expiration.
 	RenewBeforeSeconds uint64 `protobuf:"varint,11,opt,name=renew_before_seconds,json=renewBeforeSeconds,proto3" json:"renew_before_seconds,omitempty"`
-	// When rotations begin: minute, hour, day, month and weekday, perhaps after a time zone, as in "CRON_TZ=Europe/Berlin 0 3 * * SAT". Empty means as soon as they are due.
+	// A cron schedule for starting rotations, such as "CRON_TZ=Europe/Berlin 0 3 * * SAT". Empty starts them as soon as
+	// they are due.
 	Schedule string `protobuf:"bytes,12,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	// For how many seconds after such a time they may begin; 0 means an hour.
+	// How long after the scheduled time a rotation can start.
 	WindowSeconds uint64 `protobuf:"varint,13,opt,name=window_seconds,json=windowSeconds,proto3" json:"window_seconds,omitempty"`
-	// For how many seconds the former value stays readable at most, while somebody has not read the new one. 0 means a day.
+	// The maximum time for which the previous value stays readable while a client has not read the new one.
 	GraceSeconds uint64 `protobuf:"varint,14,opt,name=grace_seconds,json=graceSeconds,proto3" json:"grace_seconds,omitempty"`
-	// How many seconds before a secret is due or expires people are warned.
+	// How long before a secret is due or expires each alert is sent.
 	AlertsSeconds []uint64 `protobuf:"varint,15,rep,packed,name=alerts_seconds,json=alertsSeconds,proto3" json:"alerts_seconds,omitempty"`
-	// What makes the new value: generate, webhook or database. Empty means people, who are warned.
+	// What produces the new value. Empty means manual rotation, with alerts.
 	Rotator string `protobuf:"bytes,16,opt,name=rotator,proto3" json:"rotator,omitempty"`
-	// By which generate makes passwords. Empty means the usual rules.
+	// The password policy for the "generate" rotator. Empty uses the default rules.
 	PasswordPolicy string `protobuf:"bytes,17,opt,name=password_policy,json=passwordPolicy,proto3" json:"password_policy,omitempty"`
 	// The name of the webhook that the rotator calls.
 	Webhook string `protobuf:"bytes,18,opt,name=webhook,proto3" json:"webhook,omitempty"`
-	// Nothing begins by itself.
+	// Stops automatic rotations.
 	Paused bool `protobuf:"varint,19,opt,name=paused,proto3" json:"paused,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -280,12 +288,12 @@ func (*RotationEmpty) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{2}
 }
 
-// RotateRequest has a secret rotated now, whatever its policy says of the time.
+// RotateRequest rotates a secret immediately, regardless of its schedule.
 type RotateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Somebody knows the value who should not: it ends at once, without grace.
+	// Revokes the previous value immediately, without a grace period.
 	Compromised bool `protobuf:"varint,1,opt,name=compromised,proto3" json:"compromised,omitempty"`
-	// Only answer what would happen.
+	// Reports the impact without rotating.
 	DryRun        bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -335,10 +343,11 @@ func (x *RotateRequest) GetDryRun() bool {
 	return false
 }
 
-// RotationPause stops rotations of a secret that would begin by themselves, or lets them go on.
+// RotationPause pauses or resumes the automatic rotation of a secret.
 type RotationPause struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Paused        bool                   `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether automatic rotation is paused.
+	Paused        bool `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -380,14 +389,20 @@ func (x *RotationPause) GetPaused() bool {
 	return false
 }
 
-// RotationException lets a secret live longer than its policy allows. It counts once somebody else than who asked for it has approved it.
+// RotationException exempts a secret from its policy for a limited time. It takes effect when someone other than the
+// requester approves it.
 type RotationException struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	Expires       *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expires,proto3" json:"expires,omitempty"`
-	RequestedBy   string                 `protobuf:"bytes,4,opt,name=requested_by,json=requestedBy,proto3" json:"requested_by,omitempty"`
-	ApprovedBy    string                 `protobuf:"bytes,5,opt,name=approved_by,json=approvedBy,proto3" json:"approved_by,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path of the secret, including the mount.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The reason for the exception.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The time at which the exception expires.
+	Expires *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The caller who requested the exception.
+	RequestedBy string `protobuf:"bytes,4,opt,name=requested_by,json=requestedBy,proto3" json:"requested_by,omitempty"`
+	// The caller who approved the exception.
+	ApprovedBy    string `protobuf:"bytes,5,opt,name=approved_by,json=approvedBy,proto3" json:"approved_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -458,8 +473,9 @@ func (x *RotationException) GetApprovedBy() string {
 }
 
 type RotationExceptions struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Exceptions    []*RotationException   `protobuf:"bytes,1,rep,name=exceptions,proto3" json:"exceptions,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The exceptions.
+	Exceptions    []*RotationException `protobuf:"bytes,1,rep,name=exceptions,proto3" json:"exceptions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -501,32 +517,39 @@ func (x *RotationExceptions) GetExceptions() []*RotationException {
 	return nil
 }
 
-// RotationState is what is known of the rotation of a secret.
+// RotationState is the rotation status of a secret.
 type RotationState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With its mount.
-	Path        string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	Class       string                 `protobuf:"bytes,2,opt,name=class,proto3" json:"class,omitempty"`
-	Owner       string                 `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
-	Environment string                 `protobuf:"bytes,4,opt,name=environment,proto3" json:"environment,omitempty"`
-	Expires     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
-	// When the present value was written.
-	Rotated  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=rotated,proto3" json:"rotated,omitempty"`
+	// The path of the secret, including the mount.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The class of the secret.
+	Class string `protobuf:"bytes,2,opt,name=class,proto3" json:"class,omitempty"`
+	// The owner of the secret.
+	Owner string `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
+	// The environment of the secret, such as "prod".
+	Environment string `protobuf:"bytes,4,opt,name=environment,proto3" json:"environment,omitempty"`
+	// The time at which the secret itself expires.
+	Expires *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The time at which the current value was written.
+	Rotated *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=rotated,proto3" json:"rotated,omitempty"`
+	// The time of the last read.
 	LastRead *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_read,json=lastRead,proto3" json:"last_read,omitempty"`
-	// The policy that counts, empty without one.
+	// The rotation policy that applies. Empty if there is none.
 	Policy string `protobuf:"bytes,8,opt,name=policy,proto3" json:"policy,omitempty"`
-	// When the policy wants a new value.
+	// The time at which rotation is due.
 	Due *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=due,proto3" json:"due,omitempty"`
-	// What is to be looked at, the worst first: expired, failed, overdue, expiring, due, exempt, paused, rotating, no-owner, no-policy. Empty means that all is well.
-	Notes     []string           `protobuf:"bytes,10,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The findings, most severe first: expired, failed, overdue, expiring, due, exempt, paused, rotating, no-owner,
+	// no-policy.
+	Notes []string `protobuf:"bytes,10,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The exception for the secret, if any.
 	Exception *RotationException `protobuf:"bytes,11,opt,name=exception,proto3" json:"exception,omitempty"`
-	// Why the last attempt has failed.
+	// The error of the last attempt.
 	Failure string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
-	// The step that is under way: create, set, test, promote, or grace while the former value is readable.
+	// The step in progress: create, set, test, promote, or grace while the previous value is readable.
 	Step string `protobuf:"bytes,13,opt,name=step,proto3" json:"step,omitempty"`
-	// When the former value ends at the latest.
+	// The latest time at which the previous value is revoked.
 	FormerUntil *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=former_until,json=formerUntil,proto3" json:"former_until,omitempty"`
-	// When the next rotation begins by itself. With a schedule that is before it is due.
+	// The time of the next automatic rotation. With a schedule, it is before due.
 	Planned       *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=planned,proto3" json:"planned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -667,13 +690,14 @@ func (x *RotationState) GetPlanned() *timestamppb.Timestamp {
 	return nil
 }
 
-// RotationImpact says whom the rotation of a secret concerns, and what becomes of the former value.
+// RotationImpact describes which clients a rotation affects and what happens to the previous value.
 type RotationImpact struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	State *RotationState         `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
-	// Who has read the secret lately, the last one first. People are named, but nobody waits for them.
+	// The rotation status of the secret.
+	State *RotationState `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// The recent readers, most recent first. Rotations do not wait for people.
 	Readers []*Readers_Reader `protobuf:"bytes,2,rep,name=readers,proto3" json:"readers,omitempty"`
-	// Sentences about what happens and what to do first.
+	// What will happen and what to do first.
 	Advice        []string `protobuf:"bytes,3,rep,name=advice,proto3" json:"advice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -730,15 +754,18 @@ func (x *RotationImpact) GetAdvice() []string {
 	return nil
 }
 
-// RotationReport has the secrets of a namespace that the caller may know of, in the order of their paths.
+// RotationReport lists the secrets of a namespace that the caller can see, sorted by path.
 type RotationReport struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Time    *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
-	Secrets []*RotationState       `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	Cluster string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// Its path from the root.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time of the report.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The rotation status of each secret.
+	Secrets []*RotationState `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	// The ID of the cluster.
+	Cluster string `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The full path of the namespace.
 	Namespace string `protobuf:"bytes,4,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// Absent on the last page.
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,5,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -809,11 +836,12 @@ func (x *RotationReport) GetNextAfter() string {
 	return ""
 }
 
-// RotationWhy says which policy counts for a secret and why.
+// RotationWhy explains which policy applies to a secret.
 type RotationWhy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	State *RotationState         `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
-	// The policies that select the secret, the one that counts first.
+	// The rotation status of the secret.
+	State *RotationState `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// The policies that select the secret, starting with the one that applies.
 	Policies      []*RotationWhy_Candidate `protobuf:"bytes,2,rep,name=policies,proto3" json:"policies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -864,9 +892,10 @@ func (x *RotationWhy) GetPolicies() []*RotationWhy_Candidate {
 }
 
 type RotationWhy_Candidate struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Policy *RotationPolicy        `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	// Why it counts, or does not.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The policy.
+	Policy *RotationPolicy `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	// Why the policy does or does not apply.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -920,79 +949,79 @@ var File_conclave_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9c\x04\n" +
-	"\x0eRotationPolicy\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12\x14\n" +
-	"\x05class\x18\x03 \x01(\tR\x05class\x12\x14\n" +
-	"\x05owner\x18\x04 \x01(\tR\x05owner\x12 \n" +
-	"\venvironment\x18\x05 \x01(\tR\venvironment\x12 \n" +
-	"\vsensitivity\x18\x06 \x01(\tR\vsensitivity\x12&\n" +
+	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x90\x05\n" +
+	"\x0eRotationPolicy\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
+	"\x05class\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x05class\x12\x1a\n" +
+	"\x05owner\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x05owner\x12&\n" +
+	"\venvironment\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\venvironment\x12&\n" +
+	"\vsensitivity\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\vsensitivity\x12&\n" +
 	"\x0fmax_age_seconds\x18\n" +
 	" \x01(\x04R\rmaxAgeSeconds\x120\n" +
-	"\x14renew_before_seconds\x18\v \x01(\x04R\x12renewBeforeSeconds\x12\x1a\n" +
-	"\bschedule\x18\f \x01(\tR\bschedule\x12%\n" +
-	"\x0ewindow_seconds\x18\r \x01(\x04R\rwindowSeconds\x12#\n" +
-	"\rgrace_seconds\x18\x0e \x01(\x04R\fgraceSeconds\x12%\n" +
-	"\x0ealerts_seconds\x18\x0f \x03(\x04R\ralertsSeconds\x12\x18\n" +
-	"\arotator\x18\x10 \x01(\tR\arotator\x12'\n" +
-	"\x0fpassword_policy\x18\x11 \x01(\tR\x0epasswordPolicy\x12\x18\n" +
-	"\awebhook\x18\x12 \x01(\tR\awebhook\x12\x16\n" +
-	"\x06paused\x18\x13 \x01(\bR\x06paused\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given\"\x11\n" +
+	"\x14renew_before_seconds\x18\v \x01(\x04R\x12renewBeforeSeconds\x12 \n" +
+	"\bschedule\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\bschedule\x12/\n" +
+	"\x0ewindow_seconds\x18\r \x01(\x04B\b\xba\xb2\x19\x043600R\rwindowSeconds\x12.\n" +
+	"\rgrace_seconds\x18\x0e \x01(\x04B\t\xba\xb2\x19\x0586400R\fgraceSeconds\x12%\n" +
+	"\x0ealerts_seconds\x18\x0f \x03(\x04R\ralertsSeconds\x12;\n" +
+	"\arotator\x18\x10 \x01(\tB!\xa8\xb2\x19\x01²\x19\x19generate webhook databaseR\arotator\x12-\n" +
+	"\x0fpassword_policy\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\x0epasswordPolicy\x12\x1e\n" +
+	"\awebhook\x18\x12 \x01(\tB\x04\xa8\xb2\x19\x01R\awebhook\x12\x16\n" +
+	"\x06paused\x18\x13 \x01(\bR\x06paused\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\"\x11\n" +
 	"\x0fRotationRequest\"\x0f\n" +
 	"\rRotationEmpty\"J\n" +
 	"\rRotateRequest\x12 \n" +
 	"\vcompromised\x18\x01 \x01(\bR\vcompromised\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"'\n" +
 	"\rRotationPause\x12\x16\n" +
-	"\x06paused\x18\x01 \x01(\bR\x06paused\"\xb9\x01\n" +
-	"\x11RotationException\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12!\n" +
-	"\frequested_by\x18\x04 \x01(\tR\vrequestedBy\x12\x1f\n" +
-	"\vapproved_by\x18\x05 \x01(\tR\n" +
+	"\x06paused\x18\x01 \x01(\bR\x06paused\"\xd9\x01\n" +
+	"\x11RotationException\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1c\n" +
+	"\x06reason\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x124\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12+\n" +
+	"\frequested_by\x18\x04 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\vrequestedBy\x12)\n" +
+	"\vapproved_by\x18\x05 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\n" +
 	"approvedBy\"T\n" +
 	"\x12RotationExceptions\x12>\n" +
 	"\n" +
 	"exceptions\x18\x01 \x03(\v2\x1e.conclave.v1.RotationExceptionR\n" +
-	"exceptions\"\xd3\x04\n" +
-	"\rRotationState\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
-	"\x05class\x18\x02 \x01(\tR\x05class\x12\x14\n" +
-	"\x05owner\x18\x03 \x01(\tR\x05owner\x12 \n" +
-	"\venvironment\x18\x04 \x01(\tR\venvironment\x124\n" +
+	"exceptions\"\x83\x05\n" +
+	"\rRotationState\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
+	"\x05class\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05class\x12\x1a\n" +
+	"\x05owner\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x05owner\x12&\n" +
+	"\venvironment\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\venvironment\x124\n" +
 	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x124\n" +
 	"\arotated\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\arotated\x127\n" +
-	"\tlast_read\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\blastRead\x12\x16\n" +
-	"\x06policy\x18\b \x01(\tR\x06policy\x12,\n" +
-	"\x03due\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x14\n" +
+	"\tlast_read\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\blastRead\x12\x1c\n" +
+	"\x06policy\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\x06policy\x12,\n" +
+	"\x03due\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x1a\n" +
 	"\x05notes\x18\n" +
-	" \x03(\tR\x05notes\x12<\n" +
-	"\texception\x18\v \x01(\v2\x1e.conclave.v1.RotationExceptionR\texception\x12\x18\n" +
-	"\afailure\x18\f \x01(\tR\afailure\x12\x12\n" +
-	"\x04step\x18\r \x01(\tR\x04step\x12=\n" +
+	" \x03(\tB\x04\xa8\xb2\x19\x01R\x05notes\x12<\n" +
+	"\texception\x18\v \x01(\v2\x1e.conclave.v1.RotationExceptionR\texception\x12\x1e\n" +
+	"\afailure\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\afailure\x12\x18\n" +
+	"\x04step\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\x04step\x12=\n" +
 	"\fformer_until\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\vformerUntil\x124\n" +
-	"\aplanned\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\aplanned\"\x91\x01\n" +
+	"\aplanned\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\aplanned\"\x97\x01\n" +
 	"\x0eRotationImpact\x120\n" +
 	"\x05state\x18\x01 \x01(\v2\x1a.conclave.v1.RotationStateR\x05state\x125\n" +
-	"\areaders\x18\x02 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x16\n" +
-	"\x06advice\x18\x03 \x03(\tR\x06advice\"\xe1\x01\n" +
+	"\areaders\x18\x02 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x1c\n" +
+	"\x06advice\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x06advice\"\xf3\x01\n" +
 	"\x0eRotationReport\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x124\n" +
-	"\asecrets\x18\x02 \x03(\v2\x1a.conclave.v1.RotationStateR\asecrets\x12\x18\n" +
-	"\acluster\x18\x03 \x01(\tR\acluster\x12\x1c\n" +
-	"\tnamespace\x18\x04 \x01(\tR\tnamespace\x12\"\n" +
+	"\asecrets\x18\x02 \x03(\v2\x1a.conclave.v1.RotationStateR\asecrets\x12\x1e\n" +
+	"\acluster\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\acluster\x12\"\n" +
+	"\tnamespace\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12(\n" +
 	"\n" +
-	"next_after\x18\x05 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xd9\x01\n" +
+	"next_after\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\xdf\x01\n" +
 	"\vRotationWhy\x120\n" +
 	"\x05state\x18\x01 \x01(\v2\x1a.conclave.v1.RotationStateR\x05state\x12>\n" +
-	"\bpolicies\x18\x02 \x03(\v2\".conclave.v1.RotationWhy.CandidateR\bpolicies\x1aX\n" +
+	"\bpolicies\x18\x02 \x03(\v2\".conclave.v1.RotationWhy.CandidateR\bpolicies\x1a^\n" +
 	"\tCandidate\x123\n" +
-	"\x06policy\x18\x01 \x01(\v2\x1b.conclave.v1.RotationPolicyR\x06policy\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reasonBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x06policy\x18\x01 \x01(\v2\x1b.conclave.v1.RotationPolicyR\x06policy\x12\x1c\n" +
+	"\x06reason\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reasonBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_rotation_proto_rawDescOnce sync.Once
@@ -1052,6 +1081,7 @@ func file_conclave_v1_rotation_proto_init() {
 	if File_conclave_v1_rotation_proto != nil {
 		return
 	}
+	file_conclave_v1_options_proto_init()
 	file_conclave_v1_readers_proto_init()
 	file_conclave_v1_rotation_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}

@@ -22,12 +22,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ShareSecretRequest lets somebody else read a secret for a while, at sys/sharing/MOUNT/PATH.
+// ShareSecretRequest grants temporary read access to a secret, at sys/sharing/MOUNT/PATH.
 type ShareSecretRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of an entity, of a user of an auth method, or of a client certificate; or an id as SharedSecret has it.
+	// The recipient: the name of an entity, auth method user or client certificate, or a with_id value.
 	With string `protobuf:"bytes,1,opt,name=with,proto3" json:"with,omitempty"`
-	// 0 means an hour.
+	// How long the secret is shared.
 	TtlSeconds    uint64 `protobuf:"varint,2,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -78,8 +78,9 @@ func (x *ShareSecretRequest) GetTtlSeconds() uint64 {
 }
 
 type UnshareSecretRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	With          string                 `protobuf:"bytes,1,opt,name=with,proto3" json:"with,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The recipient whose access is revoked.
+	With          string `protobuf:"bytes,1,opt,name=with,proto3" json:"with,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -123,12 +124,15 @@ func (x *UnshareSecretRequest) GetWith() string {
 
 type SharedSecret struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// MOUNT/PATH
+	// The path of the secret, including the mount.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The name of the recipient.
 	With string `protobuf:"bytes,2,opt,name=with,proto3" json:"with,omitempty"`
-	// The id of an entity, or "certificate-" and a serial number.
-	WithId        string                 `protobuf:"bytes,3,opt,name=with_id,json=withId,proto3" json:"with_id,omitempty"`
-	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	// The recipient's entity ID, or "certificate-" and a serial number.
+	WithId string `protobuf:"bytes,3,opt,name=with_id,json=withId,proto3" json:"with_id,omitempty"`
+	// The name of the user who shared the secret.
+	By string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	// The time at which access expires.
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -201,8 +205,9 @@ func (x *SharedSecret) GetExpires() *timestamppb.Timestamp {
 
 type SharedSecretsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	After string                 `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// 0 means all.
+	// Returns the entries after this key. Use next_after from the previous page.
+	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// The maximum number of entries to return. 0 returns all entries.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -253,9 +258,10 @@ func (x *SharedSecretsRequest) GetLimit() uint32 {
 }
 
 type SharedSecrets struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Shares []*SharedSecret        `protobuf:"bytes,1,rep,name=shares,proto3" json:"shares,omitempty"`
-	// The after of the next page; empty on the last one.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The shared secrets.
+	Shares []*SharedSecret `protobuf:"bytes,1,rep,name=shares,proto3" json:"shares,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -309,26 +315,26 @@ var File_conclave_v1_sharing_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_sharing_proto_rawDesc = "" +
 	"\n" +
-	"\x19conclave/v1/sharing.proto\x12\vconclave.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"I\n" +
-	"\x12ShareSecretRequest\x12\x12\n" +
-	"\x04with\x18\x01 \x01(\tR\x04with\x12\x1f\n" +
-	"\vttl_seconds\x18\x02 \x01(\x04R\n" +
-	"ttlSeconds\"*\n" +
-	"\x14UnshareSecretRequest\x12\x12\n" +
-	"\x04with\x18\x01 \x01(\tR\x04with\"\x95\x01\n" +
-	"\fSharedSecret\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
-	"\x04with\x18\x02 \x01(\tR\x04with\x12\x17\n" +
-	"\awith_id\x18\x03 \x01(\tR\x06withId\x12\x0e\n" +
-	"\x02by\x18\x04 \x01(\tR\x02by\x124\n" +
-	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"B\n" +
-	"\x14SharedSecretsRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"a\n" +
+	"\x19conclave/v1/sharing.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"]\n" +
+	"\x12ShareSecretRequest\x12\x1c\n" +
+	"\x04with\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04with\x12)\n" +
+	"\vttl_seconds\x18\x02 \x01(\x04B\b\xba\xb2\x19\x043600R\n" +
+	"ttlSeconds\"0\n" +
+	"\x14UnshareSecretRequest\x12\x18\n" +
+	"\x04with\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04with\"\xad\x01\n" +
+	"\fSharedSecret\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
+	"\x04with\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04with\x12\x1d\n" +
+	"\awith_id\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06withId\x12\x14\n" +
+	"\x02by\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x02by\x124\n" +
+	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"H\n" +
+	"\x14SharedSecretsRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"g\n" +
 	"\rSharedSecrets\x121\n" +
-	"\x06shares\x18\x01 \x03(\v2\x19.conclave.v1.SharedSecretR\x06shares\x12\x1d\n" +
+	"\x06shares\x18\x01 \x03(\v2\x19.conclave.v1.SharedSecretR\x06shares\x12#\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tR\tnextAfterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnextAfterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_sharing_proto_rawDescOnce sync.Once
@@ -366,6 +372,7 @@ func file_conclave_v1_sharing_proto_init() {
 	if File_conclave_v1_sharing_proto != nil {
 		return
 	}
+	file_conclave_v1_options_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -21,13 +21,16 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// SnapshotChange is a call that has changed something after an archive was made, as the audit log of the cluster tells of it.
+// SnapshotChange is a write that the audit log recorded after a snapshot was saved.
 type SnapshotChange struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	Verb      string                 `protobuf:"bytes,2,opt,name=verb,proto3" json:"verb,omitempty"`
-	Path      string                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
-	// The names and ids in its input.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace of the request.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The operation of the request.
+	Verb string `protobuf:"bytes,2,opt,name=verb,proto3" json:"verb,omitempty"`
+	// The path of the request.
+	Path string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
+	// The names and IDs in the input of the request.
 	Named         []string `protobuf:"bytes,4,rep,name=named,proto3" json:"named,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -91,10 +94,11 @@ func (x *SnapshotChange) GetNamed() []string {
 	return nil
 }
 
-// SnapshotPermit says who may save or restore.
+// SnapshotPermit identifies the caller who is authorized to save or restore a snapshot.
 type SnapshotPermit struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the caller.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,11 +143,11 @@ func (x *SnapshotPermit) GetName() string {
 // SnapshotSecret is what a restore does with a secret.
 type SnapshotSecret struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With its namespace and mount.
+	// The path of the secret, including the namespace and mount.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// "restore" for a missing secret, "new-version", "replace" where no history is kept, or "skip".
 	Action string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
-	// Why it is skipped.
+	// Why the secret is skipped.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -204,18 +208,18 @@ var File_conclave_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/snapshot.proto\x12\vconclave.v1\"l\n" +
-	"\x0eSnapshotChange\x12\x1c\n" +
-	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
-	"\x04verb\x18\x02 \x01(\tR\x04verb\x12\x12\n" +
-	"\x04path\x18\x03 \x01(\tR\x04path\x12\x14\n" +
-	"\x05named\x18\x04 \x03(\tR\x05named\"$\n" +
-	"\x0eSnapshotPermit\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"T\n" +
-	"\x0eSnapshotSecret\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
-	"\x06action\x18\x02 \x01(\tR\x06action\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reasonBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x1aconclave/v1/snapshot.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x84\x01\n" +
+	"\x0eSnapshotChange\x12\"\n" +
+	"\tnamespace\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x18\n" +
+	"\x04verb\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04verb\x12\x18\n" +
+	"\x04path\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
+	"\x05named\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x05named\"*\n" +
+	"\x0eSnapshotPermit\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"f\n" +
+	"\x0eSnapshotSecret\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1c\n" +
+	"\x06action\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06action\x12\x1c\n" +
+	"\x06reason\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reasonBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_snapshot_proto_rawDescOnce sync.Once
@@ -248,6 +252,7 @@ func file_conclave_v1_snapshot_proto_init() {
 	if File_conclave_v1_snapshot_proto != nil {
 		return
 	}
+	file_conclave_v1_options_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

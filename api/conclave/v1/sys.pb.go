@@ -111,27 +111,36 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 }
 
 type StatusResponse struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Version     string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	Initialized bool                   `protobuf:"varint,2,opt,name=initialized,proto3" json:"initialized,omitempty"`
-	Sealed      bool                   `protobuf:"varint,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	// Shares needed to unseal and shares given so far.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The version of the node.
+	Version string `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	// Whether the node belongs to a cluster.
+	Initialized bool `protobuf:"varint,2,opt,name=initialized,proto3" json:"initialized,omitempty"`
+	// Whether the node is sealed.
+	Sealed bool `protobuf:"varint,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// The number of key shares required to unseal.
 	Threshold uint32 `protobuf:"varint,4,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	Progress  uint32 `protobuf:"varint,5,opt,name=progress,proto3" json:"progress,omitempty"`
-	// The node knows no leader. If it is unsealed, it answers only stale reads.
+	// The number of key shares submitted so far.
+	Progress uint32 `protobuf:"varint,5,opt,name=progress,proto3" json:"progress,omitempty"`
+	// Whether the node knows no leader. An unsealed node then serves only stale reads.
 	Leaderless bool `protobuf:"varint,6,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
-	// The following are told to operators only.
-	ClusterId string    `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NodeId    string    `protobuf:"bytes,11,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	LeaderId  string    `protobuf:"bytes,12,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
-	Revision  *Revision `protobuf:"bytes,13,opt,name=revision,proto3" json:"revision,omitempty"`
-	Shares    uint32    `protobuf:"varint,14,opt,name=shares,proto3" json:"shares,omitempty"`
-	Alarms    []string  `protobuf:"bytes,15,rep,name=alarms,proto3" json:"alarms,omitempty"`
-	// The format of stored records. It rises when each node runs a version that knows the next one.
+	// The ID of the cluster. Only operators receive it.
+	ClusterId string `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The ID of the node. Only operators receive it.
+	NodeId string `protobuf:"bytes,11,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The ID of the leader. Only operators receive it.
+	LeaderId string `protobuf:"bytes,12,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
+	// The revision of the node's state. Only operators receive it.
+	Revision *Revision `protobuf:"bytes,13,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The total number of key shares. Only operators receive it.
+	Shares uint32 `protobuf:"varint,14,opt,name=shares,proto3" json:"shares,omitempty"`
+	// The active alarms. Only operators receive them.
+	Alarms []string `protobuf:"bytes,15,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// The storage format. It increases once all nodes support the next format.
 	Format uint32 `protobuf:"varint,16,opt,name=format,proto3" json:"format,omitempty"`
-	// When each holder has last checked their share; those who never have are not there.
+	// The last verification of each key share. Shares that were never verified are omitted.
 	ShareChecks []*ShareCheck `protobuf:"bytes,17,rep,name=share_checks,json=shareChecks,proto3" json:"share_checks,omitempty"`
-	// The accessor of the root token that the cluster was made with, as long as it counts.
+	// The accessor of the initial root token, while that token is valid.
 	FirstRootToken string `protobuf:"bytes,18,opt,name=first_root_token,json=firstRootToken,proto3" json:"first_root_token,omitempty"`
 	// Risks that are not alarms, such as a missing snapshot schedule.
 	Advice        []string `protobuf:"bytes,25,rep,name=advice,proto3" json:"advice,omitempty"`
@@ -282,8 +291,10 @@ func (x *StatusResponse) GetAdvice() []string {
 }
 
 type ShareCheck struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Share         uint32                 `protobuf:"varint,1,opt,name=share,proto3" json:"share,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the key share.
+	Share uint32 `protobuf:"varint,1,opt,name=share,proto3" json:"share,omitempty"`
+	// The time of the last verification.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -334,8 +345,9 @@ func (x *ShareCheck) GetTime() *timestamppb.Timestamp {
 }
 
 type VerifyShareRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Share         []byte                 `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key share to verify.
+	Share         []byte `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -377,12 +389,15 @@ func (x *VerifyShareRequest) GetShare() []byte {
 	return nil
 }
 
-// VerifyShareResponse tells what a share is good for.
+// VerifyShareResponse describes a valid key share.
 type VerifyShareResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	Shares        uint32                 `protobuf:"varint,2,opt,name=shares,proto3" json:"shares,omitempty"`
-	Threshold     uint32                 `protobuf:"varint,3,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the key share.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// The total number of key shares.
+	Shares uint32 `protobuf:"varint,2,opt,name=shares,proto3" json:"shares,omitempty"`
+	// The number of key shares required to unseal.
+	Threshold     uint32 `protobuf:"varint,3,opt,name=threshold,proto3" json:"threshold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -440,8 +455,9 @@ func (x *VerifyShareResponse) GetThreshold() uint32 {
 
 type UnsealRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Share []byte                 `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"`
-	// Forget the shares given so far. Needs an operator.
+	// A key share.
+	Share []byte `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"`
+	// Discards the shares submitted so far. It requires an operator.
 	Reset_        bool `protobuf:"varint,2,opt,name=reset,proto3" json:"reset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -492,11 +508,14 @@ func (x *UnsealRequest) GetReset_() bool {
 }
 
 type UnsealResponse struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Sealed    bool                   `protobuf:"varint,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	Threshold uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	Progress  uint32                 `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"`
-	// The same for all shares of one attempt to unseal; empty when none is under way.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the node is still sealed.
+	Sealed bool `protobuf:"varint,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// The number of key shares required to unseal.
+	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	// The number of key shares submitted so far.
+	Progress uint32 `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The ID of the unseal attempt. Empty if none is in progress.
 	Nonce         string `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -670,7 +689,7 @@ func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
 
 type SaveSnapshotResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The next part of the archive.
+	// The next chunk of the encrypted snapshot.
 	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -713,33 +732,34 @@ func (x *SaveSnapshotResponse) GetData() []byte {
 	return nil
 }
 
-// RestoreSnapshotRequest comes several times. All but the data counts in the first one.
+// RestoreSnapshotRequest is streamed. All fields except data are read from the first message.
 type RestoreSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The next part of the archive.
+	// The next chunk of the encrypted snapshot.
 	Data []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	// Key shares of the cluster that the archive is of, as they were then.
+	// The key shares that the original cluster had when the snapshot was saved.
 	Shares [][]byte `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"`
-	// Change nothing, and tell what the archive holds and what a restore would change.
+	// Reports the contents of the snapshot and the effect of a restore, without changing anything.
 	Verify bool `protobuf:"varint,3,opt,name=verify,proto3" json:"verify,omitempty"`
-	// What has changed among identities, policies and auth methods since the archive was made.
+	// The changes to identities, policies and auth methods since the snapshot was saved.
 	Changes []*SnapshotChange `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
-	// Bring back this secret alone, such as "secret/app/db" in the namespace "team".
-	Secret    string `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
+	// Restores only this secret, such as "secret/app/db".
+	Secret string `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
+	// The namespace of secret.
 	Namespace string `protobuf:"bytes,6,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// Bring back only the passwords that were set at other systems, after the restore of an older archive: they take those of the newest one.
+	// Restores only the passwords set in external systems. Use it with the latest snapshot after restoring an older one.
 	Credentials bool `protobuf:"varint,7,opt,name=credentials,proto3" json:"credentials,omitempty"`
-	// With verify: also list the paths that a restore would change. This needs the permission to restore.
+	// With verify, also lists the paths that a restore would change. It requires permission to restore.
 	Preview bool `protobuf:"varint,8,opt,name=preview,proto3" json:"preview,omitempty"`
-	// The following apply to snapshots of this cluster. Restore only secrets that have no current value.
+	// Restores only secrets that have no current value. It applies to snapshots of this cluster.
 	MissingOnly bool `protobuf:"varint,9,opt,name=missing_only,json=missingOnly,proto3" json:"missing_only,omitempty"`
-	// Restore only this mount, of only_namespace or else of the root namespace.
+	// Restores only this mount, in only_namespace or else in the root namespace. It applies to snapshots of this cluster.
 	Mount string `protobuf:"bytes,10,opt,name=mount,proto3" json:"mount,omitempty"`
-	// Restore only this namespace and those in it.
+	// Restores only this namespace and its children. It applies to snapshots of this cluster.
 	OnlyNamespace string `protobuf:"bytes,11,opt,name=only_namespace,json=onlyNamespace,proto3" json:"only_namespace,omitempty"`
-	// Also restore values that were destroyed after the snapshot.
+	// Also restores values that were destroyed after the snapshot.
 	IncludeDestroyed bool `protobuf:"varint,12,opt,name=include_destroyed,json=includeDestroyed,proto3" json:"include_destroyed,omitempty"`
-	// Restore although retired keys authenticate the snapshot, see RestoreSnapshotResponse.retired_keys.
+	// Restores a snapshot that is authenticated by retired keys. See RestoreSnapshotResponse.retired_keys.
 	AllowRetiredKeys bool `protobuf:"varint,13,opt,name=allow_retired_keys,json=allowRetiredKeys,proto3" json:"allow_retired_keys,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -867,33 +887,40 @@ func (x *RestoreSnapshotRequest) GetAllowRetiredKeys() bool {
 }
 
 type RestoreSnapshotResponse struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Made      *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=made,proto3" json:"made,omitempty"`
-	// How many of the shares open the archive.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the cluster that saved the snapshot.
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The time at which the snapshot was saved.
+	Made *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=made,proto3" json:"made,omitempty"`
+	// The number of key shares required to decrypt the snapshot.
 	Threshold uint32 `protobuf:"varint,3,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	Shares    uint32 `protobuf:"varint,4,opt,name=shares,proto3" json:"shares,omitempty"`
-	// Whether it was opened, and so was made by its cluster and is whole.
-	Opened     bool   `protobuf:"varint,5,opt,name=opened,proto3" json:"opened,omitempty"`
-	Records    uint64 `protobuf:"varint,6,opt,name=records,proto3" json:"records,omitempty"`
-	Mounts     uint64 `protobuf:"varint,7,opt,name=mounts,proto3" json:"mounts,omitempty"`
+	// The total number of key shares.
+	Shares uint32 `protobuf:"varint,4,opt,name=shares,proto3" json:"shares,omitempty"`
+	// Whether the snapshot was decrypted, which proves that it is authentic and complete.
+	Opened bool `protobuf:"varint,5,opt,name=opened,proto3" json:"opened,omitempty"`
+	// The number of records.
+	Records uint64 `protobuf:"varint,6,opt,name=records,proto3" json:"records,omitempty"`
+	// The number of mounts.
+	Mounts uint64 `protobuf:"varint,7,opt,name=mounts,proto3" json:"mounts,omitempty"`
+	// The number of namespaces.
 	Namespaces uint64 `protobuf:"varint,8,opt,name=namespaces,proto3" json:"namespaces,omitempty"`
-	// What stays behind, and why.
+	// What is not restored, and why.
 	Left []string `protobuf:"bytes,9,rep,name=left,proto3" json:"left,omitempty"`
-	// The archive is of this cluster: no shares are needed, and what has been made since stays.
+	// Whether this cluster saved the snapshot. If so, no key shares are needed and newer data is kept.
 	Own bool `protobuf:"varint,10,opt,name=own,proto3" json:"own,omitempty"`
-	// How many secrets are missing and restored, and how many have changed and get the value of the snapshot.
-	Missing   uint64 `protobuf:"varint,11,opt,name=missing,proto3" json:"missing,omitempty"`
+	// The number of missing secrets that are restored.
+	Missing uint64 `protobuf:"varint,11,opt,name=missing,proto3" json:"missing,omitempty"`
+	// The number of changed secrets that get the value from the snapshot.
 	Different uint64 `protobuf:"varint,12,opt,name=different,proto3" json:"different,omitempty"`
-	// What an operator should know before they confirm the state.
+	// What an operator should know before confirming the restore.
 	Notes []string `protobuf:"bytes,13,rep,name=notes,proto3" json:"notes,omitempty"`
-	// The generation of the key shares that open the snapshot. Each rekey adds one.
+	// The generation of the key shares that decrypt the snapshot. Each rekey increments it.
 	Generation uint32 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The snapshot is of this cluster, but holders of replaced key shares, or an unpaired follower, could have forged it.
 	RetiredKeys bool `protobuf:"varint,15,opt,name=retired_keys,json=retiredKeys,proto3" json:"retired_keys,omitempty"`
-	// How many of the different secrets keep no version with their current value.
+	// The number of changed secrets whose current value is not kept as a version.
 	Replaced uint64 `protobuf:"varint,16,opt,name=replaced,proto3" json:"replaced,omitempty"`
-	// How many secrets differ and are not restored.
+	// The number of changed secrets that are not restored.
 	Skipped uint64 `protobuf:"varint,17,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// The secrets by path, at most 1,000 for each action. A verification without preview has none.
 	Secrets []*SnapshotSecret `protobuf:"bytes,18,rep,name=secrets,proto3" json:"secrets,omitempty"`
@@ -1067,27 +1094,34 @@ func (x *RestoreSnapshotResponse) GetSealedNamespaces() []string {
 }
 
 type Member struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Incarnation uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Where its peers reach it, host:port.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the node.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Distinguishes nodes that have joined under the same ID.
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The address for other nodes, as host:port.
 	PeerAddress string `protobuf:"bytes,3,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	// Where clients reach it, host:port.
+	// The address of the gRPC API, as host:port.
 	ApiAddress string `protobuf:"bytes,4,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
+	// The datacenter of the node.
 	Datacenter string `protobuf:"bytes,5,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
-	Zone       string `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
-	Leader     bool   `protobuf:"varint,7,opt,name=leader,proto3" json:"leader,omitempty"`
-	// Counts in elections and commits; a new node becomes a voter when it has caught up.
-	Voter     bool `protobuf:"varint,8,opt,name=voter,proto3" json:"voter,omitempty"`
+	// The availability zone of the node.
+	Zone string `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
+	// Whether the node is the leader.
+	Leader bool `protobuf:"varint,7,opt,name=leader,proto3" json:"leader,omitempty"`
+	// Whether the node counts toward the quorum. A new node becomes a voter once it has caught up.
+	Voter bool `protobuf:"varint,8,opt,name=voter,proto3" json:"voter,omitempty"`
+	// Whether the node responds.
 	Reachable bool `protobuf:"varint,9,opt,name=reachable,proto3" json:"reachable,omitempty"`
-	Sealed    bool `protobuf:"varint,10,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	// Where its peers gossip, host:port.
+	// Whether the node is sealed.
+	Sealed bool `protobuf:"varint,10,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// The gossip address, as host:port.
 	GossipAddress string `protobuf:"bytes,11,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
-	// Where clients of Vault's API reach it, host:port.
+	// The address of the HTTP API, as host:port.
 	HttpAddress string `protobuf:"bytes,12,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
-	// It is never to vote. A voter that was made a replica has both for a moment.
+	// Whether the node is a permanent non-voter. A demoted voter is briefly both.
 	Replica bool `protobuf:"varint,13,opt,name=replica,proto3" json:"replica,omitempty"`
-	// How long its answers take to the leader; 0 for the leader, and when it does not answer.
+	// The round-trip time to the leader, in milliseconds. 0 for the leader and for unreachable nodes.
 	RoundTripMs   float64 `protobuf:"fixed64,20,opt,name=round_trip_ms,json=roundTripMs,proto3" json:"round_trip_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1221,23 +1255,26 @@ func (x *Member) GetRoundTripMs() float64 {
 	return 0
 }
 
-// Site is a datacenter, or a zone of a cluster that is all in one datacenter.
+// Site is a datacenter, or a zone if the cluster is in a single datacenter.
 type Site struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	Datacenter string                 `protobuf:"bytes,1,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
-	// Empty unless the sites are zones.
-	Zone   string `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
-	Nodes  uint32 `protobuf:"varint,3,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the datacenter.
+	Datacenter string `protobuf:"bytes,1,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
+	// The name of the zone. Empty unless the cluster is in a single datacenter.
+	Zone string `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The number of nodes.
+	Nodes uint32 `protobuf:"varint,3,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// The number of voters.
 	Voters uint32 `protobuf:"varint,4,opt,name=voters,proto3" json:"voters,omitempty"`
-	// How many of its nodes answer.
+	// The number of reachable nodes.
 	Reachable uint32 `protobuf:"varint,5,opt,name=reachable,proto3" json:"reachable,omitempty"`
-	// The leader is here.
+	// Whether the leader is here.
 	Leader bool `protobuf:"varint,6,opt,name=leader,proto3" json:"leader,omitempty"`
-	// How long a write that enters here spends between nodes; syncs of disks come on top. 0 when no node answers.
+	// The network latency of a write received here, in milliseconds, excluding disk syncs. 0 if no node is reachable.
 	WriteMs float64 `protobuf:"fixed64,7,opt,name=write_ms,json=writeMs,proto3" json:"write_ms,omitempty"`
-	// Without it a majority of the voters would still answer.
+	// Whether the cluster keeps its quorum without these nodes.
 	MayBeLost bool `protobuf:"varint,8,opt,name=may_be_lost,json=mayBeLost,proto3" json:"may_be_lost,omitempty"`
-	// How many more voters could fail then.
+	// The number of additional voters that could then fail.
 	SpareVoters   uint32 `protobuf:"varint,9,opt,name=spare_voters,json=spareVoters,proto3" json:"spare_voters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1336,10 +1373,10 @@ func (x *Site) GetSpareVoters() uint32 {
 	return 0
 }
 
-// LeaderPreference says where the leader should be.
+// LeaderPreference defines the preferred location of the leader.
 type LeaderPreference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty means anywhere.
+	// The preferred datacenter of the leader. Empty means no preference.
 	Datacenter    string `protobuf:"bytes,1,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1384,9 +1421,9 @@ func (x *LeaderPreference) GetDatacenter() string {
 
 type ListMembersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Continue after this: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many; 0 means all.
+	// The maximum number of entries to return. 0 returns all entries.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1437,13 +1474,14 @@ func (x *ListMembersRequest) GetLimit() uint32 {
 }
 
 type ListMembersResponse struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Members []*Member              `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
-	// Absent on the last page.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The nodes of the cluster.
+	Members []*Member `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
-	// All of them, on every page. None if the cluster is in one place.
+	// All datacenters or zones, on every page. Empty if the cluster is in one location.
 	Sites []*Site `protobuf:"bytes,3,rep,name=sites,proto3" json:"sites,omitempty"`
-	// Where the leader should be; empty means anywhere.
+	// The preferred datacenter of the leader. Empty means no preference.
 	PreferredDatacenter string `protobuf:"bytes,4,opt,name=preferred_datacenter,json=preferredDatacenter,proto3" json:"preferred_datacenter,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
@@ -1507,10 +1545,10 @@ func (x *ListMembersResponse) GetPreferredDatacenter() string {
 	return ""
 }
 
-// MemberRole says whether a member may vote.
+// MemberRole defines whether a member can vote.
 type MemberRole struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "replica" never votes; "voter" votes when the cluster needs it, and stands by otherwise.
+	// A replica never votes. A voter votes when the cluster needs it, and is otherwise a standby.
 	Role          string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1554,9 +1592,10 @@ func (x *MemberRole) GetRole() string {
 }
 
 type CreateJoinTokenRequest struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// 0 means one hour; at most a day.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the node that can join with the token.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The TTL of the join token, at most one day.
 	TtlSeconds    uint64 `protobuf:"varint,2,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1607,8 +1646,10 @@ func (x *CreateJoinTokenRequest) GetTtlSeconds() uint64 {
 }
 
 type CreateJoinTokenResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The single-use join token.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The expiration time of the token.
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1659,20 +1700,28 @@ func (x *CreateJoinTokenResponse) GetExpires() *timestamppb.Timestamp {
 }
 
 type JoinRequest struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Secret string                 `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
-	NodeId string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// A PKCS #10 request in DER for the node's certificate.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The secret in the join token.
+	Secret string `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
+	// The ID of the joining node.
+	NodeId string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// A PKCS #10 request for the node's certificate, in DER format.
 	CertificateRequest []byte `protobuf:"bytes,3,opt,name=certificate_request,json=certificateRequest,proto3" json:"certificate_request,omitempty"`
-	PeerAddress        string `protobuf:"bytes,4,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	ApiAddress         string `protobuf:"bytes,5,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
-	Datacenter         string `protobuf:"bytes,6,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
-	Zone               string `protobuf:"bytes,7,opt,name=zone,proto3" json:"zone,omitempty"`
-	GossipAddress      string `protobuf:"bytes,8,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
-	HttpAddress        string `protobuf:"bytes,9,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
-	// The newest format of stored records that the node knows. Versions that know the first one only leave it out.
+	// The address for other nodes, as host:port.
+	PeerAddress string `protobuf:"bytes,4,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
+	// The address of the gRPC API, as host:port.
+	ApiAddress string `protobuf:"bytes,5,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
+	// The datacenter of the node.
+	Datacenter string `protobuf:"bytes,6,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
+	// The availability zone of the node.
+	Zone string `protobuf:"bytes,7,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The gossip address, as host:port.
+	GossipAddress string `protobuf:"bytes,8,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
+	// The address of the HTTP API, as host:port.
+	HttpAddress string `protobuf:"bytes,9,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
+	// The newest storage format that the node supports. Versions that support only the first format omit it.
 	Format uint32 `protobuf:"varint,10,opt,name=format,proto3" json:"format,omitempty"`
-	// It joins as a replica, which never votes.
+	// Joins as a replica, which never votes.
 	Replica       bool `protobuf:"varint,11,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1786,17 +1835,22 @@ func (x *JoinRequest) GetReplica() bool {
 }
 
 type JoinResponse struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Incarnation uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// DER.
-	Certificate []byte    `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	Ca          []byte    `protobuf:"bytes,4,opt,name=ca,proto3" json:"ca,omitempty"`
-	GossipKey   []byte    `protobuf:"bytes,5,opt,name=gossip_key,json=gossipKey,proto3" json:"gossip_key,omitempty"`
-	Members     []*Member `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
-	// The latest last.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the cluster.
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// Distinguishes nodes that have joined under the same ID.
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The node's certificate, in DER format.
+	Certificate []byte `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// The CA certificate, in DER format.
+	Ca []byte `protobuf:"bytes,4,opt,name=ca,proto3" json:"ca,omitempty"`
+	// The key that encrypts gossip traffic.
+	GossipKey []byte `protobuf:"bytes,5,opt,name=gossip_key,json=gossipKey,proto3" json:"gossip_key,omitempty"`
+	// The nodes of the cluster.
+	Members []*Member `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
+	// The previous CAs, oldest first.
 	Former []*FormerAuthority `protobuf:"bytes,7,rep,name=former,proto3" json:"former,omitempty"`
-	// The format of the cluster.
+	// The storage format of the cluster.
 	Format        uint32 `protobuf:"varint,8,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1888,16 +1942,17 @@ func (x *JoinResponse) GetFormat() uint32 {
 	return 0
 }
 
-// FormerAuthority is a certificate authority that another one has followed.
+// FormerAuthority is a CA that has been replaced.
 type FormerAuthority struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// DER.
+	// The CA certificate, in DER format.
 	Certificate []byte `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	// The key of the next authority, certified by this one.
+	// The key of the next CA, certified by this CA.
 	Successor []byte `protobuf:"bytes,2,opt,name=successor,proto3" json:"successor,omitempty"`
-	// When its certificates count no more, unless an operator ends it before.
-	Ends          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=ends,proto3" json:"ends,omitempty"`
-	Ended         bool                   `protobuf:"varint,4,opt,name=ended,proto3" json:"ended,omitempty"`
+	// The time at which its certificates stop being accepted, unless an operator retires it earlier.
+	Ends *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=ends,proto3" json:"ends,omitempty"`
+	// Whether its certificates are no longer accepted.
+	Ended         bool `protobuf:"varint,4,opt,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1962,7 +2017,7 @@ func (x *FormerAuthority) GetEnded() bool {
 
 type RotateAuthorityRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long certificates of the former authority go on counting; 30 days by default.
+	// How long certificates of the previous CA stay valid.
 	OverlapSeconds uint64 `protobuf:"varint,1,opt,name=overlap_seconds,json=overlapSeconds,proto3" json:"overlap_seconds,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -2006,8 +2061,9 @@ func (x *RotateAuthorityRequest) GetOverlapSeconds() uint64 {
 }
 
 type RemoveMemberRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the node.
+	NodeId        string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2086,8 +2142,9 @@ func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
 }
 
 type TransferLeadershipRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The voter that becomes the leader. Empty selects the best candidate.
+	NodeId        string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2130,8 +2187,9 @@ func (x *TransferLeadershipRequest) GetNodeId() string {
 }
 
 type TransferLeadershipResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LeaderId      string                 `protobuf:"bytes,1,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the new leader.
+	LeaderId      string `protobuf:"bytes,1,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2173,12 +2231,13 @@ func (x *TransferLeadershipResponse) GetLeaderId() string {
 	return ""
 }
 
-// Grant lets a client certificate use a path: a rule that needs no policy of its own.
+// Grant allows a client certificate to use a path without a named policy.
 type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in Vault's policies: exact, or with a trailing "*"; "+" stands for one segment. Example: "secret/data/app/*".
+	// A path pattern as in policies, such as "secret/data/app/*". A trailing "*" matches any suffix, and "+" matches one
+	// segment.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// Of read, list, write, patch, delete.
+	// Any of read, list, write, patch and delete.
 	Capabilities  []string `protobuf:"bytes,2,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2230,16 +2289,17 @@ func (x *Grant) GetCapabilities() []string {
 
 type IssueCertificateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Client or operator.
+	// The name of the certificate holder.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The role of the certificate: client or operator.
 	Role Role `protobuf:"varint,2,opt,name=role,proto3,enum=conclave.v1.Role" json:"role,omitempty"`
-	// A PKCS #10 request in DER; the private key never leaves the caller.
+	// A PKCS #10 request, in DER format. The private key stays with the caller.
 	CertificateRequest []byte `protobuf:"bytes,3,opt,name=certificate_request,json=certificateRequest,proto3" json:"certificate_request,omitempty"`
-	// 0 means 30 days; at most a year.
+	// The validity period, at most one year.
 	TtlSeconds uint64 `protobuf:"varint,4,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
-	// What a client may do, besides what its policies allow.
+	// The permissions of a client, in addition to its policies.
 	Grants []*Grant `protobuf:"bytes,5,rep,name=grants,proto3" json:"grants,omitempty"`
-	// Named policies. An operator without any may do everything.
+	// The names of the policies. An operator without policies has full access.
 	Policies      []string `protobuf:"bytes,6,rep,name=policies,proto3" json:"policies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2319,10 +2379,13 @@ func (x *IssueCertificateRequest) GetPolicies() []string {
 
 type IssueCertificateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// DER.
-	Certificate   []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	Ca            []byte                 `protobuf:"bytes,2,opt,name=ca,proto3" json:"ca,omitempty"`
-	Serial        string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`
+	// The certificate, in DER format.
+	Certificate []byte `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// The CA certificate, in DER format.
+	Ca []byte `protobuf:"bytes,2,opt,name=ca,proto3" json:"ca,omitempty"`
+	// The serial number of the certificate.
+	Serial string `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`
+	// The expiration time of the certificate.
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2387,17 +2450,24 @@ func (x *IssueCertificateResponse) GetExpires() *timestamppb.Timestamp {
 }
 
 type Certificate struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Serial  string                 `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
-	Name    string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Role    Role                   `protobuf:"varint,3,opt,name=role,proto3,enum=conclave.v1.Role" json:"role,omitempty"`
-	Issued  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=issued,proto3" json:"issued,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The serial number of the certificate.
+	Serial string `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
+	// The name of the certificate holder.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The role of the certificate.
+	Role Role `protobuf:"varint,3,opt,name=role,proto3,enum=conclave.v1.Role" json:"role,omitempty"`
+	// The time at which the certificate was issued.
+	Issued *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=issued,proto3" json:"issued,omitempty"`
+	// The expiration time of the certificate.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
-	Grants  []*Grant               `protobuf:"bytes,6,rep,name=grants,proto3" json:"grants,omitempty"`
-	// SHA-256 of the certificate in DER.
-	Fingerprint []byte   `protobuf:"bytes,7,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	Policies    []string `protobuf:"bytes,8,rep,name=policies,proto3" json:"policies,omitempty"`
-	// The serial number of the authority that signed it; empty is the cluster's first.
+	// The permissions in addition to the policies.
+	Grants []*Grant `protobuf:"bytes,6,rep,name=grants,proto3" json:"grants,omitempty"`
+	// The SHA-256 hash of the certificate in DER format.
+	Fingerprint []byte `protobuf:"bytes,7,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// The names of the policies.
+	Policies []string `protobuf:"bytes,8,rep,name=policies,proto3" json:"policies,omitempty"`
+	// The serial number of the issuing CA. Empty for the cluster's first CA.
 	Authority     string `protobuf:"bytes,9,opt,name=authority,proto3" json:"authority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2498,9 +2568,9 @@ func (x *Certificate) GetAuthority() string {
 
 type ListCertificatesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Continue after this: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many; 0 means all.
+	// The maximum number of entries to return. 0 returns all entries.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2551,9 +2621,10 @@ func (x *ListCertificatesRequest) GetLimit() uint32 {
 }
 
 type ListCertificatesResponse struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	Certificates []*Certificate         `protobuf:"bytes,1,rep,name=certificates,proto3" json:"certificates,omitempty"`
-	// Absent on the last page.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The valid certificates.
+	Certificates []*Certificate `protobuf:"bytes,1,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2604,8 +2675,9 @@ func (x *ListCertificatesResponse) GetNextAfter() string {
 }
 
 type RevokeCertificateRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Serial        string                 `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The serial number of the certificate.
+	Serial        string `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2685,17 +2757,20 @@ func (*RevokeCertificateResponse) Descriptor() ([]byte, []int) {
 
 type Mount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Such as "secret" or "team/api".
+	// The path of the mount, such as "secret" or "team/api".
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// The engine, such as "kv".
-	Type        string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	// The type of the secrets engine, such as "kv".
+	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	// A human-readable description.
 	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	// Metadata that every new secret must have: of class, owner, environment.
-	RequiredMetadata []string     `protobuf:"bytes,4,rep,name=required_metadata,json=requiredMetadata,proto3" json:"required_metadata,omitempty"`
-	Config           *MountConfig `protobuf:"bytes,5,opt,name=config,proto3" json:"config,omitempty"`
-	// These name the mount for good, wherever it moves. The cluster makes them up.
+	// The metadata that every new secret must have: any of class, owner and environment.
+	RequiredMetadata []string `protobuf:"bytes,4,rep,name=required_metadata,json=requiredMetadata,proto3" json:"required_metadata,omitempty"`
+	// The settings of the mount.
+	Config *MountConfig `protobuf:"bytes,5,opt,name=config,proto3" json:"config,omitempty"`
+	// The identifier of the mount, which does not change when it moves. The cluster generates it.
 	Accessor string `protobuf:"bytes,6,opt,name=accessor,proto3" json:"accessor,omitempty"`
-	Uuid     string `protobuf:"bytes,7,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	// The UUID of the mount. The cluster generates it.
+	Uuid string `protobuf:"bytes,7,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	// A version 1 kv mount was enabled without the version option. The HTTP API then returns no options, as Vault does. Never set in gRPC responses.
 	VersionOmitted bool `protobuf:"varint,8,opt,name=version_omitted,json=versionOmitted,proto3" json:"version_omitted,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -2788,25 +2863,35 @@ func (x *Mount) GetVersionOmitted() bool {
 	return false
 }
 
-// MountConfig are settings of a mount.
+// MountConfig holds the settings of a mount.
 type MountConfig struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Description string                 `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// Of leases, in seconds; 0 means the usual time.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A human-readable description.
+	Description string `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
+	// The default lease TTL. 0 uses the system default.
 	DefaultLeaseTtl uint64 `protobuf:"varint,2,opt,name=default_lease_ttl,json=defaultLeaseTtl,proto3" json:"default_lease_ttl,omitempty"`
-	MaxLeaseTtl     uint64 `protobuf:"varint,3,opt,name=max_lease_ttl,json=maxLeaseTtl,proto3" json:"max_lease_ttl,omitempty"`
-	// "unauth" shows the mount to strangers who ask which there are.
+	// The maximum lease TTL. 0 uses the system maximum.
+	MaxLeaseTtl uint64 `protobuf:"varint,3,opt,name=max_lease_ttl,json=maxLeaseTtl,proto3" json:"max_lease_ttl,omitempty"`
+	// "unauth" lists the mount to unauthenticated clients. "hidden" or empty does not.
 	ListingVisibility string `protobuf:"bytes,4,opt,name=listing_visibility,json=listingVisibility,proto3" json:"listing_visibility,omitempty"`
-	// What follows changes nothing here. It is kept for tools that compare what they have set with what they read.
-	ForceNoCache              bool     `protobuf:"varint,10,opt,name=force_no_cache,json=forceNoCache,proto3" json:"force_no_cache,omitempty"`
-	Local                     bool     `protobuf:"varint,11,opt,name=local,proto3" json:"local,omitempty"`
-	SealWrap                  bool     `protobuf:"varint,12,opt,name=seal_wrap,json=sealWrap,proto3" json:"seal_wrap,omitempty"`
-	ExternalEntropyAccess     bool     `protobuf:"varint,13,opt,name=external_entropy_access,json=externalEntropyAccess,proto3" json:"external_entropy_access,omitempty"`
-	AuditNonHmacRequestKeys   []string `protobuf:"bytes,14,rep,name=audit_non_hmac_request_keys,json=auditNonHmacRequestKeys,proto3" json:"audit_non_hmac_request_keys,omitempty"`
-	AuditNonHmacResponseKeys  []string `protobuf:"bytes,15,rep,name=audit_non_hmac_response_keys,json=auditNonHmacResponseKeys,proto3" json:"audit_non_hmac_response_keys,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	ForceNoCache bool `protobuf:"varint,10,opt,name=force_no_cache,json=forceNoCache,proto3" json:"force_no_cache,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	Local bool `protobuf:"varint,11,opt,name=local,proto3" json:"local,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	SealWrap bool `protobuf:"varint,12,opt,name=seal_wrap,json=sealWrap,proto3" json:"seal_wrap,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	ExternalEntropyAccess bool `protobuf:"varint,13,opt,name=external_entropy_access,json=externalEntropyAccess,proto3" json:"external_entropy_access,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	AuditNonHmacRequestKeys []string `protobuf:"bytes,14,rep,name=audit_non_hmac_request_keys,json=auditNonHmacRequestKeys,proto3" json:"audit_non_hmac_request_keys,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
+	AuditNonHmacResponseKeys []string `protobuf:"bytes,15,rep,name=audit_non_hmac_response_keys,json=auditNonHmacResponseKeys,proto3" json:"audit_non_hmac_response_keys,omitempty"`
+	// Stored and returned for compatibility with Vault. It has no effect.
 	PassthroughRequestHeaders []string `protobuf:"bytes,16,rep,name=passthrough_request_headers,json=passthroughRequestHeaders,proto3" json:"passthrough_request_headers,omitempty"`
-	AllowedResponseHeaders    []string `protobuf:"bytes,17,rep,name=allowed_response_headers,json=allowedResponseHeaders,proto3" json:"allowed_response_headers,omitempty"`
-	// The names of the fields that a change is about, the empty ones too. Empty means those that are not empty.
+	// Stored and returned for compatibility with Vault. It has no effect.
+	AllowedResponseHeaders []string `protobuf:"bytes,17,rep,name=allowed_response_headers,json=allowedResponseHeaders,proto3" json:"allowed_response_headers,omitempty"`
+	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
+	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2970,9 +3055,10 @@ func (*ReadMountRequest) Descriptor() ([]byte, []int) {
 }
 
 type TuneMountRequest struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Config *MountConfig           `protobuf:"bytes,1,opt,name=config,proto3" json:"config,omitempty"`
-	// The type that the mount is expected to have; empty means any.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The settings to update.
+	Config *MountConfig `protobuf:"bytes,1,opt,name=config,proto3" json:"config,omitempty"`
+	// The expected type of the mount. Empty accepts any type.
 	Type          string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3023,9 +3109,11 @@ func (x *TuneMountRequest) GetType() string {
 }
 
 type MoveMountRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	From          string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
-	To            string                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The current path of the mount.
+	From string `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	// The new path of the mount.
+	To            string `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3074,10 +3162,11 @@ func (x *MoveMountRequest) GetTo() string {
 	return ""
 }
 
-// MoveMountResponse names the move, for who asks how it went. It is done when this is answered.
+// MoveMountResponse identifies a completed move.
 type MoveMountResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	MigrationId   string                 `protobuf:"bytes,1,opt,name=migration_id,json=migrationId,proto3" json:"migration_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID for reading the status of the move, which is already complete.
+	MigrationId   string `protobuf:"bytes,1,opt,name=migration_id,json=migrationId,proto3" json:"migration_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3120,8 +3209,9 @@ func (x *MoveMountResponse) GetMigrationId() string {
 }
 
 type EnableMountRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         *Mount                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The mount to create.
+	Mount         *Mount `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3200,8 +3290,9 @@ func (*EnableMountResponse) Descriptor() ([]byte, []int) {
 }
 
 type DisableMountRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path of the mount.
+	Path          string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3281,9 +3372,9 @@ func (*DisableMountResponse) Descriptor() ([]byte, []int) {
 
 type ListMountsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Continue after this: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many; 0 means all.
+	// The maximum number of entries to return. 0 returns all entries.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3334,9 +3425,10 @@ func (x *ListMountsRequest) GetLimit() uint32 {
 }
 
 type ListMountsResponse struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Mounts []*Mount               `protobuf:"bytes,1,rep,name=mounts,proto3" json:"mounts,omitempty"`
-	// Absent on the last page.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The mounts.
+	Mounts []*Mount `protobuf:"bytes,1,rep,name=mounts,proto3" json:"mounts,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3388,12 +3480,13 @@ func (x *ListMountsResponse) GetNextAfter() string {
 
 type InitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many shares are made and how many of them unseal; 0 means 5 and 3.
-	Shares    uint32 `protobuf:"varint,1,opt,name=shares,proto3" json:"shares,omitempty"`
+	// The number of key shares.
+	Shares uint32 `protobuf:"varint,1,opt,name=shares,proto3" json:"shares,omitempty"`
+	// The number of key shares required to unseal.
 	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	// age recipients, one for each share: the shares are answered encrypted to them.
+	// One age recipient for each share. The shares are returned encrypted to them.
 	Recipients []string `protobuf:"bytes,3,rep,name=recipients,proto3" json:"recipients,omitempty"`
-	// The first operator's certificate request, PKCS #10 in DER.
+	// A PKCS #10 request for the first operator's certificate, in DER format.
 	CertificateRequest []byte `protobuf:"bytes,4,opt,name=certificate_request,json=certificateRequest,proto3" json:"certificate_request,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -3458,14 +3551,18 @@ func (x *InitRequest) GetCertificateRequest() []byte {
 }
 
 type InitResponse struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Shares    [][]byte               `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"`
-	// For break-glass only; keep it with the shares or revoke it.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the cluster.
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The key shares. They are returned only once.
+	Shares [][]byte `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"`
+	// The initial root token, for emergencies only. Store it with the shares or revoke it.
 	RootToken string `protobuf:"bytes,3,opt,name=root_token,json=rootToken,proto3" json:"root_token,omitempty"`
-	// DER.
-	Certificate   []byte `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	Ca            []byte `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
+	// The first operator's certificate, in DER format.
+	Certificate []byte `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// The CA certificate, in DER format.
+	Ca []byte `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
+	// The address of the gRPC API, as host:port.
 	ApiAddress    string `protobuf:"bytes,6,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3544,8 +3641,9 @@ func (x *InitResponse) GetApiAddress() string {
 }
 
 type ConfirmInitRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the cluster.
+	ClusterId     string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3624,8 +3722,9 @@ func (*ConfirmInitResponse) Descriptor() ([]byte, []int) {
 }
 
 type UseJoinTokenRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The join token.
+	Token         string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3668,9 +3767,11 @@ func (x *UseJoinTokenRequest) GetToken() string {
 }
 
 type UseJoinTokenResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the cluster.
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The ID of the node.
+	NodeId        string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3724,69 +3825,69 @@ var File_conclave_v1_sys_proto protoreflect.FileDescriptor
 const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
 	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\x8c\x04\n" +
-	"\x0eStatusResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\tR\aversion\x12 \n" +
+	"\rStatusRequest\"\xb6\x04\n" +
+	"\x0eStatusResponse\x12\x1e\n" +
+	"\aversion\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aversion\x12 \n" +
 	"\vinitialized\x18\x02 \x01(\bR\vinitialized\x12\x16\n" +
 	"\x06sealed\x18\x03 \x01(\bR\x06sealed\x12\x1c\n" +
 	"\tthreshold\x18\x04 \x01(\rR\tthreshold\x12\x1a\n" +
 	"\bprogress\x18\x05 \x01(\rR\bprogress\x12\x1e\n" +
 	"\n" +
 	"leaderless\x18\x06 \x01(\bR\n" +
-	"leaderless\x12\x1d\n" +
+	"leaderless\x12#\n" +
 	"\n" +
 	"cluster_id\x18\n" +
-	" \x01(\tR\tclusterId\x12\x17\n" +
-	"\anode_id\x18\v \x01(\tR\x06nodeId\x12\x1b\n" +
-	"\tleader_id\x18\f \x01(\tR\bleaderId\x121\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12\x1d\n" +
+	"\anode_id\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x06nodeId\x12!\n" +
+	"\tleader_id\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\bleaderId\x121\n" +
 	"\brevision\x18\r \x01(\v2\x15.conclave.v1.RevisionR\brevision\x12\x16\n" +
-	"\x06shares\x18\x0e \x01(\rR\x06shares\x12\x16\n" +
-	"\x06alarms\x18\x0f \x03(\tR\x06alarms\x12\x16\n" +
+	"\x06shares\x18\x0e \x01(\rR\x06shares\x12\x1c\n" +
+	"\x06alarms\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\x06alarms\x12\x16\n" +
 	"\x06format\x18\x10 \x01(\rR\x06format\x12:\n" +
-	"\fshare_checks\x18\x11 \x03(\v2\x17.conclave.v1.ShareCheckR\vshareChecks\x12(\n" +
-	"\x10first_root_token\x18\x12 \x01(\tR\x0efirstRootToken\x12\x16\n" +
-	"\x06advice\x18\x19 \x03(\tR\x06advice\"R\n" +
+	"\fshare_checks\x18\x11 \x03(\v2\x17.conclave.v1.ShareCheckR\vshareChecks\x12.\n" +
+	"\x10first_root_token\x18\x12 \x01(\tB\x04\xa8\xb2\x19\x01R\x0efirstRootToken\x12\x1c\n" +
+	"\x06advice\x18\x19 \x03(\tB\x04\xa8\xb2\x19\x01R\x06advice\"R\n" +
 	"\n" +
 	"ShareCheck\x12\x14\n" +
 	"\x05share\x18\x01 \x01(\rR\x05share\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"0\n" +
-	"\x12VerifyShareRequest\x12\x1a\n" +
-	"\x05share\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x05share\"c\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"4\n" +
+	"\x12VerifyShareRequest\x12\x1e\n" +
+	"\x05share\x18\x01 \x01(\fB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x05share\"c\n" +
 	"\x13VerifyShareResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x16\n" +
 	"\x06shares\x18\x02 \x01(\rR\x06shares\x12\x1c\n" +
 	"\tthreshold\x18\x03 \x01(\rR\tthreshold\"A\n" +
 	"\rUnsealRequest\x12\x1a\n" +
 	"\x05share\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x05share\x12\x14\n" +
-	"\x05reset\x18\x02 \x01(\bR\x05reset\"x\n" +
+	"\x05reset\x18\x02 \x01(\bR\x05reset\"~\n" +
 	"\x0eUnsealResponse\x12\x16\n" +
 	"\x06sealed\x18\x01 \x01(\bR\x06sealed\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x1a\n" +
-	"\bprogress\x18\x03 \x01(\rR\bprogress\x12\x14\n" +
-	"\x05nonce\x18\x04 \x01(\tR\x05nonce\"\r\n" +
+	"\bprogress\x18\x03 \x01(\rR\bprogress\x12\x1a\n" +
+	"\x05nonce\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x05nonce\"\r\n" +
 	"\vSealRequest\"\x0e\n" +
 	"\fSealResponse\"\x15\n" +
-	"\x13SaveSnapshotRequest\"*\n" +
-	"\x14SaveSnapshotResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xc6\x03\n" +
-	"\x16RestoreSnapshotRequest\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\x12\x1c\n" +
+	"\x13SaveSnapshotRequest\"0\n" +
+	"\x14SaveSnapshotResponse\x12\x18\n" +
+	"\x04data\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\x04data\"\xe4\x03\n" +
+	"\x16RestoreSnapshotRequest\x12\x18\n" +
+	"\x04data\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\x04data\x12\x1c\n" +
 	"\x06shares\x18\x02 \x03(\fB\x04\x88\xb2\x19\x01R\x06shares\x12\x16\n" +
 	"\x06verify\x18\x03 \x01(\bR\x06verify\x125\n" +
-	"\achanges\x18\x04 \x03(\v2\x1b.conclave.v1.SnapshotChangeR\achanges\x12\x16\n" +
-	"\x06secret\x18\x05 \x01(\tR\x06secret\x12\x1c\n" +
-	"\tnamespace\x18\x06 \x01(\tR\tnamespace\x12 \n" +
+	"\achanges\x18\x04 \x03(\v2\x1b.conclave.v1.SnapshotChangeR\achanges\x12\x1c\n" +
+	"\x06secret\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x06secret\x12\"\n" +
+	"\tnamespace\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12 \n" +
 	"\vcredentials\x18\a \x01(\bR\vcredentials\x12\x18\n" +
 	"\apreview\x18\b \x01(\bR\apreview\x12!\n" +
-	"\fmissing_only\x18\t \x01(\bR\vmissingOnly\x12\x14\n" +
+	"\fmissing_only\x18\t \x01(\bR\vmissingOnly\x12\x1a\n" +
 	"\x05mount\x18\n" +
-	" \x01(\tR\x05mount\x12%\n" +
-	"\x0eonly_namespace\x18\v \x01(\tR\ronlyNamespace\x12+\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12+\n" +
+	"\x0eonly_namespace\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\ronlyNamespace\x12+\n" +
 	"\x11include_destroyed\x18\f \x01(\bR\x10includeDestroyed\x12,\n" +
-	"\x12allow_retired_keys\x18\r \x01(\bR\x10allowRetiredKeys\"\xd9\x04\n" +
-	"\x17RestoreSnapshotResponse\x12\x1d\n" +
+	"\x12allow_retired_keys\x18\r \x01(\bR\x10allowRetiredKeys\"\xf1\x04\n" +
+	"\x17RestoreSnapshotResponse\x12#\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12.\n" +
+	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12.\n" +
 	"\x04made\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04made\x12\x1c\n" +
 	"\tthreshold\x18\x03 \x01(\rR\tthreshold\x12\x16\n" +
 	"\x06shares\x18\x04 \x01(\rR\x06shares\x12\x16\n" +
@@ -3795,229 +3896,229 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06mounts\x18\a \x01(\x04R\x06mounts\x12\x1e\n" +
 	"\n" +
 	"namespaces\x18\b \x01(\x04R\n" +
-	"namespaces\x12\x12\n" +
-	"\x04left\x18\t \x03(\tR\x04left\x12\x10\n" +
+	"namespaces\x12\x18\n" +
+	"\x04left\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\x04left\x12\x10\n" +
 	"\x03own\x18\n" +
 	" \x01(\bR\x03own\x12\x18\n" +
 	"\amissing\x18\v \x01(\x04R\amissing\x12\x1c\n" +
-	"\tdifferent\x18\f \x01(\x04R\tdifferent\x12\x14\n" +
-	"\x05notes\x18\r \x03(\tR\x05notes\x12\x1e\n" +
+	"\tdifferent\x18\f \x01(\x04R\tdifferent\x12\x1a\n" +
+	"\x05notes\x18\r \x03(\tB\x04\xa8\xb2\x19\x01R\x05notes\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x0e \x01(\rR\n" +
 	"generation\x12!\n" +
 	"\fretired_keys\x18\x0f \x01(\bR\vretiredKeys\x12\x1a\n" +
 	"\breplaced\x18\x10 \x01(\x04R\breplaced\x12\x18\n" +
 	"\askipped\x18\x11 \x01(\x04R\askipped\x125\n" +
-	"\asecrets\x18\x12 \x03(\v2\x1b.conclave.v1.SnapshotSecretR\asecrets\x12+\n" +
-	"\x11sealed_namespaces\x18\x13 \x03(\tR\x10sealedNamespaces\"\x9e\x03\n" +
-	"\x06Member\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12!\n" +
-	"\fpeer_address\x18\x03 \x01(\tR\vpeerAddress\x12\x1f\n" +
-	"\vapi_address\x18\x04 \x01(\tR\n" +
-	"apiAddress\x12\x1e\n" +
+	"\asecrets\x18\x12 \x03(\v2\x1b.conclave.v1.SnapshotSecretR\asecrets\x121\n" +
+	"\x11sealed_namespaces\x18\x13 \x03(\tB\x04\xa8\xb2\x19\x01R\x10sealedNamespaces\"\xc8\x03\n" +
+	"\x06Member\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12'\n" +
+	"\fpeer_address\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\vpeerAddress\x12%\n" +
+	"\vapi_address\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"apiAddress\x12$\n" +
 	"\n" +
-	"datacenter\x18\x05 \x01(\tR\n" +
-	"datacenter\x12\x12\n" +
-	"\x04zone\x18\x06 \x01(\tR\x04zone\x12\x16\n" +
+	"datacenter\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"datacenter\x12\x18\n" +
+	"\x04zone\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x04zone\x12\x16\n" +
 	"\x06leader\x18\a \x01(\bR\x06leader\x12\x14\n" +
 	"\x05voter\x18\b \x01(\bR\x05voter\x12\x1c\n" +
 	"\treachable\x18\t \x01(\bR\treachable\x12\x16\n" +
 	"\x06sealed\x18\n" +
-	" \x01(\bR\x06sealed\x12%\n" +
-	"\x0egossip_address\x18\v \x01(\tR\rgossipAddress\x12!\n" +
-	"\fhttp_address\x18\f \x01(\tR\vhttpAddress\x12\x18\n" +
+	" \x01(\bR\x06sealed\x12+\n" +
+	"\x0egossip_address\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\rgossipAddress\x12'\n" +
+	"\fhttp_address\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\vhttpAddress\x12\x18\n" +
 	"\areplica\x18\r \x01(\bR\areplica\x12\"\n" +
-	"\rround_trip_ms\x18\x14 \x01(\x01R\vroundTripMs\"\xfc\x01\n" +
-	"\x04Site\x12\x1e\n" +
+	"\rround_trip_ms\x18\x14 \x01(\x01R\vroundTripMs\"\x88\x02\n" +
+	"\x04Site\x12$\n" +
 	"\n" +
-	"datacenter\x18\x01 \x01(\tR\n" +
-	"datacenter\x12\x12\n" +
-	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x14\n" +
+	"datacenter\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"datacenter\x12\x18\n" +
+	"\x04zone\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04zone\x12\x14\n" +
 	"\x05nodes\x18\x03 \x01(\rR\x05nodes\x12\x16\n" +
 	"\x06voters\x18\x04 \x01(\rR\x06voters\x12\x1c\n" +
 	"\treachable\x18\x05 \x01(\rR\treachable\x12\x16\n" +
 	"\x06leader\x18\x06 \x01(\bR\x06leader\x12\x19\n" +
 	"\bwrite_ms\x18\a \x01(\x01R\awriteMs\x12\x1e\n" +
 	"\vmay_be_lost\x18\b \x01(\bR\tmayBeLost\x12!\n" +
-	"\fspare_voters\x18\t \x01(\rR\vspareVoters\"2\n" +
-	"\x10LeaderPreference\x12\x1e\n" +
+	"\fspare_voters\x18\t \x01(\rR\vspareVoters\"8\n" +
+	"\x10LeaderPreference\x12$\n" +
 	"\n" +
-	"datacenter\x18\x01 \x01(\tR\n" +
-	"datacenter\"@\n" +
-	"\x12ListMembersRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xd3\x01\n" +
+	"datacenter\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"datacenter\"F\n" +
+	"\x12ListMembersRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xdf\x01\n" +
 	"\x13ListMembersResponse\x12-\n" +
-	"\amembers\x18\x01 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12\"\n" +
+	"\amembers\x18\x01 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01\x12'\n" +
-	"\x05sites\x18\x03 \x03(\v2\x11.conclave.v1.SiteR\x05sites\x121\n" +
-	"\x14preferred_datacenter\x18\x04 \x01(\tR\x13preferredDatacenterB\r\n" +
-	"\v_next_after\" \n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x12'\n" +
+	"\x05sites\x18\x03 \x03(\v2\x11.conclave.v1.SiteR\x05sites\x127\n" +
+	"\x14preferred_datacenter\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x13preferredDatacenterB\r\n" +
+	"\v_next_after\";\n" +
 	"\n" +
-	"MemberRole\x12\x12\n" +
-	"\x04role\x18\x01 \x01(\tR\x04role\"R\n" +
-	"\x16CreateJoinTokenRequest\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1f\n" +
-	"\vttl_seconds\x18\x02 \x01(\x04R\n" +
+	"MemberRole\x12-\n" +
+	"\x04role\x18\x01 \x01(\tB\x19\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19\rvoter replicaR\x04role\"f\n" +
+	"\x16CreateJoinTokenRequest\x12!\n" +
+	"\anode_id\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06nodeId\x12)\n" +
+	"\vttl_seconds\x18\x02 \x01(\x04B\b\xba\xb2\x19\x043600R\n" +
 	"ttlSeconds\"k\n" +
 	"\x17CreateJoinTokenResponse\x12\x1a\n" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x124\n" +
-	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xe9\x02\n" +
-	"\vJoinRequest\x12\x1c\n" +
-	"\x06secret\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x06secret\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12/\n" +
-	"\x13certificate_request\x18\x03 \x01(\fR\x12certificateRequest\x12!\n" +
-	"\fpeer_address\x18\x04 \x01(\tR\vpeerAddress\x12\x1f\n" +
-	"\vapi_address\x18\x05 \x01(\tR\n" +
-	"apiAddress\x12\x1e\n" +
+	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xa5\x03\n" +
+	"\vJoinRequest\x12 \n" +
+	"\x06secret\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x06secret\x12!\n" +
+	"\anode_id\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06nodeId\x129\n" +
+	"\x13certificate_request\x18\x03 \x01(\fB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x12certificateRequest\x12'\n" +
+	"\fpeer_address\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\vpeerAddress\x12%\n" +
+	"\vapi_address\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"apiAddress\x12$\n" +
 	"\n" +
-	"datacenter\x18\x06 \x01(\tR\n" +
-	"datacenter\x12\x12\n" +
-	"\x04zone\x18\a \x01(\tR\x04zone\x12%\n" +
-	"\x0egossip_address\x18\b \x01(\tR\rgossipAddress\x12!\n" +
-	"\fhttp_address\x18\t \x01(\tR\vhttpAddress\x12\x16\n" +
+	"datacenter\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"datacenter\x12\x18\n" +
+	"\x04zone\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x04zone\x12+\n" +
+	"\x0egossip_address\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\rgossipAddress\x12'\n" +
+	"\fhttp_address\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\vhttpAddress\x12\x16\n" +
 	"\x06format\x18\n" +
 	" \x01(\rR\x06format\x12\x18\n" +
-	"\areplica\x18\v \x01(\bR\areplica\"\xa3\x02\n" +
-	"\fJoinResponse\x12\x1d\n" +
+	"\areplica\x18\v \x01(\bR\areplica\"\xb5\x02\n" +
+	"\fJoinResponse\x12#\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12 \n" +
-	"\vcertificate\x18\x03 \x01(\fR\vcertificate\x12\x0e\n" +
-	"\x02ca\x18\x04 \x01(\fR\x02ca\x12#\n" +
+	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12&\n" +
+	"\vcertificate\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x14\n" +
+	"\x02ca\x18\x04 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12#\n" +
 	"\n" +
 	"gossip_key\x18\x05 \x01(\fB\x04\x88\xb2\x19\x01R\tgossipKey\x12-\n" +
 	"\amembers\x18\x06 \x03(\v2\x13.conclave.v1.MemberR\amembers\x124\n" +
 	"\x06former\x18\a \x03(\v2\x1c.conclave.v1.FormerAuthorityR\x06former\x12\x16\n" +
-	"\x06format\x18\b \x01(\rR\x06format\"\x97\x01\n" +
-	"\x0fFormerAuthority\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x1c\n" +
-	"\tsuccessor\x18\x02 \x01(\fR\tsuccessor\x12.\n" +
+	"\x06format\x18\b \x01(\rR\x06format\"\xa3\x01\n" +
+	"\x0fFormerAuthority\x12&\n" +
+	"\vcertificate\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\"\n" +
+	"\tsuccessor\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\tsuccessor\x12.\n" +
 	"\x04ends\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x14\n" +
-	"\x05ended\x18\x04 \x01(\bR\x05ended\"A\n" +
-	"\x16RotateAuthorityRequest\x12'\n" +
-	"\x0foverlap_seconds\x18\x01 \x01(\x04R\x0eoverlapSeconds\".\n" +
-	"\x13RemoveMemberRequest\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\x16\n" +
-	"\x14RemoveMemberResponse\"4\n" +
-	"\x19TransferLeadershipRequest\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"9\n" +
-	"\x1aTransferLeadershipResponse\x12\x1b\n" +
-	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"?\n" +
-	"\x05Grant\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\"\n" +
-	"\fcapabilities\x18\x02 \x03(\tR\fcapabilities\"\xee\x01\n" +
-	"\x17IssueCertificateRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
-	"\x04role\x18\x02 \x01(\x0e2\x11.conclave.v1.RoleR\x04role\x12/\n" +
-	"\x13certificate_request\x18\x03 \x01(\fR\x12certificateRequest\x12\x1f\n" +
-	"\vttl_seconds\x18\x04 \x01(\x04R\n" +
+	"\x05ended\x18\x04 \x01(\bR\x05ended\"N\n" +
+	"\x16RotateAuthorityRequest\x124\n" +
+	"\x0foverlap_seconds\x18\x01 \x01(\x04B\v\xba\xb2\x19\a2592000R\x0eoverlapSeconds\"4\n" +
+	"\x13RemoveMemberRequest\x12\x1d\n" +
+	"\anode_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06nodeId\"\x16\n" +
+	"\x14RemoveMemberResponse\":\n" +
+	"\x19TransferLeadershipRequest\x12\x1d\n" +
+	"\anode_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06nodeId\"?\n" +
+	"\x1aTransferLeadershipResponse\x12!\n" +
+	"\tleader_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\bleaderId\"S\n" +
+	"\x05Grant\x12\x1c\n" +
+	"\x04path\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04path\x12,\n" +
+	"\fcapabilities\x18\x02 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\fcapabilities\"\x9b\x02\n" +
+	"\x17IssueCertificateRequest\x12\x1c\n" +
+	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\x12+\n" +
+	"\x04role\x18\x02 \x01(\x0e2\x11.conclave.v1.RoleB\x04\xb0\xb2\x19\x01R\x04role\x129\n" +
+	"\x13certificate_request\x18\x03 \x01(\fB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x12certificateRequest\x12,\n" +
+	"\vttl_seconds\x18\x04 \x01(\x04B\v\xba\xb2\x19\a2592000R\n" +
 	"ttlSeconds\x12*\n" +
-	"\x06grants\x18\x05 \x03(\v2\x12.conclave.v1.GrantR\x06grants\x12\x1a\n" +
-	"\bpolicies\x18\x06 \x03(\tR\bpolicies\"\x9a\x01\n" +
-	"\x18IssueCertificateResponse\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x0e\n" +
-	"\x02ca\x18\x02 \x01(\fR\x02ca\x12\x16\n" +
-	"\x06serial\x18\x03 \x01(\tR\x06serial\x124\n" +
-	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xd2\x02\n" +
-	"\vCertificate\x12\x16\n" +
-	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
+	"\x06grants\x18\x05 \x03(\v2\x12.conclave.v1.GrantR\x06grants\x12 \n" +
+	"\bpolicies\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\"\xac\x01\n" +
+	"\x18IssueCertificateResponse\x12&\n" +
+	"\vcertificate\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x14\n" +
+	"\x02ca\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12\x1c\n" +
+	"\x06serial\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x124\n" +
+	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xf0\x02\n" +
+	"\vCertificate\x12\x1c\n" +
+	"\x06serial\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x12\x18\n" +
+	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12%\n" +
 	"\x04role\x18\x03 \x01(\x0e2\x11.conclave.v1.RoleR\x04role\x122\n" +
 	"\x06issued\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06issued\x124\n" +
 	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12*\n" +
-	"\x06grants\x18\x06 \x03(\v2\x12.conclave.v1.GrantR\x06grants\x12 \n" +
-	"\vfingerprint\x18\a \x01(\fR\vfingerprint\x12\x1a\n" +
-	"\bpolicies\x18\b \x03(\tR\bpolicies\x12\x1c\n" +
-	"\tauthority\x18\t \x01(\tR\tauthority\"E\n" +
-	"\x17ListCertificatesRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x8b\x01\n" +
+	"\x06grants\x18\x06 \x03(\v2\x12.conclave.v1.GrantR\x06grants\x12&\n" +
+	"\vfingerprint\x18\a \x01(\fB\x04\xa8\xb2\x19\x01R\vfingerprint\x12 \n" +
+	"\bpolicies\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12\"\n" +
+	"\tauthority\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\tauthority\"K\n" +
+	"\x17ListCertificatesRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x91\x01\n" +
 	"\x18ListCertificatesResponse\x12<\n" +
-	"\fcertificates\x18\x01 \x03(\v2\x18.conclave.v1.CertificateR\fcertificates\x12\"\n" +
+	"\fcertificates\x18\x01 \x03(\v2\x18.conclave.v1.CertificateR\fcertificates\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"2\n" +
-	"\x18RevokeCertificateRequest\x12\x16\n" +
-	"\x06serial\x18\x01 \x01(\tR\x06serial\"\x1b\n" +
-	"\x19RevokeCertificateResponse\"\xee\x02\n" +
-	"\x05Mount\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
-	"\x04type\x18\x02 \x01(\tR\x04type\x12 \n" +
-	"\vdescription\x18\x03 \x01(\tR\vdescription\x12+\n" +
-	"\x11required_metadata\x18\x04 \x03(\tR\x10requiredMetadata\x120\n" +
-	"\x06config\x18\x05 \x01(\v2\x18.conclave.v1.MountConfigR\x06config\x12\x1a\n" +
-	"\baccessor\x18\x06 \x01(\tR\baccessor\x12\x12\n" +
-	"\x04uuid\x18\a \x01(\tR\x04uuid\x12'\n" +
-	"\x0fversion_omitted\x18\b \x01(\bR\x0eversionOmitted:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"\x81\x06\n" +
-	"\vMountConfig\x12 \n" +
-	"\vdescription\x18\x01 \x01(\tR\vdescription\x12*\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"8\n" +
+	"\x18RevokeCertificateRequest\x12\x1c\n" +
+	"\x06serial\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\"\x1b\n" +
+	"\x19RevokeCertificateResponse\"\x92\x03\n" +
+	"\x05Mount\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
+	"\x04type\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04type\x12&\n" +
+	"\vdescription\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x121\n" +
+	"\x11required_metadata\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x10requiredMetadata\x120\n" +
+	"\x06config\x18\x05 \x01(\v2\x18.conclave.v1.MountConfigR\x06config\x12 \n" +
+	"\baccessor\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12\x18\n" +
+	"\x04uuid\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x04uuid\x12'\n" +
+	"\x0fversion_omitted\x18\b \x01(\bR\x0eversionOmitted:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"\xab\x06\n" +
+	"\vMountConfig\x12&\n" +
+	"\vdescription\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x12*\n" +
 	"\x11default_lease_ttl\x18\x02 \x01(\x04R\x0fdefaultLeaseTtl\x12\"\n" +
-	"\rmax_lease_ttl\x18\x03 \x01(\x04R\vmaxLeaseTtl\x12-\n" +
-	"\x12listing_visibility\x18\x04 \x01(\tR\x11listingVisibility\x12$\n" +
+	"\rmax_lease_ttl\x18\x03 \x01(\x04R\vmaxLeaseTtl\x123\n" +
+	"\x12listing_visibility\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x11listingVisibility\x12$\n" +
 	"\x0eforce_no_cache\x18\n" +
 	" \x01(\bR\fforceNoCache\x12\x14\n" +
 	"\x05local\x18\v \x01(\bR\x05local\x12\x1b\n" +
 	"\tseal_wrap\x18\f \x01(\bR\bsealWrap\x126\n" +
-	"\x17external_entropy_access\x18\r \x01(\bR\x15externalEntropyAccess\x12<\n" +
-	"\x1baudit_non_hmac_request_keys\x18\x0e \x03(\tR\x17auditNonHmacRequestKeys\x12>\n" +
-	"\x1caudit_non_hmac_response_keys\x18\x0f \x03(\tR\x18auditNonHmacResponseKeys\x12>\n" +
-	"\x1bpassthrough_request_headers\x18\x10 \x03(\tR\x19passthroughRequestHeaders\x128\n" +
-	"\x18allowed_response_headers\x18\x11 \x03(\tR\x16allowedResponseHeaders\x12\x14\n" +
-	"\x05given\x18d \x03(\tR\x05given:\xb1\x01\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x12identity_token_key\x9a\xb2\x19\x14allowed_managed_keys\x9a\xb2\x19\x18delegated_auth_accessors\x9a\xb2\x19\x1dtrim_request_trailing_slashes\x9a\xb2\x19\n" +
+	"\x17external_entropy_access\x18\r \x01(\bR\x15externalEntropyAccess\x12B\n" +
+	"\x1baudit_non_hmac_request_keys\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\x17auditNonHmacRequestKeys\x12D\n" +
+	"\x1caudit_non_hmac_response_keys\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\x18auditNonHmacResponseKeys\x12D\n" +
+	"\x1bpassthrough_request_headers\x18\x10 \x03(\tB\x04\xa8\xb2\x19\x01R\x19passthroughRequestHeaders\x12>\n" +
+	"\x18allowed_response_headers\x18\x11 \x03(\tB\x04\xa8\xb2\x19\x01R\x16allowedResponseHeaders\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\xb1\x01\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x12identity_token_key\x9a\xb2\x19\x14allowed_managed_keys\x9a\xb2\x19\x18delegated_auth_accessors\x9a\xb2\x19\x1dtrim_request_trailing_slashes\x9a\xb2\x19\n" +
 	"token_type\x9a\xb2\x19\x13user_lockout_config\"\x12\n" +
-	"\x10ReadMountRequest\"X\n" +
+	"\x10ReadMountRequest\"^\n" +
 	"\x10TuneMountRequest\x120\n" +
-	"\x06config\x18\x01 \x01(\v2\x18.conclave.v1.MountConfigR\x06config\x12\x12\n" +
-	"\x04type\x18\x02 \x01(\tR\x04type\"6\n" +
-	"\x10MoveMountRequest\x12\x12\n" +
-	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\tR\x02to\"6\n" +
-	"\x11MoveMountResponse\x12!\n" +
-	"\fmigration_id\x18\x01 \x01(\tR\vmigrationId\">\n" +
+	"\x06config\x18\x01 \x01(\v2\x18.conclave.v1.MountConfigR\x06config\x12\x18\n" +
+	"\x04type\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04type\"J\n" +
+	"\x10MoveMountRequest\x12\x1c\n" +
+	"\x04from\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04from\x12\x18\n" +
+	"\x02to\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x02to\"<\n" +
+	"\x11MoveMountResponse\x12'\n" +
+	"\fmigration_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\vmigrationId\">\n" +
 	"\x12EnableMountRequest\x12(\n" +
 	"\x05mount\x18\x01 \x01(\v2\x12.conclave.v1.MountR\x05mount\"\x15\n" +
-	"\x13EnableMountResponse\")\n" +
-	"\x13DisableMountRequest\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\"\x16\n" +
-	"\x14DisableMountResponse\"?\n" +
-	"\x11ListMountsRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"s\n" +
+	"\x13EnableMountResponse\"/\n" +
+	"\x13DisableMountRequest\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\"\x16\n" +
+	"\x14DisableMountResponse\"E\n" +
+	"\x11ListMountsRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"y\n" +
 	"\x12ListMountsResponse\x12*\n" +
-	"\x06mounts\x18\x01 \x03(\v2\x12.conclave.v1.MountR\x06mounts\x12\"\n" +
+	"\x06mounts\x18\x01 \x03(\v2\x12.conclave.v1.MountR\x06mounts\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\x94\x01\n" +
-	"\vInitRequest\x12\x16\n" +
-	"\x06shares\x18\x01 \x01(\rR\x06shares\x12\x1c\n" +
-	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x1e\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"\v_next_after\"\xae\x01\n" +
+	"\vInitRequest\x12\x1d\n" +
+	"\x06shares\x18\x01 \x01(\rB\x05\xba\xb2\x19\x015R\x06shares\x12#\n" +
+	"\tthreshold\x18\x02 \x01(\rB\x05\xba\xb2\x19\x013R\tthreshold\x12$\n" +
 	"\n" +
-	"recipients\x18\x03 \x03(\tR\n" +
-	"recipients\x12/\n" +
-	"\x13certificate_request\x18\x04 \x01(\fR\x12certificateRequest\"\xc3\x01\n" +
-	"\fInitResponse\x12\x1d\n" +
+	"recipients\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"recipients\x125\n" +
+	"\x13certificate_request\x18\x04 \x01(\fB\x04\xa8\xb2\x19\x01R\x12certificateRequest\"\xdb\x01\n" +
+	"\fInitResponse\x12#\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
+	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12\x1c\n" +
 	"\x06shares\x18\x02 \x03(\fB\x04\x88\xb2\x19\x01R\x06shares\x12#\n" +
 	"\n" +
-	"root_token\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\trootToken\x12 \n" +
-	"\vcertificate\x18\x04 \x01(\fR\vcertificate\x12\x0e\n" +
-	"\x02ca\x18\x05 \x01(\fR\x02ca\x12\x1f\n" +
-	"\vapi_address\x18\x06 \x01(\tR\n" +
-	"apiAddress\"3\n" +
-	"\x12ConfirmInitRequest\x12\x1d\n" +
+	"root_token\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\trootToken\x12&\n" +
+	"\vcertificate\x18\x04 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x14\n" +
+	"\x02ca\x18\x05 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
+	"\vapi_address\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"apiAddress\"9\n" +
+	"\x12ConfirmInitRequest\x12#\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\tR\tclusterId\"\x15\n" +
+	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\"\x15\n" +
 	"\x13ConfirmInitResponse\"1\n" +
 	"\x13UseJoinTokenRequest\x12\x1a\n" +
-	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\"N\n" +
-	"\x14UseJoinTokenResponse\x12\x1d\n" +
+	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\"Z\n" +
+	"\x14UseJoinTokenResponse\x12#\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\tR\x06nodeId*O\n" +
+	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12\x1d\n" +
+	"\anode_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06nodeId*O\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_CLIENT\x10\x01\x12\x11\n" +

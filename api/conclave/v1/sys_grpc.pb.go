@@ -43,23 +43,23 @@ const (
 //
 // Sys operates the cluster: seal, members, certificates and mounts.
 type SysClient interface {
-	// Status needs no identity. Without one it tells only what a client needs to connect.
+	// Status requires no authentication. Unauthenticated clients receive only what they need to connect.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// Unseal takes one key share. Shares may go to any node; the threshold of them unseals all nodes.
 	Unseal(ctx context.Context, in *UnsealRequest, opts ...grpc.CallOption) (*UnsealResponse, error)
-	// Seal makes every node forget the keys. Only shares open the cluster again.
+	// Seal removes the keys from the memory of every node. Unsealing requires key shares.
 	Seal(ctx context.Context, in *SealRequest, opts ...grpc.CallOption) (*SealResponse, error)
-	// Gives an operator an archive of the state. It is sealed, and opens with the key shares of its time alone.
+	// SaveSnapshot streams an encrypted snapshot, which only the current key shares decrypt.
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveSnapshotResponse], error)
-	// Verifies or restores a snapshot. Any node accepts it.
+	// RestoreSnapshot verifies or restores a snapshot. Any node accepts it.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotResponse], error)
 	ListMembers(ctx context.Context, in *ListMembersRequest, opts ...grpc.CallOption) (*ListMembersResponse, error)
-	// CreateJoinToken makes a one-time token that lets a new node join under the given id.
+	// CreateJoinToken creates a single-use token with which a new node joins under the given ID.
 	CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error)
-	// Join is called by a new node with its join token as only proof.
+	// Join adds a new node, which authenticates with its join token.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error)
-	// TransferLeadership hands leadership to a voter, the best one unless it is named.
+	// TransferLeadership transfers leadership to the named voter, or to the best candidate.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	IssueCertificate(ctx context.Context, in *IssueCertificateRequest, opts ...grpc.CallOption) (*IssueCertificateResponse, error)
 	ListCertificates(ctx context.Context, in *ListCertificatesRequest, opts ...grpc.CallOption) (*ListCertificatesResponse, error)
@@ -256,23 +256,23 @@ func (c *sysClient) ListMounts(ctx context.Context, in *ListMountsRequest, opts 
 //
 // Sys operates the cluster: seal, members, certificates and mounts.
 type SysServer interface {
-	// Status needs no identity. Without one it tells only what a client needs to connect.
+	// Status requires no authentication. Unauthenticated clients receive only what they need to connect.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// Unseal takes one key share. Shares may go to any node; the threshold of them unseals all nodes.
 	Unseal(context.Context, *UnsealRequest) (*UnsealResponse, error)
-	// Seal makes every node forget the keys. Only shares open the cluster again.
+	// Seal removes the keys from the memory of every node. Unsealing requires key shares.
 	Seal(context.Context, *SealRequest) (*SealResponse, error)
-	// Gives an operator an archive of the state. It is sealed, and opens with the key shares of its time alone.
+	// SaveSnapshot streams an encrypted snapshot, which only the current key shares decrypt.
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SaveSnapshotResponse]) error
-	// Verifies or restores a snapshot. Any node accepts it.
+	// RestoreSnapshot verifies or restores a snapshot. Any node accepts it.
 	RestoreSnapshot(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]) error
 	ListMembers(context.Context, *ListMembersRequest) (*ListMembersResponse, error)
-	// CreateJoinToken makes a one-time token that lets a new node join under the given id.
+	// CreateJoinToken creates a single-use token with which a new node joins under the given ID.
 	CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error)
-	// Join is called by a new node with its join token as only proof.
+	// Join adds a new node, which authenticates with its join token.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error)
-	// TransferLeadership hands leadership to a voter, the best one unless it is named.
+	// TransferLeadership transfers leadership to the named voter, or to the best candidate.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	IssueCertificate(context.Context, *IssueCertificateRequest) (*IssueCertificateResponse, error)
 	ListCertificates(context.Context, *ListCertificatesRequest) (*ListCertificatesResponse, error)
@@ -719,9 +719,10 @@ const (
 //
 // Setup is served on a unix socket in the data directory of a node that belongs to no cluster yet.
 type SetupClient interface {
-	// Init makes a new cluster of this one node. It answers once, with the only copy of the shares.
+	// Init creates a cluster with this node as its only member. The response contains the only copy of the key shares.
 	Init(ctx context.Context, in *InitRequest, opts ...grpc.CallOption) (*InitResponse, error)
-	// ConfirmInit says that the shares are in safe hands. The node forgets a cluster that nobody confirms within a minute.
+	// ConfirmInit confirms that the key shares are stored. The node discards a cluster that is not confirmed within a
+	// minute.
 	ConfirmInit(ctx context.Context, in *ConfirmInitRequest, opts ...grpc.CallOption) (*ConfirmInitResponse, error)
 	// UseJoinToken makes this node join the cluster that issued the token.
 	UseJoinToken(ctx context.Context, in *UseJoinTokenRequest, opts ...grpc.CallOption) (*UseJoinTokenResponse, error)
@@ -771,9 +772,10 @@ func (c *setupClient) UseJoinToken(ctx context.Context, in *UseJoinTokenRequest,
 //
 // Setup is served on a unix socket in the data directory of a node that belongs to no cluster yet.
 type SetupServer interface {
-	// Init makes a new cluster of this one node. It answers once, with the only copy of the shares.
+	// Init creates a cluster with this node as its only member. The response contains the only copy of the key shares.
 	Init(context.Context, *InitRequest) (*InitResponse, error)
-	// ConfirmInit says that the shares are in safe hands. The node forgets a cluster that nobody confirms within a minute.
+	// ConfirmInit confirms that the key shares are stored. The node discards a cluster that is not confirmed within a
+	// minute.
 	ConfirmInit(context.Context, *ConfirmInitRequest) (*ConfirmInitResponse, error)
 	// UseJoinToken makes this node join the cluster that issued the token.
 	UseJoinToken(context.Context, *UseJoinTokenRequest) (*UseJoinTokenResponse, error)

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: conclave/v1/tools.proto
 
-// Inputs and answers of calls that have no method of their own: they are made by the service Generic, or by Vault's API.
+// Requests and responses of routes without an RPC of their own. Use Generic.Call or the HTTP API.
 
 package conclavev1
 
@@ -61,11 +61,13 @@ func (*Nothing) Descriptor() ([]byte, []int) {
 
 type CapabilitiesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Paths []string               `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
-	// One path, as older clients name it.
+	// The paths to check. Specify either paths or path.
+	Paths []string `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
+	// A single path to check, for older clients.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// Whose capabilities: one of these, unless they are the caller's own.
-	Token         string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	// The token to check.
+	Token string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	// The accessor of the token to check.
 	Accessor      string `protobuf:"bytes,4,opt,name=accessor,proto3" json:"accessor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -131,7 +133,7 @@ func (x *CapabilitiesRequest) GetAccessor() string {
 
 type RemovePeerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of a node.
+	// The ID of the node to remove.
 	ServerId      string `protobuf:"bytes,1,opt,name=server_id,json=serverId,proto3" json:"server_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -176,11 +178,11 @@ func (x *RemovePeerRequest) GetServerId() string {
 
 type RandomRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 0 means 32.
+	// The number of bytes to generate.
 	Bytes uint32 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// base64 or hex.
+	// The encoding of the output.
 	Format string `protobuf:"bytes,2,opt,name=format,proto3" json:"format,omitempty"`
-	// "platform", "seal" and "all" are one and the same here.
+	// The source of entropy. All values use the operating system's generator.
 	Source        string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -239,11 +241,11 @@ func (x *RandomRequest) GetSource() string {
 
 type HashRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In base64.
+	// The data to hash, in base64.
 	Input string `protobuf:"bytes,1,opt,name=input,proto3" json:"input,omitempty"`
-	// Such as "sha2-256", the default.
+	// The hash algorithm, unless it is in the path.
 	Algorithm string `protobuf:"bytes,2,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
-	// hex or base64.
+	// The encoding of the output.
 	Format        string `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -300,7 +302,7 @@ func (x *HashRequest) GetFormat() string {
 	return ""
 }
 
-// PasswordPolicy says how passwords are made, in HCL:
+// PasswordPolicy defines how passwords are generated, in HCL:
 //
 //	length = 20
 //	rule "charset" {
@@ -308,8 +310,9 @@ func (x *HashRequest) GetFormat() string {
 //	  min-chars = 1
 //	}
 type PasswordPolicy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Policy        string                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The password policy, in HCL.
+	Policy        string `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -352,8 +355,9 @@ func (x *PasswordPolicy) GetPolicy() string {
 }
 
 type Password struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Password      string                 `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The generated password.
+	Password      string `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -395,11 +399,13 @@ func (x *Password) GetPassword() string {
 	return ""
 }
 
-// Document is an answer that is no JSON object of ours, such as metrics in the format of Prometheus.
+// Document is a response that is not wrapped in JSON, such as metrics in Prometheus format.
 type Document struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ContentType   string                 `protobuf:"bytes,1,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The media type of the document.
+	ContentType string `protobuf:"bytes,1,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// The content of the document.
+	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,7 +456,7 @@ func (x *Document) GetText() string {
 
 type MetricsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "prometheus", or empty for JSON.
+	// "prometheus" for the Prometheus text format. Empty returns JSON.
 	Format        string `protobuf:"bytes,1,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -494,8 +500,9 @@ func (x *MetricsRequest) GetFormat() string {
 }
 
 type AuditHashRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Input         string                 `protobuf:"bytes,1,opt,name=input,proto3" json:"input,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The value to hash.
+	Input         string `protobuf:"bytes,1,opt,name=input,proto3" json:"input,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -542,33 +549,35 @@ var File_conclave_v1_tools_proto protoreflect.FileDescriptor
 const file_conclave_v1_tools_proto_rawDesc = "" +
 	"\n" +
 	"\x17conclave/v1/tools.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\t\n" +
-	"\aNothing\"w\n" +
-	"\x13CapabilitiesRequest\x12\x14\n" +
-	"\x05paths\x18\x01 \x03(\tR\x05paths\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
-	"\x05token\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1a\n" +
-	"\baccessor\x18\x04 \x01(\tR\baccessor\"0\n" +
-	"\x11RemovePeerRequest\x12\x1b\n" +
-	"\tserver_id\x18\x01 \x01(\tR\bserverId\"U\n" +
-	"\rRandomRequest\x12\x14\n" +
-	"\x05bytes\x18\x01 \x01(\rR\x05bytes\x12\x16\n" +
-	"\x06format\x18\x02 \x01(\tR\x06format\x12\x16\n" +
-	"\x06source\x18\x03 \x01(\tR\x06source\"_\n" +
-	"\vHashRequest\x12\x1a\n" +
-	"\x05input\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05input\x12\x1c\n" +
-	"\talgorithm\x18\x02 \x01(\tR\talgorithm\x12\x16\n" +
-	"\x06format\x18\x03 \x01(\tR\x06format\"3\n" +
-	"\x0ePasswordPolicy\x12!\n" +
-	"\x06policy\x18\x01 \x01(\tB\t\x92\xb2\x19\x05rulesR\x06policy\",\n" +
+	"\aNothing\"\x89\x01\n" +
+	"\x13CapabilitiesRequest\x12\x1a\n" +
+	"\x05paths\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x05paths\x12\x18\n" +
+	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
+	"\x05token\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12 \n" +
+	"\baccessor\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\":\n" +
+	"\x11RemovePeerRequest\x12%\n" +
+	"\tserver_id\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\bserverId\"\xa2\x01\n" +
+	"\rRandomRequest\x12\x1c\n" +
+	"\x05bytes\x18\x01 \x01(\rB\x06\xba\xb2\x19\x0232R\x05bytes\x124\n" +
+	"\x06format\x18\x02 \x01(\tB\x1c\xa8\xb2\x19\x01\xba\xb2\x19\x06base64²\x19\n" +
+	"base64 hexR\x06format\x12=\n" +
+	"\x06source\x18\x03 \x01(\tB%\xa8\xb2\x19\x01\xba\xb2\x19\bplatform²\x19\x11platform seal allR\x06source\"\x90\x01\n" +
+	"\vHashRequest\x12\x1e\n" +
+	"\x05input\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x05input\x12.\n" +
+	"\talgorithm\x18\x02 \x01(\tB\x10\xa8\xb2\x19\x01\xba\xb2\x19\bsha2-256R\talgorithm\x121\n" +
+	"\x06format\x18\x03 \x01(\tB\x19\xa8\xb2\x19\x01\xba\xb2\x19\x03hex²\x19\n" +
+	"hex base64R\x06format\";\n" +
+	"\x0ePasswordPolicy\x12)\n" +
+	"\x06policy\x18\x01 \x01(\tB\x11\x92\xb2\x19\x05rules\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06policy\",\n" +
 	"\bPassword\x12 \n" +
-	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\"A\n" +
-	"\bDocument\x12!\n" +
-	"\fcontent_type\x18\x01 \x01(\tR\vcontentType\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"(\n" +
-	"\x0eMetricsRequest\x12\x16\n" +
-	"\x06format\x18\x01 \x01(\tR\x06format\".\n" +
-	"\x10AuditHashRequest\x12\x1a\n" +
-	"\x05input\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05inputBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\bpassword\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\"M\n" +
+	"\bDocument\x12'\n" +
+	"\fcontent_type\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\vcontentType\x12\x18\n" +
+	"\x04text\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04text\".\n" +
+	"\x0eMetricsRequest\x12\x1c\n" +
+	"\x06format\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06format\"2\n" +
+	"\x10AuditHashRequest\x12\x1e\n" +
+	"\x05input\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x05inputBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_tools_proto_rawDescOnce sync.Once

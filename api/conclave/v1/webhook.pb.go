@@ -25,13 +25,15 @@ const (
 // Webhook is an HTTP service that the cluster calls.
 type Webhook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Begins with https://, or with http:// for one on the nodes themselves. Audit records have it, so it should hold no secret.
+	// The https:// URL to call, or an http:// URL at a loopback address. It appears in audit records, so it must not
+	// contain a secret.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// Which events are sent to it, such as "rotation.failed", "rotation.*" or "*". None means that it is only called by its name.
+	// The events to send, such as "rotation.failed", "rotation.*" or "*". Without events, the webhook is called only by
+	// name.
 	Events []string `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
-	// Authorities that vouch for the service, in PEM. Empty means those of the system.
+	// The CA certificates that verify the service, in PEM format. Empty uses the system CAs.
 	Ca string `protobuf:"bytes,3,opt,name=ca,proto3" json:"ca,omitempty"`
-	// The service may be at a loopback address of the nodes, and without TLS there. Only in the root namespace.
+	// Allows a service at a loopback address, with or without TLS. Only the root namespace can set it.
 	AllowLoopback bool `protobuf:"varint,4,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -95,11 +97,12 @@ func (x *Webhook) GetAllowLoopback() bool {
 	return false
 }
 
-// WebhookKey has the key by which a webhook knows who calls. It is shown once.
+// WebhookKey contains the key with which a webhook verifies requests. It is returned only once.
 type WebhookKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// As "Standard Webhooks" writes it: whsec_ and base64. Empty if the webhook was there before and keeps its key.
+	// The name of the webhook.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The signing key in Standard Webhooks format: "whsec_" and base64. Empty if an existing webhook keeps its key.
 	SigningKey    string `protobuf:"bytes,2,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -149,22 +152,28 @@ func (x *WebhookKey) GetSigningKey() string {
 	return ""
 }
 
-// WebhookStatus is a webhook and how it goes.
+// WebhookStatus is a webhook and its delivery status.
 type WebhookStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Url           string                 `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
-	Events        []string               `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
-	Ca            string                 `protobuf:"bytes,4,opt,name=ca,proto3" json:"ca,omitempty"`
-	AllowLoopback bool                   `protobuf:"varint,5,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
-	// How many events wait for their delivery.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the webhook.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The URL that is called.
+	Url string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
+	// The events that are sent.
+	Events []string `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
+	// The CA certificates that verify the service, in PEM format.
+	Ca string `protobuf:"bytes,4,opt,name=ca,proto3" json:"ca,omitempty"`
+	// Whether a loopback address is allowed.
+	AllowLoopback bool `protobuf:"varint,5,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
+	// The number of events waiting for delivery.
 	Waiting uint64 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Why the last attempt has failed. Empty means that it has not.
+	// The error of the last attempt. Empty if it succeeded.
 	Failure string `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
-	// When the next attempt is due, after a failure.
+	// The time of the next attempt after a failure.
 	Next *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=next,proto3" json:"next,omitempty"`
-	// How many events were dropped because too many waited, and how many were given up after three days.
-	Dropped       uint64 `protobuf:"varint,9,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	// The number of events dropped because the queue was full.
+	Dropped uint64 `protobuf:"varint,9,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	// The number of events abandoned after three days.
 	GivenUp       uint64 `protobuf:"varint,10,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -270,10 +279,10 @@ func (x *WebhookStatus) GetGivenUp() uint64 {
 	return 0
 }
 
-// WebhookTest is how a webhook has taken an event of the type "webhook.test".
+// WebhookTest is the result of sending a "webhook.test" event.
 type WebhookTest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The HTTP status of the answer.
+	// The HTTP status code of the webhook's response.
 	Status        uint32 `protobuf:"varint,1,opt,name=status,proto3" json:"status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -320,25 +329,25 @@ var File_conclave_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x19conclave/v1/webhook.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"j\n" +
-	"\aWebhook\x12\x10\n" +
-	"\x03url\x18\x01 \x01(\tR\x03url\x12\x16\n" +
-	"\x06events\x18\x02 \x03(\tR\x06events\x12\x0e\n" +
-	"\x02ca\x18\x03 \x01(\tR\x02ca\x12%\n" +
-	"\x0eallow_loopback\x18\x04 \x01(\bR\rallowLoopback\"G\n" +
+	"\x19conclave/v1/webhook.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x80\x01\n" +
+	"\aWebhook\x12\x1a\n" +
+	"\x03url\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x03url\x12\x1c\n" +
+	"\x06events\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x06events\x12\x14\n" +
+	"\x02ca\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
+	"\x0eallow_loopback\x18\x04 \x01(\bR\rallowLoopback\"M\n" +
 	"\n" +
-	"WebhookKey\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
+	"WebhookKey\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12%\n" +
 	"\vsigning_key\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\n" +
-	"signingKey\"\x9d\x02\n" +
-	"\rWebhookStatus\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
-	"\x03url\x18\x02 \x01(\tR\x03url\x12\x16\n" +
-	"\x06events\x18\x03 \x03(\tR\x06events\x12\x0e\n" +
-	"\x02ca\x18\x04 \x01(\tR\x02ca\x12%\n" +
+	"signingKey\"\xbb\x02\n" +
+	"\rWebhookStatus\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x16\n" +
+	"\x03url\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x03url\x12\x1c\n" +
+	"\x06events\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x06events\x12\x14\n" +
+	"\x02ca\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
 	"\x0eallow_loopback\x18\x05 \x01(\bR\rallowLoopback\x12\x18\n" +
-	"\awaiting\x18\x06 \x01(\x04R\awaiting\x12\x18\n" +
-	"\afailure\x18\a \x01(\tR\afailure\x12.\n" +
+	"\awaiting\x18\x06 \x01(\x04R\awaiting\x12\x1e\n" +
+	"\afailure\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\afailure\x12.\n" +
 	"\x04next\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x18\n" +
 	"\adropped\x18\t \x01(\x04R\adropped\x12\x19\n" +
 	"\bgiven_up\x18\n" +

@@ -22,10 +22,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Json is an object whose fields are the caller's own affair.
+// Json is a JSON object with arbitrary keys.
 type Json struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Object        []byte                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The JSON object.
+	Object        []byte `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -67,16 +68,20 @@ func (x *Json) GetObject() []byte {
 	return nil
 }
 
-// WrapInfo stands in for an answer that somebody else is to read, once.
+// WrapInfo replaces a wrapped response, which can be unwrapped once.
 type WrapInfo struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	Token        string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	Accessor     string                 `protobuf:"bytes,2,opt,name=accessor,proto3" json:"accessor,omitempty"`
-	Ttl          uint64                 `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The single-use wrapping token.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The accessor of the wrapping token.
+	Accessor string `protobuf:"bytes,2,opt,name=accessor,proto3" json:"accessor,omitempty"`
+	// The TTL of the wrapping token.
+	Ttl uint64 `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// The creation time.
 	CreationTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=creation_time,json=creationTime,proto3" json:"creation_time,omitempty"`
-	// Where the answer came from. Who receives a wrapped secret compares it with what they expect.
+	// The path of the wrapped request. The recipient should verify that it is the expected path.
 	CreationPath string `protobuf:"bytes,5,opt,name=creation_path,json=creationPath,proto3" json:"creation_path,omitempty"`
-	// Names the token that the answer holds, if it is a login or a new token: whoever hands it on can revoke it.
+	// The accessor of the wrapped token, if the response contains one. The sender can use it to revoke that token.
 	WrappedAccessor string `protobuf:"bytes,6,opt,name=wrapped_accessor,json=wrappedAccessor,proto3" json:"wrapped_accessor,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -155,8 +160,9 @@ func (x *WrapInfo) GetWrappedAccessor() string {
 }
 
 type WrappingRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The wrapping token. Over HTTP, it can be sent as the client token instead.
+	Token         string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,12 +204,12 @@ func (x *WrappingRequest) GetToken() string {
 	return ""
 }
 
-// NamesRequest asks for a page of a list that has no request of its own.
+// NamesRequest requests a page of a list.
 type NamesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Continue after this: the next_after of the page before.
+	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// At most this many; 0 means all.
+	// The maximum number of entries to return. 0 returns all entries.
 	Limit         int64 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -255,8 +261,9 @@ func (x *NamesRequest) GetLimit() int64 {
 
 type NameList struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Keys  []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	// Absent on the last page.
+	// The names, in sorted order.
+	Keys []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The value of after for the next page. Empty or absent on the last page.
 	NextAfter     *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -312,23 +319,23 @@ const file_conclave_v1_wrapping_proto_rawDesc = "" +
 	"\n" +
 	"\x1aconclave/v1/wrapping.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"$\n" +
 	"\x04Json\x12\x1c\n" +
-	"\x06object\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x06object\"\xe5\x01\n" +
+	"\x06object\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x06object\"\xf7\x01\n" +
 	"\bWrapInfo\x12\x1a\n" +
-	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x1a\n" +
-	"\baccessor\x18\x02 \x01(\tR\baccessor\x12\x10\n" +
+	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12 \n" +
+	"\baccessor\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12\x10\n" +
 	"\x03ttl\x18\x03 \x01(\x04R\x03ttl\x12?\n" +
-	"\rcreation_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fcreationTime\x12#\n" +
-	"\rcreation_path\x18\x05 \x01(\tR\fcreationPath\x12)\n" +
-	"\x10wrapped_accessor\x18\x06 \x01(\tR\x0fwrappedAccessor\"-\n" +
+	"\rcreation_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fcreationTime\x12)\n" +
+	"\rcreation_path\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\fcreationPath\x12/\n" +
+	"\x10wrapped_accessor\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x0fwrappedAccessor\"-\n" +
 	"\x0fWrappingRequest\x12\x1a\n" +
-	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\":\n" +
-	"\fNamesRequest\x12\x14\n" +
-	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\x03R\x05limit\"Q\n" +
-	"\bNameList\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\"\n" +
+	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\"@\n" +
+	"\fNamesRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\x03R\x05limit\"]\n" +
+	"\bNameList\x12\x18\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\x12(\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tH\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
 	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
