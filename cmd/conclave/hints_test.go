@@ -3,11 +3,13 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
 func TestHintsNameCommandsThatExist(t *testing.T) {
 	t.Parallel()
-	for wrong, right := range elsewhere {
+	for wrong, right := range cli.CommandHints {
 		for text, exists := range map[string]bool{wrong: false, right: true} {
 			words := strings.Fields(strings.ReplaceAll(text, "|", " "))[1:]
 			c, rest, err := rootCommand().Find(words)

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
 var rewrite = flag.Bool("rewrite", false, "regenerate the reference pages")
@@ -45,22 +47,22 @@ func TestReferenceOfCommands(t *testing.T) {
 			fmt.Fprintf(&index, "| [`%s`](#%s) | %s |\n", c.Name(), strings.ReplaceAll(name, " ", "-"), c.Short)
 		}
 		if c.Parent().Name() != "completion" { // their help depends on the operating system
-			fmt.Fprintf(&pages, "\n%s %s\n\n```text\n%s```\n", level, name, commandHelp(c))
+			fmt.Fprintf(&pages, "\n%s %s\n\n```text\n%s```\n", level, name, cli.CommandHelp(c))
 		}
 	}
 	checkGenerated(t, "cli.md", "CLI reference", "This page has the `--help` text of every command. "+
 		"See also [environment variables and exit codes](environment-and-exit-codes.md).\n\n"+
 		"| Command | Purpose |\n|---|---|\n"+index.String()+
-		"\n## Global flags\n\n```text\n"+fillLines(all[0].PersistentFlags().FlagUsages())+"```\n"+pages.String())
+		"\n## Global flags\n\n```text\n"+cli.FillLines(all[0].PersistentFlags().FlagUsages())+"```\n"+pages.String())
 }
 
 // variables describes the environment variables, by section of the page.
 var variables = []struct {
 	title, text string
-	rows        facts
+	rows        cli.Facts
 }{
 	{"Connection and authentication", "The CLI and the Go SDK's `client.FromEnvironment` read these variables. They override the saved context.\n" +
-		"Credentials in the environment replace all credentials of the context. With `--context`, the CLI ignores these variables.", facts{
+		"Credentials in the environment replace all credentials of the context. With `--context`, the CLI ignores these variables.", cli.Facts{
 		{"CONCLAVE_CONTEXT", "Name of the saved context to use. The default is `default`."},
 		{"CONCLAVE_ADDR", "Comma-separated gRPC addresses of the nodes, as `host` or `host:port`. The default port is 8210."},
 		{"CONCLAVE_CACERT", "File with the cluster's CA certificate. If it is set, no context is read."},
@@ -73,13 +75,13 @@ var variables = []struct {
 		{"CONCLAVE_ROLE", "Role of the auth method in `CONCLAVE_AUTH`."},
 		{"CONCLAVE_JWT_FILE", "File with the JWT for `CONCLAVE_AUTH`. It is read again, so it can be replaced at run time."},
 	}},
-	{"Import from Vault", "Only `conclave import vault` reads these variables. They describe the source server.", facts{
+	{"Import from Vault", "Only `conclave import vault` reads these variables. They describe the source server.", cli.Facts{
 		{"VAULT_ADDR", "URL of the server. `--addr` overrides it."},
 		{"VAULT_CACERT", "File with its CA certificate. `--ca-cert` overrides it."},
 		{"VAULT_NAMESPACE", "Namespace to import from. `--from-namespace` overrides it."},
 		{"VAULT_TOKEN", "Token. Without it, the command prompts for one or reads it from standard input."},
 	}},
-	{"Other variables", "Conclave also honors these standard variables.", facts{
+	{"Other variables", "Conclave also honors these standard variables.", cli.Facts{
 		{"XDG_CONFIG_HOME", "Contexts are saved in its `conclave` subdirectory. The default is `~/.config`."},
 		{"XDG_RUNTIME_DIR", "In-memory directory for the files of `conclave run` and `conclave kv edit`. The fallback is `/dev/shm`."},
 		{"VISUAL", "Editor for `conclave kv edit`."},
@@ -126,7 +128,7 @@ These commands print their normal output and then exit with code %[2]d:
 | 'breakglass status --wait' | The order did not run, or a target failed. |
 
 'conclave run' exits with the code of its program. If a signal terminated the program, the code is 128 plus the signal number.
-`, exitUsage, exitFailed)
+`, cli.ExitUsage, cli.ExitFailed)
 	checkGenerated(t, "environment-and-exit-codes.md", "Environment variables and exit codes", codeQuotes.ReplaceAllString(page.String(), "$1`$2`"))
 
 	read := variablesInSource(t)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -48,8 +49,8 @@ var layers = map[string]string{
 	"deploy":             "",
 }
 
-// serverSide are the commands that may know the server.
-var serverSide = map[string]bool{"server.go": true, "dev.go": true, "audit.go": true, "operator_snapshot_audit.go": true}
+// serverSide lists the command packages that may import each server-side layer.
+var serverSide = map[string][]string{"server": {"node"}, "audit": {"auditlog", "snapshot"}}
 
 func root(t *testing.T) string {
 	t.Helper()
@@ -143,8 +144,8 @@ func TestImportsGoDownOnly(t *testing.T) {
 			to, _ := layerOf(folder)
 			switch {
 			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster" || from == "transport" && to == "auth"): // tests use the real thing
-			case from == "cmd/conclave" && (to == "server" || to == "audit") && !serverSide[filepath.Base(path)]:
-				t.Errorf("%s imports %s: only the commands that run nodes may", path, folder)
+			case from == "cmd/conclave" && serverSide[to] != nil && !slices.Contains(serverSide[to], filepath.Base(filepath.Dir(path))):
+				t.Errorf("%s imports %s: only the command packages %v may", path, folder, serverSide[to])
 			case !forTests(path) && from != "server" && from != "client/vaultimport" && engineOf(folder) != "" && engineOf(folder) != engineOf(path):
 				t.Errorf("%s imports %s: only the list in server and the import know the engines", path, folder)
 			case !allowed(from, to):

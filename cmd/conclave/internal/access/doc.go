@@ -1,0 +1,3 @@
+// Package access implements the commands for logins, auth methods, tokens, policies and shared
+// secrets.
+package access

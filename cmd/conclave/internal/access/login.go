@@ -1,0 +1,186 @@
+package access
+
+import (
+	"bytes"
+	"errors"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/textfile"
+)
+
+func LoginCommand() *cobra.Command {
+	var l login
+	c := &cobra.Command{
+		Use:   "login [VALUE]...",
+		Short: "Log in and save a context",
+		Long: `Log in and save a context. A context is a private file that stores the cluster
+addresses, the CA and your credentials for other commands.
+
+Log in with a client certificate (--cert and --key), with an auth method
+(--method), or with a token, which the command prompts for. The oidc method
+opens a browser. Other methods take their fields as arguments.
+
+Settings that you omit are unchanged, and a new context starts with the current
+cluster. Passing only --addr or --namespace keeps your credentials.`,
+		Example: `  conclave login --addr n1.example,n2.example --ca ca.crt --cert alice.crt --key alice.key
+  conclave login --context staging --addr s1.example --ca staging.crt    # prompts for a token
+  conclave login --context emergency < root-token                        # same cluster, different identity
+  conclave login --addr n1.example,n2.example,n3.example                 # same identity, more nodes
+  conclave login --method oidc role=developer                            # opens a browser
+  conclave login --method userpass username=alice                        # prompts for the password`,
+		RunE: func(c *cobra.Command, args []string) error { return l.run(c, args) },
+	}
+	f := c.Flags()
+	f.StringSliceVar(&l.addresses, "addr", nil, "node addresses, as `host:port`")
+	f.StringVar(&l.ca, "ca", "", "CA certificate `file` of the cluster")
+	f.StringVar(&l.certificate, "cert", "", "client certificate `file`")
+	f.StringVar(&l.key, "key", "", "client key `file`")
+	f.StringVar(&l.namespace, "namespace", "", "namespace to save in the context")
+	f.StringVar(&l.method, "method", "", "auth method `type`: "+strings.Join(authTypes, ", "))
+	f.StringVar(&l.path, "path", "", "mount path under auth/ (default: the type)")
+	return cli.WithIdempotencyKey(cli.WithYes(c))
+}
+
+type login struct {
+	addresses                       []string
+	ca, certificate, key, namespace string
+	method, path                    string
+}
+
+func (l *login) run(c *cobra.Command, args []string) error {
+	if l.method == "" && (len(args) > 0 || l.path != "") {
+		return cli.Usagef("key/value arguments require --method")
+	}
+	if (l.certificate == "") != (l.key == "") {
+		return cli.Usagef("--cert and --key must be used together")
+	}
+	name := cli.ContextName(c)
+	config, err := l.config(name)
+	if err != nil {
+		return err
+	}
+	if l.method != "" {
+		if l.certificate == "" { // who logs in is nobody yet
+			config.Certificate, config.Key = nil, nil
+		}
+		config.Token, config.Method, config.Role, config.Proof, config.Identity, config.TokenSource = "", "", "", nil, nil, nil
+	} else if l.certificate == "" && !l.keeps(config) {
+		token, err := cli.ReadSecret(c, "Token")
+		if err != nil {
+			return err
+		}
+		config.Certificate, config.Key, config.Token = nil, nil, string(token)
+	}
+	if err := spareKey(c, name, config); err != nil {
+		return err
+	}
+	if l.method != "" {
+		if err := l.byMethod(c, &config, args); err != nil {
+			return err
+		}
+	}
+	file, err := keepLogin(c, name, config)
+	switch {
+	case err == nil:
+	case l.method == "" || l.method == "oidc":
+		return err
+	default:
+		return cli.UndeliveredError{Err: err} // the proof may have been good for one login
+	}
+	return cli.Show(c, map[string]any{"context": file, "addresses": config.Addresses}, cli.Linef("Logged in. Saved the context to %s.", file))
+}
+
+func keepLogin(c *cobra.Command, name string, config client.Config) (file string, err error) {
+	if err := cli.CheckContext(c, config); err != nil {
+		return "", err
+	}
+	return client.WriteContext(name, config)
+}
+
+// spareKey asks before somebody else takes the place of a key that may exist nowhere else, such as
+// that of the first operator.
+func spareKey(c *cobra.Command, name string, config client.Config) error {
+	old, _ := client.ReadContext(name)
+	holder := holderOf(old)
+	if holder == "" || holder == holderOf(config) && bytes.Equal(old.CA, config.CA) {
+		return nil
+	}
+	return cli.Confirm(c, "This replaces the key of %s in the context. Use --context NAME to keep both.", holder)
+}
+
+func holderOf(config client.Config) string {
+	certificates, err := ca.ParseCertificates(config.Certificate)
+	if err != nil {
+		return ""
+	}
+	return certificates[0].Subject.CommonName
+}
+
+// keeps reports whether the flags change an existing login instead of making one.
+func (l *login) keeps(config client.Config) bool {
+	return (len(config.Certificate) > 0 || config.Token != "") && (len(l.addresses) > 0 || l.namespace != "")
+}
+
+// config is the context as it was, or else the cluster in use, with what the flags change. A new CA
+// starts from nothing: it is another cluster, which must not see the identity of this one.
+func (l *login) config(name string) (client.Config, error) {
+	config, err := client.ReadContext(name)
+	if err != nil {
+		config, _ = client.FromEnvironment() // the flags may hold all that is needed
+		config.Certificate, config.Key, config.Token, config.Identity, config.TokenSource = nil, nil, "", nil, nil
+	}
+	if l.ca != "" {
+		config = client.Config{}
+	}
+	if len(l.addresses) > 0 {
+		config.Addresses = l.addresses
+	}
+	if l.namespace != "" {
+		config.Namespace = l.namespace
+	}
+	for file, content := range map[string]*client.PEM{l.ca: &config.CA, l.certificate: &config.Certificate, l.key: &config.Key} {
+		if file == "" {
+			continue
+		}
+		text, err := textfile.Read(file)
+		if err != nil {
+			return config, err
+		}
+		*content = text
+	}
+	if len(config.Addresses) == 0 || len(config.CA) == 0 {
+		return config, cli.Usagef("a new context requires --addr and --ca")
+	}
+	return config, nil
+}
+
+func LogoutCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "logout", Short: "Delete a saved context and its credentials", Args: cli.Positional(),
+		Example: "  conclave logout\n  conclave logout --context staging",
+		RunE: func(c *cobra.Command, _ []string) error {
+			name := cli.ContextName(c)
+			file, err := client.ContextFile(name)
+			if err != nil {
+				return err
+			}
+			old, err := client.ReadContext(name)
+			if errors.Is(err, client.ErrNotFound) {
+				return cli.Show(c, map[string]string{}, cli.Linef("No context exists at %s.", file))
+			}
+			if err := client.RemoveContext(name); err != nil {
+				return err
+			}
+			text := "Deleted the context " + file + "."
+			if len(old.Certificate) > 0 {
+				text += " Its certificate is still valid; revoke it with `conclave operator cert revoke`."
+			}
+			return cli.Show(c, map[string]string{"context": file}, cli.Line(text))
+		},
+	}
+}

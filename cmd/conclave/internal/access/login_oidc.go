@@ -1,0 +1,156 @@
+package access
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"html"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+// callbackPort is Vault's, which identity providers are set up for.
+const callbackPort = "8250"
+
+// patience is how long a person may take at the identity provider.
+const patience = 10 * time.Minute
+
+// loginByBrowser lets a person prove who they are to an identity provider. Their browser comes back
+// to a listener of this command, with a code that the cluster exchanges. At is the path of the
+// method. Fields are role and, as in Vault, port and skip_browser.
+func loginByBrowser(c *cobra.Command, cluster *client.Client, at string, fields map[string]any) (*conclavev1.LoginResponse, error) {
+	port, role := callbackPort, ""
+	for name, into := range map[string]*string{"port": &port, "role": &role} {
+		if text, ok := fields[name].(string); ok {
+			*into = text
+		}
+	}
+	listener, err := listenForBrowser(c, port, fields["port"] != nil)
+	if err != nil {
+		return nil, err
+	}
+	_, port, _ = net.SplitHostPort(listener.Addr().String())
+	nonce := rand.Text()
+	output, err := cluster.Call(c.Context(), "write", at+"/oidc/auth_url", map[string]string{
+		"role": role, "redirect_uri": "http://localhost:" + port + "/oidc/callback", "client_nonce": nonce,
+	})
+	if err != nil {
+		return nil, errors.Join(err, listener.Close())
+	}
+	var page struct {
+		Address string `json:"auth_url"`
+	}
+	if err := json.Unmarshal(output, &page); err != nil {
+		return nil, errors.Join(err, listener.Close())
+	}
+	fmt.Fprintf(c.ErrOrStderr(), "Complete the login in your browser. If it does not open, visit:\n\n    %s\n\n", page.Address)
+	if fields["skip_browser"] != "true" {
+		openBrowser(page.Address)
+	}
+	cli.Spinner.Start("waiting for your browser")
+	code, state, err := comeBack(c.Context(), listener, page.Address)
+	if err != nil {
+		return nil, err
+	}
+	input, err := json.Marshal(map[string]string{"code": code, "state": state, "client_nonce": nonce})
+	if err != nil {
+		return nil, err
+	}
+	return cluster.Auth().Login(c.Context(), &conclavev1.LoginRequest{Path: at + "/oidc/callback", Input: input})
+}
+
+// listenForBrowser takes a free port instead of one in use, unless the person has named that.
+// Providers should accept any port of the loopback address (RFC 8252, 7.3).
+func listenForBrowser(c *cobra.Command, port string, named bool) (net.Listener, error) {
+	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", port))
+	if err != nil && !named {
+		cli.Warn(c, "port "+port+" is in use, so the callback uses a free port; if the identity provider rejects it, pass an allowed port with port=PORT")
+		l, err = net.Listen("tcp", "127.0.0.1:0")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot listen for the OIDC callback on port %s; choose another with port=PORT: %w", port, err)
+	}
+	return l, nil
+}
+
+// comeBack waits for the browser to bring what the provider says. Other pages can send browsers
+// here too, so only the state that belongs to this login counts.
+func comeBack(ctx context.Context, l net.Listener, address string) (code, state string, err error) {
+	page, err := url.Parse(address)
+	if err != nil {
+		return "", "", errors.Join(err, l.Close())
+	}
+	state = page.Query().Get("state")
+	back := make(chan url.Values, 1)
+	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		q := r.URL.Query()
+		w.Header().Set("Content-Type", "text/html; charset=utf-8")
+		if r.URL.Path != "/oidc/callback" || q.Get("state") != state {
+			http.NotFound(w, r)
+			return
+		}
+		text := "You can close this page and return to the terminal."
+		if q.Get("code") == "" {
+			text = "The identity provider rejected the login. See the terminal for details."
+		}
+		_, _ = fmt.Fprintf(w, "<!doctype html><title>Conclave</title><p>%s</p>", html.EscapeString(text))
+		select {
+		case back <- q:
+		default: // the page was loaded again
+		}
+	})}
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(l) }()
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	select {
+	case q := <-back:
+		if code = q.Get("code"); code == "" {
+			err = fmt.Errorf("the identity provider rejected the login: %s", cli.Printable(strings.TrimSpace(q.Get("error")+" "+q.Get("error_description"))))
+		}
+		ending, end := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+		defer end()
+		_ = server.Shutdown(ending) // the browser gets its page
+		<-failed
+	case err = <-failed:
+	case <-ctx.Done():
+		err = errors.Join(errors.New("timed out waiting for the browser login"), server.Close())
+		<-failed
+	}
+	return code, state, err
+}
+
+// openBrowser tries to; the address is on the screen as well.
+func openBrowser(address string) {
+	if !strings.HasPrefix(address, "https://") && !strings.HasPrefix(address, "http://") {
+		return
+	}
+	command := []string{"xdg-open"}
+	switch runtime.GOOS {
+	case "darwin":
+		command = []string{"open"}
+	case "windows":
+		command = []string{"rundll32", "url.dll,FileProtocolHandler"}
+	}
+	if own := strings.Fields(os.Getenv("BROWSER")); len(own) > 0 {
+		command = own
+	}
+	browser := exec.Command(command[0], append(command[1:], address)...)
+	if browser.Start() == nil {
+		go func() { _ = browser.Wait() }()
+	}
+}

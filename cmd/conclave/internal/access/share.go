@@ -1,0 +1,108 @@
+package access
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+type shareFlags struct {
+	with         string
+	ttl          cli.Duration
+	list, revoke bool
+}
+
+func ShareCommand() *cobra.Command {
+	s := shareFlags{ttl: cli.Duration(time.Hour)}
+	c := &cobra.Command{
+		Use:   "share PATH --with NAME",
+		Short: "Grant a colleague temporary read access to a secret",
+		Long: `Grant a colleague temporary read access to a secret. They use their own login,
+so you do not send them any secret.
+
+The access expires automatically. It is revoked earlier if your token or
+certificate expires or is revoked, or if you lose read access to the secret. The
+audit log records both of you for each read. You need the update capability on
+sys/sharing/PATH.`,
+		Example: `  conclave share secret/app/db --with bob --for 1h
+  conclave share --list
+  conclave share secret/app/db --with bob --revoke`,
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: cli.CompletePath,
+		RunE:              s.run,
+	}
+	f := c.Flags()
+	f.StringVar(&s.with, "with", "", "`name` of an entity, an auth method user or a client certificate")
+	f.Var(&s.ttl, "for", "duration of the access, at most 30d")
+	f.Lookup("for").DefValue = "1h"
+	f.BoolVar(&s.revoke, "revoke", false, "revoke the access")
+	f.BoolVar(&s.list, "list", false, "list shared secrets, optionally under PATH")
+	c.MarkFlagsMutuallyExclusive("for", "revoke", "list")
+	c.MarkFlagsMutuallyExclusive("with", "list")
+	return c
+}
+
+func (s *shareFlags) run(c *cobra.Command, args []string) error {
+	path := strings.Join(args, "")
+	switch {
+	case !s.list && (path == "" || s.with == ""):
+		return cli.Usagef("specify a secret and a recipient: conclave share secret/app/db --with bob")
+	case time.Duration(s.ttl) < time.Second:
+		return cli.Usagef("--for must be at least 1s; use --revoke to revoke access")
+	}
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return err
+	}
+	switch {
+	case s.list:
+		return listShares(c, cluster, path)
+	case s.revoke:
+		warnings, err := cluster.Unshare(c.Context(), path, s.with)
+		if err != nil {
+			return err
+		}
+		cli.ShowWarnings(c, &conclavev1.CallResponse{Warnings: warnings})
+		return cli.Show(c, struct{}{}, cli.Linef("%s is no longer shared with %s.", cli.Printable(path), cli.Printable(s.with)))
+	}
+	share, warnings, err := cluster.Share(c.Context(), path, s.with, time.Duration(s.ttl))
+	if err != nil {
+		return err
+	}
+	cli.ShowWarnings(c, &conclavev1.CallResponse{Warnings: warnings})
+	get := "conclave kv get "
+	if config, _ := cli.Config(c); config.Namespace != "" {
+		get += "--namespace " + shellWord(config.Namespace) + " "
+	}
+	return cli.ShowMessage(c, share, cli.Line(fmt.Sprintf("%s can read %s until %s. They can run this with their own login:\n\n  %s",
+		cli.Printable(share.With), cli.Printable(share.Path), cli.FormatTime(share.Expires.AsTime()), get+shellWord(share.Path))))
+}
+
+func listShares(c *cobra.Command, cluster *client.Client, path string) error {
+	all, err := cluster.Shares(c.Context(), cli.TrimSlash(path))
+	if err != nil {
+		return err
+	}
+	t := cli.NewTable("PATH", "WITH", "BY", "EXPIRES")
+	for _, s := range all {
+		t.Add(s.Path, s.With, s.By, cli.FormatTime(s.Expires.AsTime()))
+	}
+	return cli.ShowMessage(c, &conclavev1.SharedSecrets{Shares: all}, t.Or(cli.Line("No shared secrets found.")))
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)
+
+// shellWord quotes a text for a POSIX shell, if it needs that.
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

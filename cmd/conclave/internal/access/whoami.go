@@ -1,0 +1,98 @@
+package access
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/crypto/ca"
+)
+
+type identityView struct {
+	Name      string     `json:"name"`
+	Kind      string     `json:"kind"`
+	Accessor  string     `json:"accessor,omitempty"`
+	Serial    string     `json:"serial,omitempty"`
+	Expires   time.Time  `json:"expires,omitzero"`
+	Context   string     `json:"context,omitempty"`
+	Addresses []string   `json:"addresses"`
+	Namespace string     `json:"namespace,omitempty"`
+	Paths     []pathView `json:"paths"`
+}
+
+func WhoamiCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "whoami", Short: "Show your identity, its cluster and its capabilities", Args: cli.Positional(),
+		Example: "  conclave whoami\n  conclave whoami --context production",
+		RunE: func(c *cobra.Command, _ []string) error {
+			config, err := cli.Config(c)
+			if err != nil {
+				return err
+			}
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			v := identityView{Context: config.Context, Addresses: config.Addresses, Namespace: config.Namespace}
+			var paths cli.Table
+			if v.Paths, paths, err = listPaths(c, cluster, new(conclavev1.PathsRequest)); err != nil && !errors.Is(err, client.ErrDenied) {
+				return err
+			}
+			switch {
+			case config.Token != "" || config.TokenSource != nil:
+				err = v.ofToken(c, cluster)
+			case config.Method != "":
+				v.Name, v.Kind, err = config.Role, "role of "+config.Method, nil
+			default:
+				err = v.ofCertificate(config)
+			}
+			if err != nil {
+				return err
+			}
+			return cli.Show(c, v, cli.Sections{cli.Facts{
+				{"Name", v.Name},
+				{"Identity", v.Kind},
+				{"Accessor", v.Accessor},
+				{"Serial", v.Serial},
+				{"Expires", cli.FormatTime(v.Expires)},
+				{"Context", v.Context},
+				{"Cluster", strings.Join(v.Addresses, ", ")},
+				{"Namespace", v.Namespace},
+			}, paths.Or(cli.Facts{})})
+		},
+	}
+}
+
+func (v *identityView) ofToken(c *cobra.Command, cluster *client.Client) error {
+	t, err := cluster.Auth().LookupToken(c.Context(), new(conclavev1.LookupTokenRequest))
+	v.Name, v.Kind, v.Accessor = t.GetDisplayName(), "token", t.GetAccessor()
+	if t.GetExpires() != nil {
+		v.Expires = t.GetExpires().AsTime()
+	}
+	return err
+}
+
+func (v *identityView) ofCertificate(config client.Config) (err error) {
+	if config.Identity != nil {
+		if config.Certificate, _, err = config.Identity(); err != nil {
+			return err
+		}
+	}
+	chain, err := ca.ParseCertificates(config.Certificate)
+	if err != nil || len(chain) == 0 {
+		return cmp.Or(err, cli.Usagef("not logged in; run `conclave login`"))
+	}
+	v.Name, v.Kind, v.Serial, v.Expires = chain[0].Subject.CommonName, "certificate", ca.Serial(chain[0]), chain[0].NotAfter
+	if subject, err := ca.Identify(chain[0]); err == nil {
+		v.Name, v.Kind = subject.Name, subject.Role.String()+" certificate"
+	} else if len(chain[0].URIs) > 0 {
+		v.Name = chain[0].URIs[0].String()
+	}
+	return nil
+}

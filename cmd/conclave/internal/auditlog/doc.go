@@ -1,0 +1,2 @@
+// Package auditlog implements "conclave audit".
+package auditlog

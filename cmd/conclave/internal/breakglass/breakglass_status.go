@@ -1,0 +1,151 @@
+package breakglass
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+func isUnfinished(o *conclavev1.Order) bool { return isPending(o) || o.State == order.Running }
+
+func hasTargets(o *conclavev1.Order) bool {
+	return len(o.Counts) > 0 && (isUnfinished(o) || o.State == order.Done)
+}
+
+func breakGlassList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List orders, newest first", Args: cli.Positional(), Example: "  conclave breakglass list",
+		RunE: responding(func(r responder, _ []string) error {
+			all, err := r.Orders(r.Context())
+			if err != nil {
+				return err
+			}
+			return cli.ShowMessage(r.Command, all, ordersText(all.Orders))
+		}),
+	}
+}
+
+func breakGlassStatus() *cobra.Command {
+	var wait bool
+	c := &cobra.Command{
+		Use: "status ORDER|INCIDENT", Short: "Show the progress of an order", Args: oneOrder,
+		Example: "  conclave breakglass status INC-42 --wait",
+		RunE: withOrder(isUnfinished, func(r responder, o *conclavev1.Order) error {
+			if wait {
+				return r.await(o)
+			}
+			return r.show(o)
+		}),
+	}
+	c.Flags().BoolVar(&wait, "wait", false, "wait for the order to finish; exit with code 2 if it does not run or a target fails")
+	return c
+}
+
+// forPeople are the commands without which targets of a kind are never done.
+var forPeople = map[string]string{"root-key": "conclave operator rekey start", "authority": "conclave operator ca finish"}
+
+func (r responder) await(o *conclavev1.Order) error {
+	for told := ""; isUnfinished(o); time.Sleep(250 * time.Millisecond) {
+		progress := fmt.Sprintf("%s, %d of %d targets left", o.State, order.Count(o.Counts, order.Planned, order.Waiting), order.Count(o.Counts))
+		for _, c := range o.Counts {
+			if ask := forPeople[c.Kind]; ask != "" && c.Status != order.Done && !isPending(o) {
+				progress += "; waiting for `" + ask + "`"
+			}
+		}
+		if progress != told {
+			r.PrintErrln(progress)
+			told = progress
+		}
+		switch now, err := r.Order(r.Context(), o.Statement.Id); {
+		case err == nil:
+			o = now
+		case errors.Is(err, client.ErrSealed) && slices.Contains(o.Statement.Actions, order.Seal):
+			return cli.ShowMessage(r.Command, o, cli.Line("The cluster is sealed. The order continues after `conclave operator unseal`."))
+		default:
+			return err
+		}
+	}
+	if err := r.show(o); err != nil || o.State == order.Done && order.Count(o.Counts, order.Failed) == 0 {
+		return err
+	}
+	return cli.ErrReported
+}
+
+func breakGlassResume() *cobra.Command {
+	return &cobra.Command{
+		Use: "resume ORDER|INCIDENT", Short: "Retry the unfinished targets of an order", Args: oneOrder,
+		Long: `Retry the unfinished targets of an order.
+
+Orders continue automatically, even after a node fails. This command retries
+databases immediately, repeats failed rotations, and detects secrets that were
+replaced manually.`,
+		Example: "  conclave breakglass resume INC-42",
+		RunE: withOrder(hasTargets, func(r responder, o *conclavev1.Order) error {
+			o, err := r.Resume(r.Context(), o.Statement.Id)
+			if err != nil {
+				return err
+			}
+			return r.show(o)
+		}),
+	}
+}
+
+func breakGlassTargets() *cobra.Command {
+	var open bool
+	c := &cobra.Command{
+		Use: "targets ORDER|INCIDENT", Short: "List the targets of an order and their status", Args: oneOrder,
+		Example: "  conclave breakglass targets INC-42 --open",
+		RunE: withOrder(hasTargets, func(r responder, o *conclavev1.Order) error {
+			all, err := r.Targets(r.Context(), o.Statement.Id)
+			if err != nil {
+				return err
+			}
+			all = slices.DeleteFunc(all, func(t *conclavev1.OrderTarget) bool {
+				return open && (t.Status == order.Done || t.Status == order.Skipped)
+			})
+			return cli.ShowMessage(r.Command, &conclavev1.OrderTargets{Targets: all}, targetsText(all))
+		}),
+	}
+	c.Flags().BoolVar(&open, "open", false, "list only unfinished targets")
+	return c
+}
+
+func breakGlassTimeline() *cobra.Command {
+	type event struct {
+		Time     time.Time `json:"time"`
+		Incident string    `json:"incident"`
+		Order    string    `json:"order"`
+		Event    string    `json:"event"`
+		Detail   string    `json:"detail"`
+	}
+	return &cobra.Command{
+		Use: "timeline ORDER|INCIDENT", Short: "Show the timeline of an incident", Args: oneOrder,
+		Example: "  conclave breakglass timeline INC-42 -o json > INC-42.json",
+		RunE: responding(func(r responder, args []string) error {
+			orders, err := r.named(args[0])
+			if err != nil {
+				return err
+			}
+			var all []event
+			for _, o := range orders {
+				for _, e := range o.Timeline {
+					all = append(all, event{e.Time.AsTime(), o.Statement.Incident, o.Statement.Id, e.Event, e.Detail})
+				}
+			}
+			slices.SortStableFunc(all, func(a, b event) int { return a.Time.Compare(b.Time) })
+			t := cli.NewTable("TIME", "ORDER", "EVENT", "DETAIL")
+			for _, e := range all {
+				t.Add(cli.FormatTime(e.Time), e.Order, e.Event, e.Detail)
+			}
+			return cli.Show(r.Command, all, t)
+		}),
+	}
+}

@@ -1,0 +1,2 @@
+// Package breakglass implements "conclave breakglass".
+package breakglass

@@ -1,0 +1,169 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/textfile"
+)
+
+const defaultTimeout = 30 * time.Second
+
+// Config is the context named by --context, or what the environment says.
+func Config(c *cobra.Command) (client.Config, error) {
+	var config client.Config
+	var err error
+	if name, _ := c.Flags().GetString("context"); name != "" {
+		config, err = client.ReadContext(name)
+	} else {
+		config, err = client.FromEnvironment()
+	}
+	if err != nil {
+		return config, err
+	}
+	if f := c.Flag("namespace"); f != nil && f.Changed {
+		config.Namespace = TrimSlash(f.Value.String())
+	}
+	ApplyTimeout(c, &config)
+	return config, nil
+}
+
+// ApplyTimeout bounds each request by --timeout, and makes requests fail as soon as no node is
+// available, because a person is waiting.
+func ApplyTimeout(c *cobra.Command, config *client.Config) {
+	config.Timeout, _ = c.Flags().GetDuration("timeout")
+	config.RequestTimeout, config.FailFast = config.Timeout, true
+}
+
+// Connect returns a client of the cluster. It lasts as long as the command.
+func Connect(c *cobra.Command) (*client.Client, error) {
+	config, err := Config(c)
+	if err != nil {
+		return nil, err
+	}
+	Spinner.Start("waiting for the cluster")
+	return client.New(config)
+}
+
+// CommandLine is a command line to recommend. It keeps the context, so that it reaches the same
+// cluster.
+func CommandLine(c *cobra.Command, command string) string {
+	if name := ContextName(c); name != "" {
+		command += " --context " + name
+	}
+	return "conclave " + command
+}
+
+// TrustedCA is the one in a file, or else that of the context, if there is one.
+func TrustedCA(c *cobra.Command, file string) (client.PEM, error) {
+	if file != "" {
+		return textfile.Read(file)
+	}
+	config, _ := Config(c)
+	return config.CA, nil
+}
+
+func SplitPath(c *cobra.Command, path string) (mount, rest string) {
+	if mount, _ := c.Flags().GetString("mount"); mount != "" {
+		return mount, path
+	}
+	mount, rest, _ = strings.Cut(path, "/")
+	return mount, rest
+}
+
+func completeContext(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	names, _ := client.ListContexts()
+	return names, cobra.ShellCompDirectiveNoFileComp
+}
+
+// CompletePath completes the path of a secret from what the cluster holds.
+func CompletePath(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+	directive := cobra.ShellCompDirectiveNoFileComp
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), 2*time.Second)
+	defer cancel()
+	config, err := Config(c)
+	if err != nil {
+		return nil, directive
+	}
+	cluster, err := client.New(config)
+	if err != nil {
+		return nil, directive
+	}
+	defer cluster.Close()
+	mount, rest := SplitPath(c, typed)
+	if !strings.Contains(typed, "/") && !c.Flags().Changed("mount") {
+		return completeMount(ctx, cluster, typed), directive | cobra.ShellCompDirectiveNoSpace
+	}
+	folder := rest[:strings.LastIndex(rest, "/")+1]
+	var found []string
+	for entry, err := range cluster.AnyKV(mount).List(ctx, strings.TrimSuffix(folder, "/")) {
+		if err != nil || len(found) == 100 {
+			break
+		}
+		if strings.HasPrefix(folder+entry.Name, rest) {
+			found = append(found, strings.TrimSuffix(typed, rest)+folder+entry.Name)
+			if strings.HasSuffix(entry.Name, "/") {
+				directive |= cobra.ShellCompDirectiveNoSpace // the path goes on
+			}
+		}
+	}
+	return found, directive
+}
+
+// CompleteFields offers the fields that a command's answer always has.
+func CompleteFields(c *cobra.Command, names ...string) {
+	Must(c.RegisterFlagCompletionFunc("field", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)))
+}
+
+func completeMount(ctx context.Context, cluster *client.Client, typed string) []string {
+	names := []string{"secret"}
+	if mounts, err := cluster.Sys().ListMounts(ctx, nil); err == nil {
+		names = nil
+		for _, m := range mounts.GetMounts() {
+			names = append(names, m.GetPath())
+		}
+	}
+	var found []string
+	for _, name := range names {
+		if strings.HasPrefix(name, typed) {
+			found = append(found, name+"/")
+		}
+	}
+	return found
+}
+
+func ContextName(c *cobra.Command) string {
+	if name, _ := c.Flags().GetString("context"); name != "" {
+		return name
+	}
+	return os.Getenv("CONCLAVE_CONTEXT")
+}
+
+// CheckContext makes sure that the context works before it is kept: that the cluster answers and,
+// unless it is sealed, knows the identity.
+func CheckContext(c *cobra.Command, config client.Config) error {
+	ApplyTimeout(c, &config)
+	Spinner.Start("waiting for the cluster")
+	cluster, err := client.New(config)
+	if err != nil {
+		return err
+	}
+	defer cluster.Close()
+	if _, err := cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest)); err != nil {
+		return err
+	}
+	if _, err = cluster.Sys().ListMounts(c.Context(), new(conclavev1.ListMountsRequest)); errors.Is(err, client.ErrUnauthenticated) {
+		return err
+	}
+	return nil
+}

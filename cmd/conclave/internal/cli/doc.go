@@ -1,0 +1,12 @@
+// Package cli has what the command families share. It imports none of them.
+//
+//   - Commands: [Group], [Positional], and flags such as [WithYes] and [WithStale].
+//   - Connections: [Connect] and [Config] apply the context, the environment and the global flags.
+//   - Output: [Show] prints JSON, YAML, or a [Line], [Table], [Facts] or [Sections].
+//   - Input: [ReadFields], [ReadSecret], [Confirm], and the flag types [Duration] and [Time].
+//   - Errors: [Usagef] exits with code 1. Any other error exits with code 2.
+//
+// A command reads its flags, sends its requests and prints the response. Decisions belong in the
+// server, so that every client gets them. Results go to standard output, and everything else goes
+// to standard error.
+package cli

@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// CommandHints are commands that people look for under another name, such as Vault's.
+var CommandHints = map[string]string{
+	"conclave audit list":                "conclave audit search PATH",
+	"conclave audit log":                 "conclave audit search PATH",
+	"conclave auth tune":                 "conclave write sys/auth/PATH/tune",
+	"conclave breakglass cancel":         "conclave breakglass withdraw",
+	"conclave breakglass lock":           "conclave breakglass order SELECTOR --do lock",
+	"conclave breakglass revoke":         "conclave breakglass order SELECTOR --do revoke",
+	"conclave get":                       "conclave kv get",
+	"conclave init":                      "conclave operator init",
+	"conclave operator raft":             "conclave operator members",
+	"conclave operator raft join":        "conclave operator join",
+	"conclave operator raft remove-peer": "conclave operator remove NODE",
+	"conclave operator raft snapshot":    "conclave operator snapshot save|restore FILE",
+	"conclave operator step-down":        "conclave operator transfer",
+	"conclave put":                       "conclave kv put",
+	"conclave seal":                      "conclave operator seal",
+	"conclave token capabilities":        "conclave policy why read secret/data/PATH --accessor ACCESSOR",
+	"conclave unseal":                    "conclave operator unseal",
+}
+
+// noCommand answers words that a group has no command for.
+func noCommand(c *cobra.Command, words []string) error {
+	problem := fmt.Sprintf("unknown command %q", c.CommandPath()+" "+words[0])
+	for n := len(words); n > 0; n-- {
+		if here := CommandHints[c.CommandPath()+" "+strings.Join(words[:n], " ")]; here != "" {
+			return Usagef("%s; use `%s`", problem, here)
+		}
+	}
+	var similar []string
+	for distance := 1; distance <= 2 && similar == nil; distance++ {
+		c.SuggestionsMinimumDistance = distance
+		similar = append(similar, c.SuggestionsFor(words[0])...)
+	}
+	switch {
+	case similar != nil:
+		problem += "; did you mean " + strings.Join(similar, " or ") + "?"
+	case c.HasParent():
+		problem += "; available commands:"
+	}
+	for _, sub := range c.Commands() {
+		if slices.Contains(similar, sub.Name()) || similar == nil && c.HasParent() {
+			problem += fmt.Sprintf("\n  %s %s", c.CommandPath(), sub.Use)
+		}
+	}
+	return Usagef("%s", problem)
+}
+
+// flagError puts a wrong command before its flags, which nobody can know.
+func flagError(c *cobra.Command, err error) error {
+	if words := c.Flags().Args(); c.HasSubCommands() && len(words) > 0 {
+		return noCommand(c, words)
+	}
+	return err
+}
+
+// otherFlags answer flags that people look for, by command or for all commands.
+var otherFlags = map[string]string{
+	"format":                        "select the format with -o, such as -o json",
+	"address":                       "set the address with CONCLAVE_ADDR or --context",
+	"conclave mount enable version": "for an unversioned mount, use --type kv-v1",
+	"conclave token create path":    "tokens get their permissions from --policy; for temporary access to one path, use `conclave share PATH --with NAME --for 1h`",
+	"conclave write f":              "-f is not needed: write accepts a request without data",
+	"conclave write force":          "-force is not needed: write accepts a request without data",
+}
+
+// flagHints names all flags in args that are written as for Vault, so that the next try succeeds.
+// It repeats no value.
+func flagHints(c *cobra.Command, args []string) (hints []string) {
+	if end := slices.Index(args, "--"); end >= 0 {
+		args = args[:end]
+	}
+	for _, arg := range args {
+		written, _, _ := strings.Cut(arg, "=")
+		name := strings.TrimLeft(written, "-")
+		switch known := c.Flag(name) != nil; {
+		case name == written:
+		case known && written == "-"+name:
+			hints = append(hints, fmt.Sprintf("-%s needs two dashes: --%[1]s", name))
+		case known:
+		case otherFlags[c.CommandPath()+" "+name] != "":
+			hints = append(hints, otherFlags[c.CommandPath()+" "+name])
+		case otherFlags[name] != "":
+			hints = append(hints, otherFlags[name])
+		}
+	}
+	return hints
+}

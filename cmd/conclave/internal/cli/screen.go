@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/conclave-secrets/conclave/internal/textfile"
+)
+
+// Spinner shows that a command waits. There is one terminal, so there is one of it.
+var Spinner spinner
+
+// spinner turns on standard error after a second, if that is a terminal. Any output stops it.
+type spinner struct {
+	mu   sync.Mutex
+	quit chan struct{}
+	done chan struct{}
+}
+
+func (s *spinner) Start(text string) {
+	s.Stop()
+	if !term.IsTerminal(int(os.Stderr.Fd())) {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.quit, s.done = make(chan struct{}), make(chan struct{})
+	go spin(text, s.quit, s.done)
+}
+
+func (s *spinner) Stop() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.quit != nil {
+		close(s.quit)
+		<-s.done
+		s.quit = nil
+	}
+}
+
+func spin(text string, quit, done chan struct{}) {
+	defer close(done)
+	for wait, i := time.Second, 0; ; wait, i = 120*time.Millisecond, i+1 {
+		select {
+		case <-quit:
+			if i > 0 {
+				fmt.Fprint(os.Stderr, "\r\x1b[K")
+			}
+			return
+		case <-time.After(wait):
+			fmt.Fprintf(os.Stderr, "\r%c %s ", `|/-\`[i%4], text)
+		}
+	}
+}
+
+// quiet stops the spinner before something is written.
+type quiet struct{ io.Writer }
+
+func (q quiet) Write(b []byte) (int, error) {
+	Spinner.Stop()
+	return q.Writer.Write(b)
+}
+
+func Interactive() bool { return term.IsTerminal(int(os.Stdin.Fd())) }
+
+// OnInterrupt removes what a command has made, when it is ended while it asks for something hidden.
+var OnInterrupt = func() {}
+
+// PromptSecret asks for something that must not be seen. Without a terminal it fails and names
+// another way.
+func PromptSecret(c *cobra.Command, question, otherwise string) ([]byte, error) {
+	if !Interactive() {
+		return nil, Usagef("cannot prompt for %s without a terminal: %s", question, otherwise)
+	}
+	fmt.Fprintf(c.ErrOrStderr(), "%s (hidden): ", question)
+	fd := int(os.Stdin.Fd())
+	state, err := term.GetState(fd)
+	if err != nil {
+		return nil, err
+	}
+	interrupted, answered, done := make(chan os.Signal, 1), make(chan struct{}), make(chan struct{})
+	signal.Notify(interrupted, os.Interrupt)
+	go func() {
+		defer close(done)
+		select {
+		case <-answered:
+		case <-interrupted: // else the terminal would stay without echo
+			_ = term.Restore(fd, state)
+			fmt.Fprintln(os.Stderr)
+			OnInterrupt()
+			os.Exit(ExitFailed)
+		}
+	}()
+	answer, err := term.ReadPassword(fd)
+	signal.Stop(interrupted)
+	close(answered)
+	<-done
+	fmt.Fprintln(c.ErrOrStderr())
+	return answer, err
+}
+
+// ReadSecret asks for something hidden, or takes it from standard input in scripts.
+func ReadSecret(c *cobra.Command, question string) ([]byte, error) {
+	if Interactive() {
+		return PromptSecret(c, question, "")
+	}
+	line, err := textfile.NewWords(c.InOrStdin()).Next()
+	if err == io.EOF {
+		return nil, Usagef("no %s on standard input", strings.ToLower(question))
+	}
+	return line, err
+}
+
+// Confirm shows what will be touched and asks. --yes answers for scripts.
+func Confirm(c *cobra.Command, format string, args ...any) error {
+	if yes, _ := c.Flags().GetBool("yes"); yes {
+		return nil
+	}
+	what := fmt.Sprintf(format, args...)
+	if !Interactive() {
+		return Usagef("%s\nCannot ask for confirmation without a terminal; add --yes to proceed", what)
+	}
+	yes, err := AskYesNo(c, what+"\nContinue?")
+	if err == nil && !yes {
+		err = errors.New("nothing was changed")
+	}
+	return err
+}
+
+// AskYesNo asks a question on the terminal. The default answer is no.
+func AskYesNo(c *cobra.Command, question string) (bool, error) {
+	fmt.Fprintf(c.ErrOrStderr(), "%s [y/N] ", question)
+	answer, err := bufio.NewReader(c.InOrStdin()).ReadString('\n')
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return err == nil && (answer == "y" || answer == "yes"), err
+}
+
+func WithYes(c *cobra.Command) *cobra.Command {
+	c.Flags().BoolP("yes", "y", false, "skip the confirmation prompt")
+	return c
+}

@@ -1,0 +1,2 @@
+// Package engines implements the commands for mounts, databases, leases, rotation and webhooks.
+package engines

@@ -1,0 +1,164 @@
+package engines
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+func MountCommand() *cobra.Command {
+	return cli.Group("mount", "Manage secrets engine mounts by path", mountEnable(), mountDisable(), mountList())
+}
+
+type mountView struct {
+	Path             string   `json:"path"`
+	Type             string   `json:"type"`
+	Description      string   `json:"description,omitempty"`
+	RequiredMetadata []string `json:"required_metadata,omitempty"`
+}
+
+func mountEnable() *cobra.Command {
+	var m conclavev1.Mount
+	c := &cobra.Command{
+		Use:   "enable PATH",
+		Short: "Mount a secrets engine at a path",
+		Long: `Mount a secrets engine at a path. The default engine is versioned KV. To specify
+the engine type as the argument, as in Vault, use "conclave secrets enable".`,
+		Example: `  conclave mount enable team
+  conclave mount enable payments --require class,owner --description "Card payments"
+  conclave mount enable old --type kv-v1      # unversioned`,
+		Args: cli.Positional("PATH"),
+		RunE: func(c *cobra.Command, args []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			m.Path = cli.TrimSlash(args[0])
+			if _, err := cluster.Sys().EnableMount(c.Context(), &conclavev1.EnableMountRequest{Mount: &m}); err != nil {
+				return err
+			}
+			if !c.Flags().Changed("type") && slices.Contains(engineNames, m.Path) {
+				cli.Warn(c, fmt.Sprintf("%q is the mount path, and the engine is versioned kv. To enable an engine by its type, "+
+					"disable this mount and run `conclave secrets enable %[1]s`", m.Path))
+			}
+			return showEnabled(c, &m)
+		},
+	}
+	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv, kv-v1 or database")
+	c.Flags().StringVar(&m.Description, "description", "", "human-readable description")
+	requireFlag(c, &m)
+	return c
+}
+
+// engineNames are types of secrets engines, in Conclave or Vault, that nobody means as the path of
+// a versioned KV mount.
+var engineNames = []string{
+	"aws", "azure", "consul", "database", "gcp", "kubernetes", "kv-v1", "ldap", "nomad", "pki", "rabbitmq", "ssh", "totp", "transit",
+}
+
+func requireFlag(c *cobra.Command, m *conclavev1.Mount) {
+	c.Flags().StringSliceVar(&m.RequiredMetadata, "require", nil, "labels that every new secret must have: class, owner, environment")
+}
+
+func showEnabled(c *cobra.Command, m *conclavev1.Mount) error {
+	return cli.Show(c, mountView{m.Path, m.Type, m.Description, m.RequiredMetadata},
+		cli.Linef("Enabled the %s secrets engine at %s/.%s", cli.Printable(m.Type), cli.Printable(m.Path), firstWrite(m)))
+}
+
+// firstWrite tells how a new mount gets its first secret. Other engines than kv make theirs.
+func firstWrite(m *conclavev1.Mount) string {
+	write, ok := map[string]string{"kv": "kv put", "kv-v1": "write"}[m.Type]
+	if !ok {
+		return ""
+	}
+	return fmt.Sprintf(" Try `conclave %s %s/first key%s`.", write, cli.Printable(m.Path), required(m.RequiredMetadata))
+}
+
+// required are the flags that writes to a mount need.
+func required(metadata []string) (flags string) {
+	examples := map[string]string{"class": " --class password", "owner": " --owner payments", "environment": " --env dev"}
+	for _, name := range metadata {
+		flags += examples[name]
+	}
+	return flags
+}
+
+func mountDisable() *cobra.Command {
+	return cli.WithYes(&cobra.Command{
+		Use: "disable PATH", Short: "Disable a secrets engine and delete its data", Args: cli.Positional("PATH"), ValidArgsFunction: completeMounts,
+		Example: "  conclave mount disable team",
+		RunE: func(c *cobra.Command, args []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			path := cli.TrimSlash(args[0])
+			content, err := countSecrets(c, cluster.KV(path))
+			if err != nil {
+				return err
+			}
+			if err := cli.Confirm(c, "This permanently deletes the mount %s/ and %s.", cli.Printable(path), content); err != nil {
+				return err
+			}
+			if _, err := cluster.Sys().DisableMount(c.Context(), &conclavev1.DisableMountRequest{Path: path}); err != nil {
+				return err
+			}
+			return cli.Show(c, map[string]string{"path": path}, cli.Linef("Disabled the secrets engine at %s/.", cli.Printable(path)))
+		},
+	})
+}
+
+// countSecrets says how much a mount holds, without counting for ever.
+func countSecrets(c *cobra.Command, kv *client.KV) (string, error) {
+	const enough = 10_000
+	n := 0
+	for _, err := range kv.ListAll(c.Context(), "") {
+		if errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrUnimplemented) { // no mount of versioned secrets
+			return "all its data", nil
+		}
+		if err != nil {
+			return "", err
+		}
+		if n++; n == enough {
+			return fmt.Sprintf("more than %d secrets", enough), nil
+		}
+	}
+	if n == 1 {
+		return "its only secret", nil
+	}
+	return fmt.Sprintf("its %d secrets", n), nil
+}
+
+func mountList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the enabled secrets engines", Args: cli.Positional(),
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			r, err := cluster.Sys().ListMounts(c.Context(), new(conclavev1.ListMountsRequest))
+			if err != nil {
+				return err
+			}
+			mounts, text := []mountView{}, cli.NewTable("PATH", "TYPE", "REQUIRES", "DESCRIPTION")
+			for _, m := range r.GetMounts() {
+				mounts = append(mounts, mountView{m.GetPath(), m.GetType(), m.GetDescription(), m.GetRequiredMetadata()})
+				text.Add(m.GetPath()+"/", m.GetType(), strings.Join(m.GetRequiredMetadata(), ", "), m.GetDescription())
+			}
+			return cli.Show(c, mounts, text)
+		},
+	}
+}
+
+func completeMounts(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+	found, directive := cli.CompletePath(c, args, strings.SplitN(typed, "/", 2)[0])
+	return found, directive &^ cobra.ShellCompDirectiveNoSpace
+}

@@ -1,0 +1,41 @@
+package generic
+
+import (
+	"encoding/json"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+func PathHelpCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "path-help PATH", Short: "Show the operations and fields of an API path", Args: cli.Positional("PATH"),
+		Long: `Show the operations and fields of an API path. For a mount, the command lists
+its paths. The secrets engine or auth method must be enabled, and your policies
+must allow some operation in it.`,
+		Example: "  conclave path-help auth/approle\n  conclave path-help auth/approle/role/billing\n  conclave path-help sys/mounts",
+		RunE: func(c *cobra.Command, args []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			output, err := cluster.Call(c.Context(), "read", "sys/internal/help/"+cli.TrimSlash(args[0]), nil)
+			if err != nil {
+				return err
+			}
+			var response struct {
+				Help string `json:"help"`
+			}
+			if err := json.Unmarshal(output, &response); err != nil {
+				return err
+			}
+			return cli.Show(c, response, verbatim(cli.FillLines(response.Help)))
+		},
+	}
+}
+
+// verbatim is text that ends with its own newline.
+type verbatim string
+
+func (v verbatim) String() string { return string(v) }

@@ -1,0 +1,78 @@
+package keyshare
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/crypto/secret"
+	"github.com/conclave-secrets/conclave/internal/textfile"
+)
+
+// Input asks for shares, on a terminal or line by line.
+type Input struct {
+	of     string          // what they open
+	lines  *textfile.Words // nil on a terminal
+	Given  uint32          // shares that count
+	Needed uint32
+	TooFew string // the error when input ends early, with both numbers
+}
+
+func (u *Input) Accepted(c *cobra.Command, sealed bool, progress, threshold uint32) {
+	if sealed && progress <= u.Given {
+		fmt.Fprintln(c.ErrOrStderr(), "The leader changed, which reset the unseal progress. Enter the earlier shares again.")
+	}
+	if u.Given, u.Needed = progress, threshold; sealed {
+		fmt.Fprintf(c.ErrOrStderr(), "Accepted: %d of %d shares.\n", u.Given, u.Needed)
+	}
+}
+
+// question counts shares only once one was accepted: before that, a node that does not lead knows
+// of none.
+func (u *Input) question() string {
+	if u.Given == 0 {
+		return "Key share"
+	}
+	return fmt.Sprintf("Key share %d of %d", u.Given+1, u.Needed)
+}
+
+// Read returns nothing for Enter alone.
+func (u *Input) Read(c *cobra.Command) (*secret.Bytes, error) {
+	for {
+		var text []byte
+		var err error
+		if u.lines == nil {
+			text, err = cli.PromptSecret(c, u.question(), "")
+		} else {
+			text, err = u.lines.Next()
+		}
+		if len(bytes.TrimSpace(text)) > 0 {
+			defer secret.Wipe(text)
+			return secret.Copy(bytes.TrimSpace(text)), nil
+		}
+		if errors.Is(err, io.EOF) && u.Needed == 0 {
+			return nil, fmt.Errorf("no key share was accepted; provide the key shares of the %s, one per line", u.of)
+		}
+		if errors.Is(err, io.EOF) {
+			return nil, fmt.Errorf(u.TooFew, u.Given, u.Needed)
+		}
+		if err != nil || u.lines == nil {
+			return nil, err
+		}
+	}
+}
+
+func NewInput(c *cobra.Command, of string) Input {
+	s := Input{of: of, TooFew: "the " + of + " is still sealed: %d of %d key shares provided; other key holders can add theirs"}
+	if !cli.Interactive() {
+		s.lines = textfile.NewWords(c.InOrStdin())
+	}
+	return s
+}
+
+// TooFewAtOnce is for shares that are sent together: nothing keeps those of an earlier run.
+const TooFewAtOnce = "only %d of %d key shares were provided; run the command again with all of them"

@@ -1,0 +1,2 @@
+// Package kv implements "conclave kv" and "conclave import".
+package kv

@@ -1,0 +1,170 @@
+package kv
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client/vaultimport"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/textfile"
+)
+
+func ImportCommand() *cobra.Command {
+	return cli.Group("import", "Import secrets from Vault, OpenBao or .env files", importVaultCommand(), importEnvCommand())
+}
+
+func importVaultCommand() *cobra.Command {
+	var from vaultimport.Source
+	var authority string
+	var o vaultimport.Options
+	c := &cobra.Command{
+		Use:   "vault",
+		Short: "Import secrets and configuration from Vault or OpenBao",
+		Long: `Import secrets with their versions and metadata, mounts, policies, auth methods,
+users, roles, entities, groups and quotas from a running Vault or OpenBao
+server. The source is not modified.
+
+Existing items are skipped, so you can rerun an interrupted import. Items that
+cannot be imported are listed with a reason, also with --dry-run, and the
+command exits with code 2. No identity gains permissions, and identities that
+are disabled at the source stay disabled.
+
+The source token comes from VAULT_TOKEN, a prompt or standard input. It needs
+the read and list capabilities on everything to import.`,
+		Example: `  conclave import vault --addr https://vault.example.com:8200 --dry-run
+  conclave import vault --addr https://vault.example.com:8200 --mount secret --mount team/kv`,
+		Args: cli.Positional(),
+		RunE: func(c *cobra.Command, _ []string) error {
+			if from.Address == "" {
+				return cli.Usagef("specify the source with --addr or VAULT_ADDR")
+			}
+			if at, err := url.Parse(from.Address); err != nil || at.Scheme != "https" && at.Scheme != "http" || at.Host == "" {
+				return cli.Usagef("--addr (VAULT_ADDR) must be a URL, such as https://vault.example.com:8200")
+			}
+			var err error
+			if from.HTTP, err = trusting(authority); err != nil {
+				return err
+			}
+			if from.Token = os.Getenv("VAULT_TOKEN"); from.Token == "" {
+				token, err := cli.ReadSecret(c, "Source token")
+				if err != nil {
+					return err
+				}
+				from.Token = string(token)
+			}
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt)
+			defer stop()
+			cli.Spinner.Start("copying")
+			report, err := vaultimport.Run(ctx, &from, cluster, o)
+			cli.Spinner.Stop()
+			if err != nil && len(report.Copied) == 0 && len(report.Present) == 0 { // it has not begun
+				return err
+			}
+			if shown := cli.Show(c, report, describeImport(report, o.DryRun, c.Flag("namespace").Value.String())); shown != nil {
+				return shown
+			}
+			if ctx.Err() != nil {
+				return errors.New("the import was interrupted; run it again to continue")
+			}
+			if err != nil {
+				return fmt.Errorf("the import failed; run it again to continue: %w", err)
+			}
+			if n := urgent(report); n > 0 {
+				return fmt.Errorf("identities that are disabled at the source can log in here (%d); follow the instructions at the top of the list", n)
+			}
+			if n := len(report.Left); n > 0 {
+				return fmt.Errorf("some items cannot be imported (%d); see the reasons above", n)
+			}
+			return nil
+		},
+	}
+	flags := c.Flags()
+	flags.StringVar(&from.Address, "addr", os.Getenv("VAULT_ADDR"), "`URL` of the source server (VAULT_ADDR)")
+	flags.StringVar(&from.Namespace, "from-namespace", os.Getenv("VAULT_NAMESPACE"), "source `namespace` (VAULT_NAMESPACE)")
+	flags.StringVar(&authority, "ca-cert", os.Getenv("VAULT_CACERT"), "CA certificate `file` of the source server (VAULT_CACERT)")
+	flags.StringArrayVar(&o.Mounts, "mount", nil, "import only the secrets of this `mount` (repeatable)")
+	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be imported, and change nothing")
+	return c
+}
+
+// trusting returns a client that also trusts the authority in a file, if one is named.
+func trusting(file string) (*http.Client, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if file != "" {
+		text, err := textfile.Read(file)
+		if err != nil {
+			return nil, err
+		}
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(text) {
+			return nil, fmt.Errorf("%s contains no PEM certificate", file)
+		}
+	}
+	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxIdleConnsPerHost: 16}, Timeout: time.Minute}, nil
+}
+
+// singular has the kinds of things that an import counts.
+var singular = map[string]string{
+	"connections": "connection", "entities": "entity", "groups": "group", "methods": "method", "mounts": "mount", "policies": "policy", "quotas": "quota", "roles": "role", "secrets": "secret", "settings": "setting", "versions": "version",
+}
+
+// urgent counts who is disabled at the source and can log in here. They come first.
+func urgent(r *vaultimport.Report) (n int) {
+	for n < len(r.Left) && r.Left[n].Urgent {
+		n++
+	}
+	return n
+}
+
+// describeImport takes the namespace that the command line names: others know it without a flag.
+func describeImport(r *vaultimport.Report, dry bool, namespace string) fmt.Stringer {
+	var b strings.Builder
+	tell := func(what string, counts map[string]int) {
+		var all []string
+		for _, kind := range slices.Sorted(maps.Keys(counts)) {
+			name := kind
+			if counts[kind] == 1 {
+				name = singular[kind]
+			}
+			all = append(all, fmt.Sprintf("%d %s", counts[kind], name))
+		}
+		if len(all) > 0 {
+			fmt.Fprintf(&b, "%s: %s\n", what, strings.Join(all, ", "))
+		}
+	}
+	if dry {
+		tell("Would import", r.Copied)
+	} else {
+		tell("Imported", r.Copied)
+	}
+	tell("Already present", r.Present)
+	open := urgent(r)
+	for n, l := range r.Left {
+		switch {
+		case n == 0 && open > 0:
+			b.WriteString("\nDisabled at the source, but able to log in here:\n")
+		case n == open:
+			b.WriteString("\nNot imported:\n")
+		}
+		fmt.Fprintf(&b, "  %s: %s\n", cli.Printable(l.Path), cli.Printable(l.Reason))
+	}
+	if namespace != "" && len(r.Left) > 0 {
+		fmt.Fprintf(&b, "\nAdd --namespace %s to commands for these items.\n", cli.Printable(namespace))
+	}
+	return &b
+}

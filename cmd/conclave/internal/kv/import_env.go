@@ -1,0 +1,82 @@
+package kv
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+)
+
+func importEnvCommand() *cobra.Command {
+	var expand bool
+	var metadata metadataFlags
+	c := &cobra.Command{
+		Use: "env FILE PATH", Short: "Import a .env file as a new version of a secret", Args: cli.Positional("FILE", "PATH"),
+		Long: `Import a .env file as a new version of a secret. The variables replace all
+fields of the secret. Use - as FILE to read standard input.
+
+Nothing is expanded by default. With --expand, $NAME and ${NAME} are replaced by
+the value from an earlier line of the file. In double quotes, \n and \r are line
+breaks. A value that programs interpret differently, such as one with $ or #
+outside of single quotes, is rejected.`,
+		Example: `  conclave import env .env secret/app/env
+  conclave import env --expand .env secret/app/env
+  conclave run --path secret/app/env -- ./server`,
+		RunE: func(c *cobra.Command, args []string) error {
+			source := args[0]
+			if source != "-" {
+				source = "@" + source
+			}
+			text, err := cli.ReadText(c, source)
+			if err != nil {
+				return err
+			}
+			variables, err := dotenv.Parse(string(text), expand)
+			switch {
+			case !utf8.Valid(text):
+				err = errors.New("the file is not valid UTF-8")
+			case err == nil && len(variables) == 0:
+				err = errors.New("the file contains no variables")
+			}
+			if err != nil {
+				return fmt.Errorf("%s was not imported: %w", cli.Printable(args[0]), err)
+			}
+			all := cli.Fields{Values: map[string]any{}}
+			for _, v := range variables {
+				all.Set(v.Name, v.Value)
+			}
+			kv, path, err := secretAt(c, args[1])
+			if err != nil {
+				return err
+			}
+			version, err := kv.Put(c.Context(), path, client.Object(all), metadata.put(c)...)
+			if err == nil {
+				warnOfLowercase(c, variables)
+			}
+			return showVersion(c, args[1], version, err)
+		},
+	}
+	c.Flags().BoolVar(&expand, "expand", false, "replace $NAME and ${NAME} with the value from an earlier line")
+	metadata.register(c)
+	return c
+}
+
+// warnOfLowercase lists the variables that a program would not find under their own names.
+func warnOfLowercase(c *cobra.Command, variables []dotenv.Variable) {
+	var renamed []string
+	for _, v := range variables {
+		if !slices.Contains(dotenv.Names(v.Name, false), v.Name) && dotenv.IsName(v.Name) {
+			renamed = append(renamed, v.Name)
+		}
+	}
+	if renamed != nil {
+		c.PrintErrf("Warning: `conclave run` and `conclave kv get -o env` export these names in uppercase unless you pass --keep-case: %s\n", strings.Join(renamed, ", "))
+	}
+}

@@ -1,0 +1,129 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+var errTaken = errors.New("a secret already exists at the destination, possibly a deleted one; remove it with `conclave kv metadata delete`")
+
+func kvCopy() *cobra.Command {
+	return copyCommand("copy", "cp", "Copy a secret and its metadata", false)
+}
+
+func kvMove() *cobra.Command {
+	return cli.WithYes(copyCommand("move", "mv", "Move a secret; on a versioned mount, the source can be undeleted", true))
+}
+
+func copyCommand(name, alias, short string, moves bool) *cobra.Command {
+	var history bool
+	c := &cobra.Command{
+		Use: name + " FROM TO", Aliases: []string{alias}, Short: short, Args: cli.Positional("FROM", "TO"), ValidArgsFunction: cli.CompletePath,
+		Example: fmt.Sprintf("  conclave kv %s secret/app/db secret/shop/db\n  conclave kv %[1]s secret/app/db secret/shop/db --all-versions", name),
+		RunE: func(c *cobra.Command, args []string) error {
+			source, from, err := secretAt(c, args[0])
+			if err != nil {
+				return err
+			}
+			target, to, err := secretAt(c, args[1])
+			if err != nil {
+				return err
+			}
+			there := &chosen{kv: target, name: args[1], path: to}
+			known, err := source.Describe(c.Context(), from)
+			if errors.Is(err, client.ErrUnversioned) {
+				return copyUnversioned(c, &chosen{kv: source, name: args[0], path: from}, there, moves)
+			}
+			if err != nil {
+				return err
+			}
+			values, readable, err := versionsOf(c.Context(), source, known, history)
+			if err != nil {
+				return err
+			}
+			if _, err := target.Describe(c.Context(), to); err == nil { // metadata alone would pass the check-and-set
+				return errTaken
+			}
+			var written client.Version
+			switch {
+			case !target.Unversioned():
+				written, err = writeCopy(c.Context(), target, to, known.Metadata, values)
+			case history:
+				return cli.Usagef("the mount of %s is not versioned; omit --all-versions", cli.Printable(args[1]))
+			default:
+				if err = createUnversioned(c, there, values[0]); err == nil && len(metadataFacts(known.Metadata).String()) > 0 {
+					cli.Warn(c, "metadata was not copied, because the destination mount does not support it")
+				}
+			}
+			if err != nil {
+				if written.Number > 0 { // nobody may take an old value for the current one
+					err = errors.Join(err, target.Delete(c.Context(), to, written.Number), errors.New("remove the partial copy with `conclave kv metadata delete` before you retry"))
+				}
+				return fmt.Errorf("failed to copy %s: %w", cli.Printable(args[0]), err)
+			}
+			if moves {
+				if err := source.DeleteVersions(c.Context(), from, readable); err != nil {
+					return fmt.Errorf("the secret was copied, but %s was not deleted: %w", cli.Printable(args[0]), err)
+				}
+				if now, err := source.Describe(c.Context(), from); err == nil && now.Current != known.Current {
+					return fmt.Errorf("moved version %d, but version %d was written concurrently and remains at %s", known.Current, now.Current, cli.Printable(args[0]))
+				}
+			}
+			return showVersion(c, args[1], written, nil)
+		},
+	}
+	c.Flags().BoolVar(&history, "all-versions", false, "include all readable versions, renumbered from 1 (default: only the latest)")
+	return c
+}
+
+// versionsOf fails if the newest version is deleted: an older value must not become the current
+// one.
+func versionsOf(ctx context.Context, kv *client.KV, known *client.Description, history bool) (values []client.Value, readable []uint32, err error) {
+	for _, v := range known.Versions {
+		if v.Number != known.Current && !v.Gone() {
+			readable = append(readable, v.Number)
+		}
+	}
+	slices.Sort(readable)
+	readable = append(readable, known.Current)
+	for _, n := range readable {
+		if history || n == known.Current {
+			s, err := kv.GetVersion(ctx, known.Path, n)
+			if err != nil {
+				return nil, nil, err
+			}
+			values = append(values, s.Value())
+		}
+	}
+	return values, readable, nil
+}
+
+func writeCopy(ctx context.Context, kv *client.KV, path string, m client.Metadata, values []client.Value) (written client.Version, err error) {
+	for _, value := range values {
+		next, err := kv.Put(ctx, path, value, client.CheckAndSet(written.Number),
+			client.SetClass(m.Class), client.SetOwner(m.Owner), client.SetEnvironment(m.Environment), client.SetSensitivity(m.Sensitivity), client.SetDescription(m.Description),
+			client.SetCustom(m.Custom), client.SetMaxVersions(m.MaxVersions), client.SetDeleteVersionAfter(m.DeleteVersionAfter), client.SetCASRequired(m.CASRequired))
+		if errors.Is(err, client.ErrCheckAndSet) {
+			err = errTaken
+		}
+		if err != nil {
+			return written, err
+		}
+		written = next
+	}
+	if m.Expires.IsZero() {
+		return written, nil
+	}
+	now, err := kv.Describe(ctx, path)
+	if err == nil && now.Expires.IsZero() { // the value does not state it itself
+		err = kv.SetMetadata(ctx, path, client.SetExpires(m.Expires))
+	}
+	return written, err
+}

@@ -1,0 +1,47 @@
+package kv
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/agent"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+)
+
+// evaluated are variables whose values a shell runs as code, or takes its startup files from, once
+// it has sourced them.
+var evaluated = regexp.MustCompile(`^(PS\d|R?PROMPT.*|RPS\d|SPROMPT|ENV|ZDOTDIR|HOME|BASH.*|OPTIND|S?RANDOM|SECONDS|LINENO|HISTCMD|MAIL(CHECK|PATH))$`)
+
+// showEnv prints the fields of a secret as a .env file, by the names that `conclave run` gives
+// them.
+func showEnv(c *cobra.Command, path string, s *client.Secret) error {
+	if !s.IsObject() {
+		return fmt.Errorf("%s contains bytes, not fields; use --raw to print them", cli.Printable(path))
+	}
+	keepCase, _ := c.Flags().GetBool("keep-case")
+	var variables []dotenv.Variable
+	values, taken := dotenv.Fields(s.Bytes()), map[string]string{}
+	for _, field := range s.Fields() {
+		for _, name := range dotenv.Names(field, keepCase) {
+			other, twice := taken[name]
+			switch upper := strings.ToUpper(name); {
+			case twice && other != values[field]:
+				return fmt.Errorf("two fields would set the variable %s; add --keep-case, or rename one", cli.Printable(name))
+			case agent.Steers(upper) || evaluated.MatchString(upper):
+				return fmt.Errorf("the variable %s would change how programs run; rename the field, or print it with --field", cli.Printable(name))
+			case !twice:
+				variables, taken[name] = append(variables, dotenv.Variable{Name: name, Value: values[field]}), values[field]
+			}
+		}
+	}
+	text, err := dotenv.Format(variables)
+	if err == nil {
+		_, err = fmt.Fprint(c.OutOrStdout(), text)
+	}
+	return err
+}

@@ -1,0 +1,43 @@
+package kv
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+func kvReaders() *cobra.Command {
+	return &cobra.Command{
+		Use:   "readers PATH",
+		Short: "List the readers of a secret and the versions they use",
+		Long: `List the readers of a secret and the versions they use. The most recent reader
+is listed first.
+
+Reads from the last few seconds may be missing. For a reader that acknowledges
+versions, as "conclave run" does, only the acknowledged version is shown.`,
+		Example:           "  conclave kv readers secret/app/db",
+		Args:              cli.Positional("PATH"),
+		ValidArgsFunction: cli.CompletePath,
+		RunE: func(c *cobra.Command, args []string) error {
+			kv, path, err := secretAt(c, args[0])
+			if err != nil {
+				return err
+			}
+			all, err := kv.Readers(c.Context(), path)
+			if err != nil {
+				return err
+			}
+			t := cli.NewTable("READER", "KIND", "VERSION", "CONFIRMED", "FIRST READ", "LAST READ", "ID")
+			for _, r := range all.Readers {
+				t.Add(r.Name, r.Kind, cli.FormatNonZero(r.Version), map[bool]string{true: "yes"}[r.Confirms], cli.FormatTime(r.First), cli.FormatTime(r.Last), r.ID)
+			}
+			about := cli.Facts{{"Current version", cli.FormatNonZero(all.Current)}}
+			if all.Forgotten > 0 {
+				about = append(about, [2]string{"Older readers not shown", fmt.Sprint(all.Forgotten)})
+			}
+			return cli.Show(c, all, cli.Sections{about, t.Or(cli.Line("No readers found. A read appears here within 10 seconds."))})
+		},
+	}
+}

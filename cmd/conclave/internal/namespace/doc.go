@@ -1,0 +1,2 @@
+// Package namespace implements "conclave namespace".
+package namespace

@@ -1,0 +1,15 @@
+//go:build !linux
+
+package node
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+// ServerCommand returns a "conclave server" that fails on this platform.
+func ServerCommand() *cobra.Command { return cli.LinuxOnly("server", "Start a Conclave server") }
+
+// DevCommand returns a "conclave dev" that fails on this platform.
+func DevCommand() *cobra.Command { return cli.LinuxOnly("dev", "Start a local development cluster") }

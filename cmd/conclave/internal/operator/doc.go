@@ -1,0 +1,2 @@
+// Package operator implements "conclave operator" and "conclave status".
+package operator

@@ -1,0 +1,73 @@
+package operator
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+// holdView is why the cluster serves operators alone, and what waits for their confirmation.
+type holdView struct {
+	Held        bool      `json:"held"`
+	Why         string    `json:"why"`
+	Since       time.Time `json:"since"`
+	Notes       []string  `json:"notes"`
+	Policies    int       `json:"policies"`
+	Entities    int       `json:"entities"`
+	AuthMethods int       `json:"auth_methods"`
+	Tokens      int       `json:"tokens"`
+	Leases      int       `json:"leases"`
+	Outside     int       `json:"changes_outside"`
+}
+
+func (v *holdView) text() string {
+	text := []string{fmt.Sprintf("%s (%s). Since then, the cluster has served only operators.", v.Why, cli.FormatTime(v.Since))}
+	for _, note := range v.Notes {
+		text = append(text, "- "+note)
+	}
+	return strings.Join(append(text, fmt.Sprintf(
+		"Confirming enables policies (%d), entities (%d), auth methods (%d) and tokens (%d), and resumes service for all clients.", v.Policies, v.Entities, v.AuthMethods, v.Tokens),
+		fmt.Sprintf("Leases that resume expiring: %d. Pending changes to external systems: %d.", v.Leases, v.Outside)), "\n")
+}
+
+func operatorConfirm() *cobra.Command {
+	return cli.WithYes(&cobra.Command{
+		Use: "confirm", Short: "Review a restored cluster and resume service", Args: cli.Positional(),
+		Long: `Review a restored cluster and resume service.
+
+A restore reinstates the permissions of an earlier time. Until an operator
+confirms them, the cluster accepts only operator certificates and tokens with
+the root policy. In the meantime, leases do not expire and no external system is
+changed.`,
+		Example: "  conclave operator confirm",
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			output, err := cluster.Call(c.Context(), "read", "sys/hold", nil)
+			if err != nil {
+				return err
+			}
+			var v holdView
+			if err := json.Unmarshal(output, &v); err != nil {
+				return err
+			}
+			if !v.Held {
+				return cli.Show(c, v, cli.Line("Nothing to confirm. The cluster is serving all clients."))
+			}
+			if err := cli.Confirm(c, "%s", v.text()); err != nil {
+				return err
+			}
+			if _, err := cluster.Call(c.Context(), "write", "sys/hold/confirm", nil); err != nil {
+				return err
+			}
+			return cli.Show(c, map[string]bool{"held": false}, cli.Line("Confirmed. The cluster is serving all clients again."))
+		},
+	})
+}

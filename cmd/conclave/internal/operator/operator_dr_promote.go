@@ -1,0 +1,188 @@
+package operator
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/sleep"
+	"github.com/conclave-secrets/conclave/internal/span"
+)
+
+const promotionPath = "sys/dr/promote/attempt"
+
+func drPromoteCommand() *cobra.Command {
+	return cli.Group("promote", "Fail over to the follower, with approval by its key holders", promoteStart(), promoteStatus(), promoteShare(), promoteCancel())
+}
+
+func (v ceremonyView) promotionFacts(c *cobra.Command) fmt.Stringer {
+	if !v.Started {
+		return cli.Linef("No promotion is waiting for key shares. Run '%s' to see an approved promotion.", cli.CommandLine(c, "operator dr status"))
+	}
+	kind := "planned: the primary hands over without data loss"
+	if v.Force && v.AsOf != nil {
+		kind = "forced: writes since " + cli.FormatTime(*v.AsOf) + " may be lost"
+	} else if v.Force {
+		kind = "forced: this cluster serves its former data, and all writes at the other cluster are lost"
+	}
+	return cli.Facts{{"ID", v.ID}, {"Started by", v.Starter}, {"Promotion", kind}, {"State", fmt.Sprintf("%d of %d key shares provided", v.Progress, v.Required)}}
+}
+
+func promoteStart() *cobra.Command {
+	var force bool
+	c := &cobra.Command{
+		Use: "start", Short: "Start a promotion of the follower", Args: cli.Positional(),
+		Long: `Start a promotion of the follower. The follower's key holders then approve it
+with "conclave operator dr promote share".
+
+In a planned failover, the primary stops serving, replicates its remaining
+writes and becomes the follower. With --force, the follower is promoted with the
+data that it has, and the former primary is fenced when the clusters reconnect.
+--force also promotes a fenced cluster if the new primary is lost.`,
+		Example: `  conclave operator dr promote start
+  conclave operator dr promote start --force`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			v, err := callCeremony(c, cluster, "write", promotionPath, map[string]bool{"force": force})
+			if err != nil {
+				return err
+			}
+			if force {
+				warnOfSuccessor(c, cluster)
+			} else {
+				warnOfLink(c, cluster)
+			}
+			return cli.Show(c, v, cli.Sections{v.promotionFacts(c), cli.Linef("Next, %d key holders must run:\n  %s", v.Required, cli.CommandLine(c, "operator dr promote share --id "+v.ID))})
+		},
+	}
+	c.Flags().BoolVar(&force, "force", false, "promote without the primary; unreplicated writes are lost")
+	return c
+}
+
+func promoteStatus() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show how many key shares have been provided", Args: cli.Positional(), Example: "  conclave operator dr promote status",
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			v, err := callCeremony(c, cluster, "read", promotionPath, nil)
+			if err != nil {
+				return err
+			}
+			return cli.Show(c, v, v.promotionFacts(c))
+		},
+	}
+}
+
+func promoteCancel() *cobra.Command {
+	return &cobra.Command{
+		Use: "cancel", Short: "Cancel a pending promotion", Args: cli.Positional(),
+		Long: `Cancel a pending promotion. If the primary has already stopped serving, it
+resumes as soon as the follower reaches it.`,
+		Example: "  conclave operator dr promote cancel",
+		RunE:    func(c *cobra.Command, _ []string) error { return changeDR(c, "delete", promotionPath, nil) },
+	}
+}
+
+func promoteShare() *cobra.Command {
+	g := giving{status: promotionPath, update: "sys/dr/promote/update", of: "key holders"}
+	c := &cobra.Command{
+		Use: "share", Short: "Approve the promotion with a key share of the follower", Args: cli.Positional(),
+		Long: `Approve the promotion with a key share of the follower.
+
+Enter your share at the prompt, then press Ctrl-C. In scripts, pass shares on
+standard input, one per line. The command exits with code 2 while more shares
+are needed. After the last share, it waits up to --timeout for the cluster to
+become the primary.`,
+		Example: `  conclave operator dr promote share
+  cat share-1 share-2 share-3 | conclave operator dr promote share`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			v, err := g.run(c)
+			if err != nil || !v.Complete {
+				return err
+			}
+			return awaitPromotion(c)
+		},
+	}
+	g.needed = func(v ceremonyView) (string, fmt.Stringer) { return v.ID, v.promotionFacts(c) }
+	g.flag(c)
+	return c
+}
+
+// awaitPromotion waits as long as --timeout says. The promotion goes on without the command.
+func awaitPromotion(c *cobra.Command) error {
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return err
+	}
+	limit, _ := c.Flags().GetDuration("timeout")
+	cli.Spinner.Start("promoting")
+	for began, told := time.Now(), false; ; {
+		v, err := readDR(c.Context(), cluster)
+		switch {
+		case errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrUnauthenticated):
+			return cli.Show(c, map[string]bool{"complete": true}, cli.Linef("The promotion is approved. An operator can check the result with '%s'.", cli.CommandLine(c, "operator dr status")))
+		case err != nil:
+			return err
+		case v.Role == "primary":
+			return cli.Show(c, v, cli.Linef("The cluster is now the primary, in epoch %d. Point your clients to it.", v.Epoch))
+		case v.Promotion == "":
+			return fmt.Errorf("the promotion was canceled; see '%s'", cli.CommandLine(c, "operator dr status"))
+		case !told && (v.Promotion == "planned" && !v.Connected || time.Since(began) > 2*time.Second):
+			told = true
+			c.PrintErrf("The promotion is approved. Waiting up to %s for %s.\n", limit, v.awaited())
+			cli.Spinner.Start("promoting")
+		case time.Since(began) > limit || !sleep.For(c.Context(), 100*time.Millisecond):
+			return v.stillWaits(c)
+		}
+	}
+}
+
+// awaited is what an agreed promotion waits for.
+func (v drView) awaited() string {
+	if v.Promotion == "forced" {
+		return "this cluster to apply the changes that it has received"
+	}
+	return "the primary to hand over (link " + cli.Printable(v.link()) + ")"
+}
+
+func (v drView) stillWaits(c *cobra.Command) error {
+	text := fmt.Sprintf("the promotion is still waiting for %s. It continues in the background; to cancel it, run '%s'",
+		v.awaited(), cli.CommandLine(c, "operator dr promote cancel"))
+	if v.Promotion == "planned" {
+		text += ". If the primary is lost, run '" + cli.CommandLine(c, "operator dr promote start --force") + "'"
+	}
+	return errors.New(text)
+}
+
+// usualLag is the most that a follower shows while its link works, with a margin.
+const usualLag = 5 * time.Second
+
+// warnOfLink tells that a planned switch would wait, before the holders are called for it.
+func warnOfLink(c *cobra.Command, cluster *client.Client) {
+	v, err := readDR(c.Context(), cluster)
+	if err != nil || v.Lag == nil {
+		return
+	}
+	if lag := time.Duration(*v.Lag) * time.Second; !v.Connected || lag > usualLag {
+		cli.Warn(c, fmt.Sprintf("the primary may be unreachable (lag %s, link %s), and a planned failover waits for it. If the primary is lost, run '%s' and then '%s'",
+			span.String(lag), v.link(), cli.CommandLine(c, "operator dr promote cancel"), cli.CommandLine(c, "operator dr promote start --force")))
+	}
+}
+
+// warnOfSuccessor warns that the promotion of a fenced cluster would replace a running primary.
+func warnOfSuccessor(c *cobra.Command, cluster *client.Client) {
+	if v, err := readDR(c.Context(), cluster); err == nil && v.Connected && (v.Role == "fenced" || v.Kept) {
+		cli.Warn(c, fmt.Sprintf("the new primary is running. This promotion will fence it and lose its writes. To keep it, run '%s'",
+			cli.CommandLine(c, "operator dr promote cancel")))
+	}
+}

@@ -1,0 +1,212 @@
+package operator
+
+import (
+	"bytes"
+	"crypto"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+	"github.com/conclave-secrets/conclave/crypto/ca"
+)
+
+func operatorInit() *cobra.Command {
+	var i initialisation
+	c := &cobra.Command{
+		Use:   "init",
+		Short: "Initialize a new cluster on the local node",
+		Long: `Initialize a new cluster on the local node. Start the node with "conclave
+server" first.
+
+The output is the only copy of the key shares. Give each share to a different
+person. The threshold number of shares unseals the cluster; fewer reveal
+nothing. The shares are printed to a terminal, written to files with --out, or
+encrypted to their holders with --recipient.
+
+You become the first operator. Your private key is generated locally and saved
+with its certificate in your context.`,
+		Example: `  conclave operator init --data-dir /var/lib/conclave
+  conclave operator init --shares 7 --threshold 4
+  conclave operator init --out /media/usb
+  conclave operator init --out shares --recipient age1alice... --recipient age1bob... --shares 2 --threshold 2`,
+		Args: cli.Positional(),
+		RunE: func(c *cobra.Command, _ []string) error { return i.run(c) },
+	}
+	dataDir(c, &i.dataDir)
+	i.Flags(c, "the cluster")
+	return cli.WithYes(c)
+}
+
+type initialisation struct {
+	keyshare.Output
+	dataDir string
+}
+
+func (i *initialisation) run(c *cobra.Command) error {
+	if err := i.Check(c); err != nil {
+		return err
+	}
+	if err := i.replaceContext(c); err != nil {
+		return err
+	}
+	setup, err := dialSetup(c, i.dataDir)
+	if err != nil {
+		return err
+	}
+	defer setup.Close()
+	key, err := ca.NewKey()
+	if err != nil {
+		return err
+	}
+	request, err := ca.Request(key)
+	if err != nil {
+		return err
+	}
+	files, err := i.Prepare("root-token")
+	if err != nil {
+		return err
+	}
+	cli.CatchSIGPIPE()
+	cli.Spinner.Start("initializing the cluster")
+	node := conclavev1.NewSetupClient(setup)
+	r, err := node.Init(c.Context(), &conclavev1.InitRequest{
+		Shares: i.Shares, Threshold: i.Threshold, Recipients: i.Recipients, CertificateRequest: request,
+	})
+	if err != nil {
+		return errors.Join(client.FromStatus(err), files.Discard())
+	}
+	return i.keep(c, node, r, files, key)
+}
+
+// keep puts what a new cluster is opened with where it is asked for, and only then makes the
+// cluster last.
+func (i *initialisation) keep(c *cobra.Command, node conclavev1.SetupClient, r *conclavev1.InitResponse, files cli.OutputFiles, key crypto.Signer) error {
+	if err := files.Write(append(r.GetShares(), []byte(r.GetRootToken()))...); err != nil {
+		return forgotten(errors.Join(err, files.Discard()))
+	}
+	putBack := keepContext(cli.ContextName(c))
+	context, failed := i.writeContext(c, r, key)
+	if len(files) == 0 { // then they are shown
+		if failed != nil && !term.IsTerminal(int(os.Stdout.Fd())) { // which alone gets the root token
+			return forgotten(fmt.Errorf("your context could not be saved, so the cluster would have no operator: %w", failed))
+		}
+		if err := errors.Join(i.show(c, r, files, context), cli.SyncOutput()); err != nil {
+			return forgotten(errors.Join(err, putBack()))
+		}
+	}
+	if failed != nil {
+		failed = fmt.Errorf("the cluster is initialized, but your context could not be saved (%w); log in with the root token", failed)
+	}
+	if _, err := node.ConfirmInit(c.Context(), &conclavev1.ConfirmInitRequest{ClusterId: r.GetClusterId()}); err != nil {
+		return fmt.Errorf("the node may have discarded the initialization, which invalidates these shares; check with `conclave status`: %w", client.FromStatus(err))
+	}
+	if len(files) > 0 {
+		return errors.Join(i.show(c, r, files, context), failed)
+	}
+	return failed
+}
+
+// forgotten is the error of a cluster that is not confirmed.
+func forgotten(err error) error {
+	return fmt.Errorf("%w\nThe node discards the initialization and exits within a minute. Restart it and run this command again", err)
+}
+
+// writeContext makes the caller an operator of the new cluster, and gives the holders of shares
+// what they need to open it from elsewhere.
+func (i *initialisation) writeContext(c *cobra.Command, r *conclavev1.InitResponse, key crypto.Signer) (name string, err error) {
+	text, err := ca.EncodeKey(key)
+	if err != nil {
+		return "", err
+	}
+	authority := ca.EncodeCertificates(r.GetCa())
+	name, err = client.WriteContext(cli.ContextName(c), client.Config{
+		Addresses: []string{r.GetApiAddress()}, Cluster: r.GetClusterId(), CA: authority,
+		Certificate: ca.EncodeCertificates(r.GetCertificate()), Key: text.Expose(),
+	})
+	if err != nil {
+		name = ""
+	}
+	if i.Out != "" {
+		err = errors.Join(err, os.WriteFile(filepath.Join(i.Out, "ca.crt"), authority, 0o600))
+	}
+	return name, err
+}
+
+// keepContext returns how to make a context what it is now, if the cluster that takes its place is
+// not made.
+func keepContext(name string) (putBack func() error) {
+	old, err := client.ReadContext(name)
+	return func() error {
+		if err != nil {
+			return client.RemoveContext(name)
+		}
+		_, err := client.WriteContext(name, old)
+		return err
+	}
+}
+
+// replaceContext asks before the way to another cluster is forgotten.
+func (i *initialisation) replaceContext(c *cobra.Command) error {
+	name := cli.ContextName(c)
+	old, err := client.ReadContext(name)
+	switch {
+	case errors.Is(err, client.ErrNotFound):
+		return nil
+	case err != nil:
+		return err
+	}
+	file, err := client.ContextFile(name)
+	if err != nil {
+		return err
+	}
+	return cli.Confirm(c, "This replaces the context %s, which points to %v. Use --context NAME to keep both.", file, old)
+}
+
+type initView struct {
+	Cluster   string   `json:"cluster"`
+	Threshold uint32   `json:"threshold"`
+	Shares    []string `json:"shares,omitempty"`
+	RootToken string   `json:"root_token,omitempty"`
+	Files     []string `json:"files,omitempty"`
+	Context   string   `json:"context,omitempty"`
+}
+
+func (i *initialisation) show(c *cobra.Command, r *conclavev1.InitResponse, files cli.OutputFiles, context string) error {
+	v := initView{Cluster: r.GetClusterId(), Threshold: i.Threshold, Context: context}
+	text := cli.Sections{cli.Linef("Initialized the cluster %s. Any %d of its %d key shares unseal it.", v.Cluster, i.Threshold, i.Shares)}
+	for _, f := range files {
+		v.Files = append(v.Files, f.Name())
+	}
+	if len(files) > 0 {
+		text = append(text, cli.Linef("Wrote the key shares, the initial root token and ca.crt to %s.\nAfter unsealing, give each share and ca.crt to a different person, and delete the share files.", i.Out))
+	} else {
+		text = append(text, i.shown(r, &v)...)
+	}
+	if context != "" {
+		text = append(text, cli.Linef("Saved your operator certificate to the context %s.", context))
+	}
+	return cli.Show(c, v, append(text, cli.Linef("Next, unseal the cluster:  %s", cli.CommandLine(c, "operator unseal"))))
+}
+
+// shown are the shares themselves, for a terminal or encrypted. The root token is never encrypted,
+// so only a terminal gets it; an operator's certificate can do the same.
+func (i *initialisation) shown(r *conclavev1.InitResponse, v *initView) cli.Sections {
+	text := cli.Sections{cli.Line("The shares are shown only once. Give each share to a different person.")}
+	for n, share := range r.GetShares() {
+		v.Shares = append(v.Shares, string(share))
+		text = append(text, cli.Linef("Share %d:\n%s", n+1, bytes.TrimSpace(share)))
+	}
+	if term.IsTerminal(int(os.Stdout.Fd())) {
+		v.RootToken = r.GetRootToken()
+		text = append(text, cli.Linef("Initial root token (revoke it once every operator can log in):\n%s", v.RootToken))
+	}
+	return text
+}

@@ -1,0 +1,294 @@
+package operator
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+)
+
+func rekeyCommand() *cobra.Command {
+	return cli.Group("rekey", "Generate new key shares", rekeyStart(), rekeyStatus(), rekeyShare(), rekeyVerify(), rekeyCancel())
+}
+
+// ceremonyView is a rekey, a promotion, or a root token that is asked for.
+type ceremonyView struct {
+	ID         string   `json:"nonce"`
+	Started    bool     `json:"started"`
+	Starter    string   `json:"starter,omitempty"`
+	Shares     uint32   `json:"n,omitempty"`
+	Threshold  uint32   `json:"t,omitempty"`
+	Recipients []string `json:"recipients,omitempty"`
+	Progress   uint32   `json:"progress"`
+	Required   uint32   `json:"required"`
+	Confirm    string   `json:"verification_nonce,omitempty"`
+	Complete   bool     `json:"complete,omitempty"`
+	Keys       []string `json:"keys,omitempty"`
+	Operator   string   `json:"operator,omitempty"`
+	Token      string   `json:"encoded_token,omitempty"`
+
+	// Of a promotion.
+	Force bool       `json:"force,omitempty"`
+	AsOf  *time.Time `json:"current_as_of,omitempty"`
+	// Of the consent to a pairing.
+	Purpose string `json:"purpose,omitempty"`
+}
+
+func callCeremony(c *cobra.Command, cluster *client.Client, verb, path string, input any) (v ceremonyView, err error) {
+	output, err := cluster.Call(c.Context(), verb, path, input)
+	if err == nil && len(output) > 0 {
+		err = json.Unmarshal(output, &v)
+	}
+	return v, err
+}
+
+func rekeyStart() *cobra.Command {
+	var h keyshare.Output
+	c := &cobra.Command{
+		Use: "start", Short: "Start a rekey", Args: cli.Positional(),
+		Long: `Start a rekey to replace the key shares, for example when a key holder leaves or
+a share is lost. With --namespace, the command rekeys that namespace.
+
+  1. The current key holders run "conclave operator rekey share". The last
+     one receives the new shares, encrypted if you pass --recipient.
+  2. The new key holders run "conclave operator rekey verify". Only then do
+     the new shares replace the old ones.
+
+Rekeying the cluster revokes all batch tokens. If the shares from an unverified
+rekey were lost, the holders of the previous shares can approve instead.`,
+		Example: `  conclave operator rekey start --shares 5 --threshold 3
+  conclave operator rekey start --threshold 2 --recipient age1alice... --recipient age1bob... --recipient age1carol...`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := h.Count(c); err != nil {
+				return err
+			}
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			v, err := callCeremony(c, cluster, "write", "sys/rekey/init", map[string]any{
+				"secret_shares": h.Shares, "secret_threshold": h.Threshold, "recipients": h.Recipients, "require_verification": true,
+			})
+			if err != nil {
+				return err
+			}
+			return cli.Show(c, v, cli.Sections{v.rekeyFacts(), cli.Linef("Next, %d current key holders must run:\n  %s", v.Required, cli.CommandLine(c, "operator rekey share --id "+v.ID))})
+		},
+	}
+	h.CountFlags(c, "the cluster")
+	return c
+}
+
+func (v ceremonyView) rekeyFacts() fmt.Stringer {
+	if !v.Started {
+		return cli.Line("No rekey is in progress.")
+	}
+	f := cli.Facts{{"ID", v.ID}, {"Started by", v.Starter}, {"New shares", fmt.Sprintf("%d, threshold %d", v.Shares, v.Threshold)}}
+	if len(v.Recipients) > 0 {
+		f = append(f, [2]string{"Encrypted to", strings.Join(v.Recipients, "\n")})
+	}
+	if v.Confirm != "" {
+		return append(f, [2]string{"State", "the new shares await verification: conclave operator rekey verify --id " + v.Confirm})
+	}
+	return append(f, [2]string{"State", fmt.Sprintf("%d of %d key shares provided", v.Progress, v.Required)})
+}
+
+// unconfirmedFacts describes the verification that is left after a rekey without one.
+func (v ceremonyView) unconfirmedFacts() fmt.Stringer {
+	return cli.Linef("The last rekey is not verified: %d of %d new shares provided. The new key holders must run:\n  conclave operator rekey verify --id %s", v.Progress, v.Required, v.ID)
+}
+
+func rekeyStatus() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show the progress of a rekey", Args: cli.Positional(), Example: "  conclave operator rekey status",
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			v, err := callCeremony(c, cluster, "read", "sys/rekey/init", nil)
+			if err != nil {
+				return err
+			}
+			if v.Started {
+				return cli.Show(c, v, v.rekeyFacts())
+			}
+			// A policy may allow the first request only.
+			if last, err := callCeremony(c, cluster, "read", "sys/rekey/verify", nil); err == nil && last.Started {
+				return cli.Show(c, v, cli.Sections{v.rekeyFacts(), last.unconfirmedFacts()})
+			}
+			return cli.Show(c, v, v.rekeyFacts())
+		},
+	}
+}
+
+func rekeyCancel() *cobra.Command {
+	return &cobra.Command{
+		Use: "cancel", Short: "Cancel a rekey and keep the current key shares", Args: cli.Positional(), Example: "  conclave operator rekey cancel",
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			if _, err := callCeremony(c, cluster, "delete", "sys/rekey/init", nil); err != nil {
+				return err
+			}
+			return cli.Show(c, map[string]bool{"started": false}, cli.Line("Canceled the rekey. The current key shares remain valid. Destroy any new shares."))
+		},
+	}
+}
+
+// giving is a holder's part in a ceremony.
+type giving struct {
+	id string
+	// status is where the ceremony is described, for those who may see it, and update takes shares.
+	status, update string
+	of             string
+	needed         func(v ceremonyView) (id string, describe fmt.Stringer)
+	// late says that update also takes the shares of a rekey that took effect without verification.
+	late bool
+}
+
+func (g *giving) flag(c *cobra.Command) {
+	c.Flags().StringVar(&g.id, "id", "", "`ID` of the operation to approve; optional if you are logged in")
+}
+
+// run takes shares until they are enough, or a holder has given the only one on their terminal.
+func (g *giving) run(c *cobra.Command) (v ceremonyView, err error) {
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return v, err
+	}
+	now, err := callCeremony(c, cluster, "read", g.status, nil)
+	id, text := g.needed(now)
+	if err == nil && id == "" && g.late {
+		now, err = callCeremony(c, cluster, "read", g.update, nil)
+		id, text = now.ID, now.unconfirmedFacts()
+	}
+	switch {
+	case err == nil && id == "" && g.late:
+		return v, fmt.Errorf("no new shares await verification; a leader restart or change discards them, so repeat `%s`", cli.CommandLine(c, "operator rekey share"))
+	case err == nil && id == "":
+		return v, fmt.Errorf("no key share is needed now; see `%s status`", c.Parent().CommandPath())
+	case err == nil:
+		fmt.Fprintln(c.ErrOrStderr(), text)
+		if g.id == "" {
+			g.id = id
+		}
+	case !errors.Is(err, client.ErrDenied) && !errors.Is(err, client.ErrUnauthenticated):
+		return v, err
+	case g.id == "":
+		return v, cli.Usagef("specify the operation with --id; the operator who started it has the ID")
+	}
+	input := keyshare.NewInput(c, g.of)
+	input.TooFew = "%d of %d " + g.of + " have provided their shares; more are required"
+	for {
+		share, err := input.Read(c)
+		if err != nil || share == nil {
+			return v, err
+		}
+		cli.Spinner.Start("waiting for the cluster")
+		v, err = callCeremony(c, cluster, "write", g.update, map[string]string{"key": string(share.Expose()), "nonce": g.id})
+		share.Wipe()
+		switch {
+		case errors.Is(err, client.ErrInvalid):
+			fmt.Fprintf(c.ErrOrStderr(), "Share rejected: %v\n", err)
+			continue
+		case err != nil || v.Complete:
+			return v, err
+		}
+		input.Accepted(c, true, v.Progress, v.Required)
+	}
+}
+
+func rekeyShare() *cobra.Command {
+	g := giving{status: "sys/rekey/init", update: "sys/rekey/update", of: "current key holders", needed: func(v ceremonyView) (string, fmt.Stringer) {
+		if v.Confirm != "" {
+			return "", nil
+		}
+		return v.ID, v.rekeyFacts()
+	}}
+	var out string
+	c := &cobra.Command{
+		Use: "share", Short: "Approve a rekey with your key share", Args: cli.Positional(),
+		Long: `Approve a rekey with your key share.
+
+Enter your share at the prompt, then press Ctrl-C. In scripts, pass shares on
+standard input, one per line. The holder who enters the last required share
+receives the new shares.`,
+		Example: `  conclave operator rekey share
+  cat share-1 share-2 share-3 | conclave operator rekey share --out new-shares`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if _, err := os.Stat(filepath.Join(out, "share-1")); out != "" && err == nil {
+				return cli.Usagef("%s already contains key shares; choose another directory with --out", out)
+			}
+			v, err := g.run(c)
+			if err != nil || !v.Complete {
+				return err
+			}
+			return v.handOut(c, out)
+		},
+	}
+	g.flag(c)
+	c.Flags().StringVar(&out, "out", "", "output `directory` for the new key shares, one file each")
+	return c
+}
+
+// handOut gives the new shares to whoever has given the last of the present ones.
+func (v ceremonyView) handOut(c *cobra.Command, out string) error {
+	next := cli.Linef("Give each share to its new holder. The current shares stay valid until %d new shares are verified:\n  %s", v.Threshold, cli.CommandLine(c, "operator rekey verify --id "+v.Confirm))
+	if v.Confirm == "" { // the rekey was started without verification
+		next = cli.Linef("The new shares are now valid. Give each share to its new holder. Keep the old shares until %d new shares are verified:\n  %s", v.Threshold, cli.CommandLine(c, "operator rekey verify"))
+	}
+	h := keyshare.Output{Out: out, Shares: v.Shares, Threshold: v.Threshold, Recipients: v.Recipients}
+	files, err := h.Prepare()
+	if err == nil && len(files) > 0 {
+		var contents [][]byte
+		for _, key := range v.Keys {
+			contents = append(contents, []byte(key))
+		}
+		if err = files.Write(contents...); err == nil {
+			v.Keys = nil
+			return cli.Show(c, v, cli.Sections{cli.Linef("Wrote %d new key shares to %s.", v.Shares, out), next})
+		}
+	}
+	text := cli.Sections{}
+	for i, key := range v.Keys {
+		text = append(text, cli.Linef("Share %d:\n%s", i+1, key))
+	}
+	return errors.Join(err, cli.Show(c, v, append(text, next)))
+}
+
+func rekeyVerify() *cobra.Command {
+	g := giving{status: "sys/rekey/init", update: "sys/rekey/verify", of: "new key holders", late: true, needed: func(v ceremonyView) (string, fmt.Stringer) { return v.Confirm, v.rekeyFacts() }}
+	c := &cobra.Command{
+		Use: "verify", Short: "Verify your new key share to complete a rekey", Args: cli.Positional(),
+		Long: `Verify your new key share to complete a rekey. Once the threshold number of new
+shares is verified, they replace the old shares. After a rekey without
+verification, the new shares are already valid, and verifying them clears the
+alarm.
+
+The command prompts for the share. In scripts, pass shares on standard input,
+one per line.`,
+		Example: `  conclave operator rekey verify
+  cat new-shares/share-[123] | conclave operator rekey verify`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			v, err := g.run(c)
+			if err != nil || !v.Complete {
+				return err
+			}
+			return cli.Show(c, v, cli.Line("The new key shares are now active. The old shares only decrypt old snapshots and disk copies; destroy them when you no longer need those."))
+		},
+	}
+	g.flag(c)
+	return c
+}

@@ -1,0 +1,131 @@
+package operator
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+)
+
+func rootTokenCommand() *cobra.Command {
+	return cli.Group("generate-root", "Generate a root token with approval by the key holders", rootStart(), rootStatus(), rootShare(), rootCancel())
+}
+
+func (v ceremonyView) rootFacts() fmt.Stringer {
+	if !v.Started {
+		return cli.Line("No root token generation is in progress.")
+	}
+	return cli.Facts{{"ID", v.ID}, {"Started by", v.Starter}, {"Root token for", v.Operator}, {"State", fmt.Sprintf("%d of %d key shares provided", v.Progress, v.Required)}}
+}
+
+func rootStart() *cobra.Command {
+	var recipient string
+	c := &cobra.Command{
+		Use: "start OPERATOR --recipient KEY", Short: "Start generating a root token", Args: cli.Positional("OPERATOR"),
+		Long: `Start generating an emergency root token for an operator. The token expires
+after one day.
+
+The key holders then run "conclave operator generate-root share". The last one
+receives the token, encrypted to the operator's age or SSH key. The operator
+decrypts it with "age --decrypt".
+
+If no operator can log in, a key holder can start the process. The command then
+prompts for a key share instead of a login.`,
+		Example: "  conclave operator generate-root start alice --recipient age1alice...",
+		RunE: func(c *cobra.Command, args []string) error {
+			if recipient == "" {
+				return cli.Usagef("specify the age recipient or SSH public key of %s with --recipient; the token is encrypted to it", args[0])
+			}
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			input := map[string]string{"operator": args[0], "recipient": recipient}
+			v, err := callCeremony(c, cluster, "write", "sys/generate-root/attempt", input)
+			if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrUnauthenticated) {
+				fmt.Fprintln(c.ErrOrStderr(), "You are not logged in as an operator. Enter a key share to start as a key holder.")
+				shares := keyshare.NewInput(c, "cluster")
+				share, failed := shares.Read(c)
+				if failed != nil || share == nil {
+					return errors.Join(err, failed)
+				}
+				defer share.Wipe()
+				input["key"] = string(share.Expose())
+				v, err = callCeremony(c, cluster, "write", "sys/generate-root/holder", input)
+			}
+			if err != nil {
+				return err
+			}
+			return cli.Show(c, v, cli.Sections{v.rootFacts(), cli.Linef("Next, %d key holders must run:\n  conclave operator generate-root share --id %s", v.Required, v.ID)})
+		},
+	}
+	c.Flags().StringVar(&recipient, "recipient", "", "age recipient or SSH public `key` of the operator")
+	return c
+}
+
+func rootStatus() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show how many key shares have been provided", Args: cli.Positional(), Example: "  conclave operator generate-root status",
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			v, err := callCeremony(c, cluster, "read", "sys/generate-root/attempt", nil)
+			if err != nil {
+				return err
+			}
+			return cli.Show(c, v, v.rootFacts())
+		},
+	}
+}
+
+func rootCancel() *cobra.Command {
+	return &cobra.Command{
+		Use: "cancel", Short: "Cancel root token generation", Args: cli.Positional(), Example: "  conclave operator generate-root cancel",
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			if _, err := callCeremony(c, cluster, "delete", "sys/generate-root/attempt", nil); err != nil {
+				return err
+			}
+			return cli.Show(c, map[string]bool{"started": false}, cli.Line("Canceled root token generation. No token was created."))
+		},
+	}
+}
+
+func rootShare() *cobra.Command {
+	g := giving{
+		status: "sys/generate-root/attempt", update: "sys/generate-root/update", of: "key holders",
+		needed: func(v ceremonyView) (string, fmt.Stringer) { return v.ID, v.rootFacts() },
+	}
+	c := &cobra.Command{
+		Use: "share", Short: "Approve a root token with your key share", Args: cli.Positional(),
+		Long: `Approve a root token with your key share.
+
+Enter your share at the prompt, then press Ctrl-C. In scripts, pass shares on
+standard input, one per line. The holder who enters the last required share
+receives the encrypted token, which only the named operator can decrypt.`,
+		Example: `  conclave operator generate-root share
+  cat share-1 share-2 share-3 | conclave operator generate-root share > token.age`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			v, err := g.run(c)
+			if err != nil || !v.Complete {
+				return err
+			}
+			if v.Token == "" {
+				return errors.New("the cluster returned no token")
+			}
+			fmt.Fprintf(c.ErrOrStderr(), "The encrypted token for %s follows. Decrypt it with: age --decrypt -i KEY\n", v.Operator)
+			return cli.Show(c, v, cli.Line(v.Token))
+		},
+	}
+	g.flag(c)
+	return c
+}

@@ -1,0 +1,171 @@
+package operator
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/phrase"
+	"github.com/conclave-secrets/conclave/internal/version"
+)
+
+// upgradeLag is how many changes a node may lack and still count as caught up: under load there are
+// always some on their way, and the nodes are asked one after the other.
+const upgradeLag = 1024
+
+// upgradeView is what an operator should know before an upgrade.
+type upgradeView struct {
+	Ready    bool          `json:"ready"`
+	Nodes    []upgradeNode `json:"nodes"`
+	Problems []string      `json:"problems,omitempty"`
+	// threshold is how many key shares unseal a node that no other one can.
+	threshold uint32
+}
+
+type upgradeNode struct {
+	ID       string `json:"id"`
+	State    string `json:"state"`
+	Role     string `json:"role"`
+	Version  string `json:"version,omitempty"`
+	Format   uint32 `json:"format,omitempty"`
+	Revision uint64 `json:"revision,omitempty"`
+}
+
+func operatorUpgradeCheck() *cobra.Command {
+	return &cobra.Command{
+		Use: "upgrade-check", Short: "Check whether the cluster is ready for an upgrade", Args: cli.Positional(),
+		Long: `Check whether the cluster is ready for an upgrade. All nodes must be serving and
+caught up, and no alarm may be raised, such as a full disk. The command shows
+the version and storage format of each node, and which nodes do not yet run the
+version of this binary.
+
+It exits with code 2 if the cluster is not ready.`,
+		Example: "  conclave operator upgrade-check\n  conclave operator upgrade-check && apt-get install conclave",
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			members, err := listMembers(c, cluster)
+			if err != nil {
+				return err
+			}
+			config, err := cli.Config(c)
+			if err != nil {
+				return err
+			}
+			config.Timeout = min(config.Timeout, 5*time.Second)
+			var v upgradeView
+			for _, m := range members {
+				if err := v.ask(c, config, m); err != nil {
+					v.Problems = append(v.Problems, fmt.Sprintf("%s is not responding at %s: %v", m.ID, m.APIAddress, err))
+				}
+			}
+			v.judge()
+			if err := cli.Show(c, v, v.text()); err != nil || v.Ready {
+				return err
+			}
+			return cli.ErrReported
+		},
+	}
+}
+
+// ask asks a node how it is. Its own answer tells more than the leader's.
+func (v *upgradeView) ask(c *cobra.Command, config client.Config, m memberView) error {
+	n := upgradeNode{ID: m.ID, State: m.State, Role: m.Role}
+	defer func() { v.Nodes = append(v.Nodes, n) }()
+	config.Addresses = []string{m.APIAddress}
+	node, err := client.New(config)
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+	s, err := node.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
+	if err != nil {
+		return err
+	}
+	n.Version, n.Format, n.Revision, v.threshold = s.GetVersion(), s.GetFormat(), s.GetRevision().GetIndex(), s.GetThreshold()
+	for _, alarm := range s.GetAlarms() {
+		// A pairing is reported as an alarm for an hour, and does not hinder an upgrade.
+		if !slices.Contains(v.Problems, alarm) && !strings.Contains(alarm, phrase.PairedFollower) {
+			v.Problems = append(v.Problems, alarm)
+		}
+	}
+	return nil
+}
+
+func (v *upgradeView) judge() {
+	var newest uint64
+	for _, n := range v.Nodes {
+		newest = max(newest, n.Revision)
+	}
+	for _, n := range v.Nodes {
+		switch {
+		case n.State != "serving":
+			v.Problems = append(v.Problems, fmt.Sprintf("%s is %s", n.ID, n.State))
+		case n.Revision > 0 && n.Revision+upgradeLag < newest:
+			v.Problems = append(v.Problems, fmt.Sprintf("%s is %d changes behind; wait until it has caught up", n.ID, newest-n.Revision))
+		}
+	}
+	v.Ready = len(v.Problems) == 0
+}
+
+func (v *upgradeView) text() cli.Sections {
+	t := cli.NewTable("NODE", "STATE", "ROLE", "VERSION", "FORMAT", "REVISION")
+	for _, n := range v.Nodes {
+		t.Add(n.ID, n.State, n.Role, n.Version, cli.FormatNonZero(n.Format), cli.FormatNonZero(n.Revision))
+	}
+	text := cli.Sections{t}
+	if slices.ContainsFunc(v.Nodes, func(n upgradeNode) bool { return strings.HasPrefix(n.Version, "0.1.0") }) {
+		text = append(text, cli.Line("Releases 0.1.0 and 0.2.0 both report their version as 0.1.0 or 0.1.0-dev."))
+	}
+	if !v.Ready {
+		return append(text, cli.Line("Not ready for an upgrade:\n  "+strings.Join(v.Problems, "\n  ")))
+	}
+	return append(text, v.nextStep())
+}
+
+// outdated returns the newest version among the nodes and this binary, and the nodes that have an
+// older one, the leader last.
+func (v *upgradeView) outdated() (newest string, nodes []string) {
+	newest = version.Number
+	for _, n := range v.Nodes {
+		if version.Compare(n.Version, newest) > 0 {
+			newest = n.Version
+		}
+	}
+	for _, leader := range []bool{false, true} {
+		for _, n := range v.Nodes {
+			if (n.Role == "leader") == leader && version.Compare(n.Version, newest) < 0 {
+				nodes = append(nodes, n.ID)
+			}
+		}
+	}
+	return cli.Printable(newest), nodes
+}
+
+func (v *upgradeView) nextStep() cli.Line {
+	newest, nodes := v.outdated()
+	switch {
+	case len(v.Nodes) == 1 && len(nodes) == 0:
+		return cli.Linef("Ready. The node runs version %s. Before you install a newer version, have %d key shares ready to unseal it.", newest, v.threshold)
+	case len(v.Nodes) == 1:
+		return cli.Linef("Ready. This is the only node: have %d key shares ready to unseal it after the upgrade to %s.", v.threshold, newest)
+	case len(nodes) == 0:
+		return cli.Linef("Ready. All nodes run version %s. To upgrade, install a newer version on one node at a time, the leader last.", newest)
+	}
+	stage, order := "", ""
+	if len(nodes) < len(v.Nodes) {
+		stage = " An upgrade is in progress."
+	}
+	if len(nodes) > 1 {
+		order = ", one at a time and in that order"
+	}
+	return cli.Linef("Ready.%s Upgrade %s to %s%s.", stage, strings.Join(nodes, ", "), newest, order)
+}

@@ -1,0 +1,182 @@
+package operator
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+const statusHelp = "\n\nThe command exits with code 2 if the cluster is sealed or has no leader."
+
+func StatusCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show the seal and leader status of the cluster", Args: cli.Positional(),
+		Long: "Show the seal and leader status of the cluster. No login is required." + statusHelp,
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			status, err := cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
+			if err != nil {
+				return err
+			}
+			askLeader(c, cluster, status)
+			view := statusOf(status)
+			view.Role = passiveRole(c, cluster, status)
+			return notServing(status, cli.Show(c, view, statusFacts(c, status, view.Role)))
+		},
+	}
+}
+
+func operatorStatus() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show the status of the cluster and its nodes", Args: cli.Positional(),
+		Long: "Show the status of the cluster and its nodes." + statusHelp,
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			status, err := cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
+			if err != nil {
+				return err
+			}
+			var layout layoutView
+			if !leaderless(status) {
+				layout, err = readLayout(c, cluster)
+			}
+			if err != nil && !errors.Is(err, client.ErrSealed) {
+				return err
+			}
+			noteSealedLeader(status, err)
+			if err := addAlarms(c, status, layout.Members); err != nil {
+				return err
+			}
+			view := statusOf(status)
+			view.layoutView, view.Role = layout, passiveRole(c, cluster, status)
+			return notServing(status, cli.Show(c, view, cli.Sections{statusFacts(c, status, view.Role), layout.text()}))
+		},
+	}
+}
+
+// addAlarms adds those of the leader, which alone knows of the others, if another node has
+// answered.
+func addAlarms(c *cobra.Command, status *conclavev1.StatusResponse, members []memberView) error {
+	i := slices.IndexFunc(members, func(m memberView) bool { return m.Role == "leader" && m.ID != status.GetNodeId() })
+	if i < 0 {
+		return nil
+	}
+	config, err := cli.Config(c)
+	if err != nil {
+		return err
+	}
+	config.Addresses, config.Timeout = []string{members[i].APIAddress}, 5*time.Second
+	leader, err := client.New(config)
+	if err != nil {
+		return err
+	}
+	defer leader.Close()
+	its, err := leader.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
+	if err != nil {
+		status.Alarms = append(status.Alarms, fmt.Sprintf("cannot read the alarms of the leader %s: %v", members[i].ID, err))
+	}
+	for _, alarm := range its.GetAlarms() {
+		if !slices.Contains(status.Alarms, alarm) {
+			status.Alarms = append(status.Alarms, alarm)
+		}
+	}
+	return nil
+}
+
+type statusView struct {
+	Version     string      `json:"version"`
+	Initialized bool        `json:"initialized"`
+	Sealed      bool        `json:"sealed"`
+	Threshold   uint32      `json:"threshold,omitempty"`
+	Progress    uint32      `json:"progress,omitempty"`
+	Shares      uint32      `json:"shares,omitempty"`
+	Checked     []shareView `json:"share_checks,omitempty"`
+	Cluster     string      `json:"cluster,omitempty"`
+	Node        string      `json:"node,omitempty"`
+	Leader      string      `json:"leader,omitempty"`
+	Revision    string      `json:"revision,omitempty"`
+	Format      uint32      `json:"format,omitempty"`
+	RootToken   string      `json:"first_root_token,omitempty"`
+	Role        string      `json:"dr_role,omitempty"`
+	Alarms      []string    `json:"alarms,omitempty"`
+	Advice      []string    `json:"advice,omitempty"`
+	layoutView
+}
+
+func statusOf(s *conclavev1.StatusResponse) statusView {
+	v := statusView{
+		Version: s.GetVersion(), Initialized: s.GetInitialized(), Sealed: s.GetSealed(), Threshold: s.GetThreshold(),
+		Progress: s.GetProgress(), Shares: s.GetShares(), Cluster: s.GetClusterId(), Node: s.GetNodeId(), Leader: s.GetLeaderId(),
+		Format: s.GetFormat(), Alarms: s.GetAlarms(), Advice: s.GetAdvice(), RootToken: s.GetFirstRootToken(),
+	}
+	for _, check := range s.GetShareChecks() {
+		v.Checked = append(v.Checked, shareView{check.GetShare(), check.GetTime().AsTime()})
+	}
+	if r := s.GetRevision(); r != nil {
+		v.Revision = client.Revision{Epoch: r.GetEpoch(), Index: r.GetIndex()}.String()
+	}
+	return v
+}
+
+func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole string) cli.Facts {
+	v := statusOf(s)
+	state := "serving"
+	switch {
+	case !v.Initialized:
+		state = "not initialized: run `conclave operator init` on a node"
+	case v.Sealed && v.Progress == 0: // only the leader knows of shares
+		state = fmt.Sprintf("sealed, %d key shares required: run `%s`", v.Threshold, cli.CommandLine(c, "operator unseal"))
+	case v.Sealed:
+		state = fmt.Sprintf("sealed, %d of %d key shares provided: run `%s`", v.Progress, v.Threshold, cli.CommandLine(c, "operator unseal"))
+	case leaderless(s):
+		state = "no leader: a quorum of nodes must be running and connected; if quorum is permanently lost, see `conclave operator recover`"
+	case passiveRole != "":
+		state = fmt.Sprintf("%s, serves no requests: see `%s`", passiveRole, cli.CommandLine(c, "operator dr status"))
+	}
+	if v.Sealed && leaderless(s) {
+		v.Leader = "none: unsealing requires a quorum; if quorum is permanently lost, see `conclave operator recover`"
+	}
+	f := cli.Facts{{"State", state}, {"Cluster", v.Cluster}, {"Node", v.Node}, {"Leader", v.Leader}}
+	if v.Shares > 0 {
+		f = append(f, [2]string{"Key shares", fmt.Sprintf("%d, threshold %d", v.Threshold, v.Shares)}, [2]string{"Shares verified", checkedShares(v)})
+	}
+	f = append(f, [2]string{"Revision", v.Revision}, [2]string{"Version", v.Version})
+	if v.Format > 0 {
+		f = append(f, [2]string{"Storage format", fmt.Sprint(v.Format)})
+	}
+	if v.RootToken != "" && passiveRole == "" { // only the primary revokes it
+		f = append(f, [2]string{"Initial root token", "still valid; `conclave operator generate-root` creates one in an emergency, so once every operator can log in, run: conclave token revoke " + v.RootToken})
+	}
+	for _, advice := range v.Advice {
+		f = append(f, [2]string{"Warning", advice})
+	}
+	for _, alarm := range v.Alarms {
+		f = append(f, [2]string{"ALARM", alarm})
+	}
+	return f
+}
+
+func notServing(s *conclavev1.StatusResponse, err error) error {
+	if err == nil && (s.GetSealed() || leaderless(s)) {
+		return cli.ErrReported
+	}
+	return err
+}
+
+// leaderless also knows nodes of the first release, which tell only operators.
+func leaderless(s *conclavev1.StatusResponse) bool {
+	return s.GetLeaderless() || s.GetClusterId() != "" && s.GetLeaderId() == ""
+}

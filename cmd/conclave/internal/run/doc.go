@@ -1,0 +1,2 @@
+// Package run implements "conclave run".
+package run

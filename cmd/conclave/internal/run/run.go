@@ -1,0 +1,155 @@
+package run
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/agent"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/child"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+)
+
+func Command() *cobra.Command {
+	o := agent.Options{Jitter: 10 * time.Second, Grace: 10 * time.Second}
+	var mappings []string
+	var onChange, signal string
+	c := &cobra.Command{
+		Use:   "run [--path PATH]... [--map NAME=PATH#FIELD]... -- COMMAND [ARGUMENT]...",
+		Short: "Run a command with secrets in its environment",
+		Long: `Run a command with secrets in its environment.
+
+Each field of a path becomes a variable with an uppercase name: password
+becomes PASSWORD. A name that has an uppercase letter, such as TF_VAR_region,
+is also exported as written. The command inherits the rest of the environment,
+except CONCLAVE_* and VAULT_*.
+
+By default, the command is restarted when a value changes. For a job that must
+run only once, use --on-change ignore. Leases are renewed while the command
+runs and revoked when it exits. The exit code is that of the command.`,
+		Example: `  conclave run --path secret/app -- ./server --port 8080
+  conclave run --path database/creds/ro --prefix DB_ -- ./server
+  conclave run --map API_KEY=secret/app#key --on-change ignore -- ./migrate
+  conclave run --path secret/app --files /dev/shm/app --signal HUP -- ./server`,
+		Args: cli.Positional("COMMAND", "[ARGUMENT]..."),
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := cmp.Or(readRun(&o, mappings), readOnChange(&o, onChange, signal)); err != nil {
+				return cli.Usagef("%v", err)
+			}
+			o.Program, o.Args, o.Environment = args[0], args[1:], withoutOurs(os.Environ())
+			o.Log = func(format string, args ...any) {
+				_, _ = fmt.Fprintf(c.ErrOrStderr(), "conclave: %s\n", cli.Printable(fmt.Sprintf(format, args...)))
+			}
+			return runWithSecrets(c, o)
+		},
+	}
+	flags := c.Flags()
+	flags.SetInterspersed(false) // what follows the command is the command's
+	flags.StringArrayVar(&o.Paths, "path", nil, "export all fields of the secret or credentials at this `path`; can be repeated")
+	flags.StringArrayVar(&mappings, "map", nil, "export one field as `NAME=PATH#FIELD`, or the whole value as NAME=PATH; can be repeated")
+	flags.StringVar(&o.Prefix, "prefix", "", "prepend this `string` to the names of the variables from --path")
+	flags.BoolVar(&o.KeepCase, "keep-case", false, "export names only as written, such as http_proxy, instead of in uppercase")
+	flags.StringVar(&o.Files, "files", "", "write each value to a file in this tmpfs `directory` instead of a variable")
+	flags.StringVar(&onChange, "on-change", "", "`action` when a value changes: restart, signal or ignore (default restart)")
+	flags.StringVar(&signal, "signal", "", "`signal` to send when a value changes; implies --on-change signal (default HUP)")
+	flags.DurationVar(&o.Jitter, "jitter", o.Jitter, "maximum random delay before a restart or signal, to stagger instances")
+	flags.DurationVar(&o.Grace, "grace", o.Grace, "time between SIGTERM and SIGKILL for the command's process group")
+	cli.Must(c.RegisterFlagCompletionFunc("on-change", cobra.FixedCompletions([]string{"restart", "signal", "ignore"}, cobra.ShellCompDirectiveNoFileComp)))
+	cli.Must(c.RegisterFlagCompletionFunc("path", cli.CompletePath))
+	return c
+}
+
+func readRun(o *agent.Options, mappings []string) error {
+	for i, path := range o.Paths {
+		o.Paths[i] = strings.Trim(path, "/")
+	}
+	slices.Sort(o.Paths)
+	o.Paths = slices.Compact(o.Paths)
+	for _, text := range mappings {
+		m, err := agent.ParseMapping(text)
+		if err != nil {
+			return err
+		}
+		o.Mappings = append(o.Mappings, m)
+	}
+	if len(o.Paths)+len(o.Mappings) == 0 {
+		return errors.New("no secrets specified: add --path PATH, such as secret/app")
+	}
+	if o.Jitter < 0 || o.Grace < 0 {
+		return errors.New("--jitter and --grace cannot be negative")
+	}
+	if o.Prefix != "" && !dotenv.IsName(o.Prefix) {
+		return fmt.Errorf("invalid --prefix %q: use letters, digits and underscores, and do not start with a digit", o.Prefix)
+	}
+	return nil
+}
+
+func readOnChange(o *agent.Options, onChange, signal string) (err error) {
+	if onChange == "" && signal != "" {
+		onChange = "signal"
+	}
+	switch onChange {
+	case "", "restart", "ignore":
+		if o.IgnoreChanges = onChange == "ignore"; signal != "" {
+			return fmt.Errorf("--signal cannot be combined with --on-change %s", onChange)
+		}
+		return nil
+	case "signal":
+		if o.Signal, err = child.SignalOf(cmp.Or(signal, "HUP")); err == nil && o.Files == "" && !child.Ends(o.Signal) {
+			err = errors.New("the environment of a running command cannot change: add --files DIRECTORY, so that the command can read the new values after the signal")
+		}
+		return err
+	}
+	return fmt.Errorf("invalid --on-change %q: use restart, signal or ignore", onChange)
+}
+
+func runWithSecrets(c *cobra.Command, o agent.Options) error {
+	config, err := cli.Config(c)
+	if err != nil {
+		return err
+	}
+	config.FailFast = false // a service that starts with the machine waits for the cluster
+	cli.Spinner.Start("waiting for the cluster")
+	cluster, err := client.New(config)
+	if err != nil {
+		return err
+	}
+	defer cluster.Close()
+	if config.Token != "" {
+		err := cluster.KeepToken(c.Context())
+		if errors.Is(err, client.ErrDenied) {
+			o.Log("the token will not be renewed: %v", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	o.Ready = cli.Spinner.Stop
+	code, err := agent.Run(c.Context(), cluster, o)
+	if err != nil && code != 0 {
+		o.Log("%v", err)
+	} else if err != nil {
+		return err
+	}
+	if code != 0 {
+		return cli.ExitCode(code)
+	}
+	return nil
+}
+
+// withoutOurs leaves out what this command finds the cluster by, and with which rights.
+func withoutOurs(environment []string) (rest []string) {
+	for _, variable := range environment {
+		if name := strings.ToUpper(variable); !strings.HasPrefix(name, "CONCLAVE_") && !strings.HasPrefix(name, "VAULT_") {
+			rest = append(rest, variable)
+		}
+	}
+	return rest
+}

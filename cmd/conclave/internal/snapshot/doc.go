@@ -1,0 +1,3 @@
+// Package snapshot implements "conclave operator snapshot". The kv and namespace commands use it to
+// restore and list snapshots.
+package snapshot

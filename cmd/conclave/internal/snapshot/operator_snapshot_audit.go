@@ -1,0 +1,80 @@
+package snapshot
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+// about begin the paths that decide who may do what.
+var about = []string{
+	"identity/entity", "identity/group", "auth/", "sys/auth/", "sys/policies/", "sys/policy/", "sys/mounts/auth/", "sys/namespaces", "sys/quotas/",
+}
+
+// naming are the fields of their inputs that say whom they are about.
+var naming = []string{"id", "name", "canonical_id", "entity_id", "to_entity_id"}
+
+// readChanges finds in audit logs what was changed among the rights since a time. A log may lack
+// its end, as that of a node that was lost, or be damaged: what can be read counts.
+func readChanges(c *cobra.Command, logs []string, since time.Time) ([]*conclavev1.SnapshotChange, error) {
+	changes, order := map[string]*conclavev1.SnapshotChange{}, []string{}
+	var newest time.Time
+	for _, path := range logs {
+		cli.Spinner.Start("Reading " + path)
+		report, err := audit.Read(path, func(r *audit.Record) error {
+			if r.Time.After(newest) {
+				newest = r.Time
+			}
+			if r.Kind == audit.Response && r.Error != "" && r.Error != "unknown" {
+				delete(changes, r.ID) // it has changed nothing
+			}
+			if change := changeOf(r); change != nil && !r.Time.Before(since) {
+				changes[r.ID], order = change, append(order, r.ID)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		if report.Bad != nil {
+			fmt.Fprintf(c.ErrOrStderr(), "The audit log %s is damaged, and the rest of it was skipped: %s\n", path, report.Bad.Reason)
+		}
+	}
+	if len(logs) > 0 && newest.Before(since) {
+		return nil, fmt.Errorf("the audit logs end at %s, before the snapshot was saved; pass the logs of all nodes of the old cluster", cli.FormatTime(newest))
+	}
+	var all []*conclavev1.SnapshotChange
+	seen := map[string]bool{}
+	for _, id := range order {
+		change := changes[id]
+		if change == nil {
+			continue
+		}
+		if key := fmt.Sprint(change.Namespace, "\n", change.Verb, "\n", change.Path, "\n", change.Named); !seen[key] {
+			seen[key], all = true, append(all, change)
+		}
+	}
+	return all, nil
+}
+
+// changeOf is what a record tells of a change of rights, nil if it tells of none.
+func changeOf(r *audit.Record) *conclavev1.SnapshotChange {
+	if r.Kind != audit.Request || r.Decision != "allowed" || !slices.Contains([]string{"write", "patch", "delete"}, r.Verb) ||
+		!slices.ContainsFunc(about, func(prefix string) bool { return strings.HasPrefix(r.Path, prefix) }) {
+		return nil
+	}
+	change := &conclavev1.SnapshotChange{Namespace: r.Namespace, Verb: r.Verb, Path: r.Path}
+	for _, f := range r.Fields {
+		if slices.Contains(naming, f.Name) && f.Value != "" && strings.HasPrefix(r.Path, "identity/") {
+			change.Named = append(change.Named, f.Value)
+		}
+	}
+	return change
+}

@@ -1,0 +1,273 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+func snapshotRestore() *cobra.Command {
+	var logs []string
+	var dryRun bool
+	request := new(conclavev1.RestoreSnapshotRequest)
+	c := cli.WithYes(&cobra.Command{
+		Use: "restore FILE", Short: "Restore a snapshot to its original cluster or a new one",
+		Long: `Restore a snapshot to its original cluster or a new one. If a restore is
+interrupted, run it again to continue.
+
+In the original cluster, missing mounts and secrets are restored, and a changed
+secret gets the snapshot's value as a new version. Destroyed versions stay
+destroyed. Where no history is kept, the value is overwritten. The command lists
+the paths and asks for confirmation. It needs no key shares, and does not change
+tokens, policies, identities or auth methods.
+
+A new cluster gets secrets, policies, identities, auth methods and settings, but
+no tokens, SecretIDs or leases. The command prompts for the key shares that were
+valid when the snapshot was saved. In scripts, pass them on standard input, one
+per line. The cluster serves only operators until you run "conclave operator
+confirm". With --audit, access that was revoked after the snapshot stays
+revoked.
+
+Databases accept only their latest passwords. After restoring an older snapshot
+to a new cluster, use --credentials to restore those passwords from the latest
+snapshot.`,
+		Example: `  conclave operator snapshot restore monday.archive --dry-run
+  conclave operator snapshot restore monday.archive --mount team --missing-only
+  cat share-1 share-2 share-3 | conclave operator snapshot restore monday.archive --audit /mnt/n1/audit --audit /mnt/n2/audit
+  conclave operator snapshot restore friday.archive --credentials`,
+		Args: cli.Positional("FILE"),
+		RunE: func(c *cobra.Command, args []string) error {
+			request.Mount, request.OnlyNamespace = cli.TrimSlash(request.Mount), cli.TrimSlash(request.OnlyNamespace)
+			if c.Flags().Changed("mount") && request.Mount == "" || c.Flags().Changed("only-namespace") && request.OnlyNamespace == "" {
+				return cli.Usagef("--mount and --only-namespace need a path")
+			}
+			selects := request.MissingOnly || request.IncludeDestroyed || request.Mount != "" || request.OnlyNamespace != ""
+			if selects && request.Credentials {
+				return cli.Usagef("--credentials restores only the passwords of external systems, and cannot be combined with a selection of mounts or secrets")
+			}
+			if err := checkRestoreScope(c, request, selects); err != nil {
+				return err
+			}
+			preview := proto.CloneOf(request)
+			preview.Verify, preview.Preview, preview.Credentials = true, true, false
+			plan, err := Send(c, args[0], preview)
+			switch {
+			case err != nil:
+				return err
+			case plan.GetGeneration() == 0 && (selects || plan.GetOwn()):
+				return errors.New("the node runs an earlier version, whose restore removes newer versions of secrets and ignores the selection; upgrade it first")
+			case !plan.GetOwn():
+				request.Verify = dryRun
+				return restoreNew(c, args[0], request, plan, logs)
+			case len(logs) > 0:
+				return cli.Usagef("omit --audit: the snapshot is from this cluster, so permissions are not changed")
+			case request.Credentials:
+				return cli.Usagef("the snapshot is from this cluster, which already has the latest passwords; use --credentials on a new cluster, after restoring an older snapshot")
+			case dryRun || plan.GetRecords() == 0 && plan.GetMounts() == 0:
+				return cli.Show(c, ResponseView(plan), previewOf(plan, len(plan.GetSecrets())))
+			}
+			return restoreOwn(c, args[0], request, plan)
+		},
+	})
+	f := c.Flags()
+	f.BoolVar(&dryRun, "dry-run", false, "show what would be restored, and change nothing")
+	f.BoolVar(&request.MissingOnly, "missing-only", false, "restore only secrets that have no current value")
+	f.StringVar(&request.Mount, "mount", "", "restore only the mount at this `path`")
+	f.StringVar(&request.OnlyNamespace, "only-namespace", "", "restore only the namespace at this full `path` and its children")
+	f.BoolVar(&request.IncludeDestroyed, "include-destroyed", false, "also restore values that were destroyed after the snapshot")
+	AllowRetiredKeys(c, request)
+	f.StringArrayVar(&logs, "audit", nil, "`directory` or file with an audit log of the old cluster; repeat for each node")
+	f.BoolVar(&request.Credentials, "credentials", false, "restore only the passwords of external systems")
+	return c
+}
+
+// checkRestoreScope handles a configured namespace, which does not limit a restore. Released
+// scripts may run with one, so only a selection is rejected.
+func checkRestoreScope(c *cobra.Command, request *conclavev1.RestoreSnapshotRequest, selects bool) error {
+	config, err := cli.Config(c)
+	if err != nil || config.Namespace == "" || request.OnlyNamespace != "" {
+		return err
+	}
+	name := cli.Printable(config.Namespace)
+	if selects {
+		return cli.Usagef("the namespace %s does not limit a restore; add --only-namespace %s, or --namespace / to start at the root namespace", name, name)
+	}
+	cli.Warn(c, fmt.Sprintf("the restore covers the whole cluster, not only the namespace %s; --only-namespace %s limits it", name, name))
+	return nil
+}
+
+func AllowRetiredKeys(c *cobra.Command, request *conclavev1.RestoreSnapshotRequest) {
+	c.Flags().BoolVar(&request.AllowRetiredKeys, "allow-retired-keys", false, "trust a snapshot from before a rekey, which holders of the old shares could forge")
+}
+
+// pathsAsked is how many paths of each action the question lists.
+const pathsAsked = 20
+
+func restoreOwn(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest, plan *conclavev1.RestoreSnapshotResponse) error {
+	if !plan.GetRetiredKeys() || request.AllowRetiredKeys { // otherwise the cluster rejects it, and says why
+		if err := cli.Confirm(c, "%s", strings.TrimSpace(previewOf(plan, pathsAsked).String())); err != nil {
+			return err
+		}
+	}
+	out, err := Send(c, path, request)
+	if err != nil {
+		return err
+	}
+	done := cli.Linef("Restored %s and %s. Added a new version to %s, replaced the value of %d and skipped %d.",
+		cli.Plural(out.GetMounts(), "mount"), cli.Plural(out.GetMissing(), "missing secret"),
+		cli.Plural(out.GetDifferent()-out.GetReplaced(), "changed secret"), out.GetReplaced(), out.GetSkipped())
+	return cli.Show(c, ResponseView(out), cli.Sections{done, secretPaths(out, pathsAsked), leftOut(out), snapshotNotes(out)})
+}
+
+func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest, known *conclavev1.RestoreSnapshotResponse, logs []string) (err error) {
+	if request.Credentials && len(logs) > 0 {
+		return cli.Usagef("omit --audit: --credentials does not change permissions")
+	}
+	if request.Changes, err = readChanges(c, logs, known.GetMade().AsTime()); err != nil {
+		return err
+	}
+	out, err := SendWithShares(c, path, known.GetThreshold(), request)
+	if err != nil {
+		return err
+	}
+	verb := "Restored"
+	if request.Verify {
+		verb = "Would restore"
+	}
+	if request.Credentials {
+		return cli.Show(c, ResponseView(out), cli.Sections{cli.Linef("%s %s with passwords of external systems.", verb, cli.Plural(out.GetRecords(), "record")), leftOut(out)})
+	}
+	all := cli.Sections{cli.Linef("%s %s in %s and %s (not counting the root namespace).", verb,
+		cli.Plural(out.GetRecords(), "record"), cli.Plural(out.GetMounts(), "mount"), cli.Plural(out.GetNamespaces(), "namespace")), leftOut(out)}
+	for _, name := range out.GetSealedNamespaces() {
+		all = append(all, cli.Linef("The namespace %s is sealed. Its key holders can unseal it at any time with `conclave namespace unseal`.", cli.Printable(name)))
+	}
+	if all = append(all, snapshotNotes(out)); !request.Verify {
+		all = append(all, cli.Line("Only operators are served, and a restored snapshot schedule is paused, until you run `conclave operator confirm`."))
+	}
+	return cli.Show(c, ResponseView(out), all)
+}
+
+func ownPlan(r *conclavev1.RestoreSnapshotResponse) string {
+	if r.GetRecords() == 0 && r.GetMounts() == 0 && r.GetSkipped() == 0 {
+		if len(r.GetLeft()) > 0 {
+			return "A restore would change nothing and omit the following."
+		}
+		return "Nothing is missing or different."
+	}
+	return fmt.Sprintf("Restoring the snapshot of %s adds %s and %s.\nIt adds a new version to %s, replaces the value of %d and skips %d.",
+		cli.FormatTime(r.GetMade().AsTime()), cli.Plural(r.GetMounts(), "mount"), cli.Plural(r.GetMissing(), "missing secret"),
+		cli.Plural(r.GetDifferent()-r.GetReplaced(), "changed secret"), r.GetReplaced(), r.GetSkipped())
+}
+
+func previewOf(plan *conclavev1.RestoreSnapshotResponse, most int) cli.Sections {
+	all := cli.Sections{cli.Line(ownPlan(plan)), secretPaths(plan, most), leftOut(plan), snapshotNotes(plan)}
+	if plan.GetRetiredKeys() {
+		all = append(all, cli.Line("The snapshot is authenticated by retired keys, so a holder of old key shares could have forged it."))
+	}
+	return all
+}
+
+// secretPaths lists at most so many secrets of each action.
+func secretPaths(r *conclavev1.RestoreSnapshotResponse, most int) cli.Sections {
+	if len(r.GetSecrets()) == 0 {
+		return nil
+	}
+	t, shown := cli.NewTable("ACTION", "PATH", "REASON"), map[string]int{}
+	for _, s := range r.GetSecrets() {
+		if shown[s.GetAction()]++; shown[s.GetAction()] <= most {
+			t = append(t, []string{s.GetAction(), cli.Printable(s.GetPath()), s.GetReason()})
+		}
+	}
+	if more := r.GetMissing() + r.GetDifferent() + r.GetSkipped() - uint64(len(t)-1); more > 0 {
+		return cli.Sections{t, cli.Linef("%d more are not shown. --dry-run lists up to 1000 for each action.", more)}
+	}
+	return cli.Sections{t}
+}
+
+func leftOut(r *conclavev1.RestoreSnapshotResponse) (all cli.Sections) {
+	for _, left := range r.GetLeft() {
+		all = append(all, cli.Linef("Not restored: %s", left))
+	}
+	return all
+}
+
+func snapshotNotes(r *conclavev1.RestoreSnapshotResponse) (all cli.Sections) {
+	for _, note := range r.GetNotes() {
+		all = append(all, cli.Linef("Note: %s", note))
+	}
+	return all
+}
+
+// ResponseView has its time as text in JSON, like all others.
+func ResponseView(r *conclavev1.RestoreSnapshotResponse) any {
+	return struct {
+		*conclavev1.RestoreSnapshotResponse
+		Made time.Time `json:"made"`
+	}{r, r.GetMade().AsTime()}
+}
+
+// SendWithShares asks for the key shares of a snapshot and sends it with them.
+func SendWithShares(c *cobra.Command, path string, threshold uint32, request *conclavev1.RestoreSnapshotRequest) (out *conclavev1.RestoreSnapshotResponse, err error) {
+	request.Shares, err = askShares(c, threshold)
+	defer wipeShares(request.Shares)
+	if err != nil {
+		return nil, err
+	}
+	return Send(c, path, request)
+}
+
+// Send sends a snapshot with a request to the first node that serves.
+func Send(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest) (out *conclavev1.RestoreSnapshotResponse, err error) {
+	config, err := cli.Config(c)
+	if err != nil {
+		return nil, err
+	}
+	config.Namespace = "" // the cluster as a whole is operated from the root
+	cluster, err := client.New(config)
+	if err != nil {
+		return nil, err
+	}
+	defer cluster.Close()
+	cli.Spinner.Start("sending the snapshot")
+	for range config.Addresses { // the client moves to another node after such an error
+		if out, err = uploadSnapshot(c, cluster, path, request); !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrSealed) {
+			break
+		}
+	}
+	return out, err
+}
+
+func uploadSnapshot(c *cobra.Command, cluster *client.Client, path string, request *conclavev1.RestoreSnapshotRequest) (*conclavev1.RestoreSnapshotResponse, error) {
+	f, err := os.Open(path) //nolint:gosec // the user's own file
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	stream, err := cluster.Sys().RestoreSnapshot(c.Context())
+	if err != nil {
+		return nil, err
+	}
+	buffer := make([]byte, 256<<10)
+	for next := request; stream.Send(next) == nil; { // after an error, the response says why
+		n, err := f.Read(buffer)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		next = &conclavev1.RestoreSnapshotRequest{Data: buffer[:n]}
+	}
+	return stream.CloseAndRecv()
+}
