@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
+// AuthCommand returns "conclave auth".
 func AuthCommand() *cobra.Command {
 	c := cli.Group("auth", "Manage auth methods", authEnable(), authDisable(), authList())
 	c.Long = `Manage auth methods.

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
+// LoginCommand returns "conclave login".
 func LoginCommand() *cobra.Command {
 	var l login
 	c := &cobra.Command{
@@ -159,6 +160,7 @@ func (l *login) config(name string) (client.Config, error) {
 	return config, nil
 }
 
+// LogoutCommand returns "conclave logout".
 func LogoutCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "logout", Short: "Delete a saved context and its credentials", Args: cli.Positional(),

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
+// PolicyCommand returns "conclave policy".
 func PolicyCommand() *cobra.Command {
 	c := cli.Group("policy", "Manage ACL policies", policyWrite(), policyRead(), policyList(), policyDelete(), policyWhy(), policyPaths())
 	c.Long = `Manage ACL policies.

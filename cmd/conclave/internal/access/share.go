@@ -19,6 +19,7 @@ type shareFlags struct {
 	list, revoke bool
 }
 
+// ShareCommand returns "conclave share".
 func ShareCommand() *cobra.Command {
 	s := shareFlags{ttl: cli.Duration(time.Hour)}
 	c := &cobra.Command{

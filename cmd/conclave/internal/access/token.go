@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
+// TokenCommand returns "conclave token".
 func TokenCommand() *cobra.Command {
 	c := cli.Group("token", "Manage tokens", tokenCreate(), tokenExplain(), tokenRenew(), tokenRevoke(), tokenList())
 	c.Long = `Manage tokens.

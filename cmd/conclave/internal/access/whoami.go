@@ -26,6 +26,7 @@ type identityView struct {
 	Paths     []pathView `json:"paths"`
 }
 
+// WhoamiCommand returns "conclave whoami".
 func WhoamiCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "whoami", Short: "Show your identity, its cluster and its capabilities", Args: cli.Positional(),

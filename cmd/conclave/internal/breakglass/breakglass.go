@@ -28,6 +28,7 @@ const selectorHelp = `A selector is "all", or a list of terms that must all matc
 Selecting a caller also selects its child tokens, its leases, and the secrets
 that it can read or has read. Secret terms filter the secrets, not the callers.`
 
+// Command returns "conclave breakglass".
 func Command() *cobra.Command {
 	c := cli.Group("breakglass", "Run emergency revocations and drills",
 		breakGlassSetup(), breakGlassPlan(), breakGlassOrder(), breakGlassApprove(), breakGlassWithdraw(), breakGlassUndo(), breakGlassAccess(), breakGlassClaim(),

@@ -14,9 +14,10 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
+// Object is a JSON object whose values are not decoded.
 type Object = map[string]json.RawMessage
 
-// ShowResponse shows the fields of an answer, or one of them.
+// ShowResponse prints the fields of a response, or only the named field.
 func ShowResponse(c *cobra.Command, what string, output json.RawMessage, field string) error {
 	fields := Object{}
 	if len(output) > 0 {
@@ -63,7 +64,7 @@ func answerText(fields Object, settings bool) (text Sections) {
 	return text
 }
 
-// ShowList shows what list answers: names, and what is told of each.
+// ShowList prints a list response: its keys, with their key_info as columns.
 func ShowList(c *cobra.Command, output json.RawMessage) error {
 	var answer struct {
 		Keys []string          `json:"keys"`
@@ -171,14 +172,14 @@ func brief(value json.RawMessage) string {
 	return strings.Join(names, ", ")
 }
 
+// ShowWarnings prints the warnings of a response to standard error.
 func ShowWarnings(c *cobra.Command, r *conclavev1.CallResponse) {
 	for _, warning := range r.GetWarnings() {
 		Warn(c, warning)
 	}
 }
 
-// WithLease adds the lease to the fields of an answer, by the names that Vault's command has for
-// it.
+// WithLease adds the lease to the fields of a response, under the names that Vault's CLI uses.
 func WithLease(output json.RawMessage, l *conclavev1.Lease) (json.RawMessage, error) {
 	if l == nil {
 		return output, nil

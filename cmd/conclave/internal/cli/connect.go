@@ -16,7 +16,7 @@ import (
 
 const defaultTimeout = 30 * time.Second
 
-// Config is the context named by --context, or what the environment says.
+// Config returns the context that --context names, or the configuration from the environment.
 func Config(c *cobra.Command) (client.Config, error) {
 	var config client.Config
 	var err error
@@ -61,7 +61,7 @@ func CommandLine(c *cobra.Command, command string) string {
 	return "conclave " + command
 }
 
-// TrustedCA is the one in a file, or else that of the context, if there is one.
+// TrustedCA returns the CA certificate in the file, or that of the context if file is empty.
 func TrustedCA(c *cobra.Command, file string) (client.PEM, error) {
 	if file != "" {
 		return textfile.Read(file)
@@ -70,6 +70,7 @@ func TrustedCA(c *cobra.Command, file string) (client.PEM, error) {
 	return config.CA, nil
 }
 
+// SplitPath splits a path into its mount and the rest. The mount is --mount or the first segment.
 func SplitPath(c *cobra.Command, path string) (mount, rest string) {
 	if mount, _ := c.Flags().GetString("mount"); mount != "" {
 		return mount, path
@@ -120,7 +121,7 @@ func CompletePath(c *cobra.Command, args []string, typed string) ([]string, cobr
 	return found, directive
 }
 
-// CompleteFields offers the fields that a command's answer always has.
+// CompleteFields completes --field with a fixed list of names.
 func CompleteFields(c *cobra.Command, names ...string) {
 	Must(c.RegisterFlagCompletionFunc("field", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)))
 }
@@ -142,6 +143,7 @@ func completeMount(ctx context.Context, cluster *client.Client, typed string) []
 	return found
 }
 
+// ContextName returns the context that --context or CONCLAVE_CONTEXT selects, if any.
 func ContextName(c *cobra.Command) string {
 	if name, _ := c.Flags().GetString("context"); name != "" {
 		return name
@@ -149,8 +151,8 @@ func ContextName(c *cobra.Command) string {
 	return os.Getenv("CONCLAVE_CONTEXT")
 }
 
-// CheckContext makes sure that the context works before it is kept: that the cluster answers and,
-// unless it is sealed, knows the identity.
+// CheckContext verifies that the cluster responds and, unless it is sealed, accepts the
+// credentials.
 func CheckContext(c *cobra.Command, config client.Config) error {
 	ApplyTimeout(c, &config)
 	Spinner.Start("waiting for the cluster")

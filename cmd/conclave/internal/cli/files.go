@@ -31,6 +31,7 @@ func (n *OutputFiles) Add(f *os.File, err error) error {
 	return nil
 }
 
+// Discard closes and removes the files.
 func (n OutputFiles) Discard() error {
 	var errs []error
 	for _, f := range n {
@@ -95,7 +96,7 @@ func (n OutputFiles) Replace(contents ...[]byte) error {
 	return n.Rename()
 }
 
-// Rename puts files that replacing has made, and that are closed, in the place of the others.
+// Rename moves closed files from ReplacementFiles over the originals.
 func (n OutputFiles) Rename() error {
 	defer n.syncFolder()
 	for i, f := range n {
@@ -106,6 +107,7 @@ func (n OutputFiles) Rename() error {
 	return nil
 }
 
+// WriteReport writes a report to a private file, or to standard output if file is empty.
 func WriteReport(c *cobra.Command, file string, content []byte) error {
 	if file == "" {
 		_, err := c.OutOrStdout().Write(content)

@@ -49,10 +49,12 @@ func SyncOutput() error {
 // inherit that.
 func CatchSIGPIPE() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }
 
+// IdempotencyFlag is the name of the flag that WithIdempotencyKey adds.
 const IdempotencyFlag = "idempotency-key"
 
-// WithIdempotencyKey is for commands whose answer the cluster gives a single time, such as a token.
-// It makes their call under a key, and names that key if the answer does not arrive.
+// WithIdempotencyKey is for commands whose response the cluster returns only once, such as a token.
+// It sends the request with an idempotency key, and prints the key if the response is not
+// delivered.
 func WithIdempotencyKey(c *cobra.Command) *cobra.Command {
 	c.Flags().String(IdempotencyFlag, "", "replay the response of an earlier request, using the `key` from its error message")
 	run := c.RunE
@@ -74,7 +76,7 @@ func WithIdempotencyKey(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// IdempotentContext is the context of the call whose answer is given once.
+// IdempotentContext returns the context for the request of a WithIdempotencyKey command.
 func IdempotentContext(c *cobra.Command) context.Context {
 	if !isGivenOnce(c) {
 		return c.Context()

@@ -24,6 +24,7 @@ import (
 
 var formats = []string{"table", "json", "yaml"}
 
+// Format returns the value of --output.
 func Format(c *cobra.Command) string {
 	f, _ := c.Flags().GetString("output")
 	return f
@@ -64,7 +65,7 @@ func Show(c *cobra.Command, data any, text fmt.Stringer) error {
 	return err
 }
 
-// ShowMessage is show for a message of the contract.
+// ShowMessage is Show for a protobuf message.
 func ShowMessage(c *cobra.Command, m proto.Message, text fmt.Stringer) error {
 	data, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
 	if err != nil {
@@ -73,6 +74,7 @@ func ShowMessage(c *cobra.Command, m proto.Message, text fmt.Stringer) error {
 	return Show(c, json.RawMessage(data), text)
 }
 
+// EncodeJSON writes JSON without HTML escapes.
 func EncodeJSON(w io.Writer, data any, indent string) error {
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
@@ -161,11 +163,13 @@ type Line string
 
 func (l Line) String() string { return string(l) + "\n" }
 
+// Linef formats a Line.
 func Linef(format string, args ...any) Line { return Line(fmt.Sprintf(format, args...)) }
 
 // Table has a header and leaves out columns without any content.
 type Table [][]string
 
+// NewTable returns a table without rows.
 func NewTable(header ...string) Table { return Table{header} }
 
 func (t *Table) Add(cells ...string) { *t = append(*t, cells) }
@@ -235,6 +239,7 @@ func (t *Table) AddValue(name, value string) (below Sections) {
 	return Sections{Linef("%s:\n%s", Printable(name), strings.TrimSuffix(value, "\n"))}
 }
 
+// Warn prints a warning to standard error.
 func Warn(c *cobra.Command, text string) {
 	c.PrintErrln(yellow.on(os.Stderr, "Warning:"), Printable(text))
 }
@@ -248,6 +253,7 @@ func Printable(text string) string {
 	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
 }
 
+// FormatTime formats a time for a table. The zero time is an empty string.
 func FormatTime(t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -255,6 +261,7 @@ func FormatTime(t time.Time) string {
 	return span.Date(t)
 }
 
+// FormatNonZero formats a number for a table. Zero is an empty string.
 func FormatNonZero[N uint32 | uint64 | int](n N) string {
 	if n == 0 {
 		return ""
@@ -271,6 +278,7 @@ func WriteValue(c *cobra.Command, value []byte) error {
 	return err
 }
 
+// Plural formats a count with its noun, such as "2 versions".
 func Plural[N uint32 | uint64 | int](n N, noun string) string {
 	if n != 1 {
 		noun += "s"

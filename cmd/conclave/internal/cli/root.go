@@ -91,17 +91,18 @@ type usageError string
 
 func (e usageError) Error() string { return string(e) }
 
+// Usagef returns a usage error, for which the command exits with code 1.
 func Usagef(format string, args ...any) error { return usageError(fmt.Sprintf(format, args...)) }
 
 // failure is an error of a command that was called in the right way.
 type failure struct{ error }
 
-// ExitCode ends a command with the code of the program that it has run.
+// ExitCode is an error that makes a command exit with that code, without a message.
 type ExitCode int
 
 func (c ExitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 
-// ErrReported ends a command with a failure that its output has already told.
+// ErrReported makes a command exit with code 2 after its output has described the failure.
 var ErrReported = errors.New("")
 
 // markFailures tells the errors of commands from cobra's own, which are all about usage.

@@ -71,13 +71,14 @@ func (q quiet) Write(b []byte) (int, error) {
 	return q.Writer.Write(b)
 }
 
+// Interactive reports whether standard input is a terminal.
 func Interactive() bool { return term.IsTerminal(int(os.Stdin.Fd())) }
 
-// OnInterrupt removes what a command has made, when it is ended while it asks for something hidden.
+// OnInterrupt runs before the process exits on an interrupt during PromptSecret.
 var OnInterrupt = func() {}
 
-// PromptSecret asks for something that must not be seen. Without a terminal it fails and names
-// another way.
+// PromptSecret prompts for a value without echo. Without a terminal, it fails and suggests the
+// alternative in otherwise.
 func PromptSecret(c *cobra.Command, question, otherwise string) ([]byte, error) {
 	if !Interactive() {
 		return nil, Usagef("cannot prompt for %s without a terminal: %s", question, otherwise)
@@ -109,7 +110,7 @@ func PromptSecret(c *cobra.Command, question, otherwise string) ([]byte, error) 
 	return answer, err
 }
 
-// ReadSecret asks for something hidden, or takes it from standard input in scripts.
+// ReadSecret prompts for a value without echo, or reads it from standard input in scripts.
 func ReadSecret(c *cobra.Command, question string) ([]byte, error) {
 	if Interactive() {
 		return PromptSecret(c, question, "")
@@ -145,6 +146,7 @@ func AskYesNo(c *cobra.Command, question string) (bool, error) {
 	return err == nil && (answer == "y" || answer == "yes"), err
 }
 
+// WithYes adds the --yes flag, which skips Confirm.
 func WithYes(c *cobra.Command) *cobra.Command {
 	c.Flags().BoolP("yes", "y", false, "skip the confirmation prompt")
 	return c

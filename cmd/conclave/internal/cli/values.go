@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
+// ValuesHelp describes the arguments of ReadFields in a help text.
 const ValuesHelp = "Values:\n  key         prompt for the value without echo\n  key=@file   read the value from a file\n  key=-       read the value from standard input\n  key=value   a literal value, visible in the shell history and process list\n  @file, -    read a JSON object from a file or standard input\n\nFiles must be UTF-8, or UTF-16 with a byte-order mark, which is not stored. The trailing newline of a single-line value is removed. To store a literal - or a value that starts with @, prefix it with a backslash."
 
 // Positional demands arguments by name. A last name with "..." takes any number, at least one
@@ -81,6 +82,7 @@ type fieldReader struct {
 	lists   bool   // a key that is given again makes a list
 }
 
+// ReadFields parses the arguments that ValuesHelp describes.
 func ReadFields(c *cobra.Command, args []string) (Fields, error) {
 	return (&fieldReader{command: c}).all(args)
 }
@@ -286,8 +288,10 @@ func (i *Time) Set(text string) error {
 	return nil
 }
 
+// StdTime converts a Time to a time.Time.
 func StdTime(i Time) time.Time { return time.Time(i) }
 
+// TrimSlash removes a trailing slash.
 func TrimSlash(path string) string { return strings.TrimSuffix(path, "/") }
 
 // ReadAll returns the text of a file, or of standard input for "-".
@@ -308,4 +312,5 @@ func ReadBytes(c *cobra.Command, source string) ([]byte, error) {
 	return (&fieldReader{command: c}).content(source)
 }
 
+// Seconds returns the duration in whole seconds.
 func (p Duration) Seconds() uint64 { return uint64(time.Duration(p) / time.Second) }

@@ -10,11 +10,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
+// WrapFlag adds the --wrap-ttl flag.
 func WrapFlag(c *cobra.Command, wrap *Duration) {
 	c.Flags().Var(wrap, "wrap-ttl", "wrap the response in a single-use wrapping token that is valid for this `duration`")
 }
 
-// ShowWrapped makes a call whose answer is for somebody else.
+// ShowWrapped sends a request with response wrapping and prints the wrapping token.
 func ShowWrapped(c *cobra.Command, cluster *client.Client, ttl Duration, verb, path string, input any, field string) error {
 	w, err := cluster.Wrap(IdempotentContext(c), time.Duration(ttl), verb, path, input)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
+// DatabaseCommand returns "conclave database".
 func DatabaseCommand() *cobra.Command {
 	config := databaseSetting("config", "database connections", "connection", `plugin_name is postgresql, mysql, mariadb or redis. In connection_url, {{username}} and {{password}} stand for the fields of those names. A missing privilege is reported as a warning.
 

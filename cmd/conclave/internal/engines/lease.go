@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
+// LeaseCommand returns "conclave lease".
 func LeaseCommand() *cobra.Command {
 	c := cli.Group("lease", "List, renew and revoke leases", leaseList(), leaseLookup(), leaseRenew(), leaseRevoke(),
 		leaseRevokeBelow("revoke-prefix", "Revoke all leases below a path", "The command waits until the credentials are gone. If some are not, it fails\nwith the cause, and the cluster keeps trying to revoke them."),

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
+// MountCommand returns "conclave mount".
 func MountCommand() *cobra.Command {
 	return cli.Group("mount", "Manage secrets engine mounts by path", mountEnable(), mountDisable(), mountList())
 }

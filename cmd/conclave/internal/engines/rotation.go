@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
+// RotationCommand returns "conclave rotation".
 func RotationCommand() *cobra.Command {
 	c := cli.Group("rotation", "Manage secret rotation",
 		append(rotationReportCommands(), rotationPolicy(), rotationWhy(), rotationImpact(), rotationNow(), rotationPause("pause", true), rotationPause("resume", false),

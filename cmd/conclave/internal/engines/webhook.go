@@ -17,6 +17,7 @@ import (
 
 const webhooksPath = "sys/webhooks"
 
+// WebhookCommand returns "conclave webhook".
 func WebhookCommand() *cobra.Command {
 	c := cli.Group("webhook", "Manage webhooks", webhookCreate(), webhookList(), webhookTest(), webhookRotate(), webhookDelete())
 	c.Long = `Manage webhooks.

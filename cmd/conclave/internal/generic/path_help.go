@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
+// PathHelpCommand returns "conclave path-help".
 func PathHelpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "path-help PATH", Short: "Show the operations and fields of an API path", Args: cli.Positional("PATH"),

@@ -6,6 +6,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
+// UnwrapCommand returns "conclave unwrap".
 func UnwrapCommand() *cobra.Command {
 	var field string
 	c := &cobra.Command{

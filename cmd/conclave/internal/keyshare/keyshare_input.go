@@ -22,6 +22,7 @@ type Input struct {
 	TooFew string // the error when input ends early, with both numbers
 }
 
+// Accepted records and prints the progress that the server reported.
 func (u *Input) Accepted(c *cobra.Command, sealed bool, progress, threshold uint32) {
 	if sealed && progress <= u.Given {
 		fmt.Fprintln(c.ErrOrStderr(), "The leader changed, which reset the unseal progress. Enter the earlier shares again.")
@@ -66,6 +67,7 @@ func (u *Input) Read(c *cobra.Command) (*secret.Bytes, error) {
 	}
 }
 
+// NewInput returns an Input for the key shares of a cluster, namespace or snapshot.
 func NewInput(c *cobra.Command, of string) Input {
 	s := Input{of: of, TooFew: "the " + of + " is still sealed: %d of %d key shares provided; other key holders can add theirs"}
 	if !cli.Interactive() {

@@ -11,13 +11,14 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
-// Output is how new shares reach their holders.
+// Output holds the flags that say how many key shares to generate and where to write them.
 type Output struct {
 	Out               string
 	Shares, Threshold uint32
 	Recipients        []string
 }
 
+// Flags adds the flags of CountFlags, and --out.
 func (h *Output) Flags(c *cobra.Command, what string) {
 	h.CountFlags(c, what)
 	c.Flags().StringVar(&h.Out, "out", "", "output `directory` for the key shares, one file each")
@@ -30,6 +31,7 @@ func (h *Output) CountFlags(c *cobra.Command, what string) {
 	c.Flags().StringArrayVar(&h.Recipients, "recipient", nil, "age recipient or SSH public key to encrypt a share to; repeat for each share")
 }
 
+// Count validates the flags of CountFlags. By default, each recipient gets one share.
 func (h *Output) Count(c *cobra.Command) error {
 	if len(h.Recipients) > 0 && !c.Flags().Changed("shares") {
 		h.Shares = uint32(len(h.Recipients))
@@ -40,6 +42,7 @@ func (h *Output) Count(c *cobra.Command) error {
 	return nil
 }
 
+// Check validates all flags, and rejects writing plaintext shares to a pipe.
 func (h *Output) Check(c *cobra.Command) error {
 	if err := h.Count(c); err != nil {
 		return err

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
+// ImportCommand returns "conclave import".
 func ImportCommand() *cobra.Command {
 	return cli.Group("import", "Import secrets from Vault, OpenBao or .env files", importVaultCommand(), importEnvCommand())
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
+// Command returns "conclave kv".
 func Command() *cobra.Command {
 	c := cli.Group("kv", "Read and write key/value secrets",
 		kvPut(), kvPatch(), kvGenerate(), cli.WithStale(kvGet()), kvEdit(), kvHistory(), kvDiff(), kvRollback(), kvCopy(), kvMove(), kvDelete(), kvUndelete(), kvDestroy(), kvRestore(), cli.WithStale(kvList()), cli.WithStale(kvSearch()), kvReaders(), kvWatch(), kvMetadata())

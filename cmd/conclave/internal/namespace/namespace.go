@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/snapshot"
 )
 
+// Command returns "conclave namespace".
 func Command() *cobra.Command {
 	c := cli.Group("namespace", "Manage namespaces",
 		namespaceCreate(), namespaceList(), namespaceRead(), namespaceLock(), namespaceUnlock(), namespaceShares(), namespaceSeal(), namespaceUnseal(),

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
+// DevCommand returns "conclave dev".
 func DevCommand() *cobra.Command {
 	var dir string
 	var env bool

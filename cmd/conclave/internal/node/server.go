@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/server"
 )
 
+// ServerCommand returns "conclave server".
 func ServerCommand() *cobra.Command {
 	var file string
 	var check bool

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
+// Command returns "conclave operator".
 func Command() *cobra.Command {
 	return cli.Group("operator", "Initialize and operate a cluster",
 		operatorInit(), operatorUnseal(), operatorStatus(), operatorMembers(), operatorJoinToken(), operatorJoin(),

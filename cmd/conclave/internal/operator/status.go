@@ -15,6 +15,7 @@ import (
 
 const statusHelp = "\n\nThe command exits with code 2 if the cluster is sealed or has no leader."
 
+// StatusCommand returns "conclave status".
 func StatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the seal and leader status of the cluster", Args: cli.Positional(),

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
+// Command returns "conclave run".
 func Command() *cobra.Command {
 	o := agent.Options{Jitter: 10 * time.Second, Grace: 10 * time.Second}
 	var mappings []string

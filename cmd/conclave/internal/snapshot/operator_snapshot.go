@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
+// Command returns "conclave operator snapshot".
 func Command() *cobra.Command {
 	return cli.Group("snapshot", "Back up and restore the cluster", snapshotSave(), snapshotVerify(), snapshotRestore(), snapshotRehearse(), snapshotList(), snapshotFetch(), scheduleCommand())
 }

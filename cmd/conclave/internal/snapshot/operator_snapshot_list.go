@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
+// View is a stored snapshot in the output of a command.
 type View struct {
 	Name            string     `json:"name"`
 	Created         time.Time  `json:"created"`
@@ -59,6 +60,7 @@ access key.`,
 	return c
 }
 
+// Table lists stored snapshots.
 func Table(all []View) cli.Table {
 	t := cli.NewTable("SNAPSHOT", "CREATED", "SIZE", "NODE", "LOCATION", "EXPIRES", "GENERATION", "KIND")
 	for _, a := range all {
@@ -77,6 +79,7 @@ func Table(all []View) cli.Table {
 	return t
 }
 
+// ViewOf converts a stored snapshot for output.
 func ViewOf(a *conclavev1.BackupArchive) View {
 	v := View{
 		Name: a.GetName(), Created: a.GetCreated().AsTime(), Size: a.GetSize(), Node: a.GetNode(), Location: a.GetLocation(),

@@ -106,6 +106,7 @@ func checkRestoreScope(c *cobra.Command, request *conclavev1.RestoreSnapshotRequ
 	return nil
 }
 
+// AllowRetiredKeys adds the --allow-retired-keys flag.
 func AllowRetiredKeys(c *cobra.Command, request *conclavev1.RestoreSnapshotRequest) {
 	c.Flags().BoolVar(&request.AllowRetiredKeys, "allow-retired-keys", false, "trust a snapshot from before a rekey, which holders of the old shares could forge")
 }
