@@ -80,7 +80,8 @@ func Grant(t Terms) *engine.Login {
 // TermsOf reads the record of a role or user for engine.Engine.Terms.
 func TermsOf[T proto.Message](terms func(record T) Terms) func(engine.Tx, string) (*engine.Login, error) {
 	return func(tx engine.Tx, role string) (*engine.Login, error) {
-		record, ok, err := Read(tx, role, empty[T]())
+		var none T
+		record, ok, err := engine.Load(tx, role, none.ProtoReflect().New().Interface().(T))
 		if err != nil || !ok {
 			return nil, fault.Wrap(err, fault.NotFound, "the role or user no longer exists")
 		}

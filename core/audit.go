@@ -62,21 +62,23 @@ func (c *call) announce(ctx context.Context, refusal error) error {
 }
 
 // answer writes the records that are still missing, and makes sure that those of what may be a
-// change are on the disk.
+// change, or of a credential that was issued, are on the disk.
 func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
-	p := audit.Position(0)
+	p, issued := audit.Position(0), false
 	for i := range c.request.Ops {
+		op := &c.request.Ops[i]
 		var out proto.Message
 		err := a.err
 		if err == nil {
 			out, err = a.results[i].Output, a.results[i].Err
 		}
+		issued = issued || err == nil && op.target.Route != nil && op.target.Route.Issues
 		request, response := c.record(&c.recorded.records[0], i), c.record(&c.recorded.records[1], i)
 		request.Kind, request.Time, request.Decision = audit.Request, c.began, c.decision(err)
 		response.Kind, response.Time, response.Decision = audit.Response, time.Now(), c.decision(err)
 		response.Duration = response.Time.Sub(c.began)
-		c.core.durations.Took(string(c.request.Ops[i].Verb), err, response.Duration)
-		c.core.readers.Saw(a.tx, a.now, c.identity, c.request.Remote, &c.request.Ops[i].target, out)
+		c.core.durations.Took(string(op.Verb), err, response.Duration)
+		c.core.readers.Saw(a.tx, a.now, c.identity, c.request.Remote, &op.target, out)
 		if err != nil {
 			response.Error = fault.KindOf(err).String()
 			if fault.Is(err, fault.Internal) {
@@ -86,6 +88,9 @@ func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
 			response.Revision = strconv.FormatUint(revision, 10)
 		}
 		response.Fields = trail.Fields(lease.Told(response.Fields[:0], out), lease.Answer(out), false, c.hash())
+		for _, fact := range op.facts {
+			response.Fields = append(response.Fields, audit.Field{Name: fact.Name, Value: fact.Value})
+		}
 		response.Fields = stale.Mark(response.Fields, c.request.Age)
 		if cause := c.stale.Cause(err); cause != err || response.Decision == "denied" || response.Decision == "limited" {
 			response.Fields = append(response.Fields, audit.Field{Name: "reason", Value: trail.ReasonOf(cause)})
@@ -103,7 +108,7 @@ func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
 	}
 	// The caller may be gone, but what happened is written all the same.
 	ctx = context.WithoutCancel(ctx)
-	if c.recorded.done || c.request.writes() && (a.err == nil || fault.Is(a.err, fault.Unknown)) {
+	if c.recorded.done || issued || c.request.writes() && (a.err == nil || fault.Is(a.err, fault.Unknown)) {
 		return c.written(c.core.cfg.Audit.Synced(ctx, p))
 	}
 	return c.written(c.core.cfg.Audit.Written(ctx, p))

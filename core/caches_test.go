@@ -18,7 +18,7 @@ import (
 // keeps are the fields of core that hold something on a sealed node as well: what it is made of,
 // and what is counted for quotas and for unauthenticated callers. The window of changes for a
 // follower cluster has only what the disk has too.
-var keeps = []string{"cfg", "domains", "metrics", "mounts.Kinds", "mounts.Engines", "mounts.Methods", "mounts.BuiltIn", "shapes", "quotas.meter", "quotas.pool", "anonymous", "Replication.changes"}
+var keeps = []string{"cfg", "domains", "metrics", "mounts.Kinds", "mounts.Engines", "mounts.Methods", "mounts.BuiltIn", "mounts.readOnly", "shapes", "quotas.meter", "quotas.pool", "anonymous", "Replication.changes"}
 
 type part struct {
 	at uintptr
@@ -71,6 +71,7 @@ func (w *workload) useCaches(in *stage) {
 	r := in.request(engine.Read, "secret/data/k", new(conclavev1.GetRequest))
 	r.Certificate, r.Token = pair.Certificate, ""
 	_, _ = in.do(r)
+	w.core.ParseMountTable()
 }
 
 // Policies, quotas and the holders of certificates stayed in the memory of a sealed node, because

@@ -124,6 +124,7 @@ type Core struct {
 	unsealer *unseal.Unsealer
 
 	inlines   state.Cache[credential, struct{}, *inline]
+	parsed    state.Parsed
 	turns     *turnLines
 	durations trail.Durations
 	metrics   []prometheus.Collector

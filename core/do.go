@@ -24,7 +24,7 @@ import (
 // These are the steps of a call. Numbers beside the code name them.
 //
 //  1. A sealed node refuses.
-//  2. A write on a follower goes to the leader.
+//  2. A write on a follower goes to the leader, unless its route is read-only.
 //  3. One immutable state is taken, which includes all that was acknowledged before.
 //  4. Who calls, and in which namespace?
 //  5. May they? Quotas are charged in any case.
@@ -43,6 +43,7 @@ func (c *Core) Do(ctx context.Context, r *Request) (results []Result, leader str
 		call.attribute()
 		return nil, "", call.refuse(ctx, err)
 	}
+	r.readOnly = c.isReadOnly(r)
 	for {
 		switch call.run(ctx) {
 		case waits:

@@ -27,6 +27,13 @@ func (c *Core) BuiltIn() iter.Seq2[string, *engine.Engine] {
 	}
 }
 
+// ParseMountTable puts a record into the cache of engine.Parsed.
+func (c *Core) ParseMountTable() {
+	v, _ := state.From(c.cfg.FSM.State())
+	call := &engine.Call{Tx: v.Begin(false).Below("core/"), Cache: &c.parsed}
+	_, _, _ = engine.Parsed(call, "mounts", func(r *engine.Record) ([]byte, error) { return r.Value, nil })
+}
+
 // Host is what domains have of the core.
 func (c *Core) Host() domain.Host { return c.host }
 

@@ -70,13 +70,19 @@ func (c *call) authorise(a *attempt, op *Op) (t mount.Target, found bool, err er
 }
 
 func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, error) {
-	op.decoded, op.warnings, op.Mount, op.target = nil, nil, "", mount.Target{}
+	op.decoded, op.warnings, op.facts, op.Mount, op.target = nil, nil, nil, "", mount.Target{}
 	target, found, err := c.authorise(a, op)
-	if err = c.stale.Admit(err, found && target.Route.Leader); err != nil {
+	if err = c.stale.Admit(err, found && (target.Route.Leader || target.Route.Issues)); err != nil {
 		return nil, err
 	}
 	if !found {
 		return nil, c.core.mounts.NoRoute(a.tx.View, op.Verb, op.Path)
+	}
+	if c.request.readOnly && !target.Route.ReadOnly { // the mounts have changed since isReadOnly
+		if c.request.readOnly = false; !a.writes {
+			a.outcome = leaders
+			return nil, nil
+		}
 	}
 	op.Mount, op.target = target.Mount.Engine.Type, target
 	if target.Mount.NamesCallers() {
@@ -106,15 +112,16 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 	}
 	call := c.engineCall(a, target)
 	call.Answers = &op.answers
-	defer func() { op.warnings = append(op.warnings, call.Warnings...) }()
+	defer func() { op.warnings, op.facts = append(op.warnings, call.Warnings...), call.Facts }()
 	call.Tx = c.veiled(a, target, op, call.Tx)
 	out, err := c.handle(ctx, a, target, call, input)
 	if err == engine.ErrNoSecret {
 		_, rest := c.core.mounts.Of(a.tx.View, op.Path)
 		err = fault.Wrap(err, fault.NotFound, "there is no secret at %s", strings.TrimSuffix(op.Path, rest)+target.Rest)
 	}
-	c.recorded.idle = err == nil && c.identity == nil && call.Login == nil && !a.tx.Changed()
-	if err == nil && cutoff.NoteRead(a.tx, c.identity, target) && !a.writes {
+	c.recorded.idle = err == nil && c.identity == nil && call.Login == nil && !a.tx.Changed() && !target.Route.Issues
+	changes := c.request.readOnly && (a.tx.Changed() || call.Login != nil)
+	if (changes || err == nil && cutoff.NoteRead(a.tx, c.identity, target)) && !a.writes {
 		a.outcome = leaders
 		return nil, nil
 	}
@@ -167,9 +174,9 @@ func (c *call) handle(ctx context.Context, a *attempt, t mount.Target, call *eng
 }
 
 func (c *call) engineCall(a *attempt, t mount.Target) *engine.Call {
-	call := &engine.Call{Path: t.Rest, Now: a.now, Options: t.Mount.Options, Tx: a.tx.Below(t.Mount.Prefix), Answers: &c.answers}
+	call := &engine.Call{Path: t.Rest, Route: t.Route, Now: a.now, Options: t.Mount.Options, Tx: a.tx.Below(t.Mount.Prefix), Answers: &c.answers}
 	call.Caller, call.Passwords, call.Options.Tenant = c.identity.Display(), password.In(a.tx), a.tx.View.Namespace() != ""
-	call.VaultAPI = c.request.overVaultAPI()
+	call.VaultAPI, call.Cache = c.request.overVaultAPI(), &c.core.parsed
 	if t.Route.Anonymous || t.Mount.BuiltIn {
 		call.Certificates = c.request.certificates()
 		if at, err := netip.ParseAddrPort(c.request.Remote); err == nil {

@@ -48,6 +48,8 @@ type Request struct {
 	forwarded, register bool
 	// charged says that a member has charged the quotas for the call.
 	charged bool
+	// readOnly says that the request is a write that is served like a read.
+	readOnly bool
 	// standing says that the request belongs to a watch or restore, which was charged for already.
 	standing bool
 	// instead runs in place of the route, for the restore of a single secret.
@@ -65,6 +67,7 @@ type Op struct {
 	Input    proto.Message
 	decoded  proto.Message
 	warnings []string
+	facts    []engine.Fact
 	answers  engine.Answers
 	target   mount.Target
 	// Mount is set by Do: the type of the mount that has taken the call, "" if none has.
@@ -79,7 +82,7 @@ func (r *Request) writes() bool {
 		return true
 	}
 	for i := range r.Ops {
-		if r.Ops[i].Verb.Changes() {
+		if r.Ops[i].Verb.Changes() && !r.readOnly {
 			return true
 		}
 	}

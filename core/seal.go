@@ -56,6 +56,9 @@ func (c *Core) Run(ctx context.Context) error {
 			retry.Reset(sleep.Rounded(250 * time.Millisecond))
 			c.waiting.Check(c.node.Leader())
 			c.ceremonies.RaiseAlarm()
+			if v, ok := state.From(c.cfg.FSM.State()); ok {
+				c.parsed.Prune(v)
+			}
 			if !c.node.IsLeader() {
 				c.forgetShares()
 			}
@@ -116,6 +119,7 @@ func (c *Core) NextKey(server string, in *peerv1.NextKeyRequest) (*peerv1.NextKe
 // keep forgets what was worked out from records of namespaces that are not open.
 func (c *Core) keep(open func(namespace string) bool) {
 	c.inlines.Keep(open)
+	c.parsed.Keep(open)
 	c.access.Keep(open)
 	for _, d := range c.domains {
 		if d.Keep != nil {

@@ -1,9 +1,14 @@
 package engine
 
-import "context"
+import (
+	"context"
+	"runtime"
+
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
 
 // Ask gives a call an answer from outside of the cluster, such as the keys of an identity provider,
-// or what only chance can give, such as a new password.
+// or a random value that must be the same in every run. See also Call.Rand and Compute.
 //
 // A call is computed on one state, while locks are held, and perhaps several times; so it must not
 // wait for the network. Its first run ends with Pending. Core finds the answer when nothing
@@ -48,4 +53,21 @@ type Answers struct{ known map[string]answer }
 type answer struct {
 	value any
 	err   error
+}
+
+// computing limits Compute to half of the CPUs, so that the node keeps serving.
+var computing = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
+
+// Compute is Ask for slow computations, such as generating an RSA key. Only a few run concurrently.
+func Compute[T any](ctx context.Context, call *Call, question string, compute func() (T, error)) (T, error) {
+	return Ask(ctx, call, question, func(ctx context.Context) (T, error) {
+		select {
+		case computing <- struct{}{}:
+			defer func() { <-computing }()
+			return compute()
+		case <-ctx.Done():
+			var none T
+			return none, fault.From(ctx.Err())
+		}
+	})
 }

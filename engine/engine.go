@@ -10,9 +10,9 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
+	"io"
 	"iter"
 	"net/netip"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -108,11 +108,26 @@ type Engine struct {
 
 // Route is one operation. Its pattern is matched against the path inside the mount: "config"
 // matches itself, and "data/*" matches what begins with "data/"; "data" itself is then matched as
-// the empty rest. A "+" stands for one part of a path, as in "role/+/secret-id".
+// the empty rest. A "+" stands for one segment of a path, as in "role/+/secret-id".
 type Route struct {
 	Verb    Verb
 	Pattern string
+	// Params names the wildcards of the pattern, in order. See Handle and Call.Param.
+	Params  []string
 	Summary string
+	// ReadOnly marks a write that usually changes nothing, such as an encryption. It needs the
+	// capability of a write, but is served like a read: once, by any node, without a Raft entry or
+	// an fsync. If it changes something after all, it runs again on the leader. Its response is not
+	// stored for retries.
+	ReadOnly bool
+	// Issues marks a route whose response is a new credential, such as a certificate or a passcode.
+	// It is never served from a stale state, and its audit records are synced before the response.
+	Issues bool
+	// Nondeterministic marks a route whose results differ even with the same Call.Rand, as Go's
+	// ECDSA signatures do. enginetest then does not compare two runs.
+	Nondeterministic bool
+	// Raw is set by HandleRaw.
+	Raw *Raw
 	// Anonymous routes need no identity: the input itself proves what it must.
 	Anonymous bool
 	// Open routes of core answer every caller, also one without an identity, and judge themselves
@@ -198,7 +213,8 @@ func Encoders(routes []Route) map[protoreflect.FullName]func(proto.Message) ([]b
 	return found
 }
 
-// Handle makes a route of a typed function.
+// Handle makes a route of a typed function. The pattern can name its wildcards: "{role}" is a "+",
+// and a final "{file...}" is a "*". An unnamed "+" is called "name", and a "*" "path".
 func Handle[In, Out proto.Message](verb Verb, pattern, summary string,
 	handle func(ctx context.Context, call *Call, input In) (Out, error),
 ) Route {
@@ -208,8 +224,9 @@ func Handle[In, Out proto.Message](verb Verb, pattern, summary string,
 	if proto.Message(out) != nil {
 		answers = out.ProtoReflect().Descriptor().FullName()
 	}
+	pattern, params := parsePattern(pattern)
 	return Route{
-		Verb: verb, Pattern: pattern, Summary: summary, answers: answers,
+		Verb: verb, Pattern: pattern, Params: params, Summary: summary, answers: answers,
 		Input: func() proto.Message { return in.ProtoReflect().New().Interface() },
 		takes: func(input proto.Message) bool { _, ok := input.(In); return ok },
 		Handle: func(ctx context.Context, call *Call, input proto.Message) (proto.Message, error) {
@@ -234,6 +251,18 @@ func (r Route) ByLeader() Route {
 	return r
 }
 
+// AsReadOnly returns the route as a write that is served like a read.
+func (r Route) AsReadOnly() Route {
+	r.ReadOnly = true
+	return r
+}
+
+// Issuing returns the route as one that issues a credential.
+func (r Route) Issuing() Route {
+	r.Issues = true
+	return r
+}
+
 // Revealing returns the route as one that answers a credential.
 func (r Route) Revealing(c Credential) Route {
 	r.Reveals = &c
@@ -251,27 +280,13 @@ func (r *Route) Takes(input proto.Message) bool {
 	return r.takes(input)
 }
 
-// Match reports whether path belongs to the pattern and returns the part that the star or plus
-// stands for.
-func (r *Route) Match(path string) (rest string, ok bool) {
-	i := strings.IndexAny(r.Pattern, "*+")
-	if i < 0 {
-		return "", path == r.Pattern
-	}
-	before, after, many := r.Pattern[:i], r.Pattern[i+1:], r.Pattern[i] == '*'
-	rest, begins := strings.CutPrefix(path, before)
-	if !begins {
-		return "", many && after == "" && path+"/" == before
-	}
-	rest, ends := strings.CutSuffix(rest, after)
-	return rest, ends && (many || rest != "" && !strings.Contains(rest, "/"))
-}
-
 // Call is what an engine knows of a request besides its input.
 type Call struct {
 	// Path is the part of the path that the pattern's star or plus stands for: clean, without
-	// leading or trailing slash.
+	// leading or trailing slash. With several parameters it reaches from the first to the last.
 	Path string
+	// Route is the route that serves the request, and nil in hooks such as Engine.Due.
+	Route *Route
 	// Remote is where the call comes from. Only anonymous routes and core's own know it.
 	Remote netip.Addr
 	// VaultAPI says that the request came over Vault's HTTP API.
@@ -286,6 +301,10 @@ type Call struct {
 	Certificates []*x509.Certificate
 	// Answers are for Ask.
 	Answers *Answers
+	// Cache is for Parsed. Nil means that nothing is cached.
+	Cache Cache
+	// TestRand replaces the source of Rand in tests.
+	TestRand io.Reader
 	// Caller is what people call who calls, "" without an identity.
 	Caller string
 	// Passwords returns a password policy of the namespace, for PasswordRules.
@@ -301,6 +320,8 @@ type Call struct {
 	Intent *Intent
 	// Warnings are what the caller should know although the call succeeds.
 	Warnings []string
+	// Facts are added by Audit.
+	Facts []Fact
 }
 
 // Warn adds a warning. It names no value that may be secret.

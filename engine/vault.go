@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"encoding/json"
 	"strings"
+
+	"google.golang.org/protobuf/proto"
 )
 
 // Vault says how Vault's API shows a route, where that differs from the route itself.
@@ -21,6 +23,9 @@ type Vault struct {
 	// Fold says that the part of the path which the pattern's star or plus stands for counts in
 	// lower case. Rules for a path must hold for all its spellings.
 	Fold bool
+	// Status returns the HTTP status of a response with data, such as 400 for a batch with a failed
+	// item. Nil means 200.
+	Status func(response proto.Message) int
 }
 
 // Spelling is an endpoint of Vault's API whose verb, path or answer differs from the route.
@@ -69,15 +74,4 @@ func (r *Route) Spelt(verb Verb, path string) (s Spelling, own string, found boo
 		}
 	}
 	return s, "", false
-}
-
-// Path is the inverse of Match.
-func (r *Route) Path(rest string) string {
-	if r.Vault.Fold {
-		rest = strings.ToLower(rest)
-	}
-	if i := strings.IndexAny(r.Pattern, "*+"); i >= 0 {
-		return strings.TrimSuffix(r.Pattern[:i]+rest+r.Pattern[i+1:], "/")
-	}
-	return r.Pattern
 }

@@ -35,7 +35,7 @@ func Engine() engine.Engine {
 		Terms:   auth.TermsOf(func(r *peerv1.AppRoleRecord) auth.Terms { return r.Role }),
 		Routes: append(propertyRoutes(), []engine.Route{
 			login,
-			engine.Handle(engine.List, "role", "list roles", roles.List),
+			roles.Routes().List,
 			engine.Handle(engine.Read, "role/+", "read a role", readRole).Shaped(engine.Changed(roleForm)),
 			role,
 			engine.Handle(engine.Delete, "role/+", "delete a role and its secret IDs", deleteRole),

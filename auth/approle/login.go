@@ -72,5 +72,5 @@ func use(tx engine.Tx, edition, path string, s *peerv1.SecretIDRecord) error {
 		return nil
 	}
 	s.Uses--
-	return auth.WriteUntil(tx, path, s, s.Expires)
+	return engine.StoreUntil(tx, path, s, s.Expires)
 }

@@ -28,10 +28,10 @@ const (
 // usual is a role of which nothing was said.
 var usual = &conclavev1.AppRole{BindSecretId: true}
 
-var roles = auth.Roles[*conclavev1.AppRoleRequest, *peerv1.AppRoleRecord, *conclavev1.AppRoleEmpty]{Prefix: rolePrefix, Kind: "role"}
+var roles = engine.Collection[*peerv1.AppRoleRecord]{Pattern: rolePrefix + "+", Kind: "role"}
 
 func load(tx engine.Tx, name string) (*peerv1.AppRoleRecord, bool, error) {
-	r, ok, err := auth.Read(tx, rolePrefix+name, new(peerv1.AppRoleRecord))
+	r, ok, err := engine.Load(tx, rolePrefix+name, new(peerv1.AppRoleRecord))
 	if ok && err == nil && r.Role == nil {
 		err = fault.New(fault.Internal, "the stored role is damaged; delete it and create it again")
 	}
@@ -55,7 +55,7 @@ func readRole(_ context.Context, call *engine.Call, _ *conclavev1.AppRoleRequest
 }
 
 func writeRole(ctx context.Context, call *engine.Call, in *conclavev1.AppRole) (*conclavev1.AppRoleEmpty, error) {
-	if err := auth.CheckName(call.Path); err != nil {
+	if err := engine.CheckItemName(call.Path); err != nil {
 		return nil, err
 	}
 	r, known, err := load(call.Tx, call.Path)
@@ -110,11 +110,11 @@ func save(call *engine.Call, r *peerv1.AppRoleRecord, before string) error {
 		}
 		call.Tx.Put(idPrefix+r.Role.RoleId, &engine.Record{Value: []byte(call.Path)})
 	}
-	return auth.Write(call.Tx, rolePrefix+call.Path, r)
+	return engine.Store(call.Tx, rolePrefix+call.Path, r)
 }
 
 func deleteRole(_ context.Context, call *engine.Call, _ *conclavev1.AppRoleRequest) (*conclavev1.AppRoleEmpty, error) {
-	r, known, _ := auth.Read(call.Tx, rolePrefix+call.Path, new(peerv1.AppRoleRecord)) // a damaged one can be deleted, too
+	r, known, _ := engine.Load(call.Tx, rolePrefix+call.Path, new(peerv1.AppRoleRecord)) // a damaged one can be deleted, too
 	if !known {
 		return nil, fault.New(fault.NotFound, "there is no such role")
 	}
@@ -151,7 +151,7 @@ func garbage(tx engine.Tx, now time.Time) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		editions := map[string]bool{}
 		for path := range tx.Scan(rolePrefix, "") {
-			r, _, err := auth.Read(tx, path, new(peerv1.AppRoleRecord))
+			r, _, err := engine.Load(tx, path, new(peerv1.AppRoleRecord))
 			if err != nil {
 				return
 			}

@@ -69,11 +69,11 @@ func store(ctx context.Context, call *engine.Call, in *conclavev1.AppRoleSecretI
 	call.Tx.Put(accessorPrefix+r.Edition+"/"+s.Accessor, &engine.Record{Index: engine.Index{Expires: s.Expires}, Value: []byte(path)})
 	return &conclavev1.AppRoleSecretIDResponse{
 		SecretId: id, SecretIdAccessor: s.Accessor, SecretIdTtl: ttl, SecretIdNumUses: uses,
-	}, auth.WriteUntil(call.Tx, path, s, s.Expires)
+	}, engine.StoreUntil(call.Tx, path, s, s.Expires)
 }
 
 func readSecretID(tx engine.Tx, path string) (*peerv1.SecretIDRecord, bool, error) {
-	s, ok, err := auth.Read(tx, path, new(peerv1.SecretIDRecord))
+	s, ok, err := engine.Load(tx, path, new(peerv1.SecretIDRecord))
 	if older := tx.Older(path); older > 0 {
 		if s.Created -= older; s.Expires != 0 {
 			s.Expires -= older
@@ -201,7 +201,7 @@ func remove(tx engine.Tx, edition, path string, s *peerv1.SecretIDRecord) {
 
 // secretIDsOf returns the records of the accessors of a role's secret ids.
 func secretIDsOf(tx engine.Tx, role string) (found []string, err error) {
-	r, ok, err := auth.Read(tx, role, new(peerv1.AppRoleRecord))
+	r, ok, err := engine.Load(tx, role, new(peerv1.AppRoleRecord))
 	if err != nil || !ok {
 		return nil, err
 	}

@@ -14,8 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -33,7 +31,10 @@ const (
 	editionPath = engine.Private + "edition"
 )
 
-var roles = auth.Roles[*conclavev1.CertRequest, *conclavev1.CertRole, *conclavev1.CertEmpty]{Prefix: rolePrefix, Kind: "role"}
+var roles = engine.Collection[*conclavev1.CertRole]{
+	Pattern: rolePrefix + "*", Kind: "role", Changed: newEdition,
+	Validate: func(_ context.Context, _ *engine.Call, r, _ *conclavev1.CertRole) error { return checkRole(r) },
+}
 
 // method has what a node remembers. All of it can be worked out or asked for again.
 type method struct {
@@ -47,10 +48,10 @@ func Engine() engine.Engine {
 	m := new(method)
 	login := engine.Handle(engine.Write, "login", "log in with the TLS client certificate", m.login)
 	login.Anonymous = true
-	role := engine.Handle(engine.Write, "certs/*", "create or update a role", writeRole)
-	role.Exists = roles.Exists
+	role := engine.RoutesWith[*conclavev1.CertRequest, *conclavev1.CertEmpty](&roles)
+	stored := engine.RoutesWith[*conclavev1.CertRequest, *conclavev1.CertEmpty](&crls)
 	crl := engine.Handle(engine.Write, "crls/*", "create or update a CRL", writeCRL).Freeing()
-	crl.Exists = lists.Exists
+	crl.Exists = crls.Exists
 	return engine.Engine{
 		Type: "cert", Summary: "authenticates clients, such as SPIFFE workloads, with TLS certificates",
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", crlPrefix+"*", editionPath),
@@ -58,14 +59,14 @@ func Engine() engine.Engine {
 			login,
 			engine.Handle(engine.Read, "config", "read the configuration", readConfig),
 			engine.Handle(engine.Write, "config", "update the configuration", writeConfig),
-			engine.Handle(engine.List, "certs", "list roles", roles.List),
-			engine.Handle(engine.Read, "certs/*", "read a role", roles.Read).Shaped(auth.Shape),
-			role,
-			engine.Handle(engine.Delete, "certs/*", "delete a role", deleteRole),
-			engine.Handle(engine.List, "crls", "list CRLs", lists.List),
+			role.List,
+			role.Read.Shaped(auth.Shape),
+			role.Write,
+			role.Delete,
+			stored.List,
 			engine.Handle(engine.Read, "crls/*", "read a CRL", readCRL).Shaped(engine.Changed(serialsForm)),
 			crl,
-			engine.Handle(engine.Delete, "crls/*", "delete a CRL", deleteCRL),
+			stored.Delete,
 		},
 		Recognise: func(ctx context.Context, call *engine.Call, role, proof string) (*engine.Login, error) {
 			if proof != "" {
@@ -95,7 +96,7 @@ func (m *method) recognise(ctx context.Context, call *engine.Call, name string) 
 		// Else one that the cluster has revoked could come back this way.
 		return nil, fault.New(fault.Unauthenticated, "a certificate issued by a Conclave cluster is valid only for that cluster, where it needs no login")
 	}
-	config, _, err := auth.Read(call.Tx, configPath, new(conclavev1.CertConfig))
+	config, _, err := engine.Load(call.Tx, configPath, new(conclavev1.CertConfig))
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +153,7 @@ func (f *match) grant(config *conclavev1.CertConfig, until time.Time) (*engine.L
 }
 
 func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.CertRequest) (*conclavev1.CertConfig, error) {
-	config, _, err := auth.Read(call.Tx, configPath, new(conclavev1.CertConfig))
+	config, _, err := engine.Load(call.Tx, configPath, new(conclavev1.CertConfig))
 	return config, err
 }
 
@@ -160,32 +161,7 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.CertConfig
 	if err := engine.CheckLoopback(call, in.AllowLoopback); err != nil {
 		return nil, err
 	}
-	return new(conclavev1.CertEmpty), auth.Write(call.Tx, configPath, in)
-}
-
-func writeRole(ctx context.Context, call *engine.Call, in *conclavev1.CertRole) (*conclavev1.CertEmpty, error) {
-	if err := auth.CheckName(call.Path); err != nil {
-		return nil, err
-	}
-	role, _, err := auth.Read(call.Tx, rolePrefix+call.Path, new(conclavev1.CertRole))
-	if err != nil {
-		return nil, err
-	}
-	engine.Update(role, proto.CloneOf(in))
-	if err := checkRole(role); err != nil {
-		return nil, err
-	}
-	if err := newEdition(ctx, call); err != nil {
-		return nil, err
-	}
-	return new(conclavev1.CertEmpty), auth.Write(call.Tx, rolePrefix+call.Path, role)
-}
-
-func deleteRole(ctx context.Context, call *engine.Call, in *conclavev1.CertRequest) (*conclavev1.CertEmpty, error) {
-	if _, err := roles.Delete(ctx, call, in); err != nil {
-		return nil, err
-	}
-	return new(conclavev1.CertEmpty), newEdition(ctx, call)
+	return new(conclavev1.CertEmpty), engine.Store(call.Tx, configPath, in)
 }
 
 // newEdition marks the set of roles and lists as changed. Its mark is random, so that no other set

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/outbound"
@@ -173,8 +172,8 @@ func fetchList(ctx context.Context, url string, terms outbound.Terms) (*list, er
 }
 
 func storedLists(tx engine.Tx) (lists []*list, err error) {
-	for _, name := range auth.Keys(tx, crlPrefix) {
-		record, _, err := auth.Read(tx, crlPrefix+name, new(conclavev1.CertCRL))
+	for _, name := range crls.Names(tx) {
+		record, _, err := engine.Load(tx, crlPrefix+name, new(conclavev1.CertCRL))
 		if err != nil {
 			return nil, err
 		}
@@ -188,10 +187,10 @@ func storedLists(tx engine.Tx) (lists []*list, err error) {
 	return lists, nil
 }
 
-var lists = auth.Roles[*conclavev1.CertRequest, *conclavev1.CertCRL, *conclavev1.CertEmpty]{Prefix: crlPrefix, Kind: "list"}
+var crls = engine.Collection[*conclavev1.CertCRL]{Pattern: crlPrefix + "*", Kind: "CRL", Changed: newEdition}
 
-func readCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertRequest) (*conclavev1.CertCRLResponse, error) {
-	record, err := lists.Read(ctx, call, in)
+func readCRL(_ context.Context, call *engine.Call, _ *conclavev1.CertRequest) (*conclavev1.CertCRLResponse, error) {
+	record, err := crls.Get(call.Tx, call.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +213,7 @@ func readCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertRequest)
 func hexadecimal(n *big.Int) string { return n.Text(16) }
 
 func writeCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertCRL) (*conclavev1.CertEmpty, error) {
-	if err := auth.CheckName(call.Path); err != nil {
+	if err := engine.CheckItemName(call.Path); err != nil {
 		return nil, err
 	}
 	if (in.Crl == "") == (in.Url == "") {
@@ -222,7 +221,7 @@ func writeCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertCRL) (*
 	}
 	record := &conclavev1.CertCRL{Crl: in.Crl, Url: in.Url}
 	if in.Url != "" {
-		config, _, err := auth.Read(call.Tx, configPath, new(conclavev1.CertConfig))
+		config, _, err := engine.Load(call.Tx, configPath, new(conclavev1.CertConfig))
 		if err != nil {
 			return nil, err
 		}
@@ -248,7 +247,7 @@ func writeCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertCRL) (*
 	if err := newEdition(ctx, call); err != nil {
 		return nil, err
 	}
-	return new(conclavev1.CertEmpty), auth.Write(call.Tx, crlPrefix+call.Path, record)
+	return new(conclavev1.CertEmpty), engine.Store(call.Tx, crlPrefix+call.Path, record)
 }
 
 // checkList checks a list that is to be stored in the place of what is there.
@@ -260,7 +259,7 @@ func checkList(call *engine.Call, text []byte) error {
 	if err != nil {
 		return err
 	}
-	record, ok, err := auth.Read(call.Tx, crlPrefix+call.Path, new(conclavev1.CertCRL))
+	record, ok, err := engine.Load(call.Tx, crlPrefix+call.Path, new(conclavev1.CertCRL))
 	if err != nil || !ok {
 		return err
 	}
@@ -272,13 +271,6 @@ func checkList(call *engine.Call, text []byte) error {
 		return fault.New(fault.Precondition, "the stored CRL has a different scope than the new one; store the new CRL under another name, or delete the stored one first")
 	}
 	return nil
-}
-
-func deleteCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertRequest) (*conclavev1.CertEmpty, error) {
-	if _, err := lists.Delete(ctx, call, in); err != nil {
-		return nil, err
-	}
-	return new(conclavev1.CertEmpty), newEdition(ctx, call)
 }
 
 // serialsForm writes serial numbers as Vault does: as names, in decimal.

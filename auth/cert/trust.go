@@ -57,8 +57,8 @@ func (m *method) edition(call *engine.Call) (*edition, error) {
 		return known, nil
 	}
 	e := new(edition)
-	for _, name := range auth.Keys(call.Tx, rolePrefix) {
-		role, _, err := auth.Read(call.Tx, rolePrefix+name, new(conclavev1.CertRole))
+	for _, name := range roles.Names(call.Tx) {
+		role, _, err := engine.Load(call.Tx, rolePrefix+name, new(conclavev1.CertRole))
 		if err != nil {
 			return nil, err
 		}

@@ -23,7 +23,7 @@ const (
 	rolePrefix = "role/"
 )
 
-var roles = auth.Roles[*conclavev1.JWTRequest, *conclavev1.JWTRole, *conclavev1.JWTEmpty]{Prefix: rolePrefix, Kind: "role"}
+var roles = engine.Collection[*conclavev1.JWTRole]{Pattern: rolePrefix + "*", Kind: "role"}
 
 // Engine returns the method.
 func Engine() engine.Engine { return named("jwt") }
@@ -39,8 +39,9 @@ func named(kind string) engine.Engine {
 	}
 	callback := anonymous(engine.Handle(engine.Write, "oidc/callback", "complete an OIDC login", m.callback))
 	callback.People = true
-	role := engine.Handle(engine.Write, "role/*", "create or update a role", m.writeRole)
-	role.Exists = roles.Exists
+	role := engine.RoutesWith[*conclavev1.JWTRequest, *conclavev1.JWTEmpty](&roles)
+	role.Write = engine.Handle(engine.Write, "role/*", "create or update a role", m.writeRole)
+	role.Write.Exists = roles.Exists
 	return engine.Engine{
 		Type: kind, Summary: "authenticates clients with a JWT from an identity provider, and users with OpenID Connect",
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", stateKeyPath),
@@ -51,10 +52,10 @@ func named(kind string) engine.Engine {
 			callback.InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "oidc/callback"}}}),
 			engine.Handle(engine.Read, "config", "read the identity provider configuration", m.readConfig).Shaped(engine.Changed(configForm)),
 			engine.Handle(engine.Write, "config", "configure the identity provider", m.writeConfig),
-			engine.Handle(engine.List, "role", "list roles", roles.List),
-			engine.Handle(engine.Read, "role/*", "read a role", roles.Read).Shaped(engine.Changed(roleForm)),
-			role,
-			engine.Handle(engine.Delete, "role/*", "delete a role", roles.Delete),
+			role.List,
+			role.Read.Shaped(engine.Changed(roleForm)),
+			role.Write,
+			role.Delete,
 		},
 		Recognise: m.recognise,
 		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role"},
@@ -119,7 +120,7 @@ func (m *method) recognise(ctx context.Context, call *engine.Call, name, token s
 }
 
 func loadConfig(call *engine.Call) (*conclavev1.JWTConfig, error) {
-	config, ok, err := auth.Read(call.Tx, configPath, new(conclavev1.JWTConfig))
+	config, ok, err := engine.Load(call.Tx, configPath, new(conclavev1.JWTConfig))
 	if err == nil && !ok {
 		err = fault.New(fault.Precondition, "the auth method is not configured; an operator must write its config endpoint")
 	}
@@ -132,10 +133,10 @@ func findRole(call *engine.Call, config *conclavev1.JWTConfig, name string) (*co
 	if name = cmp.Or(name, config.DefaultRole); name == "" {
 		return nil, "", fault.New(fault.Invalid, "missing role: the auth method has no default_role")
 	}
-	if err := auth.CheckName(name); err != nil {
+	if err := engine.CheckItemName(name); err != nil {
 		return nil, "", err
 	}
-	role, ok, err := auth.Read(call.Tx, rolePrefix+name, new(conclavev1.JWTRole))
+	role, ok, err := engine.Load(call.Tx, rolePrefix+name, new(conclavev1.JWTRole))
 	if err != nil || !ok {
 		return nil, "", err
 	}
@@ -143,7 +144,7 @@ func findRole(call *engine.Call, config *conclavev1.JWTConfig, name string) (*co
 }
 
 func (m *method) readConfig(_ context.Context, call *engine.Call, _ *conclavev1.JWTRequest) (*conclavev1.JWTConfig, error) {
-	config, ok, err := auth.Read(call.Tx, configPath, new(conclavev1.JWTConfig))
+	config, ok, err := engine.Load(call.Tx, configPath, new(conclavev1.JWTConfig))
 	if err == nil && !ok {
 		err = fault.New(fault.NotFound, "the auth method is not configured")
 	}
@@ -175,7 +176,7 @@ func (m *method) writeConfig(ctx context.Context, call *engine.Call, in *conclav
 			return nil, err
 		}
 	}
-	return new(conclavev1.JWTEmpty), auth.Write(call.Tx, configPath, in)
+	return new(conclavev1.JWTEmpty), engine.Store(call.Tx, configPath, in)
 }
 
 // try fetches what a new configuration names. Who may write it hears what is wrong.
@@ -188,10 +189,10 @@ func (s source) try(ctx context.Context) (*provider, error) {
 }
 
 func (m *method) writeRole(_ context.Context, call *engine.Call, in *conclavev1.JWTRole) (*conclavev1.JWTEmpty, error) {
-	if err := auth.CheckName(call.Path); err != nil {
+	if err := engine.CheckItemName(call.Path); err != nil {
 		return nil, err
 	}
-	role, _, err := auth.Read(call.Tx, rolePrefix+call.Path, new(conclavev1.JWTRole))
+	role, _, err := engine.Load(call.Tx, rolePrefix+call.Path, new(conclavev1.JWTRole))
 	if err != nil {
 		return nil, err
 	}
@@ -199,5 +200,5 @@ func (m *method) writeRole(_ context.Context, call *engine.Call, in *conclavev1.
 	if role, err = checkRole(role); err != nil {
 		return nil, err
 	}
-	return new(conclavev1.JWTEmpty), auth.Write(call.Tx, rolePrefix+call.Path, role)
+	return new(conclavev1.JWTEmpty), engine.Store(call.Tx, rolePrefix+call.Path, role)
 }

@@ -10,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/outbound"
 )
@@ -58,7 +59,7 @@ func checkConfig(c *conclavev1.JWTConfig) error {
 		return fault.New(fault.Invalid, "has_client_secret is read-only")
 	}
 	if c.DefaultRole != "" {
-		return auth.CheckName(c.DefaultRole)
+		return engine.CheckItemName(c.DefaultRole)
 	}
 	return nil
 }

@@ -4,10 +4,9 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"slices"
-
-	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth"
@@ -21,14 +20,18 @@ const (
 	rolePrefix = "role/"
 )
 
-var roles = auth.Roles[*conclavev1.KubernetesRequest, *conclavev1.KubernetesRole, *conclavev1.KubernetesEmpty]{Prefix: rolePrefix, Kind: "role"}
+var roles = engine.Collection[*conclavev1.KubernetesRole]{
+	Pattern: rolePrefix + "*", Kind: "role", Validate: checkRole,
+	Defaults: func(r *conclavev1.KubernetesRole) {
+		r.AliasNameSource = cmp.Or(r.AliasNameSource, "serviceaccount_uid")
+	},
+}
 
 // Engine returns the method.
 func Engine() engine.Engine {
 	login := engine.Handle(engine.Write, "login", "log in with a service account token", login)
 	login.Anonymous = true
-	role := engine.Handle(engine.Write, "role/*", "create or update a role", writeRole)
-	role.Exists = roles.Exists
+	role := engine.RoutesWith[*conclavev1.KubernetesRequest, *conclavev1.KubernetesEmpty](&roles)
 	return engine.Engine{
 		Type: "kubernetes", Summary: "authenticates pods with their service account tokens",
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*"),
@@ -36,10 +39,7 @@ func Engine() engine.Engine {
 			login,
 			engine.Handle(engine.Read, "config", "read the Kubernetes API configuration", readConfig).Shaped(engine.Changed(configForm)),
 			engine.Handle(engine.Write, "config", "configure the Kubernetes API", writeConfig),
-			engine.Handle(engine.List, "role", "list roles", roles.List),
-			engine.Handle(engine.Read, "role/*", "read a role", roles.Read).Shaped(auth.Shape),
-			role,
-			engine.Handle(engine.Delete, "role/*", "delete a role", roles.Delete),
+			role.List, role.Read.Shaped(auth.Shape), role.Write, role.Delete,
 		},
 		Recognise: recognise,
 		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role"},
@@ -57,17 +57,17 @@ func login(ctx context.Context, call *engine.Call, in *conclavev1.KubernetesLogi
 }
 
 func recognise(ctx context.Context, call *engine.Call, name, token string) (*engine.Login, error) {
-	config, ok, err := auth.Read(call.Tx, configPath, new(conclavev1.KubernetesConfig))
+	config, ok, err := engine.Load(call.Tx, configPath, new(conclavev1.KubernetesConfig))
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
 		return nil, fault.New(fault.Precondition, "the auth method is not configured; an operator must write its config endpoint")
 	}
-	if err := auth.CheckName(name); err != nil {
+	if err := engine.CheckItemName(name); err != nil {
 		return nil, err
 	}
-	role, known, err := auth.Read(call.Tx, rolePrefix+name, new(conclavev1.KubernetesRole))
+	role, known, err := roles.Find(call.Tx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func configForm(fields map[string]any) {
 }
 
 func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.KubernetesRequest) (*conclavev1.KubernetesConfig, error) {
-	config, ok, err := auth.Read(call.Tx, configPath, new(conclavev1.KubernetesConfig))
+	config, ok, err := engine.Load(call.Tx, configPath, new(conclavev1.KubernetesConfig))
 	if err == nil && !ok {
 		err = fault.New(fault.NotFound, "the auth method is not configured")
 	}
@@ -152,28 +152,10 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.Kubernetes
 	if in.Issuer != "" || len(in.PemKeys) > 0 || in.DisableIssValidation != nil && !*in.DisableIssValidation {
 		call.Warn("issuer, disable_iss_validation and pem_keys have no effect: the Kubernetes API verifies the issuer and signature of each token")
 	}
-	return new(conclavev1.KubernetesEmpty), auth.Write(call.Tx, configPath, in)
+	return new(conclavev1.KubernetesEmpty), engine.Store(call.Tx, configPath, in)
 }
 
-func writeRole(_ context.Context, call *engine.Call, in *conclavev1.KubernetesRole) (*conclavev1.KubernetesEmpty, error) {
-	if err := auth.CheckName(call.Path); err != nil {
-		return nil, err
-	}
-	role, _, err := auth.Read(call.Tx, rolePrefix+call.Path, new(conclavev1.KubernetesRole))
-	if err != nil {
-		return nil, err
-	}
-	engine.Update(role, proto.CloneOf(in))
-	if role.AliasNameSource == "" {
-		role.AliasNameSource = "serviceaccount_uid"
-	}
-	if err := checkRole(role); err != nil {
-		return nil, err
-	}
-	return new(conclavev1.KubernetesEmpty), auth.Write(call.Tx, rolePrefix+call.Path, role)
-}
-
-func checkRole(r *conclavev1.KubernetesRole) error {
+func checkRole(_ context.Context, _ *engine.Call, r, _ *conclavev1.KubernetesRole) error {
 	names, namespaces := r.BoundServiceAccountNames, r.BoundServiceAccountNamespaces
 	switch {
 	case len(names) == 0 || len(namespaces) == 0:

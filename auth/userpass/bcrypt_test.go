@@ -7,7 +7,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -20,7 +19,7 @@ func TestPasswordHashIsReplacedAtTheFirstLogin(t *testing.T) {
 	}
 	hash, w := string(made), newWorld(t, new(conclavev1.UserpassUser))
 	stored := func() *peerv1.UserRecord {
-		u, _, err := auth.Read(w.State.Begin(), "users/alice", new(peerv1.UserRecord))
+		u, _, err := engine.Load(w.State.Begin(), "users/alice", new(peerv1.UserRecord))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,7 +20,7 @@ var errLogin = fault.New(fault.Unauthenticated, "invalid username or password, o
 // do not exist, down to the hash.
 func (m *method) prove(ctx context.Context, call *engine.Call, password string) (name string, u *peerv1.UserRecord, err error) {
 	name, _ = engine.UserName(call.Path) // "" is nobody
-	u, known, err := auth.Read(call.Tx, userPrefix+name, new(peerv1.UserRecord))
+	u, known, err := engine.Load(call.Tx, userPrefix+name, new(peerv1.UserRecord))
 	if err != nil {
 		return "", nil, err
 	}

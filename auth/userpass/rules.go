@@ -9,7 +9,6 @@ import (
 	"golang.org/x/text/secure/precis"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/auth"
 	passwords "github.com/conclave-secrets/conclave/crypto/password"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -48,7 +47,7 @@ func normal(password string) string {
 
 // rules judge a new password for the user that a call is about.
 func rules(call *engine.Call, password string) error {
-	config, _, err := auth.Read(call.Tx, configPath, new(conclavev1.UserpassConfig))
+	config, _, err := engine.Load(call.Tx, configPath, new(conclavev1.UserpassConfig))
 	if err != nil {
 		return err
 	}

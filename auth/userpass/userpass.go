@@ -45,6 +45,7 @@ func newEngine(h *hasher) engine.Engine {
 	hashed := engine.Shape{Replaces: map[string]string{"password_hash": "password"}}
 	user := engine.Handle(engine.Write, "users/+", "create or update a user", m.writeUser).Shaped(hashed).InVault(fold)
 	user.Exists = users.Exists
+	stored := engine.RoutesWith[*conclavev1.UserpassRequest, *conclavev1.UserpassEmpty](&users)
 	return engine.Engine{
 		Type: "userpass", Summary: "authenticates users with a username, a password and an optional second factor", UserNames: true,
 		Roles:   &engine.Roles{Prefix: userPrefix, Metadata: "username"},
@@ -54,10 +55,10 @@ func newEngine(h *hasher) engine.Engine {
 			personal(engine.Handle(engine.Write, "login/+", "log in with a password", m.login)),
 			personal(engine.Handle(engine.Write, "password/+", "change the caller's password", m.changeOwn)),
 			personal(engine.Handle(engine.Write, "totp/+", "set up the caller's second factor", m.enrol)),
-			engine.Handle(engine.List, "users", "list users", users.List),
+			stored.List,
 			engine.Handle(engine.Read, "users/+", "read a user", readUser).Shaped(engine.Changed(userForm)).InVault(fold),
 			user,
-			engine.Handle(engine.Delete, "users/+", "delete a user", users.Delete).InVault(fold),
+			stored.Delete.InVault(fold),
 			engine.Handle(engine.Write, "users/+/password", "update a user's password", m.writePassword).Shaped(hashed).InVault(fold),
 			engine.Handle(engine.Write, "users/+/policies", "update a user's policies", writePolicies).InVault(fold),
 			engine.Handle(engine.Delete, "users/+/totp", "remove a user's second factor", removeFactor).InVault(fold),
@@ -83,7 +84,7 @@ func account(call *engine.Call, _ proto.Message) string {
 }
 
 func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.UserpassRequest) (*conclavev1.UserpassConfig, error) {
-	c, _, err := auth.Read(call.Tx, configPath, new(conclavev1.UserpassConfig))
+	c, _, err := engine.Load(call.Tx, configPath, new(conclavev1.UserpassConfig))
 	if c.PasswordMinLength == 0 && c.PasswordPolicy == "" {
 		c.PasswordMinLength = minLength
 	}
@@ -94,7 +95,7 @@ func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.UserpassRequ
 }
 
 func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.UserpassConfig) (*conclavev1.UserpassEmpty, error) {
-	c, _, err := auth.Read(call.Tx, configPath, new(conclavev1.UserpassConfig))
+	c, _, err := engine.Load(call.Tx, configPath, new(conclavev1.UserpassConfig))
 	if err != nil {
 		return nil, err
 	}
@@ -111,5 +112,5 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.UserpassCo
 	if len(c.TotpIssuer) > 64 || c.TotpIssuer != auth.Display(c.TotpIssuer) {
 		return nil, fault.New(fault.Invalid, "totp_issuer must be a single line of at most 64 bytes")
 	}
-	return new(conclavev1.UserpassEmpty), auth.Write(call.Tx, configPath, c)
+	return new(conclavev1.UserpassEmpty), engine.Store(call.Tx, configPath, c)
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-var users = auth.Roles[*conclavev1.UserpassRequest, *peerv1.UserRecord, *conclavev1.UserpassEmpty]{Prefix: userPrefix, Kind: "user"}
+var users = engine.Collection[*peerv1.UserRecord]{Pattern: userPrefix + "+", Kind: "user"}
 
 func find(call *engine.Call) (*peerv1.UserRecord, error) {
-	u, ok, err := auth.Read(call.Tx, userPrefix+call.Path, new(peerv1.UserRecord))
+	u, ok, err := engine.Load(call.Tx, userPrefix+call.Path, new(peerv1.UserRecord))
 	if err == nil && !ok {
 		err = fault.New(fault.NotFound, "there is no such user")
 	}
@@ -24,7 +24,7 @@ func find(call *engine.Call) (*peerv1.UserRecord, error) {
 }
 
 func save(call *engine.Call, name string, u *peerv1.UserRecord) error {
-	return auth.Write(call.Tx, userPrefix+name, u)
+	return engine.Store(call.Tx, userPrefix+name, u)
 }
 
 func readUser(_ context.Context, call *engine.Call, _ *conclavev1.UserpassRequest) (*conclavev1.UserpassUser, error) {
@@ -42,7 +42,7 @@ func (m *method) writeUser(ctx context.Context, call *engine.Call, in *conclavev
 	if name, err := engine.UserName(call.Path); err != nil || name != call.Path {
 		return nil, fault.Wrap(err, fault.Invalid, "a username must be lowercase, contain no spaces, and not start or end with a dot")
 	}
-	u, known, err := auth.Read(call.Tx, userPrefix+call.Path, new(peerv1.UserRecord))
+	u, known, err := engine.Load(call.Tx, userPrefix+call.Path, new(peerv1.UserRecord))
 	if err != nil {
 		return nil, err
 	}

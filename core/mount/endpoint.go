@@ -17,6 +17,8 @@ type Endpoint struct {
 	Verb  engine.Verb
 	Path  string
 	Alias *Alias
+	// Rest is what Route.Match has returned, unless the endpoint is an alias.
+	Rest string
 	// Namespace is the beginning of Path that names a namespace, with its slash.
 	Namespace string
 }
@@ -41,7 +43,7 @@ func (s *Router) Endpoint(v *state.View, verb engine.Verb, path string) (e Endpo
 		return Endpoint{Route: r, Spelling: spelling, Verb: r.Verb, Path: below + own, Alias: aliasOf(r, verb, below, rest, own)}, true
 	}
 	if t, found := s.Resolve(v, verb, e.Path, func(*engine.Route) bool { return true }); found {
-		if e.Route = t.Route; t.Route.Vault.Fold && t.Rest != "" {
+		if e.Route, e.Rest = t.Route, t.Rest; t.Route.Vault.Fold && t.Rest != "" {
 			e.Path = below + t.Route.Path(t.Rest)
 		}
 	} else if r, _, own := spelt(m.Engine.Routes, "", rest); r != nil {

@@ -3,6 +3,7 @@ package mount
 import (
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -25,6 +26,9 @@ type Router struct {
 	// Received reports whether the secret at a path was shared with a caller.
 	Received func(v *state.View, caller *access.Caller, path string, now time.Time) bool
 	tables   state.Cache[state.Key, engine.Revision, *Table]
+	// readOnly has the first segments of the patterns of read-only writes.
+	readOnly map[string]bool
+	indexed  sync.Once
 }
 
 // NewRouter returns a router for mounts of the given types.

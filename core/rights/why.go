@@ -68,7 +68,7 @@ func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.Why
 func (s *Store) environmentsAt(v *state.View, verb engine.Verb, path string, now time.Time) ([]string, error) {
 	for {
 		if t := s.mounts.Watched(v, verb, path); t != nil {
-			return t.Environments(&engine.Call{Path: t.Rest, Now: now, Tx: v.Begin(false).Below(t.Mount.Prefix)}, nil)
+			return t.Environments(&engine.Call{Path: t.Rest, Route: t.Route, Now: now, Tx: v.Begin(false).Below(t.Mount.Prefix)}, nil)
 		}
 		name, rest, _ := strings.Cut(path, "/")
 		record, err := state.Read(v.Begin(false), state.NamespacesPrefix+name, new(peerv1.NamespaceRecord))

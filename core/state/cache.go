@@ -51,13 +51,17 @@ func (c *Cache[K, S, T]) Put(key K, at S, value T) {
 
 // Keep forgets what belongs to namespaces that are not open.
 func (c *Cache[K, S, T]) Keep(open func(namespace string) bool) {
+	c.drop(func(key K, _ S) bool { return !open(namespaceOf(key)) })
+}
+
+func (c *Cache[K, S, T]) drop(obsolete func(K, S) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.entries == nil {
 		return
 	}
 	for _, key := range c.entries.Keys() {
-		if !open(namespaceOf(key)) {
+		if e, _ := c.entries.Peek(key); obsolete(key, e.at) {
 			c.entries.Remove(key)
 		}
 	}

@@ -107,5 +107,5 @@ func listPaths(b *strings.Builder, mount string, routes []*engine.Route) {
 
 // templateOf is the path of a route as OpenAPI writes it.
 func templateOf(mount string, r *engine.Route) string {
-	return mount + "/" + strings.NewReplacer("*", "{path}", "+", "{name}").Replace(r.Pattern)
+	return mount + "/" + r.Template()
 }

@@ -27,7 +27,7 @@ const (
 // credentials creates an account. Its lease stores all that the revocation needs, in case the role
 // is deleted.
 func (d *databases) credentials(ctx context.Context, call *engine.Call, _ *conclavev1.DatabaseRequest) (*conclavev1.DatabaseCredentials, error) {
-	r, ok, err := read(call.Tx, rolePath+call.Path, new(conclavev1.DatabaseRole))
+	r, ok, err := roles.Find(call.Tx, call.Path)
 	if err != nil || !ok {
 		return nil, orNone(err, noRole(call.Path))
 	}
@@ -198,7 +198,7 @@ func revocationOf(tx engine.Tx, c *peerv1.DatabaseChange) (*driver.Statements, e
 	if c.Role == "" {
 		return leased, nil
 	}
-	r, ok, err := read(tx, rolePath+c.Role, new(conclavev1.DatabaseRole))
+	r, ok, err := roles.Find(tx, c.Role)
 	if err != nil || !ok {
 		return leased, err
 	}

@@ -18,7 +18,7 @@ import (
 const patience = 10 * time.Second
 
 func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conclavev1.DatabaseConfig) (*conclavev1.DatabaseEmpty, error) {
-	if err := checkName(call.Path); err != nil {
+	if err := engine.CheckItemName(call.Path); err != nil {
 		return nil, err
 	}
 	c, err := connectionNamed(call.Tx, call.Path)

@@ -67,28 +67,31 @@ var unknownRole = engine.Vault{Missing: engine.BadRequest}
 
 func (d *databases) routes() []engine.Route {
 	config := engine.Handle(engine.Write, configPath+"+", "configure a database connection", d.writeConfig)
-	config.Exists = exists(configPath)
-	role := engine.Handle(engine.Write, rolePath+"+", "create or update a role for dynamic credentials", d.writeRole)
-	role.Exists = exists(rolePath)
+	config.Exists = connections.Exists
+	checked := roles
+	checked.Validate = d.checkRole
+	role := engine.RoutesWith[*conclavev1.DatabaseRequest, *conclavev1.DatabaseEmpty](&checked)
+	role.Write.Summary, role.Read.Summary = "create or update a role for dynamic credentials", "show a role"
+	role.Delete.Summary = "delete a role; its credentials stay valid until their leases expire"
 	static := engine.Handle(engine.Write, staticPath+"+", "create or update a static role", d.writeStatic)
-	static.Exists = exists(staticPath)
+	static.Exists = staticRoles.Exists
 	return []engine.Route{
 		config,
 		engine.Handle(engine.Read, configPath+"+", "show a connection", readConfig).Shaped(engine.Changed(configForm)),
 		engine.Handle(engine.Delete, configPath+"+", "delete a connection; its leases can still be revoked", deleteConfig).Freeing(),
-		engine.Handle(engine.List, "config", "list connections", list(configPath)),
+		connections.Routes().List,
 		engine.Handle(engine.Write, "reset/+", "close and reopen a connection", d.reset),
 		engine.Handle(engine.Read, "health/+", "check a connection and list accounts without a lease", d.health).ByLeader(),
 		engine.Handle(engine.Write, "rotate-root/+", "rotate the password of a connection", d.rotateRoot),
-		role,
-		engine.Handle(engine.Read, rolePath+"+", "show a role", readRole).Shaped(engine.Changed(roleForm)),
-		engine.Handle(engine.Delete, rolePath+"+", "delete a role; its credentials stay valid until their leases expire", deleteRole).Freeing(),
-		engine.Handle(engine.List, "roles", "list roles", list(rolePath)),
+		role.Write,
+		role.Read.Shaped(engine.Changed(roleForm)),
+		role.Delete.Freeing(),
+		role.List,
 		engine.Handle(engine.Read, "creds/+", "generate dynamic credentials", d.credentials).Shaped(engine.Changed(credentialsForm)).InVault(unknownRole),
 		static,
 		engine.Handle(engine.Read, staticPath+"+", "show a static role", readStatic).Shaped(engine.Changed(staticForm)),
 		engine.Handle(engine.Delete, staticPath+"+", "delete a static role", deleteStatic).Freeing(),
-		engine.Handle(engine.List, "static-roles", "list static roles", list(staticPath)),
+		staticRoles.Routes().List,
 		engine.Handle(engine.Read, "static-creds/+", "read the credentials of a static role", staticCredentials).Shaped(engine.Changed(withoutEmpty)).
 			InVault(unknownRole).Revealing(engine.Credential{Record: staticPath, About: staticPath}),
 		engine.Handle(engine.Write, "rotate-role/+", "rotate the password of a static role now", d.rotateStatic),

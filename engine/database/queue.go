@@ -4,7 +4,6 @@ import (
 	"strings"
 	"time"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -20,7 +19,7 @@ func queueOf(in *engine.Intent) engine.Target {
 // renewal returns the present limits of the role that issued a lease.
 func renewal(call *engine.Call) (ttl, maxTTL time.Duration, err error) {
 	name := strings.TrimPrefix(call.Path, "creds/")
-	r, ok, err := read(call.Tx, rolePath+name, new(conclavev1.DatabaseRole))
+	r, ok, err := roles.Find(call.Tx, name)
 	if err != nil || !ok {
 		return 0, 0, orNone(err, fault.New(fault.Precondition, "the lease cannot be renewed because role %q was deleted; request new credentials from another role", name))
 	}

@@ -1,16 +1,12 @@
 package database
 
 import (
-	"context"
 	"iter"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -31,46 +27,16 @@ var recordKinds = slices.Concat(
 	engine.Declare(engine.RestoreCredential, connectionPath+"*", staticPath+"*"),
 )
 
-func read[T proto.Message](tx engine.Tx, path string, into T) (T, bool, error) {
-	r, ok, err := tx.Get(path)
-	if err == nil && ok {
-		if err = proto.Unmarshal(r.Value, into); err != nil {
-			err = fault.Wrap(err, fault.Internal, "cannot decode a stored record: it is corrupt, or a newer version wrote it")
-		}
-	}
-	return into, ok, err
-}
-
 func encode(m proto.Message) []byte {
 	b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m) // texts were checked to be UTF-8
 	return b
 }
 
-func write(tx engine.Tx, path string, m proto.Message) {
-	tx.Put(path, &engine.Record{Value: encode(m)})
-}
-
-var name = regexp.MustCompile(`^\w([\w.-]{0,126}\w)?$`)
-
-func checkName(s string) error {
-	if !name.MatchString(s) {
-		return fault.New(fault.Invalid, "a name has up to 128 letters, digits and . _ - and must not begin or end with a dot or hyphen")
-	}
-	return nil
-}
-
-func exists(prefix string) func(call *engine.Call) (bool, error) {
-	return func(call *engine.Call) (bool, error) {
-		_, ok, err := call.Tx.Get(prefix + call.Path)
-		return ok, err
-	}
-}
-
-func list(prefix string) func(context.Context, *engine.Call, *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
-	return func(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
-		return engine.ListNames(in, engine.Names(call.Tx, strings.TrimSuffix(prefix, "/"), in.After)), nil
-	}
-}
+// The routes of connections and static roles use these only for their names.
+var (
+	connections = engine.Collection[*peerv1.DatabaseConnectionRecord]{Pattern: configPath + "+", Kind: "connection"}
+	staticRoles = engine.Collection[*peerv1.DatabaseStaticRecord]{Pattern: staticPath + "+", Kind: "static role"}
+)
 
 // connection is one with its id.
 type connection struct {
@@ -93,7 +59,7 @@ func connectionNamed(tx engine.Tx, name string) (*connection, error) {
 
 // connectionAt finds a connection by its id, also one that was deleted and has accounts left.
 func connectionAt(tx engine.Tx, id string) (*connection, error) {
-	r, ok, err := read(tx, connectionPath+id, new(peerv1.DatabaseConnectionRecord))
+	r, ok, err := engine.Load(tx, connectionPath+id, new(peerv1.DatabaseConnectionRecord))
 	if err != nil || !ok || r.Config == nil || r.Current == nil {
 		return nil, orNone(err, errNoConnection)
 	}

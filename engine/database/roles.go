@@ -1,8 +1,8 @@
 package database
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
@@ -22,46 +22,36 @@ func noRole(name string) error {
 	return fault.New(fault.NotFound, "role %q does not exist; run 'conclave database role' to list roles", name)
 }
 
-func (d *databases) writeRole(_ context.Context, call *engine.Call, in *conclavev1.DatabaseRole) (*conclavev1.DatabaseEmpty, error) {
-	if err := checkName(call.Path); err != nil {
-		return nil, err
-	}
-	r, _, err := read(call.Tx, rolePath+call.Path, new(conclavev1.DatabaseRole))
-	if err != nil {
-		return nil, err
-	}
-	key := r.CredentialConfig["ca_private_key"]
-	engine.Update(r, in)
-	if _, given := r.CredentialConfig["ca_private_key"]; !given && key != "" && r.CredentialConfig["ca_cert"] != "" { // it is not shown to who changes a role
-		r.CredentialConfig = maps.Clone(r.CredentialConfig)
+var roles = engine.Collection[*conclavev1.DatabaseRole]{
+	Pattern: rolePath + "+", Kind: "role", Missing: noRole, Show: showRole,
+	Defaults:  func(r *conclavev1.DatabaseRole) { r.CredentialType = cmp.Or(r.CredentialType, byPassword) },
+	NeverSent: true, // the key of a CA only signs
+}
+
+func (d *databases) checkRole(_ context.Context, call *engine.Call, r, previous *conclavev1.DatabaseRole) error {
+	key := previous.GetCredentialConfig()["ca_private_key"]
+	if _, given := r.CredentialConfig["ca_private_key"]; !given && key != "" && r.CredentialConfig["ca_cert"] != "" { // a read does not show it
 		r.CredentialConfig["ca_private_key"] = key
 	}
-	if r.CredentialType == "" {
-		r.CredentialType = byPassword
-	}
 	if r.DefaultTtl > engine.Century || r.MaxTtl > engine.Century || r.MaxTtl != 0 && r.DefaultTtl > r.MaxTtl {
-		return nil, fault.New(fault.Invalid, "default_ttl must not exceed max_ttl, and neither may exceed 100 years")
+		return fault.New(fault.Invalid, "default_ttl must not exceed max_ttl, and neither may exceed 100 years")
 	}
 	if err := normalize(call.Tx, &r.CreationStatements, &r.RevocationStatements, &r.RollbackStatements, &r.RenewStatements); err != nil {
-		return nil, err
+		return err
 	}
 	if err := checkCredential(call, r.CredentialType, r.CredentialConfig); err != nil {
-		return nil, err
+		return err
 	}
 	if r.CredentialType == byCertificate && r.DefaultTtl == 0 {
-		return nil, fault.New(fault.Invalid, "a role with client certificates needs a default_ttl, because certificates cannot be renewed")
+		return fault.New(fault.Invalid, "a role with client certificates needs a default_ttl, because certificates cannot be renewed")
 	}
 	if (r.ConnectionDetails || r.ReassignOwnedTo != "") && engine.FormatBelow(call.Tx, 3) {
-		return nil, fault.New(fault.Precondition, "connection_details and reassign_owned_to require that all nodes are upgraded; run 'conclave operator members' to list their versions")
+		return fault.New(fault.Precondition, "connection_details and reassign_owned_to require that all nodes are upgraded; run 'conclave operator members' to list their versions")
 	}
 	s := &driver.Statements{
 		Creation: r.CreationStatements, Renewal: r.RenewStatements, Revocation: r.RevocationStatements, Rollback: r.RollbackStatements, NewOwner: r.ReassignOwnedTo,
 	}
-	if err := d.checkStatements(call, r.DbName, s); err != nil {
-		return nil, err
-	}
-	write(call.Tx, rolePath+call.Path, r)
-	return empty(), nil
+	return d.checkStatements(call, r.DbName, s)
 }
 
 // checkStatements lets the driver judge statements, if there is a connection already.
@@ -131,20 +121,7 @@ func checkCredential(call *engine.Call, kind string, config map[string]string) e
 	return nil
 }
 
-func readRole(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequest) (*conclavev1.DatabaseRole, error) {
-	r, ok, err := read(call.Tx, rolePath+call.Path, new(conclavev1.DatabaseRole))
-	if err != nil || !ok {
-		return nil, orNone(err, noRole(call.Path))
-	}
+func showRole(call *engine.Call, r *conclavev1.DatabaseRole) {
 	delete(r.CredentialConfig, "ca_private_key")
 	showStatements(call, &r.CreationStatements, &r.RevocationStatements, &r.RollbackStatements, &r.RenewStatements)
-	return r, nil
-}
-
-func deleteRole(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequest) (*conclavev1.DatabaseEmpty, error) {
-	if _, ok, err := call.Tx.Get(rolePath + call.Path); err != nil || !ok {
-		return nil, orNone(err, noRole(call.Path))
-	}
-	call.Tx.Delete(rolePath + call.Path)
-	return empty(), nil
 }

@@ -20,7 +20,7 @@ func noStaticRole(name string) error {
 }
 
 func staticRole(tx engine.Tx, name string) (*peerv1.DatabaseStaticRecord, error) {
-	r, ok, err := read(tx, staticPath+name, new(peerv1.DatabaseStaticRecord))
+	r, ok, err := engine.Load(tx, staticPath+name, new(peerv1.DatabaseStaticRecord))
 	if err != nil || !ok || r.Role == nil {
 		return nil, orNone(err, noStaticRole(name))
 	}
@@ -46,7 +46,7 @@ func has(r *conclavev1.DatabaseStaticRole, username string) bool {
 // writeStatic has an account looked after from now on. A new one gets its first password at once,
 // because others may know the present one.
 func (d *databases) writeStatic(ctx context.Context, call *engine.Call, in *conclavev1.DatabaseStaticRole) (*conclavev1.DatabaseEmpty, error) {
-	if err := checkName(call.Path); err != nil {
+	if err := engine.CheckItemName(call.Path); err != nil {
 		return nil, err
 	}
 	r, err := staticRole(call.Tx, call.Path)
@@ -167,7 +167,7 @@ func planStatic(call *engine.Call, r *peerv1.DatabaseStaticRecord, next time.Tim
 	unplanStatic(call, r)
 	r.Next = next.Unix()
 	engine.Plan(call.Tx, next, call.Path)
-	write(call.Tx, staticPath+call.Path, r)
+	call.Tx.Put(staticPath+call.Path, &engine.Record{Value: encode(r)})
 }
 
 func unplanStatic(call *engine.Call, r *peerv1.DatabaseStaticRecord) {
@@ -241,8 +241,7 @@ func settledStatic(call *engine.Call, c *peerv1.DatabaseChange) error {
 		return err
 	}
 	r.Current, r.Pending, r.Rotated = r.Pending, nil, call.Now.Unix()
-	write(call.Tx, staticPath+c.StaticRole, r)
-	return nil
+	return staticRoles.Put(call.Tx, c.StaticRole, r)
 }
 
 func (d *databases) rotateStatic(ctx context.Context, call *engine.Call, _ *conclavev1.DatabaseRequest) (*conclavev1.DatabaseEmpty, error) {

@@ -33,7 +33,9 @@ type Example struct {
 //   - every record that is written has a kind, which says what a restore and a promotion do with it;
 //   - no handler panics, whatever the input and however damaged its records;
 //   - reads change nothing but for a lease, and neither does a call that fails;
-//   - the same call on the same state at the same time gives the same answer and the same changes;
+//   - parameters have distinct names, only writes are read-only, and raw routes keep their declarations;
+//   - audit facts are well-formed and hold no secret, and values from engine.Parsed stay as they are;
+//   - the same call on the same state at the same time, with the same Call.Rand, gives the same answer and the same changes;
 //   - changes outside of the cluster have an effect and a subject, which is that of the lease, too;
 //   - inputs and records that were read stay as they are;
 //   - what is read can be written again at the same path;
@@ -81,12 +83,16 @@ func (s *suite) random(t testing.TB, calls int) {
 	paths := []string{"a", "a/b", "a/b/c", "b", "Ä", "a b", ""}
 	for i := 0; i < calls && !t.Failed(); i++ {
 		route := &s.m.Engine.Routes[s.g.IntN(len(s.m.Engine.Routes))]
-		rest := ""
-		if strings.HasSuffix(route.Pattern, "*") {
-			rest = paths[s.g.IntN(len(paths))]
-		} else if strings.Contains(route.Pattern, "+") {
-			rest = []string{"a", "b", "Ä", "a b"}[s.g.IntN(4)]
+		segments := strings.Split(route.Pattern, "/")
+		for i, segment := range segments {
+			switch segment {
+			case "*":
+				segments[i] = paths[s.g.IntN(len(paths))]
+			case "+":
+				segments[i] = []string{"a", "b", "Ä", "a b"}[s.g.IntN(4)]
+			}
 		}
+		rest, _ := route.Match(strings.TrimSuffix(strings.Join(segments, "/"), "/"))
 		input := s.g.message(route.Input())
 		if err := s.call(t, route, rest, input); err == nil && s.g.strange && !s.damaged {
 			t.Errorf("%s %s accepts an enum number that stands for nothing", route.Verb, route.Pattern)
@@ -98,19 +104,25 @@ func (s *suite) random(t testing.TB, calls int) {
 func (s *suite) call(t testing.TB, r *engine.Route, rest string, input proto.Message) error {
 	t.Helper()
 	before := proto.Clone(input)
-	answers := new(engine.Answers)
-	first, second := s.m.run(r, rest, input, answers), s.m.run(r, rest, input, answers)
+	answers, seed := new(engine.Answers), s.m.seeds.Add(1)
+	first, second := s.m.run(r, rest, input, answers, seed), s.m.run(r, rest, input, answers, seed)
 	tx, err := first.Tx, first.Err
 	name := fmt.Sprintf("%s %s at %q", r.Verb, r.Pattern, rest)
 	if !proto.Equal(before, input) {
 		t.Errorf("%s alters its input", name)
 	}
-	if fmt.Sprint(err) != fmt.Sprint(second.Err) || err == nil && !proto.Equal(first.Out, second.Out) ||
-		!reflect.DeepEqual(tx.Changes, second.Tx.Changes) || !reflect.DeepEqual(first.Login, second.Login) || !sameOutside(first, second) {
-		t.Errorf("%s does not do the same twice: what is random, or comes from outside, it has to get by engine.Ask", name)
+	if fmt.Sprint(err) != fmt.Sprint(second.Err) || !r.Nondeterministic && !same(first, second) {
+		t.Errorf("%s does not do the same twice: use Call.Rand for random values and engine.Ask for external ones", name)
 	}
 	if len(tx.Changes) > 0 && (err != nil || !r.Verb.Changes() && first.Lease == nil) {
 		t.Errorf("%s changes records (error: %v)", name, err)
+	}
+	checkFacts(t, name, first.Facts)
+	if !s.m.cache.intact(tx) {
+		t.Errorf("%s modifies a value from engine.Parsed, or parses it with more than the record", name)
+	}
+	if r.ReadOnly && first.Login != nil {
+		t.Errorf("%s is read-only and logs a caller in", name)
 	}
 	if err != nil {
 		s.judge(t, name, err)
@@ -131,8 +143,15 @@ func (s *suite) call(t testing.TB, r *engine.Route, rest string, input proto.Mes
 	s.untouched(t, name, tx)
 	s.m.State.Commit(tx)
 	s.checkOutside(t, name, first)
-	s.writable(t, r, first.Out)
+	if r.Raw == nil {
+		s.writable(t, r, first.Out)
+	}
 	return nil
+}
+
+func same(a, b *Trace) bool {
+	return (a.Err != nil || proto.Equal(a.Out, b.Out)) && reflect.DeepEqual(a.Tx.Changes, b.Tx.Changes) && reflect.DeepEqual(a.Login, b.Login) &&
+		slices.Equal(a.Facts, b.Facts) && sameOutside(a, b)
 }
 
 // writable checks that what a read shows may be written again, as people do who change one field of
@@ -213,7 +232,7 @@ func (s *suite) damage() {
 
 var (
 	typeForm    = regexp.MustCompile(`^[a-z][a-z0-9-]*$`)
-	patternForm = regexp.MustCompile(`^([a-z0-9_-]+/)*([a-z0-9_-]+|\*|\+(/[a-z0-9_-]+)*)$`)
+	patternForm = regexp.MustCompile(`^(([a-z0-9_-]+|\+)/)*([a-z0-9_-]+|\*|\+)$`)
 )
 
 func checkRoutes(t testing.TB, e *engine.Engine) {
@@ -233,6 +252,7 @@ func checkRoutes(t testing.TB, e *engine.Engine) {
 		if !known || !patternForm.MatchString(r.Pattern) || !isLine(r.Summary) {
 			t.Errorf("route %s %q (%q) is not well-formed", r.Verb, r.Pattern, r.Summary)
 		}
+		checkDeclarations(t, r)
 		if r.Verb.Lists() {
 			CheckPaging(t, r)
 		}
@@ -240,7 +260,7 @@ func checkRoutes(t testing.TB, e *engine.Engine) {
 			t.Errorf("route %s %s makes the same input twice", r.Verb, r.Pattern)
 		}
 		for j := range e.Routes[:i] {
-			if o := &e.Routes[j]; o.Verb == r.Verb && o.Takes(r.Input()) && (fits(o, r) || fits(r, o)) {
+			if o := &e.Routes[j]; o.Verb == r.Verb && o.Takes(r.Input()) && overlap(o.Pattern, r.Pattern) {
 				t.Errorf("a call can fit both %s %s and %s %s", o.Verb, o.Pattern, r.Verb, r.Pattern)
 			}
 		}
@@ -258,10 +278,19 @@ func checkKinds(t testing.TB, e *engine.Engine) {
 	}
 }
 
-// fits reports whether a takes a path that b is made for.
-func fits(a, b *engine.Route) bool {
-	_, ok := a.Match(strings.NewReplacer("*", "x", "+", "x").Replace(b.Pattern))
-	return ok
+// overlap reports whether some path matches both patterns.
+func overlap(a, b string) bool {
+	x, y := strings.Split(a, "/"), strings.Split(b, "/")
+	for i := 0; ; i++ {
+		switch {
+		case i < len(x) && x[i] == "*", i < len(y) && y[i] == "*":
+			return true
+		case i == len(x) || i == len(y):
+			return len(x) == len(y)
+		case x[i] != y[i] && x[i] != "+" && y[i] != "+":
+			return false
+		}
+	}
 }
 
 func isLine(s string) bool { return s != "" && !strings.ContainsAny(s, "\r\n") }

@@ -7,6 +7,8 @@ package enginetest
 
 import (
 	"context"
+	"encoding/binary"
+	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -29,6 +31,8 @@ type Mount struct {
 	From engine.Call
 	// attempts counts those at changes outside of the cluster.
 	attempts atomic.Uint64
+	seeds    atomic.Uint64
+	cache    cache
 }
 
 // New mounts an engine over an empty state, at the time 2030-01-01.
@@ -56,7 +60,7 @@ func (m *Mount) call(verb engine.Verb, path string, input proto.Message) (*Trace
 		return new(Trace), err
 	}
 	for answers := new(engine.Answers); ; {
-		r := m.run(route, rest, input, answers)
+		r := m.run(route, rest, input, answers, m.seeds.Add(1))
 		if r.Err != nil {
 			return r, r.Err
 		}
@@ -91,7 +95,9 @@ type Trace struct {
 	// Intent and Lease are what it has asked core for.
 	Intent *engine.Intent
 	Lease  *engine.Lease
-	Err    error
+	// Facts are what it has added to its audit record.
+	Facts []engine.Fact
+	Err   error
 	// Asked counts what it wanted to know from outside, or to have computed there.
 	Asked int
 }
@@ -102,17 +108,21 @@ func (m *Mount) Try(verb engine.Verb, path string, input proto.Message) *Trace {
 	if err != nil {
 		return &Trace{Err: err}
 	}
-	return m.run(route, rest, input, new(engine.Answers))
+	return m.run(route, rest, input, new(engine.Answers), m.seeds.Add(1))
 }
 
-// run runs a route, and from the start again after each answer that it needs from outside.
-func (m *Mount) run(route *engine.Route, rest string, input proto.Message, answers *engine.Answers) *Trace {
+// run runs a route, and from the start again after each answer that it needs from outside. The seed
+// decides what Call.Rand returns.
+func (m *Mount) run(route *engine.Route, rest string, input proto.Message, answers *engine.Answers, seed uint64) *Trace {
 	for asked := 0; ; asked++ {
 		r := &Trace{Tx: m.State.Begin(), Asked: asked}
 		call := m.From
 		call.Path, call.Now, call.Options, call.Tx, call.Answers = rest, m.Now(), m.Options, r.Tx, answers
+		var key [32]byte
+		binary.BigEndian.PutUint64(key[:], seed)
+		call.Route, call.Cache, call.TestRand = route, &m.cache, rand.NewChaCha8(key)
 		r.Out, r.Err = route.Handle(context.Background(), &call, input)
-		r.Login, r.Intent, r.Lease = call.Login, call.Intent, call.Lease
+		r.Login, r.Intent, r.Lease, r.Facts = call.Login, call.Intent, call.Lease, call.Facts
 		pending, ok := r.Err.(*engine.Pending)
 		if !ok {
 			return r

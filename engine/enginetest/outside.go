@@ -79,7 +79,7 @@ func (m *Mount) Due() (n int, err error) {
 			engine.Unplan(call.Tx, at, what)
 			return nil, m.Engine.Due(ctx, call)
 		}}
-		r := m.run(route, what, nil, new(engine.Answers))
+		r := m.run(route, what, nil, new(engine.Answers), m.seeds.Add(1))
 		if r.Err != nil {
 			return n, r.Err
 		}

@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/lease"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -92,6 +93,10 @@ func (e *envelope) appendData(b []byte) []byte {
 type leased interface{ GetLeaseDuration() uint64 }
 
 func (x *exchange) succeed(op *core.Op, result core.Result) {
+	if out, ok := result.Output.(*conclavev1.RawResponse); ok && x.raw() != nil {
+		x.replyRaw(out)
+		return
+	}
 	e := &envelope{RequestID: x.id, Warnings: result.Warnings, MountType: mountType(op)}
 	switch out := result.Output.(type) {
 	case nil:
@@ -130,8 +135,12 @@ func (x *exchange) succeed(op *core.Op, result core.Result) {
 	case silent && op.Verb != engine.Read:
 		x.w.WriteHeader(http.StatusNoContent)
 	default:
+		status := http.StatusOK
+		if route := x.endpoint.Route; route.Vault.Status != nil && e.Data != nil {
+			status = route.Vault.Status(lease.Answer(result.Output))
+		}
 		x.shape(e)
-		x.tell(http.StatusOK, e)
+		x.tell(status, e)
 	}
 }
 

@@ -45,7 +45,7 @@ func (x *exchange) judge(op *core.Op, err error) error {
 func (x *exchange) refuse(op *core.Op, err error) {
 	f := fault.From(err)
 	switch {
-	case f.Kind != fault.NotFound || op.Mount == "" || op.Verb == engine.Write || op.Verb == engine.Patch && f.Data == nil:
+	case f.Kind != fault.NotFound || op.Mount == "" || x.raw() != nil || op.Verb == engine.Write || op.Verb == engine.Patch && f.Data == nil:
 		x.fail(err)
 	case f.Data != nil:
 		x.tell(http.StatusNotFound, &envelope{RequestID: x.id, Data: f.Data, MountType: mountType(op)})
@@ -69,7 +69,7 @@ func (x *exchange) fail(err error) {
 	switch {
 	case errors.Is(err, errPatch):
 		status = http.StatusUnsupportedMediaType
-	case errors.Is(err, errTooLarge):
+	case errors.Is(err, errTooLarge), errors.Is(err, engine.ErrRawTooLarge):
 		status = http.StatusRequestEntityTooLarge
 	case status == 0:
 		status = http.StatusInternalServerError
@@ -80,6 +80,10 @@ func (x *exchange) fail(err error) {
 	}
 	if f.After > 0 {
 		x.w.Header().Set("Retry-After", strconv.Itoa(int((f.After+time.Second-1)/time.Second)))
+	}
+	if raw := x.raw(); raw != nil && raw.Error != nil {
+		x.replyRaw(raw.Error(status, text))
+		return
 	}
 	x.write(status, failure{[]string{text}})
 }

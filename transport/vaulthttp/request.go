@@ -35,12 +35,19 @@ func (x *exchange) request(ctx context.Context) (*core.Request, error) {
 	if err := x.headers(r); err != nil {
 		return nil, err
 	}
+	r.Ops = []core.Op{{Verb: verb, Path: path}}
+	x.endpoint = x.Core.Route(ctx, r)
+	if raw := x.raw(); raw != nil {
+		return r, x.rawInput(&r.Ops[0], raw)
+	}
+	if x.r.Method == http.MethodHead {
+		return nil, errMethod
+	}
 	input, err := x.input()
 	if err != nil {
 		return nil, err
 	}
-	r.Ops = []core.Op{{Verb: verb, Path: path, Input: &conclavev1.CallRequest{Input: input, IgnoreUnknown: true}}}
-	x.endpoint = x.Core.Route(ctx, r)
+	r.Ops[0].Input = &conclavev1.CallRequest{Input: input, IgnoreUnknown: true}
 	return r, x.wrapping(r)
 }
 
@@ -68,6 +75,8 @@ func (x *exchange) verb() (engine.Verb, error) {
 				return verb, nil
 			}
 		}
+		return engine.Read, nil
+	case http.MethodHead: // for raw routes only
 		return engine.Read, nil
 	case "LIST":
 		return engine.List, nil
@@ -158,7 +167,7 @@ func (x *exchange) input() ([]byte, error) {
 		query.Del("scan")
 		return fields(query)
 	}
-	body, err := x.receive()
+	body, err := x.receive(maxBody, errTooLarge)
 	if err != nil {
 		return nil, err
 	}

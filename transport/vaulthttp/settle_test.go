@@ -32,6 +32,7 @@ type losing struct {
 	after, now error
 	// asked counts how often a request wanted to know whether the node serves: up to twice.
 	asked int
+	peers leader
 }
 
 func (n *losing) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error) {
@@ -74,7 +75,8 @@ func newEdge(t testing.TB) *edge {
 	t.Cleanup(func() { _ = log.Close() })
 	f := fsm.New(fsm.Options{Logger: quiet})
 	n := &losing{Node: &coretest.Node{FSM: f, Clock: time.Now()}}
-	c := core.New(core.Config{ID: "n1", Incarnation: 1, FSM: f, Audit: log, Engines: []engine.Engine{kv.Engine(), lender()}, Logger: quiet})
+	c := core.New(core.Config{ID: "n1", Incarnation: 1, FSM: f, Audit: log, Engines: []engine.Engine{kv.Engine(), lender(), responder()}, Logger: quiet, Peers: &n.peers})
+	n.peers.core = c
 	c.Join(n)
 	authority, err := ca.New("testcluster", time.Now())
 	if err != nil {

@@ -130,18 +130,18 @@ var past = time.Unix(1, 0)
 
 var errTooLarge = fault.New(fault.Invalid, "a request is limited to %d bytes", maxBody)
 
-// receive reads the body.
-func (x *exchange) receive() ([]byte, error) {
-	if x.r.ContentLength > maxBody {
-		return nil, errTooLarge
+// receive reads a body of at most limit bytes.
+func (x *exchange) receive(limit int64, tooLarge error) ([]byte, error) {
+	if x.r.ContentLength > limit {
+		return nil, tooLarge
 	}
 	control := http.NewResponseController(x.w)
 	p := x.transit.begin(x.remote, func() { _ = control.SetReadDeadline(past) })
 	defer p.done()
-	body, err := io.ReadAll(weighed{http.MaxBytesReader(x.w, x.r.Body, maxBody), p})
+	body, err := io.ReadAll(weighed{http.MaxBytesReader(x.w, x.r.Body, limit), p})
 	switch _, tooLong := errors.AsType[*http.MaxBytesError](err); {
 	case tooLong:
-		return nil, errTooLarge
+		return nil, tooLarge
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, fault.Wrap(err, fault.Exhausted, "timed out reading the request body; send the request again")
 	case err != nil:

@@ -1,0 +1,58 @@
+package engine
+
+import (
+	"reflect"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// Load decodes a record into empty, and reports whether the record exists.
+func Load[T proto.Message](tx Tx, path string, empty T) (T, bool, error) {
+	r, ok, err := tx.Get(path)
+	if err == nil && ok {
+		if err = proto.Unmarshal(r.Value, empty); err != nil {
+			err = fault.Wrap(err, fault.Internal, "cannot decode a stored record: it is corrupt, or a newer version wrote it")
+		}
+	}
+	return empty, ok, err
+}
+
+// Store buffers a message as a record.
+func Store(tx Tx, path string, m proto.Message) error { return StoreUntil(tx, path, m, 0) }
+
+// StoreUntil is Store with Index.Expires, in Unix seconds.
+func StoreUntil(tx Tx, path string, m proto.Message, expires int64) error {
+	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
+	if err != nil {
+		return fault.Wrap(err, fault.Invalid, "a string field is not valid UTF-8")
+	}
+	tx.Put(path, &Record{Index: Index{Expires: expires}, Value: b})
+	return nil
+}
+
+// Cache keeps parsed records between requests. Core implements it; engines call Parsed.
+type Cache interface {
+	// Parsed returns the value of a type for a record, and false if the record does not exist.
+	Parsed(tx Tx, path string, as reflect.Type, parse func(*Record) (any, error)) (any, bool, error)
+}
+
+// Parsed is Tx.Get for records that are expensive to parse, such as private keys. A node parses
+// each revision of a record once per type, and drops the value when the record changes, or when the
+// node or the namespace is sealed. The commit depends on the record, as with Get.
+//
+// Parse must depend on the record alone. Concurrent requests share the value, so nobody may modify
+// it.
+func Parsed[T any](call *Call, path string, parse func(*Record) (T, error)) (value T, ok bool, err error) {
+	if call.Cache == nil {
+		r, ok, err := call.Tx.Get(path)
+		if err == nil && ok {
+			value, err = parse(r)
+		}
+		return value, ok, err
+	}
+	found, ok, err := call.Cache.Parsed(call.Tx, path, reflect.TypeFor[T](), func(r *Record) (any, error) { return parse(r) })
+	value, _ = found.(T)
+	return value, ok, err
+}
