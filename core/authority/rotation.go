@@ -363,25 +363,16 @@ func (s *Store) EndIfDue(ctx context.Context) error {
 	if _, err := s.endFirst(ctx, nil); err != nil {
 		return err
 	}
-	done, err := s.host.Use()
-	if err != nil {
-		return nil
-	}
-	defer done()
-	v, err := s.host.View()
-	if err != nil {
-		return nil
-	}
-	tx := v.Begin(true)
-	ended, err := s.endFormer(tx, s.host.Node().Now())
-	if err != nil {
+	var certificates int
+	revision, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
+		ended, err := s.endFormer(tx, s.host.Node().Now())
+		certificates = len(ended)
 		return err
+	})
+	if revision == 0 {
+		return domain.IgnoreTransient(err)
 	}
-	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	if err != nil || !verdict.Committed() {
-		return err // something has changed meanwhile: it is looked at again
-	}
-	s.host.Logger().Warn("the previous CA is no longer trusted", "certificates", len(ended))
+	s.host.Logger().Warn("the previous CA is no longer trusted", "certificates", certificates)
 	return s.host.Note("ca/finish")
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -199,39 +200,34 @@ func (s *Terms) keep(ctx context.Context, _ uint64) error {
 }
 
 func (s *Terms) beginIfDue(ctx context.Context) error {
-	done, err := s.host.Use()
-	if err != nil {
-		return nil
+	var term uint32
+	revision, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
+		if state.FormatOf(tx.View) < 2 {
+			return nil
+		}
+		now := s.host.Node().Now()
+		r, err := state.Read(tx, termPath, new(peerv1.KeyTermRecord))
+		if err != nil {
+			return err
+		}
+		began, writes, err := s.age(tx.View, r)
+		if err != nil {
+			return err
+		}
+		exposed, err := isExposed(tx)
+		if err != nil {
+			return err
+		}
+		if off, age, most := limits(r); !exposed && (off || now.Sub(began) < age && writes < most) {
+			return nil
+		}
+		term = s.ring().Term() + 1
+		return s.Begin(tx, now, nil)
+	})
+	if revision == 0 {
+		return domain.IgnoreTransient(err)
 	}
-	defer done()
-	v, err := s.host.View()
-	if err != nil || state.FormatOf(v) < 2 {
-		return nil
-	}
-	tx, now := v.Begin(true), s.host.Node().Now()
-	r, err := state.Read(tx, termPath, new(peerv1.KeyTermRecord))
-	if err != nil {
-		return err
-	}
-	began, writes, err := s.age(v, r)
-	if err != nil {
-		return err
-	}
-	exposed, err := isExposed(tx)
-	if err != nil {
-		return err
-	}
-	if off, age, most := limits(r); !exposed && (off || now.Sub(began) < age && writes < most) {
-		return nil
-	}
-	if err := s.Begin(tx, now, nil); err != nil {
-		return err
-	}
-	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	if err != nil || !verdict.Committed() {
-		return err
-	}
-	return s.host.Note("jobs/key-terms", audit.Field{Name: "term", Value: strconv.FormatUint(uint64(s.ring().Term()), 10)})
+	return s.host.Note("jobs/key-terms", audit.Field{Name: "term", Value: strconv.FormatUint(uint64(term), 10)})
 }
 
 // reseal goes through all records once, if some lag behind.
@@ -258,29 +254,19 @@ func (s *Terms) reseal(ctx context.Context) error {
 
 // piece seals some records anew, and returns where to go on.
 func (s *Terms) piece(ctx context.Context, from string) (moved int, next string, err error) {
-	done, err := s.host.Use()
-	if err != nil {
-		return 0, "", nil
-	}
-	defer done()
-	v, err := s.host.View()
-	if err != nil {
-		return 0, "", nil
-	}
-	term := s.ring().Term()
-	if outdated, _ := v.Outdated(term); outdated == 0 {
-		return 0, "", nil
-	}
-	txn, next, err := v.Reseal(term, from)
-	if err != nil || len(txn.Changes) == 0 {
-		return 0, next, err
-	}
-	verdict, err := s.host.Node().Propose(ctx, txn)
-	if err != nil {
-		return 0, "", err
-	}
-	if !verdict.Committed() { // one of them has changed meanwhile
+	_, err = domain.TryTxn(ctx, s.host, func(v *state.View) (txn fsm.Txn, err error) {
+		term := s.ring().Term()
+		if outdated, _ := v.Outdated(term); outdated > 0 {
+			txn, next, err = v.Reseal(term, from)
+		}
+		moved = len(txn.Changes)
+		return txn, err
+	})
+	if err == domain.ErrConflict { // one of the records has changed meanwhile
 		return 0, from, nil
 	}
-	return len(txn.Changes), next, nil
+	if err != nil {
+		return 0, "", domain.IgnoreTransient(err)
+	}
+	return moved, next, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -129,10 +130,8 @@ func (s *Store) Unsealed(ctx context.Context, generation uint32) error {
 		if err != nil || h.unconfirmed.GetGeneration() != generation {
 			return err
 		}
-		name := fsm.Open(state.OpenRekey)
-		r, _ := now.Get(name)
-		verdict, err := s.host.Node().Propose(ctx, fsm.Txn{Guards: []fsm.Guard{{Name: name, Revision: r.Revision}}, Changes: []fsm.Change{{Name: name}}})
-		if err != nil || verdict.Committed() {
+		r, _ := now.Get(fsm.Open(state.OpenRekey))
+		if err := domain.SwapOpen(ctx, s.host, state.OpenRekey, r.Revision, nil); err != domain.ErrConflict {
 			return err
 		}
 	}

@@ -5,7 +5,15 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
+
+// Domains commit only through this file. A transaction is computed and encrypted while the keys are
+// in use, and proposed after they are released, so a leader without a quorum can be sealed. Callers
+// must not hold the keys themselves, and must not expect to have them after a commit.
+
+// ErrConflict says that nothing was committed, because a record changed after it was read.
+var ErrConflict = fault.New(fault.Unavailable, "the leader or a record changed during the request; try again")
 
 // maxRaces bounds how often a change is computed again because somebody else was faster.
 const maxRaces = 20
@@ -25,31 +33,74 @@ func Read(host Host, do func(root *state.View) error) error {
 }
 
 // Change commits what do buffers in a transaction of the root namespace, and reports whether there
-// was something to commit. If a record changes that do has read, it is called again. The keys are
-// not in use while the cluster decides, so a leader without a majority can be sealed.
+// was something to commit. If a record changes that do has read, do is called again.
 func Change(ctx context.Context, host Host, do func(tx *state.Tx) error) (committed bool, err error) {
 	for range maxRaces {
-		var txn fsm.Txn
-		err := Read(host, func(root *state.View) error {
-			tx := root.Begin(true)
-			err := do(tx)
-			if err == nil {
-				err = tx.Refused()
+		revision, err := Try(ctx, host, func(tx *state.Tx) error {
+			if err := do(tx); err != nil {
+				return err
 			}
-			if err == nil && tx.Changed() {
-				txn = tx.Txn()
-			}
-			return err
+			return tx.Refused()
 		})
-		if err != nil || len(txn.Changes) == 0 {
-			return false, err
-		}
-		verdict, err := host.Node().Propose(ctx, txn)
-		if err != nil || verdict.Committed() {
-			return err == nil, err
+		if err != ErrConflict {
+			return revision != 0, err
 		}
 	}
 	return false, ErrMoved
+}
+
+// Try is one attempt of Change, for callers that must not run twice or that need the revision. The
+// revision is 0 unless something was committed. A change that a follower cluster may not make is a
+// conflict.
+func Try(ctx context.Context, host Host, do func(tx *state.Tx) error) (revision uint64, err error) {
+	return TryTxn(ctx, host, func(root *state.View) (fsm.Txn, error) {
+		tx := root.Begin(true)
+		if err := do(tx); err != nil || !tx.Changed() {
+			return fsm.Txn{}, err
+		}
+		return tx.Txn(), nil
+	})
+}
+
+// TryTxn is Try for changes that are already encrypted, such as replicated records.
+func TryTxn(ctx context.Context, host Host, build func(root *state.View) (fsm.Txn, error)) (revision uint64, err error) {
+	var txn fsm.Txn
+	err = Read(host, func(root *state.View) (err error) {
+		txn, err = build(root)
+		return err
+	})
+	if err != nil || len(txn.Changes) == 0 {
+		return 0, err
+	}
+	return propose(ctx, host, txn)
+}
+
+// SwapOpen replaces a record of the open area if it still has a revision. A nil value removes the
+// record. It needs no keys, so it also works on a sealed leader.
+func SwapOpen(ctx context.Context, host Host, path string, revision uint64, value []byte) error {
+	name := fsm.Open(path)
+	_, err := propose(ctx, host, fsm.Txn{Guards: []fsm.Guard{{Name: name, Revision: revision}}, Changes: []fsm.Change{{Name: name, Value: value}}})
+	return err
+}
+
+func propose(ctx context.Context, host Host, txn fsm.Txn) (revision uint64, err error) {
+	verdict, err := host.Node().Propose(ctx, txn)
+	switch {
+	case err != nil:
+		return 0, err
+	case !verdict.Committed():
+		return 0, ErrConflict
+	}
+	return verdict.Revision, nil
+}
+
+// IgnoreTransient drops ErrConflict and the error of a sealed node. It is for jobs that find
+// unfinished work again in their next round.
+func IgnoreTransient(err error) error {
+	if err == ErrConflict || err == state.ErrSealed {
+		return nil
+	}
+	return err
 }
 
 // ChangeIn is Change in the namespace with an id. It does nothing while the node or the namespace

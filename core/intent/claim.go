@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -36,6 +37,27 @@ func (s *Store) Claim(at ...state.Key) *Claim {
 		s.claims[place] = c
 	}
 	return c
+}
+
+// Commit is domain.Try for a job whose transaction begins intents. It claims them during the
+// commit, and then leaves them to the leader's job.
+func (s *Store) Commit(ctx context.Context, do func(tx *state.Tx) error) (committed bool, err error) {
+	var claim *Claim
+	var changes *state.Tx
+	defer func() { claim.Drop() }()
+	revision, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
+		if err := do(tx); err != nil || !tx.Changed() {
+			return err
+		}
+		if changes, claim = tx, s.Claim(tx.Settles()...); claim == nil {
+			return domain.ErrConflict
+		}
+		return nil
+	})
+	if revision != 0 {
+		claim.Committed(changes, revision)
+	}
+	return revision != 0, err
 }
 
 // Committed notes that the intents were committed with a transaction, at a revision.

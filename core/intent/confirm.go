@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -51,30 +52,22 @@ func (s *Store) confirmMany(ctx context.Context, made <-chan *done, settled *ato
 }
 
 func (s *Store) confirmAll(ctx context.Context, all []*done) error {
-	done, err := s.host.Use()
-	if err != nil {
-		return err
-	}
-	defer done()
-	root, err := s.host.View()
-	if err != nil {
-		return err
-	}
-	tx := root.Begin(true)
-	for _, d := range all {
-		at := d.claim.at[0]
-		in, open := root.In(at.Namespace)
-		if !open {
-			return errGone
+	_, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
+		for _, d := range all {
+			at := d.claim.at[0]
+			in, open := tx.View.In(at.Namespace)
+			if !open {
+				return errGone
+			}
+			r, err := state.Read(tx.In(in), at.Path, new(peerv1.IntentRecord))
+			if err == nil {
+				err = s.made(tx.In(in), at, r, d.fence.Index)
+			}
+			if err != nil {
+				return err
+			}
 		}
-		r, err := state.Read(tx.In(in), at.Path, new(peerv1.IntentRecord))
-		if err == nil {
-			err = s.made(tx.In(in), at, r, d.fence.Index)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	_, err = s.commit(ctx, tx)
+		return nil
+	})
 	return err
 }

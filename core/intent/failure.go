@@ -106,15 +106,10 @@ func (s *Store) giveUp(ctx context.Context, at state.Key, cause error) (err erro
 
 // takeBack turns a creation into its revocation, which the job makes.
 func (s *Store) takeBack(ctx context.Context, at state.Key) error {
-	done, err := s.host.Use()
-	if err != nil {
+	if _, _, err := s.take(ctx, at, false); err != errGone { // errGone: there is nothing to revoke
 		return err
 	}
-	defer done()
-	if _, _, err = s.take(ctx, at, false); err == errGone { // there is nothing to revoke
-		return nil
-	}
-	return err
+	return nil
 }
 
 // IsRotation reports whether a change belongs to no lease, as a new password does.

@@ -3,6 +3,7 @@ package intent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -15,13 +16,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/inject"
 )
 
-// prepare reads what the change needs, with the keys in use.
+// prepare commits the record of the next attempt, and reads what the change needs.
 func (s *Store) prepare(ctx context.Context, at state.Key, wanted bool) (next *step, err error) {
-	done, err := s.host.Use()
-	if err != nil {
-		return nil, err
-	}
-	defer done()
 	defer func() { // see step.run
 		if p := recover(); p != nil {
 			next, err = nil, fault.Caught(p)
@@ -31,6 +27,11 @@ func (s *Store) prepare(ctx context.Context, at state.Key, wanted bool) (next *s
 	if err != nil {
 		return nil, err
 	}
+	done, err := s.host.Use()
+	if err != nil {
+		return nil, err
+	}
+	defer done()
 	v, err := s.view(at)
 	if err != nil {
 		return nil, err
@@ -83,10 +84,32 @@ func (s *Store) save(ctx context.Context, at state.Key) error {
 // the first attempt it is written anew: so its revision, which is in the fence, is higher than that
 // of any attempt before, and Late says until when one of those may still take effect.
 func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.IntentRecord, fence engine.Fence, err error) {
-	v, err := s.view(at)
-	if err != nil {
+	revision, err := domain.Try(ctx, s.host, func(tx *state.Tx) (err error) {
+		in, open := tx.View.In(at.Namespace)
+		if !open {
+			return errClosed
+		}
+		r, fence, err = s.nextAttempt(tx.In(in), at, wanted)
+		return err
+	})
+	switch {
+	case err == errOrphaned:
+		return nil, fence, cmp.Or(s.withdraw(ctx, at, fence.Index, errOrphaned.Error(), false), error(errGone))
+	case err != nil:
 		return nil, fence, err
+	case r == nil:
+		return nil, fence, errGone
 	}
+	fence.Index = cmp.Or(revision, fence.Index)
+	return r, fence, nil
+}
+
+// errOrphaned says that nobody could read the new value of a rotation.
+var errOrphaned = errors.New("the mount or its namespace was deleted")
+
+// nextAttempt buffers what take commits. The record is nil if the intent is removed instead.
+func (s *Store) nextAttempt(tx *state.Tx, at state.Key, wanted bool) (r *peerv1.IntentRecord, fence engine.Fence, err error) {
+	v := tx.View
 	fence = engine.Fence{Epoch: v.Revision().Epoch, Index: v.RevisionOf(at.Path), Term: v.Term(), Promoted: state.PromotedIn(v.Position())}
 	if _, fence.Paired = v.Open(state.OpenPaired); fence.Paired || fence.Promoted != 0 {
 		fence.Origin = state.Origin(v.State())
@@ -94,7 +117,7 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 	if err := v.Passive(); err != nil {
 		return nil, fence, fault.Wrap(err, fault.Unknown, "the change is recorded, and whichever cluster serves next may make it: %v", err)
 	}
-	tx, now := v.Begin(true), s.host.Node().Now()
+	now := s.host.Node().Now()
 	r, err = state.Read(tx, at.Path, new(peerv1.IntentRecord))
 	if err == nil && r.Intent == nil {
 		err = errGone
@@ -102,8 +125,8 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 	if err != nil {
 		return nil, fence, err
 	}
-	if IsRotation(r) && (!s.mounts.Has(v, mountOf(at.Path)) || v.Deleting()) { // nobody could read the new value
-		return nil, fence, cmp.Or(s.withdraw(ctx, at, fence.Index, "the mount or its namespace was deleted", false), error(errGone))
+	if IsRotation(r) && (!s.mounts.Has(v, mountOf(at.Path)) || v.Deleting()) {
+		return nil, fence, errOrphaned
 	}
 	if r.Backup {
 		return nil, fence, errUnsaved
@@ -119,8 +142,7 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 	}
 	if r.Made {
 		tx.Delete(at.Path)
-		_, err = s.commit(ctx, tx)
-		return nil, fence, cmp.Or(err, error(errGone))
+		return nil, fence, nil
 	}
 	if !fresh { // a change that only waited for its turn has no earlier attempt
 		r.Late = max(r.Late, r.Until)
@@ -132,14 +154,10 @@ func (s *Store) take(ctx context.Context, at state.Key, wanted bool) (r *peerv1.
 		}
 		if r.Intent.GetKind() == "" { // there is nothing to take back
 			tx.Delete(at.Path)
-			_, err = s.commit(ctx, tx)
-			return nil, fence, cmp.Or(err, error(errGone))
+			return nil, fence, nil
 		}
 	}
-	if err = write(tx, at.Path, r); err == nil {
-		fence.Index, err = s.commit(ctx, tx)
-	}
-	return r, fence, err
+	return r, fence, write(tx, at.Path, r)
 }
 
 // creates reports whether a change is undone if nobody gets the answer to it.
@@ -230,14 +248,6 @@ func (s *Store) change(ctx context.Context, at state.Key, do func(*state.Tx, *pe
 }
 
 var errClosed = fault.New(fault.Sealed, "the namespace was sealed during the request")
-
-func (s *Store) commit(ctx context.Context, tx *state.Tx) (revision uint64, err error) {
-	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	if err == nil && !verdict.Committed() {
-		err = domain.ErrMoved
-	}
-	return verdict.Revision, err
-}
 
 // view is that of the namespace of an intent.
 func (s *Store) view(at state.Key) (*state.View, error) {

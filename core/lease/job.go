@@ -204,18 +204,33 @@ func (s *Store) endAll(ctx context.Context, leases []state.Key) (ended int, err 
 // endPiece ends leases in one transaction, and returns how many it has looked at, and how many have
 // ended. Those whose last change is not settled yet are found again.
 func (s *Store) endPiece(ctx context.Context, leases []state.Key) (looked, n int, err error) {
-	f, done := s.search()
-	if f == nil {
+	ended := map[string]int{}
+	committed, err := s.intents.Commit(ctx, func(tx *state.Tx) (err error) {
+		looked, n, err = s.endIn(tx, leases, ended)
+		return err
+	})
+	switch {
+	case err != nil:
+		return 0, 0, domain.IgnoreTransient(err)
+	case !committed:
+		return looked, 0, nil
+	}
+	return looked, n, s.note(ended)
+}
+
+// endIn buffers what endPiece commits, and counts the leases by namespace.
+func (s *Store) endIn(tx *state.Tx, leases []state.Key, ended map[string]int) (looked, n int, err error) {
+	root, now := tx.View, s.host.Node().Now()
+	if hold.Of(root) != nil {
 		return 0, 0, nil
 	}
-	defer done()
-	tx, reader, size, ended := f.root.Begin(true), f.root.Begin(false), 0, map[string]int{}
+	reader, size := root.Begin(false), 0
 	for _, at := range leases {
 		if size > maxEnded {
 			break
 		}
 		looked++
-		in, open := f.root.In(at.Namespace)
+		in, open := root.In(at.Namespace)
 		if !open {
 			continue
 		}
@@ -223,10 +238,10 @@ func (s *Store) endPiece(ctx context.Context, leases []state.Key) (looked, n int
 		if err != nil {
 			return 0, 0, err
 		}
-		if r.Id == "" || !isRevoked(reader.In(in), at.Path) && s.lasts(&found{tx: reader.In(in), at: at.Path, r: r}, f.now) {
+		if r.Id == "" || !isRevoked(reader.In(in), at.Path) && s.lasts(&found{tx: reader.In(in), at: at.Path, r: r}, now) {
 			continue // it has ended, or was renewed right after an election
 		}
-		err = s.end(tx.In(in), f.now, at.Path, r)
+		err = s.end(tx.In(in), now, at.Path, r)
 		if _, busy := err.(*intent.Pending); busy {
 			continue
 		}
@@ -238,19 +253,9 @@ func (s *Store) endPiece(ctx context.Context, leases []state.Key) (looked, n int
 		size += len(r.End.GetData())
 	}
 	if n == 0 {
-		return looked, 0, nil
+		tx.Reset()
 	}
-	claim := s.intents.Claim(tx.Settles()...)
-	if claim == nil {
-		return 0, 0, nil
-	}
-	defer claim.Drop()
-	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	if err != nil || !verdict.Committed() {
-		return 0, 0, err
-	}
-	claim.Committed(tx, verdict.Revision)
-	return looked, n, s.note(ended)
+	return looked, n, nil
 }
 
 // note puts on record how many leases have ended in each namespace.
@@ -272,34 +277,30 @@ func (s *Store) unmark(ctx context.Context, marks []state.Key) error {
 	if len(marks) == 0 {
 		return nil
 	}
-	f, done := s.search()
-	if f == nil {
-		return nil
-	}
-	defer done()
-	tx := f.root.Begin(true)
-	for _, at := range marks[:min(len(marks), state.Piece)] {
-		in, open := f.root.In(at.Namespace)
-		if !open || hasMarked(in, at.Path) {
-			continue
+	_, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
+		if hold.Of(tx.View) != nil {
+			return nil
 		}
-		if of := strings.TrimPrefix(at.Path, state.RevokedPrefix); strings.IndexByte(of, '/') == len(of)-1 { // of a whole mount
-			retired, err := mount.Retire(tx.In(in), of)
-			if err != nil {
-				return err
-			}
-			if !retired {
+		for _, at := range marks[:min(len(marks), state.Piece)] {
+			in, open := tx.View.In(at.Namespace)
+			if !open || hasMarked(in, at.Path) {
 				continue
 			}
+			if of := strings.TrimPrefix(at.Path, state.RevokedPrefix); strings.IndexByte(of, '/') == len(of)-1 { // of a whole mount
+				retired, err := mount.Retire(tx.In(in), of)
+				if err != nil {
+					return err
+				}
+				if !retired {
+					continue
+				}
+			}
+			tx.In(in).Guard(at.Path)
+			tx.In(in).Delete(at.Path)
 		}
-		tx.In(in).Guard(at.Path)
-		tx.In(in).Delete(at.Path)
-	}
-	if !tx.Changed() {
 		return nil
-	}
-	_, err := s.host.Node().Propose(ctx, tx.Txn())
-	return err
+	})
+	return domain.IgnoreTransient(err)
 }
 
 // endStirred looks at all leases after a change that can have ended holders who keep their record,

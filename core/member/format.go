@@ -58,11 +58,7 @@ func (s *Store) raiseFormat(ctx context.Context, _ uint64) error {
 		if _, err := s.askFormat(ctx, newest, next); err != nil {
 			continue
 		}
-		verdict, err := s.host.Node().Propose(ctx, fsm.Txn{
-			Guards:  []fsm.Guard{{Name: fsm.Open(state.OpenFormat), Revision: now.Revision}}, // a join changes it
-			Changes: []fsm.Change{{Name: fsm.Open(state.OpenFormat), Value: state.EncodeFormat(next)}},
-		})
-		if err == nil && verdict.Committed() {
+		if domain.SwapOpen(ctx, s.host, state.OpenFormat, now.Revision, state.EncodeFormat(next)) == nil { // a join changes the revision
 			s.host.Logger().Info("all nodes support a newer storage format", "format", next)
 			if err := s.host.Note("format", audit.Field{Name: "format", Value: strconv.Itoa(int(next))}); err != nil {
 				return err

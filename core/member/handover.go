@@ -17,21 +17,22 @@ const HandoverPause = 2 * time.Second
 
 // NoteHandover notes in the state that a member is about to have the root key, or refuses it.
 func (s *Store) NoteHandover(ctx context.Context, id string, incarnation uint64, r *peerv1.HandoverRequest) error {
-	at, now, err := s.host.Node().View(ctx)
+	_, now, err := s.host.Node().View(ctx)
 	if err != nil {
 		return err
 	}
-	v, err := state.Unsealed(at)
-	if err != nil {
-		return err
-	}
+	_, err = domain.Try(ctx, s.host, func(tx *state.Tx) error { return s.noteHandover(tx, now, id, incarnation, r) })
+	return err
+}
+
+func (s *Store) noteHandover(tx *state.Tx, now time.Time, id string, incarnation uint64, r *peerv1.HandoverRequest) error {
+	v := tx.View
 	if v.Revision().Epoch != r.Epoch && r.Epoch != 0 {
 		return domain.ErrMoved
 	}
 	if err := s.CheckFormat(v, id, r.Format); err != nil {
 		return err
 	}
-	tx := v.Begin(true)
 	tx.Open(state.OpenSealed)
 	member := new(peerv1.MemberRecord)
 	if b, ok := tx.Open(state.OpenMembers + id); !ok || proto.Unmarshal(b, member) != nil || member.Incarnation != incarnation {
@@ -45,12 +46,5 @@ func (s *Store) NoteHandover(ctx context.Context, id string, incarnation uint64,
 	if last.Incarnation == incarnation && now.Sub(time.UnixMilli(last.UnixMilli)) < HandoverPause {
 		return fault.New(fault.Exhausted, "the member %s just received the keys; it can request them again in %v", id, HandoverPause)
 	}
-	if err := state.Write(tx, path, &peerv1.HandoverRecord{Incarnation: incarnation, UnixMilli: now.UnixMilli()}, 0); err != nil {
-		return err
-	}
-	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	if err == nil && !verdict.Committed() {
-		err = domain.ErrMoved
-	}
-	return err
+	return state.Write(tx, path, &peerv1.HandoverRecord{Incarnation: incarnation, UnixMilli: now.UnixMilli()}, 0)
 }

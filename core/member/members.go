@@ -406,16 +406,22 @@ func All(s *fsm.State) map[string]*peerv1.MemberRecord {
 }
 
 // Renew issues a new certificate to a member, and notes where it is now.
-func (s *Store) Renew(ctx context.Context, id string, incarnation uint64, in *peerv1.RenewRequest) (*peerv1.RenewResponse, error) {
-	newest, now, err := s.host.Node().View(ctx)
+func (s *Store) Renew(ctx context.Context, id string, incarnation uint64, in *peerv1.RenewRequest) (out *peerv1.RenewResponse, err error) {
+	_, now, err := s.host.Node().View(ctx)
 	if err != nil {
 		return nil, err
 	}
-	v, err := state.Unsealed(newest)
-	if err != nil {
-		return nil, err
+	_, err = domain.Try(ctx, s.host, func(tx *state.Tx) (err error) {
+		out, err = s.renew(tx, now, id, incarnation, in)
+		return err
+	})
+	if err == domain.ErrConflict {
+		err = fault.New(fault.Unavailable, "the cluster membership changed during the request; try again")
 	}
-	tx := v.Begin(true)
+	return out, err
+}
+
+func (s *Store) renew(tx *state.Tx, now time.Time, id string, incarnation uint64, in *peerv1.RenewRequest) (*peerv1.RenewResponse, error) {
 	m, err := Find(tx, id)
 	if err != nil {
 		return nil, err
@@ -447,14 +453,7 @@ func (s *Store) Renew(ctx context.Context, id string, incarnation uint64, in *pe
 		return out, err
 	}
 	m.Authority = a.Serial()
-	if err := put(tx, m); err != nil {
-		return nil, err
-	}
-	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	if err == nil && !verdict.Committed() {
-		err = fault.New(fault.Unavailable, "the cluster membership changed during the request; try again")
-	}
-	return out, err
+	return out, put(tx, m)
 }
 
 // HTTPAddress is where clients of Vault's API reach a member, "" without one.

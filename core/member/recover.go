@@ -72,49 +72,43 @@ func (s *Store) endRecovery(ctx context.Context, _ uint64) error {
 // EndRecovery changes the gossip key and writes the audit event. It also removes the members that a
 // recovery by version 0.2.0 has missed, which read only the applied part of the log.
 func (s *Store) EndRecovery(ctx context.Context) error {
-	done, err := s.host.Use()
-	if err != nil {
-		return err
-	}
-	defer done()
-	v, err := s.host.View()
-	if err != nil {
-		return err
-	}
-	now := s.host.State()
-	since, recovered := now.Get(fsm.Open(state.OpenRecovered))
-	if !recovered {
+	var since uint64
+	revision, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
+		now := s.host.State()
+		recovery, recovered := now.Get(fsm.Open(state.OpenRecovered))
+		if !recovered {
+			return nil
+		}
+		since = recovery.Revision
+		tx.Open(state.OpenRecovered)
+		for _, m := range All(now) {
+			if r, _ := now.Get(fsm.Open(state.OpenMembers + m.Id)); m.Id == s.cfg.ID || r.Revision > since {
+				continue
+			}
+			b, err := proto.Marshal(&peerv1.RemovedRecord{Incarnation: m.Incarnation})
+			if err != nil {
+				return err
+			}
+			tx.PutOpen(state.OpenRemoved+m.Id, b)
+			tx.PutOpen(state.OpenMembers+m.Id, nil)
+		}
+		tx.PutOpen(state.OpenRecovered, nil)
+		ChangeGossipKey(tx)
 		return nil
-	}
-	tx := v.Begin(true)
-	tx.Open(state.OpenRecovered)
-	for _, m := range All(now) {
-		if r, _ := now.Get(fsm.Open(state.OpenMembers + m.Id)); m.Id == s.cfg.ID || r.Revision > since.Revision {
-			continue
-		}
-		b, err := proto.Marshal(&peerv1.RemovedRecord{Incarnation: m.Incarnation})
-		if err != nil {
-			return err
-		}
-		tx.PutOpen(state.OpenRemoved+m.Id, b)
-		tx.PutOpen(state.OpenMembers+m.Id, nil)
-	}
-	tx.PutOpen(state.OpenRecovered, nil)
-	ChangeGossipKey(tx)
-	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	if err != nil {
-		return err
-	}
-	if !verdict.Committed() {
+	})
+	if err == domain.ErrConflict {
 		if _, pending := s.host.State().Get(fsm.Open(state.OpenRecovered)); pending {
 			return domain.ErrMoved
 		}
 		return nil // the job and the command both try, and the other one was first
 	}
+	if revision == 0 {
+		return err
+	}
 	fields := []audit.Field{{Name: "node", Value: s.cfg.ID}}
 	removed := fsm.Open(state.OpenRemoved)
 	for name, r := range s.host.State().Scan(removed) {
-		if r.Revision == since.Revision || r.Revision == verdict.Revision {
+		if r.Revision == since || r.Revision == revision {
 			fields = append(fields, audit.Field{Name: "removed", Value: strings.TrimPrefix(string(name), string(removed))})
 		}
 	}

@@ -130,17 +130,15 @@ func granted(at *fsm.State) (fsm.Record, *peerv1.RestartGrant) {
 
 // write replaces the grant, or ends it when next is nil.
 func (s *Restarts) write(ctx context.Context, server string, revision uint64, next *peerv1.RestartGrant) (err error) {
-	what, change := "restart/done", fsm.Change{Name: fsm.Open(state.OpenRestart)}
+	what, value := "restart/done", []byte(nil)
 	if next != nil {
 		what = "restart/granted"
-		if change.Value, err = proto.Marshal(next); err != nil {
+		if value, err = proto.Marshal(next); err != nil {
 			return err
 		}
 	}
-	verdict, err := s.host.Node().Propose(ctx, fsm.Txn{
-		Guards: []fsm.Guard{{Name: change.Name, Revision: revision}}, Changes: []fsm.Change{change},
-	})
-	if err == nil && !verdict.Committed() {
+	err = domain.SwapOpen(ctx, s.host, state.OpenRestart, revision, value)
+	if err == domain.ErrConflict {
 		err = fault.New(fault.Unavailable, "another node requested a restart at the same time; try again")
 	}
 	if err != nil {

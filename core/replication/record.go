@@ -115,12 +115,11 @@ const maxRaces = 20
 // stored changes that it returns. A change of the role is put on record.
 func (s *Store) commit(ctx context.Context, do func(tx *state.Tx, r *peerv1.PairRecord) ([]fsm.Change, error)) error {
 	for range maxRaces {
-		var txn fsm.Txn
 		var before, after *peerv1.PairRecord
-		err := domain.Read(s.host, func(v *state.View) (err error) {
+		revision, err := domain.TryTxn(ctx, s.host, func(v *state.View) (txn fsm.Txn, err error) {
 			tx := v.Begin(true)
 			if before, err = load(tx); err != nil {
-				return err
+				return txn, err
 			}
 			after = proto.CloneOf(before)
 			stored, err := do(tx, after)
@@ -129,17 +128,13 @@ func (s *Store) commit(ctx context.Context, do func(tx *state.Tx, r *peerv1.Pair
 			}
 			txn = tx.Txn()
 			txn.Changes = append(txn.Changes, stored...)
-			return err
+			return txn, err
 		})
-		if err != nil || len(txn.Changes) == 0 {
-			return err
-		}
-		verdict, err := s.host.Node().Propose(ctx, txn)
-		if err != nil {
-			return err
-		}
-		if verdict.Committed() {
+		if revision != 0 {
 			return s.noteRole(before, after)
+		}
+		if err != domain.ErrConflict {
+			return err
 		}
 	}
 	return domain.ErrMoved

@@ -8,6 +8,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -130,34 +131,31 @@ func (s *Store) do(ctx context.Context, t *task) (committed bool, err error) {
 }
 
 func (s *Store) try(ctx context.Context, t *task, answers *engine.Answers) (committed bool, err error) {
-	done, err := s.host.Use()
-	if err != nil {
-		return false, nil
-	}
-	defer done()
 	defer func() { // an engine that panics would otherwise end one leader after the other
 		if p := recover(); p != nil {
 			err = fault.Caught(p)
 		}
 	}()
-	root, err := s.host.View()
-	if err != nil {
-		return false, nil
-	}
-	v, open := root.In(t.namespace)
+	committed, err = s.intents.Commit(ctx, func(tx *state.Tx) error { return s.perform(ctx, tx, t, answers) })
+	return committed, domain.IgnoreTransient(err)
+}
+
+// perform buffers what the engine changes for a task.
+func (s *Store) perform(ctx context.Context, tx *state.Tx, t *task, answers *engine.Answers) error {
+	v, open := tx.View.In(t.namespace)
 	if !open {
-		return false, nil
+		return nil
 	}
-	tx, now := v.Begin(true), s.host.Node().Now()
+	tx, now := tx.In(v), s.host.Node().Now()
 	tx.Guard(mount.TablePath)
 	if !s.mounts.Has(v, t.mount.Prefix) {
-		return false, nil
+		return nil
 	}
 	do := t.mount.Engine.Due
 	if t.rotation != nil {
 		do = t.mount.Engine.Rotation.Begin
 	} else if planned, err := engine.IsPlanned(tx.Below(t.mount.Prefix), t.at, t.what); err != nil || !planned { // somebody else has done it
-		return false, err
+		return err
 	}
 	call := &engine.Call{
 		Path: t.what, Now: now, Options: t.mount.Options, Tx: tx.Below(t.mount.Prefix), Answers: answers, Passwords: password.In(tx),
@@ -166,25 +164,26 @@ func (s *Store) try(ctx context.Context, t *task, answers *engine.Answers) (comm
 		engine.Unplan(call.Tx, t.at, t.what)
 	}
 	if err := do(ctx, call); err != nil {
-		return false, err
+		return err
 	}
 	if call.Intent != nil {
 		if err := s.intents.Begin(tx, now, t.mount.Prefix, &peerv1.IntentRecord{Intent: intent.ToPeer(call.Intent), Backup: call.Intent.Backup}); err != nil {
-			return false, err
+			return err
 		}
 	}
 	if t.rotation != nil {
 		x, err := s.find(tx, now, s.mounts.PathOf(v, t.mount.Prefix)+"/"+t.what)
 		if err != nil {
-			return false, err
+			return err
 		}
 		if by := (&turn{Store: s, secret: x}); !t.rotation.isOf(by) {
-			return false, nil
+			tx.Reset()
+			return nil
 		} else if err := by.await(settledBy(tx)); err != nil {
-			return false, err
+			return err
 		}
 	}
-	return s.commit(ctx, tx)
+	return nil
 }
 
 // settledBy is the intent that a transaction begins, "" without one.
@@ -193,22 +192,4 @@ func settledBy(tx *state.Tx) string {
 		return at.Path
 	}
 	return ""
-}
-
-// commit hands what is to change outside to the job of core/intent.
-func (s *Store) commit(ctx context.Context, tx *state.Tx) (committed bool, err error) {
-	if !tx.Changed() {
-		return false, nil
-	}
-	claim := s.intents.Claim(tx.Settles()...)
-	if claim == nil {
-		return false, nil
-	}
-	defer claim.Drop()
-	verdict, err := s.host.Node().Propose(ctx, tx.Txn())
-	if err != nil || !verdict.Committed() {
-		return false, err
-	}
-	claim.Committed(tx, verdict.Revision)
-	return true, nil
 }

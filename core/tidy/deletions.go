@@ -55,38 +55,33 @@ func isDue(x *engine.Index, now time.Time) bool {
 // noteDeleted notes as many of the deletions as fit, and returns their number. What changes
 // meanwhile is found again.
 func noteDeleted(ctx context.Context, host domain.Host, namespace string, paths []string) (noted int, err error) {
-	done, err := host.Use()
-	if err != nil {
-		return len(paths), nil
-	}
-	defer done()
-	v, ok := state.From(host.State())
-	if ok {
-		v, ok = v.In(namespace)
-	}
-	if !ok {
-		return len(paths), nil
-	}
-	tx, kinds, now := v.Begin(true), map[string]int{}, host.Node().Now()
-	for size := 0; noted < min(len(paths), state.Piece) && size < maxNoted; noted++ {
-		path := paths[noted]
-		r, ok, err := tx.Get(path)
-		if err != nil {
-			return 0, err
+	kinds := map[string]int{}
+	revision, err := domain.Try(ctx, host, func(tx *state.Tx) error {
+		v, open := tx.View.In(namespace)
+		if !open {
+			return state.ErrSealed
 		}
-		if ok && isDue(&r.Index, now) {
-			r.Index.Gone = true
-			tx.Put(path, r)
-			size += len(r.Value)
-			kinds[kindOf(path)]++
+		tx, now := tx.In(v), host.Node().Now()
+		for size := 0; noted < min(len(paths), state.Piece) && size < maxNoted; noted++ {
+			path := paths[noted]
+			r, ok, err := tx.Get(path)
+			if err != nil {
+				return err
+			}
+			if ok && isDue(&r.Index, now) {
+				r.Index.Gone = true
+				tx.Put(path, r)
+				size += len(r.Value)
+				kinds[kindOf(path)]++
+			}
 		}
-	}
-	if !tx.Changed() {
-		return noted, nil
-	}
-	verdict, err := host.Node().Propose(ctx, tx.Txn())
-	if err != nil || !verdict.Committed() {
-		return noted, err
+		return nil
+	})
+	switch {
+	case err == state.ErrSealed:
+		return len(paths), nil
+	case revision == 0:
+		return noted, domain.IgnoreTransient(err)
 	}
 	return noted, noteRemoved(host, "deletions", namespace, kinds)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -107,34 +108,26 @@ func search(host domain.Host, find func(*state.View, time.Time) []string) (found
 // Remove deletes the records that have not changed since they were found, and puts on record how
 // many there were of each kind.
 func Remove(ctx context.Context, host domain.Host, job string, found *state.View, paths []string) error {
-	done, err := host.Use()
-	if err != nil {
-		return nil
-	}
-	defer done()
-	v, ok := state.From(host.State())
-	if ok {
-		v, ok = v.In(found.Namespace())
-	}
-	if !ok {
-		return nil
-	}
-	tx, kinds := v.Begin(true), map[string]int{}
-	for _, path := range paths {
-		if v.RevisionOf(path) == found.RevisionOf(path) {
-			tx.Guard(path)
-			tx.Delete(path)
-			kinds[kindOf(path)]++
+	kinds := map[string]int{}
+	revision, err := domain.Try(ctx, host, func(tx *state.Tx) error {
+		v, open := tx.View.In(found.Namespace())
+		if !open {
+			return nil
 		}
-	}
-	if !tx.Changed() {
+		tx = tx.In(v)
+		for _, path := range paths {
+			if v.RevisionOf(path) == found.RevisionOf(path) {
+				tx.Guard(path)
+				tx.Delete(path)
+				kinds[kindOf(path)]++
+			}
+		}
 		return nil
+	})
+	if revision == 0 {
+		return domain.IgnoreTransient(err)
 	}
-	verdict, err := host.Node().Propose(ctx, tx.Txn())
-	if err != nil || !verdict.Committed() {
-		return err
-	}
-	return noteRemoved(host, job, v.Namespace(), kinds)
+	return noteRemoved(host, job, found.Namespace(), kinds)
 }
 
 // kindOf is "core/tokens" for core's own records, such as core/tokens/ID, and the id of the mount
@@ -164,20 +157,19 @@ func unreadable(ctx context.Context, host domain.Host) error {
 	tick := time.NewTicker(2 * time.Second)
 	defer tick.Stop()
 	for {
-		if v, ok := state.From(host.State()); ok {
-			if names := v.Lost(state.Piece); len(names) > 0 {
-				tx := v.Begin(true)
-				tx.Drop(names)
-				verdict, err := host.Node().Propose(ctx, tx.Txn())
-				if err == nil && verdict.Committed() {
-					if err = noteRemoved(host, "clear", "", map[string]int{"unreadable": len(names)}); err == nil {
-						continue
-					}
-				}
-				if err != nil {
-					return err
-				}
+		var names []fsm.Name
+		revision, err := domain.Try(ctx, host, func(tx *state.Tx) error {
+			names = tx.View.Lost(state.Piece)
+			tx.Drop(names)
+			return nil
+		})
+		if revision != 0 {
+			if err = noteRemoved(host, "clear", "", map[string]int{"unreadable": len(names)}); err == nil {
+				continue
 			}
+		}
+		if err := domain.IgnoreTransient(err); err != nil {
+			return err
 		}
 		select {
 		case <-ctx.Done():

@@ -28,16 +28,21 @@ type Keys struct {
 	receiver *seal.Receiver
 
 	purposes atomic.Pointer[purposes]
-	// using is held for reading by each call, so that keys are wiped after the last of them. Those
-	// that wait for others are ended with life.
-	using sync.RWMutex
-	life  context.Context
-	end   context.CancelFunc
+	// users counts the requests in progress, so that the keys are wiped after the last one.
+	// Requests that wait for other nodes are canceled through life.
+	users atomic.Int64
+	// idle tells Close that users may have reached 0.
+	idle chan struct{}
+	// done is release, bound once so that Use does not allocate.
+	done func()
+	life context.Context
+	end  context.CancelFunc
 }
 
 // newKeys returns keys that wipe the root key and the keyring at their end.
 func newKeys(root *secret.Bytes, ring *keyring.Keyring) *Keys {
-	k := &Keys{root: root, ring: ring}
+	k := &Keys{root: root, ring: ring, idle: make(chan struct{}, 1)}
+	k.done = k.release
 	k.life, k.end = context.WithCancel(context.Background())
 	k.purposes.Store(purposesOf(ring))
 	return k
@@ -81,17 +86,27 @@ func (k *Keys) Archive(s *fsm.State) *secret.Bytes {
 	return k.ring.DeriveAt(keyring.Snapshots, min(state.SnapshotTerm(s), k.ring.Term()))
 }
 
-// Use keeps the keys until done is called. It fails once they are closed.
+// Use keeps the keys until done is called. It fails once they are closed. It never blocks, so
+// uses may nest.
 func (k *Keys) Use() (done func(), ok bool) {
 	if k.Closed() {
 		return nil, false
 	}
-	k.using.RLock()
+	k.users.Add(1)
 	if k.Closed() {
-		k.using.RUnlock()
+		k.release()
 		return nil, false
 	}
-	return k.using.RUnlock, true
+	return k.done, true
+}
+
+func (k *Keys) release() {
+	if k.users.Add(-1) == 0 && k.Closed() {
+		select {
+		case k.idle <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // Closed reports whether there are no keys, or none for calls that begin.
@@ -122,8 +137,9 @@ func (k *Keys) Linger(ctx context.Context, grace time.Duration) (until context.C
 // other call could use them.
 func (k *Keys) Close(forget func()) {
 	k.end() // from now on no call begins
-	k.using.Lock()
-	defer k.using.Unlock()
+	for k.users.Load() > 0 {
+		<-k.idle
+	}
 	forget()
 	k.changing.Lock()
 	defer k.changing.Unlock()

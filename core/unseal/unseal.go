@@ -284,12 +284,5 @@ func (u *Unsealer) liftOrder(ctx context.Context) error {
 	if !ordered {
 		return nil
 	}
-	verdict, err := u.host.Node().Propose(ctx, fsm.Txn{
-		Guards:  []fsm.Guard{{Name: state.SealOrder, Revision: order.Revision}},
-		Changes: []fsm.Change{{Name: state.SealOrder}},
-	})
-	if err == nil && !verdict.Committed() {
-		err = domain.ErrMoved
-	}
-	return err
+	return domain.SwapOpen(ctx, u.host, state.OpenSealed, order.Revision, nil)
 }

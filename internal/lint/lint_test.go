@@ -238,6 +238,24 @@ func TestTheHTTPEdgeKnowsNoPathsOfDomains(t *testing.T) {
 	})
 }
 
+// A domain that proposes directly is likely to hold the keys meanwhile, which delays sealing. The
+// request path in core itself keeps them for its audit records, and has a deadline.
+func TestDomainsCommitThroughPackageDomain(t *testing.T) {
+	files(t, func(path string, file *ast.File, set *token.FileSet) {
+		if !strings.HasPrefix(path, "core/") || filepath.Dir(path) == "core" || forTests(path) || path == "core/domain/change.go" {
+			return
+		}
+		ast.Inspect(file, func(n ast.Node) bool {
+			if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "Propose" {
+				if of, ok := s.X.(*ast.Ident); !ok || of.Name != "stages" { // engine.Stages has a Propose too
+					t.Errorf("%s calls Propose: use domain.Change or domain.Try", set.Position(s.Pos()))
+				}
+			}
+			return true
+		})
+	})
+}
+
 // Every node must come to the same state from the same log.
 func TestApplyIsDeterministic(t *testing.T) {
 	forbid(t, func(path string) bool { return strings.HasPrefix(path, "fsm/") },
