@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -47,7 +48,7 @@ const (
 
 // run ends with ctx, or when there is no first value.
 func (f *follower) run(ctx context.Context) {
-	pause := time.Second
+	pauses, attempts := backoff.Pauses{First: time.Second, Max: again}, 1
 	for {
 		began := time.Now()
 		f.replaced = f.cluster.WatchIdentity()
@@ -56,7 +57,7 @@ func (f *follower) run(ctx context.Context) {
 			return
 		}
 		if err == nil {
-			pause = time.Second
+			attempts = 1
 			continue
 		}
 		if !f.told {
@@ -71,10 +72,10 @@ func (f *follower) run(ctx context.Context) {
 			f.said = what
 			f.send(ctx, report{err: err})
 		}
-		if pause = min(2*pause, again); time.Since(began) > again {
-			pause = time.Second
+		if attempts++; time.Since(began) > again {
+			attempts = 1
 		}
-		if f.wait(ctx, spread(pause), nil); ctx.Err() != nil {
+		if f.wait(ctx, spread(pauses.After(attempts)), nil); ctx.Err() != nil {
 			return
 		}
 	}

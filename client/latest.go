@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -57,6 +58,7 @@ func (l *Latest) Close() {
 func (l *Latest) run(ctx context.Context, k *KV, path string) {
 	defer close(l.done)
 	defer l.held.Store(&held{err: &Error{Reason: ErrCanceled, Message: path + " is no longer watched: the watch or the client was closed"}})
+	pauses := backoff.Pauses{First: 100 * time.Millisecond, Max: 10 * time.Second}
 	for failures := 0; ; failures++ {
 		listed, err := l.follow(ctx, k, path)
 		if ctx.Err() != nil || k.cluster.nodes.closed.Load() {
@@ -68,7 +70,7 @@ func (l *Latest) run(ctx context.Context, k *KV, path string) {
 		if e := FromError(err); e == nil || !e.passing() {
 			l.held.Store(&held{err: err})
 		}
-		if !sleep.For(ctx, min(100*time.Millisecond<<min(failures, 10), 10*time.Second)) {
+		if !sleep.For(ctx, pauses.After(failures+1)) {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -49,7 +50,7 @@ func (r *retry) patience() time.Duration {
 	case login:
 		return 10 * patience
 	}
-	return patience << min(r.rounds(), 5)
+	return backoff.Pauses{First: patience, Max: 32 * patience}.After(r.rounds() + 1)
 }
 
 // whileBusy is how long the next attempt may wait for a node that is busy but alive.
@@ -192,6 +193,6 @@ func (r *retry) outOfTime(ctx context.Context) bool {
 // pause waits between 10 ms and half a second, longer each round and at random, so that the many do
 // not come back together. It returns false if ctx ended.
 func pause(ctx context.Context, round int) bool {
-	longest := min(20*time.Millisecond<<min(round, 5), 500*time.Millisecond)
+	longest := backoff.Pauses{First: 20 * time.Millisecond, Max: 500 * time.Millisecond}.After(round + 1)
 	return sleep.For(ctx, longest/2+rand.N(longest/2))
 }

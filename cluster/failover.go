@@ -110,10 +110,10 @@ type mark struct {
 // catchUp applies what the leader has committed as soon as a read needs it. The leader tells
 // followers of a commit with its next entry, or after a pause that a read would feel.
 func (n *Node) catchUp(ctx context.Context) {
-	for pause := minPause; ctx.Err() == nil; {
+	for failures := 0; ctx.Err() == nil; {
 		want, changed := n.behind.get()
 		if n.cfg.FSM.State().Index() >= want.index {
-			pause = minPause
+			failures = 0
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -126,7 +126,7 @@ func (n *Node) catchUp(ctx context.Context) {
 				PrevLogEntry: want.index, PrevLogTerm: want.term, LeaderCommitIndex: want.index,
 			})
 		}
-		sleep.For(ctx, pause)
-		pause = min(2*pause, maxPause)
+		failures++
+		sleep.For(ctx, leaderPauses.After(failures))
 	}
 }

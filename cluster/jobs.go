@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/awake"
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -23,10 +24,7 @@ func (d duty) calls(j *Job) uint64 {
 	return 0
 }
 
-const (
-	firstRetry = time.Second
-	lastRetry  = time.Minute
-)
+var jobPauses = backoff.Pauses{First: time.Second, Max: time.Minute}
 
 // serveJob runs a job in every term in which this node leads. Each job has its own goroutine, so
 // one that is slow to end delays neither the others nor Raft.
@@ -71,15 +69,16 @@ func (n *Node) runJob(ctx context.Context, job *Job, term uint64) {
 func (n *Node) repeat(ctx context.Context, job *Job, term uint64) {
 	key := "job/" + job.Name
 	defer n.alarms.clear(key)
-	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
+	for failures := 1; ; failures++ {
 		began := time.Now()
 		err := attempt(ctx, job, term)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if time.Since(began) > lastRetry {
-			pause = firstRetry
+		if time.Since(began) > jobPauses.Max {
+			failures = 1
 		}
+		pause := jobPauses.After(failures)
 		n.log.Error("a job failed", "job", job.Name, "term", term, "again in", pause, "error", fault.Detail(err))
 		n.alarms.raise(key, "the job %s is failing; see the server log of %s", job.Name, nameOf(n.cfg.ID))
 		sleep.For(ctx, pause)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -107,18 +108,19 @@ func (t *leadership) inquire() {
 func (t *leadership) talk(p *peer) {
 	defer p.leave()
 	defer p.line.hangUp()
-	for pause := minPause; ; {
+	pauses := backoff.Pauses{First: minPause, Max: beat}
+	for failures := 0; ; {
 		select {
 		case <-p.wake:
 		case <-p.ctx.Done():
 			return
 		}
 		if t.ask(p) == nil {
-			pause = minPause
+			failures = 0
 			continue
 		}
-		sleep.For(p.ctx, pause)
-		pause = min(2*pause, beat)
+		failures++
+		sleep.For(p.ctx, pauses.After(failures))
 		p.wakeUp()
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -103,7 +104,7 @@ func (n *Node) serveReads(ctx context.Context) {
 		n.reads.stop()
 		settle(n.reads.take(held), Barrier{}, errStopped, 0)
 	}()
-	for pause := minPause; ctx.Err() == nil; {
+	for failures := 0; ctx.Err() == nil; {
 		if len(held) == 0 {
 			select {
 			case <-n.reads.wake:
@@ -119,13 +120,15 @@ func (n *Node) serveReads(ctx context.Context) {
 		}
 		b, err := n.barrier(ctx)
 		if held = settle(held, b, err, n.cfg.Patience); err == nil {
-			pause = minPause
+			failures = 0
 			continue
 		}
-		sleep.For(ctx, pause)
-		pause = min(2*pause, maxPause)
+		failures++
+		sleep.For(ctx, leaderPauses.After(failures))
 	}
 }
+
+var leaderPauses = backoff.Pauses{First: minPause, Max: maxPause}
 
 // The pauses between attempts while there is no leader.
 const (

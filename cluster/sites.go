@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster/placement"
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -98,20 +99,20 @@ func (n *Node) Placement() []placement.Node {
 type preference struct {
 	datacenter string
 	tried      time.Time
-	pause      time.Duration
+	attempts   int
 }
 
 // due reports whether it is time for another attempt, and counts it. The pause doubles while the
 // lead keeps coming back, as it does from a datacenter whose links fail again and again.
 func (p *preference) due(datacenter string) bool {
-	since := time.Since(p.tried)
+	since, pauses := time.Since(p.tried), backoff.Pauses{First: 2 * steadyAfter, Max: longestStay}
 	switch {
 	case datacenter != p.datacenter || since > 4*longestStay:
-		p.pause = steadyAfter
-	case since < p.pause:
+		p.attempts = 0
+	case since < pauses.After(p.attempts):
 		return false
 	}
-	p.datacenter, p.tried, p.pause = datacenter, time.Now(), min(2*p.pause, longestStay)
+	p.datacenter, p.tried, p.attempts = datacenter, time.Now(), p.attempts+1
 	return true
 }
 

@@ -9,6 +9,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -48,18 +49,18 @@ type renewals struct {
 }
 
 func (r renewals) run(ctx context.Context) {
-	const first, last = time.Second, 10 * time.Minute
-	for pause := first; ; {
+	pauses := backoff.Pauses{First: time.Second, Max: 10 * time.Minute}
+	for failures := 0; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.sooner:
-		case <-time.After(max(pause, min(time.Until(r.due()), time.Minute))): // a machine may sleep, and its timers with it
+		case <-time.After(max(pauses.After(failures+1), min(time.Until(r.due()), time.Minute))): // a machine may sleep, and its timers with it
 		}
 		if time.Now().Before(r.due()) || !r.possible() || r.renew() == nil {
-			pause = first
+			failures = 0
 		} else {
-			pause = min(2*pause, last)
+			failures++
 		}
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/backoff"
 )
 
 // Source is a server that speaks Vault's HTTP API.
@@ -39,7 +41,8 @@ const (
 // read again for a while, unless the source has never answered: then the address is wrong.
 func (s *Source) read(ctx context.Context, path, query string) (json.RawMessage, error) {
 	began := time.Now()
-	for wait := 100 * time.Millisecond; ; wait *= 2 {
+	pauses := backoff.Pauses{First: 100 * time.Millisecond, Max: patience}
+	for failures := 1; ; failures++ {
 		data, again, err := s.try(ctx, (&url.URL{Path: "/v1/" + path, RawQuery: query}).String())
 		if !again || !s.answered.Load() || time.Since(began) > patience {
 			return data, err
@@ -47,7 +50,7 @@ func (s *Source) read(ctx context.Context, path, query string) (json.RawMessage,
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(wait):
+		case <-time.After(pauses.After(failures)):
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/queue"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -34,7 +35,7 @@ const (
 
 // retries is the backoff of a single change. It applies even while other changes of the same target
 // succeed.
-var retries = queue.Pauses{First: 500 * time.Millisecond, Max: 20 * time.Second}
+var retries = backoff.Pauses{First: 500 * time.Millisecond, Max: 20 * time.Second}
 
 var recordKinds = engine.Declare(engine.RestoreNever, state.IntentsPrefix+"*")
 
@@ -74,7 +75,7 @@ type entry struct {
 	// late is when a change that has succeeded is due again, in Unix milliseconds of cluster time.
 	late int64
 
-	backoff queue.Backoff
+	backoff backoff.State
 	since   time.Time
 	// cancel is set while the change is in its queue or running.
 	cancel func()
@@ -142,7 +143,7 @@ func (j *job) scan(ctx context.Context, root *state.View) {
 				continue
 			}
 			if retry || removed != e.removed { // the rotations of a removed mount are withdrawn now
-				e.backoff, e.removed = queue.Backoff{}, removed
+				e.backoff, e.removed = backoff.State{}, removed
 			}
 			if free && e.cancel == nil && e.backoff.Ready(now) && e.late <= clusterNow.UnixMilli() {
 				j.enqueue(ctx, at, e)

@@ -19,8 +19,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/queue"
 )
 
 // The steps of a rotation. Each is committed before the next begins, so whoever leads goes on with
@@ -47,7 +47,7 @@ const (
 )
 
 // retries is the backoff of a step that has failed, and of a secret whose rotation has failed.
-var retries = queue.Pauses{First: 20 * time.Second, Max: time.Hour}
+var retries = backoff.Pauses{First: 20 * time.Second, Max: time.Hour}
 
 // turn is a look at a secret whose rotation goes on, in a transaction of its own.
 type turn struct {
@@ -215,7 +215,7 @@ func (t *turn) end(why string) error {
 	}
 	if why != "" {
 		t.r.Former, t.r.Failures = before.Former, before.Failures+1
-		t.r.Next = t.now.Add(retries.After(int(t.r.Failures))).Unix()
+		t.r.Next = t.now.Add(retries.Jittered(int(t.r.Failures))).Unix()
 	}
 	return t.keep()
 }
@@ -241,7 +241,7 @@ func (t *turn) settled() error {
 		return t.end("")
 	}
 	t.r.Attempts++
-	return t.plan(t.now.Add(min(time.Second<<min(t.r.Attempts, 10), glances)))
+	return t.plan(t.now.Add(backoff.Pauses{First: 2 * time.Second, Max: glances}.After(int(t.r.Attempts))))
 }
 
 // withdrawn fails the rotation that waits for an intent. Without it, the intent's absence would
@@ -294,7 +294,7 @@ func (t *turn) stumble(why error) error {
 	case t.r.Step == stepGrace && refused:
 		return t.retire()
 	}
-	return t.plan(t.now.Add(retries.After(int(t.r.Attempts))))
+	return t.plan(t.now.Add(retries.Jittered(int(t.r.Attempts))))
 }
 
 // take goes on after a step has succeeded. The answer is a value that a service has made.

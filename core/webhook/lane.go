@@ -4,7 +4,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/queue"
+	"github.com/conclave-secrets/conclave/internal/backoff"
 )
 
 // patience is how often an event can fail before others pass it. Until then they arrive in the
@@ -12,7 +12,7 @@ import (
 const patience = 5
 
 // retries stays within an hour, including its jitter.
-var retries = queue.Pauses{First: 750 * time.Millisecond, Max: 50 * time.Minute}
+var retries = backoff.Pauses{First: 750 * time.Millisecond, Max: 50 * time.Minute}
 
 // lane is what the leader knows of its deliveries to one webhook. The events are named by the paths
 // of their records.
@@ -22,7 +22,7 @@ type lane struct {
 	// failures are those since the last success, and failure says why the last attempt has failed.
 	failures int
 	failure  string
-	rests    map[string]queue.Backoff
+	rests    map[string]backoff.State
 	// lossy says that events were lost since the last success.
 	lossy bool
 }
@@ -44,11 +44,11 @@ func (l *lane) next(events iter.Seq[string], now time.Time) string {
 // whichever event it was.
 func (l *lane) fail(at, why string, now time.Time) {
 	if l.rests == nil {
-		l.rests = map[string]queue.Backoff{}
+		l.rests = map[string]backoff.State{}
 	}
 	l.failures++
 	failed := l.rests[at].Failures + 1
-	l.rests[at] = queue.Backoff{Failures: failed, Until: now.Add(retries.After(max(l.failures, failed)))}
+	l.rests[at] = backoff.State{Failures: failed, Until: now.Add(retries.Jittered(max(l.failures, failed)))}
 	l.failure = why
 }
 
@@ -65,7 +65,7 @@ func (l *lane) succeed(at string) {
 // retry ends all rests.
 func (l *lane) retry() {
 	for at, r := range l.rests {
-		l.rests[at] = queue.Backoff{Failures: r.Failures}
+		l.rests[at] = backoff.State{Failures: r.Failures}
 	}
 }
 

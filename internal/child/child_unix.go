@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-secrets/conclave/internal/backoff"
 )
 
 // terminal is that of this process, nil if it has none.
@@ -41,8 +43,9 @@ func (p *Process) hold() func(grace time.Duration) {
 			p.Terminate()
 		}
 		began := time.Now()
-		for pause := time.Millisecond; p.groupRuns() && time.Since(began) < grace; pause = min(2*pause, 100*time.Millisecond) {
-			<-time.After(pause)
+		pauses := backoff.Pauses{First: time.Millisecond, Max: 100 * time.Millisecond}
+		for polls := 1; p.groupRuns() && time.Since(began) < grace; polls++ {
+			<-time.After(pauses.After(polls))
 		}
 		p.Kill()
 	}

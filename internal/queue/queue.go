@@ -11,6 +11,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/backoff"
 )
 
 const (
@@ -23,7 +25,7 @@ const (
 )
 
 // pauses keep a target that is down below 20 attempts a minute.
-var pauses = Pauses{First: time.Second, Max: 4500 * time.Millisecond}
+var pauses = backoff.Pauses{First: time.Second, Max: 4500 * time.Millisecond}
 
 // Class groups the changes of a target. The classes share the target's time evenly, so a backlog in
 // one class does not starve another. Within a class, changes run in order of arrival.
@@ -75,7 +77,7 @@ type target struct {
 	lines  [classes]line
 	// running counts the attempts, and holding those that are not stuck.
 	running, holding int
-	backoff          Backoff
+	backoff          backoff.State
 	// unknown counts the consecutive first attempts with an unknown outcome.
 	unknown int
 	cause   error
@@ -165,7 +167,7 @@ func (q *Queues[K]) Reset() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, t := range q.targets {
-		t.backoff, t.unknown = Backoff{}, 0
+		t.backoff, t.unknown = backoff.State{}, 0
 		t.dispatch()
 	}
 }

@@ -1,6 +1,10 @@
 package queue
 
-import "time"
+import (
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/backoff"
+)
 
 // Turn is the permission to make one attempt. Its holder must call End.
 type Turn struct {
@@ -16,7 +20,7 @@ type Turn struct {
 func (t *target) start(w *waiter, now time.Time) {
 	turn := &Turn{target: t, waiter: w, began: now, probe: t.paced(w.Change), holding: true}
 	if turn.probe { // or all waiting changes would start when the pause ends
-		t.backoff.Until = now.Add(pauses.After(t.backoff.Failures))
+		t.backoff.Until = now.Add(pauses.Jittered(t.backoff.Failures))
 	}
 	t.running++
 	t.holding++
@@ -49,7 +53,7 @@ func (turn *Turn) End(o Outcome, cause error) {
 	t.running--
 	switch o {
 	case Done:
-		t.backoff, t.unknown = Backoff{}, 0
+		t.backoff, t.unknown = backoff.State{}, 0
 	case Rejected:
 		t.backoff.Fail(pauses, now)
 		t.unknown = 0

@@ -4,6 +4,8 @@ package testwait
 import (
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/backoff"
 )
 
 // Eventually calls check until it returns nil, and fails the test with its last error once a minute
@@ -17,7 +19,8 @@ func Eventually(t testing.TB, check func() error) {
 func Within(t testing.TB, deadline time.Duration, check func() error) {
 	t.Helper()
 	end := time.Now().Add(deadline)
-	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+	pauses := backoff.Pauses{First: time.Millisecond, Max: 100 * time.Millisecond}
+	for polls := 1; ; polls++ {
 		err := check()
 		if err == nil {
 			return
@@ -25,6 +28,6 @@ func Within(t testing.TB, deadline time.Duration, check func() error) {
 		if time.Now().After(end) {
 			t.Fatalf("still not so after %v: %v", deadline, err)
 		}
-		time.Sleep(pause)
+		time.Sleep(pauses.After(polls))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/lease"
 	"github.com/conclave-secrets/conclave/core/stale"
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -58,7 +59,8 @@ func (x *exchange) settle(ctx context.Context, r *core.Request, last error) ([]c
 	ctx, cancel := context.WithTimeout(ctx, settleWithin)
 	defer cancel()
 	r.Overtakes = true
-	for pause, wait := firstPause, firstPause; ; {
+	pauses := backoff.Pauses{First: firstPause, Max: longestPause}
+	for failures, wait := 2, firstPause; ; failures++ { // the first attempt has failed already
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
@@ -68,8 +70,7 @@ func (x *exchange) settle(ctx context.Context, r *core.Request, last error) ([]c
 		if err == nil {
 			return results, nil
 		}
-		last, pause = err, min(2*pause, longestPause)
-		wait = max(pause, fault.From(err).After)
+		last, wait = err, max(pauses.After(failures), fault.From(err).After)
 		switch kind := fault.KindOf(err); {
 		case kind.Final():
 			return nil, err

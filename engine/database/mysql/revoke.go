@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/engine/database/statement"
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -148,11 +149,12 @@ func seesSessions(ctx context.Context, q querier) error {
 
 // closeAll closes the sessions that a query finds, and waits until it finds none.
 func closeAll(ctx context.Context, q querier, query string, args ...any) error {
-	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+	pauses := backoff.Pauses{First: time.Millisecond, Max: 100 * time.Millisecond}
+	for polls := 1; ; polls++ {
 		if n, err := closeFound(ctx, q, query, args...); err != nil || n == 0 {
 			return err
 		}
-		if !sleep.For(ctx, pause) {
+		if !sleep.For(ctx, pauses.After(polls)) {
 			return ctx.Err()
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -50,12 +51,13 @@ func apply(ctx context.Context, c *pgconn.PgConn, setup, statements []string, af
 
 // retry repeats a transaction that has collided with another one.
 func retry(ctx context.Context, do func() error) error {
+	pauses := backoff.Pauses{First: 20 * time.Millisecond, Max: 10 * time.Millisecond << collisionAttempts}
 	for attempt := 1; ; attempt++ {
 		err := do()
 		if !collided(err) || attempt >= collisionAttempts || code(err) == lockTimedOut && attempt >= lockAttempts {
 			return err
 		}
-		if !sleep.For(ctx, rand.N(10*time.Millisecond<<attempt)) {
+		if !sleep.For(ctx, rand.N(pauses.After(attempt))) {
 			return err
 		}
 	}

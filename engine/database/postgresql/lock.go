@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/conclave-secrets/conclave/engine/database/driver"
+	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -59,12 +60,13 @@ func closeSessions(ctx context.Context, c *pgconn.PgConn, name string) error {
 			err = transaction(ctx, c, []string{"SET LOCAL search_path = pg_catalog", "SET LOCAL ROLE " + quoted(name, `"`), terminate})
 		}
 	}
-	for pause := time.Millisecond; err == nil; pause = min(2*pause, 100*time.Millisecond) {
+	pauses := backoff.Pauses{First: time.Millisecond, Max: 100 * time.Millisecond}
+	for polls := 1; err == nil; polls++ {
 		rows, err = query(ctx, c, "SELECT 1 FROM pg_stat_get_activity(NULL) WHERE usesysid = %s AND pid = ANY (%s)", oid(name), pids)
 		if len(rows) == 0 {
 			break
 		}
-		if !sleep.For(ctx, pause) {
+		if !sleep.For(ctx, pauses.After(polls)) {
 			return ctx.Err()
 		}
 	}
