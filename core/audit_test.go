@@ -33,26 +33,26 @@ func TestAuditFailsAfterCommit(t *testing.T) {
 	}
 	for name, call := range map[string]func(*stage) error{
 		"a write": func(s *stage) error {
-			s.node.before = func() { _ = s.log.Close() }
+			s.node.before = func() { _ = s.AuditLog.Close() }
 			return write(s)
 		},
 		"a read that spends a use of its token": func(s *stage) error {
 			s.must(engine.Write, "secret/data/app", put("app", "v"))
 			by := s.by(s.token(&conclavev1.CreateTokenRequest{NumUses: 2}).Token)
-			s.node.before = func() { _ = s.log.Close() }
+			s.node.before = func() { _ = s.AuditLog.Close() }
 			_, err := by.lookup()
 			return err
 		},
 		"a write whose outcome the leader does not tell": func(s *stage) error {
 			s.node.hung = make(chan struct{}, 1)
 			s.node.forwarded = func(context.Context, *peerv1.ForwardRequest) (*peerv1.ForwardResponse, error) {
-				_ = s.log.Close()
+				_ = s.AuditLog.Close()
 				return nil, fault.New(fault.Unknown, "the connection broke")
 			}
 			return write(s)
 		},
 		"the handover of keys to a node": func(s *stage) error {
-			s.node.before = func() { _ = s.log.Close() }
+			s.node.before = func() { _ = s.AuditLog.Close() }
 			_, err := s.core.Handover(s.Context(), "n1", 1, &peerv1.HandoverRequest{Format: member.NewestFormat})
 			return err
 		},
@@ -65,7 +65,7 @@ func TestAuditFailsAfterCommit(t *testing.T) {
 	}
 	t.Run("nothing was committed", func(t *testing.T) {
 		s := setUp(t).unseal()
-		_ = s.log.Close()
+		_ = s.AuditLog.Close()
 		if err := write(s); !fault.Is(err, fault.Unavailable) {
 			t.Errorf("%v, %v", fault.KindOf(err), err)
 		}
@@ -84,7 +84,7 @@ func TestReadsThatChangeSomethingAreOnTheDisk(t *testing.T) {
 		if _, err := by.lookup(); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.log.Synced(ended, audit.Position(s.log.Head().Size)); err != nil {
+		if err := s.AuditLog.Synced(ended, audit.Position(s.AuditLog.Head().Size)); err != nil {
 			t.Fatal("the answer came before its records were on the disk")
 		}
 	}
@@ -96,9 +96,9 @@ func TestStatusIsAudited(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal() // two calls
 	token := s.by(s.token(&conclavev1.CreateTokenRequest{}).Token)
-	token.operator = nil
+	token.Operator = nil
 	stranger := *token
-	stranger.bearer = ""
+	stranger.Bearer = ""
 	for _, by := range []*stage{s, token, s.by("hvs.unknown"), &stranger} {
 		if _, err := s.core.Status(t.Context(), by.request(engine.Read, "sys/status", new(conclavev1.StatusRequest))); err != nil {
 			t.Fatal(err)
@@ -111,7 +111,7 @@ func TestStatusIsAudited(t *testing.T) {
 func TestStatusTellsAnybodyOfAMissingLeader(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()
-	s.operator = nil
+	s.Operator = nil
 	for _, s.node.leaderless = range []bool{false, true} {
 		out, err := s.core.Status(t.Context(), s.request(engine.Read, "sys/status", new(conclavev1.StatusRequest)))
 		if err != nil || out.Leaderless != s.node.leaderless || out.ClusterId != "" {
@@ -134,7 +134,7 @@ func TestDeletionsByJobsAreAudited(t *testing.T) {
 		}
 	}
 	var found []map[string]string
-	_, err := audit.Read(s.audit, func(r *audit.Record) error {
+	_, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
 		if r.Kind == audit.Event && r.Path == "sys/jobs/tidy" {
 			fields := map[string]string{}
 			for _, f := range r.Fields {
@@ -153,7 +153,7 @@ func TestDeletionsByJobsAreAudited(t *testing.T) {
 func (s *stage) records() map[string][]audit.Kind {
 	s.Helper()
 	kinds := map[string][]audit.Kind{}
-	report, err := audit.Read(s.audit, func(r *audit.Record) error {
+	report, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
 		if r.Kind != audit.Event {
 			kinds[r.ID] = append(kinds[r.ID], r.Kind)
 		}
@@ -186,7 +186,7 @@ func TestEveryCallIsAudited(t *testing.T) {
 	_, _ = s.get("missing")
 	_, _ = s.do(s.request(engine.Read, "secret/data/../x", &conclavev1.GetRequest{}))
 	s.mustBeAudited(6)
-	files, err := filepath.Glob(filepath.Join(s.audit, "*"))
+	files, err := filepath.Glob(filepath.Join(s.AuditDir, "*"))
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
@@ -207,10 +207,10 @@ func TestDecisionsOnRecord(t *testing.T) {
 	_, _ = s.get("missing")
 	_, _ = s.get("../malformed")
 	stranger := *s
-	stranger.operator = nil
+	stranger.Operator = nil
 	_, _ = stranger.get("stranger")
 	got := map[string]string{}
-	_, err := audit.Read(s.audit, func(r *audit.Record) error {
+	_, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
 		got[strings.TrimPrefix(r.Path, "secret/data/")] = r.Decision
 		return nil
 	})
@@ -264,7 +264,7 @@ func TestMalformedRequestsNameTheirCaller(t *testing.T) {
 		}
 	}
 	recorded := map[string]audit.Identity{}
-	if _, err := audit.Read(s.audit, func(r *audit.Record) error {
+	if _, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
 		recorded[r.ID] = r.Identity
 		return nil
 	}); err != nil {

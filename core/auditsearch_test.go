@@ -81,7 +81,7 @@ func TestAuditSearchStaysInItsNamespace(t *testing.T) {
 		s.op(engine.Write, namespace+"sys/policies/acl/of-"+strings.ReplaceAll(namespace, "/", ""), `{"policy": `+string(name)+`}`)
 	}
 	a := *s
-	a.namespace = "a"
+	a.Namespace = "a"
 	if got := a.calls("sys/policies", ""); !slices.Equal(got, []string{"first-operator write sys/policies/acl/of-a ok"}) {
 		t.Errorf("in a: %q", got)
 	}
@@ -94,7 +94,7 @@ func TestAuditSearchStaysInItsNamespace(t *testing.T) {
 	s.later(time.Hour)
 	_, _ = s.as("", engine.Read, "later/sys/mounts", "")
 	s.op(engine.Write, "sys/namespaces/later", `{}`)
-	a.namespace = "later"
+	a.Namespace = "later"
 	if got := a.calls("sys/mounts", ""); got != nil {
 		t.Errorf("a tenant sees calls from before its time: %q", got)
 	}

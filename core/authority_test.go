@@ -352,7 +352,7 @@ func TestPoliciesOfAnotherNamespace(t *testing.T) {
 	s := people(t)
 	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := *s
-	team.namespace = "team"
+	team.Namespace = "team"
 	team.policy("dev", `path "*" { capabilities = ["read"] }`)
 	s.policy("maker", `path "team/auth/token/*" { capabilities = ["update"] } path "team/identity/*" { capabilities = ["update"] }`)
 	token, _ := s.login("staff", `{"name": "mallory", "policies": "dev,maker"}`)

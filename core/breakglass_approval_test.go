@@ -190,7 +190,7 @@ func TestAnOrderForANetworkSparesApprovers(t *testing.T) {
 		request := who.request(engine.Read, ordersPath, new(conclavev1.NamesRequest))
 		request.Remote = "10.0.0.1:1"
 		if _, err := r.do(request); (err == nil) != served {
-			t.Errorf("%s: %v", who.operator.Subject.CommonName, err)
+			t.Errorf("%s: %v", who.Operator.Subject.CommonName, err)
 		}
 	}
 }

@@ -235,7 +235,7 @@ func TestSecretsWithoutARotatorAreLeftToPeople(t *testing.T) {
 func TestAnOrderSealsOnce(t *testing.T) {
 	t.Parallel()
 	r := setUpResponse(t)
-	r.run()
+	r.Run()
 	token := r.named("x", "ci")
 	said := r.give(statement("token="+token.Accessor, order.Revoke, order.Seal))
 	r.until(func() error { r.awaitSealed(); return nil })

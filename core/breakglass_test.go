@@ -37,7 +37,7 @@ func (s *stage) newApprover(name string) *approver {
 	}
 	out := s.must(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{Name: name, Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request, TtlSeconds: 300 * 86400})
 	own := s.by("")
-	own.operator = parse(s, out.(*conclavev1.IssueCertificateResponse).Certificate)
+	own.Operator = parse(s, out.(*conclavev1.IssueCertificateResponse).Certificate)
 	return &approver{own, key}
 }
 

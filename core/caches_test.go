@@ -101,12 +101,12 @@ func TestCachesAreEmptyOnASealedNode(t *testing.T) {
 func TestCachesForgetASealedNamespace(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
-	w.run()
+	w.Run()
 	team := w.tenant("team")
 	api := team.tenant("api")
 	ids := []string{}
 	for _, s := range []*stage{w.stage, team} {
-		path := map[string]string{"": "team", "team": "api"}[s.namespace]
+		path := map[string]string{"": "team", "team": "api"}[s.Namespace]
 		ids = append(ids, s.must(engine.Read, "sys/namespaces/"+path, new(conclavev1.NamespaceRequest)).(*conclavev1.Namespace).Id)
 	}
 	for _, s := range []*stage{w.stage, team, api} {

@@ -20,7 +20,7 @@ import (
 
 // holder gives a share without an identity.
 func (s *stage) holder(path string, share []byte, id string) (proto.Message, error) {
-	return s.do(&core.Request{ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Namespace: s.namespace, Ops: []core.Op{
+	return s.do(&core.Request{ID: state.NewID(), Edge: "test", Remote: "10.0.0.1:1", Namespace: s.Namespace, Ops: []core.Op{
 		{Verb: engine.Write, Path: path, Input: &conclavev1.CeremonyShare{Key: string(share), Nonce: id}},
 	}})
 }
@@ -66,7 +66,7 @@ func (s *stage) term() float64 {
 func TestRekey(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()
-	s.run()
+	s.Run()
 	s.must(engine.Write, "secret/data/app", put("app", "before"))
 	old := s.init.Shares
 	id := s.rekey(&conclavev1.StartRekeyRequest{SecretShares: 4, SecretThreshold: 3, RequireVerification: true})
@@ -293,7 +293,7 @@ func TestRekeyOfANamespace(t *testing.T) {
 	s := setUp(t).unseal()
 	team := s.tenant("team")
 	shares := s.shares("team")
-	s.namespace = "team"
+	s.Namespace = "team"
 	id := s.rekey(&conclavev1.StartRekeyRequest{SecretShares: 1, SecretThreshold: 1})
 	if _, err := s.agree(s.init.Shares[0], id); !fault.Is(err, fault.Invalid) {
 		t.Errorf("a share of the cluster: %v", err)
@@ -305,17 +305,17 @@ func TestRekeyOfANamespace(t *testing.T) {
 			t.Fatal(fault.Detail(err))
 		}
 	}
-	s.namespace = ""
+	s.Namespace = ""
 	// The response with the new share may have been lost.
 	_, err := s.do(s.request(engine.Write, "sys/namespaces-seal/team", &conclavev1.EndNamespaceRequest{Force: true}))
 	if !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "rekey verify --namespace") {
 		t.Fatalf("sealing before the new share is confirmed: %v", err)
 	}
-	s.namespace = "team"
+	s.Namespace = "team"
 	if _, err := s.holder("sys/rekey/verify", []byte(made.Keys[0]), "generation-2"); err != nil {
 		t.Fatal(err)
 	}
-	s.namespace = ""
+	s.Namespace = ""
 	s.seal("team")
 	if _, err := s.share("team", shares[0]); !fault.Is(err, fault.Invalid) {
 		t.Errorf("an old share: %v", err)

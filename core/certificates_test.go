@@ -17,7 +17,7 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 		Grants: []*conclavev1.Grant{{Path: "secret/data/app/*", Capabilities: []string{"read", "write"}}},
 	}).(*conclavev1.IssueCertificateResponse)
 	client := *s
-	client.operator = parse(t, out.Certificate)
+	client.Operator = parse(t, out.Certificate)
 
 	client.must(engine.Write, "secret/data/app/db", put("app/db", "v"))
 	if _, err := client.do(client.request(engine.Write, "secret/data/other", put("other", "v"))); !fault.Is(err, fault.Denied) {
@@ -72,7 +72,7 @@ func TestRevocationOvertakesWrite(t *testing.T) {
 		Name: "late", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request(t),
 	}).(*conclavev1.IssueCertificateResponse)
 	late := *s
-	late.operator = parse(t, out.Certificate)
+	late.Operator = parse(t, out.Certificate)
 	s.node.before = func() {
 		s.must(engine.Delete, "sys/certificates/"+out.Serial, &conclavev1.RevokeCertificateRequest{Serial: out.Serial})
 	}
@@ -93,7 +93,7 @@ func TestGrantOfEverythingDoesNotOperateTheCluster(t *testing.T) {
 		Grants: []*conclavev1.Grant{{Path: "*", Capabilities: []string{"write"}}},
 	}).(*conclavev1.IssueCertificateResponse)
 	wide := *s
-	wide.operator = parse(t, out.Certificate)
+	wide.Operator = parse(t, out.Certificate)
 	wide.must(engine.Write, "secret/data/app", put("app", "v"))
 	_, err := wide.do(wide.request(engine.Write, "sys/certificates", &conclavev1.IssueCertificateRequest{
 		Name: "me", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request(t),

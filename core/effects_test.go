@@ -262,8 +262,8 @@ func TestFailedCreationIsUndone(t *testing.T) {
 	}
 	if _, err := s.open(""); !fault.Is(err, fault.Precondition) {
 		t.Fatalf("the target has failed, and the caller hears %v", err)
-	} else if strings.Contains(err.Error(), "internal") || !strings.Contains(s.logged.String(), "no answer in time") {
-		t.Errorf("the caller hears %q, and the log has %q", err, s.logged.String())
+	} else if strings.Contains(err.Error(), "internal") || !strings.Contains(s.Logged.String(), "no answer in time") {
+		t.Errorf("the caller hears %q, and the log has %q", err, s.Logged.String())
 	}
 	if err := s.hasBelow("core/leases/", 0); err != nil {
 		t.Error(err)

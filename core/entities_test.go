@@ -379,7 +379,7 @@ func TestEntityOnRecord(t *testing.T) {
 	s.reads(first, "x")
 	s.reads(second, "x")
 	found := 0
-	_, err := audit.Read(s.audit, func(r *audit.Record) error {
+	_, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
 		if r.Path == "secret/data/x" && slices.ContainsFunc(r.Fields, func(f audit.Field) bool { return f.Name == "entity" && f.Value == id }) {
 			found++
 		}

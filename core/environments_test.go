@@ -134,7 +134,7 @@ func TestPinHoldsForWhatAWriteMakes(t *testing.T) {
 func TestPinHasNoSayElsewhere(t *testing.T) {
 	t.Parallel()
 	s, dev := pinned(t)
-	dev.alive(true, dev.bearer)
+	dev.alive(true, dev.Bearer)
 	dev.must(engine.Write, "cubbyhole/x", &conclavev1.CallRequest{Input: []byte(`{"a": "b"}`)})
 	dev.must(engine.Read, "cubbyhole/x", &conclavev1.CallRequest{})
 	dev.must(engine.List, "sys/policies/acl", &conclavev1.ListPoliciesRequest{})
@@ -149,7 +149,7 @@ func TestPinHasNoSayElsewhere(t *testing.T) {
 	// In a namespace the policies of who comes from outside count as well.
 	s.must(engine.Write, "sys/namespaces/team", new(conclavev1.CreateNamespaceRequest))
 	inside, visitor := *s, *dev
-	inside.namespace, visitor.namespace = "team", "team"
+	inside.Namespace, visitor.Namespace = "team", "team"
 	inside.must(engine.Write, "sys/mounts/kv", &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: "kv", Type: "kv"}})
 	inside.must(engine.Write, "kv/data/prod", labelled("prod", "prod"))
 	if _, err := visitor.do(visitor.request(engine.Read, "kv/data/prod", new(conclavev1.GetRequest))); !fault.Is(err, fault.Denied) {

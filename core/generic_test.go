@@ -24,7 +24,7 @@ func TestOnlyThePathCounts(t *testing.T) {
 	s.op(engine.Delete, "sys/certificates/"+mine.(*conclavev1.IssueCertificateResponse).Serial, `{"serial": "`+serial+`"}`)
 	s.must(engine.Write, "theirs/data/x", put("x", "v"))
 	other := *s
-	other.operator = parse(t, theirs.(*conclavev1.IssueCertificateResponse).Certificate)
+	other.Operator = parse(t, theirs.(*conclavev1.IssueCertificateResponse).Certificate)
 	other.must(engine.Read, "theirs/data/x", new(conclavev1.GetRequest))
 	if _, err := s.as("", engine.Read, "mine/data/x", ""); !fault.Is(err, fault.NotFound) {
 		t.Errorf("the mount of the path is still there: %v", err)

@@ -47,7 +47,7 @@ func TestRepeatedWriteWithARenewedCertificate(t *testing.T) {
 			Grants: []*conclavev1.Grant{{Path: "secret/data/*", Capabilities: []string{"write"}}},
 		}).(*conclavev1.IssueCertificateResponse)
 		client := *s
-		client.operator = parse(t, out.Certificate)
+		client.Operator = parse(t, out.Certificate)
 		r := client.request(engine.Write, "secret/data/app", put("app", "v"))
 		r.IdempotencyKey = "key"
 		answer, err := client.do(r)

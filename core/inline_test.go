@@ -262,7 +262,7 @@ func TestAuditKnowsCallersWithoutAToken(t *testing.T) {
 		w.want(0, login, "login by "+name)
 		w.want(0, call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}), "call by "+name)
 	}
-	files, err := filepath.Glob(filepath.Join(w.audit, "*.jsonl"))
+	files, err := filepath.Glob(filepath.Join(w.AuditDir, "*.jsonl"))
 	if err != nil || len(files) == 0 {
 		t.Fatal(err)
 	}
@@ -289,8 +289,8 @@ func TestAuditKnowsCallersWithoutAToken(t *testing.T) {
 func TestForgedClusterCertificates(t *testing.T) {
 	t.Parallel()
 	w := newWorkload(t)
-	for _, uri := range append([]*url.URL{{Scheme: "CONCLAVE", Host: "testcluster", Path: "/operator/x"}}, w.operator.URIs...) {
-		forged := w.ca.Issue(x509.Certificate{URIs: []*url.URL{uri}, SerialNumber: w.operator.SerialNumber})
+	for _, uri := range append([]*url.URL{{Scheme: "CONCLAVE", Host: "testcluster", Path: "/operator/x"}}, w.Operator.URIs...) {
+		forged := w.ca.Issue(x509.Certificate{URIs: []*url.URL{uri}, SerialNumber: w.Operator.SerialNumber})
 		for _, method := range []string{"", "auth/cert"} {
 			r := w.request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
 			r.Certificate, r.Method = forged.Certificate, method
@@ -335,7 +335,7 @@ func TestTokenOfACertificateNeedsIt(t *testing.T) {
 		name string
 		cert *x509.Certificate
 		want fault.Kind
-	}{{"its own", own.Certificate, 0}, {"another one", other.Certificate, fault.Denied}, {"another one for the same key", own.Again().Certificate, fault.Denied}, {"none", nil, fault.Denied}, {"an operator's", w.operator, fault.Denied}} {
+	}{{"its own", own.Certificate, 0}, {"another one", other.Certificate, fault.Denied}, {"another one for the same key", own.Again().Certificate, fault.Denied}, {"none", nil, fault.Denied}, {"an operator's", w.Operator, fault.Denied}} {
 		for _, r := range []*core.Request{
 			call(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}),
 			call(engine.Write, "auth/token/renew-self", &conclavev1.RenewTokenRequest{}),

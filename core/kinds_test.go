@@ -14,24 +14,6 @@ import (
 
 const declareIt = "declare in Domain.Records what a restore and a promotion do with it"
 
-// checkKinds fails if the cluster holds a record of a domain that has no kind. It runs at the end
-// of every test that has a stage.
-func (s *stage) checkKinds() {
-	root, unsealed := state.From(s.node.fsm.State())
-	if !unsealed {
-		return
-	}
-	kinds := s.core.Kinds()
-	for v := range root.Namespaces() {
-		for path := range v.Scan("core/", "") {
-			if kinds.Of(path) == nil {
-				s.Errorf("the record %q has no kind: %s", path, declareIt)
-				return
-			}
-		}
-	}
-}
-
 // This finds the records that no test writes.
 func TestEveryPathInTheSourceHasAKind(t *testing.T) {
 	t.Parallel()

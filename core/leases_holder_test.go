@@ -57,7 +57,7 @@ func TestRevokeByHolder(t *testing.T) {
 			revoke(s, "entity/"+alice, 4*n)
 			give(s.by(first), 1)
 			s.settled(b, n+2)
-			serial := ca.Serial(s.operator)
+			serial := ca.Serial(s.Operator)
 			if top := fmt.Sprint(s.op(engine.Read, "sys/leases/top", "")["holders"]); !strings.Contains(top, serial) {
 				t.Errorf("the serial number %s is not among %s", serial, top)
 			}

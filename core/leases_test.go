@@ -157,7 +157,7 @@ func TestLeasesOnOneAccountEnd(t *testing.T) {
 		if err := s.hasBelow("core/leases/", 3); err != nil {
 			t.Error(err)
 		}
-		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
+		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
 		s.settled(b, 0)
 	})
 }
@@ -215,7 +215,7 @@ func TestManyLeasesEnd(t *testing.T) {
 				t.Fatal(fault.Detail(err))
 			}
 		}
-		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
+		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
 		s.settled(b, 0)
 	})
 }
@@ -283,7 +283,7 @@ func TestBusyMountTakesBack(t *testing.T) {
 		for range callers {
 			<-entered
 		}
-		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
+		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
 		stop := s.runJobs()
 		testwait.Eventually(t, func() error { return b.has(0) })
 		stop()
@@ -356,7 +356,7 @@ func TestLeaseOfAnInnerNamespace(t *testing.T) {
 	s.policy("outside", `path "team/bank/*" { capabilities = ["read"] } path "sys/leases/*" { capabilities = ["update"] }`)
 	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"outside"}}).Token)
 	other := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"outside"}}).Token)
-	in := core.Request{ID: state.NewID(), Edge: "test", Token: by.bearer, Ops: []core.Op{{Verb: engine.Read, Path: "team/bank/creds/app", Input: new(conclavev1.Nothing)}}}
+	in := core.Request{ID: state.NewID(), Edge: "test", Token: by.Bearer, Ops: []core.Op{{Verb: engine.Read, Path: "team/bank/creds/app", Input: new(conclavev1.Nothing)}}}
 	out, err := by.do(&in)
 	if err != nil {
 		t.Fatal(fault.Detail(err))
@@ -365,7 +365,7 @@ func TestLeaseOfAnInnerNamespace(t *testing.T) {
 	id := out.(*conclavev1.Leased).Lease.Id
 	// Over HTTP a revocation of what is not found succeeds, so one that has no effect is denied.
 	for spelling, want := range map[string]fault.Kind{"sys/leases/renew": fault.NotFound, "sys/leases/revoke": fault.Denied, "sys/leases/lookup": fault.NotFound} {
-		if _, err := s.as(other.bearer, engine.Write, spelling, fmt.Sprintf(`{"lease_id": %q}`, id)); !fault.Is(err, want) {
+		if _, err := s.as(other.Bearer, engine.Write, spelling, fmt.Sprintf(`{"lease_id": %q}`, id)); !fault.Is(err, want) {
 			t.Errorf("%s by somebody else: %v", spelling, err)
 		}
 	}
@@ -374,7 +374,7 @@ func TestLeaseOfAnInnerNamespace(t *testing.T) {
 		if strings.HasSuffix(path, id) {
 			input = ""
 		}
-		if _, err := s.as(by.bearer, engine.Write, path, input); err != nil {
+		if _, err := s.as(by.Bearer, engine.Write, path, input); err != nil {
 			t.Errorf("%s: %v", path, fault.Detail(err))
 		}
 	}
@@ -482,7 +482,7 @@ func TestLeaseQuota(t *testing.T) {
 	for in, most := range map[*stage]int{s: 2, team: 3} {
 		for i := range most + 1 {
 			if _, err := in.give("bank/creds/app"); (err == nil) != (i < most) || err != nil && !fault.Is(err, fault.Exhausted) {
-				t.Errorf("lease %d of %d in %q: %v", i+1, most, in.namespace, err)
+				t.Errorf("lease %d of %d in %q: %v", i+1, most, in.Namespace, err)
 			}
 		}
 	}
@@ -576,7 +576,7 @@ func TestHangingRenewalHoldsUpNoOther(t *testing.T) {
 		if _, err := by.give("bank/shared"); err != nil {
 			t.Fatal(fault.Detail(err))
 		}
-		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.bearer})
+		s.must(engine.Write, "auth/token/revoke", &conclavev1.RevokeTokenRequest{Token: by.Bearer})
 		stop := s.runJobs()
 		testwait.Eventually(t, func() error { return s.hasBelow("core/leases/", 1) })
 		close(release)
@@ -614,10 +614,10 @@ func TestPathOfLeaseIsWhatPoliciesJudge(t *testing.T) {
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	if _, err := s.as(desk.bearer, engine.Write, "sys/leases/revoke/bank/x", fmt.Sprintf(`{"lease_id": %q}`, l.Id)); !fault.Is(err, fault.Invalid) {
+	if _, err := s.as(desk.Bearer, engine.Write, "sys/leases/revoke/bank/x", fmt.Sprintf(`{"lease_id": %q}`, l.Id)); !fault.Is(err, fault.Invalid) {
 		t.Errorf("two ids: %v", err)
 	}
-	if _, err := s.as(desk.bearer, engine.Write, "sys/leases/revoke/bank"+strings.TrimPrefix(l.Id, "other"), ""); !fault.Is(err, fault.Denied) {
+	if _, err := s.as(desk.Bearer, engine.Write, "sys/leases/revoke/bank"+strings.TrimPrefix(l.Id, "other"), ""); !fault.Is(err, fault.Denied) {
 		t.Errorf("the lease of another mount: %v", err)
 	}
 	if err := b.has(1); err != nil {
@@ -627,7 +627,7 @@ func TestPathOfLeaseIsWhatPoliciesJudge(t *testing.T) {
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	if _, err := s.as(desk.bearer, engine.Write, "sys/leases/revoke/"+own.Id, ""); err != nil {
+	if _, err := s.as(desk.Bearer, engine.Write, "sys/leases/revoke/"+own.Id, ""); err != nil {
 		t.Error(fault.Detail(err))
 	}
 }

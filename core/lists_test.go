@@ -160,7 +160,7 @@ func TestEveryListHasPages(t *testing.T) {
 			}
 			t.Run(string(route.Verb)+" "+name, func(t *testing.T) {
 				enginetest.CheckPaging(t, &route)
-				s, input := r.by(r.bearer), map[string]any{}
+				s, input := r.by(r.Bearer), map[string]any{}
 				s.TB = t
 				switch name {
 				case "sys/dr/unreplicated": // takes a fenced cluster: e2e/follower reads its pages

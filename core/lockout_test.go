@@ -90,7 +90,7 @@ func TestFailedLoginIsDeniedInAudit(t *testing.T) {
 	t.Parallel()
 	d := newDoor(t, nil)
 	d.want(fault.Unauthenticated, "app", "guess", "with a wrong secret")
-	files, err := filepath.Glob(filepath.Join(d.audit, "*"))
+	files, err := filepath.Glob(filepath.Join(d.AuditDir, "*"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no audit log: %v", err)
 	}

@@ -31,7 +31,7 @@ func TestIdsOfOneNamespaceAreWorthNothingInAnother(t *testing.T) {
 	ids := map[string]string{"namespace": s.op(engine.Write, "sys/namespaces/a", "").text("id")}
 	s.op(engine.Write, "sys/namespaces/b", "")
 	a, b := *s, *s
-	a.namespace, b.namespace = "a", "b"
+	a.Namespace, b.Namespace = "a", "b"
 	for _, n := range []*stage{&a, &b} {
 		n.op(engine.Write, "sys/auth/approle", `{"type":"approle"}`)
 		n.op(engine.Write, "auth/approle/role/app", `{"token_policies":"p"}`)

@@ -17,16 +17,16 @@ import (
 
 func (s *stage) in(namespace string) *stage {
 	n := *s
-	n.namespace = namespace
+	n.Namespace = namespace
 	return &n
 }
 
 // tenant makes a namespace with a secret that tells where it is.
 func (s *stage) tenant(name string) *stage {
 	s.must(engine.Write, "sys/namespaces/"+name, new(conclavev1.CreateNamespaceRequest))
-	n := s.in(strings.TrimPrefix(s.namespace+"/"+name, "/"))
+	n := s.in(strings.TrimPrefix(s.Namespace+"/"+name, "/"))
 	n.must(engine.Write, "sys/mounts/secret", &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: "secret", Type: "kv"}})
-	n.must(engine.Write, "secret/data/k", put("k", "of "+n.namespace))
+	n.must(engine.Write, "secret/data/k", put("k", "of "+n.Namespace))
 	return n
 }
 
@@ -56,14 +56,14 @@ func (s *stage) share(namespace, text string) (*conclavev1.UnsealNamespaceRespon
 func (s *stage) holds(want string) {
 	s.Helper()
 	if got, err := s.get("k"); err != nil || got != want {
-		s.Errorf("%s holds %q, %v; want %q", s.namespace, got, err, want)
+		s.Errorf("%s holds %q, %v; want %q", s.Namespace, got, err, want)
 	}
 }
 
 func (s *stage) refuses(kind fault.Kind) {
 	s.Helper()
 	if got, err := s.get("k"); !fault.Is(err, kind) {
-		s.Errorf("%s answers %q, %v; want %v", s.namespace, got, err, kind)
+		s.Errorf("%s answers %q, %v; want %v", s.Namespace, got, err, kind)
 	}
 }
 

@@ -21,7 +21,7 @@ func TestTenantsReachNothingOnTheNodes(t *testing.T) {
 	s := setUp(t, kubernetes.Engine()).unseal()
 	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := *s
-	team.namespace = "team"
+	team.Namespace = "team"
 	for kind, config := range map[string]proto.Message{
 		"cert": &conclavev1.CertConfig{AllowLoopback: true}, "jwt": &conclavev1.JWTConfig{JwksUrl: "http://127.0.0.1:1", AllowLoopback: true},
 		"kubernetes": &conclavev1.KubernetesConfig{KubernetesHost: "http://127.0.0.1:1", AllowLoopback: true},
@@ -36,7 +36,7 @@ func TestTenantsReachNothingOnTheNodes(t *testing.T) {
 func TestNamespacesAreApart(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()
-	in := func(namespace string) *stage { n := *s; n.namespace = namespace; return &n }
+	in := func(namespace string) *stage { n := *s; n.Namespace = namespace; return &n }
 	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := in("team")
 	team.must(engine.Write, "sys/namespaces/api", &conclavev1.CreateNamespaceRequest{})
@@ -47,12 +47,12 @@ func TestNamespacesAreApart(t *testing.T) {
 			t.Fatalf("a new namespace has secrets: %v", err)
 		}
 		n.must(engine.Write, "sys/mounts/secret", mount)
-		n.must(engine.Write, "secret/data/k", put("k", "of "+n.namespace))
+		n.must(engine.Write, "secret/data/k", put("k", "of "+n.Namespace))
 	}
 	s.must(engine.Write, "secret/data/k", put("k", "of root"))
 	for _, n := range []*stage{s, team, api} {
-		if v, err := n.get("k"); err != nil || n.namespace != "" && v != "of "+n.namespace {
-			t.Fatalf("%q: got %q, %v", n.namespace, v, err)
+		if v, err := n.get("k"); err != nil || n.Namespace != "" && v != "of "+n.Namespace {
+			t.Fatalf("%q: got %q, %v", n.Namespace, v, err)
 		}
 	}
 	if _, err := team.do(team.request(engine.Write, "sys/seal", &conclavev1.SealRequest{})); !fault.Is(err, fault.NotFound) {
@@ -142,7 +142,7 @@ func TestNamespacesLieOnlySoDeep(t *testing.T) {
 	if _, err := deep.do(create); !fault.Is(err, fault.Invalid) {
 		t.Errorf("the ninth one in each other: %v", err)
 	}
-	whole := s.request(engine.Write, deep.namespace+"/sys/namespaces/n", new(conclavev1.CreateNamespaceRequest))
+	whole := s.request(engine.Write, deep.Namespace+"/sys/namespaces/n", new(conclavev1.CreateNamespaceRequest))
 	if _, err := s.do(whole); !fault.Is(err, fault.Invalid) {
 		t.Errorf("the same by its path: %v", err)
 	}

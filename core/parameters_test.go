@@ -156,7 +156,7 @@ func TestPoliciesLimitPages(t *testing.T) {
 		if out := by.must(engine.List, "secret/metadata/a", &conclavev1.ListRequest{Limit: uint32(limit)}).(*conclavev1.ListResponse); len(out.Entries) != want || out.NextAfter == "" {
 			t.Errorf("for %d names: %v", limit, out)
 		}
-		if out, err := s.as(by.bearer, engine.List, "secret/metadata/a", fmt.Sprintf(`{"limit": %d}`, limit)); err != nil || len(out.list("keys")) != want {
+		if out, err := s.as(by.Bearer, engine.List, "secret/metadata/a", fmt.Sprintf(`{"limit": %d}`, limit)); err != nil || len(out.list("keys")) != want {
 			t.Errorf("for %d names in JSON: %v, %v", limit, out, err)
 		}
 	}

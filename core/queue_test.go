@@ -290,8 +290,8 @@ func TestWarningOfARevocation(t *testing.T) {
 		s.leases("db/creds/a/1s", 1)
 		stop := s.runJobs()
 		testwait.Eventually(s, func() error { return errors.Join(f.empty(), s.hasBelow(state.IntentsPrefix, 0)) })
-		if stop(); !strings.Contains(s.logged.String(), f.warning) {
-			s.Errorf("the log lacks the warning: %s", &s.logged)
+		if stop(); !strings.Contains(s.Logged.String(), f.warning) {
+			s.Errorf("the log lacks the warning: %s", &s.Logged)
 		}
 	})
 }

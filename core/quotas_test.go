@@ -80,7 +80,7 @@ func TestQuotas(t *testing.T) {
 // journal is the text of the audit log.
 func (s *stage) journal() string {
 	var all strings.Builder
-	files, _ := filepath.Glob(filepath.Join(s.audit, "*"))
+	files, _ := filepath.Glob(filepath.Join(s.AuditDir, "*"))
 	for _, name := range files {
 		text, _ := os.ReadFile(name)
 		all.Write(text)
@@ -95,7 +95,7 @@ func TestTenantKeepsToTheLimitAboveIt(t *testing.T) {
 	s := setUp(t).unseal()
 	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	team := *s
-	team.namespace = "team"
+	team.Namespace = "team"
 	team.must(engine.Write, "sys/mounts/secret", &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: "secret", Type: "kv"}})
 	team.must(engine.Write, "secret/data/k", put("k", "v"))
 	team.must(engine.Write, "sys/quotas/rate-limit/own", &conclavev1.RateLimitQuota{Rate: 1000})
@@ -187,7 +187,7 @@ func TestNobodyEvadesAQuota(t *testing.T) {
 		Name: "billing", Role: conclavev1.Role_ROLE_CLIENT, CertificateRequest: request(t), Policies: []string{"all"},
 	}).(*conclavev1.IssueCertificateResponse)
 	billing := *s
-	billing.operator = parse(t, out.Certificate)
+	billing.Operator = parse(t, out.Certificate)
 	n := read(&billing)
 	for range 3 {
 		n += read(s.by(billing.token(new(conclavev1.CreateTokenRequest)).Token))
@@ -311,7 +311,7 @@ func TestOtherSettingsLeaveTheLimitOfTokens(t *testing.T) {
 func TestTopTalkers(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()
-	s.run()
+	s.Run()
 	for range 20 {
 		_, _ = s.get("app")
 	}

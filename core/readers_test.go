@@ -165,7 +165,7 @@ func TestWhoConfirmsCountsByThatAlone(t *testing.T) {
 		{app, "secret/metadata/app/db", 1, fault.Denied},
 		{s, "secret/metadata/app/db", 1, fault.NotFound},
 		{s, "nowhere", 1, fault.NotFound},
-		{&stage{TB: t, core: s.core}, "secret/data/app/db", 1, fault.Unauthenticated},
+		{s.by(""), "secret/data/app/db", 1, fault.Unauthenticated},
 	} {
 		if err := confirm(tt.by, tt.path, tt.version); !fault.Is(err, tt.want) {
 			t.Errorf("confirming version %d of %s: %v, want %v", tt.version, tt.path, err, tt.want)

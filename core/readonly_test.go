@@ -116,7 +116,7 @@ func TestOnlyIssuingWaitsForTheAuditDisk(t *testing.T) {
 		unsynced := func(path string) uint64 {
 			s.op(engine.Write, path, "")
 			synctest.Wait()
-			return s.log.Head().Size - reflect.ValueOf(s.log).Elem().FieldByName("synced").FieldByName("v").Uint()
+			return s.AuditLog.Head().Size - reflect.ValueOf(s.AuditLog).Elem().FieldByName("synced").FieldByName("v").Uint()
 		}
 		if n := unsynced("signer/sign/k/sha2"); n != 2 {
 			t.Errorf("%d records are not synced after a read-only write, want its 2", n)
@@ -129,7 +129,7 @@ func TestOnlyIssuingWaitsForTheAuditDisk(t *testing.T) {
 			s.op(engine.Write, "signer/enroll/k/sha3", "")
 		}
 		found := 0
-		if err := s.log.Recent(1<<20, func(r *audit.Record) {
+		if err := s.AuditLog.Recent(1<<20, func(r *audit.Record) {
 			if r.Kind == audit.Response && slices.ContainsFunc(r.Fields, func(f audit.Field) bool { return f.Name == "algorithm" && f.Value == "sha3" }) {
 				found++
 			}
@@ -169,7 +169,7 @@ func TestParsedRecordsAreDropped(t *testing.T) {
 			t.Parallel()
 			g := new(signer)
 			s := setUp(t, g.engine()).unseal()
-			s.run()
+			s.Run()
 			team := s.tenant("team").mountSigner()
 			for range 3 {
 				team.op(engine.Write, "signer/sign/k/sha2", "")

@@ -14,7 +14,7 @@ import (
 func TestLostRekeyResponseDoesNotCostTheCluster(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()
-	s.run()
+	s.Run()
 	s.must(engine.Write, "secret/data/app", put("app", "kept"))
 	old := s.init.Shares
 	s.rekeyBy(old)
@@ -49,7 +49,7 @@ func TestLostRekeyResponseDoesNotCostANamespace(t *testing.T) {
 	for _, share := range s.must(engine.Write, "sys/namespaces-shares/team", &conclavev1.ShareNamespaceRequest{Shares: 3, Threshold: 2}).(*conclavev1.NamespaceShares).Shares {
 		old = append(old, []byte(share))
 	}
-	s.namespace = "team"
+	s.Namespace = "team"
 	s.rekeyBy(old)
 	for _, share := range s.rekeyBy(old)[:2] {
 		if _, err := s.holder("sys/rekey/verify", share, "generation-3"); err != nil {

@@ -85,7 +85,7 @@ func TestThresholdOfNewSharesConfirmsARekey(t *testing.T) {
 			s.op(engine.Delete, "sys/rekey/init", "")
 		},
 		"unseal": func(s *stage, shares [][]byte) {
-			s.run()
+			s.Run()
 			if err := s.reopen(string(shares[0]), string(shares[1])); err != nil {
 				s.Fatal(err)
 			}

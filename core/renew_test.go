@@ -34,7 +34,7 @@ func TestRenewalIsOnRecord(t *testing.T) {
 		t.Errorf("a certificate for another key: %v", err)
 	}
 	var got []string
-	_, err = audit.Read(s.audit, func(r *audit.Record) error {
+	_, err = audit.Read(s.AuditDir, func(r *audit.Record) error {
 		if r.Path == "sys/renew/n2" {
 			got = append(got, r.Kind.String()+" "+r.Identity.Name+" "+r.Decision)
 		}

@@ -126,7 +126,7 @@ func TestRestoreOfOneSecretNeedsThePermissionToWriteIt(t *testing.T) {
 			t.Errorf("%s with %q: changed %v, %v", test.secret, test.rules, changed, err)
 		}
 		var last audit.Record
-		if _, err := audit.Read(s.audit, func(r *audit.Record) error {
+		if _, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
 			if r.Kind == audit.Response {
 				last = *r
 			}

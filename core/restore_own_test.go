@@ -203,7 +203,7 @@ func TestOwnGoesByTheKeyring(t *testing.T) {
 func TestSnapshotsFromBeforeARekey(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()
-	s.run()
+	s.Run()
 	s.must(engine.Write, "secret/data/k", put("k", "saved"))
 	old := s.archive()
 	id := s.rekey(&conclavev1.StartRekeyRequest{SecretShares: 1, SecretThreshold: 1})

@@ -85,7 +85,7 @@ func TestEndOfRightOvertakesWrite(t *testing.T) {
 					Name: "app", Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request(t), Policies: []string{"app"},
 				}).(*conclavev1.IssueCertificateResponse)
 				holder := *s
-				holder.operator = parse(t, issued.Certificate)
+				holder.Operator = parse(t, issued.Certificate)
 				by = &holder
 			case "person", "person above":
 				var token string

@@ -23,7 +23,7 @@ func (s *stage) awaitStep(path, step string) {
 	defer s.runJobs()()
 	testwait.Eventually(s, func() error {
 		// The secret may be missing for a moment, while a webhook of the test replaces it.
-		why, err := s.as(s.bearer, engine.Read, "sys/rotation/why/secret/"+path, "")
+		why, err := s.as(s.Bearer, engine.Read, "sys/rotation/why/secret/"+path, "")
 		if err != nil {
 			return err
 		}

@@ -18,7 +18,7 @@ func (s *stage) issueTo(name string) *stage {
 		Name: name, Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: request(s),
 	}).(*conclavev1.IssueCertificateResponse)
 	other := *s
-	other.operator = parse(s, out.Certificate)
+	other.Operator = parse(s, out.Certificate)
 	return &other
 }
 
@@ -85,7 +85,7 @@ func TestCertificatesAreOfOneAuthority(t *testing.T) {
 	s := setUp(t).unseal()
 	s.node.before = s.rotate
 	alice := s.issueTo("alice")
-	s.operator = alice.operator
+	s.Operator = alice.Operator
 	s.must(engine.Write, "sys/ca/finish", new(conclavev1.Nothing))
 	if _, err := alice.get("a"); !fault.Is(err, fault.NotFound) {
 		t.Errorf("the certificate was issued by the authority before: %v", err)

@@ -56,7 +56,7 @@ func (s *stage) awaitSealed() {
 func TestUnsealAgainAfterALostCommit(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()
-	s.run()
+	s.Run()
 	s.must(engine.Write, "secret/data/app", put("app", "v"))
 	s.must(engine.Write, "sys/seal", &conclavev1.SealRequest{})
 	s.awaitSealed()
@@ -79,7 +79,7 @@ func TestUnsealAgainAfterALostCommit(t *testing.T) {
 func TestOrderToSealInASnapshot(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()
-	s.run()
+	s.Run()
 	leader := fsm.New(fsm.Options{})
 	copyState(t, s.node.fsm, leader)
 	order, err := fsm.Encode([]fsm.Txn{{Changes: []fsm.Change{{Name: fsm.Open("seal/order"), Value: []byte("now")}}}})

@@ -108,7 +108,7 @@ func TestRestoredQuotasDoNotHinderTheRestore(t *testing.T) {
 
 // changes are the last three that the audit log has, as the command reads them.
 func (s *stage) changes() (all []*conclavev1.SnapshotChange) {
-	_, err := audit.Read(s.audit, func(r *audit.Record) error {
+	_, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
 		if r.Kind == audit.Request && engine.Verb(r.Verb).Changes() {
 			all = append(all, &conclavev1.SnapshotChange{Namespace: r.Namespace, Verb: r.Verb, Path: r.Path})
 		}
@@ -220,15 +220,15 @@ func TestCredentialsComeFromTheNewestArchive(t *testing.T) {
 	old := setUpCluster(t, "oldcluster", (&bank{accounts: map[string]string{}}).engine()).unseal()
 	old.op(engine.Write, "sys/namespaces/team", "")
 	for _, in := range []string{"", "team"} {
-		old.namespace = in
+		old.Namespace = in
 		old.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
 	}
 	write := func(value string) {
-		for _, old.namespace = range []string{"", "team"} {
+		for _, old.Namespace = range []string{"", "team"} {
 			old.op(engine.Write, "bank/keys/a", `{"is":"`+value+`"}`)
 			old.op(engine.Write, "bank/notes/a", `{"is":"`+value+`"}`)
 		}
-		old.namespace = ""
+		old.Namespace = ""
 	}
 	write("old")
 	archive := old.archive()
@@ -250,12 +250,12 @@ func TestCredentialsComeFromTheNewestArchive(t *testing.T) {
 	if err := again(); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	for _, s.namespace = range []string{"", "team"} {
+	for _, s.Namespace = range []string{"", "team"} {
 		if key, note := s.op(engine.Read, "bank/keys/a", ""), s.op(engine.Read, "bank/notes/a", ""); key["is"] != "new" || note["is"] != "old" {
-			t.Errorf("in %q the key is %v, and the note %v", s.namespace, key, note)
+			t.Errorf("in %q the key is %v, and the note %v", s.Namespace, key, note)
 		}
 	}
-	s.namespace = ""
+	s.Namespace = ""
 	if _, err := s.do(s.request(engine.Read, "bank/keys/later", new(conclavev1.Nothing))); !fault.Is(err, fault.NotFound) {
 		t.Errorf("a key to what the older archive does not have: %v", err)
 	}

@@ -27,10 +27,10 @@ func saved(t *testing.T) (*stage, []byte) {
 	s.op(engine.Write, "more/x", `{"a": "b"}`)
 	s.op(engine.Write, "sys/policies/acl/old", `{"policy": "path \"*\" { capabilities = [\"read\"] }"}`)
 	s.op(engine.Write, "sys/namespaces/team", `{"description": "a tenant"}`)
-	s.namespace = "team"
+	s.Namespace = "team"
 	s.op(engine.Write, "sys/mounts/own", `{"type": "kv", "options": {"version": "2"}}`)
 	s.op(engine.Write, "own/data/deep", `{"data": {"c": "d"}}`)
-	s.namespace = ""
+	s.Namespace = ""
 	s.op(engine.Write, "sys/namespaces-lock/team", "")
 	return s, s.archive()
 }

@@ -55,7 +55,7 @@ func TestStrangersCannotFillTheLog(t *testing.T) {
 	}
 	testwait.Eventually(t, func() error {
 		got := map[string]int{}
-		_, err := audit.Read(s.audit, func(r *audit.Record) error {
+		_, err := audit.Read(s.AuditDir, func(r *audit.Record) error {
 			origin, _, _ := strings.Cut(r.Remote, ":")
 			switch {
 			case r.Path == "sys/refusals":
@@ -153,7 +153,7 @@ func TestBatchOfAStranger(t *testing.T) {
 // logSize is the size of the audit log.
 func (s *stage) logSize() (size int64) {
 	s.Helper()
-	files, err := filepath.Glob(filepath.Join(s.audit, "*.jsonl"))
+	files, err := filepath.Glob(filepath.Join(s.AuditDir, "*.jsonl"))
 	if err != nil {
 		s.Fatal(err)
 	}

@@ -28,7 +28,7 @@ import (
 // by returns the stage as the holder of a token sees it.
 func (s *stage) by(token string) *stage {
 	holder := *s
-	holder.operator, holder.bearer = nil, token
+	holder.Operator, holder.Bearer = nil, token
 	return &holder
 }
 
@@ -187,8 +187,8 @@ func TestLimitedTokensMakeNothingThatOutlivesTheirUses(t *testing.T) {
 	if err := s.core.Watch(t.Context(), w, func(*core.Change) error { return nil }); !fault.Is(err, fault.Denied) {
 		t.Errorf("a token for two uses watches: %v", err)
 	}
-	s.alive(true, caller.bearer, caller.bearer)
-	s.alive(false, caller.bearer)
+	s.alive(true, caller.Bearer, caller.Bearer)
+	s.alive(false, caller.Bearer)
 }
 
 func TestRenewalEndsAtTheLatestMoment(t *testing.T) {
@@ -569,7 +569,7 @@ func TestOwnTokenInAnotherNamespace(t *testing.T) {
 	for _, in := range []*conclavev1.CreateTokenRequest{{Policies: []string{"below"}}, {Policies: []string{"below"}, NumUses: 9}, {Policies: []string{"below"}, Type: "batch"}} {
 		token := s.token(in)
 		below := s.by(token.Token)
-		below.namespace = "team"
+		below.Namespace = "team"
 		if got, err := below.lookup(); err != nil || got.Accessor != token.Accessor {
 			t.Errorf("%v: lookup: %v, %v", in, got, err)
 		}
@@ -594,7 +594,7 @@ func TestTokenEndsWithTheRevocationOfItsCertificate(t *testing.T) {
 	certificate := parse(t, issued.Certificate)
 	sum := sha256.Sum256(certificate.Raw)
 	by := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, CertificateSha256: sum[:]}).Token)
-	by.operator = certificate
+	by.Operator = certificate
 	by.must(engine.Write, "secret/data/a", put("a", "v"))
 	s.node.before = func() {
 		s.must(engine.Delete, "sys/certificates/"+issued.Serial, &conclavev1.RevokeCertificateRequest{Serial: issued.Serial})

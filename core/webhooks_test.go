@@ -111,7 +111,7 @@ func (l *leader) raise(events ...string) {
 	if err != nil {
 		l.Fatal(err)
 	}
-	at, err := state.Within(root, l.namespace)
+	at, err := state.Within(root, l.Namespace)
 	if err != nil {
 		l.Fatal(err)
 	}
@@ -387,8 +387,8 @@ func (a answer) number(key string) int { n, _ := a[key].(float64); return int(n)
 // recorded is the audit log.
 func (s *stage) recorded() (text string) {
 	s.Helper()
-	for _, name := range filesIn(s.TB.(*testing.T), s.audit) {
-		if b, err := os.ReadFile(filepath.Join(s.audit, name)); err == nil {
+	for _, name := range filesIn(s.TB.(*testing.T), s.AuditDir) {
+		if b, err := os.ReadFile(filepath.Join(s.AuditDir, name)); err == nil {
 			text += string(b)
 		}
 	}
@@ -491,7 +491,7 @@ func (s *stage) callsItself(url string) {
 	if err != nil {
 		s.Fatal(err)
 	}
-	at, err := state.Within(root, s.namespace)
+	at, err := state.Within(root, s.Namespace)
 	if err != nil {
 		s.Fatal(err)
 	}

@@ -131,11 +131,11 @@ func TestCubbyholeBelongsToItsToken(t *testing.T) {
 	s.must(engine.Write, "sys/namespaces/team", &conclavev1.CreateNamespaceRequest{})
 	above := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"root"}}).Token)
 	below := *above
-	below.namespace = "team"
+	below.Namespace = "team"
 	below.must(engine.Write, "cubbyhole/a/b", &conclavev1.Json{Object: []byte(`{"k":"v"}`)})
 	for _, at := range []*stage{above, &below} {
 		if keys := at.must(engine.List, "cubbyhole/a", new(conclavev1.NamesRequest)).(*conclavev1.NameList).Keys; !slices.Equal(keys, []string{"b"}) {
-			t.Errorf("in the namespace %q there is %v", at.namespace, keys)
+			t.Errorf("in the namespace %q there is %v", at.Namespace, keys)
 		}
 	}
 }
