@@ -112,3 +112,6 @@ func (c *Core) Kept() (ids []string) {
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
+
+// SealNode wipes this node's keys, as Run does after a seal order.
+func (c *Core) SealNode() { c.unsealer.Seal() }

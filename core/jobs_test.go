@@ -1,0 +1,238 @@
+package core_test
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/readers"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+// jobCase gives a leader job something to do.
+type jobCase struct {
+	// proposals is how many proposals the work takes at least. It is 0 for a job that only raises
+	// alarms.
+	proposals int
+	prepare   func(r *response)
+}
+
+// jobCases has an entry for every leader job. The URL is that of a webhook receiver.
+func jobCases(url string) map[string]jobCase {
+	record := func(path string, x engine.Index) func(*response) {
+		return func(r *response) {
+			r.commitDirectly(func(tx *state.Tx) error { tx.Put(path, &engine.Record{Index: x, Value: []byte{}}); return nil })
+		}
+	}
+	marker := func(path string) func(*response) {
+		return func(r *response) {
+			r.commitDirectly(func(tx *state.Tx) error { tx.PutOpen(path, []byte{1}); return nil })
+		}
+	}
+	lease := func(s *stage) {
+		s.op(engine.Write, "sys/mounts/bank", `{"type": "bank"}`)
+		s.op(engine.Read, "bank/creds/app", "")
+	}
+	run := func(r *response, jobs ...string) {
+		defer r.RunJobs(jobs...)()
+		<-time.After(5 * time.Second)
+	}
+	overdueBackup := func(r *response) {
+		r.schedule(r.TempDir(), 2)
+		r.later(3 * time.Hour)
+	}
+	overdueSecret := func(r *response) { r.later(901 * 24 * time.Hour) }
+	return map[string]jobCase{
+		"authority": {1, func(r *response) {
+			r.rotate()
+			r.issueTo("dana")
+			r.later(2 * time.Hour)
+		}},
+		"backup":        {2, overdueBackup},
+		"backup-age":    {0, overdueBackup},
+		"backup-needed": {0, overdueBackup},
+		"breakglass": {2, func(r *response) {
+			r.give(statement("path=secret/ci/*", order.Rotate))
+		}},
+		"breakglass-alarms": {1, func(r *response) {
+			r.commitDirectly(func(tx *state.Tx) error {
+				table, err := cutoff.Load(tx)
+				if err != nil {
+					return err
+				}
+				table.Cutoffs = append(table.Cutoffs, &peerv1.Cutoff{Scope: new(peerv1.Scope)})
+				return table.Save(tx)
+			})
+		}},
+		"clear": {1, func(r *response) {
+			r.tenant("team")
+			r.must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest))
+		}},
+		"deletions": {1, record("nomount/x", engine.Index{GoneAt: 1})},
+		"format":    {1, func(r *response) { r.setFormat(1) }},
+		"intents": {2, func(r *response) {
+			lease(r.stage)
+			r.later(2 * time.Hour)
+			run(r, "leases")
+			r.later(time.Hour) // so that the attempt needs a new deadline
+		}},
+		"key-terms": {2, func(r *response) { r.later(400 * 24 * time.Hour) }},
+		"lease-holders": {1, func(r *response) {
+			lease(r.stage)
+			r.op(engine.Write, "sys/auth/staff", `{"type": "staff"}`)
+			r.policy("bank", `path "bank/*" { capabilities = ["read"] }`)
+			token, entity := r.login("staff", `{"name": "erin"}`)
+			r.op(engine.Write, "identity/entity/id/"+entity, `{"policies": ["bank"]}`)
+			r.by(token).op(engine.Read, "bank/creds/app", "")
+			r.op(engine.Delete, "sys/auth/staff", "")
+		}},
+		"leases": {1, func(r *response) {
+			lease(r.stage)
+			r.later(2 * time.Hour)
+		}},
+		"namespaces": {1, func(r *response) {
+			lease(r.tenant("team"))
+			r.must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest))
+			run(r, "leases", "intents")
+		}},
+		"readers":           {1, record(readers.Prefix+"nomount/x", engine.Index{})},
+		"recovery":          {1, marker(state.OpenRecovered)},
+		"replication":       {1, marker(state.OpenFrozen)},
+		"rotation-policies": {1, overdueSecret},
+		"rotation-steps": {2, func(r *response) {
+			overdueSecret(r)
+			run(r, "rotation-policies")
+		}},
+		"rotations": {1, func(r *response) {
+			lease(r.stage)
+			r.op(engine.Write, "bank/plan", "")
+		}},
+		"stale": {1, func(r *response) {
+			r.op(engine.Write, "sys/auth/approle", `{"type": "approle"}`)
+			r.op(engine.Write, "auth/approle/role/app", `{"secret_id_ttl": "1m"}`)
+			r.op(engine.Write, "auth/approle/role/app/secret-id", "")
+			r.later(time.Hour)
+		}},
+		"sweep": {1, record("nomount/x", engine.Index{})},
+		"tidy":  {1, record("core/answers/x/y", engine.Index{Expires: 1})},
+		"tokens": {1, func(r *response) {
+			parent := r.token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}}).Token
+			r.by(parent).token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}})
+			r.by(parent).op(engine.Write, "auth/token/revoke-self", "")
+		}},
+		"webhooks": {1, func(r *response) {
+			r.hook("all", url, "rotation.finished")
+			r.lead().raise("rotation.finished")
+		}},
+	}
+}
+
+// planningBank is a bank that also plans work for the job "rotations".
+func planningBank() engine.Engine {
+	e := (&bank{accounts: map[string]string{}}).engine()
+	e.Routes = append(e.Routes, engine.Handle(engine.Write, "plan", "plan a task", func(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+		engine.Plan(call.Tx, call.Now.Add(-time.Second), "task")
+		return in, nil
+	}))
+	e.Due = func(context.Context, *engine.Call) error { return nil }
+	return e
+}
+
+// stalling is a leader that loses its quorum after a number of proposals.
+type stalling struct {
+	*alone
+	left    atomic.Int64
+	stalled chan struct{} // closed by the first proposal that blocks
+	resume  chan struct{}
+}
+
+func (n *stalling) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error) {
+	left := n.left.Add(-1)
+	if left == -1 {
+		close(n.stalled)
+	}
+	if left < 0 {
+		<-n.resume
+	}
+	return n.alone.Propose(ctx, txn)
+}
+
+// A leader without a quorum must be able to wipe its keys. Each job is blocked in each of its first
+// proposals in turn. The proposal commits after the seal, so the job must also do without the keys
+// afterward.
+func TestSealingCompletesWhileJobsPropose(t *testing.T) {
+	t.Parallel()
+	// The connection must close, or its goroutines would outlive the virtual time.
+	cases := jobCases(receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) { w.Header().Set("Connection", "close") }).URL)
+	for _, job := range setUp(t).core.Jobs() {
+		c, ok := cases[job.Name]
+		if delete(cases, job.Name); !ok {
+			t.Errorf("the job %q has no entry in jobCases; add one that makes it propose", job.Name)
+			continue
+		}
+		t.Run(job.Name, func(t *testing.T) {
+			t.Parallel()
+			for passed := range max(c.proposals, 1) {
+				inVirtualTime(t, func(t *testing.T) {
+					r := setUpResponse(t, planningBank(), coretest.Directory("staff", true))
+					c.prepare(r)
+					if blocked := sealDuring(r.stage, job.Name, passed); blocked != (c.proposals > 0) {
+						t.Errorf("proposal %d: blocked is %v, but jobCases expects %d proposals", passed+1, blocked, c.proposals)
+					}
+				})
+			}
+		})
+	}
+	for name := range cases {
+		t.Errorf("jobCases lists %q, which is not a job", name)
+	}
+}
+
+// sealDuring runs a job, lets a number of proposals pass, and seals the node during the next one.
+// It reports whether the job made that proposal.
+func sealDuring(s *stage, name string, passed int) (blocked bool) {
+	node := &stalling{alone: s.node, stalled: make(chan struct{}), resume: make(chan struct{})}
+	node.left.Store(int64(passed))
+	s.core.Join(node)
+	jobs := s.core.Jobs()
+	job := jobs[slices.IndexFunc(jobs, func(j cluster.Job) bool { return j.Name == name })]
+	ctx, cancel := context.WithCancel(s.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() {
+		if err := job.Run(ctx, 1); err != nil && ctx.Err() == nil && !fault.Is(err, fault.Sealed) {
+			s.Error(fault.Detail(err))
+		}
+	})
+	select {
+	case <-node.stalled:
+		blocked = true
+	case <-time.After(2 * time.Minute):
+	}
+	var sealed atomic.Bool
+	running.Go(func() {
+		s.core.SealNode()
+		sealed.Store(true)
+	})
+	if synctest.Wait(); !sealed.Load() {
+		s.Errorf("the job holds the keys during proposal %d", passed+1)
+	}
+	close(node.resume)
+	synctest.Wait()
+	return blocked
+}
