@@ -31,11 +31,19 @@ type jobCase struct {
 	prepare   func(r *response)
 }
 
-// jobCases has an entry for every leader job. The URL is that of a webhook receiver.
-func jobCases(url string) map[string]jobCase {
+func (c jobCase) setUp(t *testing.T) *response {
+	r := setUpResponse(t, planningBank(), coretest.Directory("staff", true))
+	c.prepare(r)
+	return r
+}
+
+// jobCases has an entry for every leader job.
+func jobCases(t *testing.T) map[string]jobCase {
+	// The connection must close, or its goroutines would outlive the virtual time.
+	url := receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) { w.Header().Set("Connection", "close") }).URL
 	record := func(path string, x engine.Index) func(*response) {
 		return func(r *response) {
-			r.commitDirectly(func(tx *state.Tx) error { tx.Put(path, &engine.Record{Index: x, Value: []byte{}}); return nil })
+			r.commitDirectly(func(tx *state.Tx) error { tx.Put(path, &engine.Record{Index: x, Value: []byte(canary)}); return nil })
 		}
 	}
 	marker := func(path string) func(*response) {
@@ -176,8 +184,7 @@ func (n *stalling) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error
 // afterward.
 func TestSealingCompletesWhileJobsPropose(t *testing.T) {
 	t.Parallel()
-	// The connection must close, or its goroutines would outlive the virtual time.
-	cases := jobCases(receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) { w.Header().Set("Connection", "close") }).URL)
+	cases := jobCases(t)
 	for _, job := range setUp(t).core.Jobs() {
 		c, ok := cases[job.Name]
 		if delete(cases, job.Name); !ok {
@@ -188,9 +195,7 @@ func TestSealingCompletesWhileJobsPropose(t *testing.T) {
 			t.Parallel()
 			for passed := range max(c.proposals, 1) {
 				inVirtualTime(t, func(t *testing.T) {
-					r := setUpResponse(t, planningBank(), coretest.Directory("staff", true))
-					c.prepare(r)
-					if blocked := sealDuring(r.stage, job.Name, passed); blocked != (c.proposals > 0) {
+					if blocked := sealDuring(c.setUp(t).stage, job.Name, passed); blocked != (c.proposals > 0) {
 						t.Errorf("proposal %d: blocked is %v, but jobCases expects %d proposals", passed+1, blocked, c.proposals)
 					}
 				})

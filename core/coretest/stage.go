@@ -51,7 +51,8 @@ type Stage struct {
 type Options struct {
 	// Cluster is the cluster ID. The default is "testcluster".
 	Cluster string
-	// Engines are available in addition to both KV engines. Methods are the auth methods.
+	// Engines are available in addition to both KV engines, which they may include. Methods are the
+	// auth methods.
 	Engines, Methods []engine.Engine
 	// Wrap returns what core uses in place of the node, to inject faults or simulate other nodes.
 	// Without it, the test must not add members.

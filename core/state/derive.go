@@ -37,6 +37,7 @@ type Deriver struct {
 	orders    []setBack
 	promoted  promotions
 	lost      *lost
+	observer  observer
 	terms     []int
 	feed      *Feed
 	opener    opener
@@ -173,7 +174,7 @@ func (p place) tell(events []Event, e Event) []Event {
 }
 
 func (d *Deriver) publish() *derived {
-	return &derived{items: itemTree{d.items.Copy()}, homes: d.homes, opening: d.opening, complete: d.complete(), marks: d.marks.copy(), spellings: d.spellings.Copy(), held: d.held.Copy(), expiry: d.expiry.copy(), lost: d.lost, terms: slices.Clone(d.terms)}
+	return &derived{items: itemTree{d.items.Copy()}, homes: d.homes, opening: d.opening, complete: d.complete(), marks: d.marks.copy(), spellings: d.spellings.Copy(), held: d.held.Copy(), expiry: d.expiry.copy(), lost: d.lost, observer: &d.observer, terms: slices.Clone(d.terms)}
 }
 
 // newItem returns the item of a record that is not opened yet.

@@ -13,6 +13,7 @@ import (
 	"iter"
 	"sort"
 	"strings"
+	"sync/atomic"
 
 	"github.com/tidwall/btree"
 
@@ -43,6 +44,7 @@ type derived struct {
 	held      sortedMap[int64]
 	expiry    expiryView
 	lost      *lost
+	observer  *observer
 	// terms counts the records by the key term that they are sealed under, from 1 on.
 	terms []int
 }
@@ -160,6 +162,12 @@ func (v *View) ScanOpen(prefix string) iter.Seq2[string, []byte] {
 	}
 }
 
+type observer = atomic.Pointer[func(*engine.Record)]
+
+// Observe passes every record that Get decrypts to f, in all views until the node is sealed. Tests
+// use it to find the routes and jobs that open secret values.
+func (v *View) Observe(f func(*engine.Record)) { v.observer.Store(&f) }
+
 // Get opens a record.
 func (v *View) Get(path string) (*engine.Record, uint64, error) {
 	it, ok := v.items.Get(v.home.prefix + path)
@@ -169,6 +177,9 @@ func (v *View) Get(path string) (*engine.Record, uint64, error) {
 	r, err := it.open(path)
 	if err == nil {
 		r.Index.Expires = v.indexOf(path, it).Expires
+		if observe := v.observer.Load(); observe != nil {
+			(*observe)(r)
+		}
 	}
 	return r, it.revision, err
 }

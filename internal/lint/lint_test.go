@@ -256,6 +256,27 @@ func TestDomainsCommitThroughPackageDomain(t *testing.T) {
 	})
 }
 
+// Routes return stored values, so a handler runs in one place, after authorization.
+func TestRoutesRunInOnePlace(t *testing.T) {
+	var places []string
+	files(t, func(path string, file *ast.File, set *token.FileSet) {
+		if top, _, _ := strings.Cut(path, "/"); forTests(path) || top != "core" && top != "server" && top != "transport" {
+			return
+		}
+		ast.Inspect(file, func(n ast.Node) bool {
+			if call, ok := n.(*ast.CallExpr); ok && len(call.Args) == 3 { // the Handle of other types takes 2 or 4
+				if s, ok := call.Fun.(*ast.SelectorExpr); ok && s.Sel.Name == "Handle" {
+					places = append(places, set.Position(s.Pos()).String())
+				}
+			}
+			return true
+		})
+	})
+	if len(places) != 1 {
+		t.Errorf("Route.Handle is called at %q: send a request through Core.Do, which authorizes it", places)
+	}
+}
+
 // Every node must come to the same state from the same log.
 func TestApplyIsDeterministic(t *testing.T) {
 	forbid(t, func(path string) bool { return strings.HasPrefix(path, "fsm/") },

@@ -1,0 +1,120 @@
+package coretest
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Egress is one way in which a stored value leaves the cluster or is compared with something that
+// a caller supplies.
+type Egress struct {
+	// What is the description in docs/reference/secret-egress.md.
+	What string
+	// Route triggers or configures the egress: a verb, and a pattern below the engine's type or
+	// the built-in mount.
+	Route string
+	// Needs lists the capabilities on the route's path. It is empty if the request carries its own
+	// credential, which Note then names.
+	Needs string
+	// Note is anything else that the caller needs.
+	Note string
+	// Via lists the other routes, and the jobs as "job NAME", that use what Route has configured.
+	Via []string
+}
+
+// Egresses is the table of all ways. Tests check each permission against the request path, and fail
+// for a route or job that opens values and is neither here nor in NoEgress. After a change, run
+// go test ./server -run Reference -rewrite.
+var Egresses = []Egress{
+	{What: "Returns a KV v2 secret, also in a batch or a watch", Route: "read kv/data/*", Needs: "read", Note: "A share replaces the capability."},
+	{What: "Returns the field names of a KV v2 secret", Route: "read kv/subkeys/*", Needs: "read"},
+	{What: "Returns a KV v1 secret", Route: "read kv-v1/*", Needs: "read", Note: "A share replaces the capability."},
+	{What: "Lets another user or group read a secret", Route: "write sys/sharing/*", Needs: "update", Note: "The caller must also be able to read the secret, for as long as the share is used."},
+	{What: "Returns an object from the token's own cubbyhole", Route: "read cubbyhole/*", Needs: "read"},
+	{What: "Returns a wrapped response", Route: "write sys/wrapping/unwrap", Note: "Requires the wrapping token."},
+	{What: "Moves a wrapped response to a new wrapping token", Route: "write sys/wrapping/rewrap", Note: "Requires the wrapping token."},
+	{What: "Returns the password of a static database role", Route: "read database/static-creds/+", Needs: "read"},
+	{What: "Returns new database credentials", Route: "read database/creds/+", Needs: "read"},
+	{
+		What: "Sends the passwords of a connection and its accounts to the configured database", Route: "write database/config/+", Needs: "create",
+		Via: []string{
+			"job intents", "job rotations", "read database/health/+", "write database/reset/+", "write database/rotate-root/+",
+			"write database/rotate-role/+", "write database/static-roles/+", "read sys/hold",
+		},
+	},
+	{
+		What: "Sends the current, new and previous values of matching secrets to a rotator webhook", Route: "write sys/rotation/policies/+", Needs: "update sudo",
+		Note: "No capability on the secrets is needed. If the policy selects by labels, a caller who can change labels below its path decides which secrets match.", Via: []string{"job rotation-steps", "write sys/rotation/rotate/*"},
+	},
+	{What: "Sets the URL that receives the values for a rotator webhook", Route: "write sys/webhooks/+", Needs: "update sudo", Note: "No capability on the secrets is needed."},
+	{What: "Returns an encrypted snapshot", Route: "read sys/snapshot/save", Needs: "read sudo", Note: "Decrypting it elsewhere requires key shares."},
+	{What: "Writes encrypted snapshots to a directory or bucket", Route: "write sys/snapshots/schedule", Needs: "update sudo", Via: []string{"job backup"}},
+	{What: "Returns a download URL for a snapshot in the bucket", Route: "read sys/snapshot/fetch", Needs: "read sudo"},
+	{
+		What: "Pairs a follower cluster, which receives the replicated records and the keyring", Route: "write sys/dr/token", Needs: "update sudo",
+		Note: "Also requires key shares if the cluster requires consent for pairing.", Via: []string{"job replication"},
+	},
+	{What: "Compares a snapshot with the live secrets", Route: "write sys/snapshot/verify", Needs: "update sudo"},
+	{What: "Compares a snapshot with the live secrets, and restores the differences", Route: "write sys/snapshot/restore", Needs: "update sudo"},
+	{What: "Hashes a guess for comparison with the values in the audit log", Route: "write sys/audit-hash/*", Needs: "update", Note: "Useful only with access to the audit log."},
+	{What: "Returns an AppRole role ID", Route: "read auth/approle/role/+/role-id", Needs: "read"},
+	{What: "Compares a secret ID with those of a role", Route: "write auth/approle/role/+/secret-id/lookup", Needs: "update", Via: []string{"write auth/approle/role/+/secret-id/destroy"}},
+	{What: "Compares a role ID and secret ID at login", Route: "write auth/approle/login", Note: "Requires no token."},
+	{
+		What: "Compares a password and one-time code at login", Route: "write auth/userpass/login/+", Note: "Requires no token.",
+		Via: []string{"write auth/userpass/password/+", "write auth/userpass/totp/+"},
+	},
+	{What: "Sends the reviewer token to the configured Kubernetes API", Route: "write auth/kubernetes/config", Needs: "update", Via: []string{"write auth/kubernetes/login"}},
+	{What: "Sends the client secret to the configured identity provider, as does the jwt method", Route: "write auth/oidc/config", Needs: "update", Via: []string{"write auth/oidc/oidc/callback"}},
+}
+
+// NoEgress lists, by reason, the routes and jobs that may decrypt a record with a value in it, but
+// neither disclose nor compare the value. Every other route of a secrets engine belongs here.
+var NoEgress = map[string][]string{
+	"replaces or deletes the value": {
+		"write kv/data/*", "patch kv/data/*", "delete kv/data/*", "write kv/delete/*", "write kv/undelete/*", "write kv/destroy/*", "write kv/history/*", "delete kv/metadata/*",
+		"write kv-v1/*", "delete kv-v1/*", "write cubbyhole/*", "delete cubbyhole/*", "delete database/config/+", "delete database/static-roles/+",
+	},
+	"uses the metadata that is stored with the value": {
+		"read kv/metadata/*", "write kv/metadata/*", "patch kv/metadata/*", "list kv/detailed-metadata/*", "scan kv/detailed-metadata/*",
+		"read database/config/+", "read database/static-roles/+",
+		"read sys/rotation/report", "read sys/rotation/why/*", "read sys/rotation/impact/*", "write sys/rotation/pause/*",
+		"write sys/rotation/approve/*", "write sys/rotation/exceptions/*", "delete sys/rotation/exceptions/*",
+		"job deletions", "job rotation-policies", "job breakglass",
+	},
+	"uses only names, indexes and settings": {
+		"list kv/metadata/*", "scan kv/metadata/*", "list kv/search/*", "read kv/config", "write kv/config", "list kv-v1/*", "scan kv-v1/*",
+		"list database/config", "list database/roles", "list database/static-roles", "read database/roles/+", "write database/roles/+", "delete database/roles/+",
+	},
+}
+
+// ListIt tells the author of a new route or job what to do.
+const ListIt = "add it to Egresses or NoEgress in core/coretest/egress.go"
+
+// IsEgress reports whether a route or job is part of a way in Egresses.
+func IsEgress(name string) bool {
+	return slices.ContainsFunc(Egresses, func(e Egress) bool { return e.Route == name || slices.Contains(e.Via, name) })
+}
+
+// IsListed reports whether a route or job may open values.
+func IsListed(name string) bool {
+	for _, names := range NoEgress {
+		if slices.Contains(names, name) {
+			return true
+		}
+	}
+	return IsEgress(name)
+}
+
+// RouteName returns the name by which the tables list a route.
+func RouteName(mount string, r *engine.Route) string {
+	return string(r.Verb) + " " + strings.TrimSuffix(mount, "/") + "/" + r.Pattern
+}
+
+var wildcard = regexp.MustCompile(`[*+]`)
+
+// Fill replaces the wildcards of a pattern.
+func Fill(pattern, with string) string { return wildcard.ReplaceAllLiteralString(pattern, with) }
