@@ -106,6 +106,16 @@ type Engine struct {
 	Disconnect func()
 }
 
+// Revealing returns the route by which the credentials of a mount are read, or nil.
+func (e *Engine) Revealing() *Route {
+	for i := range e.Routes {
+		if e.Routes[i].Reveals != nil {
+			return &e.Routes[i]
+		}
+	}
+	return nil
+}
+
 // Route is one operation. Its pattern is matched against the path inside the mount: "config"
 // matches itself, and "data/*" matches what begins with "data/"; "data" itself is then matched as
 // the empty rest. A "+" stands for one segment of a path, as in "role/+/secret-id".

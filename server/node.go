@@ -32,6 +32,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
+	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fsync"
@@ -47,6 +48,7 @@ var engines = []engine.Engine{
 	kv.Engine(),
 	kv1.Engine(),
 	database.Engine(),
+	totp.Engine(),
 }
 
 // methods are the kinds of auth methods. A new one is a folder and a line here.

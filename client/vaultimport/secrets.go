@@ -71,6 +71,10 @@ func (i *importer) wants(path string, m mount) bool {
 
 func (i *importer) engine(ctx context.Context, path string, m, ours mount) error {
 	isDatabase := m.Type == "database"
+	if m.Type == "totp" {
+		i.left(path, "Vault does not export TOTP keys; enable the totp engine and enroll them again")
+		return nil
+	}
 	if m.Type != "kv" && m.Type != "generic" && !isDatabase {
 		i.left(path, "secrets engines of type %.64q are not supported yet", m.Type)
 		return nil

@@ -18,16 +18,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
-// revealing is the route by which the secrets of a mount are read, nil if it keeps none.
-func revealing(m *mount.Mount) *engine.Route {
-	for i := range m.Engine.Routes {
-		if m.Engine.Routes[i].Reveals != nil {
-			return &m.Engine.Routes[i]
-		}
-	}
-	return nil
-}
-
 func kindOfSecrets(m *mount.Mount) string {
 	if m.Engine.Effects != nil {
 		return kindStatic
@@ -74,7 +64,7 @@ func secretsOf(v *state.View, m *mount.Mount) iter.Seq2[string, *engine.Index] {
 	switch tx := v.Begin(false).Below(m.Prefix); {
 	case m.Engine.Rotation != nil && m.Engine.Rotation.Stages == nil:
 		return m.Engine.Rotation.Secrets(tx)
-	case revealing(m) != nil: // with deleted ones, which an intruder may have read first
+	case m.Engine.Revealing() != nil: // with deleted ones, which an intruder may have read first
 		return engine.Below(tx, "", "")
 	}
 	return func(func(string, *engine.Index) bool) {}
@@ -131,7 +121,7 @@ func (r *reach) in(folder string) []right {
 // allowing yields the ACLs that allow reading a secret of the mount at a path.
 func (r *reach) allowing(at string, m *mount.Mount, name string, index *engine.Index) iter.Seq[*policy.ACL] {
 	return func(yield func(*policy.ACL) bool) {
-		route := revealing(m)
+		route := m.Engine.Revealing()
 		if route == nil || !strings.HasPrefix(name, route.Reveals.Record) {
 			return // such as the password of a connection
 		}

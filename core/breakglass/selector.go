@@ -123,7 +123,7 @@ func (r *resolver) path(path string) error {
 		return invalid("a path includes its mount, so omit the term mount")
 	case m == nil || !m.Secrets():
 		return invalid("there is no such mount; see 'conclave mount list', and use the term namespace to select a namespace")
-	case inside != "" && m.Engine.Effects == nil && r.v.RevisionOf(m.Prefix+inside) == 0 && r.v.Count(m.Prefix+inside+"/") == 0:
+	case inside != "" && m.Engine.Effects == nil && r.v.RevisionOf(m.Prefix+recordOf(m, inside)) == 0 && r.v.Count(m.Prefix+recordOf(m, inside)+"/") == 0:
 		return errNoSecret
 	}
 	r.scope.Mount, r.scope.Path = m.Prefix, recordOf(m, inside)
@@ -134,7 +134,7 @@ var errNoSecret = invalid("there is no such secret or directory; specify the pat
 
 // recordOf takes database/static-creds/app for database/static-roles/app.
 func recordOf(m *mount.Mount, inside string) string {
-	if route := revealing(m); route != nil && route.Reveals.Record != "" {
+	if route := m.Engine.Revealing(); route != nil && route.Reveals.Record != "" {
 		if name, ok := strings.CutPrefix(inside+"/", strings.TrimRight(route.Pattern, "*+")); ok {
 			return folderOf(route.Reveals.Record + name)
 		}

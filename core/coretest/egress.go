@@ -38,6 +38,9 @@ var Egresses = []Egress{
 	{What: "Moves a wrapped response to a new wrapping token", Route: "write sys/wrapping/rewrap", Note: "Requires the wrapping token."},
 	{What: "Returns the password of a static database role", Route: "read database/static-creds/+", Needs: "read"},
 	{What: "Returns new database credentials", Route: "read database/creds/+", Needs: "read"},
+	{What: "Returns the secret of a TOTP key that the same request generates", Route: "write totp/keys/+", Needs: "update"},
+	{What: "Returns the current code of a TOTP key", Route: "read totp/code/+", Needs: "read"},
+	{What: "Compares a code with those of a TOTP key", Route: "write totp/code/+", Needs: "update", Note: "Wrong codes lock the key."},
 	{
 		What: "Sends the passwords of a connection and its accounts to the configured database", Route: "write database/config/+", Needs: "create",
 		Via: []string{
@@ -76,18 +79,18 @@ var Egresses = []Egress{
 var NoEgress = map[string][]string{
 	"replaces or deletes the value": {
 		"write kv/data/*", "patch kv/data/*", "delete kv/data/*", "write kv/delete/*", "write kv/undelete/*", "write kv/destroy/*", "write kv/history/*", "delete kv/metadata/*",
-		"write kv-v1/*", "delete kv-v1/*", "write cubbyhole/*", "delete cubbyhole/*", "delete database/config/+", "delete database/static-roles/+",
+		"write kv-v1/*", "delete kv-v1/*", "write cubbyhole/*", "delete cubbyhole/*", "delete database/config/+", "delete database/static-roles/+", "delete totp/keys/+",
 	},
 	"uses the metadata that is stored with the value": {
 		"read kv/metadata/*", "write kv/metadata/*", "patch kv/metadata/*", "list kv/detailed-metadata/*", "scan kv/detailed-metadata/*",
-		"read database/config/+", "read database/static-roles/+",
+		"read database/config/+", "read database/static-roles/+", "read totp/keys/+",
 		"read sys/rotation/report", "read sys/rotation/why/*", "read sys/rotation/impact/*", "write sys/rotation/pause/*",
 		"write sys/rotation/approve/*", "write sys/rotation/exceptions/*", "delete sys/rotation/exceptions/*",
 		"job deletions", "job rotation-policies", "job breakglass",
 	},
 	"uses only names, indexes and settings": {
 		"list kv/metadata/*", "scan kv/metadata/*", "list kv/search/*", "read kv/config", "write kv/config", "list kv-v1/*", "scan kv-v1/*",
-		"list database/config", "list database/roles", "list database/static-roles", "read database/roles/+", "write database/roles/+", "delete database/roles/+",
+		"list database/config", "list database/roles", "list database/static-roles", "read database/roles/+", "write database/roles/+", "delete database/roles/+", "list totp/keys",
 	},
 }
 

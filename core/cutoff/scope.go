@@ -123,6 +123,10 @@ func (s *Scope) HasTarget(v *state.View, t mount.Target) bool {
 		name = t.Route.Reveals.Record + t.Rest
 	case t.Mount.Engine.Effects != nil: // people know leases and settings by their whole path
 		name = strings.TrimRight(t.Route.Pattern, "*+") + t.Rest
+	default: // every route of such an engine is about the credential that its path names
+		if route := t.Mount.Engine.Revealing(); route != nil {
+			name = route.Reveals.Record + t.Rest
+		}
 	}
 	var x *engine.Index
 	if r := t.Mount.Engine.Rotation; r != nil && s.NamesLabels() {

@@ -14,7 +14,7 @@ import (
 var (
 	missingEngines = []string{
 		"ad", "alicloud", "aws", "azure", "consul", "gcp", "gcpkms", "keymgmt", "kmip", "kubernetes", "ldap", "mongodbatlas", "nomad", "openldap",
-		"pki", "rabbitmq", "ssh", "terraform", "totp", "transform", "transit",
+		"pki", "rabbitmq", "ssh", "terraform", "transform", "transit",
 	}
 	missingMethods = []string{"alicloud", "aws", "azure", "cf", "gcp", "github", "kerberos", "ldap", "oci", "okta", "radius", "saml", "spiffe"}
 )

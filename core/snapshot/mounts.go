@@ -66,6 +66,33 @@ func (m *merger) remount(ctx context.Context, n *namespace) error {
 		if t.since != 0 {
 			m.out.Mounts++
 			m.remounted = append(m.remounted, t)
+			if err := m.dropLeftovers(ctx, t); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// dropLeftovers deletes the RestoreNever records that a deleted mount still has, because the sweep
+// has not reached them. They describe records that the restore replaces.
+func (m *merger) dropLeftovers(ctx context.Context, t *target) error {
+	if m.request.Verify {
+		return nil
+	}
+	for whole := range t.view.Scan(t.prefix, "") {
+		path := whole[len(t.prefix):]
+		if k := t.engine.Records.Of(path); k == nil || k.Restore != engine.RestoreNever {
+			continue
+		}
+		err := m.batch.add(ctx, t.namespace, len(path), func(tx *state.Tx) error {
+			if !t.has(tx, path) {
+				tx.Delete(whole)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil

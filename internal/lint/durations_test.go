@@ -26,6 +26,7 @@ var otherDurations = map[string]string{
 	"options.proto":         "retry_after_ms",
 	"quota.proto":           "block_interval interval",
 	"sys.proto":             "default_lease_ttl max_lease_ttl round_trip_ms write_ms",
+	"totp.proto":            "period",
 	"wrapping.proto":        "ttl",
 }
 

@@ -1,0 +1,92 @@
+// Package totp generates and validates time-based one-time passwords (RFC 6238), with Vault's API.
+//
+// Conclave can take the place of an authenticator app: it imports a key and generates its codes. It
+// can also take the place of the service: it generates a key and validates its codes. A validation
+// is a write, so a code is accepted once in the whole cluster, and wrong guesses are counted.
+package totp
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha1" //nolint:gosec // the default of RFC 6238; HMAC does not need collision resistance
+	"crypto/sha256"
+	"crypto/sha512"
+	"encoding/binary"
+	"fmt"
+	"hash"
+	"slices"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+const keyPrefix = "keys/"
+
+// keys holds each key as the request that would import it, with all defaults filled in.
+var keys = engine.Collection[*conclavev1.TOTPKeyRequest]{
+	Pattern: keyPrefix + "{name}", Kind: "key",
+	Missing: func(name string) error { return fault.New(fault.NotFound, "unknown key: %s", name) },
+	Changed: func(_ context.Context, call *engine.Call) error { // only deletions get here
+		call.Tx.Delete(usagePrefix + call.Path)
+		return nil
+	},
+}
+
+// Engine returns the engine for mounts of type "totp".
+func Engine() engine.Engine {
+	stored, unknownKey := keys.Routes(), engine.Vault{Missing: engine.BadRequest}
+	return engine.Engine{
+		Type: "totp", Summary: "generates and validates time-based one-time passwords",
+		Records: slices.Concat(
+			engine.Declare(engine.RestoreWithMount, keyPrefix+"*"),
+			engine.Declare(engine.RestoreNever, usagePrefix+"*", historyPath),
+		),
+		Routes: []engine.Route{
+			engine.Handle(engine.Write, keys.Pattern, "generate or import a key", writeKey).Issuing(),
+			engine.Handle(engine.Read, keys.Pattern, "read the settings of a key", readKey),
+			stored.Delete, stored.List,
+			engine.Handle(engine.Read, "code/{name}", "generate the current code", generateCode).InVault(unknownKey).
+				Issuing().Revealing(engine.Credential{Record: keyPrefix, About: keyPrefix}),
+			engine.Handle(engine.Write, "code/{name}", "validate a code, once", validate).InVault(unknownKey).Freeing(),
+		},
+	}
+}
+
+var algorithms = map[string]func() hash.Hash{"SHA1": sha1.New, "SHA256": sha256.New, "SHA512": sha512.New}
+
+// key is a stored key that was checked.
+type key struct {
+	*conclavev1.TOTPKeyRequest
+	secret []byte
+	period int64
+}
+
+func loadKey(call *engine.Call) (*key, error) {
+	stored, err := keys.Get(call.Tx, call.Path)
+	if err != nil {
+		return nil, err
+	}
+	k, err := checkKey(stored)
+	if err != nil {
+		return nil, fault.Wrap(err, fault.Internal, "cannot use the stored key: it is corrupt, or a newer version wrote it")
+	}
+	return k, nil
+}
+
+// code is RFC 4226, section 5.3, with the time step as the counter.
+func (k *key) code(step int64) string {
+	h := hmac.New(algorithms[k.Algorithm], k.secret)
+	h.Write(binary.BigEndian.AppendUint64(nil, uint64(step)))
+	sum := h.Sum(nil)
+	digits := fmt.Sprintf("%010d", binary.BigEndian.Uint32(sum[sum[len(sum)-1]&0xf:])&0x7fffffff)
+	return digits[10-k.GetDigits():]
+}
+
+func generateCode(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.TOTPCode, error) {
+	k, err := loadKey(call)
+	if err != nil {
+		return nil, err
+	}
+	return &conclavev1.TOTPCode{Code: k.code(call.Now.Unix() / k.period)}, nil
+}
