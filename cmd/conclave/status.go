@@ -150,7 +150,7 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	}
 	f := facts{{"State", state}, {"Cluster", v.Cluster}, {"Node", v.Node}, {"Leader", v.Leader}}
 	if v.Shares > 0 {
-		f = append(f, [2]string{"Key shares", fmt.Sprintf("%d, threshold %d", v.Threshold, v.Shares)}, [2]string{"Shares verified", checkedShares(v)})
+		f = append(f, [2]string{"Key shares", fmt.Sprintf("%d, threshold %d", v.Shares, v.Threshold)}, [2]string{"Shares verified", checkedShares(v)})
 	}
 	f = append(f, [2]string{"Revision", v.Revision}, [2]string{"Version", v.Version})
 	if v.Format > 0 {

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/operate/monitoring.md explains them, and says what each metric means.
+# Alert rules for Prometheus. docs/operate/monitoring.md explains them, and docs/reference/metrics.md describes the metrics.
 groups:
   - name: conclave
     rules:
@@ -85,7 +85,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} and the time of the cluster differ by {{ $value | humanizeDuration }}"
-          description: "Set the clock right (NTP). If all nodes say so: docs/operate/troubleshooting.md, Clocks were wrong."
+          description: "Set the clock right (NTP). If all nodes say so: docs/operate/troubleshooting.md, Cluster time is ahead."
       - alert: ConclaveMemberLags
         expr: conclave_member_lag_entries > 10000
         for: 5m

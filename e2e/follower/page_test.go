@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testguide"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -36,22 +37,22 @@ var procedures = map[string]procedure{
 		c.west.await("rejected", func(s status) bool { return strings.Contains(s.Problem, "revoked") })
 		return c.east
 	}, 1},
-	"Planned switch": {(*clusters).pair, func(c *clusters) remote { c.east.becomes("follower"); return c.west }, 1},
+	"Planned failover": {(*clusters).pair, func(c *clusters) remote { c.east.becomes("follower"); return c.west }, 1},
 	"Failback": {
 		func(c *clusters) { c.pair(); c.west.promote(false); c.east.becomes("follower") },
 		func(c *clusters) remote { c.west.becomes("follower"); return c.east }, 2,
 	},
-	"Cancel a switch": {
+	"Cancel a planned failover": {
 		func(c *clusters) { c.pair(); c.east.node().Kill(); c.west.agreeToPromotion(false) },
 		func(c *clusters) remote { c.east.restart(); c.west.catchesUp(); return c.east }, 0,
 	},
 	"Forced promotion": {func(c *clusters) { c.pair(); c.east.node().Kill() }, func(c *clusters) remote { return c.west }, 0},
-	"Return a former primary": {(*clusters).fence, func(c *clusters) remote {
+	"Rejoin a former primary": {(*clusters).fence, func(c *clusters) remote {
 		c.east.catchesUp()
 		c.east.promote(false)
 		return c.east
 	}, 3},
-	"The new primary is lost": {func(c *clusters) {
+	"Recover from losing the new primary": {func(c *clusters) {
 		c.fence()
 		c.east.becomes("fenced")
 		c.west.node().Kill()
@@ -110,21 +111,18 @@ type step struct {
 	shows   []string
 }
 
-var codeBlock = regexp.MustCompile("(?s)\n```(sh|console)\n(.*?)\n```")
-
 // readSections returns the steps by heading. Each line of an sh block is a step; a console block
 // has one command.
 func readSections(t *testing.T) map[string][]step {
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "operate/disaster-recovery.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	sections := map[string][]step{}
-	for section := range strings.SplitSeq(string(page), "\n## ") {
+	for section := range strings.SplitSeq(testguide.Document(t, "operate/disaster-recovery.md"), "\n## ") {
 		title, _, _ := strings.Cut(section, "\n")
-		for _, block := range codeBlock.FindAllStringSubmatch(section, -1) {
-			lines := strings.Split(block[2], "\n")
-			if block[1] == "console" {
+		for _, block := range testguide.CommandBlocks(section) {
+			if block.NotRun != "" {
+				continue
+			}
+			lines := strings.Split(strings.TrimSpace(block.Code), "\n")
+			if block.Language == "console" {
 				sections[title] = append(sections[title], step{strings.TrimPrefix(lines[0], "$ "), lines[1:]})
 				continue
 			}

@@ -45,6 +45,20 @@ func Binary(t testing.TB, b Build) string {
 	return path
 }
 
+// Age returns a directory with stand-ins for the programs age and age-keygen, which the manual uses
+// to decrypt root tokens.
+func Age(t testing.TB) string {
+	t.Helper()
+	dir := t.TempDir()
+	if out, err := command("go", "build", "-o", filepath.Join(dir, "age"), "./e2e/harness/testdata/age").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	if err := os.Symlink("age", filepath.Join(dir, "age-keygen")); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
 // compile builds the binary in a directory below bin/ that all test packages share. Prepare, if
 // set, may write files there and returns more flags for go build.
 func compile(name string, prepare func(dir string) ([]string, error)) (string, error) {

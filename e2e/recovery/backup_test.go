@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/tests3"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
@@ -19,11 +20,16 @@ func TestBackupPage(t *testing.T) {
 		return func(_ *testing.T, w *world) { w.run(saveSnapshot + "\n" + script) }
 	}
 	followPage(t, "operate/backup-and-restore.md", map[string][]procedure{
-		"Backup and restore":          {{options: nodes, fail: func(*testing.T, *world) {}, restartBefore: "snapshot verify"}},
-		"Restoring one secret":        {{options: nodes, fail: afterSaving("conclave kv metadata purge secret/app/db --yes"), restartBefore: "kv restore"}},
-		"Restoring many secrets":      {{options: nodes, fail: afterSaving("conclave mount disable secret --yes"), restartBefore: "--yes"}},
-		"After the loss of all nodes": {{options: nodes, fail: replaceCluster, restartBefore: "operator confirm"}},
+		"Scheduled snapshots":      {{options: nodes, fail: startBucket, restartBefore: "snapshot list"}},
+		"Quick start":              {{options: nodes, fail: func(*testing.T, *world) {}, restartBefore: "snapshot verify"}},
+		"Restore one secret":       {{options: nodes, fail: afterSaving("conclave kv metadata purge secret/app/db --yes"), restartBefore: "kv restore"}},
+		"Restore many secrets":     {{options: nodes, fail: afterSaving("conclave mount disable secret --yes"), restartBefore: "--yes"}},
+		"Restore to a new cluster": {{options: nodes, fail: replaceCluster, restartBefore: "operator confirm"}},
 	})
+}
+
+func startBucket(t *testing.T, w *world) {
+	w.export("STORE", storeFlags(t, tests3.Start(t, tests3.Settings{})))
 }
 
 const saveSnapshot = `conclave operator snapshot save "$DIR/monday.archive"`

@@ -4,13 +4,12 @@
 package recovery
 
 import (
-	"os"
-	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testguide"
 )
 
 // section is a procedure of the manual.
@@ -33,33 +32,20 @@ var command = regexp.MustCompile(`(?m)^\S.*(?:\n(?: .*|done$))*`)
 // dollar sign, with lines that they print. An "sh" block has only commands.
 func readPage(t testing.TB, name string) (all []section) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(harness.Root(), "docs", name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for part := range strings.SplitSeq(strings.TrimPrefix(string(text), "# "), "\n## ") {
-		title, rest, _ := strings.Cut(part, "\n")
+	for part := range strings.SplitSeq(testguide.Document(t, name), "\n## ") {
+		title, _, _ := strings.Cut(part, "\n")
 		s := section{title: title}
-		for {
-			_, after, found := strings.Cut(rest, "\n```")
-			if !found {
-				break
-			}
-			block, next, closed := strings.Cut(after, "\n```")
-			if !closed {
-				t.Fatalf("a block of %q does not end", title)
-			}
-			rest = next
-			language, code, _ := strings.Cut(block, "\n")
-			switch language {
-			case "sh":
-				for _, script := range command.FindAllString(code, -1) {
+		for _, block := range testguide.CommandBlocks(part) {
+			switch {
+			case block.NotRun != "":
+			case block.Language == "sh":
+				for _, script := range command.FindAllString(block.Code, -1) {
 					s.steps = append(s.steps, step{script: script})
 				}
-			case "console":
-				for _, shown := range strings.Split("\n"+code, "\n$ ")[1:] {
+			default:
+				for _, shown := range strings.Split("\n"+block.Code, "\n$ ")[1:] {
 					script, output, _ := strings.Cut(shown, "\n")
-					s.steps = append(s.steps, step{script, strings.Split(output, "\n")})
+					s.steps = append(s.steps, step{script, slices.Collect(strings.Lines(output))})
 				}
 			}
 		}

@@ -30,15 +30,15 @@ func TestRecoverPage(t *testing.T) {
 		quorum = append(quorum, procedure{options: harness.Options{Nodes: 5}, fail: loseQuorum, restartBefore: "operator recover"})
 	}
 	followPage(t, "operate/troubleshooting.md", map[string][]procedure{
-		"A node is lost":                   {{fail: loseNode, restartBefore: "operator join"}},
-		"The majority is lost":             quorum,
-		"A holder has left":                {{fail: loseShares, restartBefore: "rekey verify", resume: repeatRekey}},
-		"All nodes were restarted at once": {{fail: func(_ *testing.T, w *world) { w.restart() }, restartBefore: "operator unseal"}},
-		"All disks are lost":               {{fail: loseAllDisks, restartBefore: "operator confirm"}},
-		"All addresses have changed":       {{fail: stopAll, restartBefore: "conclave login"}},
-		"Certificates have expired":        {{options: clock, fail: restartInAYear, restartBefore: "cert issue"}},
-		"A disk is full":                   {{prepare: shrinkDisk, fail: fillDisk, restartBefore: "mkdir"}},
-		"Clocks were wrong":                {{options: clock, fail: goAhead, restartBefore: "grep", resume: lastStep}},
+		"A node is lost":             {{fail: loseNode, restartBefore: "operator join"}},
+		"Quorum is lost":             quorum,
+		"A key share is lost":        {{fail: loseShares, restartBefore: "rekey verify", resume: repeatRekey}},
+		"The cluster is sealed":      {{fail: func(_ *testing.T, w *world) { w.restart() }, restartBefore: "operator unseal"}},
+		"All disks are lost":         {{fail: loseAllDisks, restartBefore: "operator confirm"}},
+		"All addresses have changed": {{fail: stopAll, restartBefore: "conclave login"}},
+		"Certificates have expired":  {{options: clock, fail: restartInAYear, restartBefore: "cert issue"}},
+		"A disk is full":             {{prepare: shrinkDisk, fail: fillDisk, restartBefore: "mkdir"}},
+		"Cluster time is ahead":      {{options: clock, fail: goAhead, restartBefore: "grep", resume: lastStep}},
 	})
 }
 
@@ -78,8 +78,8 @@ func loseQuorum(t *testing.T, w *world) {
 
 func loseShares(_ *testing.T, w *world) { w.run(`rm "$DIR"/shares/share-[35]`) }
 
-// repeatRekey does what the page says about a restart before the verification: the holders give
-// their shares again, with another directory for the new ones.
+// repeatRekey does what docs/operate/seal-and-keys.md says about a restart before the verification:
+// the holders give their shares again, with another directory for the new ones.
 func repeatRekey(steps []step, next int) (rest []step) {
 	if !strings.Contains(steps[next].script, "rekey verify") {
 		return steps[next:]
@@ -113,6 +113,7 @@ func storeFlags(t *testing.T, store *tests3.Store) string {
 }
 
 func restartInAYear(t *testing.T, w *world) {
+	w.exports += "PATH=" + harness.Age(t) + ":$PATH\n"
 	stopAll(t, w)
 	for _, n := range w.Nodes {
 		n.SetClock(400 * 24 * time.Hour)

@@ -67,7 +67,6 @@ func initialize(t *testing.T, c *harness.Cluster) {
 	for i, share := range c.Shares {
 		write(t, filepath.Join(shares, fmt.Sprintf("share-%d", i+1)), share)
 	}
-	write(t, filepath.Join(shares, "root-token"), c.RootToken)
 }
 
 func write(t testing.TB, path, line string) {

@@ -58,7 +58,7 @@ func (b *bed) elections() (count int) {
 	return count
 }
 
-// TestDistances prints the table of docs/operate/multi-datacenter.md: the longest gap between two
+// TestDistances prints the table of docs/reference/performance.md: the longest gap between two
 // writes.
 func TestDistances(t *testing.T) {
 	t.Parallel()
