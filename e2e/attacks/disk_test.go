@@ -43,9 +43,9 @@ func TestDataDirectories(t *testing.T) {
 	}{
 		"for the group":     {func(dir string) (string, error) { return dir, os.Chmod(dir, 0o750) }, "accessible to other users"},
 		"for everybody":     {func(dir string) (string, error) { return dir, os.Chmod(dir, 0o777) }, "accessible to other users"},
-		"a link":            {func(dir string) (string, error) { return dir + "-link", os.Symlink(dir, dir+"-link") }, "a link"},
-		"a link and a dash": {func(dir string) (string, error) { return dir + "-link/", os.Symlink(dir, dir+"-link") }, "a link"},
-		"a link and a dot":  {func(dir string) (string, error) { return dir + "-link/.", os.Symlink(dir, dir+"-link") }, "a link"},
+		"a link":            {func(dir string) (string, error) { return dir + "-link", os.Symlink(dir, dir+"-link") }, "symbolic link"},
+		"a link and a dash": {func(dir string) (string, error) { return dir + "-link/", os.Symlink(dir, dir+"-link") }, "symbolic link"},
+		"a link and a dot":  {func(dir string) (string, error) { return dir + "-link/.", os.Symlink(dir, dir+"-link") }, "symbolic link"},
 		"a file":            {func(dir string) (string, error) { return dir + "-file", os.WriteFile(dir+"-file", nil, 0o600) }, "not a directory"},
 		"a lock that is a link": {func(dir string) (string, error) {
 			return dir, os.Symlink("/etc/hostname", filepath.Join(dir, "lock"))
