@@ -209,7 +209,7 @@ func kvGet() *cobra.Command {
   PGPASSWORD=$(conclave kv get secret/app/db --field password) psql
   conclave kv get secret/app/keystore --raw > app.jks
   conclave kv get secret/app/db --version 3 -o json
-  conclave kv get secret/app/db -o env > .env`,
+  conclave kv get secret/app/db -o env`,
 		Args:              positional("PATH"),
 		ValidArgsFunction: completePath,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -44,6 +44,7 @@ func versionsCommand(use, short, done string, act func(c *cobra.Command, on *cho
 		},
 	}
 	c.Flags().UintSliceVar(&versions, "versions", nil, "`versions` to act on (default: the latest)")
+	c.Flags().Lookup("versions").DefValue = "" // or the help adds "(default [])"
 	return c
 }
 

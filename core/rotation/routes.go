@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 func (s *Store) routes() []engine.Route {
@@ -138,7 +139,7 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	return out, err
 }
 
-func graceText(r *rule) string { return strings.TrimSuffix(graceOf(r.RotationPolicy).String(), "0m0s") }
+func graceText(r *rule) string { return span.String(graceOf(r.RotationPolicy)) }
 
 func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.RotateRequest) (*conclavev1.RotationImpact, error) {
 	t, err := s.changed(ctx, call)

@@ -74,6 +74,8 @@ type kept struct {
 	order  string // the file that strikes are written to
 	given  []*account
 	ended  map[*account]bool
+	// revoking is the account whose revocation has failed in this round.
+	revoking *account
 }
 
 func (k *kept) call(verb, path string, input, into any) error {
@@ -147,9 +149,18 @@ func (k *kept) change(what string) error {
 	case "renew":
 		return k.call("write", "sys/leases/renew", map[string]any{"lease_id": k.live().Lease}, nil)
 	case "revoke":
-		a := k.live()
-		k.ended[a] = true // in the end, whatever the caller hears now
-		return k.call("write", "sys/leases/revoke", map[string]any{"lease_id": a.Lease}, nil)
+		// A request that fails before the strike may have had no effect, so round repeats it for
+		// the same account. Once the strike has come, the revocation is committed whatever the
+		// caller hears.
+		if k.revoking == nil {
+			k.revoking = k.live()
+			k.ended[k.revoking] = true
+		}
+		err := k.call("write", "sys/leases/revoke", map[string]any{"lease_id": k.revoking.Lease}, nil)
+		if err == nil {
+			k.revoking = nil
+		}
+		return err
 	case "rotate":
 		return k.call("write", "database/rotate-role/web", nil, nil)
 	case "alternate":
@@ -200,6 +211,7 @@ func (k *kept) round(s strike) {
 		}
 		err = k.change(s.change)
 	}
+	k.revoking = nil
 	if s.change == "due" {
 		k.must("write", "database/static-roles/timed", map[string]any{"rotation_period": "24h"})
 	}
