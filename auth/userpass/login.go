@@ -64,7 +64,7 @@ func (m *method) login(ctx context.Context, call *engine.Call, in *conclavev1.Us
 		return nil, err
 	}
 	if u.User.TotpRequired && u.Factor == nil {
-		return nil, fault.New(fault.Precondition, "this user must have a second factor; set it up with 'conclave write auth/PATH/totp/NAME password'")
+		return nil, fault.New(fault.Precondition, "this user must have a second factor; set it up with 'conclave write auth/PATH/totp/%s password', where PATH is the auth method's path, such as userpass", name)
 	}
 	foreign := u.Password.GetBcrypt() != ""
 	if foreign {

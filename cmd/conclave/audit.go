@@ -130,7 +130,7 @@ func verdict(r *audit.Report) facts {
 	}
 	proven := fmt.Sprintf("the first %d records match a checkpoint", r.Proven)
 	if r.Proven == 0 {
-		proven = "no records; without a checkpoint, a full rewrite cannot be ruled out"
+		proven = "no; without a checkpoint, truncation or a full rewrite is not detected"
 	}
 	if r.Unfinished {
 		last = "incomplete (still being written, or truncated by a crash)"

@@ -66,12 +66,14 @@ func flagError(c *cobra.Command, err error) error {
 
 // otherFlags answer flags that people look for, by command or for all commands.
 var otherFlags = map[string]string{
-	"format":                        "select the format with -o, such as -o json",
-	"address":                       "set the address with CONCLAVE_ADDR or --context",
-	"conclave mount enable version": "for an unversioned mount, use --type kv-v1",
-	"conclave token create path":    "tokens get their permissions from --policy; for temporary access to one path, use `conclave share PATH --with NAME --for 1h`",
-	"conclave write f":              "-f is not needed: write accepts a request without data",
-	"conclave write force":          "-force is not needed: write accepts a request without data",
+	"format":                         "select the format with -o, such as -o json",
+	"address":                        "set the address with CONCLAVE_ADDR or --context",
+	"conclave mount enable version":  "for an unversioned mount, use --type kv-v1",
+	"conclave server dev":            "for a dev server, run `conclave dev`",
+	"conclave token revoke accessor": "pass the accessor as an argument: conclave token revoke ACCESSOR",
+	"conclave token create path":     "tokens get their permissions from --policy; for temporary access to one path, use `conclave share PATH --with NAME --for 1h`",
+	"conclave write f":               "-f is not needed: write accepts a request without data",
+	"conclave write force":           "-force is not needed: write accepts a request without data",
 }
 
 // flagHints names all flags in args that are written as for Vault, so that the next try succeeds.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,17 +17,41 @@ type chosen struct {
 	kv         *client.KV
 	name, path string // with and without the mount
 	versions   []uint32
-	done       string // the report, with %s for the name
+	done       line // the confirmation
+}
+
+// versionNames names versions in a sentence.
+func versionNames(versions []uint32) string {
+	switch len(versions) {
+	case 0:
+		return "the latest version"
+	case 1:
+		return "version " + versionList(versions)
+	}
+	return "versions " + versionList(versions)
+}
+
+func versionList(versions []uint32) string {
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(versions), "[]"), " ", ",")
+}
+
+// undeleteHint names the command that restores versions.
+func undeleteHint(name string, versions []uint32) string {
+	command := "conclave kv undelete " + printable(name)
+	if len(versions) > 0 {
+		command += " --versions " + versionList(versions)
+	}
+	return "To restore, run `" + command + "`."
 }
 
 // versionsCommand acts on the newest version of a secret, or on those of --versions.
-func versionsCommand(use, short, done string, act func(c *cobra.Command, on *chosen) error) *cobra.Command {
+func versionsCommand(use, short string, act func(c *cobra.Command, on *chosen) error) *cobra.Command {
 	var versions []uint
 	c := &cobra.Command{
 		Use: use + " PATH", Short: short, Args: positional("PATH"), ValidArgsFunction: completePath,
 		Example: fmt.Sprintf("  conclave kv %s secret/app/db\n  conclave kv %s secret/app/db --versions 2,3", use, use),
 		RunE: func(c *cobra.Command, args []string) error {
-			on := &chosen{name: args[0], versions: []uint32{}, done: done}
+			on := &chosen{name: args[0], versions: []uint32{}}
 			for _, v := range versions {
 				if v == 0 || v > math.MaxUint32 {
 					return usage("--versions must be a list of version numbers, such as 2,3")
@@ -40,7 +65,7 @@ func versionsCommand(use, short, done string, act func(c *cobra.Command, on *cho
 			if err := act(c, on); err != nil {
 				return err
 			}
-			return show(c, map[string]any{"path": on.name, "versions": on.versions}, linef(on.done, printable(on.name)))
+			return show(c, map[string]any{"path": on.name, "versions": on.versions}, on.done)
 		},
 	}
 	c.Flags().UintSliceVar(&versions, "versions", nil, "`versions` to act on (default: the latest)")
@@ -50,8 +75,8 @@ func versionsCommand(use, short, done string, act func(c *cobra.Command, on *cho
 
 func kvDelete() *cobra.Command {
 	c := versionsCommand("delete", "Soft-delete versions of a secret",
-		"Deleted %s. Run `conclave kv undelete` to restore it.",
 		func(c *cobra.Command, on *chosen) error {
+			on.done = linef("Deleted %s of %s. %s", versionNames(on.versions), printable(on.name), undeleteHint(on.name, on.versions))
 			err := on.kv.Delete(c.Context(), on.path, on.versions...)
 			if errors.Is(err, client.ErrUnversioned) && len(on.versions) == 0 {
 				return deleteUnversioned(c, on)
@@ -108,13 +133,50 @@ func deleteBelow(c *cobra.Command, name string) error {
 }
 
 func kvUndelete() *cobra.Command {
-	return versionsCommand("undelete", "Restore soft-deleted versions of a secret", "Undeleted %s.",
-		func(c *cobra.Command, on *chosen) error { return on.kv.Undelete(c.Context(), on.path, on.versions...) })
+	return versionsCommand("undelete", "Restore soft-deleted versions of a secret",
+		func(c *cobra.Command, on *chosen) error {
+			if err := on.kv.Undelete(c.Context(), on.path, on.versions...); err != nil {
+				return err
+			}
+			on.done = linef("Undeleted %s of %s.", versionNames(on.versions), printable(on.name))
+			// The metadata only improves the message, and the caller may not be allowed to read it.
+			if known, err := on.kv.Describe(c.Context(), on.path); err == nil {
+				on.done = undeletedText(on, known)
+			}
+			return nil
+		})
+}
+
+// undeletedText reports the resulting state, because undeleting a version that is not deleted also
+// succeeds.
+func undeletedText(on *chosen, known *client.Description) line {
+	var readable, deleted, destroyed []uint32
+	for _, v := range known.Versions {
+		selected := slices.Contains(on.versions, v.Number) || len(on.versions) == 0 && v.Number == known.Current
+		switch {
+		case v.Gone() && !v.Destroyed:
+			deleted = append(deleted, v.Number)
+		case selected && v.Destroyed:
+			destroyed = append(destroyed, v.Number)
+		case selected:
+			readable = append(readable, v.Number)
+		}
+	}
+	var lines []string
+	if readable != nil {
+		lines = append(lines, fmt.Sprintf("%s is readable at %s.", printable(on.name), versionNames(readable)))
+	}
+	if destroyed != nil {
+		lines = append(lines, fmt.Sprintf("Destroyed permanently, so not restored: %s.", versionNames(destroyed)))
+	}
+	if deleted != nil {
+		lines = append(lines, fmt.Sprintf("Still deleted: %s. %s", versionNames(deleted), undeleteHint(on.name, deleted)))
+	}
+	return line(strings.Join(lines, "\n"))
 }
 
 func kvDestroy() *cobra.Command {
 	return withYes(versionsCommand("destroy", "Permanently destroy versions of a secret",
-		"Destroyed the selected versions of %s. Run `conclave kv metadata delete` to remove the whole secret.",
 		func(c *cobra.Command, on *chosen) error {
 			known, err := on.kv.Describe(c.Context(), on.path)
 			if err != nil {
@@ -128,6 +190,7 @@ func kvDestroy() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			on.done = linef("Destroyed %s of %s. Run `conclave kv metadata delete` to remove the whole secret.", versionNames(on.versions), printable(on.name))
 			return on.kv.DestroyVersions(c.Context(), on.path, on.versions)
 		}))
 }

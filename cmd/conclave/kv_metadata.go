@@ -110,7 +110,7 @@ func metadataPut() *cobra.Command {
 		},
 	}
 	flags.register(c)
-	c.Flags().Uint32Var(&flags.maxVersions, "max-versions", 0, "number of versions to keep; 0 means 10")
+	c.Flags().Uint32Var(&flags.maxVersions, "max-versions", 0, "number of versions to keep; 0 means the mount's setting, 10 by default")
 	c.Flags().Var(&flags.deleteAfter, "delete-version-after", "soft-delete versions at this age; 0s means never")
 	c.Flags().BoolVar(&flags.casRequired, "cas-required", false, "require --cas on every write")
 	return c

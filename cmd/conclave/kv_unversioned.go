@@ -16,7 +16,7 @@ func deleteUnversioned(c *cobra.Command, on *chosen) error {
 	if err := confirm(c, "This permanently deletes %s, because its mount is not versioned.", printable(on.name)); err != nil {
 		return err
 	}
-	on.done = "Permanently deleted %s."
+	on.done = linef("Permanently deleted %s.", printable(on.name))
 	return on.kv.Purge(c.Context(), on.path)
 }
 

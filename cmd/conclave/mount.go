@@ -40,6 +40,9 @@ the engine type as the argument, as in Vault, use "conclave secrets enable".`,
 				return err
 			}
 			m.Path = trimSlash(args[0])
+			if m.Type == "kv-v2" {
+				m.Type = "kv"
+			}
 			if _, err := cluster.Sys().EnableMount(c.Context(), &conclavev1.EnableMountRequest{Mount: &m}); err != nil {
 				return err
 			}
@@ -50,7 +53,7 @@ the engine type as the argument, as in Vault, use "conclave secrets enable".`,
 			return showEnabled(c, &m)
 		},
 	}
-	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv, kv-v1 or database")
+	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv-v2 (or kv), kv-v1 or database")
 	c.Flags().StringVar(&m.Description, "description", "", "human-readable description")
 	requireFlag(c, &m)
 	return c
@@ -68,7 +71,15 @@ func requireFlag(c *cobra.Command, m *conclavev1.Mount) {
 
 func showEnabled(c *cobra.Command, m *conclavev1.Mount) error {
 	return show(c, mountView{m.Path, m.Type, m.Description, m.RequiredMetadata},
-		linef("Enabled the %s secrets engine at %s/.%s", printable(m.Type), printable(m.Path), firstWrite(m)))
+		linef("Enabled the %s secrets engine at %s/.%s", printable(engineName(m.Type)), printable(m.Path), firstWrite(m)))
+}
+
+// engineName is a mount's type in text output. The API's "kv" is versioned, unlike Vault's.
+func engineName(mountType string) string {
+	if mountType == "kv" {
+		return "kv-v2"
+	}
+	return mountType
 }
 
 // firstWrite tells how a new mount gets its first secret. Other engines than kv make theirs.
@@ -150,7 +161,7 @@ func mountList() *cobra.Command {
 			mounts, text := []mountView{}, newTable("PATH", "TYPE", "REQUIRES", "DESCRIPTION")
 			for _, m := range r.GetMounts() {
 				mounts = append(mounts, mountView{m.GetPath(), m.GetType(), m.GetDescription(), m.GetRequiredMetadata()})
-				text.add(m.GetPath()+"/", m.GetType(), strings.Join(m.GetRequiredMetadata(), ", "), m.GetDescription())
+				text.add(m.GetPath()+"/", engineName(m.GetType()), strings.Join(m.GetRequiredMetadata(), ", "), m.GetDescription())
 			}
 			return show(c, mounts, text)
 		},

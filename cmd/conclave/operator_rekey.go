@@ -95,7 +95,7 @@ func (v ceremonyView) rekeyFacts() fmt.Stringer {
 		f = append(f, [2]string{"Encrypted to", strings.Join(v.Recipients, "\n")})
 	}
 	if v.Confirm != "" {
-		return append(f, [2]string{"State", "the new shares await verification: conclave operator rekey verify --id " + v.Confirm})
+		return append(f, [2]string{"State", "the new shares await verification, which has its own ID: conclave operator rekey verify --id " + v.Confirm})
 	}
 	return append(f, [2]string{"State", fmt.Sprintf("%d of %d key shares provided", v.Progress, v.Required)})
 }

@@ -118,6 +118,8 @@ These commands print their normal output and then exit with code %[2]d:
 |---|---|
 | 'status', 'operator status' | The cluster is sealed or has no leader. |
 | 'operator upgrade-check' | The cluster is not ready for an upgrade. |
+| 'operator unseal', 'operator dr promote share', 'operator dr consent share' | The input ended, and more key shares are needed. |
+| 'database health' | A connection is unhealthy. |
 | 'policy why' | The request would be denied. |
 | 'audit verify' | The log was modified. |
 | 'audit search' | A node did not respond. |

@@ -157,7 +157,7 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 		f = append(f, [2]string{"Storage format", fmt.Sprint(v.Format)})
 	}
 	if v.RootToken != "" && passiveRole == "" { // only the primary revokes it
-		f = append(f, [2]string{"Initial root token", "still valid; `conclave operator generate-root` creates one in an emergency, so once every operator can log in, run: conclave token revoke " + v.RootToken})
+		f = append(f, [2]string{"Initial root token", "still valid; `conclave operator generate-root` can create a new one. Once every operator can log in, run: conclave token revoke " + v.RootToken})
 	}
 	for _, advice := range v.Advice {
 		f = append(f, [2]string{"Warning", advice})

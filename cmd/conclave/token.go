@@ -156,7 +156,7 @@ func showLogin(c *cobra.Command, v loginView, field string) error {
 func tokenExplain() *cobra.Command {
 	var whose someone
 	c := &cobra.Command{
-		Use: "explain", Aliases: []string{"lookup"}, Short: "Show the expiration and capabilities of a token", Args: positional(),
+		Use: "explain", Aliases: []string{"lookup"}, Short: "Show a token's expiration and capabilities (alias: lookup)", Args: positional(),
 		Example: "  conclave token explain\n  conclave token explain --accessor 1c6ac0e4d4a5c6b0e5f1a2b3c4d5e6f7",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := connect(c)
@@ -174,7 +174,7 @@ func tokenExplain() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return show(c, tokenView(t, paths), sections{tokenFacts(t), text, line(t.GetEnd())})
+			return show(c, tokenView(t, paths), sections{tokenFacts(t), line(t.GetEnd()), text})
 		},
 	}
 	c.Flags().BoolVar(&whose.self, "self", false, "show your own token (default)")
@@ -220,11 +220,19 @@ func tokenFacts(t *conclavev1.LookupTokenResponse) facts {
 	if len(t.GetCertificateSha256()) > 0 {
 		bound = fmt.Sprintf("SHA-256 %x", t.GetCertificateSha256())
 	}
+	kind := t.GetType()
+	if t.GetOrphan() {
+		kind += ", orphan"
+	}
+	if t.GetPeriodSeconds() > 0 {
+		kind += ", periodic (" + span.String(time.Duration(t.GetPeriodSeconds())*time.Second) + ")"
+	}
 	return facts{
 		{"Accessor", t.GetAccessor()},
 		{"Name", t.GetDisplayName()},
 		{"Entity", t.GetEntityId()},
 		{"Policies", strings.Join(t.GetPolicies(), ", ")},
+		{"Type", kind},
 		{"Created", when(t.GetCreated().AsTime()) + " at " + t.GetPath()},
 		{"Metadata", strings.Join(metadata, ", ")},
 		{"Bound CIDRs", strings.Join(t.GetBoundCidrs(), ", ")},

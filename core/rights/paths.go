@@ -38,7 +38,7 @@ func (s *Store) inQuestion(tx *state.Tx, accessor, entityID string) (*access.Cal
 		return nil, err
 	}
 	if p == nil {
-		return nil, identity.ErrNoEntity
+		return nil, fault.New(fault.NotFound, "no entity has this name or ID; to find the entity of a login name, look under ALIASES in 'conclave list identity/entity/name'")
 	}
 	id := &access.Caller{Identity: audit.Identity{Kind: "entity", Name: p.Name, ID: p.ID}, Namespace: tx.View.Namespace(), Entity: p.Access()}
 	id.ACL, err = s.access.ACL(tx.View, id, nil)

@@ -48,7 +48,7 @@ func (s *Store) named(ctx context.Context, call *engine.Call, capability policy.
 		return nil, err
 	}
 	if !x.permits(ctx, capability) {
-		return nil, fault.New(fault.Denied, "permission denied: no policy allows this on %s", x.judged(capability))
+		return nil, fault.New(fault.Denied, "permission denied: no policy allows %s on %q", capability, x.judged(capability))
 	}
 	if err == nil && x.index.Gone {
 		err = errNoSecret

@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // Store finds, makes and ends tokens. Make it with New.
@@ -204,7 +205,12 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 	if err != nil {
 		return nil, err
 	}
-	warnOfToken(tx.View, call, cmp.Or(in.PeriodSeconds, in.TtlSeconds), out)
+	asked := cmp.Or(in.PeriodSeconds, in.TtlSeconds)
+	if got := out.TtlSeconds; !call.VaultAPI && got != 0 && in.PeriodSeconds > got {
+		call.Warn("The period exceeds the maximum TTL, so the token's TTL is %s", span.String(time.Duration(got)*time.Second))
+		asked = got
+	}
+	warnOfToken(tx.View, call, asked, out)
 	return out, nil
 }
 
