@@ -232,7 +232,7 @@ func TestRevokedCallersAreCutOff(t *testing.T) {
 	})
 	w.cutOff(t, client, "revoked", func() { w.must("Sys.RevokeCertificate", &conclavev1.RevokeCertificateRequest{Serial: serial}) })
 	w.cutOff(t, shows(t, gone), "revoked", func() { call("write", "auth/cert/crls/ca", map[string]any{"crl": authority.Revoke(1, gone)}) })
-	w.cutOff(t, shows(t, authority.SPIFFE("spiffe://prod/app")), "authority", func() { call("delete", "auth/cert/certs/app", nil) })
+	w.cutOff(t, shows(t, authority.SPIFFE("spiffe://prod/app")), "trusts the CA", func() { call("delete", "auth/cert/certs/app", nil) })
 }
 
 // cutOff opens connections with a watch at all nodes, ends the rights of their caller, and wants no

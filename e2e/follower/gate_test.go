@@ -278,7 +278,7 @@ func force(a, b remote, l *link, d *accounts) (lost int, lag float64) {
 		}
 		return err
 	})
-	a.must("write", "sys/leases/revoke", fields{"lease_id": d.leased[0].lease})
+	a.refuses("later epoch", "write", "sys/leases/revoke", fields{"lease_id": d.leased[0].lease})
 
 	w.goesOn(t, 50)
 	l.heal()

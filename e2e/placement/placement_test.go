@@ -58,7 +58,7 @@ func TestSitesAreShown(t *testing.T) {
 	}
 	await(t, c, "operator members", `fra +2 of 2 +2 +[\d.]+ ms \+ disk +THE CLUSTER STOPS`, `ams +1 of 1 +1 +[\d.]+ ms \+ disk +service continues`)
 
-	refused(t, c, "operator prefer lon", "may vote: ams, fra")
+	refused(t, c, "operator prefer lon", "has a voter: ams, fra")
 	refused(t, c, "operator prefer fra --none", "either a datacenter or --none")
 	await(t, c, "operator prefer", "No datacenter is preferred")
 	c.Run("", "operator", "prefer", "fra")
