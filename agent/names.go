@@ -116,7 +116,7 @@ func (o *Options) variables(contents map[string]content) (map[string]string, err
 			return nil, fmt.Errorf("%s has no fields to use as variables: add --map %s=%s", path, suggest(lastPart(path)), path)
 		}
 		for _, field := range slices.Sorted(maps.Keys(c.fields)) {
-			names, value := dotenv.Names(field, o.KeepCase), c.fields[field]
+			names, value := dotenv.Names(c.fields, field, o.KeepCase), c.fields[field]
 			m := Mapping{o.Prefix + names[0], path, field}
 			if mapped[m.source()] {
 				continue
@@ -159,7 +159,7 @@ func (m Mapping) check() error {
 	switch {
 	case !dotenv.IsName(m.Name):
 		return fmt.Errorf("%s is not a valid variable name: add --map '%s=%s'", m.source(), suggest(m.Field), m.source())
-	case Steers(strings.ToUpper(m.Name)):
+	case Steers(m.Name), runtime.GOOS == "windows" && Steers(strings.ToUpper(m.Name)):
 		return fmt.Errorf("%s would set %s, which changes how the command runs: add --map '%s=%s' to allow that, or --map '%s=%s' to rename it",
 			m.source(), m.Name, m.Name, m.source(), m.longerName(), m.source())
 	}

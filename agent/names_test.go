@@ -83,7 +83,9 @@ func TestCaseAndPrefix(t *testing.T) {
 			map[string]string{"KEY": "a", "Key": "b"},
 			"",
 		},
-		{"keep case allows no loader variable", `{"Path":"a"}`, Options{KeepCase: true}, nil, "changes how the command runs"},
+		{"lowercase and uppercase", `{"http_proxy":"a","HTTP_PROXY":"a"}`, Options{}, map[string]string{"http_proxy": "a", "HTTP_PROXY": "a"}, ""},
+		{"keep case allows harmless spellings", `{"path":"a","Ld_Preload":"b"}`, Options{KeepCase: true}, map[string]string{"path": "a", "Ld_Preload": "b"}, ""},
+		{"keep case allows no loader variable", `{"PATH":"a"}`, Options{KeepCase: true}, nil, "changes how the command runs"},
 		{"nor does a prefix", `{"preload":"a"}`, Options{Prefix: "LD_"}, nil, "changes how the command runs"},
 	} {
 		c.options.Paths = []string{"p"}

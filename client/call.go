@@ -105,7 +105,10 @@ type trace struct {
 
 // Invoke makes a call, as often as it takes.
 func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
+	limited := false
 	if limit := n.config.RequestTimeout; limit > 0 {
+		_, bounded := ctx.Deadline()
+		limited = !bounded
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
@@ -121,7 +124,7 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 		t = new(trace)
 		options = append(options[:len(options):len(options)], grpc.Header(&t.header), grpc.Peer(&t.peer))
 	}
-	r := retry{nodes: n, way: w, login: w == login || isLogin(in)}
+	r := retry{nodes: n, way: w, login: w == login || isLogin(in), limited: limited}
 	for {
 		if t != nil {
 			*t = trace{}
@@ -141,10 +144,19 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 			}
 			return nil
 		}
-		if err := r.judge(ctx, node, fromStatus(node.address, err), t != nil && t.peer.Addr != nil); err != nil {
+		if err := r.judge(ctx, node, node.failure(ctx, err), t != nil && t.peer.Addr != nil); err != nil {
 			return err
 		}
 	}
+}
+
+// failure returns the error of an attempt. A node that was alive at the deadline is not at fault.
+func (m *node) failure(ctx context.Context, err error) *Error {
+	e := fromStatus(m.address, err)
+	if ends, bounded := ctx.Deadline(); bounded && time.Until(ends) <= 0 && e.silent && !e.down && m.link.confirmedWithin(patience) {
+		e.Message, e.Busy = m.address+" is available, but did not finish the request in time", true
+	}
+	return e
 }
 
 // attempt makes a call at one node. The limit is kept by cancelling: a deadline would travel as a

@@ -50,6 +50,8 @@ type Error struct {
 	// RetryAfter is how long to wait before the same call may pass, when a quota is used up. Calls
 	// wait by themselves, unless their time is too short.
 	RetryAfter time.Duration
+	// Busy means that the deadline passed while an available node was processing the request.
+	Busy bool
 
 	cause    error
 	harmless bool // certainly without effect

@@ -23,6 +23,7 @@ type Lease struct {
 	Warnings []string
 
 	client *Client
+	token  string // that requested the lease; empty with a certificate
 	cancel context.CancelFunc
 	kept   chan struct{} // closed when the renewals have ended
 	done   chan struct{}
@@ -50,13 +51,14 @@ func (c *Client) Lease(ctx context.Context, verb, path string, input any) (*Leas
 		}
 	}
 	began := time.Now()
-	r, err := c.Generic().Call(ctx, request)
+	var use tokenUse
+	r, err := c.Generic().Call(use.in(ctx), request)
 	if err != nil {
 		return nil, err
 	}
 	l := &Lease{
 		ID: r.GetLease().GetId(), Data: r.GetOutput(), Warnings: r.GetWarnings(),
-		client: c, kept: make(chan struct{}), done: make(chan struct{}),
+		client: c, token: use.token, kept: make(chan struct{}), done: make(chan struct{}),
 	}
 	live, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel
@@ -123,7 +125,7 @@ func (l *Lease) Renew(ctx context.Context, increment time.Duration) (left time.D
 		return 0, err
 	}
 	began := time.Now()
-	r, err := l.client.Generic().Call(ctx, &conclavev1.CallRequest{Verb: "write", Path: "sys/leases/renew", Input: input})
+	r, err := l.write(ctx, "sys/leases/renew", input)
 	if err != nil {
 		return 0, err
 	}
@@ -139,11 +141,29 @@ func (l *Lease) Revoke(ctx context.Context) error {
 	if l.ID == "" {
 		return nil
 	}
-	_, err := l.client.Call(ctx, "write", "sys/leases/revoke", map[string]string{"lease_id": l.ID})
-	if errors.Is(err, ErrNotFound) {
+	input, err := encode(map[string]string{"lease_id": l.ID})
+	if err != nil {
+		return err
+	}
+	if _, err = l.write(ctx, "sys/leases/revoke", input); errors.Is(err, ErrNotFound) {
 		return nil
 	}
 	return err
+}
+
+// write uses the token that requested the lease, because the lease is valid as long as that token
+// is, and the client's current token may be invalid. If that token is rejected, the current one is
+// tried.
+func (l *Lease) write(ctx context.Context, path string, input []byte) (*conclavev1.CallResponse, error) {
+	request := &conclavev1.CallRequest{Verb: "write", Path: path, Input: input}
+	if l.token != "" {
+		use := tokenUse{token: l.token, fixed: true}
+		r, err := l.client.Generic().Call(use.in(ctx), request)
+		if rejected := errors.Is(err, ErrUnauthenticated) || errors.Is(err, ErrDenied); !rejected || !l.client.nodes.replaced(l.token) {
+			return r, err
+		}
+	}
+	return l.client.Generic().Call(ctx, request)
 }
 
 // Close ends the renewals, and leaves the lease to expire.

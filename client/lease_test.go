@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -86,4 +87,48 @@ func TestLeaseIsRenewedAndRevoked(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// A lease was renewed and revoked with the newest token, even if that was invalid or unreadable.
+func TestLeaseUsesTheTokenThatRequestedIt(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct{ next, accepted string }{
+		"the next token is invalid":    {"junk", "first"},
+		"the token source fails":       {"", "first"},
+		"only the next token is valid": {"second", "second"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakeCluster(t)
+				var issued atomic.Bool
+				n := f.node(func(_ context.Context, c call) (any, error) {
+					if issued.Swap(true) && c.Header["authorization"][0] != "Bearer "+tt.accepted {
+						return nil, refusal(codes.Unauthenticated, "unauthenticated", "invalid token")
+					}
+					return &conclavev1.CallResponse{Lease: &conclavev1.Lease{Id: "db/creds/ro/1", Ttl: 10, Renewable: true}}, nil
+				})
+				c := f.client(client.Config{TokenSource: func() (string, error) {
+					switch {
+					case !issued.Load():
+						return "first", nil
+					case tt.next == "":
+						return "", errors.New("no token")
+					}
+					return tt.next, nil
+				}}, n)
+				l, err := c.Lease(t.Context(), "read", "db/creds/ro", nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				select {
+				case <-l.Done():
+					t.Errorf("the renewals stopped: %v", l.Err())
+				case <-time.After(time.Minute):
+				}
+				if err := l.Revoke(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
 }

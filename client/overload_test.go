@@ -104,6 +104,41 @@ func TestRequestTimeoutKeepsTheCause(t *testing.T) {
 	})
 }
 
+// A node that had confirmed that it was alive was reported as not responding.
+func TestSlowRequestDoesNotBlameTheNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t)
+		frozen := cluster.busyNode(time.Hour)
+		frozen.cutOff.Store(true)
+		for node, want := range map[*fakeNode]string{cluster.busyNode(time.Hour): "is available, but did not finish", frozen: "did not respond"} {
+			_, err := cluster.client(client.Config{RequestTimeout: 5 * time.Second}, node).KV("").Put(t.Context(), "a", client.Bytes(nil))
+			if !errors.Is(err, client.ErrUnknown) || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want %q", err, want)
+			}
+		}
+	})
+}
+
+// These are the CLI's defaults: a busy node may take long, but retries stop after Timeout.
+func TestTimeoutLimitsRetriesWithinRequestTimeout(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster, config := newFakeCluster(t), client.Config{Timeout: 30 * time.Second, RequestTimeout: 2 * time.Minute}
+		if _, err := cluster.client(config, cluster.busyNode(59*time.Second)).KV("").Put(t.Context(), "a", client.Bytes(nil)); err != nil {
+			t.Error(err)
+		}
+		alone := cluster.node(func(context.Context, call) (any, error) {
+			return nil, refusal(codes.Unavailable, "unavailable", "no leader")
+		})
+		began := time.Now()
+		_, err := cluster.client(config, alone).KV("").Get(t.Context(), "a")
+		if took := time.Since(began); !errors.Is(err, client.ErrUnavailable) || took > 31*time.Second {
+			t.Errorf("after %v: %v", took, err)
+		}
+	})
+}
+
 func TestRequestTimeoutSparesStreams(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -29,6 +29,7 @@ type retry struct {
 	nodes    *nodes
 	way      way
 	login    bool // a failed attempt leaves nothing behind that the caller must know about
+	limited  bool // the context's only deadline is that of RequestTimeout
 	failures int
 	started  time.Time // of the last attempt
 	began    time.Time // of the first failure, or when the first attempt became overdue
@@ -150,7 +151,7 @@ func (r *retry) note(at *node, e *Error, uncertain bool) {
 func (r *retry) final(ctx context.Context, at *node, e *Error) error {
 	switch e.Reason {
 	case ErrUnauthenticated:
-		if r.renewals < 2*len(r.nodes.all()) && (r.nodes.renew(&at.link) || r.way != login && !r.unknown && r.nodes.replaced(r.token)) { // each node has a connection of its own
+		if r.renewals < 2*len(r.nodes.all()) && (r.nodes.renew(&at.link) || r.way != login && !r.unknown && !hasFixedToken(ctx) && r.nodes.replaced(r.token)) { // each node has a connection of its own
 			r.renewals++
 			return nil
 		}
@@ -174,7 +175,7 @@ func (r *retry) wait(ctx context.Context, after time.Duration) bool {
 	if r.began.IsZero() {
 		r.began = time.Now()
 	}
-	if ends, bounded := ctx.Deadline(); bounded && time.Until(ends) < after || !bounded && time.Since(r.began)+after > r.nodes.config.timeout() {
+	if ends, bounded := ctx.Deadline(); bounded && time.Until(ends) < after || (!bounded || r.limited) && time.Since(r.began)+after > r.nodes.config.timeout() {
 		return false
 	}
 	return sleep.For(ctx, after+rand.N(after/4+time.Millisecond))
@@ -183,7 +184,7 @@ func (r *retry) wait(ctx context.Context, after time.Duration) bool {
 func (c *Config) timeout() time.Duration { return cmp.Or(c.Timeout, defaultTimeout) }
 
 func (r *retry) outOfTime(ctx context.Context) bool {
-	if _, bounded := ctx.Deadline(); bounded {
+	if _, bounded := ctx.Deadline(); bounded && !r.limited {
 		return false
 	}
 	return time.Since(r.began) > r.nodes.config.timeout()

@@ -11,12 +11,16 @@ import (
 )
 
 // TokenFile returns a Config.TokenSource that reads a file at each call, such as the sink of Vault
-// Agent. While the file is empty because it is being rewritten, the last token is used.
+// Agent. While the file is empty or unreadable, as when it is being replaced, the last token is
+// used.
 func TokenFile(name string) func() (string, error) {
 	var last atomic.Pointer[string]
 	return func() (string, error) {
 		text, err := textfile.Read(name)
 		if err != nil {
+			if before := last.Load(); before != nil {
+				return *before, nil
+			}
 			return "", invalid("failed to read the token file: %v", err)
 		}
 		token := strings.TrimSpace(string(text))
@@ -49,11 +53,35 @@ func (n *nodes) currentToken() (string, error) {
 	return token, err
 }
 
+// tokenUse is a context value. It records the token of a request, or selects it.
+type tokenUse struct {
+	token string
+	fixed bool // send this token instead of the current one
+}
+
+type tokenUseKey struct{}
+
+func (u *tokenUse) in(ctx context.Context) context.Context {
+	return context.WithValue(ctx, tokenUseKey{}, u)
+}
+
+func hasFixedToken(ctx context.Context) bool {
+	use, _ := ctx.Value(tokenUseKey{}).(*tokenUse)
+	return use != nil && use.fixed
+}
+
 // withToken adds the current token to one attempt at a call, and returns it too.
 func (n *nodes) withToken(ctx context.Context) (context.Context, string, error) {
+	use, _ := ctx.Value(tokenUseKey{}).(*tokenUse)
+	if use != nil && use.fixed {
+		return bearing(ctx, use.token), use.token, nil
+	}
 	token, err := n.currentToken()
 	if err != nil {
 		return ctx, "", err
+	}
+	if use != nil {
+		use.token = token
 	}
 	return bearing(ctx, token), token, nil
 }

@@ -110,7 +110,7 @@ func (t *leadership) sentence(m *member, split, differs bool) {
 func (n *Node) judge(flags uint8) {
 	switch {
 	case flags&flagSplit != 0:
-		n.doubt("the states of the voters differ and no state has a quorum; the cluster rejects all requests until an operator restores it")
+		n.doubt("the states of the voters differ and no state is shared by a majority of them; the cluster rejects all requests until an operator restores it")
 	case flags&flagDiffers != 0:
 		n.doubt("the state of this node differs from the other nodes; remove the node and join it again")
 	default:

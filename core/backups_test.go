@@ -131,7 +131,7 @@ func TestScheduleThatFails(t *testing.T) {
 				return fmt.Errorf("it says %q", text)
 			}
 		}
-		if !strings.Contains(a.text("backup-age"), "no snapshot") {
+		if !strings.Contains(a.text("backup-age"), "no scheduled snapshot") {
 			return fmt.Errorf("of the age it says %q", a.text("backup-age"))
 		}
 		return nil

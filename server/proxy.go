@@ -51,6 +51,23 @@ func (p *Proxy) check() (checked proxies, problems []error) {
 	return checked, problems
 }
 
+// Warnings lists settings that are valid but unsafe.
+func (c *Config) Warnings() (warnings []string) {
+	if c.Listen == nil || c.Listen.Proxy == nil {
+		return nil
+	}
+	check := func(name string, list []string) {
+		for _, text := range list {
+			if network, err := engine.Network(text); err == nil && network.Bits() == 0 {
+				warnings = append(warnings, fmt.Sprintf("listen.proxy.%s: %q lets every client choose its address, which defeats CIDR bindings; list only the proxies", name, text))
+			}
+		}
+	}
+	check("x_forwarded_for_authorized_addrs", c.Listen.Proxy.ForwardedForAddrs)
+	check("proxy_protocol_authorized_addrs", c.Listen.Proxy.ProtocolAddrs)
+	return warnings
+}
+
 func (p proxies) listen(port string, l net.Listener, logger *slog.Logger) net.Listener {
 	return proxy.Listen(l, p.protocol[port], logger)
 }

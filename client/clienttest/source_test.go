@@ -64,6 +64,10 @@ func TestTokenSource(t *testing.T) {
 	reads("with the first token", nil)
 	write("")
 	reads("while the file is rewritten", nil)
+	if err := os.Remove(file); err != nil {
+		t.Fatal(err)
+	}
+	reads("while the file is missing", nil)
 	if keys := answer[struct{ Keys []string }](t, c, "list", "secret/metadata", nil).Keys; !slices.Equal(keys, []string{"a", "b", "c"}) {
 		t.Errorf("a list that a policy cuts into pages has %v", keys)
 	}

@@ -32,7 +32,7 @@ nothing.`,
 		Example: "  conclave breakglass drill --database database/creds/ro\n  conclave breakglass drill --dry-run environment=prod",
 		RunE: responding(func(r responder, args []string) error {
 			if dry != (len(args) > 0) || dry && len(databases) > 0 {
-				return usage("a selector and --dry-run must be used together, and cannot be combined with --database")
+				return usage("a drill creates its own scope; a selector and --dry-run require each other, and cannot be combined with --database")
 			}
 			config, err := configuration(r.Command)
 			if err = cmp.Or(err, os.MkdirAll(folder, 0o700)); err != nil {

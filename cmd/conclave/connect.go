@@ -12,7 +12,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
-const defaultTimeout = 30 * time.Second
+const (
+	defaultTimeout = 30 * time.Second
+	// longestRequest covers the minute that a node allows a request, and a slow transfer.
+	longestRequest = 2 * time.Minute
+)
 
 // configuration is the context named by --context, or what the environment says.
 func configuration(c *cobra.Command) (client.Config, error) {
@@ -34,10 +38,14 @@ func configuration(c *cobra.Command) (client.Config, error) {
 }
 
 // applyTimeout bounds each request by --timeout, and makes requests fail as soon as no node is
-// available, because a person is waiting.
+// available, because a person is waiting. The default bounds only the retries, so that a slow
+// request to an available node can finish.
 func applyTimeout(c *cobra.Command, config *client.Config) {
 	config.Timeout, _ = c.Flags().GetDuration("timeout")
 	config.RequestTimeout, config.FailFast = config.Timeout, true
+	if !c.Flags().Changed("timeout") {
+		config.RequestTimeout = longestRequest
+	}
 }
 
 // connect returns a client of the cluster. It lasts as long as the command.

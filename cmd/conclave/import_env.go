@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
@@ -57,7 +58,7 @@ outside of single quotes, is rejected.`,
 			}
 			version, err := kv.Put(c.Context(), path, client.Object(all), metadata.put(c)...)
 			if err == nil {
-				warnOfLowercase(c, variables)
+				warnOfNames(c, variables)
 			}
 			return showVersion(c, args[1], version, err)
 		},
@@ -67,15 +68,45 @@ outside of single quotes, is rejected.`,
 	return c
 }
 
-// warnOfLowercase lists the variables that a program would not find under their own names.
-func warnOfLowercase(c *cobra.Command, variables []dotenv.Variable) {
-	var renamed []string
+// warnOfNames lists the variables that would be renamed or rejected when they are exported.
+func warnOfNames(c *cobra.Command, variables []dotenv.Variable) {
+	values, byUpper, collides := map[string]string{}, map[string]string{}, map[string]bool{}
 	for _, v := range variables {
-		if !slices.Contains(dotenv.Names(v.Name, false), v.Name) && dotenv.IsName(v.Name) {
+		values[v.Name] = v.Value
+	}
+	for name, value := range values {
+		upper := strings.ToUpper(name)
+		if other, twice := byUpper[upper]; twice && other != value {
+			collides[upper] = true
+		}
+		byUpper[upper] = value
+	}
+	var invalid, steering, colliding, shell, renamed []string
+	for _, v := range variables {
+		upper := strings.ToUpper(v.Name)
+		switch {
+		case !dotenv.IsName(v.Name):
+			invalid = append(invalid, v.Name)
+		case agent.Steers(upper):
+			steering = append(steering, v.Name)
+		case collides[upper]:
+			colliding = append(colliding, v.Name)
+		case !slices.Contains(dotenv.Names(values, v.Name, false), v.Name):
 			renamed = append(renamed, v.Name)
 		}
+		if evaluated.MatchString(upper) && !agent.Steers(upper) {
+			shell = append(shell, v.Name)
+		}
 	}
-	if renamed != nil {
-		c.PrintErrf("Warning: `conclave run` and `conclave kv get -o env` export these names in uppercase unless you pass --keep-case: %s\n", strings.Join(renamed, ", "))
+	list := func(names []string, text string) {
+		if names != nil {
+			warn(c, text+": "+strings.Join(names, ", "))
+		}
 	}
+	const both = "`conclave run` and `conclave kv get -o env` "
+	list(invalid, both+"reject fields that are not valid variable names; rename them, or use `conclave run --map`")
+	list(steering, both+"reject names that change how programs run; allow them with `conclave run --map`")
+	list(colliding, both+"reject names that differ only in case unless you pass --keep-case")
+	list(shell, "`conclave kv get -o env` rejects names that a shell interprets")
+	list(renamed, both+"export these names in uppercase unless you pass --keep-case")
 }

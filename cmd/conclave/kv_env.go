@@ -26,7 +26,7 @@ func showEnv(c *cobra.Command, path string, s *client.Secret) error {
 	var variables []dotenv.Variable
 	values, taken := dotenv.Fields(s.Bytes()), map[string]string{}
 	for _, field := range s.Fields() {
-		for _, name := range dotenv.Names(field, keepCase) {
+		for _, name := range dotenv.Names(values, field, keepCase) {
 			other, twice := taken[name]
 			switch upper := strings.ToUpper(name); {
 			case twice && other != values[field]:

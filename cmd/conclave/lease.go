@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
+	"strconv"
 	"strings"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -240,9 +243,18 @@ func revokeHeld(c *cobra.Command, cluster *client.Client, kind, id string) error
 	if err := confirm(c, "This revokes all leases of %s %s, and their credentials.", kind, printable(id)); err != nil {
 		return err
 	}
-	output, err := callWithWarnings(c, cluster, "sys/leases/revoke-holder/"+kind+"/"+id, nil)
+	var output json.RawMessage
+	requests := 0
+	err := whileLeasesEnd(c, func() (err error) {
+		requests++
+		output, err = callWithWarnings(c, cluster, "sys/leases/revoke-holder/"+kind+"/"+id, nil)
+		return err
+	})
 	if err != nil {
 		return err
+	}
+	if requests > 1 { // the response counts only the leases that were left
+		return show(c, output, linef("Revoked all leases of %s %s.", kind, printable(id)))
 	}
 	var revoked struct {
 		Leases int64 `json:"lease_count"`
@@ -254,6 +266,24 @@ func revokeHeld(c *cobra.Command, cluster *client.Client, kind, id string) error
 		return show(c, output, linef("The %s %s holds no leases.", kind, printable(id)))
 	}
 	return show(c, output, linef("Revoked %s of %s %s.", leaseCount(int(revoked.Leases)), kind, printable(id)))
+}
+
+// whileLeasesEnd repeats a bulk revocation as long as fewer leases are left each time. A node waits
+// less than a minute for them.
+func whileLeasesEnd(c *cobra.Command, revoke func() error) error {
+	for fewest := math.MaxInt; ; {
+		err := revoke()
+		if !errors.Is(err, client.ErrPrecondition) {
+			return err
+		}
+		number, _, _ := strings.Cut(err.Error(), phrase.LeasesEnding)
+		left, other := strconv.Atoi(number)
+		if other != nil || left >= fewest {
+			return err
+		}
+		fewest = left
+		c.PrintErrf("Waiting for %s to be revoked.\n", leaseCount(left))
+	}
 }
 
 func leaseCount(n int) string {
@@ -310,7 +340,11 @@ func revokeBelow(c *cobra.Command, cluster *client.Client, path string, force bo
 		if err := confirm(c, "This revokes all leases below %s, and their credentials.", printable(path)); err != nil {
 			return err
 		}
-		if _, err := callWithWarnings(c, cluster, "sys/leases/revoke-prefix/"+path, nil); err != nil {
+		err := whileLeasesEnd(c, func() error {
+			_, err := callWithWarnings(c, cluster, "sys/leases/revoke-prefix/"+path, nil)
+			return err
+		})
+		if err != nil {
 			return err
 		}
 		text := linef("Revoked all leases below %s.", printable(path))

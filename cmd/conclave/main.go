@@ -95,7 +95,7 @@ Exit codes: 0 success, 1 usage error, 2 request denied, not found or failed.`
 	flags.StringP("output", "o", "table", "output format: table, json or yaml")
 	flags.String("context", "", "`name` of the saved context to use (CONCLAVE_CONTEXT)")
 	flags.String("namespace", "", "namespace, such as team/api; overrides the context (CONCLAVE_NAMESPACE)")
-	flags.Duration("timeout", defaultTimeout, "time limit for each request, including its retries")
+	flags.Duration("timeout", defaultTimeout, "time limit for each request with its retries; if not set, only retries are limited")
 	must(root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)))
 	must(root.RegisterFlagCompletionFunc("context", completeContext))
 	markFailures(root)
@@ -139,6 +139,9 @@ func markFailures(c *cobra.Command) {
 		c.RunE = func(c *cobra.Command, args []string) error {
 			defer busy.stop()
 			err := checkFormat(c)
+			if limit, _ := c.Flags().GetDuration("timeout"); limit < 0 {
+				err = usage("--timeout cannot be negative")
+			}
 			if err == nil {
 				err = run(c, args)
 			}
@@ -174,7 +177,9 @@ func report(err error) {
 	if e == nil || strings.Contains(e.Message, "conclave ") {
 		return
 	}
-	if step := next[e.Reason]; step != "" {
+	if e.Busy {
+		fmt.Fprintln(os.Stderr, "The cluster may still complete the request. To wait longer, raise --timeout.")
+	} else if step := next[e.Reason]; step != "" {
 		fmt.Fprintln(os.Stderr, step)
 	}
 }

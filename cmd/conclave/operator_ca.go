@@ -160,7 +160,7 @@ func renewLogin(c *cobra.Command, cluster *client.Client) (line, error) {
 	}
 	i := slices.IndexFunc(all.GetCertificates(), func(x *conclavev1.Certificate) bool { return x.GetSerial() == ca.Serial(own[0]) })
 	if i < 0 {
-		return "", errors.New("the cluster did not issue it")
+		return "", errors.New("it is not among the cluster's valid certificates")
 	}
 	old := all.GetCertificates()[i]
 	key, err := ca.NewKey()

@@ -103,7 +103,7 @@ func offerPrune(c *cobra.Command, cluster *client.Client, s *scheduleStatus) (er
 	case interactive():
 		yes, err = agrees(c, what+"\nDelete them according to the new schedule, the older ones immediately?")
 	default:
-		warn(c, what+" They keep their expiry dates; add --yes to delete them according to the new schedule.")
+		warn(c, what+" They keep their expiration dates; add --yes to delete them according to the new schedule.")
 	}
 	if yes {
 		s.Retained = 0

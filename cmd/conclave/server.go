@@ -39,6 +39,13 @@ standard error, one JSON object per line.`,
 			if err != nil {
 				return fmt.Errorf("%s is not a valid configuration:\n%w", file, err)
 			}
+			for _, text := range cfg.Warnings() {
+				if check {
+					warn(c, text)
+				} else {
+					slog.Warn(text)
+				}
+			}
 			if check {
 				_, err := fmt.Fprintln(c.OutOrStdout(), "The configuration is valid.")
 				return err

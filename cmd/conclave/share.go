@@ -27,9 +27,9 @@ func shareSecretCommand() *cobra.Command {
 so you do not send them any secret.
 
 The access expires automatically. It is revoked earlier if your token or
-certificate expires or is revoked, or if you lose read access to the secret. The
-audit log records both of you for each read. You need the update capability on
-sys/sharing/PATH.`,
+certificate expires or is revoked, as by "conclave logout", or if you lose read
+access to the secret. The audit log records both of you for each read. You need
+the update capability on sys/sharing/PATH.`,
 		Example: `  conclave share secret/app/db --with bob --for 1h
   conclave share --list
   conclave share secret/app/db --with bob --revoke`,

@@ -219,8 +219,8 @@ func (s *Store) watchAge(ctx context.Context, _ uint64) error {
 		}
 		text := ""
 		if r != nil && r.Schedule != nil && s.host.Node().Now().Sub(lastGood(r)) > 2*interval(r.Schedule) {
-			text = "no snapshot has been saved since " + lastGood(r).UTC().Format("2006-01-02 15:04 UTC") +
-				", which is more than twice the scheduled interval; see 'conclave operator snapshot schedule show'"
+			text = "no scheduled snapshot has succeeded since " + lastGood(r).UTC().Format("2006-01-02 15:04 UTC") +
+				", more than two intervals ago; see 'conclave operator snapshot schedule show'"
 		}
 		s.host.Node().Alarm(alarm, text)
 	}

@@ -82,7 +82,7 @@ func Of(v *state.View) *peerv1.HoldRecord {
 	}
 	r, err := state.Read(root.Begin(false), path, new(peerv1.HoldRecord))
 	if err != nil {
-		return &peerv1.HoldRecord{Why: "the restore record cannot be read"} // held all the same
+		return &peerv1.HoldRecord{Why: "the record of the restore or recovery cannot be read"} // held all the same
 	}
 	return r
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -107,7 +108,7 @@ func (s *Store) await(ctx context.Context, namespace string, b *bulk) error {
 		case left == 0:
 			return nil
 		case time.Since(progress) > maxStalled, time.Since(began) > maxWait, !sleep.For(ctx, 50*time.Millisecond+10*time.Since(looked)):
-			return fault.New(fault.Precondition, "%d leases are still ending, and their credentials may still work; the cluster keeps trying to revoke them: %s", left, cmp.Or(cause, queued))
+			return fault.New(fault.Precondition, "%d"+phrase.LeasesEnding+", and their credentials may still work; the cluster keeps trying to revoke them: %s", left, cmp.Or(cause, queued))
 		}
 	}
 }

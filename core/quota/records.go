@@ -297,6 +297,9 @@ func (s *Store) readQuota(_ context.Context, call *engine.Call, _ *conclavev1.Qu
 	if i := findQuota(table, call.Path); i >= 0 {
 		q := table.RateLimits[i]
 		q.Path = shownPath(call, table, rateLimits, q.Path)
+		if call.VaultAPI {
+			q.Interval = max(q.Interval, 1)
+		}
 		return q, nil
 	}
 	return nil, errNoQuota

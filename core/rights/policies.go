@@ -29,7 +29,7 @@ func (s *Store) writePolicy(_ context.Context, call *engine.Call, in *conclavev1
 	}
 	for _, r := range p.Rules {
 		if r.Capabilities&policy.Stale != 0 && state.FormatOf(state.Whole(call.Tx).View) < 2 { // an earlier version could not read the policy
-			return nil, fault.New(fault.Precondition, `line %d: the capability "stale" requires all nodes to be upgraded; the cluster format in 'conclave operator status' must be at least 2`, r.Line)
+			return nil, fault.New(fault.Precondition, `line %d: the capability "stale" requires all nodes to be upgraded; the storage format in 'conclave operator status' must be at least 2`, r.Line)
 		}
 		if at := s.mounts.Misplaced(state.Whole(call.Tx).View, r.Path); at != "" {
 			call.Warn("line %d: did you mean %s? Secrets are read under data/ and listed under metadata/", r.Line, at)

@@ -17,7 +17,7 @@ import (
 // since disables the entities and removes the roles and users that were changed since.
 func (b *restoration) since(ctx context.Context) error {
 	if len(b.request.Changes) == 0 {
-		b.out.Notes = append(b.out.Notes, "access revoked after the snapshot is valid again: use 'conclave operator snapshot restore --audit' to reapply those revocations")
+		b.out.Notes = append(b.out.Notes, "access that was revoked after the snapshot is valid again: revoke it before you confirm, or restore into a new cluster with --audit")
 	}
 	for _, c := range b.request.Changes {
 		if slices.ContainsFunc(b.out.SealedNamespaces, func(sealed string) bool { return within(c.Namespace, sealed) }) {

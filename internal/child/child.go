@@ -18,8 +18,8 @@ import (
 type Process struct {
 	command *exec.Cmd
 	done    chan struct{}
-	exited  atomic.Bool // the first process, not its group
-	asked   atomic.Bool // the group has received a signal that asks it to exit
+	exited  atomic.Bool  // the first process, not its group
+	asked   atomic.Int32 // the signal that has asked the group to exit, or 0
 }
 
 // Start runs a program with an environment. The keeper, if there is one, ends the whole group when

@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -29,12 +31,15 @@ func TestMain(m *testing.M) {
 			k = NewKeeper()
 			k.File(file)
 		}
+		signals := make(chan os.Signal, 1)
+		signal.Notify(signals, syscall.SIGINT, syscall.SIGQUIT)
 		p, err := Start("sh", []string{"-c", script}, os.Environ(), time.Hour, k)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
 		fmt.Println(os.Getpid())
+		go func() { p.Relay(<-signals) }()
 		<-p.Done()
 		k.Close()
 		os.Exit(p.Code())
@@ -134,4 +139,16 @@ func TestNothingOutlivesAKill(t *testing.T) {
 func TestTheRestOfTheGroupEnds(t *testing.T) {
 	_, ids := play(t, "sleep 1000 & echo $!", "", 1)
 	awaitEnd(t, ids) // the grace period of an hour is not waited out
+}
+
+// A shell starts background jobs with INT and QUIT ignored, so they got no signal before SIGKILL.
+func TestJobThatIgnoresTheSignalIsTerminated(t *testing.T) {
+	t.Parallel()
+	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGQUIT} {
+		parent, ids := play(t, `trap exit INT QUIT; sh -c 'echo $$; exec sleep 1000' & wait`, "", 1)
+		if err := parent.Process.Signal(s); err != nil {
+			t.Fatal(err)
+		}
+		awaitEnd(t, slices.DeleteFunc(ids, func(id int) bool { return id == parent.Process.Pid }))
+	}
 }

@@ -37,8 +37,15 @@ func (p *Process) hold() func(grace time.Duration) {
 		if p.target() > 0 {
 			return
 		}
-		if !p.asked.Load() { // many servers treat a second signal as "exit now"
+		// Many servers treat a second signal as "exit now", so only those get one that missed the
+		// first.
+		switch asked := syscall.Signal(p.asked.Load()); asked {
+		case 0:
 			p.Terminate()
+		case syscall.SIGINT, syscall.SIGQUIT: // a shell starts background jobs with these ignored
+			for _, id := range ignoring(-p.target(), asked) {
+				_ = syscall.Kill(id, syscall.SIGTERM) // it may have exited
+			}
 		}
 		began := time.Now()
 		for pause := time.Millisecond; p.groupRuns() && time.Since(began) < grace; pause = min(2*pause, 100*time.Millisecond) {
@@ -65,10 +72,10 @@ func (p *Process) groupRuns() bool {
 
 // Signal sends a signal to the program.
 func (p *Process) Signal(s os.Signal) {
-	if Ends(s) {
-		p.asked.Store(true)
-	}
 	if n, ok := s.(syscall.Signal); ok {
+		if Ends(s) && p.asked.Load() != int32(syscall.SIGTERM) {
+			p.asked.Store(int32(n))
+		}
 		_ = syscall.Kill(p.target(), n) // it may have ended
 	}
 }

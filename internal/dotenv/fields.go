@@ -25,12 +25,15 @@ func Fields(object []byte) map[string]string {
 func IsName(text string) bool { return name.MatchString(text) }
 
 // Names returns the variables that a field is exported as: its name in uppercase, and also its name
-// as written if that has an uppercase letter. With keepCase, there is only the name as written.
-func Names(field string, keepCase bool) []string {
-	switch upper := strings.ToUpper(field); {
+// as written if that has an uppercase letter or the fields have both spellings. With keepCase,
+// there is only the name as written.
+func Names(fields map[string]string, field string, keepCase bool) []string {
+	upper := strings.ToUpper(field)
+	_, both := fields[upper]
+	switch {
 	case keepCase:
 		return []string{field}
-	case field != upper && field != strings.ToLower(field) && IsName("_"+field):
+	case field != upper && (both || field != strings.ToLower(field)) && IsName("_"+field):
 		return []string{upper, field}
 	default:
 		return []string{upper}

@@ -26,6 +26,9 @@ func (f ForwardedFor) Client(remote string, lines []string) (string, error) {
 		return "", fault.New(fault.Invalid, "the X-Forwarded-For header has too few addresses; check x_forwarded_for_hop_skips in the node configuration")
 	}
 	hop := strings.TrimSpace(hops[len(hops)-1-f.HopSkips])
+	if strings.HasSuffix(hop, "]") {
+		hop += ":0"
+	}
 	client, err := netip.ParseAddrPort(hop)
 	if err != nil {
 		var ip netip.Addr

@@ -6,6 +6,7 @@ package proxy
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -144,6 +145,7 @@ func readHeader(ctx context.Context, c net.Conn) (net.Conn, error) {
 	if _, err := r.Peek(1); err != nil {
 		return nil, errSilent
 	}
+	prepare(r)
 	header, err := proxyproto.Read(r)
 	if err != nil {
 		return nil, err
@@ -151,7 +153,8 @@ func readHeader(ctx context.Context, c net.Conn) (net.Conn, error) {
 	if !keep() {
 		return nil, ctx.Err()
 	}
-	if header.Command.IsLocal() { // the proxy's own connection, such as a health check
+	// A local connection is the proxy's own, such as a health check. A Unix socket has no address.
+	if header.Command.IsLocal() || header.TransportProtocol == proxyproto.UnixStream {
 		return &conn{c, r, c.RemoteAddr()}, nil
 	}
 	source, _, ok := header.TCPAddrs()
@@ -159,6 +162,25 @@ func readHeader(ctx context.Context, c net.Conn) (net.Conn, error) {
 		return nil, errors.New("the header names no TCP client")
 	}
 	return &conn{c, r, source}, nil
+}
+
+// prepare makes the library accept two valid headers that it would reject. The library reports read
+// errors.
+func prepare(r *bufio.Reader) {
+	const maxVersion1 = 107
+	switch first, _ := r.Peek(1); first[0] {
+	case proxyproto.SIGV1[0]: // the library requires the whole line to be in the buffer
+		for n := 1; n <= maxVersion1; n++ {
+			if line, err := r.Peek(n); err != nil || line[n-1] == '\n' {
+				return
+			}
+		}
+	case proxyproto.SIGV2[0]: // an unspecified client is the same as UNKNOWN in version 1
+		start, _ := r.Peek(len(proxyproto.SIGV2) + 2) // refers to the buffer
+		if rest, ok := bytes.CutPrefix(start, proxyproto.SIGV2); ok && bytes.Equal(rest, []byte{byte(proxyproto.PROXY), byte(proxyproto.UNSPEC)}) {
+			rest[0] = byte(proxyproto.LOCAL)
+		}
+	}
 }
 
 type conn struct {

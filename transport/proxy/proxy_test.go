@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/conclave-secrets/conclave/transport/limit"
 	"github.com/conclave-secrets/conclave/transport/proxy"
@@ -67,11 +68,37 @@ func TestHeaderNamesTheClient(t *testing.T) {
 		v1: "192.0.2.7:4711", v2 + "\x21\x11" + addresses: "192.0.2.7:4711",
 		"PROXY TCP6 2001:db8::7 2001:db8::1 4711 8200\r\n": "[2001:db8::7]:4711",
 		"PROXY UNKNOWN\r\n": "", v2 + "\x20\x00\x00\x00": "", v2 + "\x20\x11" + addresses: "",
+		v2 + "\x21\x00\x00\x00": "", v2 + "\x21\x00" + addresses: "", v2 + "\x21\x31\x00\xd8" + strings.Repeat("\x00", 216): "",
 	} {
 		if c := send(t, l, header+payload); remote == "" {
 			remote = c.LocalAddr().String()
 		}
 		accept(t, l, remote, payload)
+	}
+}
+
+// bytewise returns connections that deliver one byte for each read.
+type bytewise struct{ net.Listener }
+
+func (l bytewise) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return bytewiseConn{c}, nil
+}
+
+type bytewiseConn struct{ net.Conn }
+
+func (c bytewiseConn) Read(b []byte) (int, error) { return iotest.OneByteReader(c.Conn).Read(b) }
+
+func TestHeaderInSeveralSegments(t *testing.T) {
+	t.Parallel()
+	l := proxy.Listen(bytewise{listen(t, nil)}, loopback, slog.New(slog.DiscardHandler))
+	defer l.Close()
+	for _, header := range []string{v1, v2 + "\x21\x11" + addresses} {
+		send(t, l, header+"payload")
+		accept(t, l, "192.0.2.7:4711", "payload")
 	}
 }
 
@@ -86,7 +113,7 @@ func TestUntrustedHeaderIsNotRead(t *testing.T) {
 func TestTrustedProxyMustSendAHeader(t *testing.T) {
 	t.Parallel()
 	l := listen(t, loopback)
-	for _, text := range []string{"\x16\x03\x01 a TLS handshake", "PROXY TCP4 nobody\r\n", v2 + "\x21\x12" + addresses} {
+	for _, text := range []string{"\x16\x03\x01 a TLS handshake", "PROXY TCP4 nobody\r\n", "PROXY " + strings.Repeat("x", 101), v2 + "\x21\x12" + addresses} {
 		_, _ = io.Copy(io.Discard, send(t, l, text)) // until the listener closes it
 		send(t, l, v1+"next")
 		accept(t, l, "192.0.2.7:4711", "next")
@@ -157,6 +184,8 @@ func TestForwardedFor(t *testing.T) {
 		{via, 0, []string{"192.0.2.7, 127.0.0.1"}, "127.0.0.1:0"},
 		{via, 0, []string{"2001:db8::7"}, "[2001:db8::7]:0"},
 		{via, 1, []string{"10.0.0.1, 192.0.2.7", "10.0.0.2"}, "192.0.2.7:0"},
+		{via, 0, []string{"[2001:db8::7]"}, "[2001:db8::7]:0"},
+		{via, 0, []string{"[2001:db8::7"}, ""},
 		{via, 1, []string{"192.0.2.7"}, ""},
 		{via, 0, []string{"192.0.2.7,"}, ""},
 		{via, 0, []string{"unknown"}, ""},

@@ -44,6 +44,7 @@ func TestSettingsReadBackAsWritten(t *testing.T) {
 		{"sys/quotas/rate-limit/a", `"rate": 1000, "path": "secret/"`, "path", "secret/", "secret"},
 		{"sys/quotas/rate-limit/a", `"rate": 1000, "path": "secret/data/*"`, "path", "secret/data/*", "secret/data"},
 		{"sys/quotas/rate-limit/a", `"rate": 1000, "path": "secret/data"`, "path", "secret/data", "secret/data"},
+		{"sys/quotas/rate-limit/a", `"rate": 1000, "path": "secret/data"`, "interval", "1", "0"},
 		{"sys/quotas/lease-count/a", `"max_leases": 9, "path": "secret/"`, "path", "secret/", "secret"},
 		{"sys/mounts/plain", `"type": "kv"`, "options", "<nil>", "map[version:1]"},
 		{"sys/mounts/one", `"type": "kv", "options": {"version": "1"}`, "options", "map[version:1]", "map[version:1]"},
