@@ -273,6 +273,9 @@ func (c *call) finish(ctx context.Context, a *attempt, revision uint64) outcome 
 	}
 	if a.err == nil {
 		a.err = a.tx.RunAfter(ctx)
+		if warnings := a.tx.Warnings(); len(warnings) > 0 {
+			a.results[0].Warnings = append(a.results[0].Warnings, warnings...)
+		}
 	}
 	if err := c.answer(ctx, a, revision); err != nil { // 9
 		return c.end(nil, err)

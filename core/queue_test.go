@@ -441,3 +441,47 @@ func TestRejectedRotationOfAPolicyFails(t *testing.T) {
 		})
 	})
 }
+
+// The job revokes more than 50 leases, and its warnings went only to the log.
+func TestWarningOfManyRevocations(t *testing.T) {
+	withFleet(t, func(s *stage, f *fleet) {
+		s.leases("db/creds/a/1h", 61)
+		f.warning = "the account is only locked"
+		defer s.runJobs()()
+		results, _, err := s.core.Do(s.Context(), s.request(engine.Write, "sys/leases/revoke-prefix/db", new(conclavev1.LeaseRequest)))
+		if err != nil || fmt.Sprint(results[0].Warnings) != "["+f.warning+"]" {
+			s.Errorf("the caller gets %v, %v", results, err)
+		}
+	})
+}
+
+// The alarm pointed at a list that omitted renewals.
+func TestFailingRenewalIsListed(t *testing.T) {
+	t.Parallel()
+	s, d := setUpSafe(t)
+	lease, err := s.give("safe/guest")
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.jammed = "stay"
+	s.op(engine.Write, "sys/leases/renew", fmt.Sprintf(`{"lease_id": %q}`, lease.Id))
+	if got := fmt.Sprint(s.op(engine.Read, "sys/leases", "")); !strings.Contains(got, "error:the safe is jammed lease_id:"+lease.Id+" state:renewing") {
+		t.Errorf("sys/leases: %s", got)
+	}
+}
+
+// The cause advised changing settings at a path that no longer existed.
+func TestCauseAfterTheMountIsRemoved(t *testing.T) {
+	withFleet(t, func(s *stage, f *fleet) {
+		s.leases("db/creds/a/1h", 1)
+		f.fail("a", fault.New(fault.Precondition, "update the password"))
+		s.op(engine.Delete, "sys/mounts/db", "")
+		defer s.runJobs()()
+		testwait.Eventually(s, func() error {
+			if got := fmt.Sprint(s.op(engine.Read, "sys/leases", "")); !strings.Contains(got, "the mount was removed") || !strings.Contains(got, "update the password") {
+				return fmt.Errorf("sys/leases: %s", got)
+			}
+			return nil
+		})
+	})
+}

@@ -85,14 +85,20 @@ func showEnding(c *cobra.Command, cluster *client.Client, ids []string) error {
 			return err
 		}
 		var page struct {
-			Leases    []remaining `json:"leases"`
-			NextAfter string      `json:"next_after"`
+			Leases []struct {
+				remaining
+				State string `json:"state"`
+			} `json:"leases"`
+			NextAfter string `json:"next_after"`
 		}
 		if err := json.Unmarshal(output, &page); err != nil {
 			return err
 		}
 		for _, l := range page.Leases {
-			if listed[l.ID] {
+			switch {
+			case listed[l.ID] && l.State == "renewing":
+				c.PrintErrf("%s is renewed, but its target still has the former expiration: %s\n", printable(l.ID), printable(l.Error))
+			case listed[l.ID]:
 				c.PrintErrf("%s is ending: %s\n", printable(l.ID), printable(cmp.Or(l.Error, "the revocation is queued")))
 			}
 		}

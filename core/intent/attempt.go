@@ -60,6 +60,8 @@ type step struct {
 	left   time.Duration
 	// call collects the warnings of the effect.
 	call *engine.Call
+	// removed says that the mount was removed, so no route can correct its settings.
+	removed bool
 }
 
 // errGone says that there is no such intent: another leader has settled it.
@@ -120,6 +122,10 @@ func (s *Store) attempt(ctx context.Context, turn *queue.Turn, at state.Key, wan
 	}
 	inject.Point("prepared", next.record.Intent.Kind)
 	err = next.run(ctx)
+	if next.removed && fault.Is(err, fault.Precondition) {
+		err = fault.Wrap(err, fault.Precondition, "the mount was removed, so its settings cannot be changed; fix the cause at the target, "+
+			"or remove the credentials there and run `conclave lease revoke-force`. The cause: %s", reason(err))
+	}
 	outcome := queue.Unknown
 	switch {
 	case err == nil:
@@ -136,6 +142,7 @@ func (s *Store) attempt(ctx context.Context, turn *queue.Turn, at state.Key, wan
 	if err != nil {
 		return nil, s.failed(ctx, at, next, err)
 	}
+	s.warnings.keep(at, next)
 	inject.Point("changed", next.record.Intent.Kind)
 	return next, nil
 }

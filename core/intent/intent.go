@@ -38,6 +38,7 @@ type Store struct {
 	mounts   *mount.Router
 	archives Archives
 	queues   queue.Queues[target]
+	warnings warnings
 	metrics
 	// Withdrawn is called in the transaction that withdraws a rotation.
 	Withdrawn func(tx *state.Tx, mountPrefix, path, why string) error

@@ -44,7 +44,7 @@ func (s *Store) prepare(ctx context.Context, at state.Key, wanted bool) (next *s
 	}
 	now := s.host.Node().Now()
 	call := &engine.Call{Now: now, Options: m.Options, Tx: v.Begin(false).Below(m.Prefix)}
-	next = &step{record: r, fence: fence, left: time.UnixMilli(r.Until).Sub(now), call: call}
+	next = &step{record: r, fence: fence, left: time.UnixMilli(r.Until).Sub(now), call: call, removed: !s.mounts.Has(v, mountOf(at.Path))}
 	if lease := cmp.Or(r.Lease, r.Renews); lease != "" {
 		x := v.Index(lease)
 		if x == nil { // it has ended, and so nobody may be told that it goes on

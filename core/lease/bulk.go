@@ -56,8 +56,46 @@ func (s *Store) revokeAll(call *engine.Call, in *conclavev1.LeaseRequest, b *bul
 		call.Warn("The leases are ending, and their credentials are revoked in the background; run `conclave lease list` to see those that are left")
 		return ending, nil
 	}
-	tx.Await(func(ctx context.Context) error { return s.await(ctx, tx.View.Namespace(), b) })
+	watched := s.intents.WatchWarnings()
+	tx.Await(func(ctx context.Context) ([]string, error) {
+		if err := s.await(ctx, tx.View.Namespace(), b); err != nil {
+			return nil, err
+		}
+		all, complete := watched()
+		return s.warningsOf(tx.View.Namespace(), b, all, complete)
+	})
 	return ending, nil
+}
+
+// warningsOf selects the first warnings about the leases of a revocation.
+func (s *Store) warningsOf(namespace string, b *bulk, all []intent.Warning, complete bool) (texts []string, err error) {
+	if len(all) == 0 {
+		return nil, nil
+	}
+	err = domain.Read(s.host, func(root *state.View) error {
+		v, open := root.In(namespace)
+		if !open {
+			return state.ErrSealed
+		}
+		for _, in := range namespaces(v, true) {
+			table, err := s.mounts.Table(in)
+			if err != nil {
+				return err
+			}
+			for _, e := range entries(table) {
+				for _, w := range all {
+					if w.Namespace == in.Namespace() && w.Mount == e.Id+"/" && b.selects(&endingLease{w.Ending, in, w.Mount, e}) && !slices.Contains(texts, w.Text) {
+						texts = append(texts, w.Text)
+					}
+				}
+			}
+		}
+		return nil
+	})
+	if len(texts) > maxAwaited || !complete {
+		texts = append(texts[:min(len(texts), maxAwaited)], "Some warnings may be omitted; the audit log has all of them")
+	}
+	return texts, err
 }
 
 func (s *Store) selected(v *state.View, b *bulk) (found []*endingLease, err error) {

@@ -130,8 +130,8 @@ type unfinished struct {
 	intent   string
 }
 
-// unfinished finds the ending leases and the failing rotations. The type "irrevocable" leaves out
-// the leases that only wait for their turn.
+// unfinished finds the ending leases, and the failing renewals and rotations. The type
+// "irrevocable" leaves out the leases that only wait for their turn.
 func (s *Store) unfinished(v *state.View, in *conclavev1.LeasesRequest) (found []unfinished, err error) {
 	if in.Type != "" && in.Type != "irrevocable" {
 		return nil, fault.New(fault.Invalid, `type must be "irrevocable" or empty`)
@@ -151,6 +151,8 @@ func (s *Store) unfinished(v *state.View, in *conclavev1.LeasesRequest) (found [
 				switch {
 				case r.Ended != "" && r.Until != 0 && (l.Error != "" || in.Type == ""):
 					l.LeaseId, l.State = e.Mount.Path+"/"+r.Ended, new("ending")
+				case r.Renews != "" && l.Error != "":
+					l.LeaseId, l.State = e.Mount.Path+"/"+strings.TrimPrefix(r.Renews, mount.Leases+e.Id+"/"), new("renewing")
 				case !intent.IsRotation(r) || l.Error == "":
 					continue
 				}

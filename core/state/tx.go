@@ -30,6 +30,8 @@ type buffer struct {
 	after  []func(context.Context) error
 	settle []Key
 	awaits bool
+	// warnings come from the function of Await.
+	warnings []string
 }
 
 // Begin starts a transaction. Without guards it can only read, which is cheaper.
@@ -124,10 +126,16 @@ func (t *Tx) After(effect func(context.Context) error) { t.after = append(t.afte
 
 // Await is After for a function whose error decides the response. The response is not stored, so a
 // repeated request runs again.
-func (t *Tx) Await(wait func(context.Context) error) {
-	t.After(wait)
+func (t *Tx) Await(wait func(context.Context) (warnings []string, err error)) {
+	t.After(func(ctx context.Context) (err error) {
+		t.warnings, err = wait(ctx)
+		return err
+	})
 	t.awaits = true
 }
+
+// Warnings returns those of the function of Await, once it has run.
+func (t *Tx) Warnings() []string { return t.warnings }
 
 // Awaits reports whether Await was called.
 func (t *Tx) Awaits() bool { return t.awaits }

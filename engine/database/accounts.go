@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -54,7 +55,11 @@ func (d *databases) credentials(ctx context.Context, call *engine.Call, _ *concl
 		TTL: time.Duration(r.DefaultTtl) * time.Second, MaxTTL: time.Duration(r.MaxTtl) * time.Second, Renewable: r.CredentialType != byCertificate,
 		End: *intentOf(dropAccount, end), Renew: renewAccount,
 	}
-	return out, keepNewAccount(call.Tx, t.id, out.Username)
+	if err := keepNewAccount(call.Tx, t.id, out.Username); err != nil {
+		return nil, err
+	}
+	recordOrigin(call.Tx, t, out.Username)
+	return out, nil
 }
 
 // account makes what the caller gets. All that is random is one question, as the call runs again
@@ -149,20 +154,39 @@ func (d *databases) effect(call *engine.Call, data []byte, do change) (func(cont
 	if err != nil {
 		return nil, err
 	}
+	targets := []*target{t}
+	if c.Password == "" { // a new password goes only through its own connection
+		if targets, err = d.withSuccessors(call.Tx, t); err != nil {
+			return nil, err
+		}
+	}
 	expires := call.Expires
-	return func(ctx context.Context, f engine.Fence) error {
-		return d.pools.use(ctx, t, f.Term, func(server driver.Server) error {
-			if err := claim(ctx, server, t.id, f); err != nil {
+	return func(ctx context.Context, f engine.Fence) (err error) {
+		for _, through := range targets {
+			err = d.pools.use(ctx, through, f.Term, func(server driver.Server) error {
+				if err := claim(ctx, server, through.id, f); err != nil {
+					return err
+				}
+				return warn(call, do(ctx, server, through, c, expires))
+			})
+			if !fault.Is(err, fault.Precondition) || engine.IsRejected(err) || errors.Is(err, errReplaced) {
 				return err
 			}
-			err := do(ctx, server, t, c, expires)
-			if warning, ok := errors.AsType[driver.Warning](err); ok {
-				call.Warn("%s", warning)
-				return nil
-			}
-			return err
-		})
+		}
+		if t.hidden && len(targets) == 1 {
+			return fault.Wrap(err, fault.Precondition, "the connection was deleted; write a new connection to the same server and database, which then takes over. The deleted one fails: %s", fault.From(err).Msg)
+		}
+		return err
 	}, nil
+}
+
+// warn passes the Warning of a driver to the caller, and returns any other error.
+func warn(call *engine.Call, err error) error {
+	if warning, ok := errors.AsType[driver.Warning](err); ok {
+		call.Warn("%s", warning)
+		return nil
+	}
+	return err
 }
 
 func (d *databases) create(call *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
@@ -172,8 +196,16 @@ func (d *databases) create(call *engine.Call, data []byte) (func(context.Context
 }
 
 func (d *databases) renew(call *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
+	c, err := changeOf(data)
+	if err != nil {
+		return nil, err
+	}
+	s, err := statementsOf(call.Tx, c)
+	if err != nil {
+		return nil, err
+	}
 	return d.effect(call, data, func(ctx context.Context, server driver.Server, _ *target, c *peerv1.DatabaseChange, expires time.Time) error {
-		return server.Renew(ctx, &driver.Account{Name: c.Username, Expires: expires}, &driver.Statements{Renewal: c.Renewal})
+		return server.Renew(ctx, &driver.Account{Name: c.Username, Expires: expires}, s)
 	})
 }
 
@@ -182,19 +214,28 @@ func (d *databases) drop(call *engine.Call, data []byte) (func(context.Context, 
 	if err != nil {
 		return nil, err
 	}
-	s, err := revocationOf(call.Tx, c)
+	s, err := statementsOf(call.Tx, c)
 	if err != nil {
 		return nil, err
 	}
-	return d.effect(call, data, func(ctx context.Context, server driver.Server, _ *target, c *peerv1.DatabaseChange, _ time.Time) error {
-		return driver.Revoke(ctx, server, c.Username, s)
+	origin, err := originOf(call.Tx, c.Connection, c.Username)
+	if err != nil {
+		return nil, err
+	}
+	return d.effect(call, data, func(ctx context.Context, server driver.Server, t *target, c *peerv1.DatabaseChange, _ time.Time) error {
+		err := warn(call, driver.Revoke(ctx, server, c.Username, s))
+		if err == nil && origin != nil && !overlap(origin, t.addresses()) {
+			call.Warn("The account %q was created at %s, but was revoked only at %s, where its connection points now; if the former server is still running, drop the account there",
+				c.Username, strings.Join(origin, ", "), strings.Join(t.addresses(), ", "))
+		}
+		return err
 	})
 }
 
-// revocationOf returns the present statements of an account's role, so that a correction takes
+// statementsOf returns the present statements of an account's role, so that a correction takes
 // effect. If the role is gone or uses another connection now, it returns those of the lease.
-func revocationOf(tx engine.Tx, c *peerv1.DatabaseChange) (*driver.Statements, error) {
-	leased := &driver.Statements{Revocation: c.Revocation, NewOwner: c.ReassignOwnedTo}
+func statementsOf(tx engine.Tx, c *peerv1.DatabaseChange) (*driver.Statements, error) {
+	leased := &driver.Statements{Renewal: c.Renewal, Revocation: c.Revocation, NewOwner: c.ReassignOwnedTo}
 	if c.Role == "" {
 		return leased, nil
 	}
@@ -206,7 +247,7 @@ func revocationOf(tx engine.Tx, c *peerv1.DatabaseChange) (*driver.Statements, e
 	if err != nil || !ok || string(id.Value) != c.Connection {
 		return leased, err
 	}
-	return &driver.Statements{Creation: r.CreationStatements, Revocation: r.RevocationStatements, NewOwner: r.ReassignOwnedTo}, nil
+	return &driver.Statements{Creation: r.CreationStatements, Renewal: r.RenewStatements, Revocation: r.RevocationStatements, NewOwner: r.ReassignOwnedTo}, nil
 }
 
 // set changes the password of a static role by the statements that it has now, as those of before
@@ -225,7 +266,15 @@ func (d *databases) set(call *engine.Call, data []byte) (func(context.Context, e
 		return nil, err
 	}
 	return d.effect(call, data, func(ctx context.Context, server driver.Server, _ *target, c *peerv1.DatabaseChange, _ time.Time) error {
-		return server.SetPassword(ctx, &driver.Account{Name: c.Username, Password: c.Password}, &driver.Statements{Rotation: r.Role.RotationStatements})
+		a := &driver.Account{Name: c.Username, Password: c.Password}
+		if err := warn(call, server.SetPassword(ctx, a, &driver.Statements{Rotation: r.Role.RotationStatements})); err != nil {
+			return err
+		}
+		if err := server.Login(ctx, a); err != nil { // no failure: the account may be limited to other hosts
+			call.Warn("The rotation ran, but Conclave cannot log in as %q with the new password (%s). Unless the account is limited to other hosts, "+
+				"check that rotation_statements change it, and that it is not locked or expired", a.Name, fault.From(err).Msg)
+		}
+		return nil
 	})
 }
 

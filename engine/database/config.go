@@ -48,7 +48,7 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	if err := checkUserNames(c.Config.UsernameTemplate); err != nil {
 		return nil, err
 	}
-	if err := c.checkRoot(call.Tx, t.kind); err != nil {
+	if err := d.checkRoot(call.Tx, t); err != nil {
 		return nil, err
 	}
 	to, err := t.recipients()
@@ -58,6 +58,7 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	if err := d.keepPassword(c, before, to, in.Password != "", call.Options); err != nil {
 		return nil, err
 	}
+	d.warnIfMoved(call, &connection{DatabaseConnectionRecord: before}, t)
 	if plain := to.Plain(); plain != "" {
 		call.Warn("Passwords are sent to %s without TLS; enable TLS unless the network is trusted", plain)
 	}
@@ -74,15 +75,15 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 
 // checkRoot judges how the connection changes its own password. An account of a static role would
 // get another one from there, and lock the connection out.
-func (c *connection) checkRoot(tx engine.Tx, kind *driver.Driver) error {
-	role, err := staticRoleOf(tx, c.id, func(r *conclavev1.DatabaseStaticRole) bool { return has(r, c.Config.Username) })
+func (d *databases) checkRoot(tx engine.Tx, t *target) error {
+	role, err := d.staticRoleOnServer(tx, t, t.Config.Username)
 	if err != nil || role != "" {
 		return orNone(err, fault.New(fault.Invalid, "the static role %s rotates the password of this account; give the connection its own account", role))
 	}
-	if err := normalize(tx, &c.Config.RootRotationStatements); err != nil {
+	if err := normalize(tx, &t.Config.RootRotationStatements); err != nil {
 		return err
 	}
-	return kind.CheckStatements(&driver.Statements{Rotation: c.Config.RootRotationStatements})
+	return t.kind.CheckStatements(&driver.Statements{Rotation: t.Config.RootRotationStatements})
 }
 
 func newConnection(ctx context.Context, call *engine.Call) (*connection, error) {
@@ -107,24 +108,31 @@ func (c *connection) update(in *conclavev1.DatabaseConfig) error {
 // renewed closes what this node has open by former settings, and verifies the new ones. A missing
 // privilege is only a warning: the operator may grant it later.
 func (d *databases) renewed(ctx context.Context, call *engine.Call, t *target, verify bool) error {
-	problems, err := engine.Ask(ctx, call, "connection", func(ctx context.Context) (problems []string, err error) {
+	warnings, err := engine.Ask(ctx, call, "connection", func(ctx context.Context) (warnings []string, err error) {
 		d.pools.drop(t.id)
 		if !verify {
 			return nil, nil
 		}
-		err = t.look(ctx, func(ctx context.Context, server driver.Server) (err error) {
-			if problems, err = server.Check(ctx); err != nil && !fault.Is(err, fault.Invalid) {
+		err = t.look(ctx, func(ctx context.Context, server driver.Server) error {
+			problems, err := server.Check(ctx)
+			if err != nil && !fault.Is(err, fault.Invalid) {
 				problems, err = []string{"its privileges could not be checked: " + fault.From(err).Msg}, nil
+			}
+			for _, problem := range problems {
+				warnings = append(warnings, "The connection is unhealthy: "+problem)
+			}
+			if warning, _ := replicaWarning(ctx, server); warning != "" { // health reports the error
+				warnings = append(warnings, warning)
 			}
 			return err
 		})
 		if err != nil {
 			err = fault.Wrap(err, fault.Invalid, "%s; set verify_connection=false to store the settings anyway", fault.From(err).Msg)
 		}
-		return problems, err
+		return warnings, err
 	})
-	for _, problem := range problems {
-		call.Warn("The connection is unhealthy: %s", problem)
+	for _, warning := range warnings {
+		call.Warn("%s", warning)
 	}
 	return err
 }

@@ -53,6 +53,25 @@ var mysqlCases = map[string]func(*site){
 		s.put("static-roles/app", object{"db_name": "db", "username": s.admin + "_app", "rotation_period": "24h"})
 		s.rotated(s.admin + "_app")
 	},
+	"credentials in a table": func(s *site) {
+		s.exec("CREATE TABLE test.$ADMIN(name text)")
+		s.revokesWithoutAccount("test."+s.admin, createUser("%"), "DROP USER '{{name}}'@'%'")
+	},
+	"rotate-root changes one host": func(s *site) {
+		s.exec("CREATE USER $ADMIN@'192.0.2.1' IDENTIFIED BY '" + firstPassword + "'")
+		other := func() string { return s.value("SHOW CREATE USER %s@'192.0.2.1'", s.admin) }
+		before := other()
+		if s.rotates("rotate-root/db", object{"without_backup": true}, "192.0.2.1"); other() != before {
+			s.Error("the account of the other host has changed")
+		}
+		s.exec("REVOKE SELECT ON mysql.* FROM $ADMIN")
+		s.rotates("rotate-root/db", object{"without_backup": true}, "")
+	},
+	"rotation statements omit a host": func(s *site) {
+		s.exec("CREATE USER $ADMIN_app@'%' IDENTIFIED BY '"+firstPassword+"'", "CREATE USER $ADMIN_app@'127.0.0.1' IDENTIFIED BY '"+firstPassword+"'")
+		role := with(staticFields(s.admin+"_app"), object{"rotation_statements": "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'"})
+		s.rotates("static-roles/app", role, `["127.0.0.1"]`)
+	},
 	"the connection cannot read hosts": func(s *site) {
 		s.exec("REVOKE SELECT ON mysql.* FROM $ADMIN")
 		s.lacks("SELECT on mysql.*")
@@ -102,7 +121,7 @@ var mysqlCases = map[string]func(*site){
 		s.dropUser(s.user())
 		u := s.user()
 		s.run(u, "CREATE VIEW test."+s.admin+" AS SELECT * FROM test.orders")
-		s.revoke(u, "is the definer")
+		s.revoke(u, "keeps running")
 		if got := s.value("SELECT number FROM test.%s", s.admin); got != "42" {
 			s.Errorf("the view returns %q", got)
 		}
@@ -146,6 +165,21 @@ func TestMariaDB(t *testing.T) {
 	t.Parallel()
 	server := dbtest.MariaDB(t)
 	runCases(t, mysqlCases, func(t *testing.T) *site { return mysqlSite(t, server) })
+	t.Run("a rotation keeps plugins", func(t *testing.T) {
+		s := mysqlSite(t, server)
+		const using = " USING PASSWORD('" + firstPassword + "')"
+		s.exec("INSTALL SONAME 'auth_ed25519'", "CREATE USER plugged@'%' IDENTIFIED VIA ed25519"+using, "CREATE USER plugged@localhost IDENTIFIED VIA unix_socket",
+			"CREATE USER plugged@'192.0.2.1' IDENTIFIED VIA unix_socket OR mysql_native_password"+using)
+		shown := func(host string) string { return s.value("SHOW CREATE USER plugged@'%s'", host) }
+		before := shown("192.0.2.1")
+		s.rotates("static-roles/app", staticFields("plugged"), `["localhost"]`)
+		s.rotated("plugged")
+		s.contains(shown("%"), "VIA ed25519")
+		s.contains(shown("localhost"), "VIA unix_socket")
+		if s.contains(shown("192.0.2.1"), "VIA unix_socket OR mysql_native_password"); shown("192.0.2.1") == before {
+			t.Error("the password of the second plugin has not changed")
+		}
+	})
 	// The plugin fails ALTER USER with a hash as if the account did not exist.
 	t.Run("password validation", func(t *testing.T) {
 		s := mysqlSite(t, server)

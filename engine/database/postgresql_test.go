@@ -1,10 +1,15 @@
 package database
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
@@ -12,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 const createRole = `CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'`
@@ -37,6 +43,8 @@ func (s *site) dropRole(u *user) {
 }
 
 func (s *site) sinceVersion16() bool { return s.value("SHOW server_version_num") >= "160000" }
+
+const reassignInBlock = `DO $$ BEGIN EXECUTE format('REASSIGN OWNED BY %I TO %I', '{{name}}', current_user); END $$`
 
 var postgreSQLCases = map[string]func(*site){
 	// The connection joined the account in the transaction of NOLOGIN, and the circle failed both.
@@ -87,7 +95,7 @@ var postgreSQLCases = map[string]func(*site){
 	// Its functions ran with the privileges of the administrator.
 	"objects never pass to the connection": func(s *site) {
 		const drop = `; DROP OWNED BY "{{name}}"; DROP ROLE "{{name}}"`
-		for i, revocation := range []string{"", `DROP ROLE "{{name}}"`, `REASSIGN OWNED BY "{{name}}" TO CURRENT_USER` + drop, `reassign owned by {{name}} to "` + s.admin + `"` + drop} {
+		for i, revocation := range []string{"", `DROP ROLE "{{name}}"`, `REASSIGN OWNED BY "{{name}}" TO CURRENT_USER` + drop, `reassign owned by {{name}} to "` + s.admin + `"` + drop, reassignInBlock + drop} {
 			s.role(createRole+" IN ROLE $ADMIN_app", object{"revocation_statements": revocation})
 			u, function := s.user(), s.admin+".runs_as_"+string(rune('a'+i))+"()"
 			s.run(u, "CREATE FUNCTION "+function+" RETURNS text SECURITY DEFINER LANGUAGE sql AS 'SELECT current_user::text'")
@@ -99,6 +107,125 @@ var postgreSQLCases = map[string]func(*site){
 		if err := s.try("roles/app", object{"reassign_owned_to": s.admin}); !fault.Is(err, fault.Invalid) {
 			s.Errorf("the connection as the new owner: %v", err)
 		}
+	},
+	// The catalog does not record what the bootstrap superuser owns.
+	"objects never pass to the superuser": func(s *site) {
+		s.put("config/db", object{"username": s.server.User, "password": s.server.Password})
+		for table, first := range map[string]string{"kept": reassignInBlock, "dropped": "SELECT 1"} {
+			s.role(createRole+" IN ROLE $ADMIN_app", object{"revocation_statements": first + `; DROP OWNED BY "{{name}}"; DROP ROLE "{{name}}"`})
+			u := s.user()
+			if s.run(u, "CREATE TABLE "+s.admin+"."+table+"(n int)"); table == "kept" {
+				s.revoke(u, "would pass to the account of the connection")
+			} else {
+				s.dropRole(u)
+			}
+		}
+	},
+	"a deleted connection is written again": func(s *site) {
+		s.role(createRole, nil)
+		u := s.user()
+		call(s.T, s.m, engine.Delete, "config/db", none)
+		s.exec("ALTER ROLE $ADMIN PASSWORD 'second-Password-2'")
+		s.m.Engine.Disconnect()
+		s.contains(fmt.Sprint(s.m.End(u.lease)), "write a new connection")
+		s.put("config/db", with(s.config, object{"password": "second-Password-2"}))
+		s.rotateRoot()
+		if h := s.health(); h.Accounts != 1 {
+			s.Errorf("the account of the deleted connection is not counted: %v", h)
+		}
+		s.dropRole(u)
+	},
+	"the server has a standby": func(s *site) {
+		standby, err := pgconn.Connect(s.Context(), s.server.URL(s.server.User, s.server.Password, "postgres")+"?replication=true")
+		if err != nil {
+			s.Fatal(err)
+		}
+		s.contains(s.connect(), "has replicas")
+		s.contains(s.warnings(engine.Read, "health/db", none), "has replicas")
+		if h := s.health(); !h.Healthy {
+			s.Errorf("the health is %v", h)
+		}
+		_ = standby.Close(s.Context())
+		testwait.Eventually(s, func() error { // the next cases expect no warning
+			if s.value("SELECT pid FROM pg_stat_replication") != "" {
+				return errors.New("the standby is still connected")
+			}
+			return nil
+		})
+	},
+	"credentials in a table": func(s *site) {
+		s.exec("CREATE TABLE $ADMIN.logins(name text)", "GRANT ALL ON $ADMIN.logins TO $ADMIN")
+		s.revokesWithoutAccount(s.admin+".logins", createRole, `DROP ROLE "{{name}}"`)
+	},
+	"connections share an account": func(s *site) {
+		s.put("config/other", with(s.config, object{"connection_url": fmt.Sprintf("postgresql://{{username}}:{{password}}@localhost:%d/template1", s.server.Port)}))
+		s.contains(fmt.Sprint(s.try("rotate-root/db", object{"without_backup": true})), "connection other logs in")
+		s.exec("CREATE ROLE $ADMIN_other LOGIN CREATEROLE PASSWORD '" + firstPassword + "'")
+		s.put("config/other", object{"username": s.admin + "_other", "password": firstPassword})
+		s.contains(fmt.Sprint(s.try("static-roles/admin", staticFields(s.admin+"_other"))), "connection other logs in")
+		s.exec("ALTER ROLE $ADMIN_app LOGIN PASSWORD '" + firstPassword + "'")
+		app := with(staticFields(s.admin+"_app"), object{"skip_import_rotation": true})
+		s.put("static-roles/app", app)
+		s.contains(fmt.Sprint(s.try("static-roles/twice", with(app, object{"db_name": "other"}))), "static role app")
+		s.contains(fmt.Sprint(s.try("config/other", object{"username": s.admin + "_app", "password": firstPassword})), "static role app")
+		s.rotateRoot()
+	},
+	"wrong renew statements are corrected": func(s *site) {
+		s.role(createRole, object{"renew_statements": `ALTER ROLL "{{name}}"`})
+		u := s.user()
+		renewal := &engine.Intent{Kind: u.lease.Renew, Subject: u.lease.End.Subject, Data: u.lease.End.Data}
+		s.rejected(s.m.Settle(renewal), "syntax error")
+		s.role(createRole, object{"renew_statements": `ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'`})
+		if err := s.m.Settle(renewal); err != nil {
+			s.Error(err)
+		}
+	},
+	"a rotated password cannot log in": func(s *site) {
+		s.exec("ALTER ROLE $ADMIN_app LOGIN VALID UNTIL '2001-01-01'")
+		s.rotates("static-roles/app", staticFields(s.admin+"_app"), "cannot log in")
+		s.exec("ALTER ROLE $ADMIN_app VALID UNTIL 'infinity'")
+		s.rotates("rotate-role/app", nil, "")
+		s.put("config/db", object{"root_rotation_statements": "SELECT '{{password}}'"})
+		s.contains(fmt.Sprint(s.try("rotate-root/db", object{"without_backup": true})), "keeps both passwords")
+	},
+	"the alternate account keeps its password": func(s *site) {
+		s.exec("CREATE ROLE $ADMIN_green")
+		in := decode(s.T, s.m, "static-roles/app", with(staticFields(s.admin+"_app"), object{"alternate_username": s.admin + "_green"}))
+		s.contains(s.warnings(engine.Write, "static-roles/app", in), "keeps its present password")
+	},
+	"a scheduled rotation is rejected": func(s *site) {
+		s.exec("ALTER ROLE $ADMIN_app LOGIN")
+		s.put("static-roles/app", staticFields(s.admin+"_app"))
+		s.put("static-roles/app", object{"rotation_statements": `ALTER ROLL "{{name}}" PASSWORD '{{password}}'`})
+		reject := func() {
+			in := s.begin("rotate-role/app", nil)
+			s.rejected(s.m.Settle(in), "syntax error")
+			tx := s.m.State.Begin()
+			if err := s.m.Engine.Withdrawn(&engine.Call{Now: s.m.Now(), Tx: tx}, in, true); err != nil || !s.m.State.Commit(tx) {
+				s.Fatal(err)
+			}
+		}
+		reject() // before it is due, so only its caller needs to know
+		s.healthy()
+		due := s.m.Now().Add(24 * time.Hour)
+		s.m.Now = func() time.Time { return due }
+		reject()
+		if h := s.health(); h.Healthy || !strings.Contains(h.Error, "static role app") {
+			s.Errorf("the health is %v", h)
+		}
+		s.contains(s.warnings(engine.Read, "static-roles/app", none), "overdue")
+		s.put("static-roles/app", object{"rotation_statements": `ALTER ROLE "{{name}}" PASSWORD '{{password}}'`})
+		s.rotates("rotate-role/app", nil, "")
+		s.healthy()
+	},
+	"another role has granted a privilege": func(s *site) {
+		s.role(createRole, nil)
+		u := s.user()
+		s.exec("CREATE TABLE $ADMIN.payroll(n int)", `GRANT SELECT ON $ADMIN.payroll TO "`+u.Username+`"`, "GRANT INSERT ON $ADMIN.payroll TO $ADMIN")
+		s.rejected(s.m.End(u.lease), "as a superuser, run DROP OWNED BY")
+		s.lockedOut(u)
+		s.exec(`DROP OWNED BY "` + u.Username + `"`)
+		s.dropRole(u)
 	},
 	"objects pass to the new owner": func(s *site) {
 		s.role(createRole+` IN ROLE $ADMIN_app; GRANT USAGE ON SCHEMA $ADMIN TO "{{name}}"`, object{"reassign_owned_to": s.admin + "_app"})

@@ -29,6 +29,7 @@ const (
 var recordKinds = slices.Concat(
 	engine.Declare(engine.RestoreWithMount, configPath+"*", rolePath+"*", accountPath+"*", engine.DuePattern),
 	engine.Declare(engine.RestoreCredential, connectionPath+"*", staticPath+"*"),
+	engine.Declare(engine.RestoreNever, overduePath+"*"),
 )
 
 func read[T proto.Message](tx engine.Tx, path string, into T) (T, bool, error) {

@@ -62,7 +62,7 @@ func TestRedisReplicaRestarts(t *testing.T) {
 	s.m.Engine.Disconnect() // a new leader remembers nothing
 	s.rejected(s.m.End(u.lease), replica.Address())
 	s.lockedOut(u)
-	s.revoke(s.user(), "") // the replica never got this one
+	s.revoke(s.user(), "is disconnected") // the replica never got this one
 	replica.Start()
 	s.awaitReplica(replica)
 	open := s.login(replica, u)
@@ -76,6 +76,43 @@ func TestRedisReplicaRestarts(t *testing.T) {
 	}
 	s.exec("ACL DELUSER conclave-replica:" + replica.Address())
 	s.revoke(kept, "")
+}
+
+// A replica was recorded only when it got an account or a password from the cluster.
+func TestRedisReplicaWithCopiedUsers(t *testing.T) {
+	t.Parallel()
+	s, replica := withReplica(t)
+	s.stopReplica(replica)
+	s.rejected(s.try("rotate-root/db", object{"without_backup": true}), replica.Address())
+	u := s.user()
+	replica.Start()
+	s.awaitReplica(replica)
+	replica.Exec("ACL SETUSER "+u.Username+" on >"+u.Password+" ~* +@read", "ACL SAVE")
+	s.healthy()
+	s.stopReplica(replica)
+	s.rejected(s.m.End(u.lease), replica.Address())
+	replica.Start()
+	s.awaitReplica(replica)
+	open := s.login(replica, u)
+	s.revoke(u, "")
+	s.lockedOutOf(replica, u, open)
+}
+
+// The account was not found on the new server, and that counted as revoked.
+func TestConnectionMovesToAnotherServer(t *testing.T) {
+	t.Parallel()
+	s, second := redisSite(t, dbtest.Redis(t)), dbtest.Redis(t)
+	second.Exec(strings.ReplaceAll(redisAdmin, "$ADMIN", s.admin))
+	s.healthy()
+	s.role(`["~*", "+@read"]`, nil)
+	left, returned := s.user(), s.user()
+	moved, former := with(s.config, object{"port": second.Port}), fmt.Sprint("localhost:", s.server.Port)
+	s.contains(s.warnings(engine.Write, "config/db", decode(t, s.m, "config/db", moved)), "accounts at "+former)
+	s.put("config/db", moved)
+	warnings, err := s.m.EndWithWarnings(left.lease)
+	s.contains(fmt.Sprint(warnings, err), "was created at "+former)
+	s.put("config/db", s.config)
+	s.revoke(returned, "")
 }
 
 // One replica that rejected the connection stopped all changes on the primary.

@@ -27,6 +27,9 @@ func (d *databases) rotateRoot(ctx context.Context, call *engine.Call, in *concl
 	if err != nil {
 		return nil, err
 	}
+	if err := d.checkNoOtherLogin(call.Tx, t, c.Current.Username); err != nil {
+		return nil, err
+	}
 	password, err := t.newPassword(ctx, call, c.Config.PasswordPolicy, c.Config.RootRotationStatements)
 	if err != nil {
 		return nil, err
@@ -78,13 +81,14 @@ func (d *databases) setRoot(call *engine.Call, data []byte) (func(context.Contex
 			return nil // the connection has been led to another server, which must not get this password
 		}
 		a := &driver.Account{Name: c.Username, Password: c.Password}
-		if err := server.SetPassword(ctx, a, &driver.Statements{Rotation: t.Config.RootRotationStatements}); err != nil {
+		if err := warn(call, server.SetPassword(ctx, a, &driver.Statements{Rotation: t.Config.RootRotationStatements})); err != nil {
 			return err
 		}
 		inject.Point("set", setRoot)
 		fresh, err := t.dialAs(ctx, &peerv1.DatabaseLogin{Username: c.Username, Password: c.Password}, 0)
 		if err != nil { // never a rejection, because the database has the new password
-			return fault.Wrap(errors.New(fault.Detail(err)), fault.Precondition, "the database does not take the new password of the connection")
+			return fault.Wrap(errors.New(fault.Detail(err)), fault.Precondition, "the database accepted the password change, but a login with the new password fails, so Conclave keeps both passwords; "+
+				"a pooler such as PgBouncer must look the account up with auth_query instead of auth_file, and root_rotation_statements must change the account of the connection")
 		}
 		fresh.Close()
 		return nil

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
@@ -68,11 +70,54 @@ func (s *site) try(path string, fields object) error {
 func (s *site) connect() string {
 	s.Helper()
 	s.put("config/db", s.config)
-	c := &engine.Call{Path: "db", Now: s.m.Now(), Tx: s.m.State.Begin()}
-	if _, err := s.m.Engine.Routes[0].Handle(s.Context(), c, decode(s.T, s.m, "config/db", s.config)); err != nil {
-		s.Fatal(err)
+	return s.warnings(engine.Write, "config/db", decode(s.T, s.m, "config/db", s.config))
+}
+
+// warnings returns those of a request, and commits nothing.
+func (s *site) warnings(verb engine.Verb, path string, input proto.Message) string {
+	s.Helper()
+	c := &engine.Call{Now: s.m.Now(), Tx: s.m.State.Begin()}
+	for _, route := range s.m.Engine.Routes {
+		if rest, ok := route.Match(path); ok && route.Verb == verb {
+			c.Path = rest
+			if _, err := route.Handle(s.Context(), c, input); err != nil {
+				s.Fatal(err)
+			}
+		}
 	}
 	return strings.Join(c.Warnings, "\n")
+}
+
+func (s *site) contains(got, want string) {
+	s.Helper()
+	if !strings.Contains(got, want) || want == "" && got != "" {
+		s.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// begin commits a write, and returns its change without making it.
+func (s *site) begin(path string, fields object) *engine.Intent {
+	s.Helper()
+	r := s.m.Try(engine.Write, path, decode(s.T, s.m, path, fields))
+	if r.Err != nil || !s.m.State.Commit(r.Tx) {
+		s.Fatal(r.Err)
+	}
+	return r.Intent
+}
+
+// rotates expects a write to rotate a password, with a warning if one is given.
+func (s *site) rotates(path string, fields object, warning string) {
+	s.Helper()
+	warnings, err := s.m.EndWithWarnings(&engine.Lease{End: *s.begin(path, fields)})
+	if err != nil {
+		s.Fatal(fault.Detail(err))
+	}
+	s.contains(strings.Join(warnings, "\n"), warning)
+}
+
+// staticFields are the fields of a static role of the connection "db".
+func staticFields(username string) object {
+	return object{"db_name": "db", "username": username, "rotation_period": "24h"}
 }
 
 func (s *site) health() *conclavev1.DatabaseHealth {
@@ -196,5 +241,41 @@ func (s *site) rotateRoot() {
 	}
 	if h := s.health(); !h.Healthy {
 		s.Errorf("after the rotation: %v", h)
+	}
+}
+
+// revokesWithoutAccount checks that the statements of a role clean a table up although the server
+// has no account: the role creates none, or an administrator has dropped it.
+func (s *site) revokesWithoutAccount(table, create, drop string) {
+	s.Helper()
+	insert, remove := "INSERT INTO "+table+" VALUES ('{{name}}')", "DELETE FROM "+table+" WHERE name = '{{name}}'"
+	empty := func() { s.Helper(); s.contains(s.value("SELECT name FROM %s", table), "") }
+	s.role(insert, nil)
+	_, lease, err := s.m.Lease(engine.Read, "creds/app", none)
+	if err != nil {
+		s.Fatal(err)
+	}
+	s.contains(fmt.Sprint(s.m.EndWithWarnings(lease)), "has no revocation_statements")
+	s.role(insert, object{"revocation_statements": "DELETE FROM " + table + "_typo"})
+	s.rejected(s.m.End(lease), "table that does not exist")
+	s.role(insert, object{"revocation_statements": remove})
+	if err := s.m.End(lease); err != nil {
+		s.Error(err)
+	}
+	empty()
+	for _, tt := range []struct{ revocation, warning string }{{remove + ";" + drop, ""}, {"NONSENSE", "may remain"}} {
+		s.role(insert+";"+create, object{"revocation_statements": tt.revocation})
+		out, lease, err := s.m.Lease(engine.Read, "creds/app", none)
+		if err != nil {
+			s.Fatal(err)
+		}
+		s.exec(strings.ReplaceAll(drop, "{{name}}", out.(*conclavev1.DatabaseCredentials).Username))
+		warnings, err := s.m.EndWithWarnings(lease)
+		if s.contains(strings.Join(warnings, "\n"), tt.warning); err != nil {
+			s.Error(err)
+		}
+		if tt.warning == "" {
+			empty()
+		}
 	}
 }

@@ -86,9 +86,7 @@ func (d *databases) writeStatic(ctx context.Context, call *engine.Call, in *conc
 	r.Role.Password, r.Role.LastVaultRotation, r.Role.NextVaultRotation = "", "", ""
 	if isNew {
 		r.Connection = t.id
-		other, err := staticRoleOf(call.Tx, t.id, func(x *conclavev1.DatabaseStaticRole) bool {
-			return has(x, r.Role.Username) || has(x, r.Role.AlternateUsername)
-		})
+		other, err := d.staticRoleOnServer(call.Tx, t, r.Role.Username, r.Role.AlternateUsername)
 		if err != nil || other != "" {
 			return nil, orNone(err, fault.New(fault.Invalid, "the static role %s already rotates the password of this account", other))
 		}
@@ -98,8 +96,18 @@ func (d *databases) writeStatic(ctx context.Context, call *engine.Call, in *conc
 			return nil, err
 		}
 	}
+	if isNew {
+		if err := d.checkNoOtherLogin(call.Tx, t, r.Role.Username, r.Role.AlternateUsername); err != nil {
+			return nil, err
+		}
+	}
 	if isNew && !skip {
-		return empty(), rotate(ctx, call, t, r, p)
+		err := rotate(ctx, call, t, r, p)
+		if err == nil && r.Role.AlternateUsername != "" {
+			call.Warn("Only the password of %q is rotated now. The other account keeps its present password until the next rotation; "+
+				"run 'conclave database rotate %s' if others may know it", r.Pending.Username, call.Path)
+		}
+		return empty(), err
 	}
 	since := call.Now
 	if r.Rotated != 0 {
@@ -226,6 +234,9 @@ func withdrawnStatic(call *engine.Call, c *peerv1.DatabaseChange) error {
 	case r.Role.RotationWindow == 0:
 		next = min(next, call.Now.Add(retryRejected).Unix())
 	}
+	if c.FormerNext <= call.Now.Unix() {
+		markOverdue(call.Tx, c.StaticRole, r)
+	}
 	r.Pending = c.FormerPending
 	planStatic(call, r, time.Unix(next, 0))
 	return nil
@@ -240,6 +251,7 @@ func settledStatic(call *engine.Call, c *peerv1.DatabaseChange) error {
 	if err != nil || r.Pending.GetUsername() != c.Username || r.Pending.GetPassword() != c.Password {
 		return err
 	}
+	call.Tx.Delete(overduePath + c.StaticRole)
 	r.Current, r.Pending, r.Rotated = r.Pending, nil, call.Now.Unix()
 	write(call.Tx, staticPath+c.StaticRole, r)
 	return nil
@@ -297,6 +309,13 @@ func readStatic(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequ
 	if err != nil {
 		return nil, err
 	}
+	problem, err := overdue(call.Tx, call.Path, r)
+	if err != nil {
+		return nil, err
+	}
+	if problem != "" {
+		call.Warn("The password is overdue: %s", problem)
+	}
 	out := r.Role
 	showStatements(call, &out.RotationStatements)
 	out.LastVaultRotation, out.NextVaultRotation = moment(r.Rotated), moment(r.Next)
@@ -348,5 +367,6 @@ func deleteStatic(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRe
 	}
 	unplanStatic(call, r)
 	call.Tx.Delete(staticPath + call.Path)
+	call.Tx.Delete(overduePath + call.Path)
 	return empty(), nil
 }

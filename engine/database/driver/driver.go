@@ -110,7 +110,8 @@ type Server interface {
 	// role, and succeeds when there is no such account.
 	Lock(ctx context.Context, name string, s *Statements) error
 	// Remove drops an account, whether or not Lock succeeded. It returns nil only if neither the
-	// account nor a session is left, and a Warning if the account has to stay.
+	// account nor a session is left, and a Warning if the account has to stay. The statements of a
+	// role also run if there is no such account.
 	Remove(ctx context.Context, name string, s *Statements) error
 	// Accounts names all accounts of the server.
 	Accounts(ctx context.Context) ([]string, error)
@@ -118,6 +119,12 @@ type Server interface {
 	// when the server refuses it.
 	Login(ctx context.Context, a *Account) error
 	Close()
+}
+
+// Replicated is a Server whose replicas can have sessions that a revocation does not close.
+type Replicated interface {
+	// HasReplicas reports whether a replica is connected now.
+	HasReplicas(ctx context.Context) (bool, error)
 }
 
 // Markers is a Server that can remember a name for good, as an account that cannot log in.

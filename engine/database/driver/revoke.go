@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // Warning is the error of a change that is done, with something that the caller should know.
@@ -32,4 +35,20 @@ func Revoke(ctx context.Context, server Server, name string, s *Statements) erro
 		return locked // the more urgent cause: the account may still work
 	}
 	return err
+}
+
+var createsAccount = regexp.MustCompile(`(?i)\bCREATE\s+(?:OR\s+REPLACE\s+)?(?:ROLE|USER)\b`)
+
+// WithoutAccount returns the outcome of a revocation that found no account, given the error of the
+// role's statements. If the role creates no account, its credentials are kept elsewhere, such as in
+// a table, and a rejection stands. Otherwise nothing can log in, and a rejection is only a warning.
+func WithoutAccount(name string, s *Statements, err error) error {
+	elsewhere := len(s.Creation) > 0 && !slices.ContainsFunc(Expand(s.Creation), createsAccount.MatchString)
+	if elsewhere && len(s.Revocation) == 0 {
+		return Warning(fmt.Sprintf("The server has no account %q and its role has no revocation_statements, so what creation_statements stored may remain", name))
+	}
+	if elsewhere || !engine.IsRejected(err) || fault.Is(err, fault.Unavailable) {
+		return err
+	}
+	return Warning(fmt.Sprintf("The server has no account %q, and what the revocation_statements of its role remove may remain: %s", name, fault.From(err).Msg))
 }

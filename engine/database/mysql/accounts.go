@@ -138,24 +138,6 @@ func quote(s string) string {
 	return "'" + strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(s) + "'"
 }
 
-// SetPassword changes it for all hosts from which the account can be used.
-func (s *server) SetPassword(ctx context.Context, a *driver.Account, st *driver.Statements) error {
-	if len(st.Rotation) > 0 {
-		return s.change(ctx, statement.Rotation, st.Rotation, nil, a, never)
-	}
-	hosts, err := s.hosts(ctx, a.Name)
-	if err != nil && a.Name == s.config.User { // any account can name itself
-		return s.change(ctx, statement.Rotation, nil, []string{"ALTER USER CURRENT_USER() IDENTIFIED BY '{{password}}'"}, a, never)
-	}
-	if err != nil {
-		return err
-	}
-	if len(hosts) == 0 {
-		return engine.Reject(fault.New(fault.Precondition, "MySQL: the account does not exist"))
-	}
-	return s.change(ctx, statement.Rotation, nil, perHost("ALTER USER '{{name}}'@%s IDENTIFIED BY '{{password}}'", hosts), a, never)
-}
-
 // hosts returns those of a username. Each is an account with its own password.
 func (s *server) hosts(ctx context.Context, name string) (all []string, err error) {
 	err = s.session(ctx, func(c *sql.Conn) (err error) {

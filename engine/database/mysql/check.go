@@ -57,3 +57,8 @@ func (s *server) Check(ctx context.Context) (problems []string, err error) {
 	}
 	return problems, explain(err, "")
 }
+
+func (s *server) HasReplicas(ctx context.Context) (bool, error) {
+	found, err := column(ctx, s.db, "SELECT 1 FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%' LIMIT 1")
+	return len(found) > 0, explain(err, "")
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"regexp"
 	"slices"
 	"strings"
@@ -44,18 +45,28 @@ func (s *server) Remove(ctx context.Context, name string, st *driver.Statements)
 	if unread != nil && !engine.IsRejected(unread) {
 		return unread
 	}
-	defines := driver.Kept(name, "it is the definer of a view, routine, trigger or event; recreate those with another DEFINER, and then drop the account")
+	defines := driver.Kept(name, "it is the definer of a view, routine, trigger or event, and that code keeps running with its privileges; drop the code or recreate it with another DEFINER, and then drop the account")
 	if len(st.Revocation) == 0 && s.isDefiner(ctx, name, hosts) {
 		return defines
 	}
-	err := s.drop(ctx, name, hosts, st.Revocation)
+	var err error
+	if len(hosts) == 0 {
+		err = driver.WithoutAccount(name, st, s.change(ctx, statement.Revocation, st.Revocation, nil, &driver.Account{Name: name}, lacksAccount))
+	} else {
+		err = s.drop(ctx, name, hosts, st.Revocation)
+	}
 	if number(err) == stillDefiner {
 		return defines
 	}
-	if err = cmp.Or(unread, err); err != nil {
-		return err
+	if _, warning := errors.AsType[driver.Warning](err); unread != nil || err != nil && !warning {
+		return cmp.Or(unread, err)
 	}
-	return explain(s.session(ctx, func(c *sql.Conn) error { return s.closeSessions(ctx, c, name) }), "")
+	return cmp.Or(explain(s.session(ctx, func(c *sql.Conn) error { return s.closeSessions(ctx, c, name) }), ""), err)
+}
+
+// lacksAccount reports whether a statement failed because its account or a grant does not exist.
+func lacksAccount(_ *statement.Template, err error) bool {
+	return slices.Contains([]uint16{1133, 1141, 1147, 1269, accountThere, 1403, 1962, 3162, 3523}, number(err))
 }
 
 var dropsUser = regexp.MustCompile(`(?i)\bDROP\s+USER\b`)
@@ -64,7 +75,7 @@ var dropsUser = regexp.MustCompile(`(?i)\bDROP\s+USER\b`)
 // dropped for all.
 func (s *server) drop(ctx context.Context, name string, hosts, own []string) (err error) {
 	a := &driver.Account{Name: name}
-	if len(hosts) > 0 && len(own) > 0 {
+	if len(own) > 0 {
 		dropped := func(t *statement.Template, err error) bool {
 			return t.Is("DROP", "USER") && number(err) == accountThere
 		}

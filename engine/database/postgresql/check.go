@@ -21,3 +21,9 @@ func (s *server) Check(ctx context.Context) (problems []string, err error) {
 	}
 	return problems, nil
 }
+
+// HasReplicas ignores logical subscribers, which connect to a database and have their own accounts.
+func (s *server) HasReplicas(ctx context.Context) (has bool, err error) {
+	err = s.pool.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_replication JOIN pg_stat_activity a USING (pid) WHERE a.datid IS NULL)").Scan(&has)
+	return has, explain(err, "")
+}

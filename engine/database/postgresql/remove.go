@@ -2,8 +2,8 @@ package postgresql
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -25,13 +25,16 @@ const (
 
 // references selects what keeps an account from being dropped, in all databases.
 func references(name string) string {
-	return "SELECT dbid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = " + oid(name)
+	return "SELECT dbid, classid, objid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = " + oid(name)
 }
 
 // objects selects the references that hold data or code.
 func objects(name string) string {
 	return references(name) + " AND deptype = 'o' AND classid NOT IN ('pg_default_acl'::regclass, 'pg_user_mapping'::regclass)"
 }
+
+// here limits references to the current database and shared objects.
+const here = " AND dbid IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))"
 
 // holdings describe an account that is to be removed.
 type holdings struct {
@@ -68,20 +71,26 @@ func (s *server) Remove(ctx context.Context, name string, st *driver.Statements)
 	if err == nil && kept != "" {
 		return driver.Kept(name, kept)
 	}
+	if _, ok := errors.AsType[driver.Warning](err); ok {
+		return err
+	}
 	return explainStep(err, statement.Revocation, st.Revocation)
 }
 
 // remove drops an account, or returns why it has to stay.
 func (s *server) remove(ctx context.Context, c *pgconn.PgConn, name string, st *driver.Statements, statements []string) (kept string, err error) {
 	has, err := inspect(ctx, c, name)
-	if has == nil {
+	if err != nil {
 		return "", err
+	}
+	if has == nil {
+		return "", removeWithoutAccount(ctx, c, name, st, statements)
 	}
 	own, orphans := len(st.Revocation) > 0, has.owns && st.NewOwner == ""
 	switch {
 	case orphans && !own:
 		return noOwner, nil
-	case has.owns && st.NewOwner == has.admin, orphans && reassignsTo(statements, has.admin):
+	case has.owns && st.NewOwner == has.admin:
 		return wrongOwner, nil
 	}
 	if own || has.referenced {
@@ -95,9 +104,20 @@ func (s *server) remove(ctx context.Context, c *pgconn.PgConn, name string, st *
 	}
 	setup := append([]string{lockTimeout}, release...)
 	if !own {
-		return "", apply(ctx, c, setup, statements)
+		if err = apply(ctx, c, setup, statements); code(err) == stillNeeded {
+			err = engine.Reject(fault.New(fault.Precondition, "PostgreSQL: the account is locked, but has privileges that the connection cannot revoke, "+
+				"such as those that another role granted; as a superuser, run DROP OWNED BY %s in each database", quoted(name, `"`)))
+		}
+		return "", err
 	}
-	err = apply(ctx, c, setup, statements, reset...)
+	guard, err := ownerGuard(ctx, c, name, has)
+	if err != nil {
+		return "", err
+	}
+	err = apply(ctx, c, setup, slices.Concat(statements, guard), reset...)
+	if f, ok := errors.AsType[*failed](err); ok && f.statement == len(statements) && code(err) == divisionByZero {
+		return wrongOwner, nil
+	}
 	if orphans && code(err) == stillNeeded {
 		return noOwner, nil
 	}
@@ -118,25 +138,47 @@ func releaseStatements(name string, has *holdings, st *driver.Statements) (all [
 	}
 	if has.referenced && len(st.Revocation) == 0 {
 		// DROP OWNED is for privileges. It would also drop an object that has appeared meanwhile.
-		const here = " AND dbid IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))"
 		all = append(all, fmt.Sprintf("SELECT 1 / (NOT EXISTS (%s))::int", objects(name)+here), "DROP OWNED BY "+who)
 	}
 	return all
 }
 
-var reassignment = regexp.MustCompile(`(?is)\bREASSIGN\s+OWNED\s+BY\b.*?\bTO\s+("(?:[^"]|"")+"|[^\s;'"]+)`)
-
-// reassignsTo reports whether statements pass objects to an account, by its name or as the current
-// user.
-func reassignsTo(statements []string, admin string) bool {
-	for _, text := range statements {
-		for _, found := range reassignment.FindAllStringSubmatch(text, -1) {
-			if found[1] == quoted(admin, `"`) || slices.Contains([]string{admin, "current_user", "current_role", "session_user"}, strings.ToLower(found[1])) {
-				return true
-			}
-		}
+// ownerGuard returns a statement that fails if the connection's account owns an object that the
+// revoked account owns now. The catalog records no dependency on the bootstrap superuser, whose ID
+// is 10, so its objects are those that exist and have no recorded owner.
+func ownerGuard(ctx context.Context, c *pgconn.PgConn, name string, has *holdings) ([]string, error) {
+	if !has.owns {
+		return nil, nil
 	}
-	return false
+	rows, err := query(ctx, c, "%s", objects(name)+here)
+	if err != nil || len(rows) == 0 {
+		return nil, err
+	}
+	values := make([]string, len(rows))
+	for i, row := range rows {
+		values[i] = "(" + strings.Join(row, "::oid,") + "::oid)"
+	}
+	return []string{fmt.Sprintf(`SELECT 1 / (NOT EXISTS (SELECT FROM (VALUES %s) was (dbid, classid, objid)
+		LEFT JOIN pg_catalog.pg_shdepend d ON (d.dbid, d.classid, d.objid, d.deptype) = (was.dbid, was.classid, was.objid, 'o')
+		WHERE CASE WHEN %s = 10 THEN d.refobjid IS NULL AND pg_catalog.pg_describe_object(was.classid, was.objid, 0) IS NOT NULL ELSE d.refobjid = %[2]s END))::int`,
+		strings.Join(values, ","), oid(has.admin))}, nil
+}
+
+// removeWithoutAccount runs the statements of a role, except those that fail because the account
+// does not exist.
+func removeWithoutAccount(ctx context.Context, c *pgconn.PgConn, name string, st *driver.Statements, statements []string) error {
+	if len(st.Revocation) == 0 {
+		return driver.WithoutAccount(name, st, nil)
+	}
+	const skipped = "SELECT" // keeps the numbers of the other statements
+	for statements = slices.Clone(statements); ; {
+		err := apply(ctx, c, []string{lockTimeout}, statements, reset...)
+		f, ok := errors.AsType[*failed](err)
+		if !ok || code(err) != notThere || f.statement < 0 || f.statement >= len(statements) || statements[f.statement] == skipped {
+			return driver.WithoutAccount(name, st, explainStep(err, statement.Revocation, st.Revocation))
+		}
+		statements[f.statement] = skipped
+	}
 }
 
 // releaseElsewhere runs statements in the other databases that refer to an account.
@@ -144,7 +186,7 @@ func (s *server) releaseElsewhere(ctx context.Context, c *pgconn.PgConn, name st
 	if len(statements) == 0 {
 		return nil
 	}
-	rows, err := query(ctx, c, "SELECT datname FROM pg_database WHERE datallowconn AND datname <> current_database() AND oid IN (%s)", references(name))
+	rows, err := query(ctx, c, "SELECT datname FROM pg_database WHERE datallowconn AND datname <> current_database() AND oid IN (SELECT dbid FROM (%s) r)", references(name))
 	if err != nil {
 		return err
 	}

@@ -116,7 +116,7 @@ func (s *server) SetPassword(ctx context.Context, a *driver.Account, _ *driver.S
 		return err
 	}
 	for _, how := range [][]any{{"#" + hash(a.Password)}, {"resetpass", "#" + hash(a.Password)}} {
-		others, err := s.each(ctx, l.holding(""), func(ctx context.Context, c *redis.Client) error {
+		others, err := s.each(ctx, l.addresses(), func(ctx context.Context, c *redis.Client) error {
 			if _, there, err := passwords(ctx, c, a.Name); err != nil || !there {
 				return cmp.Or(err, errNoUser)
 			}
@@ -139,7 +139,7 @@ var errNoUser = engine.Reject(fault.New(fault.Precondition, "Redis: the user doe
 // password of the connection could never be managed again.
 func (s *server) mayRotate(ctx context.Context, l ledger, a *driver.Account) error {
 	begun := false
-	others, err := s.each(ctx, l.holding(""), func(ctx context.Context, c *redis.Client) error {
+	others, err := s.each(ctx, l.addresses(), func(ctx context.Context, c *redis.Client) error {
 		known, there, err := passwords(ctx, c, a.Name)
 		if err != nil || !there {
 			return cmp.Or(err, errNoUser)
@@ -178,6 +178,8 @@ func (s *server) Remove(ctx context.Context, name string, _ *driver.Statements) 
 		err := save(ctx, c)
 		if c.Options().Addr == s.address {
 			unsaved, err = explain(err), nil
+		} else if _, recorded := l[c.Options().Addr]; err == nil && !recorded {
+			err = s.recordUsers(ctx, l, c)
 		}
 		return err
 	})
@@ -194,6 +196,12 @@ func (s *server) Remove(ctx context.Context, name string, _ *driver.Statements) 
 	}
 	if failure := others.failure(); failure != "" {
 		return driver.Warning("The account is deleted, but a Redis server that is not known to have it could not be checked: " + failure)
+	}
+	for _, address := range l.addresses() {
+		if _, visited := others[address]; !visited { // not dialed: that could delay every revocation
+			return driver.Warning(fmt.Sprintf("The account is deleted, but the replica %s is disconnected and could not be checked. If the users of the primary were copied to it, "+
+				"run ACL DELUSER %s there; if it is permanently gone, run ACL DELUSER %s%[1]s on the primary", address, name, ledgerPrefix))
+		}
 	}
 	return nil
 }

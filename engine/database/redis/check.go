@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -37,13 +38,16 @@ func (s *server) Check(ctx context.Context) (problems []string, err error) {
 	if err != nil && !engine.IsRejected(err) {
 		return nil, err
 	}
-	others, err := s.each(ctx, l.holding(""), func(ctx context.Context, c *redis.Client) error {
+	others, err := s.each(ctx, l.addresses(), func(ctx context.Context, c *redis.Client) error {
 		found, err := check(ctx, c)
 		for _, problem := range found {
 			if address := c.Options().Addr; address != s.address {
 				problem = fmt.Sprintf("replica %s: %s", address, problem)
 			}
 			problems = append(problems, problem)
+		}
+		if err == nil && !slices.Contains(problems, noPermission) && !slices.Contains(found, noPermission) {
+			err = s.recordUsers(ctx, l, c)
 		}
 		return err
 	})

@@ -18,7 +18,8 @@ import (
 
 // A server lists only the replicas that are connected now, and one that restarts keeps its users.
 // So the configured server records which replica has which account, where any leader finds it: in a
-// disabled user per replica, whose set of password hashes holds the hashes of the usernames.
+// disabled user per replica, whose set of password hashes holds the hashes of the usernames. A
+// replica is recorded whenever a check or a change reaches it, and only an operator deletes that.
 //
 //	user conclave-replica:10.0.0.2:6379 off #<SHA-256 of a username> ... -@all
 const ledgerPrefix = "conclave-replica:"
@@ -127,25 +128,42 @@ func (s *server) ledger(ctx context.Context) (ledger, error) {
 	c, all := s.client(s.address), ledger{}
 	names, err := c.Do(ctx, "ACL", "USERS").StringSlice()
 	for _, name := range names {
-		if address, ok := strings.CutPrefix(name, ledgerPrefix); ok && err == nil {
+		if address, ok := strings.CutPrefix(name, ledgerPrefix); ok && err == nil && address != s.address {
 			all[address], _, err = passwords(ctx, c, name)
 		}
 	}
 	return all, explain(err)
 }
 
-// holding returns the replicas that have an account, or any account if name is "".
-func (l ledger) holding(name string) (addresses []string) {
-	for address, hashes := range l {
-		if name == "" && len(hashes) > 0 || slices.Contains(hashes, hash(name)) {
-			addresses = append(addresses, address)
-		}
-	}
-	return addresses
+// addresses returns all recorded replicas.
+func (l ledger) addresses() []string { return slices.Sorted(maps.Keys(l)) }
+
+// holding returns the replicas that are known to have an account.
+func (l ledger) holding(name string) []string {
+	return slices.DeleteFunc(l.addresses(), func(address string) bool { return !slices.Contains(l[address], hash(name)) })
 }
 
-// record notes that a server is about to get an account or its password.
-func (s *server) record(ctx context.Context, at *redis.Client, name string) error {
+// recordUsers records a replica with the users that it has, which an operator may have copied
+// there.
+func (s *server) recordUsers(ctx context.Context, l ledger, at *redis.Client) error {
+	address := at.Options().Addr
+	if address == s.address {
+		return nil
+	}
+	names, err := at.Do(ctx, "ACL", "USERS").StringSlice()
+	known := map[string]bool{}
+	for _, one := range l[address] {
+		known[one] = true
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return known[hash(name)] || strings.HasPrefix(name, ledgerPrefix) })
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	return s.record(ctx, at, names...)
+}
+
+// record notes that a server has accounts, or is about to get them.
+func (s *server) record(ctx context.Context, at *redis.Client, names ...string) error {
 	address, c := at.Options().Addr, s.client(s.address)
 	if address == s.address {
 		return nil
@@ -153,23 +171,22 @@ func (s *server) record(ctx context.Context, at *redis.Client, name string) erro
 	if err := checkName(address); err != nil {
 		return fault.New(fault.Precondition, "Redis: the replica announces an invalid address")
 	}
-	if err := c.Do(ctx, "ACL", "SETUSER", ledgerPrefix+address, "off", "#"+hash(name)).Err(); err != nil {
+	command := []any{"ACL", "SETUSER", ledgerPrefix + address, "off"}
+	for _, name := range names {
+		command = append(command, "#"+hash(name))
+	}
+	if err := c.Do(ctx, command...).Err(); err != nil {
 		return err
 	}
 	return save(ctx, c)
 }
 
-// forget removes an account from the records of the replicas that no longer have it, and deletes
-// the empty records of replicas that are gone.
+// forget removes an account from the records of the replicas that no longer have it.
 func (s *server) forget(ctx context.Context, l ledger, others results, name string) (err error) {
 	c, changed := s.client(s.address), false
-	for address, hashes := range l {
-		failed, visited := others[address]
-		switch {
-		case visited && failed == nil && slices.Contains(hashes, hash(name)):
+	for _, address := range l.holding(name) {
+		if failed, visited := others[address]; visited && failed == nil {
 			err, changed = cmp.Or(err, c.Do(ctx, "ACL", "SETUSER", ledgerPrefix+address, "!"+hash(name)).Err()), true
-		case !visited && len(hashes) == 0:
-			err, changed = cmp.Or(err, c.Do(ctx, "ACL", "DELUSER", ledgerPrefix+address).Err()), true
 		}
 	}
 	if err == nil && changed {
