@@ -374,7 +374,9 @@ func TestLostEventsAreOnRecord(t *testing.T) {
 	}
 	s.quiet()
 	testwait.Eventually(t, func() error { return n.rings(false) })
-	if last := r.all()[len(r.all())-1].body; !strings.Contains(last, "rotation.failed") {
+	// A retry may deliver the waiting event before or after the test event.
+	events := slices.DeleteFunc(r.all(), func(e received) bool { return strings.Contains(e.body, "webhook.test") })
+	if last := events[len(events)-1].body; !strings.Contains(last, "rotation.failed") {
 		t.Errorf("the last event says %s", last)
 	}
 	if text := s.recorded(); strings.Count(text, `"dropped"`) != 1 || strings.Count(text, `"given_up"`) == 0 {
