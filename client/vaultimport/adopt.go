@@ -222,7 +222,7 @@ func routeAt(e *engine.Engine, path string) (route *engine.Route, rest string) {
 func refusal(ctx context.Context, e *engine.Engine, o engine.Options, path string, input json.RawMessage) error {
 	r, rest := routeAt(e, path)
 	if r == nil {
-		return errors.New("Conclave has no matching endpoint")
+		return errors.New("there is no matching endpoint in Conclave")
 	}
 	in, err := r.Decode(input)
 	if err != nil {
