@@ -61,7 +61,7 @@ func TestDrill(t *testing.T) {
 		text, err := os.ReadFile(file)
 		s.ok(err)
 		s.ok(os.WriteFile(file, []byte(strings.NewReplacer("false", "true", ">failed<", ">passed<").Replace(string(text))), 0o600))
-		if _, err := s.Try("", "breakglass", "verify", file); err == nil || !strings.Contains(err.Error(), "modified") {
+		if _, err := s.Try("", "breakglass", "verify", file); err == nil || !regexp.MustCompile(`it was (altered|modified)`).MatchString(err.Error()) {
 			t.Errorf("a %s report that was made to pass: %v", filepath.Ext(file), err)
 		}
 	}
