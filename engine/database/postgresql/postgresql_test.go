@@ -158,6 +158,7 @@ func messages(t *testing.T, k *drivertest.Kind) {
 	for want, change := range map[string]func(c *driver.Settings){
 		"set tls_ca":              func(c *driver.Settings) { c.TLS = new(tls.Config) },
 		"does not match the host": func(c *driver.Settings) { c.TLS.ServerName = "db.example" },
+
 		"database in connection_url does not exist": func(c *driver.Settings) { c.URL += "x" },
 		"this address is blocked": func(c *driver.Settings) {
 			c.Dial = func(context.Context, string, string) (net.Conn, error) {
