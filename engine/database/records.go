@@ -25,6 +25,7 @@ const (
 var recordKinds = slices.Concat(
 	engine.Declare(engine.RestoreWithMount, configPath+"*", rolePath+"*", accountPath+"*", engine.DuePattern),
 	engine.Declare(engine.RestoreCredential, connectionPath+"*", staticPath+"*"),
+	engine.Declare(engine.RestoreNever, overduePath+"*"),
 )
 
 func encode(m proto.Message) []byte {

@@ -131,7 +131,7 @@ func verdict(r *audit.Report) cli.Facts {
 	}
 	proven := fmt.Sprintf("the first %d records match a checkpoint", r.Proven)
 	if r.Proven == 0 {
-		proven = "no records; without a checkpoint, a full rewrite cannot be ruled out"
+		proven = "no; without a checkpoint, truncation or a full rewrite is not detected"
 	}
 	if r.Unfinished {
 		last = "incomplete (still being written, or truncated by a crash)"

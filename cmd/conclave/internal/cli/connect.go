@@ -14,7 +14,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
-const defaultTimeout = 30 * time.Second
+const (
+	defaultTimeout = 30 * time.Second
+	// longestRequest covers the minute that a node allows a request, and a slow transfer.
+	longestRequest = 2 * time.Minute
+)
 
 // Config returns the context that --context names, or the configuration from the environment.
 func Config(c *cobra.Command) (client.Config, error) {
@@ -36,10 +40,14 @@ func Config(c *cobra.Command) (client.Config, error) {
 }
 
 // ApplyTimeout bounds each request by --timeout, and makes requests fail as soon as no node is
-// available, because a person is waiting.
+// available, because a person is waiting. The default bounds only the retries, so that a slow
+// request to an available node can finish.
 func ApplyTimeout(c *cobra.Command, config *client.Config) {
 	config.Timeout, _ = c.Flags().GetDuration("timeout")
 	config.RequestTimeout, config.FailFast = config.Timeout, true
+	if !c.Flags().Changed("timeout") {
+		config.RequestTimeout = longestRequest
+	}
 }
 
 // Connect returns a client of the cluster. It lasts as long as the command.

@@ -64,7 +64,7 @@ func ConfigureRoot(root *cobra.Command) {
 	flags.StringP("output", "o", "table", "output format: table, json or yaml")
 	flags.String("context", "", "`name` of the saved context to use (CONCLAVE_CONTEXT)")
 	flags.String("namespace", "", "namespace, such as team/api; overrides the context (CONCLAVE_NAMESPACE)")
-	flags.Duration("timeout", defaultTimeout, "time limit for each request, including its retries")
+	flags.Duration("timeout", defaultTimeout, "time limit for each request with its retries; if not set, only retries are limited")
 	Must(root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)))
 	Must(root.RegisterFlagCompletionFunc("context", completeContext))
 	markFailures(root)
@@ -111,6 +111,9 @@ func markFailures(c *cobra.Command) {
 		c.RunE = func(c *cobra.Command, args []string) error {
 			defer Spinner.Stop()
 			err := checkFormat(c)
+			if limit, _ := c.Flags().GetDuration("timeout"); limit < 0 {
+				err = Usagef("--timeout cannot be negative")
+			}
 			if err == nil {
 				err = run(c, args)
 			}
@@ -146,7 +149,9 @@ func report(err error) {
 	if e == nil || strings.Contains(e.Message, "conclave ") {
 		return
 	}
-	if step := next[e.Reason]; step != "" {
+	if e.Busy {
+		fmt.Fprintln(os.Stderr, "The cluster may still complete the request. To wait longer, raise --timeout.")
+	} else if step := next[e.Reason]; step != "" {
 		fmt.Fprintln(os.Stderr, step)
 	}
 }

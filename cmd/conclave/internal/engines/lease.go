@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -84,14 +87,20 @@ func showEnding(c *cobra.Command, cluster *client.Client, ids []string) error {
 			return err
 		}
 		var page struct {
-			Leases    []remaining `json:"leases"`
-			NextAfter string      `json:"next_after"`
+			Leases []struct {
+				remaining
+				State string `json:"state"`
+			} `json:"leases"`
+			NextAfter string `json:"next_after"`
 		}
 		if err := json.Unmarshal(output, &page); err != nil {
 			return err
 		}
 		for _, l := range page.Leases {
-			if listed[l.ID] {
+			switch {
+			case listed[l.ID] && l.State == "renewing":
+				c.PrintErrf("%s is renewed, but its target still has the former expiration: %s\n", cli.Printable(l.ID), cli.Printable(l.Error))
+			case listed[l.ID]:
 				c.PrintErrf("%s is ending: %s\n", cli.Printable(l.ID), cli.Printable(cmp.Or(l.Error, "the revocation is queued")))
 			}
 		}
@@ -242,9 +251,18 @@ func revokeHeld(c *cobra.Command, cluster *client.Client, kind, id string) error
 	if err := cli.Confirm(c, "This revokes all leases of %s %s, and their credentials.", kind, cli.Printable(id)); err != nil {
 		return err
 	}
-	output, err := callWithWarnings(c, cluster, "sys/leases/revoke-holder/"+kind+"/"+id, nil)
+	var output json.RawMessage
+	requests := 0
+	err := whileLeasesEnd(c, func() (err error) {
+		requests++
+		output, err = callWithWarnings(c, cluster, "sys/leases/revoke-holder/"+kind+"/"+id, nil)
+		return err
+	})
 	if err != nil {
 		return err
+	}
+	if requests > 1 { // the response counts only the leases that were left
+		return cli.Show(c, output, cli.Linef("Revoked all leases of %s %s.", kind, cli.Printable(id)))
 	}
 	var revoked struct {
 		Leases int64 `json:"lease_count"`
@@ -256,6 +274,24 @@ func revokeHeld(c *cobra.Command, cluster *client.Client, kind, id string) error
 		return cli.Show(c, output, cli.Linef("The %s %s holds no leases.", kind, cli.Printable(id)))
 	}
 	return cli.Show(c, output, cli.Linef("Revoked %s of %s %s.", leaseCount(int(revoked.Leases)), kind, cli.Printable(id)))
+}
+
+// whileLeasesEnd repeats a bulk revocation as long as fewer leases are left each time. A node waits
+// less than a minute for them.
+func whileLeasesEnd(c *cobra.Command, revoke func() error) error {
+	for fewest := math.MaxInt; ; {
+		err := revoke()
+		if !errors.Is(err, client.ErrPrecondition) {
+			return err
+		}
+		number, _, _ := strings.Cut(err.Error(), phrase.LeasesEnding)
+		left, other := strconv.Atoi(number)
+		if other != nil || left >= fewest {
+			return err
+		}
+		fewest = left
+		c.PrintErrf("Waiting for %s to be revoked.\n", leaseCount(left))
+	}
 }
 
 func leaseCount(n int) string {
@@ -312,7 +348,11 @@ func revokeBelow(c *cobra.Command, cluster *client.Client, path string, force bo
 		if err := cli.Confirm(c, "This revokes all leases below %s, and their credentials.", cli.Printable(path)); err != nil {
 			return err
 		}
-		if _, err := callWithWarnings(c, cluster, "sys/leases/revoke-prefix/"+path, nil); err != nil {
+		err := whileLeasesEnd(c, func() error {
+			_, err := callWithWarnings(c, cluster, "sys/leases/revoke-prefix/"+path, nil)
+			return err
+		})
+		if err != nil {
 			return err
 		}
 		text := cli.Linef("Revoked all leases below %s.", cli.Printable(path))

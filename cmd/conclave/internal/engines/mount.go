@@ -42,6 +42,9 @@ the engine type as the argument, as in Vault, use "conclave secrets enable".`,
 				return err
 			}
 			m.Path = cli.TrimSlash(args[0])
+			if m.Type == "kv-v2" {
+				m.Type = "kv"
+			}
 			if _, err := cluster.Sys().EnableMount(c.Context(), &conclavev1.EnableMountRequest{Mount: &m}); err != nil {
 				return err
 			}
@@ -52,7 +55,7 @@ the engine type as the argument, as in Vault, use "conclave secrets enable".`,
 			return showEnabled(c, &m)
 		},
 	}
-	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv, kv-v1, database or totp")
+	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv-v2 (or kv), kv-v1, database or totp")
 	c.Flags().StringVar(&m.Description, "description", "", "human-readable description")
 	requireFlag(c, &m)
 	return c
@@ -70,7 +73,15 @@ func requireFlag(c *cobra.Command, m *conclavev1.Mount) {
 
 func showEnabled(c *cobra.Command, m *conclavev1.Mount) error {
 	return cli.Show(c, mountView{m.Path, m.Type, m.Description, m.RequiredMetadata},
-		cli.Linef("Enabled the %s secrets engine at %s/.%s", cli.Printable(m.Type), cli.Printable(m.Path), firstWrite(m)))
+		cli.Linef("Enabled the %s secrets engine at %s/.%s", cli.Printable(engineName(m.Type)), cli.Printable(m.Path), firstWrite(m)))
+}
+
+// engineName is a mount's type in text output. The API's "kv" is versioned, unlike Vault's.
+func engineName(mountType string) string {
+	if mountType == "kv" {
+		return "kv-v2"
+	}
+	return mountType
 }
 
 // firstWrite tells how a new mount gets its first secret. Other engines than kv make theirs.
@@ -152,7 +163,7 @@ func mountList() *cobra.Command {
 			mounts, text := []mountView{}, cli.NewTable("PATH", "TYPE", "REQUIRES", "DESCRIPTION")
 			for _, m := range r.GetMounts() {
 				mounts = append(mounts, mountView{m.GetPath(), m.GetType(), m.GetDescription(), m.GetRequiredMetadata()})
-				text.Add(m.GetPath()+"/", m.GetType(), strings.Join(m.GetRequiredMetadata(), ", "), m.GetDescription())
+				text.Add(m.GetPath()+"/", engineName(m.GetType()), strings.Join(m.GetRequiredMetadata(), ", "), m.GetDescription())
 			}
 			return cli.Show(c, mounts, text)
 		},

@@ -17,7 +17,7 @@ func deleteUnversioned(c *cobra.Command, on *chosen) error {
 	if err := cli.Confirm(c, "This permanently deletes %s, because its mount is not versioned.", cli.Printable(on.name)); err != nil {
 		return err
 	}
-	on.done = "Permanently deleted %s."
+	on.done = cli.Linef("Permanently deleted %s.", cli.Printable(on.name))
 	return on.kv.Purge(c.Context(), on.path)
 }
 

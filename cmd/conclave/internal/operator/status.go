@@ -152,14 +152,14 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	}
 	f := cli.Facts{{"State", state}, {"Cluster", v.Cluster}, {"Node", v.Node}, {"Leader", v.Leader}}
 	if v.Shares > 0 {
-		f = append(f, [2]string{"Key shares", fmt.Sprintf("%d, threshold %d", v.Threshold, v.Shares)}, [2]string{"Shares verified", checkedShares(v)})
+		f = append(f, [2]string{"Key shares", fmt.Sprintf("%d, threshold %d", v.Shares, v.Threshold)}, [2]string{"Shares verified", checkedShares(v)})
 	}
 	f = append(f, [2]string{"Revision", v.Revision}, [2]string{"Version", v.Version})
 	if v.Format > 0 {
 		f = append(f, [2]string{"Storage format", fmt.Sprint(v.Format)})
 	}
 	if v.RootToken != "" && passiveRole == "" { // only the primary revokes it
-		f = append(f, [2]string{"Initial root token", "still valid; `conclave operator generate-root` creates one in an emergency, so once every operator can log in, run: conclave token revoke " + v.RootToken})
+		f = append(f, [2]string{"Initial root token", "still valid; `conclave operator generate-root` can create a new one. Once every operator can log in, run: conclave token revoke " + v.RootToken})
 	}
 	for _, advice := range v.Advice {
 		f = append(f, [2]string{"Warning", advice})

@@ -104,7 +104,7 @@ func offerPrune(c *cobra.Command, cluster *client.Client, s *scheduleStatus) (er
 	case cli.Interactive():
 		yes, err = cli.AskYesNo(c, what+"\nDelete them according to the new schedule, the older ones immediately?")
 	default:
-		cli.Warn(c, what+" They keep their expiry dates; add --yes to delete them according to the new schedule.")
+		cli.Warn(c, what+" They keep their expiration dates; add --yes to delete them according to the new schedule.")
 	}
 	if yes {
 		s.Retained = 0
