@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -28,7 +29,7 @@ type Terms interface {
 }
 
 // Shape is the JSON form of a role that is read.
-var Shape = engine.Changed(Usual)
+var Shape = engine.Changed(Usual, schema.Unchanged)
 
 // Usual names the type of token that a role has which says nothing of it.
 func Usual(fields map[string]any) {

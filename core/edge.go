@@ -1,6 +1,8 @@
 package core
 
 import (
+	"iter"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/lease"
@@ -15,4 +17,15 @@ func (c *Core) Encode(answer proto.Message) ([]byte, error) {
 		return encode(answer)
 	}
 	return engine.Encode(answer)
+}
+
+// BuiltIn yields core's own mounts by path.
+func (c *Core) BuiltIn() iter.Seq2[string, *engine.Engine] {
+	return func(yield func(string, *engine.Engine) bool) {
+		for path, m := range c.mounts.BuiltIn {
+			if !yield(path, m.Engine) {
+				return
+			}
+		}
+	}
 }

@@ -2,7 +2,6 @@ package core
 
 import (
 	"context"
-	"iter"
 	"slices"
 	"time"
 
@@ -15,17 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
 )
-
-// BuiltIn yields core's own mounts by path.
-func (c *Core) BuiltIn() iter.Seq2[string, *engine.Engine] {
-	return func(yield func(string, *engine.Engine) bool) {
-		for path, m := range c.mounts.BuiltIn {
-			if !yield(path, m.Engine) {
-				return
-			}
-		}
-	}
-}
 
 // ParseMountTable puts a record into the cache of engine.Parsed.
 func (c *Core) ParseMountTable() {

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conclave-secrets/conclave/crypto/password"
+	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 // Verb is what a call does to its path. Policies grant verbs.
@@ -171,6 +172,8 @@ type Route struct {
 	// Vault is how Vault's API shows the route.
 	Vault Vault
 	takes func(proto.Message) bool
+	// logsIn is set by LoggingIn.
+	logsIn bool
 	// answers is the name of the message that Handle answers, "" when it answers several.
 	answers protoreflect.FullName
 }
@@ -200,6 +203,8 @@ type Shape struct {
 	// Encode writes the answer as a JSON object. It belongs to the type of the message: routes that
 	// answer the same type share it.
 	Encode func(answer proto.Message) ([]byte, error)
+	// Input and Response state the schemas of what Decode accepts and Encode writes. See Schema.
+	Input, Response schema.Func
 }
 
 // Encoders returns what writes the answers of the routes as JSON, by the type of the message.

@@ -11,15 +11,17 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 // Encode writes an answer as a JSON object with the names of the contract. Numbers are numbers,
 // those of 64 bits too, as Vault's are. An answer that names fields as Given has no others.
 func Encode(m proto.Message) ([]byte, error) { return encode(m, func(map[string]any) {}) }
 
-// Changed is for the Shape of answers that differ in a few fields from what Encode writes.
-func Changed(change func(fields map[string]any)) Shape {
-	return Shape{Encode: func(m proto.Message) ([]byte, error) { return encode(m, change) }}
+// Changed is for the Shape of answers that differ in a few fields from what Encode writes. The
+// response function states the same difference for the schema.
+func Changed(change func(fields map[string]any), response schema.Func) Shape {
+	return Shape{Response: response, Encode: func(m proto.Message) ([]byte, error) { return encode(m, change) }}
 }
 
 func encode(m proto.Message, change func(fields map[string]any)) ([]byte, error) {

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 // Vault says how Vault's API shows a route, where that differs from the route itself.
@@ -43,6 +45,8 @@ type Spelling struct {
 	// Form gives the fields of the answer the names that they have at this endpoint; nil keeps
 	// them.
 	Form func(fields map[string]json.RawMessage)
+	// Input and Response state how the schema differs from the route's. Form requires Response.
+	Input, Response schema.Func
 }
 
 // Missing is an answer of Vault's API in place of 404.

@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 // properties are fields of a role that have paths of their own, so that policies can give them away
@@ -51,8 +52,8 @@ func propertyRoutes() (routes []engine.Route) {
 			return write(ctx, call, only(usual))
 		}
 		routes = append(routes,
-			engine.Handle(engine.Read, "role/+/"+path, "read "+string(name)+" of a role", read),
-			engine.Handle(engine.Write, "role/+/"+path, "update "+string(name)+" of a role", write),
+			engine.Handle(engine.Read, "role/+/"+path, "read "+string(name)+" of a role", read).Returns(schema.Just(string(name))),
+			engine.Handle(engine.Write, "role/+/"+path, "update "+string(name)+" of a role", write).Accepts(schema.Just(string(name))),
 			engine.Handle(engine.Delete, "role/+/"+path, "reset "+string(name)+" of a role to the default", reset),
 		)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/outbound"
 )
@@ -46,11 +47,11 @@ type method struct {
 // Engine returns the method.
 func Engine() engine.Engine {
 	m := new(method)
-	login := engine.Handle(engine.Write, "login", "log in with the TLS client certificate", m.login)
+	login := engine.Handle(engine.Write, "login", "log in with the TLS client certificate", m.login).LoggingIn()
 	login.Anonymous = true
 	role := engine.RoutesWith[*conclavev1.CertRequest, *conclavev1.CertEmpty](&roles)
 	stored := engine.RoutesWith[*conclavev1.CertRequest, *conclavev1.CertEmpty](&crls)
-	crl := engine.Handle(engine.Write, "crls/*", "create or update a CRL", writeCRL).Freeing()
+	crl := engine.Handle(engine.Write, "crls/*", "create or update a CRL", writeCRL).Accepts(schema.OneOf("crl", "url")).Freeing()
 	crl.Exists = crls.Exists
 	return engine.Engine{
 		Type: "cert", Summary: "authenticates clients, such as SPIFFE workloads, with TLS certificates",
@@ -64,7 +65,7 @@ func Engine() engine.Engine {
 			role.Write,
 			role.Delete,
 			stored.List,
-			engine.Handle(engine.Read, "crls/*", "read a CRL", readCRL).Shaped(engine.Changed(serialsForm)),
+			engine.Handle(engine.Read, "crls/*", "read a CRL", readCRL).Shaped(engine.Changed(serialsForm, crlSchema)),
 			crl,
 			stored.Delete,
 		},

@@ -15,6 +15,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -37,7 +38,7 @@ func named(kind string) engine.Engine {
 		r.Anonymous = true
 		return r
 	}
-	callback := anonymous(engine.Handle(engine.Write, "oidc/callback", "complete an OIDC login", m.callback))
+	callback := anonymous(engine.Handle(engine.Write, "oidc/callback", "complete an OIDC login", m.callback).LoggingIn())
 	callback.People = true
 	role := engine.RoutesWith[*conclavev1.JWTRequest, *conclavev1.JWTEmpty](&roles)
 	role.Write = engine.Handle(engine.Write, "role/*", "create or update a role", m.writeRole)
@@ -46,14 +47,14 @@ func named(kind string) engine.Engine {
 		Type: kind, Summary: "authenticates clients with a JWT from an identity provider, and users with OpenID Connect",
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*", stateKeyPath),
 		Routes: []engine.Route{
-			anonymous(engine.Handle(engine.Write, "login", "log in with a JWT", m.login)),
+			anonymous(engine.Handle(engine.Write, "login", "log in with a JWT", m.login).LoggingIn()),
 			anonymous(engine.Handle(engine.Write, "oidc/auth_url", "start an OIDC login", m.authURL)),
 			// It makes a token, although browsers and clients ask for it by GET.
 			callback.InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "oidc/callback"}}}),
-			engine.Handle(engine.Read, "config", "read the identity provider configuration", m.readConfig).Shaped(engine.Changed(configForm)),
-			engine.Handle(engine.Write, "config", "configure the identity provider", m.writeConfig),
+			engine.Handle(engine.Read, "config", "read the identity provider configuration", m.readConfig).Shaped(engine.Changed(configForm, configSchema)),
+			engine.Handle(engine.Write, "config", "configure the identity provider", m.writeConfig).Accepts(schema.OneOf("jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys")),
 			role.List,
-			role.Read.Shaped(engine.Changed(roleForm)),
+			role.Read.Shaped(engine.Changed(roleForm, roleSchema)),
 			role.Write,
 			role.Delete,
 		},

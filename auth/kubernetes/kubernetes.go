@@ -29,7 +29,7 @@ var roles = engine.Collection[*conclavev1.KubernetesRole]{
 
 // Engine returns the method.
 func Engine() engine.Engine {
-	login := engine.Handle(engine.Write, "login", "log in with a service account token", login)
+	login := engine.Handle(engine.Write, "login", "log in with a service account token", login).LoggingIn()
 	login.Anonymous = true
 	role := engine.RoutesWith[*conclavev1.KubernetesRequest, *conclavev1.KubernetesEmpty](&roles)
 	return engine.Engine{
@@ -37,7 +37,7 @@ func Engine() engine.Engine {
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, rolePrefix+"*"),
 		Routes: []engine.Route{
 			login,
-			engine.Handle(engine.Read, "config", "read the Kubernetes API configuration", readConfig).Shaped(engine.Changed(configForm)),
+			engine.Handle(engine.Read, "config", "read the Kubernetes API configuration", readConfig).Shaped(engine.Changed(configForm, configSchema)),
 			engine.Handle(engine.Write, "config", "configure the Kubernetes API", writeConfig),
 			role.List, role.Read.Shaped(auth.Shape), role.Write, role.Delete,
 		},

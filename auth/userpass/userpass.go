@@ -15,6 +15,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -42,7 +43,7 @@ func newEngine(h *hasher) engine.Engine {
 		return r
 	}
 	fold := engine.Vault{Fold: true}
-	hashed := engine.Shape{Replaces: map[string]string{"password_hash": "password"}}
+	hashed := engine.Shape{Replaces: map[string]string{"password_hash": "password"}, Input: schema.OneOf("password", "password_hash")}
 	user := engine.Handle(engine.Write, "users/+", "create or update a user", m.writeUser).Shaped(hashed).InVault(fold)
 	user.Exists = users.Exists
 	stored := engine.RoutesWith[*conclavev1.UserpassRequest, *conclavev1.UserpassEmpty](&users)
@@ -52,15 +53,15 @@ func newEngine(h *hasher) engine.Engine {
 		Terms:   auth.TermsOf(func(u *peerv1.UserRecord) auth.Terms { return u.User }),
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, userPrefix+"*"),
 		Routes: []engine.Route{
-			personal(engine.Handle(engine.Write, "login/+", "log in with a password", m.login)),
+			personal(engine.Handle(engine.Write, "login/+", "log in with a password", m.login).LoggingIn()),
 			personal(engine.Handle(engine.Write, "password/+", "change the caller's password", m.changeOwn)),
 			personal(engine.Handle(engine.Write, "totp/+", "set up the caller's second factor", m.enrol)),
 			stored.List,
-			engine.Handle(engine.Read, "users/+", "read a user", readUser).Shaped(engine.Changed(userForm)).InVault(fold),
+			engine.Handle(engine.Read, "users/+", "read a user", readUser).Shaped(engine.Changed(userForm, schema.Unchanged)).InVault(fold),
 			user,
 			stored.Delete.InVault(fold),
 			engine.Handle(engine.Write, "users/+/password", "update a user's password", m.writePassword).Shaped(hashed).InVault(fold),
-			engine.Handle(engine.Write, "users/+/policies", "update a user's policies", writePolicies).InVault(fold),
+			engine.Handle(engine.Write, "users/+/policies", "update a user's policies", writePolicies).Accepts(schema.Just("token_policies")).InVault(fold),
 			engine.Handle(engine.Delete, "users/+/totp", "remove a user's second factor", removeFactor).InVault(fold),
 			engine.Handle(engine.Read, "config", "read the password rules", readConfig),
 			engine.Handle(engine.Write, "config", "update the password rules", writeConfig),

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/tidy"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -48,10 +49,10 @@ func (s *Store) Domain() domain.Domain {
 		Sys: domain.ForOperators(
 			engine.Handle(engine.Write, "certificates", "issue a certificate", s.issueCertificate),
 			engine.Handle(engine.Read, "certificates", "list certificates", s.listCertificates),
-			engine.Handle(engine.Delete, "certificates/*", "revoke a certificate", s.revokeCertificate),
-			engine.Handle(engine.Read, "ca", "show the trusted CAs and the certificates still signed by the previous CA", s.readAuthority),
-			engine.Handle(engine.Write, "ca/rotate", "rotate the CA; the previous CA remains trusted temporarily", s.rotateAuthority),
-			engine.Handle(engine.Write, "ca/finish", "stop trusting the previous CA", s.finishAuthority),
+			engine.Handle(engine.Delete, "certificates/*", "revoke a certificate", s.revokeCertificate).Accepts(schema.Omitting("serial")),
+			engine.Handle(engine.Read, "ca", "show the trusted CAs and the certificates still signed by the previous CA", s.readAuthority).Returns(authoritySchema),
+			engine.Handle(engine.Write, "ca/rotate", "rotate the CA; the previous CA remains trusted temporarily", s.rotateAuthority).Returns(rotatedSchema),
+			engine.Handle(engine.Write, "ca/finish", "stop trusting the previous CA", s.finishAuthority).Returns(finishedSchema),
 		),
 		Jobs: []cluster.Job{{Name: "authority", Run: s.endInTime}},
 		Keep: func(open func(namespace string) bool) {

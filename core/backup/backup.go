@@ -62,7 +62,7 @@ func (s *Store) Domain() domain.Domain {
 		Answer:  s.answer,
 		Sys: domain.ForOperators(
 			read,
-			engine.Handle(engine.Write, "snapshots/schedule", "set the snapshot schedule", s.writeSchedule),
+			engine.Handle(engine.Write, "snapshots/schedule", "set the snapshot schedule", s.writeSchedule).Accepts(scheduleInput),
 			engine.Handle(engine.Delete, "snapshots/schedule", "delete the snapshot schedule and keep existing snapshots", s.deleteSchedule),
 			engine.Handle(engine.Read, "snapshots/archives", "list scheduled snapshots", s.listArchives),
 			engine.Handle(engine.Write, "snapshots/prune", "apply the current retention to snapshots of previous schedules", s.prune),

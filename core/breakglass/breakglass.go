@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 // Parts are the domains that orders act on.
@@ -63,22 +64,22 @@ var recordKinds = engine.Declare(engine.RestoreNever, cutoff.TablePath, cutoff.M
 func (s *Store) Domain() domain.Domain {
 	routes := domain.ForOperators(
 		engine.Handle(engine.Read, "breakglass/settings", "read the break-glass approvers", readiness),
-		engine.Handle(engine.Write, "breakglass/settings", "set the approvers when too few are available to approve the change", s.writeSettings),
+		engine.Handle(engine.Write, "breakglass/settings", "set the approvers when too few are available to approve the change", s.writeSettings).Accepts(schema.Requiring("approvers", "threshold")),
 		engine.Handle(engine.Read, "breakglass/plan", "preview the targets of an order", s.plan),
-		engine.Handle(engine.Write, "breakglass/orders", "propose an order", s.propose),
+		engine.Handle(engine.Write, "breakglass/orders", "propose an order", s.propose).Accepts(schema.Requiring("incident", "reason", "actions")),
 		engine.Handle(engine.Read, "breakglass/orders", "list orders", listOrders),
 		engine.Handle(engine.Read, "breakglass/orders/+", "read an order with its timeline", readOrder),
 		engine.Handle(engine.Delete, "breakglass/orders/+", "withdraw an order that is not approved yet", s.withdraw),
-		engine.Handle(engine.Write, "breakglass/orders/+/approve", "approve an order with a signature", s.approve),
+		engine.Handle(engine.Write, "breakglass/orders/+/approve", "approve an order with a signature", s.approve).Accepts(schema.Just("signature")),
 		engine.Handle(engine.Write, "breakglass/orders/+/resume", "retry the unfinished steps of an order", s.resume),
 		engine.Handle(engine.Read, "breakglass/orders/+/targets", "list the targets of an order", listTargets),
 		engine.Handle(engine.Read, "breakglass/orders/+/audit", "read this node's audit records for an order", s.audited),
-		engine.Handle(engine.Write, "breakglass/drills", "sign the report of a drill", s.signReport),
+		engine.Handle(engine.Write, "breakglass/drills", "sign the report of a drill", s.signReport).Accepts(schema.Requiring("checks")),
 	)
 	for i := range routes {
 		routes[i].Frees, routes[i].Unmetered = routes[i].Verb == engine.Write, true // an intruder may have used up both
 	}
-	ask := engine.Handle(engine.Write, "breakglass/access", "request emergency access", s.askAccess)
+	ask := engine.Handle(engine.Write, "breakglass/access", "request emergency access", s.askAccess).Accepts(schema.Requiring("incident", "reason", "actions", "role"))
 	claim := engine.Handle(engine.Write, "breakglass/access/+", "claim the token for approved emergency access", s.claimAccess).Freeing()
 	ask.RootNamespace, claim.RootNamespace = true, true
 	return domain.Domain{

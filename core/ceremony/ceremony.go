@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -93,7 +94,7 @@ func (s *Store) Domain() domain.Domain {
 		engine.Handle(engine.Write, "generate-root/attempt", "start root token generation", s.startRoot),
 		engine.Handle(engine.Read, "generate-root/attempt", "read the progress of root token generation", s.rootStatus),
 		engine.Handle(engine.Delete, "generate-root/attempt", "cancel root token generation", s.cancelRoot),
-		engine.Handle(engine.Write, "generate-root/holder", "start root token generation with a key share", s.startRootAsHolder),
+		engine.Handle(engine.Write, "generate-root/holder", "start root token generation with a key share", s.startRootAsHolder).Accepts(schema.Requiring("key")),
 		engine.Handle(engine.Write, "generate-root/update", "submit a key share for root token generation", s.agreeToRoot),
 	}
 	for i := range routes {

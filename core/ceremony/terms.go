@@ -56,7 +56,7 @@ var termKinds = engine.Kinds{{Pattern: termPath, Restore: engine.RestoreWithClus
 
 // Domain has the routes and the leader's job.
 func (s *Terms) Domain() domain.Domain {
-	status := engine.Handle(engine.Read, "key-status", "read the current encryption key term and the re-encryption progress", s.status)
+	status := engine.Handle(engine.Read, "key-status", "read the current encryption key term and the re-encryption progress", s.status).Returns(keyStatusSchema)
 	status.RootNamespace, status.Vault.Beside = true, true
 	rotate := engine.Handle(engine.Write, "rotate", "rotate the encryption key", s.rotate).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "rotate/keyring"}}})
 	read := engine.Handle(engine.Read, "rotate/config", "read the automatic key rotation settings", s.settings).

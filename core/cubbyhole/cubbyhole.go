@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -30,9 +31,9 @@ func (s *Store) cubbyholeEngine() *engine.Engine {
 	return &engine.Engine{
 		Type: "cubbyhole", Summary: "private storage for each token, deleted when the token expires or is revoked",
 		Routes: []engine.Route{
-			engine.Handle(engine.Read, "*", "read an object", readCubby),
-			engine.Handle(engine.Write, "*", "write an object", s.writeCubby),
-			engine.Handle(engine.Delete, "*", "delete an object", deleteCubby),
+			engine.Handle(engine.Read, "*", "read an object", readCubby).Accepts(none).Returns(data),
+			engine.Handle(engine.Write, "*", "write an object", s.writeCubby).Accepts(data).Returns(none),
+			engine.Handle(engine.Delete, "*", "delete an object", deleteCubby).Accepts(none).Returns(none),
 			engine.Handle(engine.List, "*", "list objects", listCubby),
 		},
 	}
@@ -120,3 +121,9 @@ func (s *Store) garbage(v *state.View, _ time.Time) (found []string) {
 	}
 	return found
 }
+
+// The schemas of a stored object, and of no input or response.
+var (
+	data = schema.Is(schema.Data("", "The keys and values of the secret."))
+	none = schema.Is(schema.Fields())
+)

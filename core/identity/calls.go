@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -32,7 +33,7 @@ func (s *Store) engine() *engine.Engine {
 		engine.Handle(engine.Read, "entity/name/*", "read an entity", s.readEntityByName),
 		engine.Handle(engine.Write, "entity/name/*", "create or update an entity", s.writeEntityByName),
 		engine.Handle(engine.Delete, "entity/name/*", "delete an entity and its aliases", s.deleteEntityByName),
-		engine.Handle(engine.Write, "lookup/entity", "look up an entity by name, ID or alias", s.lookupEntity).InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Write, "lookup/entity", "look up an entity by name, ID or alias", s.lookupEntity).Accepts(schema.OneOf("name", "id", "alias_id", "alias_name")).InVault(engine.Vault{Missing: engine.Empty}),
 		engine.Handle(engine.Read, "lookup/self", "read the caller's entity", s.lookupOwnEntity).InVault(engine.Vault{Missing: engine.Empty}),
 	}
 	return &engine.Engine{

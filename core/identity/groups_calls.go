@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -32,7 +33,7 @@ func (s *Store) groupRoutes() []engine.Route {
 		engine.Handle(engine.Read, "group-alias/id/*", "read a group alias", s.readGroupAlias),
 		engine.Handle(engine.Write, "group-alias/id/*", "update a group alias", s.writeGroupAliasByID),
 		engine.Handle(engine.Delete, "group-alias/id/*", "delete a group alias", s.deleteGroupAlias),
-		engine.Handle(engine.Write, "lookup/group", "look up a group by name, ID or alias", s.lookupGroup).InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Write, "lookup/group", "look up a group by name, ID or alias", s.lookupGroup).Accepts(schema.OneOf("name", "id", "alias_id", "alias_name")).InVault(engine.Vault{Missing: engine.Empty}),
 	}
 }
 

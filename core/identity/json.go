@@ -1,22 +1,25 @@
 package identity
 
-import "github.com/conclave-secrets/conclave/engine"
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
+)
 
 // Vault's form of what is said of entities and groups, where it is not that of the messages.
 var (
-	aliasShape = engine.Changed(func(fields map[string]any) { fields["local"] = false })
+	aliasShape = engine.Changed(func(fields map[string]any) { fields["local"] = false }, aliasSchema)
 	groupShape = engine.Changed(func(fields map[string]any) {
 		if fields["alias"] == nil {
 			fields["alias"] = struct{}{}
 		}
-	})
+	}, schema.Unchanged)
 	identitiesShape = engine.Changed(func(fields map[string]any) {
 		engine.OnePage(fields)
 		info, _ := fields["key_info"].(map[string]any)
 		for key, about := range info {
 			info[key] = keyInfo(about.(map[string]any))
 		}
-	})
+	}, identitiesSchema)
 )
 
 // keyInfo is what a list tells of an alias, a group or an entity.

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -25,14 +26,18 @@ import (
 func inVault(missing engine.Missing, also ...string) engine.Vault {
 	v := engine.Vault{Missing: missing}
 	for _, p := range also {
-		v.Also = append(v.Also, engine.Spelling{Pattern: p})
+		s := engine.Spelling{Pattern: p}
+		if !strings.HasSuffix(p, "*") { // the path cannot name the lease
+			s.Input = schema.Requiring("lease_id")
+		}
+		v.Also = append(v.Also, s)
 	}
 	return v
 }
 
 func (s *Store) routes() []engine.Route {
 	routes := []engine.Route{
-		engine.Handle(engine.Write, "leases/lookup", "show a lease and when it expires", s.lookup).InVault(inVault(engine.BadRequest)),
+		engine.Handle(engine.Write, "leases/lookup", "show a lease and when it expires", s.lookup).Accepts(schema.Just("lease_id")).InVault(inVault(engine.BadRequest)),
 		engine.Handle(engine.Write, "leases/renew/*", "renew a lease", s.renew).Freeing().InVault(inVault(engine.BadRequest, "renew", "renew/*")),
 		engine.Handle(engine.Write, "leases/revoke/*", "revoke a lease, and wait until its credentials are gone", s.revoke).Freeing().InVault(inVault(engine.Empty, "revoke", "revoke/*")),
 	}

@@ -237,7 +237,7 @@ var recordKinds = engine.Declare(engine.RestoreNever, prefix+"*")
 // Domain has the routes of locked names.
 func Domain() domain.Domain {
 	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
-		engine.Handle(engine.Read, "locked-users", "list the names that are locked out after failed logins", listLockedUsers).Shaped(engine.Shape{Encode: encodeLockedUsers}),
+		engine.Handle(engine.Read, "locked-users", "list the names that are locked out after failed logins", listLockedUsers).Shaped(engine.Shape{Encode: encodeLockedUsers, Response: lockedUsersSchema}),
 		engine.Handle(engine.Write, "locked-users/*", "unlock a name, at locked-users/ACCESSOR/unlock/NAME", unlockUser),
 	}}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -16,10 +17,10 @@ import (
 // sys/members.
 func (s *Store) raftRoutes() []engine.Route {
 	routes := []engine.Route{
-		engine.Handle(engine.Read, "ha-status", "list the nodes and the leader", s.haStatus).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Read, "storage/raft/configuration", "list the nodes and their voter status", s.raftConfiguration),
-		engine.Handle(engine.Read, "storage/raft/autopilot/state", "read node health and failure tolerance", s.autopilotState),
-		engine.Handle(engine.Read, "storage/raft/autopilot/configuration", "read the node health thresholds", s.autopilotConfiguration),
+		engine.Handle(engine.Read, "ha-status", "list the nodes and the leader", s.haStatus).Returns(haStatusSchema).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Read, "storage/raft/configuration", "list the nodes and their voter status", s.raftConfiguration).Returns(raftSchema),
+		engine.Handle(engine.Read, "storage/raft/autopilot/state", "read node health and failure tolerance", s.autopilotState).Returns(autopilotStateSchema),
+		engine.Handle(engine.Read, "storage/raft/autopilot/configuration", "read the node health thresholds", s.autopilotConfiguration).Returns(autopilotConfigurationSchema),
 		engine.Handle(engine.Write, "storage/raft/remove-peer", "remove a node", s.removePeer),
 	}
 	for i := range routes {
@@ -156,7 +157,7 @@ func (s *Store) Domain() domain.Domain {
 			join,
 			engine.Handle(engine.Read, "members", "list the nodes", s.listMembers).ByLeader(),
 			engine.Handle(engine.Write, "members/*", "change a node's role to replica or voter", s.setRole).Freeing(),
-			engine.Handle(engine.Delete, "members/*", "remove a node", s.removeMember),
+			engine.Handle(engine.Delete, "members/*", "remove a node", s.removeMember).Accepts(schema.Omitting("node_id")),
 			engine.Handle(engine.Read, "leader-preference", "read the leader's preferred datacenter", readPreference),
 			engine.Handle(engine.Write, "leader-preference", "set the leader's preferred datacenter", s.setPreference).Freeing(),
 			engine.Handle(engine.Delete, "leader-preference", "clear the leader's preferred datacenter", clearPreference).Freeing(),

@@ -14,6 +14,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -23,22 +24,22 @@ const tuneExample = `{"default_lease_ttl": "1h", "max_lease_ttl": "24h", "descri
 func (s *Router) routes() []engine.Route {
 	move := engine.Handle(engine.Write, "remount", "move a mount or auth method to another path", s.moveMount)
 	move.Sudo, move.Vault.Beside = true, true
-	all := engine.Handle(engine.Read, "internal/ui/mounts", "list the mounts that the caller may use", s.listVisible)
-	one := engine.Handle(engine.Read, "internal/ui/mounts/*", "read the mount that contains a path", s.readVisible)
+	all := engine.Handle(engine.Read, "internal/ui/mounts", "list the mounts that the caller may use", s.listVisible).Returns(visibleSchema)
+	one := engine.Handle(engine.Read, "internal/ui/mounts/*", "read the mount that contains a path", s.readVisible).Returns(mountSchema)
 	all.Open, one.Open = true, true
 	return []engine.Route{
-		engine.Handle(engine.Read, "mounts", "list mounts", s.listMounts).Shaped(engine.Shape{Encode: s.encodeMounts}).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Read, "mounts", "list mounts", s.listMounts).Shaped(engine.Shape{Encode: s.encodeMounts, Response: mountsSchema}).InVault(engine.Vault{Beside: true}),
 		// The settings of auth methods are here, too, for who may not make methods: without the
 		// capability sudo, as with Vault.
-		engine.Handle(engine.Read, "mounts/auth/*/tune", "read the settings of an auth method", s.readMethodConfig).Shaped(engine.Shape{Encode: encodeMethodConfig}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/auth/*/tune", "update the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Example: tuneExample}),
-		engine.Handle(engine.Read, "mounts/*/tune", "read the settings of a mount", s.readMountConfig).Shaped(engine.Shape{Encode: encodeTuned}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/*/tune", "update the settings of a mount", s.tuneMount).Shaped(engine.Shape{Decode: decodeTune, Fields: tuneFields, Example: tuneExample}),
-		engine.Handle(engine.Read, "mounts/*", "read a mount", s.readMount).Shaped(engine.Shape{Encode: encodeMount}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/*", "enable a secrets engine at a path", s.enableMount).Shaped(engine.Shape{Decode: decodeEnable, Fields: enableFields, Example: `{"type": "kv", "options": {"version": "2"}}`}),
-		engine.Handle(engine.Delete, "mounts/*", "disable a secrets engine and delete its data", s.disableMount),
+		engine.Handle(engine.Read, "mounts/auth/*/tune", "read the settings of an auth method", s.readMethodConfig).Shaped(engine.Shape{Encode: encodeMethodConfig, Response: methodConfigSchema}).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "mounts/auth/*/tune", "update the settings of an auth method", s.tuneMethod).Shaped(engine.Shape{Decode: decodeMethodConfig, Input: methodConfigInput, Example: tuneExample}),
+		engine.Handle(engine.Read, "mounts/*/tune", "read the settings of a mount", s.readMountConfig).Shaped(engine.Shape{Encode: encodeTuned, Response: tunedSchema}).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "mounts/*/tune", "update the settings of a mount", s.tuneMount).Shaped(engine.Shape{Decode: decodeTune, Input: tuneInput, Fields: tuneFields, Example: tuneExample}),
+		engine.Handle(engine.Read, "mounts/*", "read a mount", s.readMount).Shaped(engine.Shape{Encode: encodeMount, Response: mountSchema}).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "mounts/*", "enable a secrets engine at a path", s.enableMount).Shaped(engine.Shape{Decode: decodeEnable, Input: enableInput, Fields: enableFields, Example: `{"type": "kv", "options": {"version": "2"}}`}),
+		engine.Handle(engine.Delete, "mounts/*", "disable a secrets engine and delete its data", s.disableMount).Accepts(schema.Omitting("path")),
 		move,
-		engine.Handle(engine.Read, "remount/status/*", "read the status of a mount move", s.readMove),
+		engine.Handle(engine.Read, "remount/status/*", "read the status of a mount move", s.readMove).Returns(moveSchema),
 		all, one,
 	}
 }

@@ -22,3 +22,17 @@ func (s *Router) Encoders() map[protoreflect.FullName]func(proto.Message) ([]byt
 	}
 	return all
 }
+
+// Shapes returns the schemas of what the encoders write, for engine.Schema.
+func (s *Router) Shapes() engine.Shapes {
+	all := engine.Shapes{}
+	for _, m := range s.BuiltIn {
+		all.Add(m.Engine.Routes)
+	}
+	for _, kinds := range []map[string]*engine.Engine{s.Engines, s.Methods} {
+		for _, e := range kinds {
+			all.Add(e.Routes)
+		}
+	}
+	return all
+}

@@ -232,9 +232,9 @@ func (s *Store) Domain() domain.Domain {
 	reached.Open = true
 	return domain.Domain{Records: recordKinds, Jobs: []cluster.Job{{Name: "namespaces", Run: s.finish}}, Sys: append(s.namespaceSealRoutes(),
 		reached,
-		engine.Handle(engine.List, "namespaces", "list child namespaces", s.listNamespaces).Shaped(engine.Shape{Encode: encodeNamespaces}),
-		engine.Handle(engine.Read, "namespaces/*", "read a namespace", s.readNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal-status", Form: sealStatus}}}),
-		engine.Handle(engine.Write, "namespaces/*", "create a namespace", s.createNamespace).Shaped(engine.Shape{Encode: encodeNamespace}),
+		engine.Handle(engine.List, "namespaces", "list child namespaces", s.listNamespaces).Shaped(engine.Shape{Encode: encodeNamespaces, Response: namespacesSchema}),
+		engine.Handle(engine.Read, "namespaces/*", "read a namespace", s.readNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/seal-status", Form: sealStatus, Response: sealStatusSchema}}}),
+		engine.Handle(engine.Write, "namespaces/*", "create a namespace", s.createNamespace).Shaped(engine.Shape{Encode: encodeNamespace, Response: namespaceSchema}),
 		engine.Handle(engine.Patch, "namespaces/*", "update a namespace's metadata", s.patchNamespace),
 		engine.Handle(engine.Delete, "namespaces/*", "delete a namespace and destroy its keys", s.deleteNamespace).InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/delete-sealed"}}}),
 		engine.Handle(engine.Write, "namespaces-lock/*", "lock a namespace", s.lockNamespace).Freeing(),

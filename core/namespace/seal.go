@@ -29,8 +29,8 @@ func (s *Store) namespaceSealRoutes() []engine.Route {
 	share.Sudo, closes.Sudo = true, true
 	// Holders may have an identity in the sealed namespace alone. Their shares are all the proof
 	// that they need.
-	opens := engine.Handle(engine.Write, "namespaces-unseal/*", "submit a key share to unseal a namespace", s.unsealNamespace).Shaped(engine.Shape{Decode: decodeShare}).
-		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/unseal", Form: sealStatus}}})
+	opens := engine.Handle(engine.Write, "namespaces-unseal/*", "submit a key share to unseal a namespace", s.unsealNamespace).Shaped(engine.Shape{Decode: decodeShare, Input: shareSchema}).
+		InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "namespaces/*/unseal", Form: sealStatus, Response: sealStatusSchema}}})
 	opens.Anonymous = true
 	return []engine.Route{share, closes, opens}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/password"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -31,7 +32,7 @@ func Domain() domain.Domain {
 				rules, err := policy.DecodeText(text)
 				return &conclavev1.PasswordPolicy{Policy: rules}, err
 			},
-		}),
+		}).Accepts(schema.Unchanged),
 		engine.Handle(engine.Delete, "policies/password/+", "delete a password policy", deletePasswordPolicy),
 	}}
 }

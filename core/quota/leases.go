@@ -9,6 +9,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -20,13 +21,13 @@ func usualLeases() *conclavev1.LeaseCountQuota {
 	return &conclavev1.LeaseCountQuota{Name: "default", MaxLeases: maxLeases}
 }
 
-var leaseCountShape = engine.Changed(func(fields map[string]any) { fields["type"], fields["inheritable"] = "lease-count", true })
+var leaseCountShape = engine.Changed(func(fields map[string]any) { fields["type"], fields["inheritable"] = "lease-count", true }, leaseCountSchema)
 
 func (s *Store) leaseRoutes() []engine.Route {
 	return []engine.Route{
 		engine.Handle(engine.List, "quotas/lease-count", "list lease count quotas", s.listLeaseCounts),
 		engine.Handle(engine.Read, "quotas/lease-count/*", "read a lease count quota and its usage", s.readLeaseCount).Shaped(leaseCountShape),
-		engine.Handle(engine.Write, "quotas/lease-count/*", "create or update a lease count quota", s.writeLeaseCount),
+		engine.Handle(engine.Write, "quotas/lease-count/*", "create or update a lease count quota", s.writeLeaseCount).Accepts(schema.Omitting("name")),
 		engine.Handle(engine.Delete, "quotas/lease-count/*", "delete a lease count quota", s.deleteLeaseCount),
 	}
 }

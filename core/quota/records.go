@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -227,13 +228,13 @@ func inMiB(bytes uint64) string { return fmt.Sprintf("%.4g MiB", float64(bytes)/
 // quotaShape adds what Vault says of every rate limit.
 var quotaShape = engine.Changed(func(fields map[string]any) {
 	fields["type"], fields["role"], fields["inheritable"] = "rate-limit", "", true
-})
+}, quotaSchema)
 
 // quotaConfigShape says of Vault's settings what holds here: every refusal is on record, and no
 // path is exempt.
 var quotaConfigShape = engine.Changed(func(fields map[string]any) {
 	fields["enable_rate_limit_audit_logging"], fields["enable_rate_limit_response_headers"], fields["rate_limit_exempt_paths"] = true, false, []string{}
-})
+}, quotaConfigSchema)
 
 func (s *Store) routes() []engine.Route {
 	own := []engine.Route{
@@ -247,7 +248,7 @@ func (s *Store) routes() []engine.Route {
 	all := append(own,
 		engine.Handle(engine.List, "quotas/rate-limit", "list rate limits", s.listQuotas),
 		engine.Handle(engine.Read, "quotas/rate-limit/*", "read a rate limit", s.readQuota).Shaped(quotaShape),
-		engine.Handle(engine.Write, "quotas/rate-limit/*", "write a rate limit", s.writeQuota),
+		engine.Handle(engine.Write, "quotas/rate-limit/*", "write a rate limit", s.writeQuota).Accepts(schema.Omitting("name")),
 		engine.Handle(engine.Delete, "quotas/rate-limit/*", "delete a rate limit", s.deleteQuota),
 	)
 	all = append(all, s.leaseRoutes()...)

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -43,19 +44,19 @@ var recordKinds = slices.Concat(
 // Domain has the routes of policies and of questions about rights.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{Records: recordKinds, Sys: []engine.Route{
-		engine.Handle(engine.Write, "capabilities-self", "list the caller's capabilities on paths", s.capabilitiesOfCaller).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "capabilities", "list a token's capabilities on paths", s.capabilitiesOfOther).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "capabilities-accessor", "list a token's capabilities on paths, by accessor", s.capabilitiesOfOther).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Read, "internal/ui/resultant-acl", "list the paths that the caller may use, for user interfaces", s.resultantACL),
+		engine.Handle(engine.Write, "capabilities-self", "list the caller's capabilities on paths", s.capabilitiesOfCaller).Accepts(capabilitiesInput()).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "capabilities", "list a token's capabilities on paths", s.capabilitiesOfOther).Accepts(capabilitiesInput("token")).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "capabilities-accessor", "list a token's capabilities on paths, by accessor", s.capabilitiesOfOther).Accepts(capabilitiesInput("accessor")).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Read, "internal/ui/resultant-acl", "list the paths that the caller may use, for user interfaces", s.resultantACL).Returns(resultantSchema),
 		engine.Handle(engine.List, "policies/acl", "list policies", s.listPolicies).Shaped(listPoliciesShape).InVault(engine.Vault{Also: listedBefore}),
-		engine.Handle(engine.Read, "policies/acl/*", "read a policy", s.readPolicy).Shaped(engine.Shape{Fields: engine.Without("name")}).InVault(engine.Vault{Also: before, Fold: true}),
+		engine.Handle(engine.Read, "policies/acl/*", "read a policy", s.readPolicy).Shaped(engine.Shape{Fields: engine.Without("name")}).Accepts(schema.Omitting("name")).InVault(engine.Vault{Also: before, Fold: true}),
 		engine.Handle(engine.Write, "policies/acl/*", "write a policy", s.writePolicy).Shaped(writePolicyShape).InVault(engine.Vault{Also: before, Fold: true}),
 		engine.Handle(engine.Patch, "policies/acl/*", "update an existing policy", s.patchPolicy).Shaped(writePolicyShape).InVault(engine.Vault{Also: before, Fold: true}),
-		engine.Handle(engine.Delete, "policies/acl/*", "delete a policy", s.deletePolicy).InVault(engine.Vault{Also: before, Fold: true}),
-		engine.Handle(engine.List, "policies/detailed/acl", "list policies with their rules", s.listPolicyTexts),
-		engine.Handle(engine.Read, "policies/why-self", "explain the caller's permissions", s.why),
+		engine.Handle(engine.Delete, "policies/acl/*", "delete a policy", s.deletePolicy).Accepts(schema.Omitting("name")).InVault(engine.Vault{Also: before, Fold: true}),
+		engine.Handle(engine.List, "policies/detailed/acl", "list policies with their rules", s.listPolicyTexts).Returns(policyTextsSchema),
+		engine.Handle(engine.Read, "policies/why-self", "explain the caller's permissions", s.why).Accepts(schema.Omitting("accessor", "entity_id")),
 		engine.Handle(engine.Read, "policies/why", "explain another identity's permissions", s.whyOther),
-		engine.Handle(engine.Read, "policies/paths-self", "list the paths that the caller may use", s.pathsOfCaller),
+		engine.Handle(engine.Read, "policies/paths-self", "list the paths that the caller may use", s.pathsOfCaller).Accepts(schema.Omitting("accessor", "entity_id")),
 		engine.Handle(engine.Read, "policies/paths", "list the paths that another identity may use", s.pathsOfOther),
 	}}
 }

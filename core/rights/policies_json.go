@@ -10,22 +10,23 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 // Vault's form of policies: the text may be in base64, and its first name was "rules".
 var (
-	writePolicyShape = engine.Shape{Decode: func(text []byte) (proto.Message, error) {
+	writePolicyShape = engine.Shape{Input: schema.Omitting("name"), Response: schema.Omitting("warnings"), Decode: func(text []byte) (proto.Message, error) {
 		rules, err := policy.DecodeText(text)
 		return &conclavev1.WritePolicyRequest{Policy: rules}, err
 	}, Example: `{"policy": "path \"secret/data/app\" { capabilities = [\"read\"] }"}`, Fields: engine.Without("name"), Encode: func(proto.Message) ([]byte, error) { return []byte("{}"), nil }}
-	listPoliciesShape = engine.Shape{Encode: func(m proto.Message) ([]byte, error) {
+	listPoliciesShape = engine.Shape{Response: policiesSchema, Encode: func(m proto.Message) ([]byte, error) {
 		return json.Marshal(map[string][]string{"keys": m.(*conclavev1.ListPoliciesResponse).Names})
 	}}
 )
 
 // These are the first endpoints of policies, and what their fields were called then.
 var (
-	before = []engine.Spelling{{Pattern: "policy/*", Beside: true, Form: func(fields map[string]json.RawMessage) {
+	before = []engine.Spelling{{Pattern: "policy/*", Beside: true, Response: legacyPolicySchema, Form: func(fields map[string]json.RawMessage) {
 		if fields["policy"] != nil {
 			fields["rules"] = fields["policy"]
 		}
@@ -36,7 +37,7 @@ var (
 			fields["policies"] = fields["keys"]
 		}
 	}
-	listedBefore = []engine.Spelling{{Verb: engine.Read, Pattern: "policy", Beside: true, Form: listed}, {Pattern: "policy", Beside: true, Form: listed}}
+	listedBefore = []engine.Spelling{{Verb: engine.Read, Pattern: "policy", Beside: true, Form: listed, Response: legacyPoliciesSchema}, {Pattern: "policy", Beside: true, Form: listed, Response: legacyPoliciesSchema}}
 )
 
 // listPolicyTexts leaves out the policy root, which has no text.

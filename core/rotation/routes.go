@@ -14,12 +14,13 @@ import (
 	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 func (s *Store) routes() []engine.Route {
 	// A policy changes secrets that its author may not write, and gives them to a webhook.
-	write := engine.Handle(engine.Write, "rotation/policies/+", "write a rotation policy", writePolicy)
+	write := engine.Handle(engine.Write, "rotation/policies/+", "write a rotation policy", writePolicy).Accepts(schema.OneOf("max_age_seconds", "renew_before_seconds"))
 	remove := engine.Handle(engine.Delete, "rotation/policies/+", "delete a rotation policy", deletePolicy)
 	approve := engine.Handle(engine.Write, "rotation/approve/*", "approve a rotation exception for a secret", s.approve)
 	write.Sudo, remove.Sudo, approve.Sudo = true, true, true
@@ -34,7 +35,7 @@ func (s *Store) routes() []engine.Route {
 		engine.Handle(engine.Read, "rotation/impact/*", "show which clients a rotation affects", s.impact),
 		engine.Handle(engine.Write, "rotation/rotate/*", "rotate a secret now", s.rotate),
 		engine.Handle(engine.Write, "rotation/pause/*", "pause or resume the rotation of a secret", s.pause),
-		engine.Handle(engine.Write, "rotation/exceptions/*", "request a rotation exception for a secret", s.except),
+		engine.Handle(engine.Write, "rotation/exceptions/*", "request a rotation exception for a secret", s.except).Accepts(schema.Requiring("reason", "expires")),
 		engine.Handle(engine.Delete, "rotation/exceptions/*", "remove the rotation exception of a secret", s.endException),
 	}
 }

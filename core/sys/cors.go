@@ -33,7 +33,7 @@ var headerName = regexp.MustCompile(`^[\w-]{1,128}$`)
 
 func corsRoutes() []engine.Route {
 	return domain.ForOperators(
-		engine.Handle(engine.Read, "config/cors", "read the CORS configuration", readCORS).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Read, "config/cors", "read the CORS configuration", readCORS).Returns(corsSchema).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Write, "config/cors", "enable CORS for a list of origins", writeCORS),
 		engine.Handle(engine.Delete, "config/cors", "disable CORS", deleteCORS),
 	)

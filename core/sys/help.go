@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -19,7 +19,7 @@ import (
 const HelpPath = "sys/internal/help/"
 
 func (s *Store) helpRoute() engine.Route {
-	r := engine.Handle(engine.Read, strings.TrimPrefix(HelpPath, "sys/")+"*", "describe a path, or list the paths of a mount", s.help)
+	r := engine.Handle(engine.Read, strings.TrimPrefix(HelpPath, "sys/")+"*", "describe a path, or list the paths of a mount", s.help).Returns(helpSchema)
 	r.Open = true
 	return r
 }
@@ -58,12 +58,12 @@ func (s *Store) help(ctx context.Context, call *engine.Call, _ *conclavev1.Nothi
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "Request: %s\n\n## DESCRIPTION\n\n%s/ (%s): %s\n", call.Path, at, m.Engine.Type, m.Engine.Summary)
-	describeOperations(&b, at, here)
+	describeOperations(&b, at, here, s.mounts.Shapes())
 	listPaths(&b, at, below)
 	return engine.JSON(map[string]string{"help": b.String()})
 }
 
-func describeOperations(b *strings.Builder, mount string, routes []*engine.Route) {
+func describeOperations(b *strings.Builder, mount string, routes []*engine.Route, shapes engine.Shapes) {
 	if len(routes) > 0 {
 		b.WriteString("\n## OPERATIONS\n")
 	}
@@ -78,17 +78,22 @@ func describeOperations(b *strings.Builder, mount string, routes []*engine.Route
 		if r.Shape.Example != "" {
 			fmt.Fprintf(b, "        input like %s\n", r.Shape.Example)
 		}
-		if r.Shape.Decode != nil { // its fields are not those of the message
-			continue
-		}
-		fields := schemaOf(r.Input().ProtoReflect().Descriptor(), 0).Properties
-		if fields["mount"] != nil && strings.HasSuffix(r.Pattern, "*") {
-			delete(fields, "mount") // the path says both
-			delete(fields, "path")
-		}
-		for _, name := range slices.Sorted(maps.Keys(fields)) {
-			fmt.Fprintf(b, "          %s (%s)\n", name, fields[name].Type)
-		}
+		s := engine.Schema(r, shapes)
+		describeObject(b, "parameters", s.Input)
+		describeObject(b, "response", s.Response)
+	}
+}
+
+func describeObject(b *strings.Builder, heading string, t schema.Type) {
+	if t.Empty() {
+		return
+	}
+	fmt.Fprintf(b, "\n        %s:\n", heading)
+	if t.Description != "" {
+		fmt.Fprintf(b, "          %s\n", t.Description)
+	}
+	for _, row := range t.Rows() {
+		fmt.Fprintf(b, "          %s (%s)\n              %s\n", row.Name, strings.Join(row.Traits, ", "), row.Description)
 	}
 }
 

@@ -52,26 +52,26 @@ type Config struct {
 func (s *Store) aboutRoutes() []engine.Route {
 	routes := []engine.Route{
 		engine.Handle(engine.Read, "metrics", "read this node's metrics", s.metrics),
-		engine.Handle(engine.Read, "host-info", "read this node's host information", s.hostInfo),
-		engine.Handle(engine.List, "version-history", "list the Vault API versions that the cluster has reported", s.versionHistory),
-		engine.Handle(engine.Read, "config/state/sanitized", "read this node's sanitized configuration", s.sanitizedConfig),
-		engine.Handle(engine.Read, "audit", "list audit devices", s.listAudit).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "audit-hash/*", "hash a value as the audit log does", s.auditHash).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Read, "plugins/catalog", "list the built-in secrets engines and auth methods", s.listKinds),
+		engine.Handle(engine.Read, "host-info", "read this node's host information", s.hostInfo).Returns(hostInfoSchema),
+		engine.Handle(engine.List, "version-history", "list the Vault API versions that the cluster has reported", s.versionHistory).Returns(versionHistorySchema),
+		engine.Handle(engine.Read, "config/state/sanitized", "read this node's sanitized configuration", s.sanitizedConfig).Returns(sanitizedSchema),
+		engine.Handle(engine.Read, "audit", "list audit devices", s.listAudit).Returns(auditDevicesSchema).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Write, "audit-hash/*", "hash a value as the audit log does", s.auditHash).Returns(auditHashSchema).InVault(engine.Vault{Beside: true}),
+		engine.Handle(engine.Read, "plugins/catalog", "list the built-in secrets engines and auth methods", s.listKinds).Returns(catalogSchema),
 		engine.Handle(engine.List, "plugins/catalog/+", "list the built-in plugins of one type", s.listKindsOf),
-		engine.Handle(engine.Read, "plugins/catalog/*", "read a built-in plugin", s.readKind),
+		engine.Handle(engine.Read, "plugins/catalog/*", "read a built-in plugin", s.readKind).Returns(pluginSchema),
 	}
 	for i := range routes {
 		routes[i].RootNamespace = true
 		routes[i].Sudo = routes[i].Pattern == "audit"
 	}
 	api := engine.Handle(engine.Read, "internal/specs/openapi", "generate an OpenAPI document for the paths that the caller may use", s.openAPI)
-	replicas := engine.Handle(engine.Read, "replication/status", "read the replication status", s.replication)
-	version := engine.Handle(engine.Read, "internal/ui/version", "identify the server product", s.version)
+	replicas := engine.Handle(engine.Read, "replication/status", "read the replication status", s.replication).Returns(replicationSchema)
+	version := engine.Handle(engine.Read, "internal/ui/version", "identify the server product", s.version).Returns(versionSchema)
 	api.Open, replicas.Open, version.Open = true, true, true
 	return append(routes, api, replicas, version, s.helpRoute(),
-		engine.Handle(engine.Read, "internal/counters/entities", "count the entities", count("entities", identity.EntitiesPrefix)),
-		engine.Handle(engine.Read, "internal/counters/tokens", "count the tokens", count("service_tokens", token.Prefix)),
+		engine.Handle(engine.Read, "internal/counters/entities", "count the entities", count("entities", identity.EntitiesPrefix)).Returns(countSchema("entities")),
+		engine.Handle(engine.Read, "internal/counters/tokens", "count the tokens", count("service_tokens", token.Prefix)).Returns(countSchema("service_tokens")),
 	)
 }
 
@@ -213,7 +213,7 @@ func (s *Store) Domain() domain.Domain {
 	cluster := domain.ForOperators(
 		seal,
 		engine.Handle(engine.Write, "leader", "transfer leadership", s.transfer).Freeing().InVault(engine.Vault{Also: []engine.Spelling{{Pattern: "step-down"}}}),
-		engine.Handle(engine.Write, "time", "set cluster time back to the node clocks", s.setTimeBack).Freeing(),
+		engine.Handle(engine.Write, "time", "set cluster time back to the node clocks", s.setTimeBack).Returns(timeSchema).Freeing(),
 	)
 	return domain.Domain{Records: recordKinds, Sys: slices.Concat(cluster, corsRoutes(), s.toolRoutes(), s.aboutRoutes())}
 }

@@ -28,8 +28,8 @@ var hashes = map[string]func() hash.Hash{
 
 func (s *Store) toolRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, "tools/random/*", "generate random bytes, at tools/random/SOURCE/BYTES", makeRandom).AsReadOnly(),
-		engine.Handle(engine.Write, "tools/hash/*", "hash the input, at tools/hash/ALGORITHM", makeHash).AsReadOnly(),
+		engine.Handle(engine.Write, "tools/random/*", "generate random bytes, at tools/random/SOURCE/BYTES", makeRandom).Returns(randomSchema).AsReadOnly(),
+		engine.Handle(engine.Write, "tools/hash/*", "hash the input, at tools/hash/ALGORITHM", makeHash).Returns(hashSchema).AsReadOnly(),
 	}
 }
 

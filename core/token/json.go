@@ -13,18 +13,19 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 // Vault's form of what is said of tokens. A login, a new token and a renewal answer with the first;
 // in Vault's envelope it stands as "auth".
 var (
-	loginShape = engine.Shape{Fields: engine.Without("role"), Encode: func(m proto.Message) ([]byte, error) { return json.Marshal(loginFormOf(m.(*conclavev1.LoginResponse))) }}
-	tokenShape = engine.Shape{Encode: func(m proto.Message) ([]byte, error) {
+	loginShape = engine.Shape{Input: schema.Omitting("role"), Response: loginSchema, Fields: engine.Without("role"), Encode: func(m proto.Message) ([]byte, error) { return json.Marshal(loginFormOf(m.(*conclavev1.LoginResponse))) }}
+	tokenShape = engine.Shape{Response: tokenSchema, Encode: func(m proto.Message) ([]byte, error) {
 		return json.Marshal(tokenFormOf(m.(*conclavev1.LookupTokenResponse)))
 	}}
 )
 
-var pageShape = engine.Changed(engine.OnePage)
+var pageShape = engine.Changed(engine.OnePage, schema.Unchanged)
 
 var tokenRoleShape = engine.Changed(func(fields map[string]any) {
 	if fields["token_type"] == "" {
@@ -34,7 +35,7 @@ var tokenRoleShape = engine.Changed(func(fields map[string]any) {
 		fields["renewable"] = true
 	}
 	fields["period"], fields["explicit_max_ttl"] = fields["token_period"], fields["token_explicit_max_ttl"]
-})
+}, tokenRoleSchema)
 
 type loginForm struct {
 	ClientToken      string            `json:"client_token"`

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -71,23 +72,23 @@ const (
 func (s *Store) engine() *engine.Engine {
 	routes := []engine.Route{
 		engine.Handle(engine.Write, "create/*", "create a token, optionally from a token role", s.createToken).Shaped(loginShape).InVault(engine.Vault{Missing: engine.BadRequest}),
-		engine.Handle(engine.Write, "create-orphan", "create an orphan token", s.createOrphan),
-		engine.Handle(engine.Read, "lookup-self", "look up the caller's token", s.lookupSelf).Shaped(tokenShape).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Write, Pattern: "lookup-self"}, {Pattern: "lookup"}}}),
-		engine.Handle(engine.Write, "lookup", "look up a token", s.lookupToken).InVault(engine.Vault{Missing: engine.Forbidden}),
-		engine.Handle(engine.Write, "lookup-accessor", "look up a token by its accessor", s.lookupToken).InVault(engine.Vault{Missing: engine.BadRequest}),
-		engine.Handle(engine.Write, "renew-self", "renew the caller's token", s.renewSelf).Freeing(),
-		engine.Handle(engine.Write, "renew", "renew a token", s.renewToken).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
-		engine.Handle(engine.Write, "renew-accessor", "renew a token by its accessor", s.renewToken).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
-		engine.Handle(engine.Write, "revoke-self", "revoke the caller's token", s.revokeSelf).Freeing(),
-		engine.Handle(engine.Write, "revoke", "revoke a token and its children", s.revokeToken).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
-		engine.Handle(engine.Write, "revoke-accessor", "revoke a token and its children by its accessor", s.revokeToken).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Write, "create-orphan", "create an orphan token", s.createOrphan).Accepts(schema.Omitting("role")),
+		engine.Handle(engine.Read, "lookup-self", "look up the caller's token", s.lookupSelf).Shaped(tokenShape).Accepts(schema.Omitting("token", "accessor")).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Write, Pattern: "lookup-self"}, {Pattern: "lookup"}}}),
+		engine.Handle(engine.Write, "lookup", "look up a token", s.lookupToken).Accepts(by("token", "accessor")).InVault(engine.Vault{Missing: engine.Forbidden}),
+		engine.Handle(engine.Write, "lookup-accessor", "look up a token by its accessor", s.lookupToken).Accepts(by("accessor", "token")).InVault(engine.Vault{Missing: engine.BadRequest}),
+		engine.Handle(engine.Write, "renew-self", "renew the caller's token", s.renewSelf).Accepts(schema.Omitting("token", "accessor")).Freeing(),
+		engine.Handle(engine.Write, "renew", "renew a token", s.renewToken).Accepts(by("token", "accessor")).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
+		engine.Handle(engine.Write, "renew-accessor", "renew a token by its accessor", s.renewToken).Accepts(by("accessor", "token")).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
+		engine.Handle(engine.Write, "revoke-self", "revoke the caller's token", s.revokeSelf).Accepts(schema.Omitting("token", "accessor")).Freeing(),
+		engine.Handle(engine.Write, "revoke", "revoke a token and its children", s.revokeToken).Accepts(by("token", "accessor")).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
+		engine.Handle(engine.Write, "revoke-accessor", "revoke a token and its children by its accessor", s.revokeToken).Accepts(by("accessor", "token")).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
 		engine.Handle(engine.Write, "revoke-orphan", "revoke a token and orphan its children", s.revokeOrphan).
-			Shaped(engine.Shape{Fields: engine.Without("orphan")}).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
+			Shaped(engine.Shape{Fields: engine.Without("orphan")}).Accepts(schema.Just("token")).Freeing().InVault(engine.Vault{Missing: engine.BadRequest}),
 		engine.Handle(engine.List, "accessors", "list the accessors of all tokens", s.listAccessors).Shaped(pageShape),
 		engine.Handle(engine.Write, "tidy", "do nothing: expired entries are removed automatically", tidyTokens),
 		engine.Handle(engine.List, "roles", "list token roles", s.listTokenRoles),
 		engine.Handle(engine.Read, "roles/*", "read a token role", s.readTokenRole).Shaped(tokenRoleShape),
-		engine.Handle(engine.Write, "roles/*", "write a token role", s.writeTokenRole),
+		engine.Handle(engine.Write, "roles/*", "write a token role", s.writeTokenRole).Accepts(schema.Omitting("name")),
 		engine.Handle(engine.Delete, "roles/*", "delete a token role and revoke its tokens", s.deleteTokenRole),
 	}
 	for i := range routes {

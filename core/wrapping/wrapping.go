@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -91,13 +92,13 @@ func NoteMaker(r *engine.Record, by *access.Caller) {
 func (s *Store) wrappingRoutes() []engine.Route {
 	routes := []engine.Route{
 		engine.Handle(engine.Write, "wrapping/unwrap", "unwrap a wrapped response", s.unwrap).Freeing(),
-		engine.Handle(engine.Write, "wrapping/lookup", "look up a wrapping token without unwrapping it", s.lookupWrapped).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "wrapping/lookup"}}}),
+		engine.Handle(engine.Write, "wrapping/lookup", "look up a wrapping token without unwrapping it", s.lookupWrapped).Returns(lookupSchema).InVault(engine.Vault{Also: []engine.Spelling{{Verb: engine.Read, Pattern: "wrapping/lookup"}}}),
 		engine.Handle(engine.Write, "wrapping/rewrap", "move a wrapped response to a new wrapping token", s.rewrap),
 	}
 	for i := range routes {
 		routes[i].Anonymous, routes[i].Vault.Missing, routes[i].Vault.Bearer = true, engine.BadRequest, true
 	}
-	return append(routes, engine.Handle(engine.Write, "wrapping/wrap", "wrap the input in a wrapping token", echo).InVault(engine.Vault{Wraps: true}))
+	return append(routes, engine.Handle(engine.Write, "wrapping/wrap", "wrap the input in a wrapping token", echo).Accepts(schema.Is(schema.Data("", "The keys and values to wrap."))).InVault(engine.Vault{Wraps: true}))
 }
 
 func echo(_ context.Context, _ *engine.Call, in *conclavev1.Json) (*conclavev1.Json, error) {

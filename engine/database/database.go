@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/mysql"
 	"github.com/conclave-secrets/conclave/engine/database/postgresql"
 	"github.com/conclave-secrets/conclave/engine/database/redis"
+	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 // drivers are the kinds of databases. A new one is a folder and a line here.
@@ -66,33 +67,33 @@ func newEngine(drivers []*driver.Driver) engine.Engine {
 var unknownRole = engine.Vault{Missing: engine.BadRequest}
 
 func (d *databases) routes() []engine.Route {
-	config := engine.Handle(engine.Write, configPath+"+", "configure a database connection", d.writeConfig)
+	config := engine.Handle(engine.Write, configPath+"+", "configure a database connection", d.writeConfig).Accepts(configInput)
 	config.Exists = connections.Exists
 	checked := roles
 	checked.Validate = d.checkRole
 	role := engine.RoutesWith[*conclavev1.DatabaseRequest, *conclavev1.DatabaseEmpty](&checked)
 	role.Write.Summary, role.Read.Summary = "create or update a role for dynamic credentials", "show a role"
 	role.Delete.Summary = "delete a role; its credentials stay valid until their leases expire"
-	static := engine.Handle(engine.Write, staticPath+"+", "create or update a static role", d.writeStatic)
+	static := engine.Handle(engine.Write, staticPath+"+", "create or update a static role", d.writeStatic).Accepts(staticInput)
 	static.Exists = staticRoles.Exists
 	return []engine.Route{
 		config,
-		engine.Handle(engine.Read, configPath+"+", "show a connection", readConfig).Shaped(engine.Changed(configForm)),
+		engine.Handle(engine.Read, configPath+"+", "show a connection", readConfig).Shaped(engine.Changed(configForm, configSchema)),
 		engine.Handle(engine.Delete, configPath+"+", "delete a connection; its leases can still be revoked", deleteConfig).Freeing(),
 		connections.Routes().List,
 		engine.Handle(engine.Write, "reset/+", "close and reopen a connection", d.reset),
 		engine.Handle(engine.Read, "health/+", "check a connection and list accounts without a lease", d.health).ByLeader(),
 		engine.Handle(engine.Write, "rotate-root/+", "rotate the password of a connection", d.rotateRoot),
 		role.Write,
-		role.Read.Shaped(engine.Changed(roleForm)),
+		role.Read.Shaped(engine.Changed(roleForm, schema.Unchanged)),
 		role.Delete.Freeing(),
 		role.List,
-		engine.Handle(engine.Read, "creds/+", "generate dynamic credentials", d.credentials).Shaped(engine.Changed(credentialsForm)).InVault(unknownRole),
+		engine.Handle(engine.Read, "creds/+", "generate dynamic credentials", d.credentials).Shaped(engine.Changed(credentialsForm, schema.Unchanged)).InVault(unknownRole),
 		static,
-		engine.Handle(engine.Read, staticPath+"+", "show a static role", readStatic).Shaped(engine.Changed(staticForm)),
+		engine.Handle(engine.Read, staticPath+"+", "show a static role", readStatic).Shaped(engine.Changed(staticForm, schema.Omitting("skip_import_rotation"))),
 		engine.Handle(engine.Delete, staticPath+"+", "delete a static role", deleteStatic).Freeing(),
 		staticRoles.Routes().List,
-		engine.Handle(engine.Read, "static-creds/+", "read the credentials of a static role", staticCredentials).Shaped(engine.Changed(withoutEmpty)).
+		engine.Handle(engine.Read, "static-creds/+", "read the credentials of a static role", staticCredentials).Shaped(engine.Changed(withoutEmpty, schema.Unchanged)).
 			InVault(unknownRole).Revealing(engine.Credential{Record: staticPath, About: staticPath}),
 		engine.Handle(engine.Write, "rotate-role/+", "rotate the password of a static role now", d.rotateStatic),
 	}

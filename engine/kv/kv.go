@@ -18,6 +18,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -47,21 +48,21 @@ func Engine() engine.Engine {
 			engine.Handle(engine.Write, "delete/*", "soft-delete versions", remove).Shaped(versionsShape).Freeing(),
 			engine.Handle(engine.Write, "undelete/*", "undelete versions", restore).Shaped(versionsShape),
 			engine.Handle(engine.Write, "destroy/*", "permanently destroy versions", destroy).Shaped(versionsShape).Freeing(),
-			engine.Handle(engine.Write, "history/*", "import a secret with its version history", takeOver),
-			engine.Handle(engine.Read, "subkeys/*", "read the names of fields without their values", subkeys),
+			engine.Handle(engine.Write, "history/*", "import a secret with its version history", takeOver).Accepts(historyInput),
+			engine.Handle(engine.Read, "subkeys/*", "read the names of fields without their values", subkeys).Returns(subkeysSchema),
 			engine.Handle(engine.Read, "metadata/*", "read a secret's metadata and versions", readMetadata).Shaped(describeShape),
-			engine.Handle(engine.Write, "metadata/*", "update metadata and settings", writeMetadata).Shaped(engine.Shape{Decode: decodeMetadata(false), Example: metadataExample}),
+			engine.Handle(engine.Write, "metadata/*", "update metadata and settings", writeMetadata).Shaped(engine.Shape{Decode: decodeMetadata(false), Input: settingsSchema, Example: metadataExample}),
 			engine.Handle(engine.Patch, "metadata/*", "update the metadata and settings of an existing secret", patchMetadata).
-				Shaped(engine.Shape{Decode: decodeMetadata(true), Example: metadataExample}),
+				Shaped(engine.Shape{Decode: decodeMetadata(true), Input: settingsSchema, Example: metadataExample}),
 			engine.Handle(engine.Delete, "metadata/*", "remove a secret with all its versions", purge),
 			engine.Handle(engine.List, "metadata/*", "list names", listNames),
 			engine.Handle(engine.List, "metadata/*", "list names with metadata, page by page", list),
 			engine.Handle(engine.Scan, "metadata/*", "list names recursively", scanNames),
-			engine.Handle(engine.List, "detailed-metadata/*", "list secrets with metadata and versions", listDetailed),
-			engine.Handle(engine.Scan, "detailed-metadata/*", "list secrets recursively with metadata and versions", scanDetailed),
-			engine.Handle(engine.List, "search/*", "find secrets by path and metadata", search),
+			engine.Handle(engine.List, "detailed-metadata/*", "list secrets with metadata and versions", listDetailed).Returns(detailedSchema),
+			engine.Handle(engine.Scan, "detailed-metadata/*", "list secrets recursively with metadata and versions", scanDetailed).Returns(detailedSchema),
+			engine.Handle(engine.List, "search/*", "find secrets by path and metadata", search).Accepts(schema.Omitting("mount", "prefix")),
 			engine.Handle(engine.Read, "config", "read the mount-wide configuration", readConfig).Shaped(configShape),
-			engine.Handle(engine.Write, "config", "update the mount-wide configuration", writeConfig),
+			engine.Handle(engine.Write, "config", "update the mount-wide configuration", writeConfig).Accepts(deleteAfter),
 		},
 	}
 	for i, r := range e.Routes {

@@ -26,15 +26,15 @@ import (
 // Reads are what most calls are, so their answers are put together without a detour: the value goes
 // out as the bytes that came in.
 var (
-	putShape      = engine.Shape{Decode: decodePut, Encode: encodePut, Example: `{"data": {"user": "app"}, "options": {"cas": 0}}`}
-	patchShape    = engine.Shape{Decode: decodePatch, Example: `{"data": {"user": "app", "removed": null}, "options": {"cas": 1}}`}
-	getShape      = engine.Shape{Encode: encodeGet}
-	newestShape   = engine.Shape{Decode: decodeVersions}
-	versionsShape = engine.Shape{Decode: decodeNamed, Example: `{"versions": [1, 2]}`}
-	describeShape = engine.Shape{Encode: func(m proto.Message) ([]byte, error) {
+	putShape      = engine.Shape{Decode: decodePut, Encode: encodePut, Input: putSchema, Response: versionSchema, Example: `{"data": {"user": "app"}, "options": {"cas": 0}}`}
+	patchShape    = engine.Shape{Decode: decodePatch, Input: putSchema, Example: `{"data": {"user": "app", "removed": null}, "options": {"cas": 1}}`}
+	getShape      = engine.Shape{Encode: encodeGet, Response: getSchema}
+	newestShape   = engine.Shape{Decode: decodeVersions, Input: newestSchema}
+	versionsShape = engine.Shape{Decode: decodeNamed, Input: namedSchema, Example: `{"versions": [1, 2]}`}
+	describeShape = engine.Shape{Response: metadataSchema, Encode: func(m proto.Message) ([]byte, error) {
 		return json.Marshal(formOf(m.(*conclavev1.ReadMetadataResponse)))
 	}}
-	configShape = engine.Shape{Encode: encodeConfig}
+	configShape = engine.Shape{Encode: encodeConfig, Response: configSchema}
 )
 
 const metadataExample = `{"max_versions": 5, "cas_required": true, "delete_version_after": "720h", "custom_metadata": {"team": "shop"}}`

@@ -13,6 +13,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 // usualTTL is what Vault tells readers of an object that has no ttl.
@@ -20,7 +21,7 @@ const usualTTL = 32 * 24 * time.Hour
 
 // Engine returns the engine for mounts of type "kv-v1".
 func Engine() engine.Engine {
-	write := engine.Handle(engine.Write, "*", "write an object", put)
+	write := engine.Handle(engine.Write, "*", "write an object", put).Accepts(schema.Is(schema.Data("", "The keys and values of the secret.")))
 	write.Exists = func(call *engine.Call) (bool, error) {
 		_, ok, err := call.Tx.Get(call.Path)
 		return ok, err
@@ -33,7 +34,7 @@ func Engine() engine.Engine {
 		Routes: []engine.Route{
 			engine.Handle(engine.Read, "*", "read an object", get).Shaped(engine.Shape{Encode: func(m proto.Message) ([]byte, error) {
 				return m.(*conclavev1.Kv1Object).Object, nil
-			}}).Revealing(engine.Credential{}),
+			}}).Returns(schema.Is(schema.Data("", "The keys and values of the secret."))).Revealing(engine.Credential{}),
 			write,
 			engine.Handle(engine.Delete, "*", "delete an object", remove).Freeing(),
 			engine.Handle(engine.List, "*", "list names", list),

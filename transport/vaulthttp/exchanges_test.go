@@ -48,23 +48,27 @@ type exchange struct {
 	given, file  string
 }
 
-// TestExchanges plays every exchange in testdata. After a change on purpose, -rewrite writes the
-// answers anew: read the difference with Vault's documentation at hand.
+// TestExchanges plays every exchange in testdata, and validates it against the OpenAPI document.
+// After a change on purpose, -rewrite writes the answers anew: read the difference with Vault's
+// documentation at hand.
 func TestExchanges(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/exchanges/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatal("there are no exchanges", err)
 	}
+	api := newSpecification(t)
+	t.Cleanup(func() { api.checkCoverage(t, len(files)) })
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			t.Parallel()
-			play(t, file)
+			play(t, file, api)
+			api.played.Add(1)
 		})
 	}
 }
 
-func play(t *testing.T, file string) {
+func play(t *testing.T, file string, api *specification) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -84,7 +88,7 @@ func play(t *testing.T, file string) {
 			out = append(out, block)
 			continue
 		}
-		got := x.run(u, kept)
+		got := x.run(u, kept, api)
 		if !*rewrite && got != x.want {
 			t.Errorf("%s: %s %s\n%s", file, x.method, x.path, cmp.Diff(x.want, got))
 		}
@@ -125,7 +129,7 @@ func parse(t *testing.T, file, block string) *exchange {
 	return x
 }
 
-func (x *exchange) run(u *user, kept map[string]string) string {
+func (x *exchange) run(u *user, kept map[string]string, api *specification) string {
 	fill := func(s string) string {
 		for name, value := range kept {
 			s = strings.ReplaceAll(s, "{{"+name+"}}", value)
@@ -137,6 +141,9 @@ func (x *exchange) run(u *user, kept map[string]string) string {
 		headers = append(headers, fill(h))
 	}
 	status, answer := u.do(x.method, fill(x.path), fill(x.body), headers...)
+	if err := api.check(u, kept["root"], sent{x.method, fill(x.path), fill(x.body), headers}, status, answer); err != nil {
+		u.t.Errorf("%s: %s %s does not match its schema: %v", x.file, x.method, x.path, err)
+	}
 	for _, k := range x.keep {
 		kept[k[0]] = at(answer, k[1])
 		if k[0] == "visited" {
