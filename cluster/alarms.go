@@ -3,7 +3,6 @@ package cluster
 import (
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -54,8 +53,15 @@ func nameOf[ID ~string](id ID) string {
 	return name
 }
 
-func (a *alarms) list() []string {
+// Alarm is an active alarm. Its ID is the key under which it was raised, and is part of the API.
+type Alarm struct{ ID, Message string }
+
+func (a *alarms) list() (all []Alarm) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.Sorted(maps.Values(a.now))
+	for key, text := range a.now {
+		all = append(all, Alarm{key, text})
+	}
+	slices.SortFunc(all, func(a, b Alarm) int { return strings.Compare(a.Message, b.Message) })
+	return all
 }

@@ -256,8 +256,16 @@ func (n *Node) Servers() []Server {
 	return servers
 }
 
-// Alarms says what an operator should look at, in words. The leader knows most.
-func (n *Node) Alarms() []string {
+// Alarms returns the messages of ActiveAlarms.
+func (n *Node) Alarms() (messages []string) {
+	for _, alarm := range n.ActiveAlarms() {
+		messages = append(messages, alarm.Message)
+	}
+	return messages
+}
+
+// ActiveAlarms returns the alarms of this node. The leader also has those of the cluster.
+func (n *Node) ActiveAlarms() []Alarm {
 	all := n.alarms.list()
 	if t := n.leadership.Load(); t != nil {
 		all = append(all, t.alarms.list()...)

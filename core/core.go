@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/cubbyhole"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/health"
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/intent"
@@ -179,6 +180,7 @@ func New(cfg Config) *Core {
 			Readers: c.readers, Intents: c.intents, Rotations: rotations, Members: c.members, Authority: c.authority, Terms: terms,
 		}).Domain(),
 		c.sharing.Domain(), c.Replication.Domain(), auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask).Domain(),
+		(&health.Reporter{Host: c.host, Members: c.members, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}

@@ -26,6 +26,8 @@ import (
 // whole are the reads that look like lists and have no after, with the reason.
 var whole = map[string]string{
 	"secret/metadata/*":              "the versions are a part of one secret",
+	"sys/alarms":                     "one status",
+	"sys/upgrade-check":              "one verdict on all nodes",
 	"sys/audit":                      "Vault's form of a fixed answer",
 	"sys/audit-search/*":             "it has pages by time: until, limit and next_until",
 	"sys/breakglass/orders/+":        "one order",

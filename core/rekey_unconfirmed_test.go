@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -23,9 +24,9 @@ func (n *rekeyAlarm) Alarm(key, text string) {
 	}
 }
 
-func (n *rekeyAlarm) Alarms() []string {
+func (n *rekeyAlarm) ActiveAlarms() []cluster.Alarm {
 	text, _ := n.text.Load().(string)
-	return []string{text}
+	return []cluster.Alarm{{ID: "rekey", Message: text}}
 }
 
 func setUpAlarming(t *testing.T) *stage {

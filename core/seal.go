@@ -10,7 +10,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/backup"
 	"github.com/conclave-secrets/conclave/core/ceremony"
-	"github.com/conclave-secrets/conclave/core/hold"
+	"github.com/conclave-secrets/conclave/core/health"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -173,10 +173,12 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 	if !call.recorded.idle {
 		out.ClusterId, out.NodeId, out.LeaderId = c.cluster(), c.cfg.ID, member.NodeID(c.node.Leader())
 		c.ceremonies.RaiseAlarm() // Run may not have seen the last change yet
-		out.Shares, out.Alarms = uint32(params.Shares), c.node.Alarms()
+		out.Shares, out.AlarmDetails = uint32(params.Shares), health.Alarms(c.node, v)
 		out.Revision, out.Format = &conclavev1.Revision{Epoch: s.Epoch(), Index: s.Index()}, state.FormatOf(v)
 		out.ShareChecks, out.FirstRootToken = ceremony.ShareChecks(v, params), token.First(v)
-		out.Alarms = append(out.Alarms, hold.Alarms(v)...)
+		for _, alarm := range out.AlarmDetails {
+			out.Alarms = append(out.Alarms, alarm.Message)
+		}
 		out.Advice = backup.Advice(v)
 	}
 	if r.stranger() {
@@ -189,6 +191,9 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 // own log counts.
 var errNoState = fault.New(fault.Unavailable, "this node has just started and has found no leader yet; "+
 	"a quorum of nodes must be running. If they are permanently lost, run 'conclave operator recover' on this node")
+
+var errUnsealNeedsLeader = fault.New(fault.Unavailable, "the cluster has no leader that this node can reach, and unsealing requires one; "+
+	"a quorum of nodes must be running. If the quorum is permanently lost, run 'conclave operator recover' on a surviving node")
 
 // Unseal takes a share. Shares are gathered in the memory of the leader, wherever they are given.
 func (c *Core) Unseal(ctx context.Context, r *Request) (*conclavev1.UnsealResponse, error) {
@@ -215,6 +220,9 @@ func (c *Core) unseal(ctx context.Context, r *Request) (out *conclavev1.UnsealRe
 		return nil, false, errNoState
 	case c.node.Leader() != c.self() && !r.forwarded: // a leader that does not serve takes shares
 		w, err := c.relay(ctx, r, nil)
+		if fault.Is(err, fault.Unavailable) {
+			err = errUnsealNeedsLeader
+		}
 		if err != nil {
 			return nil, false, err
 		}

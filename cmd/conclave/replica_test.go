@@ -18,12 +18,21 @@ import (
 // was "serving", and unseal sent no share. And votes were taken without a question.
 func TestReplicaOutlivesTheVoters(t *testing.T) {
 	t.Parallel()
+	playWithReplica(t, "testdata/script/replica/restart.txtar")
+}
+
+func TestReplicaReportsASealedLeader(t *testing.T) {
+	t.Parallel()
+	playWithReplica(t, "testdata/script/replica/alarms.txtar")
+}
+
+func playWithReplica(t *testing.T, script string) {
 	cluster := clienttest.Start(t, 3)
 	ctx, stop := context.WithCancel(context.Background())
 	var voters sync.WaitGroup
 	t.Cleanup(func() { stop(); voters.Wait() })
 	testscript.Run(t, testscript.Params{
-		Files: []string{"testdata/script/replica/restart.txtar"}, RequireExplicitExec: true,
+		Files: []string{script}, RequireExplicitExec: true,
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("REPLICA", cluster.Config.Addresses[2])
 			if err := os.WriteFile(filepath.Join(e.WorkDir, "ca.crt"), cluster.Config.CA, 0o600); err != nil {

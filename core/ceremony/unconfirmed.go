@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -158,5 +159,5 @@ func (s *Store) RaiseAlarm() {
 			h.params.Generation, len(h.unconfirmed.Shown), h.params.Threshold, h.former.Generation)
 	}
 	s.alarmed = changed
-	s.host.Node().Alarm("rekey", text)
+	s.host.Node().Alarm(alarmid.Rekey, text)
 }

@@ -66,7 +66,7 @@ func (n *Node) Serving() error                                   { return nil }
 func (n *Node) Servers() []cluster.Server                        { return nil }
 func (n *Node) Placement() []placement.Node                      { return nil }
 func (n *Node) Alarm(string, string)                             {}
-func (n *Node) Alarms() []string                                 { return nil }
+func (n *Node) ActiveAlarms() []cluster.Alarm                    { return nil }
 func (n *Node) Shred(uint64) error                               { return nil }
 
 // Init makes the core, which has joined its node, a cluster with the shares of three holders. Two

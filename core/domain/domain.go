@@ -83,7 +83,7 @@ type Node interface {
 	Serving() error
 	Servers() []cluster.Server
 	Placement() []placement.Node
-	Alarms() []string
+	ActiveAlarms() []cluster.Alarm
 	Alarm(key, text string)
 	Shred(index uint64) error
 }

@@ -59,7 +59,7 @@ func (s *Store) addPeers(tx *state.Tx, in *conclavev1.JoinRequest, out *conclave
 	if err != nil {
 		return nil, err
 	}
-	out.GossipKey, out.Members, out.Format = gossip.Value, s.list(tx.View), state.FormatOf(tx.View)
+	out.GossipKey, out.Members, out.Format = gossip.Value, s.List(tx.View), state.FormatOf(tx.View)
 	out.Ca, _ = tx.Open(state.OpenCA)
 	former, _, err := authority.Former(tx)
 	if err != nil {

@@ -114,7 +114,7 @@ func Find(tx *state.Tx, id string) (*peerv1.MemberRecord, error) {
 }
 
 func (s *Store) listMembers(_ context.Context, call *engine.Call, in *conclavev1.ListMembersRequest) (*conclavev1.ListMembersResponse, error) {
-	members, next := engine.Page(s.list(state.Whole(call.Tx).View), in.After, in.Limit, (*conclavev1.Member).GetId)
+	members, next := engine.Page(s.List(state.Whole(call.Tx).View), in.After, in.Limit, (*conclavev1.Member).GetId)
 	out := &conclavev1.ListMembersResponse{Members: members, NextAfter: next}
 	s.addSites(state.Whole(call.Tx).View, out)
 	return out, nil
@@ -141,7 +141,8 @@ func (s *Store) peers(v *state.View) (all []peer) {
 	return all
 }
 
-func (s *Store) list(v *state.View) []*conclavev1.Member {
+// List returns the members with what this node knows of them.
+func (s *Store) List(v *state.View) []*conclavev1.Member {
 	var out []*conclavev1.Member
 	for _, p := range s.peers(v) {
 		m, s := p.record, p.server
@@ -204,7 +205,7 @@ func (s *Store) createJoinToken(_ context.Context, call *engine.Call, in *concla
 	authority, _ := tx.Open(state.OpenCA)
 	fingerprint := sha256.Sum256(authority)
 	token := JoinToken{Cluster: state.Cluster(s.host.State()), CA: fingerprint[:], Node: in.NodeId, Secret: rand.Text()}
-	for _, m := range s.list(tx.View) {
+	for _, m := range s.List(tx.View) {
 		token.Addresses = append(token.Addresses, m.ApiAddress)
 	}
 	expires := call.Now.Add(life)

@@ -15,6 +15,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -87,7 +88,7 @@ func (s *Store) raiseAlarm() {
 }
 
 const (
-	pairingAlarm = "pairing"
+	pairingAlarm = alarmid.Pairing
 	// pairingAlarmLasts is fixed: the operator who has paired a follower must not end the alarm.
 	pairingAlarmLasts = time.Hour
 	// maxPairings is how many pairings the alarm names. The audit log has all.

@@ -1,5 +1,6 @@
-// Package phrase has the parts of alarms by which the CLI recognizes them. Released servers send
-// these words and released CLIs look for them, so they must not change.
+// Package phrase has the parts of alarms that identify them in versions before 0.3.0, which have no
+// alarm IDs. Released servers send these words and released CLIs look for them, so they must not
+// change.
 package phrase
 
 const (

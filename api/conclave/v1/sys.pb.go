@@ -143,7 +143,9 @@ type StatusResponse struct {
 	// The accessor of the initial root token, while that token is valid.
 	FirstRootToken string `protobuf:"bytes,18,opt,name=first_root_token,json=firstRootToken,proto3" json:"first_root_token,omitempty"`
 	// Risks that are not alarms, such as a missing snapshot schedule.
-	Advice        []string `protobuf:"bytes,25,rep,name=advice,proto3" json:"advice,omitempty"`
+	Advice []string `protobuf:"bytes,25,rep,name=advice,proto3" json:"advice,omitempty"`
+	// The active alarms with their IDs, in the order of alarms. Only operators receive them.
+	AlarmDetails  []*Alarm `protobuf:"bytes,26,rep,name=alarm_details,json=alarmDetails,proto3" json:"alarm_details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -290,6 +292,287 @@ func (x *StatusResponse) GetAdvice() []string {
 	return nil
 }
 
+func (x *StatusResponse) GetAlarmDetails() []*Alarm {
+	if x != nil {
+		return x.AlarmDetails
+	}
+	return nil
+}
+
+// Alarm is a condition that needs an operator's attention.
+type Alarm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The stable kind of the alarm, such as "disk" or "rekey". A slash and a subject, such as a node, can follow.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// What is wrong and what to do. The wording can change.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Alarm) Reset() {
+	*x = Alarm{}
+	mi := &file_conclave_v1_sys_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Alarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Alarm) ProtoMessage() {}
+
+func (x *Alarm) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_sys_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
+func (*Alarm) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Alarm) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Alarm) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// AlarmList has the alarms of the responding node and of the leader.
+type AlarmList struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The active alarms. The ID "leader-sealed" means that the cluster needs key shares although this node is unsealed.
+	Alarms        []*Alarm `protobuf:"bytes,1,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlarmList) Reset() {
+	*x = AlarmList{}
+	mi := &file_conclave_v1_sys_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlarmList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlarmList) ProtoMessage() {}
+
+func (x *AlarmList) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_sys_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlarmList.ProtoReflect.Descriptor instead.
+func (*AlarmList) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AlarmList) GetAlarms() []*Alarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
+}
+
+// NodeStatus describes one node in an upgrade check.
+type NodeStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the node.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The state of the node, as the leader sees it.
+	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	// The role of the node.
+	Role string `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
+	// The version of the node. Empty if the node is sealed or did not respond.
+	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	// The storage format of the node.
+	Format uint32 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`
+	// The position of the node's state in the Raft log.
+	Revision uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The active alarms of the node.
+	Alarms        []*Alarm `protobuf:"bytes,7,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeStatus) Reset() {
+	*x = NodeStatus{}
+	mi := &file_conclave_v1_sys_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeStatus) ProtoMessage() {}
+
+func (x *NodeStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_sys_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
+func (*NodeStatus) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *NodeStatus) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetAlarms() []*Alarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
+}
+
+// UpgradeCheck reports whether the nodes can be restarted one at a time.
+type UpgradeCheck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether all nodes are serving and caught up, and no alarm blocks an upgrade.
+	Ready bool `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	// The nodes of the cluster.
+	Nodes []*NodeStatus `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// What to fix before an upgrade.
+	Problems []string `protobuf:"bytes,3,rep,name=problems,proto3" json:"problems,omitempty"`
+	// The number of key shares required to unseal a cluster whose only node restarts.
+	Threshold     uint32 `protobuf:"varint,4,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeCheck) Reset() {
+	*x = UpgradeCheck{}
+	mi := &file_conclave_v1_sys_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeCheck) ProtoMessage() {}
+
+func (x *UpgradeCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_sys_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeCheck.ProtoReflect.Descriptor instead.
+func (*UpgradeCheck) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *UpgradeCheck) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
+func (x *UpgradeCheck) GetNodes() []*NodeStatus {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *UpgradeCheck) GetProblems() []string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *UpgradeCheck) GetThreshold() uint32 {
+	if x != nil {
+		return x.Threshold
+	}
+	return 0
+}
+
 type ShareCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of the key share.
@@ -302,7 +585,7 @@ type ShareCheck struct {
 
 func (x *ShareCheck) Reset() {
 	*x = ShareCheck{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[2]
+	mi := &file_conclave_v1_sys_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -314,7 +597,7 @@ func (x *ShareCheck) String() string {
 func (*ShareCheck) ProtoMessage() {}
 
 func (x *ShareCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[2]
+	mi := &file_conclave_v1_sys_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -327,7 +610,7 @@ func (x *ShareCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareCheck.ProtoReflect.Descriptor instead.
 func (*ShareCheck) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{2}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ShareCheck) GetShare() uint32 {
@@ -354,7 +637,7 @@ type VerifyShareRequest struct {
 
 func (x *VerifyShareRequest) Reset() {
 	*x = VerifyShareRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[3]
+	mi := &file_conclave_v1_sys_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -366,7 +649,7 @@ func (x *VerifyShareRequest) String() string {
 func (*VerifyShareRequest) ProtoMessage() {}
 
 func (x *VerifyShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[3]
+	mi := &file_conclave_v1_sys_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -379,7 +662,7 @@ func (x *VerifyShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyShareRequest.ProtoReflect.Descriptor instead.
 func (*VerifyShareRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{3}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *VerifyShareRequest) GetShare() []byte {
@@ -404,7 +687,7 @@ type VerifyShareResponse struct {
 
 func (x *VerifyShareResponse) Reset() {
 	*x = VerifyShareResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[4]
+	mi := &file_conclave_v1_sys_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -416,7 +699,7 @@ func (x *VerifyShareResponse) String() string {
 func (*VerifyShareResponse) ProtoMessage() {}
 
 func (x *VerifyShareResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[4]
+	mi := &file_conclave_v1_sys_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -429,7 +712,7 @@ func (x *VerifyShareResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyShareResponse.ProtoReflect.Descriptor instead.
 func (*VerifyShareResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{4}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *VerifyShareResponse) GetNumber() uint32 {
@@ -465,7 +748,7 @@ type UnsealRequest struct {
 
 func (x *UnsealRequest) Reset() {
 	*x = UnsealRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[5]
+	mi := &file_conclave_v1_sys_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -477,7 +760,7 @@ func (x *UnsealRequest) String() string {
 func (*UnsealRequest) ProtoMessage() {}
 
 func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[5]
+	mi := &file_conclave_v1_sys_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -490,7 +773,7 @@ func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
 func (*UnsealRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UnsealRequest) GetShare() []byte {
@@ -523,7 +806,7 @@ type UnsealResponse struct {
 
 func (x *UnsealResponse) Reset() {
 	*x = UnsealResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[6]
+	mi := &file_conclave_v1_sys_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -535,7 +818,7 @@ func (x *UnsealResponse) String() string {
 func (*UnsealResponse) ProtoMessage() {}
 
 func (x *UnsealResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[6]
+	mi := &file_conclave_v1_sys_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -548,7 +831,7 @@ func (x *UnsealResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealResponse.ProtoReflect.Descriptor instead.
 func (*UnsealResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *UnsealResponse) GetSealed() bool {
@@ -587,7 +870,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[7]
+	mi := &file_conclave_v1_sys_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -599,7 +882,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[7]
+	mi := &file_conclave_v1_sys_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -612,7 +895,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{11}
 }
 
 type SealResponse struct {
@@ -623,7 +906,7 @@ type SealResponse struct {
 
 func (x *SealResponse) Reset() {
 	*x = SealResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[8]
+	mi := &file_conclave_v1_sys_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -635,7 +918,7 @@ func (x *SealResponse) String() string {
 func (*SealResponse) ProtoMessage() {}
 
 func (x *SealResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[8]
+	mi := &file_conclave_v1_sys_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -648,7 +931,7 @@ func (x *SealResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealResponse.ProtoReflect.Descriptor instead.
 func (*SealResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{12}
 }
 
 type SaveSnapshotRequest struct {
@@ -659,7 +942,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[9]
+	mi := &file_conclave_v1_sys_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +954,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[9]
+	mi := &file_conclave_v1_sys_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +967,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{13}
 }
 
 type SaveSnapshotResponse struct {
@@ -697,7 +980,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[10]
+	mi := &file_conclave_v1_sys_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -709,7 +992,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[10]
+	mi := &file_conclave_v1_sys_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -722,7 +1005,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{10}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SaveSnapshotResponse) GetData() []byte {
@@ -767,7 +1050,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[11]
+	mi := &file_conclave_v1_sys_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -779,7 +1062,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[11]
+	mi := &file_conclave_v1_sys_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -792,7 +1075,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{11}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RestoreSnapshotRequest) GetData() []byte {
@@ -932,7 +1215,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[12]
+	mi := &file_conclave_v1_sys_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1227,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[12]
+	mi := &file_conclave_v1_sys_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1240,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{12}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RestoreSnapshotResponse) GetClusterId() string {
@@ -1129,7 +1412,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[13]
+	mi := &file_conclave_v1_sys_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1141,7 +1424,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[13]
+	mi := &file_conclave_v1_sys_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1154,7 +1437,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{13}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Member) GetId() string {
@@ -1282,7 +1565,7 @@ type Site struct {
 
 func (x *Site) Reset() {
 	*x = Site{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[14]
+	mi := &file_conclave_v1_sys_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1577,7 @@ func (x *Site) String() string {
 func (*Site) ProtoMessage() {}
 
 func (x *Site) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[14]
+	mi := &file_conclave_v1_sys_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1590,7 @@ func (x *Site) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Site.ProtoReflect.Descriptor instead.
 func (*Site) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{14}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Site) GetDatacenter() string {
@@ -1384,7 +1667,7 @@ type LeaderPreference struct {
 
 func (x *LeaderPreference) Reset() {
 	*x = LeaderPreference{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[15]
+	mi := &file_conclave_v1_sys_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1679,7 @@ func (x *LeaderPreference) String() string {
 func (*LeaderPreference) ProtoMessage() {}
 
 func (x *LeaderPreference) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[15]
+	mi := &file_conclave_v1_sys_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1692,7 @@ func (x *LeaderPreference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderPreference.ProtoReflect.Descriptor instead.
 func (*LeaderPreference) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{15}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LeaderPreference) GetDatacenter() string {
@@ -1431,7 +1714,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[16]
+	mi := &file_conclave_v1_sys_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1726,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[16]
+	mi := &file_conclave_v1_sys_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1739,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{16}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListMembersRequest) GetAfter() string {
@@ -1489,7 +1772,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[17]
+	mi := &file_conclave_v1_sys_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1784,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[17]
+	mi := &file_conclave_v1_sys_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1797,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{17}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -1556,7 +1839,7 @@ type MemberRole struct {
 
 func (x *MemberRole) Reset() {
 	*x = MemberRole{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[18]
+	mi := &file_conclave_v1_sys_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1568,7 +1851,7 @@ func (x *MemberRole) String() string {
 func (*MemberRole) ProtoMessage() {}
 
 func (x *MemberRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[18]
+	mi := &file_conclave_v1_sys_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1581,7 +1864,7 @@ func (x *MemberRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRole.ProtoReflect.Descriptor instead.
 func (*MemberRole) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{18}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MemberRole) GetRole() string {
@@ -1603,7 +1886,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[19]
+	mi := &file_conclave_v1_sys_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1898,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[19]
+	mi := &file_conclave_v1_sys_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1911,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{19}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateJoinTokenRequest) GetNodeId() string {
@@ -1657,7 +1940,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[20]
+	mi := &file_conclave_v1_sys_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +1952,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[20]
+	mi := &file_conclave_v1_sys_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +1965,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{20}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -1729,7 +2012,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[21]
+	mi := &file_conclave_v1_sys_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1741,7 +2024,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[21]
+	mi := &file_conclave_v1_sys_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1754,7 +2037,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{21}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JoinRequest) GetSecret() string {
@@ -1858,7 +2141,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[22]
+	mi := &file_conclave_v1_sys_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1870,7 +2153,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[22]
+	mi := &file_conclave_v1_sys_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1883,7 +2166,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{22}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -1959,7 +2242,7 @@ type FormerAuthority struct {
 
 func (x *FormerAuthority) Reset() {
 	*x = FormerAuthority{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[23]
+	mi := &file_conclave_v1_sys_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1971,7 +2254,7 @@ func (x *FormerAuthority) String() string {
 func (*FormerAuthority) ProtoMessage() {}
 
 func (x *FormerAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[23]
+	mi := &file_conclave_v1_sys_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1984,7 +2267,7 @@ func (x *FormerAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerAuthority.ProtoReflect.Descriptor instead.
 func (*FormerAuthority) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{23}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FormerAuthority) GetCertificate() []byte {
@@ -2025,7 +2308,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[24]
+	mi := &file_conclave_v1_sys_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2037,7 +2320,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[24]
+	mi := &file_conclave_v1_sys_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2050,7 +2333,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{24}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RotateAuthorityRequest) GetOverlapSeconds() uint64 {
@@ -2070,7 +2353,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[25]
+	mi := &file_conclave_v1_sys_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +2365,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[25]
+	mi := &file_conclave_v1_sys_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +2378,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{25}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RemoveMemberRequest) GetNodeId() string {
@@ -2113,7 +2396,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[26]
+	mi := &file_conclave_v1_sys_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2125,7 +2408,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[26]
+	mi := &file_conclave_v1_sys_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2138,7 +2421,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{26}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{30}
 }
 
 type TransferLeadershipRequest struct {
@@ -2151,7 +2434,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[27]
+	mi := &file_conclave_v1_sys_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2163,7 +2446,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[27]
+	mi := &file_conclave_v1_sys_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2176,7 +2459,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{27}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TransferLeadershipRequest) GetNodeId() string {
@@ -2196,7 +2479,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[28]
+	mi := &file_conclave_v1_sys_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +2491,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[28]
+	mi := &file_conclave_v1_sys_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2221,7 +2504,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{28}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -2245,7 +2528,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[29]
+	mi := &file_conclave_v1_sys_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2257,7 +2540,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[29]
+	mi := &file_conclave_v1_sys_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2270,7 +2553,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{29}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Grant) GetPath() string {
@@ -2307,7 +2590,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[30]
+	mi := &file_conclave_v1_sys_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2602,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[30]
+	mi := &file_conclave_v1_sys_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2615,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{30}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *IssueCertificateRequest) GetName() string {
@@ -2393,7 +2676,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[31]
+	mi := &file_conclave_v1_sys_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2405,7 +2688,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[31]
+	mi := &file_conclave_v1_sys_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2418,7 +2701,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{31}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() []byte {
@@ -2475,7 +2758,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[32]
+	mi := &file_conclave_v1_sys_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2770,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[32]
+	mi := &file_conclave_v1_sys_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2783,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{32}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Certificate) GetSerial() string {
@@ -2578,7 +2861,7 @@ type ListCertificatesRequest struct {
 
 func (x *ListCertificatesRequest) Reset() {
 	*x = ListCertificatesRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[33]
+	mi := &file_conclave_v1_sys_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2590,7 +2873,7 @@ func (x *ListCertificatesRequest) String() string {
 func (*ListCertificatesRequest) ProtoMessage() {}
 
 func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[33]
+	mi := &file_conclave_v1_sys_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2603,7 +2886,7 @@ func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{33}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListCertificatesRequest) GetAfter() string {
@@ -2632,7 +2915,7 @@ type ListCertificatesResponse struct {
 
 func (x *ListCertificatesResponse) Reset() {
 	*x = ListCertificatesResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[34]
+	mi := &file_conclave_v1_sys_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2644,7 +2927,7 @@ func (x *ListCertificatesResponse) String() string {
 func (*ListCertificatesResponse) ProtoMessage() {}
 
 func (x *ListCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[34]
+	mi := &file_conclave_v1_sys_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2657,7 +2940,7 @@ func (x *ListCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*ListCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{34}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListCertificatesResponse) GetCertificates() []*Certificate {
@@ -2684,7 +2967,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[35]
+	mi := &file_conclave_v1_sys_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2696,7 +2979,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[35]
+	mi := &file_conclave_v1_sys_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2709,7 +2992,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{35}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -2727,7 +3010,7 @@ type RevokeCertificateResponse struct {
 
 func (x *RevokeCertificateResponse) Reset() {
 	*x = RevokeCertificateResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[36]
+	mi := &file_conclave_v1_sys_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +3022,7 @@ func (x *RevokeCertificateResponse) String() string {
 func (*RevokeCertificateResponse) ProtoMessage() {}
 
 func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[36]
+	mi := &file_conclave_v1_sys_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +3035,7 @@ func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{36}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{40}
 }
 
 type Mount struct {
@@ -2779,7 +3062,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[37]
+	mi := &file_conclave_v1_sys_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2791,7 +3074,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[37]
+	mi := &file_conclave_v1_sys_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2804,7 +3087,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{37}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Mount) GetPath() string {
@@ -2899,7 +3182,7 @@ type MountConfig struct {
 
 func (x *MountConfig) Reset() {
 	*x = MountConfig{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[38]
+	mi := &file_conclave_v1_sys_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2911,7 +3194,7 @@ func (x *MountConfig) String() string {
 func (*MountConfig) ProtoMessage() {}
 
 func (x *MountConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[38]
+	mi := &file_conclave_v1_sys_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2924,7 +3207,7 @@ func (x *MountConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MountConfig.ProtoReflect.Descriptor instead.
 func (*MountConfig) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{38}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MountConfig) GetDescription() string {
@@ -3026,7 +3309,7 @@ type ReadMountRequest struct {
 
 func (x *ReadMountRequest) Reset() {
 	*x = ReadMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[39]
+	mi := &file_conclave_v1_sys_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3038,7 +3321,7 @@ func (x *ReadMountRequest) String() string {
 func (*ReadMountRequest) ProtoMessage() {}
 
 func (x *ReadMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[39]
+	mi := &file_conclave_v1_sys_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3051,7 +3334,7 @@ func (x *ReadMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMountRequest.ProtoReflect.Descriptor instead.
 func (*ReadMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{39}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{43}
 }
 
 type TuneMountRequest struct {
@@ -3066,7 +3349,7 @@ type TuneMountRequest struct {
 
 func (x *TuneMountRequest) Reset() {
 	*x = TuneMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[40]
+	mi := &file_conclave_v1_sys_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3078,7 +3361,7 @@ func (x *TuneMountRequest) String() string {
 func (*TuneMountRequest) ProtoMessage() {}
 
 func (x *TuneMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[40]
+	mi := &file_conclave_v1_sys_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3091,7 +3374,7 @@ func (x *TuneMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TuneMountRequest.ProtoReflect.Descriptor instead.
 func (*TuneMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{40}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TuneMountRequest) GetConfig() *MountConfig {
@@ -3120,7 +3403,7 @@ type MoveMountRequest struct {
 
 func (x *MoveMountRequest) Reset() {
 	*x = MoveMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[41]
+	mi := &file_conclave_v1_sys_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3415,7 @@ func (x *MoveMountRequest) String() string {
 func (*MoveMountRequest) ProtoMessage() {}
 
 func (x *MoveMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[41]
+	mi := &file_conclave_v1_sys_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3428,7 @@ func (x *MoveMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveMountRequest.ProtoReflect.Descriptor instead.
 func (*MoveMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{41}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *MoveMountRequest) GetFrom() string {
@@ -3173,7 +3456,7 @@ type MoveMountResponse struct {
 
 func (x *MoveMountResponse) Reset() {
 	*x = MoveMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[42]
+	mi := &file_conclave_v1_sys_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3185,7 +3468,7 @@ func (x *MoveMountResponse) String() string {
 func (*MoveMountResponse) ProtoMessage() {}
 
 func (x *MoveMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[42]
+	mi := &file_conclave_v1_sys_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3198,7 +3481,7 @@ func (x *MoveMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveMountResponse.ProtoReflect.Descriptor instead.
 func (*MoveMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{42}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *MoveMountResponse) GetMigrationId() string {
@@ -3218,7 +3501,7 @@ type EnableMountRequest struct {
 
 func (x *EnableMountRequest) Reset() {
 	*x = EnableMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[43]
+	mi := &file_conclave_v1_sys_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3230,7 +3513,7 @@ func (x *EnableMountRequest) String() string {
 func (*EnableMountRequest) ProtoMessage() {}
 
 func (x *EnableMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[43]
+	mi := &file_conclave_v1_sys_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3243,7 +3526,7 @@ func (x *EnableMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableMountRequest.ProtoReflect.Descriptor instead.
 func (*EnableMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{43}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *EnableMountRequest) GetMount() *Mount {
@@ -3261,7 +3544,7 @@ type EnableMountResponse struct {
 
 func (x *EnableMountResponse) Reset() {
 	*x = EnableMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[44]
+	mi := &file_conclave_v1_sys_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3273,7 +3556,7 @@ func (x *EnableMountResponse) String() string {
 func (*EnableMountResponse) ProtoMessage() {}
 
 func (x *EnableMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[44]
+	mi := &file_conclave_v1_sys_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3286,7 +3569,7 @@ func (x *EnableMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableMountResponse.ProtoReflect.Descriptor instead.
 func (*EnableMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{44}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{48}
 }
 
 type DisableMountRequest struct {
@@ -3299,7 +3582,7 @@ type DisableMountRequest struct {
 
 func (x *DisableMountRequest) Reset() {
 	*x = DisableMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[45]
+	mi := &file_conclave_v1_sys_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3311,7 +3594,7 @@ func (x *DisableMountRequest) String() string {
 func (*DisableMountRequest) ProtoMessage() {}
 
 func (x *DisableMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[45]
+	mi := &file_conclave_v1_sys_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3324,7 +3607,7 @@ func (x *DisableMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableMountRequest.ProtoReflect.Descriptor instead.
 func (*DisableMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{45}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DisableMountRequest) GetPath() string {
@@ -3342,7 +3625,7 @@ type DisableMountResponse struct {
 
 func (x *DisableMountResponse) Reset() {
 	*x = DisableMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[46]
+	mi := &file_conclave_v1_sys_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +3637,7 @@ func (x *DisableMountResponse) String() string {
 func (*DisableMountResponse) ProtoMessage() {}
 
 func (x *DisableMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[46]
+	mi := &file_conclave_v1_sys_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +3650,7 @@ func (x *DisableMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableMountResponse.ProtoReflect.Descriptor instead.
 func (*DisableMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{46}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{50}
 }
 
 type ListMountsRequest struct {
@@ -3382,7 +3665,7 @@ type ListMountsRequest struct {
 
 func (x *ListMountsRequest) Reset() {
 	*x = ListMountsRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[47]
+	mi := &file_conclave_v1_sys_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3394,7 +3677,7 @@ func (x *ListMountsRequest) String() string {
 func (*ListMountsRequest) ProtoMessage() {}
 
 func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[47]
+	mi := &file_conclave_v1_sys_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3690,7 @@ func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsRequest.ProtoReflect.Descriptor instead.
 func (*ListMountsRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{47}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListMountsRequest) GetAfter() string {
@@ -3436,7 +3719,7 @@ type ListMountsResponse struct {
 
 func (x *ListMountsResponse) Reset() {
 	*x = ListMountsResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[48]
+	mi := &file_conclave_v1_sys_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3448,7 +3731,7 @@ func (x *ListMountsResponse) String() string {
 func (*ListMountsResponse) ProtoMessage() {}
 
 func (x *ListMountsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[48]
+	mi := &file_conclave_v1_sys_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3461,7 +3744,7 @@ func (x *ListMountsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsResponse.ProtoReflect.Descriptor instead.
 func (*ListMountsResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{48}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListMountsResponse) GetMounts() []*Mount {
@@ -3494,7 +3777,7 @@ type InitRequest struct {
 
 func (x *InitRequest) Reset() {
 	*x = InitRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[49]
+	mi := &file_conclave_v1_sys_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3506,7 +3789,7 @@ func (x *InitRequest) String() string {
 func (*InitRequest) ProtoMessage() {}
 
 func (x *InitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[49]
+	mi := &file_conclave_v1_sys_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3519,7 +3802,7 @@ func (x *InitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitRequest.ProtoReflect.Descriptor instead.
 func (*InitRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{49}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *InitRequest) GetShares() uint32 {
@@ -3570,7 +3853,7 @@ type InitResponse struct {
 
 func (x *InitResponse) Reset() {
 	*x = InitResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[50]
+	mi := &file_conclave_v1_sys_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3865,7 @@ func (x *InitResponse) String() string {
 func (*InitResponse) ProtoMessage() {}
 
 func (x *InitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[50]
+	mi := &file_conclave_v1_sys_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3878,7 @@ func (x *InitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitResponse.ProtoReflect.Descriptor instead.
 func (*InitResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{50}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *InitResponse) GetClusterId() string {
@@ -3650,7 +3933,7 @@ type ConfirmInitRequest struct {
 
 func (x *ConfirmInitRequest) Reset() {
 	*x = ConfirmInitRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[51]
+	mi := &file_conclave_v1_sys_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3662,7 +3945,7 @@ func (x *ConfirmInitRequest) String() string {
 func (*ConfirmInitRequest) ProtoMessage() {}
 
 func (x *ConfirmInitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[51]
+	mi := &file_conclave_v1_sys_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3675,7 +3958,7 @@ func (x *ConfirmInitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmInitRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmInitRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{51}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ConfirmInitRequest) GetClusterId() string {
@@ -3693,7 +3976,7 @@ type ConfirmInitResponse struct {
 
 func (x *ConfirmInitResponse) Reset() {
 	*x = ConfirmInitResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[52]
+	mi := &file_conclave_v1_sys_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +3988,7 @@ func (x *ConfirmInitResponse) String() string {
 func (*ConfirmInitResponse) ProtoMessage() {}
 
 func (x *ConfirmInitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[52]
+	mi := &file_conclave_v1_sys_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +4001,7 @@ func (x *ConfirmInitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmInitResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmInitResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{52}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{56}
 }
 
 type UseJoinTokenRequest struct {
@@ -3731,7 +4014,7 @@ type UseJoinTokenRequest struct {
 
 func (x *UseJoinTokenRequest) Reset() {
 	*x = UseJoinTokenRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[53]
+	mi := &file_conclave_v1_sys_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3743,7 +4026,7 @@ func (x *UseJoinTokenRequest) String() string {
 func (*UseJoinTokenRequest) ProtoMessage() {}
 
 func (x *UseJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[53]
+	mi := &file_conclave_v1_sys_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3756,7 +4039,7 @@ func (x *UseJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*UseJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{53}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UseJoinTokenRequest) GetToken() string {
@@ -3778,7 +4061,7 @@ type UseJoinTokenResponse struct {
 
 func (x *UseJoinTokenResponse) Reset() {
 	*x = UseJoinTokenResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[54]
+	mi := &file_conclave_v1_sys_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3790,7 +4073,7 @@ func (x *UseJoinTokenResponse) String() string {
 func (*UseJoinTokenResponse) ProtoMessage() {}
 
 func (x *UseJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[54]
+	mi := &file_conclave_v1_sys_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3803,7 +4086,7 @@ func (x *UseJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*UseJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{54}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *UseJoinTokenResponse) GetClusterId() string {
@@ -3825,7 +4108,7 @@ var File_conclave_v1_sys_proto protoreflect.FileDescriptor
 const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
 	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\xb6\x04\n" +
+	"\rStatusRequest\"\xef\x04\n" +
 	"\x0eStatusResponse\x12\x1e\n" +
 	"\aversion\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aversion\x12 \n" +
 	"\vinitialized\x18\x02 \x01(\bR\vinitialized\x12\x16\n" +
@@ -3846,7 +4129,27 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06format\x18\x10 \x01(\rR\x06format\x12:\n" +
 	"\fshare_checks\x18\x11 \x03(\v2\x17.conclave.v1.ShareCheckR\vshareChecks\x12.\n" +
 	"\x10first_root_token\x18\x12 \x01(\tB\x04\xa8\xb2\x19\x01R\x0efirstRootToken\x12\x1c\n" +
-	"\x06advice\x18\x19 \x03(\tB\x04\xa8\xb2\x19\x01R\x06advice\"R\n" +
+	"\x06advice\x18\x19 \x03(\tB\x04\xa8\xb2\x19\x01R\x06advice\x127\n" +
+	"\ralarm_details\x18\x1a \x03(\v2\x12.conclave.v1.AlarmR\falarmDetails\"=\n" +
+	"\x05Alarm\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1e\n" +
+	"\amessage\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\amessage\"7\n" +
+	"\tAlarmList\x12*\n" +
+	"\x06alarms\x18\x01 \x03(\v2\x12.conclave.v1.AlarmR\x06alarms\"\x96\x02\n" +
+	"\n" +
+	"NodeStatus\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x128\n" +
+	"\x05state\x18\x02 \x01(\tB\"\xa8\xb2\x19\x01²\x19\x1aserving sealed unreachableR\x05state\x128\n" +
+	"\x04role\x18\x03 \x01(\tB$\xa8\xb2\x19\x01²\x19\x1cleader voter replica standbyR\x04role\x12\x1e\n" +
+	"\aversion\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\aversion\x12\x16\n" +
+	"\x06format\x18\x05 \x01(\rR\x06format\x12\x1a\n" +
+	"\brevision\x18\x06 \x01(\x04R\brevision\x12*\n" +
+	"\x06alarms\x18\a \x03(\v2\x12.conclave.v1.AlarmR\x06alarms\"\x93\x01\n" +
+	"\fUpgradeCheck\x12\x14\n" +
+	"\x05ready\x18\x01 \x01(\bR\x05ready\x12-\n" +
+	"\x05nodes\x18\x02 \x03(\v2\x17.conclave.v1.NodeStatusR\x05nodes\x12 \n" +
+	"\bproblems\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\bproblems\x12\x1c\n" +
+	"\tthreshold\x18\x04 \x01(\rR\tthreshold\"R\n" +
 	"\n" +
 	"ShareCheck\x12\x14\n" +
 	"\x05share\x18\x01 \x01(\rR\x05share\x12.\n" +
@@ -4161,137 +4464,145 @@ func file_conclave_v1_sys_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_sys_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_conclave_v1_sys_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_conclave_v1_sys_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_conclave_v1_sys_proto_goTypes = []any{
 	(Role)(0),                          // 0: conclave.v1.Role
 	(*StatusRequest)(nil),              // 1: conclave.v1.StatusRequest
 	(*StatusResponse)(nil),             // 2: conclave.v1.StatusResponse
-	(*ShareCheck)(nil),                 // 3: conclave.v1.ShareCheck
-	(*VerifyShareRequest)(nil),         // 4: conclave.v1.VerifyShareRequest
-	(*VerifyShareResponse)(nil),        // 5: conclave.v1.VerifyShareResponse
-	(*UnsealRequest)(nil),              // 6: conclave.v1.UnsealRequest
-	(*UnsealResponse)(nil),             // 7: conclave.v1.UnsealResponse
-	(*SealRequest)(nil),                // 8: conclave.v1.SealRequest
-	(*SealResponse)(nil),               // 9: conclave.v1.SealResponse
-	(*SaveSnapshotRequest)(nil),        // 10: conclave.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),       // 11: conclave.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),     // 12: conclave.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotResponse)(nil),    // 13: conclave.v1.RestoreSnapshotResponse
-	(*Member)(nil),                     // 14: conclave.v1.Member
-	(*Site)(nil),                       // 15: conclave.v1.Site
-	(*LeaderPreference)(nil),           // 16: conclave.v1.LeaderPreference
-	(*ListMembersRequest)(nil),         // 17: conclave.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 18: conclave.v1.ListMembersResponse
-	(*MemberRole)(nil),                 // 19: conclave.v1.MemberRole
-	(*CreateJoinTokenRequest)(nil),     // 20: conclave.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 21: conclave.v1.CreateJoinTokenResponse
-	(*JoinRequest)(nil),                // 22: conclave.v1.JoinRequest
-	(*JoinResponse)(nil),               // 23: conclave.v1.JoinResponse
-	(*FormerAuthority)(nil),            // 24: conclave.v1.FormerAuthority
-	(*RotateAuthorityRequest)(nil),     // 25: conclave.v1.RotateAuthorityRequest
-	(*RemoveMemberRequest)(nil),        // 26: conclave.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 27: conclave.v1.RemoveMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 28: conclave.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 29: conclave.v1.TransferLeadershipResponse
-	(*Grant)(nil),                      // 30: conclave.v1.Grant
-	(*IssueCertificateRequest)(nil),    // 31: conclave.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 32: conclave.v1.IssueCertificateResponse
-	(*Certificate)(nil),                // 33: conclave.v1.Certificate
-	(*ListCertificatesRequest)(nil),    // 34: conclave.v1.ListCertificatesRequest
-	(*ListCertificatesResponse)(nil),   // 35: conclave.v1.ListCertificatesResponse
-	(*RevokeCertificateRequest)(nil),   // 36: conclave.v1.RevokeCertificateRequest
-	(*RevokeCertificateResponse)(nil),  // 37: conclave.v1.RevokeCertificateResponse
-	(*Mount)(nil),                      // 38: conclave.v1.Mount
-	(*MountConfig)(nil),                // 39: conclave.v1.MountConfig
-	(*ReadMountRequest)(nil),           // 40: conclave.v1.ReadMountRequest
-	(*TuneMountRequest)(nil),           // 41: conclave.v1.TuneMountRequest
-	(*MoveMountRequest)(nil),           // 42: conclave.v1.MoveMountRequest
-	(*MoveMountResponse)(nil),          // 43: conclave.v1.MoveMountResponse
-	(*EnableMountRequest)(nil),         // 44: conclave.v1.EnableMountRequest
-	(*EnableMountResponse)(nil),        // 45: conclave.v1.EnableMountResponse
-	(*DisableMountRequest)(nil),        // 46: conclave.v1.DisableMountRequest
-	(*DisableMountResponse)(nil),       // 47: conclave.v1.DisableMountResponse
-	(*ListMountsRequest)(nil),          // 48: conclave.v1.ListMountsRequest
-	(*ListMountsResponse)(nil),         // 49: conclave.v1.ListMountsResponse
-	(*InitRequest)(nil),                // 50: conclave.v1.InitRequest
-	(*InitResponse)(nil),               // 51: conclave.v1.InitResponse
-	(*ConfirmInitRequest)(nil),         // 52: conclave.v1.ConfirmInitRequest
-	(*ConfirmInitResponse)(nil),        // 53: conclave.v1.ConfirmInitResponse
-	(*UseJoinTokenRequest)(nil),        // 54: conclave.v1.UseJoinTokenRequest
-	(*UseJoinTokenResponse)(nil),       // 55: conclave.v1.UseJoinTokenResponse
-	(*Revision)(nil),                   // 56: conclave.v1.Revision
-	(*timestamppb.Timestamp)(nil),      // 57: google.protobuf.Timestamp
-	(*SnapshotChange)(nil),             // 58: conclave.v1.SnapshotChange
-	(*SnapshotSecret)(nil),             // 59: conclave.v1.SnapshotSecret
+	(*Alarm)(nil),                      // 3: conclave.v1.Alarm
+	(*AlarmList)(nil),                  // 4: conclave.v1.AlarmList
+	(*NodeStatus)(nil),                 // 5: conclave.v1.NodeStatus
+	(*UpgradeCheck)(nil),               // 6: conclave.v1.UpgradeCheck
+	(*ShareCheck)(nil),                 // 7: conclave.v1.ShareCheck
+	(*VerifyShareRequest)(nil),         // 8: conclave.v1.VerifyShareRequest
+	(*VerifyShareResponse)(nil),        // 9: conclave.v1.VerifyShareResponse
+	(*UnsealRequest)(nil),              // 10: conclave.v1.UnsealRequest
+	(*UnsealResponse)(nil),             // 11: conclave.v1.UnsealResponse
+	(*SealRequest)(nil),                // 12: conclave.v1.SealRequest
+	(*SealResponse)(nil),               // 13: conclave.v1.SealResponse
+	(*SaveSnapshotRequest)(nil),        // 14: conclave.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),       // 15: conclave.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),     // 16: conclave.v1.RestoreSnapshotRequest
+	(*RestoreSnapshotResponse)(nil),    // 17: conclave.v1.RestoreSnapshotResponse
+	(*Member)(nil),                     // 18: conclave.v1.Member
+	(*Site)(nil),                       // 19: conclave.v1.Site
+	(*LeaderPreference)(nil),           // 20: conclave.v1.LeaderPreference
+	(*ListMembersRequest)(nil),         // 21: conclave.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 22: conclave.v1.ListMembersResponse
+	(*MemberRole)(nil),                 // 23: conclave.v1.MemberRole
+	(*CreateJoinTokenRequest)(nil),     // 24: conclave.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 25: conclave.v1.CreateJoinTokenResponse
+	(*JoinRequest)(nil),                // 26: conclave.v1.JoinRequest
+	(*JoinResponse)(nil),               // 27: conclave.v1.JoinResponse
+	(*FormerAuthority)(nil),            // 28: conclave.v1.FormerAuthority
+	(*RotateAuthorityRequest)(nil),     // 29: conclave.v1.RotateAuthorityRequest
+	(*RemoveMemberRequest)(nil),        // 30: conclave.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 31: conclave.v1.RemoveMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 32: conclave.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 33: conclave.v1.TransferLeadershipResponse
+	(*Grant)(nil),                      // 34: conclave.v1.Grant
+	(*IssueCertificateRequest)(nil),    // 35: conclave.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 36: conclave.v1.IssueCertificateResponse
+	(*Certificate)(nil),                // 37: conclave.v1.Certificate
+	(*ListCertificatesRequest)(nil),    // 38: conclave.v1.ListCertificatesRequest
+	(*ListCertificatesResponse)(nil),   // 39: conclave.v1.ListCertificatesResponse
+	(*RevokeCertificateRequest)(nil),   // 40: conclave.v1.RevokeCertificateRequest
+	(*RevokeCertificateResponse)(nil),  // 41: conclave.v1.RevokeCertificateResponse
+	(*Mount)(nil),                      // 42: conclave.v1.Mount
+	(*MountConfig)(nil),                // 43: conclave.v1.MountConfig
+	(*ReadMountRequest)(nil),           // 44: conclave.v1.ReadMountRequest
+	(*TuneMountRequest)(nil),           // 45: conclave.v1.TuneMountRequest
+	(*MoveMountRequest)(nil),           // 46: conclave.v1.MoveMountRequest
+	(*MoveMountResponse)(nil),          // 47: conclave.v1.MoveMountResponse
+	(*EnableMountRequest)(nil),         // 48: conclave.v1.EnableMountRequest
+	(*EnableMountResponse)(nil),        // 49: conclave.v1.EnableMountResponse
+	(*DisableMountRequest)(nil),        // 50: conclave.v1.DisableMountRequest
+	(*DisableMountResponse)(nil),       // 51: conclave.v1.DisableMountResponse
+	(*ListMountsRequest)(nil),          // 52: conclave.v1.ListMountsRequest
+	(*ListMountsResponse)(nil),         // 53: conclave.v1.ListMountsResponse
+	(*InitRequest)(nil),                // 54: conclave.v1.InitRequest
+	(*InitResponse)(nil),               // 55: conclave.v1.InitResponse
+	(*ConfirmInitRequest)(nil),         // 56: conclave.v1.ConfirmInitRequest
+	(*ConfirmInitResponse)(nil),        // 57: conclave.v1.ConfirmInitResponse
+	(*UseJoinTokenRequest)(nil),        // 58: conclave.v1.UseJoinTokenRequest
+	(*UseJoinTokenResponse)(nil),       // 59: conclave.v1.UseJoinTokenResponse
+	(*Revision)(nil),                   // 60: conclave.v1.Revision
+	(*timestamppb.Timestamp)(nil),      // 61: google.protobuf.Timestamp
+	(*SnapshotChange)(nil),             // 62: conclave.v1.SnapshotChange
+	(*SnapshotSecret)(nil),             // 63: conclave.v1.SnapshotSecret
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
-	56, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
-	3,  // 1: conclave.v1.StatusResponse.share_checks:type_name -> conclave.v1.ShareCheck
-	57, // 2: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
-	58, // 3: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
-	57, // 4: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
-	59, // 5: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
-	14, // 6: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
-	15, // 7: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
-	57, // 8: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	14, // 9: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	24, // 10: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
-	57, // 11: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
-	0,  // 12: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
-	30, // 13: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
-	57, // 14: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
-	0,  // 15: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
-	57, // 16: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
-	57, // 17: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	30, // 18: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
-	33, // 19: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
-	39, // 20: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	39, // 21: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	38, // 22: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	38, // 23: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
-	1,  // 24: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
-	6,  // 25: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
-	8,  // 26: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
-	10, // 27: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
-	12, // 28: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
-	17, // 29: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	20, // 30: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	22, // 31: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	26, // 32: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	28, // 33: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	31, // 34: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	34, // 35: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	36, // 36: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	44, // 37: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	46, // 38: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	48, // 39: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	50, // 40: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	52, // 41: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	54, // 42: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
-	2,  // 43: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
-	7,  // 44: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
-	9,  // 45: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
-	11, // 46: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
-	13, // 47: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
-	18, // 48: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	21, // 49: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	23, // 50: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	27, // 51: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	29, // 52: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	32, // 53: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	35, // 54: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	37, // 55: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	45, // 56: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	47, // 57: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	49, // 58: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	51, // 59: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	53, // 60: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	55, // 61: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
-	43, // [43:62] is the sub-list for method output_type
-	24, // [24:43] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	60, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
+	7,  // 1: conclave.v1.StatusResponse.share_checks:type_name -> conclave.v1.ShareCheck
+	3,  // 2: conclave.v1.StatusResponse.alarm_details:type_name -> conclave.v1.Alarm
+	3,  // 3: conclave.v1.AlarmList.alarms:type_name -> conclave.v1.Alarm
+	3,  // 4: conclave.v1.NodeStatus.alarms:type_name -> conclave.v1.Alarm
+	5,  // 5: conclave.v1.UpgradeCheck.nodes:type_name -> conclave.v1.NodeStatus
+	61, // 6: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
+	62, // 7: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
+	61, // 8: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
+	63, // 9: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
+	18, // 10: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
+	19, // 11: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
+	61, // 12: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	18, // 13: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
+	28, // 14: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
+	61, // 15: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
+	0,  // 16: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
+	34, // 17: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
+	61, // 18: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
+	0,  // 19: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
+	61, // 20: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
+	61, // 21: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	34, // 22: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
+	37, // 23: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
+	43, // 24: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
+	43, // 25: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	42, // 26: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	42, // 27: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	1,  // 28: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
+	10, // 29: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
+	12, // 30: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
+	14, // 31: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
+	16, // 32: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
+	21, // 33: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
+	24, // 34: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	26, // 35: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	30, // 36: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	32, // 37: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	35, // 38: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	38, // 39: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	40, // 40: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	48, // 41: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	50, // 42: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	52, // 43: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	54, // 44: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	56, // 45: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	58, // 46: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	2,  // 47: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
+	11, // 48: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
+	13, // 49: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
+	15, // 50: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
+	17, // 51: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
+	22, // 52: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
+	25, // 53: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	27, // 54: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	31, // 55: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	33, // 56: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	36, // 57: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	39, // 58: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	41, // 59: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	49, // 60: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	51, // 61: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	53, // 62: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	55, // 63: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	57, // 64: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	59, // 65: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	47, // [47:66] is the sub-list for method output_type
+	28, // [28:47] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_sys_proto_init() }
@@ -4301,9 +4612,9 @@ func file_conclave_v1_sys_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_snapshot_proto_init()
-	file_conclave_v1_sys_proto_msgTypes[17].OneofWrappers = []any{}
-	file_conclave_v1_sys_proto_msgTypes[34].OneofWrappers = []any{}
-	file_conclave_v1_sys_proto_msgTypes[48].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[21].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[38].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[52].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -4311,7 +4622,7 @@ func file_conclave_v1_sys_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_sys_proto_rawDesc), len(file_conclave_v1_sys_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   55,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

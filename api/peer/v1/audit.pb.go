@@ -187,6 +187,44 @@ func (x *AuditFound) GetFailure() string {
 	return ""
 }
 
+// StatusQuery asks a member for its conclave.v1.NodeStatus. It is not a public message, because a member responds to it
+// without authorizing a client.
+type StatusQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StatusQuery) Reset() {
+	*x = StatusQuery{}
+	mi := &file_peer_v1_audit_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StatusQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StatusQuery) ProtoMessage() {}
+
+func (x *StatusQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StatusQuery.ProtoReflect.Descriptor instead.
+func (*StatusQuery) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{2}
+}
+
 var File_peer_v1_audit_proto protoreflect.FileDescriptor
 
 const file_peer_v1_audit_proto_rawDesc = "" +
@@ -206,7 +244,8 @@ const file_peer_v1_audit_proto_rawDesc = "" +
 	"\aentries\x18\x01 \x03(\v2\x17.conclave.v1.AuditEntryR\aentries\x124\n" +
 	"\areached\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\areached\x122\n" +
 	"\x06begins\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06begins\x12\x18\n" +
-	"\afailure\x18\x04 \x01(\tR\afailureB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\afailure\x18\x04 \x01(\tR\afailure\"\r\n" +
+	"\vStatusQueryB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_audit_proto_rawDescOnce sync.Once
@@ -220,19 +259,20 @@ func file_peer_v1_audit_proto_rawDescGZIP() []byte {
 	return file_peer_v1_audit_proto_rawDescData
 }
 
-var file_peer_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_peer_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_peer_v1_audit_proto_goTypes = []any{
 	(*AuditQuery)(nil),            // 0: peer.v1.AuditQuery
 	(*AuditFound)(nil),            // 1: peer.v1.AuditFound
-	(*timestamppb.Timestamp)(nil), // 2: google.protobuf.Timestamp
-	(*v1.AuditEntry)(nil),         // 3: conclave.v1.AuditEntry
+	(*StatusQuery)(nil),           // 2: peer.v1.StatusQuery
+	(*timestamppb.Timestamp)(nil), // 3: google.protobuf.Timestamp
+	(*v1.AuditEntry)(nil),         // 4: conclave.v1.AuditEntry
 }
 var file_peer_v1_audit_proto_depIdxs = []int32{
-	2, // 0: peer.v1.AuditQuery.since:type_name -> google.protobuf.Timestamp
-	2, // 1: peer.v1.AuditQuery.until:type_name -> google.protobuf.Timestamp
-	3, // 2: peer.v1.AuditFound.entries:type_name -> conclave.v1.AuditEntry
-	2, // 3: peer.v1.AuditFound.reached:type_name -> google.protobuf.Timestamp
-	2, // 4: peer.v1.AuditFound.begins:type_name -> google.protobuf.Timestamp
+	3, // 0: peer.v1.AuditQuery.since:type_name -> google.protobuf.Timestamp
+	3, // 1: peer.v1.AuditQuery.until:type_name -> google.protobuf.Timestamp
+	4, // 2: peer.v1.AuditFound.entries:type_name -> conclave.v1.AuditEntry
+	3, // 3: peer.v1.AuditFound.reached:type_name -> google.protobuf.Timestamp
+	3, // 4: peer.v1.AuditFound.begins:type_name -> google.protobuf.Timestamp
 	5, // [5:5] is the sub-list for method output_type
 	5, // [5:5] is the sub-list for method input_type
 	5, // [5:5] is the sub-list for extension type_name
@@ -251,7 +291,7 @@ func file_peer_v1_audit_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_audit_proto_rawDesc), len(file_peer_v1_audit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3,7 +3,6 @@ package operator
 import (
 	"encoding/json"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,8 +11,9 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/snapshot"
-	"github.com/conclave-secrets/conclave/internal/phrase"
+	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
 
 // Command returns "conclave operator".
@@ -37,25 +37,11 @@ type memberView struct {
 }
 
 func memberOf(m *conclavev1.Member) memberView {
-	v := memberView{
-		ID: m.GetId(), State: "serving", Role: "standby", Datacenter: m.GetDatacenter(), Zone: m.GetZone(),
+	n := upgrade.Node(m)
+	return memberView{
+		ID: n.Id, State: n.State, Role: n.Role, Datacenter: m.GetDatacenter(), Zone: m.GetZone(),
 		APIAddress: m.GetApiAddress(), PeerAddress: m.GetPeerAddress(), Incarnation: m.GetIncarnation(), RoundTrip: m.GetRoundTripMs(),
 	}
-	switch {
-	case !m.GetReachable():
-		v.State = "unreachable"
-	case m.GetSealed():
-		v.State = "sealed"
-	}
-	switch {
-	case m.GetLeader():
-		v.Role = "leader"
-	case m.GetVoter():
-		v.Role = "voter"
-	case m.GetReplica():
-		v.Role = "replica"
-	}
-	return v
 }
 
 func memberTable(members []memberView) fmt.Stringer {
@@ -109,9 +95,9 @@ resume.`,
 			if status.GetSealed() {
 				return cli.Show(c, statusOf(status), cli.Line("The cluster is already sealed."))
 			}
-			for _, alarm := range status.GetAlarms() {
-				if strings.Contains(alarm, phrase.UnconfirmedShares) { // of an unconfirmed rekey, at every node
-					cli.Warn(c, alarm)
+			for _, alarm := range alarmid.InStatus(status) {
+				if alarm.Id == alarmid.Rekey { // every node raises it
+					cli.Warn(c, alarm.Message)
 				}
 			}
 			err = cli.Confirm(c, "This seals the cluster. All nodes stop serving requests until %d key shares are provided.", status.GetThreshold())

@@ -39,8 +39,8 @@ which "conclave operator init" writes next to the shares.`,
 	return c
 }
 
-// withRecoverHint adds the next step to an error that reports a missing leader. Such an error has
-// no reason of its own, so only its message identifies it.
+// withRecoverHint adds the next step to an error that reports a missing leader. Servers before
+// 0.3.0 do not name that step, and only the message identifies their error.
 func withRecoverHint(err error) error {
 	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "leader") || strings.Contains(err.Error(), "operator recover") {
 		return err

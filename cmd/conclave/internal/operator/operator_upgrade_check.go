@@ -4,20 +4,16 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/phrase"
+	"github.com/conclave-secrets/conclave/internal/alarmid"
+	"github.com/conclave-secrets/conclave/internal/upgrade"
 	"github.com/conclave-secrets/conclave/internal/version"
 )
-
-// upgradeLag is how many changes a node may lack and still count as caught up: under load there are
-// always some on their way, and the nodes are asked one after the other.
-const upgradeLag = 1024
 
 // upgradeView is what an operator should know before an upgrade.
 type upgradeView struct {
@@ -52,22 +48,13 @@ It exits with code 2 if the cluster is not ready.`,
 			if err != nil {
 				return err
 			}
-			members, err := listMembers(c, cluster)
-			if err != nil {
-				return err
-			}
-			config, err := cli.Config(c)
-			if err != nil {
-				return err
-			}
-			config.Timeout = min(config.Timeout, 5*time.Second)
-			var v upgradeView
-			for _, m := range members {
-				if err := v.ask(c, config, m); err != nil {
-					v.Problems = append(v.Problems, fmt.Sprintf("%s is not responding at %s: %v", m.ID, m.APIAddress, err))
+			check := new(conclavev1.UpgradeCheck)
+			if readMessage(c.Context(), cluster, "sys/upgrade-check", check) != nil {
+				if check, err = checkEachNode(c, cluster); err != nil {
+					return err
 				}
 			}
-			v.judge()
+			v := upgradeViewOf(check)
 			if err := cli.Show(c, v, v.text()); err != nil || v.Ready {
 				return err
 			}
@@ -76,44 +63,35 @@ It exits with code 2 if the cluster is not ready.`,
 	}
 }
 
-// ask asks a node how it is. Its own answer tells more than the leader's.
-func (v *upgradeView) ask(c *cobra.Command, config client.Config, m memberView) error {
-	n := upgradeNode{ID: m.ID, State: m.State, Role: m.Role}
-	defer func() { v.Nodes = append(v.Nodes, n) }()
-	config.Addresses = []string{m.APIAddress}
-	node, err := client.New(config)
-	if err != nil {
-		return err
+func upgradeViewOf(check *conclavev1.UpgradeCheck) upgradeView {
+	v := upgradeView{Ready: check.Ready, Problems: check.Problems, threshold: check.Threshold}
+	for _, n := range check.Nodes {
+		v.Nodes = append(v.Nodes, upgradeNode{ID: n.Id, State: n.State, Role: n.Role, Version: n.Version, Format: n.Format, Revision: n.Revision})
 	}
-	defer node.Close()
-	s, err := node.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
-	if err != nil {
-		return err
-	}
-	n.Version, n.Format, n.Revision, v.threshold = s.GetVersion(), s.GetFormat(), s.GetRevision().GetIndex(), s.GetThreshold()
-	for _, alarm := range s.GetAlarms() {
-		// A pairing is reported as an alarm for an hour, and does not hinder an upgrade.
-		if !slices.Contains(v.Problems, alarm) && !strings.Contains(alarm, phrase.PairedFollower) {
-			v.Problems = append(v.Problems, alarm)
-		}
-	}
-	return nil
+	return v
 }
 
-func (v *upgradeView) judge() {
-	var newest uint64
-	for _, n := range v.Nodes {
-		newest = max(newest, n.Revision)
+// checkEachNode replaces sys/upgrade-check if a node predates that route, or if the caller's
+// policies do not grant it.
+func checkEachNode(c *cobra.Command, cluster *client.Client) (*conclavev1.UpgradeCheck, error) {
+	list, err := cluster.Sys().ListMembers(c.Context(), new(conclavev1.ListMembersRequest))
+	if err != nil {
+		return nil, err
 	}
-	for _, n := range v.Nodes {
-		switch {
-		case n.State != "serving":
-			v.Problems = append(v.Problems, fmt.Sprintf("%s is %s", n.ID, n.State))
-		case n.Revision > 0 && n.Revision+upgradeLag < newest:
-			v.Problems = append(v.Problems, fmt.Sprintf("%s is %d changes behind; wait until it has caught up", n.ID, newest-n.Revision))
+	check := new(conclavev1.UpgradeCheck)
+	for _, m := range list.GetMembers() {
+		n := upgrade.Node(m)
+		check.Nodes = append(check.Nodes, n)
+		s, err := statusAt(c, m.GetApiAddress())
+		if err != nil {
+			check.Problems = append(check.Problems, fmt.Sprintf("%s is not responding at %s: %v", n.Id, m.GetApiAddress(), err))
+			continue
 		}
+		n.Version, n.Format, n.Revision, n.Alarms = s.GetVersion(), s.GetFormat(), s.GetRevision().GetIndex(), alarmid.InStatus(s)
+		check.Threshold = s.GetThreshold()
 	}
-	v.Ready = len(v.Problems) == 0
+	upgrade.Evaluate(check)
+	return check, nil
 }
 
 func (v *upgradeView) text() cli.Sections {

@@ -20,12 +20,11 @@ func TestUpgradeCheckTellsTheStage(t *testing.T) {
 		"Ready. This is the only node: have 3 key shares ready to unseal it after the upgrade to " + version.Number: {released},
 		"Ready. The node runs version " + version.Number + ".":                                                      {current},
 	} {
-		v := upgradeView{threshold: 3}
+		v := upgradeView{Ready: true, threshold: 3}
 		for i, running := range versions {
 			v.Nodes = append(v.Nodes, upgradeNode{ID: "n" + cli.FormatNonZero(i+1), State: "serving", Version: running})
 		}
 		v.Nodes[0].Role = "leader"
-		v.judge()
 		if got := v.text().String(); !strings.Contains(got, want) || strings.Contains(got, "0.2.0") != (versions[0] == released) {
 			t.Errorf("%v: want %q in\n%s", versions, want, got)
 		}

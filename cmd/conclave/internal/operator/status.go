@@ -3,8 +3,6 @@ package operator
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -57,44 +55,12 @@ func operatorStatus() *cobra.Command {
 			if err != nil && !errors.Is(err, client.ErrSealed) {
 				return err
 			}
-			noteSealedLeader(status, err)
-			if err := addAlarms(c, status, layout.Members); err != nil {
-				return err
-			}
+			addLeaderAlarms(c, cluster, status, layout.Members, err)
 			view := statusOf(status)
 			view.layoutView, view.Role = layout, passiveRole(c, cluster, status)
 			return notServing(status, cli.Show(c, view, cli.Sections{statusFacts(c, status, view.Role), layout.text()}))
 		},
 	}
-}
-
-// addAlarms adds those of the leader, which alone knows of the others, if another node has
-// answered.
-func addAlarms(c *cobra.Command, status *conclavev1.StatusResponse, members []memberView) error {
-	i := slices.IndexFunc(members, func(m memberView) bool { return m.Role == "leader" && m.ID != status.GetNodeId() })
-	if i < 0 {
-		return nil
-	}
-	config, err := cli.Config(c)
-	if err != nil {
-		return err
-	}
-	config.Addresses, config.Timeout = []string{members[i].APIAddress}, 5*time.Second
-	leader, err := client.New(config)
-	if err != nil {
-		return err
-	}
-	defer leader.Close()
-	its, err := leader.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
-	if err != nil {
-		status.Alarms = append(status.Alarms, fmt.Sprintf("cannot read the alarms of the leader %s: %v", members[i].ID, err))
-	}
-	for _, alarm := range its.GetAlarms() {
-		if !slices.Contains(status.Alarms, alarm) {
-			status.Alarms = append(status.Alarms, alarm)
-		}
-	}
-	return nil
 }
 
 type statusView struct {

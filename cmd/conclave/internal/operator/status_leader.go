@@ -4,14 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/alarmid"
 )
+
+// nodeTimeout limits a request whose node may just have been lost.
+const nodeTimeout = 5 * time.Second
 
 // askLeader finds out whether the leader is sealed, if another node has told an operator the
 // status.
@@ -19,18 +27,75 @@ func askLeader(c *cobra.Command, cluster *client.Client, s *conclavev1.StatusRes
 	if s.GetLeaderId() == "" || answeredByLeader(s) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(c.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(c.Context(), nodeTimeout)
 	defer cancel()
+	if list := new(conclavev1.AlarmList); readMessage(ctx, cluster, "sys/alarms", list) == nil {
+		addAlarms(s, slices.DeleteFunc(list.Alarms, func(a *conclavev1.Alarm) bool { return a.Id != alarmid.LeaderSealed })...)
+		return
+	}
 	_, err := cluster.Sys().ListMembers(ctx, new(conclavev1.ListMembersRequest))
 	noteSealedLeader(s, err)
 }
 
-// noteSealedLeader corrects the status from a node that has the keys, if a call for the leader has
-// failed because that is sealed.
+// addLeaderAlarms adds the alarms of the leader, which alone monitors the other nodes, to the
+// status from another node. Without sys/alarms, it uses the members or the error from listing them.
+func addLeaderAlarms(c *cobra.Command, cluster *client.Client, s *conclavev1.StatusResponse, members []memberView, listErr error) {
+	if leaderless(s) || answeredByLeader(s) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), nodeTimeout)
+	defer cancel()
+	if list := new(conclavev1.AlarmList); !s.GetSealed() && readMessage(ctx, cluster, "sys/alarms", list) == nil {
+		addAlarms(s, list.Alarms...)
+		return
+	}
+	noteSealedLeader(s, listErr)
+	if i := slices.IndexFunc(members, func(m memberView) bool { return m.Role == "leader" && m.ID != s.GetNodeId() }); i >= 0 {
+		leader, err := statusAt(c, members[i].APIAddress)
+		if err != nil {
+			s.Alarms = append(s.Alarms, fmt.Sprintf("cannot read the alarms of the leader %s: %v", members[i].ID, err))
+		}
+		addAlarms(s, alarmid.InStatus(leader)...)
+	}
+}
+
+func addAlarms(s *conclavev1.StatusResponse, alarms ...*conclavev1.Alarm) {
+	for _, alarm := range alarms {
+		s.Sealed = s.Sealed || alarm.Id == alarmid.LeaderSealed
+		if !slices.Contains(s.Alarms, alarm.Message) {
+			s.Alarms = append(s.Alarms, alarm.Message)
+		}
+	}
+}
+
+func readMessage(ctx context.Context, cluster *client.Client, path string, response proto.Message) error {
+	output, err := cluster.Call(ctx, "read", path, nil)
+	if err != nil {
+		return err
+	}
+	return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(output, response)
+}
+
+// statusAt returns the status of the node at an address.
+func statusAt(c *cobra.Command, address string) (*conclavev1.StatusResponse, error) {
+	config, err := cli.Config(c)
+	if err != nil {
+		return nil, err
+	}
+	config.Addresses, config.Timeout = []string{address}, min(config.Timeout, nodeTimeout)
+	node, err := client.New(config)
+	if err != nil {
+		return nil, err
+	}
+	defer node.Close()
+	return node.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
+}
+
+// noteSealedLeader recognizes a sealed leader by the error of a request that the leader must serve.
+// It is for servers without sys/alarms.
 func noteSealedLeader(s *conclavev1.StatusResponse, fromLeader error) {
 	sealed := errors.Is(fromLeader, client.ErrSealed) && !strings.Contains(fromLeader.Error(), "namespace") // a sealed one has the same reason
 	if sealed && !s.GetSealed() && s.GetLeaderId() != "" && !answeredByLeader(s) {
-		s.Sealed = true
-		s.Alarms = append(s.Alarms, fmt.Sprintf("the leader %s is sealed; %s is unsealed and serves reads, but only a leader can unseal other nodes", s.GetLeaderId(), s.GetNodeId()))
+		addAlarms(s, alarmid.SealedLeader(s.GetLeaderId(), s.GetNodeId()))
 	}
 }

@@ -1,0 +1,48 @@
+// Package alarmid has the IDs of the alarms that clients act on. The IDs are part of the API.
+package alarmid
+
+import (
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/phrase"
+)
+
+const (
+	// LeaderSealed is reported by an unsealed node whose leader is sealed.
+	LeaderSealed = "leader-sealed"
+	// LeaderUnreachable is reported by a node that cannot read the leader's alarms.
+	LeaderUnreachable = "leader-unreachable"
+	// Pairing reports that a follower cluster was paired recently.
+	Pairing = "pairing"
+	// Rekey reports that the new key shares of a rekey are not verified.
+	Rekey = "rekey"
+)
+
+// InStatus returns the alarms of a status. Servers before 0.3.0 send no IDs, so their alarms are
+// recognized by text, and the ID of any other alarm is empty.
+func InStatus(s *conclavev1.StatusResponse) []*conclavev1.Alarm {
+	if len(s.GetAlarmDetails()) > 0 {
+		return s.GetAlarmDetails()
+	}
+	var alarms []*conclavev1.Alarm
+	for _, message := range s.GetAlarms() {
+		alarm := &conclavev1.Alarm{Message: message}
+		switch {
+		case strings.Contains(message, phrase.PairedFollower):
+			alarm.Id = Pairing
+		case strings.Contains(message, phrase.UnconfirmedShares):
+			alarm.Id = Rekey
+		}
+		alarms = append(alarms, alarm)
+	}
+	return alarms
+}
+
+// SealedLeader returns the alarm of an unsealed node whose leader is sealed.
+func SealedLeader(leader, node string) *conclavev1.Alarm {
+	return &conclavev1.Alarm{
+		Id:      LeaderSealed,
+		Message: "the leader " + leader + " is sealed; " + node + " is unsealed and serves reads, but only a leader can unseal other nodes",
+	}
+}
