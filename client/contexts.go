@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -97,7 +98,7 @@ func WriteContext(name string, config Config) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+	if err := private.MkdirAll(filepath.Dir(file)); err != nil {
 		return "", err
 	}
 	return file, replaceFile(file, append(text, '\n'))
@@ -131,7 +132,7 @@ func ListContexts() ([]string, error) {
 
 // replaceFile writes a file that only its owner may read, all of it or nothing.
 func replaceFile(name string, content []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(name), ".new-*") // made with mode 0600
+	f, err := private.CreateTemp(filepath.Dir(name), ".new-")
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/internal/private"
 )
 
 // OutputFiles are made before what they will hold, with the space that it needs, so that no full or
@@ -77,7 +79,7 @@ func ReplacementFiles(paths ...string) (files OutputFiles, err error) {
 		if err == nil && !old.Mode().IsRegular() {
 			return nil, errors.Join(fmt.Errorf("cannot replace %s: not a regular file", path), files.Discard())
 		}
-		f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+besides+"*") // with mode 0600
+		f, err := private.CreateTemp(filepath.Dir(path), filepath.Base(path)+besides)
 		if err := files.Add(f, err); err != nil {
 			return nil, err
 		}
@@ -113,7 +115,7 @@ func WriteReport(c *cobra.Command, file string, content []byte) error {
 		_, err := c.OutOrStdout().Write(content)
 		return err
 	}
-	if err := os.WriteFile(file, content, 0o600); err != nil {
+	if err := private.WriteFile(file, content); err != nil {
 		return err
 	}
 	c.PrintErrln("Wrote " + file + ".")

@@ -2,5 +2,5 @@ package cli
 
 import "os"
 
-// giveTo leaves a new file to its folder, which says who may read it.
+// giveTo leaves the new file with its ACL, which admits only the current user.
 func giveTo(*os.File, os.FileInfo) {}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/private"
 )
 
 // Output holds the flags that say how many key shares to generate and where to write them.
@@ -58,7 +59,7 @@ func (h *Output) Prepare(others ...string) (files cli.OutputFiles, err error) {
 	if h.Out == "" {
 		return nil, nil
 	}
-	if err := os.MkdirAll(h.Out, 0o700); err != nil {
+	if err := private.MkdirAll(h.Out); err != nil {
 		return nil, err
 	}
 	suffix := ""
@@ -70,7 +71,7 @@ func (h *Output) Prepare(others ...string) (files cli.OutputFiles, err error) {
 		names = append(names, fmt.Sprintf("share-%d%s", n+1, suffix))
 	}
 	for _, name := range append(names, others...) {
-		f, err := os.OpenFile(filepath.Join(h.Out, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		f, err := private.Create(filepath.Join(h.Out, name))
 		if err := files.Add(f, err); err != nil {
 			return nil, err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -119,7 +120,7 @@ func (i *issue) run(c *cobra.Command, name string) error {
 	if err := spareOther(c, cluster, v, request); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(i.out, 0o700); err != nil {
+	if err := private.MkdirAll(i.out); err != nil {
 		return err
 	}
 	files, err := cli.ReplacementFiles(v.Key, v.Certificate, v.CA)
