@@ -53,6 +53,13 @@ func (k *KV) Confirm(ctx context.Context, path string, version uint32) error {
 	return err
 }
 
+// SignOff tells the cluster that this program no longer uses a secret, so that rotations do not
+// wait for it. Programs that share a token or certificate are one reader, and sign off together.
+func (k *KV) SignOff(ctx context.Context, path string) error {
+	_, err := k.cluster.Call(ctx, "delete", k.readersAt(path), nil)
+	return err
+}
+
 func (k *KV) readersAt(path string) string {
 	return "sys/readers/" + cmp.Or(k.mount, "secret") + "/data/" + path
 }

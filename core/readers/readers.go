@@ -131,7 +131,7 @@ func load(tx *state.Tx, secret string, now time.Time) (*peerv1.ReadersRecord, er
 	if err != nil {
 		return nil, err
 	}
-	for _, x := range r.Readers { // the time may have been set back since
+	for _, x := range slices.Concat(r.Readers, r.Departed) { // the time may have been set back since
 		x.First -= tx.Older(Prefix + secret)
 		x.Last -= tx.Older(Prefix + secret)
 	}
@@ -163,16 +163,23 @@ func tidy(r *peerv1.ReadersRecord, newest int64, now time.Time) {
 // store writes the readers of a secret. They expire with the last one.
 func store(tx *state.Tx, secret string, r *peerv1.ReadersRecord, now time.Time) error {
 	tidy(r, versionOf(tx.View, secret), now)
-	if len(r.Readers) == 0 {
+	var last int64
+	for _, x := range slices.Concat(r.Readers, r.Departed) {
+		last = max(last, x.Last)
+	}
+	if last == 0 {
 		return nil
 	}
-	return state.Write(tx, Prefix+secret, r, r.Readers[0].Last+int64(silent/time.Second))
+	return state.Write(tx, Prefix+secret, r, last+int64(silent/time.Second))
 }
 
 // add takes over what a reader has read or confirmed, and reports whether that is worth a write.
 func add(r *peerv1.ReadersRecord, seen *peerv1.Reader) bool {
 	i := slices.IndexFunc(r.Readers, func(x *peerv1.Reader) bool { return x.Id == seen.Id })
 	if i < 0 {
+		if !rejoins(r, seen) {
+			return false
+		}
 		r.Readers = append(r.Readers, proto.CloneOf(seen))
 		return true
 	}

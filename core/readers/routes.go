@@ -22,6 +22,7 @@ func (s *Store) routes() []engine.Route {
 	all := []engine.Route{
 		engine.Handle(engine.Read, "readers/*", "list the readers of a secret; requires read access to its metadata", s.list),
 		engine.Handle(engine.Write, "readers/*", "confirm which version of a secret the caller uses", s.confirm),
+		engine.Handle(engine.Delete, "readers/*", "remove the caller from the readers of a secret", s.signOff),
 	}
 	for i := range all {
 		all[i].Open = true
@@ -62,10 +63,7 @@ func (s *Store) confirm(ctx context.Context, call *engine.Call, in *conclavev1.C
 	}
 	tx, who := state.Whole(call.Tx), access.CallerOf(ctx)
 	seen := &peerv1.Reader{
-		Kind: s.kindOf(tx.View, who), Id: who.ID, Name: who.Name, First: call.Now.Unix(), Last: call.Now.Unix(), Version: in.Version, Confirms: true,
-	}
-	if isInstance(who) {
-		seen.Id = idOf(who.ID, call.Remote)
+		Kind: s.kindOf(tx.View, who), Id: callerID(who, call), Name: who.Name, First: call.Now.Unix(), Last: call.Now.Unix(), Version: in.Version, Confirms: true,
 	}
 	newest := versionOf(tx.View, secret)
 	switch {
@@ -81,6 +79,14 @@ func (s *Store) confirm(ctx context.Context, call *engine.Call, in *conclavev1.C
 		err = store(tx, secret, r, call.Now)
 	}
 	return new(conclavev1.ConfirmVersionResponse), err
+}
+
+// callerID is the ID under which the caller is listed.
+func callerID(who *access.Caller, call *engine.Call) string {
+	if isInstance(who) {
+		return idOf(who.ID, call.Remote)
+	}
+	return who.ID
 }
 
 // secretOf returns the path of the record of the secret that the call names by the path at which it

@@ -231,6 +231,78 @@ func (*ConfirmVersionResponse) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_readers_proto_rawDescGZIP(), []int{3}
 }
 
+type SignOffRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignOffRequest) Reset() {
+	*x = SignOffRequest{}
+	mi := &file_conclave_v1_readers_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignOffRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignOffRequest) ProtoMessage() {}
+
+func (x *SignOffRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_readers_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignOffRequest.ProtoReflect.Descriptor instead.
+func (*SignOffRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_readers_proto_rawDescGZIP(), []int{4}
+}
+
+type SignOffResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignOffResponse) Reset() {
+	*x = SignOffResponse{}
+	mi := &file_conclave_v1_readers_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignOffResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignOffResponse) ProtoMessage() {}
+
+func (x *SignOffResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_readers_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignOffResponse.ProtoReflect.Descriptor instead.
+func (*SignOffResponse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_readers_proto_rawDescGZIP(), []int{5}
+}
+
 type Readers_Reader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind of client: token, certificate, instance or person.
@@ -253,7 +325,7 @@ type Readers_Reader struct {
 
 func (x *Readers_Reader) Reset() {
 	*x = Readers_Reader{}
-	mi := &file_conclave_v1_readers_proto_msgTypes[4]
+	mi := &file_conclave_v1_readers_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -265,7 +337,7 @@ func (x *Readers_Reader) String() string {
 func (*Readers_Reader) ProtoMessage() {}
 
 func (x *Readers_Reader) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_readers_proto_msgTypes[4]
+	mi := &file_conclave_v1_readers_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -355,7 +427,9 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\v_next_after\"1\n" +
 	"\x15ConfirmVersionRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\"\x18\n" +
-	"\x16ConfirmVersionResponseBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x16ConfirmVersionResponse\"\x10\n" +
+	"\x0eSignOffRequest\"\x11\n" +
+	"\x0fSignOffResponseBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_readers_proto_rawDescOnce sync.Once
@@ -369,19 +443,21 @@ func file_conclave_v1_readers_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_readers_proto_rawDescData
 }
 
-var file_conclave_v1_readers_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_conclave_v1_readers_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_conclave_v1_readers_proto_goTypes = []any{
 	(*ReadersRequest)(nil),         // 0: conclave.v1.ReadersRequest
 	(*Readers)(nil),                // 1: conclave.v1.Readers
 	(*ConfirmVersionRequest)(nil),  // 2: conclave.v1.ConfirmVersionRequest
 	(*ConfirmVersionResponse)(nil), // 3: conclave.v1.ConfirmVersionResponse
-	(*Readers_Reader)(nil),         // 4: conclave.v1.Readers.Reader
-	(*timestamppb.Timestamp)(nil),  // 5: google.protobuf.Timestamp
+	(*SignOffRequest)(nil),         // 4: conclave.v1.SignOffRequest
+	(*SignOffResponse)(nil),        // 5: conclave.v1.SignOffResponse
+	(*Readers_Reader)(nil),         // 6: conclave.v1.Readers.Reader
+	(*timestamppb.Timestamp)(nil),  // 7: google.protobuf.Timestamp
 }
 var file_conclave_v1_readers_proto_depIdxs = []int32{
-	4, // 0: conclave.v1.Readers.readers:type_name -> conclave.v1.Readers.Reader
-	5, // 1: conclave.v1.Readers.Reader.first:type_name -> google.protobuf.Timestamp
-	5, // 2: conclave.v1.Readers.Reader.last:type_name -> google.protobuf.Timestamp
+	6, // 0: conclave.v1.Readers.readers:type_name -> conclave.v1.Readers.Reader
+	7, // 1: conclave.v1.Readers.Reader.first:type_name -> google.protobuf.Timestamp
+	7, // 2: conclave.v1.Readers.Reader.last:type_name -> google.protobuf.Timestamp
 	3, // [3:3] is the sub-list for method output_type
 	3, // [3:3] is the sub-list for method input_type
 	3, // [3:3] is the sub-list for extension type_name
@@ -403,7 +479,7 @@ func file_conclave_v1_readers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_readers_proto_rawDesc), len(file_conclave_v1_readers_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

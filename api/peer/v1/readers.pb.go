@@ -131,8 +131,10 @@ func (x *Reader) GetConfirms() bool {
 type ReadersRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The last reader first.
-	Readers       []*Reader `protobuf:"bytes,1,rep,name=readers,proto3" json:"readers,omitempty"`
-	Forgotten     uint64    `protobuf:"varint,2,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
+	Readers   []*Reader `protobuf:"bytes,1,rep,name=readers,proto3" json:"readers,omitempty"`
+	Forgotten uint64    `protobuf:"varint,2,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
+	// The readers that signed off, the last one first. Each has only id and last, the time at which it did.
+	Departed      []*Reader `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -179,6 +181,13 @@ func (x *ReadersRecord) GetForgotten() uint64 {
 		return x.Forgotten
 	}
 	return 0
+}
+
+func (x *ReadersRecord) GetDeparted() []*Reader {
+	if x != nil {
+		return x.Departed
+	}
+	return nil
 }
 
 // ReadersReport tells the leader who has read what on its sender.
@@ -345,10 +354,11 @@ const file_peer_v1_readers_proto_rawDesc = "" +
 	"\x04last\x18\x05 \x01(\x03R\x04last\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x12\x12\n" +
 	"\x04made\x18\a \x01(\x04R\x04made\x12\x1a\n" +
-	"\bconfirms\x18\b \x01(\bR\bconfirms\"X\n" +
+	"\bconfirms\x18\b \x01(\bR\bconfirms\"\x85\x01\n" +
 	"\rReadersRecord\x12)\n" +
 	"\areaders\x18\x01 \x03(\v2\x0f.peer.v1.ReaderR\areaders\x12\x1c\n" +
-	"\tforgotten\x18\x02 \x01(\x04R\tforgotten\"\xb9\x01\n" +
+	"\tforgotten\x18\x02 \x01(\x04R\tforgotten\x12+\n" +
+	"\bdeparted\x18\x03 \x03(\v2\x0f.peer.v1.ReaderR\bdeparted\"\xb9\x01\n" +
 	"\rReadersReport\x12=\n" +
 	"\tsightings\x18\x01 \x03(\v2\x1f.peer.v1.ReadersReport.SightingR\tsightings\x1ai\n" +
 	"\bSighting\x12\x1c\n" +
@@ -380,13 +390,14 @@ var file_peer_v1_readers_proto_goTypes = []any{
 }
 var file_peer_v1_readers_proto_depIdxs = []int32{
 	0, // 0: peer.v1.ReadersRecord.readers:type_name -> peer.v1.Reader
-	4, // 1: peer.v1.ReadersReport.sightings:type_name -> peer.v1.ReadersReport.Sighting
-	0, // 2: peer.v1.ReadersReport.Sighting.reader:type_name -> peer.v1.Reader
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	0, // 1: peer.v1.ReadersRecord.departed:type_name -> peer.v1.Reader
+	4, // 2: peer.v1.ReadersReport.sightings:type_name -> peer.v1.ReadersReport.Sighting
+	0, // 3: peer.v1.ReadersReport.Sighting.reader:type_name -> peer.v1.Reader
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_readers_proto_init() }
