@@ -188,6 +188,9 @@ func (c *call) record(r *audit.Record, i int) *audit.Record {
 
 // append adds records of the call to the log and returns the position after all of them.
 func (c *call) append(records ...*audit.Record) (audit.Position, error) {
+	for _, r := range records {
+		trail.Redact(r)
+	}
 	if c.identity == nil && records[0].Decision != "allowed" {
 		announced := c.recorded.requested && records[0].Kind == audit.Response // then its request is on record
 		if !announced && !c.recorded.counted && !c.core.anonymous.Admit(c.request.Remote, time.Now()) {

@@ -16,8 +16,8 @@ func TestNamespacesAreHiddenFromOthers(t *testing.T) {
 	t.Parallel()
 	s := people(t)
 	s.tenant("acme").tenant("inner")
-	s.tenant("lock")
-	s.op(engine.Write, "sys/namespaces-lock/lock", "{}")
+	s.tenant("lckd") // a name that no response contains by chance
+	s.op(engine.Write, "sys/namespaces-lock/lckd", "{}")
 	other := s.tenant("other")
 	other.policy("all", `path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }`)
 	outsider, _ := s.login("staff", `{"name": "x", "policies": "dev"}`)
@@ -67,7 +67,7 @@ func TestNamespacesAreHiddenFromOthers(t *testing.T) {
 				return strings.ReplaceAll(text, namespace, "NAME")
 			}
 			for _, inPath := range []bool{false, true} {
-				for _, name := range []string{"acme", "lock", "acme/none", "acme/inner"} {
+				for _, name := range []string{"acme", "lckd", "acme/none", "acme/inner"} {
 					if is, not := ask(name, inPath), ask(strings.Replace("nobody/none", "/none", name[4:], 1), inPath); is != not {
 						t.Errorf("%s: %s %s in %s, in the path %t:\n\t%.300s\nand where there is none:\n\t%.300s", who, op.verb, op.path, name, inPath, is, not)
 					}

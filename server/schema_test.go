@@ -122,6 +122,9 @@ func (p *referencePage) mount(mount string, e *engine.Engine, shapes engine.Shap
 		}
 		for _, also := range r.Vault.Also {
 			fmt.Fprintf(p, " Also at `%s %s/%s`.", httpMethods[cmp.Or(also.Verb, r.Verb)], mount, also.Pattern)
+			if r.Sudo && also.WithoutSudo {
+				p.WriteString(" That path does not require sudo.")
+			}
 		}
 		p.WriteString("\n")
 		s := engine.Schema(&r, shapes)

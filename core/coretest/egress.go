@@ -53,8 +53,8 @@ var Egresses = []Egress{
 		Note: "No capability on the secrets is needed. If the policy selects by labels, a caller who can change labels below its path decides which secrets match.", Via: []string{"job rotation-steps", "write sys/rotation/rotate/*"},
 	},
 	{What: "Sets the URL that receives the values for a rotator webhook", Route: "write sys/webhooks/+", Needs: "update sudo", Note: "No capability on the secrets is needed."},
-	{What: "Returns an encrypted snapshot", Route: "read sys/snapshot/save", Needs: "read sudo", Note: "Decrypting it elsewhere requires key shares."},
-	{What: "Writes encrypted snapshots to a directory or bucket", Route: "write sys/snapshots/schedule", Needs: "update sudo", Via: []string{"job backup"}},
+	{What: "Returns an encrypted snapshot", Route: "read sys/snapshot/save", Needs: "read sudo", Note: "As in Vault, `read` on `sys/storage/raft/snapshot` also suffices, without `sudo`. Decrypting a snapshot elsewhere requires key shares."},
+	{What: "Writes encrypted snapshots to a directory, or to a bucket with requests that the stored access key signs", Route: "write sys/snapshots/schedule", Needs: "update sudo", Via: []string{"job backup"}},
 	{What: "Returns a download URL for a snapshot in the bucket", Route: "read sys/snapshot/fetch", Needs: "read sudo"},
 	{
 		What: "Pairs a follower cluster, which receives the replicated records and the keyring", Route: "write sys/dr/token", Needs: "update sudo",
@@ -68,8 +68,9 @@ var Egresses = []Egress{
 	{What: "Compares a role ID and secret ID at login", Route: "write auth/approle/login", Note: "Requires no token."},
 	{
 		What: "Compares a password and one-time code at login", Route: "write auth/userpass/login/+", Note: "Requires no token.",
-		Via: []string{"write auth/userpass/password/+", "write auth/userpass/totp/+"},
+		Via: []string{"write auth/userpass/password/+"},
 	},
+	{What: "Returns the secret and the recovery codes of a new second factor", Route: "write auth/userpass/totp/+", Note: "Requires the user's password."},
 	{What: "Sends the reviewer token to the configured Kubernetes API", Route: "write auth/kubernetes/config", Needs: "update", Via: []string{"write auth/kubernetes/login"}},
 	{What: "Sends the client secret to the configured identity provider, as does the jwt method", Route: "write auth/oidc/config", Needs: "update", Via: []string{"write auth/oidc/oidc/callback"}},
 }

@@ -143,7 +143,7 @@ func (m *merger) planPresent(tx *state.Tx, n *namespace, t *target, present *pee
 	t.path = n.path + present.Mount.Path + "/"
 	switch e := m.Mounts.Engines[present.Mount.Type]; {
 	case t.engine.Restorer == nil && tx.View.RevisionOf(remountMark(t.prefix)) == 0:
-		return "the mount exists and keeps its current settings, because its accounts in external systems depend on them"
+		return "the mount exists and keeps its current contents, because external accounts or devices depend on them"
 	case e != nil && e.Reads(t.engine.Type):
 		t.engine = e
 	case m.request.MissingOnly || !t.engine.Reads(present.Mount.Type):

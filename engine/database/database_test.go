@@ -324,7 +324,7 @@ func TestBadInput(t *testing.T) {
 		{"config/x", "the same name", config(func(c *conclavev1.DatabaseConfig) { c.UsernameTemplate = "{{.RoleName}}" })},
 		{"config/x", "{{name}}", config(func(c *conclavev1.DatabaseConfig) { c.RootRotationStatements = []string{"ALTER"} })},
 		{"config/db", "the static role web", &conclavev1.DatabaseConfig{Username: "app", Password: "old"}},
-		{"config/a b", "a name has", settings},
+		{"config/a b", "a name must have", settings},
 		{"roles/x", "db_name", new(conclavev1.DatabaseRole)},
 		{"roles/x", "max_ttl", &conclavev1.DatabaseRole{DbName: "db", DefaultTtl: 2, MaxTtl: 1}},
 		{"roles/x", "{{name}}", &conclavev1.DatabaseRole{DbName: "db", CreationStatements: []string{"CREATE"}}},

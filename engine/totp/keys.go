@@ -118,10 +118,11 @@ func decodeSecret(text string) ([]byte, error) {
 	return nil, invalid("the secret must be 1 to %d bytes in base32 (the letters A to Z and the digits 2 to 7)", maxSecret)
 }
 
-// resetUsage unlocks a key that is being written. The used codes of an unchanged secret stay used.
+// resetUsage unlocks a key that is being written. The used codes of an unchanged secret and period
+// stay used.
 func resetUsage(call *engine.Call, k *key) error {
 	u := new(usage)
-	if previous, err := loadKey(call); err == nil && bytes.Equal(previous.secret, k.secret) { // a damaged key can be replaced
+	if previous, err := loadKey(call); err == nil && bytes.Equal(previous.secret, k.secret) && previous.period == k.period { // a damaged key can be replaced
 		if u, _, err = loadUsage(call, previous); err != nil {
 			return err
 		}

@@ -18,6 +18,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -43,7 +44,8 @@ func Engine() engine.Engine {
 			engine.Declare(engine.RestoreNever, usagePrefix+"*", historyPath),
 		),
 		Routes: []engine.Route{
-			engine.Handle(engine.Write, keys.Pattern, "generate or import a key", writeKey).Issuing(),
+			engine.Handle(engine.Write, keys.Pattern, "generate or import a key", writeKey).Issuing().
+				Accepts(schema.OneOf("key", "url", "generate")),
 			engine.Handle(engine.Read, keys.Pattern, "read the settings of a key", readKey),
 			stored.Delete, stored.List,
 			engine.Handle(engine.Read, "code/{name}", "generate the current code", generateCode).InVault(unknownKey).

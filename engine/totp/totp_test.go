@@ -236,6 +236,15 @@ func TestCodeIsValidOnce(t *testing.T) {
 	}
 }
 
+// A validation under a mistyped period of an hour blocked all codes for the rest of that hour.
+func TestCorrectedPeriodHasNewCodes(t *testing.T) {
+	t.Parallel()
+	m, _ := newMount(t, &request{Key: secret, Period: new(uint64(3600))})
+	m.expect(m.code(0), "true")
+	m.write(&request{Key: secret})
+	m.expect(m.code(0), "true")
+}
+
 func TestGuessingIsLockedOut(t *testing.T) {
 	t.Parallel()
 	m, _ := newMount(t, &request{Key: secret})

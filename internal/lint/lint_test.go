@@ -117,7 +117,7 @@ func allowed(from, to string) bool {
 // engineOf returns the engine or auth method that a file or folder belongs to, or nothing.
 func engineOf(path string) string {
 	parts := strings.Split(path, "/")
-	if (parts[0] == "engine" || parts[0] == "auth") && len(parts) > 1 && !strings.HasSuffix(parts[1], ".go") {
+	if path != "engine/schema" && (parts[0] == "engine" || parts[0] == "auth") && len(parts) > 1 && !strings.HasSuffix(parts[1], ".go") {
 		return parts[0] + "/" + parts[1]
 	}
 	return ""

@@ -52,9 +52,9 @@ var nonstandard = []wording{
 }
 
 var (
-	// standard has the exceptions: an error of the operating system, a released audit path, and a
-	// name that looks like a hash.
-	standard    = regexp.MustCompile(`(?i)connection refused|sys/refusals|ed25519`)
+	// standard has the exceptions: an error of the operating system, a released audit path and
+	// field, and a name that looks like a hash.
+	standard    = regexp.MustCompile(`(?i)connection refused|sys/refusals|refused\x60|ed25519`)
 	commitHash  = regexp.MustCompile("(?m)(?:^|[\\s(`])([0-9a-f]{7,12}|[0-9a-f]{40})(?:$|[\\s).,:;`])")
 	tableHeader = regexp.MustCompile(`(?m)^(\|.*\|)\n\|[-:| ]+\|$`)
 	emptyCell   = regexp.MustCompile(`\|\s*\|`)

@@ -28,7 +28,7 @@ const (
 // AppRole defines the login constraints and the token settings of a role.
 type AppRole struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The identifier that clients log in with. It is not treated as a secret. Empty generates a random ID.
+	// The identifier that clients log in with. Empty generates a random ID. An ID that you choose appears in the audit log.
 	RoleId string `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
 	// Whether a login requires a secret ID. If false, the role must be bound to CIDR blocks.
 	BindSecretId bool `protobuf:"varint,2,opt,name=bind_secret_id,json=bindSecretId,proto3" json:"bind_secret_id,omitempty"`
@@ -802,7 +802,7 @@ const file_conclave_v1_auth_approle_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"[\n" +
 	"\x13AppRoleLoginRequest\x12!\n" +
-	"\arole_id\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06roleId\x12!\n" +
+	"\arole_id\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x06roleId\x12!\n" +
 	"\tsecret_id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bsecretIdBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (

@@ -5,7 +5,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"log"
 	"os"
 	"slices"
 	"strings"
@@ -20,7 +19,8 @@ const api = "conclave.v1"
 
 func main() {
 	if err := run(); err != nil {
-		log.Fatal(err)
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
 	}
 }
 
@@ -46,7 +46,7 @@ func run() error {
 		return fmt.Errorf("the input has no comments of package %s", api)
 	}
 	slices.Sort(lines)
-	_, err = fmt.Println(strings.Join(lines, "\n"))
+	_, err = fmt.Fprintln(os.Stdout, strings.Join(lines, "\n"))
 	return err
 }
 

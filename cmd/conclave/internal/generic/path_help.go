@@ -14,7 +14,8 @@ func PathHelpCommand() *cobra.Command {
 		Use: "path-help PATH", Short: "Show the operations and fields of an API path", Args: cli.Positional("PATH"),
 		Long: `Show the operations and fields of an API path. For a mount, the command lists
 its paths. The secrets engine or auth method must be enabled, and your policies
-must allow some operation in it.`,
+must allow some operation in it. Endpoints that only the HTTP API serves, such
+as sys/health and sys/unseal, are not described.`,
 		Example: "  conclave path-help auth/approle\n  conclave path-help auth/approle/role/billing\n  conclave path-help sys/mounts",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := cli.Connect(c)

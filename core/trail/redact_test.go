@@ -1,0 +1,44 @@
+package trail_test
+
+import (
+	"crypto/rand"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// A token in a mistyped path, and the password of a rejected URL, were logged in cleartext.
+func TestMisplacedCredentialsAreNotLogged(t *testing.T) {
+	t.Parallel()
+	s := coretest.New(t, coretest.Options{}).Unseal()
+	token := s.Must(engine.Write, "auth/token/create", &conclavev1.CreateTokenRequest{}).(*conclavev1.LoginResponse).Token
+	password := rand.Text()
+	for path, input := range map[string]string{
+		"auth/token/revoke/" + token: `{}`,
+		"sys/policies/acl/a":         `{"policy": "` + token + `"}`,
+		"sys/policies/acl/b":         `{"policy": "https://user:` + password + `@host/x"}`,
+	} {
+		if _, err := s.Do(s.Request(engine.Write, path, &conclavev1.CallRequest{Input: []byte(input)})); err == nil {
+			t.Fatalf("a request with %d bytes of path succeeded", len(path))
+		}
+	}
+	files, err := filepath.Glob(filepath.Join(s.AuditDir, "*"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var log strings.Builder
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // a directory has no records
+		log.Write(text)
+	}
+	for text, want := range map[string]bool{token: false, password: false, "auth/token/revoke/cvs_sha256:": true, "https://user:hidden@host/x": true} {
+		if strings.Contains(log.String(), text) != want {
+			t.Errorf("the log contains %.6s...: %t, want %t", text, !want, want)
+		}
+	}
+}
