@@ -32,6 +32,7 @@ type Client struct {
 	sys     conclavev1.SysClient
 	session session
 	leases  leases
+	renewal *renewal // nil unless the certificate is enrolled
 }
 
 // session keeps the token of a login alive.
@@ -46,11 +47,18 @@ func New(config Config) (*Client, error) {
 	if config.TokenSource != nil && (config.Method != "" || config.Proof != nil) {
 		return nil, invalid("use only one identity: a token source (CONCLAVE_TOKEN_FILE) or an auth method (CONCLAVE_AUTH)")
 	}
+	renewal := newRenewal(config)
+	if renewal != nil {
+		config.Identity = renewal.identity
+	}
 	n, err := newNodes(&config)
 	if err != nil {
 		return nil, err
 	}
-	return &Client{nodes: n, sys: conclavev1.NewSysClient(n)}, nil
+	if renewal != nil {
+		renewal.start()
+	}
+	return &Client{nodes: n, sys: conclavev1.NewSysClient(n), renewal: renewal}, nil
 }
 
 // KV returns the secrets of a mount; an empty mount means "secret".
@@ -68,6 +76,7 @@ func (c *Client) Conn() grpc.ClientConnInterface { return c.nodes }
 
 // Close ends all connections and renewals. Calls still under way fail.
 func (c *Client) Close() error {
+	c.renewal.stop()
 	c.leases.close()
 	c.session.mu.Lock()
 	defer c.session.mu.Unlock()

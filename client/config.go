@@ -32,6 +32,12 @@ type Config struct {
 	// Certificate and Key are the caller's identity in PEM.
 	Certificate PEM `json:"certificate,omitempty"`
 	Key         PEM `json:"key,omitempty"`
+	// Enrollment is the ID of the token that Enroll obtained the certificate with. A client renews
+	// such a certificate and saves it to Context.
+	Enrollment string `json:"enrollment,omitempty"`
+	// OnRenewal, if set, is called after each renewal with the new expiration time, and after each
+	// failed attempt with its error. Without it, failures go to the default slog logger.
+	OnRenewal func(expires time.Time, err error) `json:"-"`
 	// Token is the caller's identity if it has no certificate.
 	Token string `json:"token,omitempty"`
 	// TokenSource is asked for the token at each call, for one that another program renews and
@@ -143,6 +149,7 @@ func (c *Config) overlay(env func(string) string) error {
 		return nil
 	}
 	c.Certificate, c.Key, c.Token, c.Method, c.Role, c.Proof = nil, nil, token, method, env("CONCLAVE_ROLE"), nil
+	c.Enrollment = ""
 	if tokenFile != "" {
 		c.TokenSource = TokenFile(tokenFile)
 	}

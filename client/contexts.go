@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/private"
@@ -25,13 +26,17 @@ const defaultContext = "default"
 
 var contextName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
-// ContextFile returns where the named context is kept; the empty name means "default".
+// ContextFile returns where the named context is kept; the empty name means "default". A name
+// that is an absolute path is the file itself.
 func ContextFile(name string) (string, error) {
+	if filepath.IsAbs(name) {
+		return name, nil
+	}
 	if name == "" {
 		name = defaultContext
 	}
 	if !contextName.MatchString(name) {
-		return "", invalid("a context name must have at most 64 letters, digits, '.', '_' and '-'")
+		return "", invalid("a context name must have at most 64 letters, digits, '.', '_' and '-', or be the absolute path of a file")
 	}
 	folder := os.Getenv("XDG_CONFIG_HOME")
 	if folder == "" {
@@ -68,12 +73,18 @@ func ReadContext(name string) (Config, error) {
 	return config, nil
 }
 
+// contextUpdates keeps a new CA and a renewed certificate from overwriting each other. Between
+// processes one of them can be lost, and is then obtained again.
+var contextUpdates sync.Mutex
+
 // follow keeps the authorities that a cluster has now in the context that named the ones before. It
 // need not succeed: nodes go on proving them.
 func (c *Config) follow(before, now *ca.Trust) {
 	if c.Context == "" {
 		return
 	}
+	contextUpdates.Lock()
+	defer contextUpdates.Unlock()
 	kept, err := ReadContext(c.Context)
 	if err != nil {
 		return

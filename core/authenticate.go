@@ -97,7 +97,10 @@ func (c *Core) bondOf(id *access.Caller, root *state.View, r *Request, now time.
 	if who, unclear := ca.Identify(r.Certificate); unclear != nil || err != nil && who.Cluster != c.cluster() {
 		return "", nil
 	}
-	if err == nil && !access.Lives(root.Index(record), now) {
+	if err != nil {
+		return "", err
+	}
+	if record = access.CertificateRecord(root, record); !access.Lives(root.Index(record), now) {
 		err = fault.New(fault.Unauthenticated, "the token's client certificate is revoked; log in again with a new one")
 	}
 	return record, err
@@ -115,7 +118,7 @@ func (c *Core) authenticate(at *state.Chain, r *Request, now time.Time) (id *acc
 		if err != nil {
 			return nil, "", err
 		}
-		return c.accept(at.Views[0], record, at.From(0), r, now, errRevoked)
+		return c.accept(at.Views[0], access.CertificateRecord(at.Views[0], record), at.From(0), r, now, errRevoked)
 	}
 	if strings.HasPrefix(r.Token, token.BatchPrefix) {
 		id, i, err := c.tokens.Batch(at.Views, r.Token)

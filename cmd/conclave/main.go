@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/access"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/app"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/auditlog"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/breakglass"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
@@ -27,7 +28,7 @@ func main() { os.Exit(cli.Run(rootCommand(), os.Args[1:])) }
 
 func rootCommand() *cobra.Command {
 	root := cli.Group("conclave", "Manage secrets", versionCommand())
-	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), operator.StatusCommand(), node.DevCommand())
+	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
 	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), engines.LeaseCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), engines.WebhookCommand())
 	cli.AddGroup(root, "Access control", access.AuthCommand(), access.PolicyCommand(), access.TokenCommand(), namespace.Command())

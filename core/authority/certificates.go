@@ -70,8 +70,13 @@ func (s *Store) issueCertificate(ctx context.Context, call *engine.Call, in *con
 
 // Issue signs the certificate of an operator or client, and returns the record of it.
 func Issue(a *ca.Authority, in *conclavev1.IssueCertificateRequest, role ca.Role, now time.Time, life time.Duration) ([]byte, *conclavev1.Certificate, error) {
+	return Renew(a, in, role, now, life, "")
+}
+
+// Renew is Issue for a certificate that renews the one with a serial number, unless that is empty.
+func Renew(a *ca.Authority, in *conclavev1.IssueCertificateRequest, role ca.Role, now time.Time, life time.Duration, renews string) ([]byte, *conclavev1.Certificate, error) {
 	der, serial, err := a.Issue(in.CertificateRequest, ca.Terms{
-		Subject: ca.Subject{Cluster: a.Cluster(), Role: role, Name: in.Name}, Now: now, TTL: life,
+		Subject: ca.Subject{Cluster: a.Cluster(), Role: role, Name: in.Name}, Now: now, TTL: life, Renews: renews,
 	})
 	if err != nil {
 		return nil, nil, err
@@ -140,7 +145,7 @@ func (s *Store) certificates(v *state.View, now time.Time) (all []*conclavev1.Ce
 func (s *Store) revokeCertificate(_ context.Context, call *engine.Call, _ *conclavev1.RevokeCertificateRequest) (*conclavev1.RevokeCertificateResponse, error) {
 	tx := state.Whole(call.Tx)
 	found := false
-	for path := range tx.View.Scan(access.CertificatesPrefix+call.Path+"/", "") {
+	for path := range tx.View.Scan(access.CertificatesPrefix+access.FirstOf(tx.View, call.Path)+"/", "") {
 		if err := tx.View.CheckRemovable(path); err != nil {
 			return nil, err
 		}

@@ -229,7 +229,11 @@ func (s *Store) endFormer(tx *state.Tx, now time.Time) (ended []*conclavev1.Cert
 	tx.PutOpen(state.OpenCA, current)
 	ended, err = s.signedByFormer(tx.View, now)
 	for _, cert := range ended {
-		tx.Delete(CertificatePath(cert.Serial, cert.Fingerprint))
+		path := CertificatePath(cert.Serial, cert.Fingerprint)
+		if cert.RenewalTtlSeconds != 0 {
+			tx.Guard(path) // a concurrent renewal moves it to the new CA
+		}
+		tx.Delete(path)
 	}
 	return ended, err
 }
@@ -337,7 +341,9 @@ func (s *Store) hanging(v *state.View, now time.Time) ([]hangingCertificate, err
 	for _, cert := range certificates {
 		if cert.Authority != serial {
 			role := strings.ToLower(strings.TrimPrefix(cert.Role.String(), "ROLE_"))
-			found = append(found, hangingCertificate{cert.Name, role, cert.Serial, cert.Expires.AsTime(), renewed[holder{cert.Name, cert.Role}]})
+			// Enrolled servers share names, and each renews for itself.
+			replaced := cert.RenewalTtlSeconds == 0 && renewed[holder{cert.Name, cert.Role}]
+			found = append(found, hangingCertificate{cert.Name, role, cert.Serial, cert.Expires.AsTime(), replaced})
 		}
 	}
 	return found, err

@@ -198,8 +198,8 @@ func (r *resolver) spiffe(prefix string) error {
 func (r *resolver) certificate(name string) error {
 	r.scope.Certificate = name
 	if serial := strings.ToLower(strings.ReplaceAll(name, ":", "")); serialForm.MatchString(serial) { // as OpenSSL prints it, too
-		r.scope.Certificate = serial
 		root, _ := r.v.In("")
+		r.scope.Certificate = access.FirstOf(root, serial)
 		for record, x := range root.Scan(access.CertificatesPrefix+serial+"/", "") {
 			r.scope.Certificate = access.FirstSerial(record, x)
 		}

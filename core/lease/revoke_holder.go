@@ -24,6 +24,9 @@ func (s *Store) revokeHolder(_ context.Context, call *engine.Call, in *conclavev
 		return nil, fault.New(fault.Invalid, "the path must end with entity/ID, token/ACCESSOR or certificate/SERIAL; run `conclave read sys/leases/top` to see who holds leases")
 	}
 	tx := state.Whole(call.Tx)
+	if kind == "certificate" {
+		id = access.FirstOf(tx.Root(), id)
+	}
 	is := s.standsWith(tx.View, kind, id)
 	holders, err := holdersOf(tx.View, is)
 	if err != nil {

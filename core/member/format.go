@@ -25,6 +25,7 @@ import (
 //	   names of roles in lower case; replicas, and the capability stale
 //	3  snapshots and proofs between nodes that are authenticated under a key term
 //	   consent for pairing; followers that retain their former data until a copy is complete
+//	   enrolled certificates and their renewals
 const NewestFormat = 3
 
 // CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not

@@ -44,6 +44,8 @@ type Terms struct {
 	Now     time.Time
 	TTL     time.Duration // shortened to the end of the authority's own certificate
 	Hosts   []string      // DNS names and IP addresses of a node
+	// Renews is the serial number of the certificate that this one renews, if any. See Lineage.
+	Renews string
 }
 
 // New returns an authority with a new key, valid for ten years.
@@ -180,6 +182,11 @@ func (a *Authority) template(t Terms) (*x509.Certificate, error) {
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		BasicConstraintsValid: true,
 	}
+	if t.Renews != "" {
+		if _, ok := template.SerialNumber.SetString(Lineage(t.Renews)+Serial(template)[lineageDigits:], 16); !ok {
+			return nil, fault.New(fault.Internal, "the serial number of the renewed certificate is invalid")
+		}
+	}
 	return template, addHosts(template, t)
 }
 
@@ -220,3 +227,15 @@ func newSerial() *big.Int {
 // Serial is a certificate's serial number as people and revocations write it: 32 lower-case
 // hexadecimal digits.
 func Serial(c *x509.Certificate) string { return fmt.Sprintf("%032x", c.SerialNumber) }
+
+const lineageDigits = 16
+
+// Lineage returns the first half of a serial number, which a certificate shares with its renewals.
+// A serial number thus leads to its holder long after that certificate has expired. It returns
+// anything else unchanged.
+func Lineage(serial string) string {
+	if len(serial) != 2*lineageDigits {
+		return serial
+	}
+	return serial[:lineageDigits]
+}

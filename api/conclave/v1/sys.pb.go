@@ -2751,7 +2751,20 @@ type Certificate struct {
 	// The names of the policies.
 	Policies []string `protobuf:"bytes,8,rep,name=policies,proto3" json:"policies,omitempty"`
 	// The serial number of the issuing CA. Empty for the cluster's first CA.
-	Authority     string `protobuf:"bytes,9,opt,name=authority,proto3" json:"authority,omitempty"`
+	Authority string `protobuf:"bytes,9,opt,name=authority,proto3" json:"authority,omitempty"`
+	// The owner label.
+	Owner string `protobuf:"bytes,10,opt,name=owner,proto3" json:"owner,omitempty"`
+	// The environment label.
+	Environment string `protobuf:"bytes,11,opt,name=environment,proto3" json:"environment,omitempty"`
+	// The validity period of each renewal. 0 means that the certificate is not enrolled and cannot be renewed.
+	RenewalTtlSeconds uint64 `protobuf:"varint,12,opt,name=renewal_ttl_seconds,json=renewalTtlSeconds,proto3" json:"renewal_ttl_seconds,omitempty"`
+	// The renewals that may still be valid, the newest last. After a renewal, issued, expires and authority describe the
+	// newest certificate, while serial and fingerprint remain those of the first.
+	Renewals []*CertificateRenewal `protobuf:"bytes,13,rep,name=renewals,proto3" json:"renewals,omitempty"`
+	// The host name that the server reported when it enrolled.
+	Host string `protobuf:"bytes,14,opt,name=host,proto3" json:"host,omitempty"`
+	// The app that the certificate belongs to, as OWNER/NAME/ENVIRONMENT.
+	App           string `protobuf:"bytes,15,opt,name=app,proto3" json:"app,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2845,6 +2858,48 @@ func (x *Certificate) GetPolicies() []string {
 func (x *Certificate) GetAuthority() string {
 	if x != nil {
 		return x.Authority
+	}
+	return ""
+}
+
+func (x *Certificate) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Certificate) GetEnvironment() string {
+	if x != nil {
+		return x.Environment
+	}
+	return ""
+}
+
+func (x *Certificate) GetRenewalTtlSeconds() uint64 {
+	if x != nil {
+		return x.RenewalTtlSeconds
+	}
+	return 0
+}
+
+func (x *Certificate) GetRenewals() []*CertificateRenewal {
+	if x != nil {
+		return x.Renewals
+	}
+	return nil
+}
+
+func (x *Certificate) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *Certificate) GetApp() string {
+	if x != nil {
+		return x.App
 	}
 	return ""
 }
@@ -3771,8 +3826,10 @@ type InitRequest struct {
 	Recipients []string `protobuf:"bytes,3,rep,name=recipients,proto3" json:"recipients,omitempty"`
 	// A PKCS #10 request for the first operator's certificate, in DER format.
 	CertificateRequest []byte `protobuf:"bytes,4,opt,name=certificate_request,json=certificateRequest,proto3" json:"certificate_request,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The set of defaults that the cluster starts with. Empty means none.
+	Profile       string `protobuf:"bytes,5,opt,name=profile,proto3" json:"profile,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InitRequest) Reset() {
@@ -3833,6 +3890,13 @@ func (x *InitRequest) GetCertificateRequest() []byte {
 	return nil
 }
 
+func (x *InitRequest) GetProfile() string {
+	if x != nil {
+		return x.Profile
+	}
+	return ""
+}
+
 type InitResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the cluster.
@@ -3846,7 +3910,9 @@ type InitResponse struct {
 	// The CA certificate, in DER format.
 	Ca []byte `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
 	// The address of the gRPC API, as host:port.
-	ApiAddress    string `protobuf:"bytes,6,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
+	ApiAddress string `protobuf:"bytes,6,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
+	// The profile that was applied. Older nodes apply none.
+	Profile       string `protobuf:"bytes,7,opt,name=profile,proto3" json:"profile,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3919,6 +3985,13 @@ func (x *InitResponse) GetCa() []byte {
 func (x *InitResponse) GetApiAddress() string {
 	if x != nil {
 		return x.ApiAddress
+	}
+	return ""
+}
+
+func (x *InitResponse) GetProfile() string {
+	if x != nil {
+		return x.Profile
 	}
 	return ""
 }
@@ -4107,7 +4180,7 @@ var File_conclave_v1_sys_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
-	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
+	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x1cconclave/v1/enrollment.proto\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
 	"\rStatusRequest\"\xef\x04\n" +
 	"\x0eStatusResponse\x12\x1e\n" +
 	"\aversion\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aversion\x12 \n" +
@@ -4325,7 +4398,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\vcertificate\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x14\n" +
 	"\x02ca\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12\x1c\n" +
 	"\x06serial\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x124\n" +
-	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xf0\x02\n" +
+	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xd3\x04\n" +
 	"\vCertificate\x12\x1c\n" +
 	"\x06serial\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12%\n" +
@@ -4335,7 +4408,14 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06grants\x18\x06 \x03(\v2\x12.conclave.v1.GrantR\x06grants\x12&\n" +
 	"\vfingerprint\x18\a \x01(\fB\x04\xa8\xb2\x19\x01R\vfingerprint\x12 \n" +
 	"\bpolicies\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12\"\n" +
-	"\tauthority\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\tauthority\"K\n" +
+	"\tauthority\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\tauthority\x12\x1a\n" +
+	"\x05owner\x18\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\x05owner\x12&\n" +
+	"\venvironment\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\venvironment\x12.\n" +
+	"\x13renewal_ttl_seconds\x18\f \x01(\x04R\x11renewalTtlSeconds\x12;\n" +
+	"\brenewals\x18\r \x03(\v2\x1f.conclave.v1.CertificateRenewalR\brenewals\x12\x18\n" +
+	"\x04host\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x16\n" +
+	"\x03app\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\x03app\"K\n" +
 	"\x17ListCertificatesRequest\x12\x1a\n" +
 	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x91\x01\n" +
@@ -4394,14 +4474,16 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06mounts\x18\x01 \x03(\v2\x12.conclave.v1.MountR\x06mounts\x12(\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xae\x01\n" +
+	"\v_next_after\"\xdc\x01\n" +
 	"\vInitRequest\x12\x1d\n" +
 	"\x06shares\x18\x01 \x01(\rB\x05\xba\xb2\x19\x015R\x06shares\x12#\n" +
 	"\tthreshold\x18\x02 \x01(\rB\x05\xba\xb2\x19\x013R\tthreshold\x12$\n" +
 	"\n" +
 	"recipients\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"recipients\x125\n" +
-	"\x13certificate_request\x18\x04 \x01(\fB\x04\xa8\xb2\x19\x01R\x12certificateRequest\"\xdb\x01\n" +
+	"\x13certificate_request\x18\x04 \x01(\fB\x04\xa8\xb2\x19\x01R\x12certificateRequest\x12,\n" +
+	"\aprofile\x18\x05 \x01(\tB\x12\xa8\xb2\x19\x01²\x19\n" +
+	"productionR\aprofile\"\xfb\x01\n" +
 	"\fInitResponse\x12#\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12\x1c\n" +
@@ -4411,7 +4493,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\vcertificate\x18\x04 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x14\n" +
 	"\x02ca\x18\x05 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
 	"\vapi_address\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
-	"apiAddress\"9\n" +
+	"apiAddress\x12\x1e\n" +
+	"\aprofile\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\aprofile\"9\n" +
 	"\x12ConfirmInitRequest\x12#\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\"\x15\n" +
@@ -4530,6 +4613,7 @@ var file_conclave_v1_sys_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),      // 61: google.protobuf.Timestamp
 	(*SnapshotChange)(nil),             // 62: conclave.v1.SnapshotChange
 	(*SnapshotSecret)(nil),             // 63: conclave.v1.SnapshotSecret
+	(*CertificateRenewal)(nil),         // 64: conclave.v1.CertificateRenewal
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
 	60, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
@@ -4555,54 +4639,55 @@ var file_conclave_v1_sys_proto_depIdxs = []int32{
 	61, // 20: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
 	61, // 21: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
 	34, // 22: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
-	37, // 23: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
-	43, // 24: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	43, // 25: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	42, // 26: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	42, // 27: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
-	1,  // 28: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
-	10, // 29: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
-	12, // 30: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
-	14, // 31: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
-	16, // 32: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
-	21, // 33: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	24, // 34: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	26, // 35: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	30, // 36: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	32, // 37: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	35, // 38: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	38, // 39: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	40, // 40: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	48, // 41: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	50, // 42: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	52, // 43: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	54, // 44: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	56, // 45: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	58, // 46: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
-	2,  // 47: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
-	11, // 48: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
-	13, // 49: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
-	15, // 50: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
-	17, // 51: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
-	22, // 52: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	25, // 53: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	27, // 54: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	31, // 55: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	33, // 56: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	36, // 57: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	39, // 58: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	41, // 59: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	49, // 60: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	51, // 61: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	53, // 62: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	55, // 63: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	57, // 64: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	59, // 65: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
-	47, // [47:66] is the sub-list for method output_type
-	28, // [28:47] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	64, // 23: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
+	37, // 24: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
+	43, // 25: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
+	43, // 26: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	42, // 27: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	42, // 28: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	1,  // 29: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
+	10, // 30: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
+	12, // 31: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
+	14, // 32: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
+	16, // 33: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
+	21, // 34: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
+	24, // 35: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	26, // 36: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	30, // 37: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	32, // 38: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	35, // 39: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	38, // 40: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	40, // 41: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	48, // 42: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	50, // 43: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	52, // 44: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	54, // 45: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	56, // 46: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	58, // 47: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	2,  // 48: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
+	11, // 49: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
+	13, // 50: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
+	15, // 51: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
+	17, // 52: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
+	22, // 53: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
+	25, // 54: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	27, // 55: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	31, // 56: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	33, // 57: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	36, // 58: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	39, // 59: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	41, // 60: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	49, // 61: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	51, // 62: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	53, // 63: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	55, // 64: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	57, // 65: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	59, // 66: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	48, // [48:67] is the sub-list for method output_type
+	29, // [29:48] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_sys_proto_init() }
@@ -4610,6 +4695,7 @@ func file_conclave_v1_sys_proto_init() {
 	if File_conclave_v1_sys_proto != nil {
 		return
 	}
+	file_conclave_v1_enrollment_proto_init()
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_snapshot_proto_init()
 	file_conclave_v1_sys_proto_msgTypes[21].OneofWrappers = []any{}

@@ -77,6 +77,9 @@ func (l *login) run(c *cobra.Command, args []string) error {
 		}
 		config.Certificate, config.Key, config.Token = nil, nil, string(token)
 	}
+	if l.certificate != "" || len(config.Certificate) == 0 {
+		config.Enrollment = ""
+	}
 	if err := spareKey(c, name, config); err != nil {
 		return err
 	}

@@ -36,6 +36,11 @@ func Config(c *cobra.Command) (client.Config, error) {
 		config.Namespace = TrimSlash(f.Value.String())
 	}
 	ApplyTimeout(c, &config)
+	config.OnRenewal = func(_ time.Time, err error) {
+		if err != nil {
+			Warn(c, "cannot check or renew the client certificate: "+err.Error())
+		}
+	}
 	return config, nil
 }
 
@@ -57,7 +62,11 @@ func Connect(c *cobra.Command) (*client.Client, error) {
 		return nil, err
 	}
 	Spinner.Start("waiting for the cluster")
-	return client.New(config)
+	cluster, err := client.New(config)
+	if err == nil && config.Enrollment != "" {
+		cobra.OnFinalize(func() { _ = cluster.Close() }) // lets a due renewal finish
+	}
+	return cluster, err
 }
 
 // CommandLine is a command line to recommend. It keeps the context, so that it reaches the same

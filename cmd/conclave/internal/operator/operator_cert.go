@@ -226,6 +226,9 @@ type certificateView struct {
 	// Policies and Allow are what a client may do.
 	Policies []string `json:"policies,omitempty"`
 	Allow    []string `json:"allow,omitempty"`
+	// Host and Renewals, the serial numbers of the later certificates, belong to enrolled servers.
+	Host     string   `json:"host,omitempty"`
+	Renewals []string `json:"renewals,omitempty"`
 }
 
 func listCertificates(c *cobra.Command, cluster *client.Client) ([]certificateView, error) {
@@ -237,7 +240,10 @@ func listCertificates(c *cobra.Command, cluster *client.Client) ([]certificateVi
 	for _, x := range r.GetCertificates() {
 		v := certificateView{
 			Serial: x.GetSerial(), Name: x.GetName(), Issued: x.GetIssued().AsTime(), Expires: x.GetExpires().AsTime(),
-			Role: strings.ToLower(strings.TrimPrefix(x.GetRole().String(), "ROLE_")), Policies: x.GetPolicies(),
+			Role: strings.ToLower(strings.TrimPrefix(x.GetRole().String(), "ROLE_")), Policies: x.GetPolicies(), Host: x.GetHost(),
+		}
+		for _, renewal := range x.GetRenewals() {
+			v.Renewals = append(v.Renewals, renewal.GetSerial())
 		}
 		for _, g := range x.GetGrants() {
 			v.Allow = append(v.Allow, strings.Join(g.GetCapabilities(), ",")+":"+g.GetPath())
@@ -259,9 +265,9 @@ func certList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			text := cli.NewTable("NAME", "ROLE", "EXPIRES", "POLICIES", "ALLOW", "SERIAL")
+			text := cli.NewTable("NAME", "ROLE", "HOST", "EXPIRES", "POLICIES", "ALLOW", "SERIAL")
 			for _, v := range certificates {
-				text.Add(v.Name, v.Role, cli.FormatTime(v.Expires), strings.Join(v.Policies, ", "), strings.Join(v.Allow, " "), v.Serial)
+				text.Add(v.Name, v.Role, v.Host, cli.FormatTime(v.Expires), strings.Join(v.Policies, ", "), strings.Join(v.Allow, " "), v.Serial)
 			}
 			return cli.Show(c, certificates, text)
 		},
@@ -272,7 +278,8 @@ func certRevoke() *cobra.Command {
 	return cli.WithYes(&cobra.Command{
 		Use: "revoke SERIAL", Short: "Revoke a certificate", Args: cli.Positional("SERIAL"),
 		Long: `Revoke a certificate immediately on all nodes. Run "conclave operator cert list"
-to find its serial number.`,
+to find its serial number. For an enrolled server, this revokes the certificate
+and all its renewals.`,
 		Example: "  conclave operator cert revoke 3f0c...",
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := cli.Connect(c)
@@ -283,7 +290,9 @@ to find its serial number.`,
 			if err != nil {
 				return err
 			}
-			i := slices.IndexFunc(certificates, func(v certificateView) bool { return v.Serial == args[0] })
+			i := slices.IndexFunc(certificates, func(v certificateView) bool {
+				return v.Serial == args[0] || len(v.Renewals) > 0 && ca.Lineage(v.Serial) == ca.Lineage(args[0]) && len(v.Serial) == len(args[0])
+			})
 			if i < 0 {
 				return fmt.Errorf("no valid certificate has the serial %s; run `conclave operator cert list`", args[0])
 			}

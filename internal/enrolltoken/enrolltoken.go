@@ -1,0 +1,61 @@
+// Package enrolltoken encodes enrollment tokens. A token has everything that a new server needs to
+// find the cluster, verify it and authenticate once:
+//
+//	"cv-enroll." base64url(EnrollmentInvitation, CRC-32 of it)
+package enrolltoken
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/hex"
+	"hash/crc32"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+const (
+	prefix = "cv-enroll."
+	// SecretSize is the number of random bytes in a token.
+	SecretSize = 32
+	maxLength  = 16 << 10
+)
+
+var errDamaged = fault.New(fault.Invalid, "the enrollment token is incomplete or mistyped; copy it again")
+
+// Encode returns the token.
+func Encode(in *conclavev1.EnrollmentInvitation) (string, error) {
+	b, err := proto.Marshal(in)
+	return prefix + base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))), err
+}
+
+// Parse decodes a token. It ignores whitespace, which mail and terminals add to long lines.
+func Parse(token string) (*conclavev1.EnrollmentInvitation, error) {
+	if len(token) > maxLength {
+		return nil, fault.New(fault.Invalid, "this is not an enrollment token: it is longer than 16 KiB")
+	}
+	text, ok := strings.CutPrefix(strings.Join(strings.Fields(token), ""), prefix)
+	if !ok {
+		return nil, fault.New(fault.Invalid, "this is not an enrollment token, which starts with %q", prefix)
+	}
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	end := len(b) - crc32.Size
+	if err != nil || end < 0 || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {
+		return nil, errDamaged
+	}
+	in := new(conclavev1.EnrollmentInvitation)
+	if proto.Unmarshal(b[:end], in) != nil || len(in.Secret) != SecretSize {
+		return nil, errDamaged
+	}
+	return in, nil
+}
+
+// ID identifies a token without revealing it. The cluster stores nothing else of the secret.
+func ID(in *conclavev1.EnrollmentInvitation) string {
+	sum := sha256.Sum256(in.Secret)
+	return hex.EncodeToString(sum[:16])
+}

@@ -1,0 +1,42 @@
+package enrolltoken
+
+import (
+	"bytes"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+)
+
+func sample(t testing.TB) (*conclavev1.EnrollmentInvitation, string) {
+	in := &conclavev1.EnrollmentInvitation{Secret: bytes.Repeat([]byte{7}, SecretSize), Ca: []byte("ca"), Addresses: []string{"n1:8210", "n2:8210"}}
+	token, err := Encode(in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return in, token
+}
+
+func TestWrappedTokenIsReadAndTruncatedTokenIsRejected(t *testing.T) {
+	t.Parallel()
+	want, token := sample(t)
+	if got, err := Parse(" " + token[:40] + "\r\n" + token[40:] + "\n"); err != nil || !proto.Equal(got, want) {
+		t.Errorf("a token with line breaks: %v", err)
+	}
+	for n := range len(token) {
+		if _, err := Parse(token[:n]); err == nil {
+			t.Errorf("the first %d characters were accepted", n)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	_, token := sample(f)
+	f.Add(token)
+	f.Fuzz(func(t *testing.T, token string) {
+		if in, err := Parse(token); err == nil && len(in.Secret) != SecretSize {
+			t.Errorf("a secret of %d bytes was accepted", len(in.Secret))
+		}
+	})
+}
