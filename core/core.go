@@ -182,12 +182,12 @@ func New(cfg Config) *Core {
 			Readers: c.readers, Intents: c.intents, Rotations: rotations, Members: c.members, Authority: c.authority, Terms: terms,
 		}).Domain(),
 		c.sharing.Domain(), c.Replication.Domain(), auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask).Domain(),
-		(&health.Reporter{Host: c.host, Members: c.members, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		enrollments.Domain(),
+		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
-	c.metrics = []prometheus.Collector{c.durations, c.backups, c.intents, rotations, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, c.backups, c.intents, rotations, webhooks, c.Replication}
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()
 	return c

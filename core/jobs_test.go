@@ -65,6 +65,11 @@ func jobCases(t *testing.T) map[string]jobCase {
 	}
 	overdueSecret := func(r *response) { r.later(901 * 24 * time.Hour) }
 	return map[string]jobCase{
+		"alarm-events": {1, func(r *response) {
+			r.commitDirectly(func(tx *state.Tx) error {
+				return state.Write(tx, "core/alarms", &peerv1.AnnouncedAlarms{Alarms: map[string]*peerv1.AnnouncedAlarms_Alarm{"backup": {Node: "n1"}}}, 0)
+			})
+		}},
 		"authority": {1, func(r *response) {
 			r.rotate()
 			r.issueTo("dana")

@@ -27,7 +27,8 @@ func TestGuidesWithWebhooks(t *testing.T) {
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()
 			create := "webhook create " + hook.name + " "
-			runGuide(t, page, "", create+hook.url, create+receiver.URL+" --allow-loopback", hook.url, receiver.URL)
+			runGuide(t, page, "", create+hook.url, create+receiver.URL+" --allow-loopback", hook.url, receiver.URL,
+				"@slack-url.txt", "@<(echo "+receiver.URL+"/chat) --allow-loopback")
 		})
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/events"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -79,7 +80,7 @@ func New(t testing.TB, o Options) *Stage {
 		node, peers = o.Wrap(s.Node)
 	}
 	s.Core = core.New(core.Config{
-		ID: "n1", Incarnation: 1, FSM: s.Node.FSM, Audit: s.AuditLog, Peers: peers, Logger: slog.New(slog.NewTextHandler(s.Logged, nil)),
+		ID: "n1", Incarnation: 1, FSM: s.Node.FSM, Audit: s.AuditLog, Peers: peers, Logger: slog.New(slog.NewTextHandler(serverLog{s}, nil)),
 		Engines: append([]engine.Engine{kv.Engine(), kv1.Engine()}, o.Engines...), Methods: o.Methods,
 		AdoptFormat: func(uint32) error { return nil }, Full: o.Full,
 	})
@@ -96,6 +97,16 @@ func New(t testing.TB, o Options) *Stage {
 		t.Fatal(err)
 	}
 	return s
+}
+
+// serverLog keeps the server log, and fails the test if an event does not match the catalog.
+type serverLog struct{ s *Stage }
+
+func (l serverLog) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte(events.Undocumented)) {
+		l.s.Errorf("%s", line)
+	}
+	return l.s.Logged.Write(line)
 }
 
 func (s *Stage) checkKinds() {

@@ -13,10 +13,12 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -34,6 +36,8 @@ var errOlderNode = fault.New(fault.Precondition, "a node runs an older version t
 type Reporter struct {
 	Host    domain.Host
 	Members *member.Store
+	// Webhooks receives the events for alarms.
+	Webhooks *webhook.Store
 	// Self is the Raft server ID of this node.
 	Self    string
 	Version string
@@ -41,12 +45,17 @@ type Reporter struct {
 	Ask func(ctx context.Context, server string, message proto.Message) (proto.Message, error)
 }
 
-// Domain returns the routes, and the responder for other nodes.
+// Domain returns the routes, the responder for other nodes, and the job that raises events.
 func (r *Reporter) Domain() domain.Domain {
-	return domain.Domain{Answer: r.respond, Sys: domain.ForOperators(
-		engine.Handle(engine.Read, "alarms", "read the alarms of this node and the leader", r.readAlarms),
-		engine.Handle(engine.Read, "upgrade-check", "check whether the cluster is ready for an upgrade", r.checkUpgrade).ByLeader(),
-	)}
+	return domain.Domain{
+		Answer:  r.respond,
+		Records: engine.Declare(engine.RestoreNever, announcedPath),
+		Jobs:    []cluster.Job{{Name: "alarm-events", Run: r.announce}},
+		Sys: domain.ForOperators(
+			engine.Handle(engine.Read, "alarms", "read the alarms of this node and the leader", r.readAlarms),
+			engine.Handle(engine.Read, "upgrade-check", "check whether the cluster is ready for an upgrade", r.checkUpgrade).ByLeader(),
+		),
+	}
 }
 
 // Alarms returns the active alarms of a node.

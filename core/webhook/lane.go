@@ -7,40 +7,51 @@ import (
 	"github.com/conclave-secrets/conclave/internal/backoff"
 )
 
-// patience is how often an event can fail before others pass it. Until then they arrive in the
-// order of their time; a single one that the webhook never takes must not keep all others.
+// patience is how often an event can fail before later events pass it, so that one event that the
+// webhook never accepts does not block all others. It is also how many consecutive failures mean
+// that the webhook is down.
 const patience = 5
 
 // retries stays within an hour, including its jitter.
 var retries = backoff.Pauses{First: 750 * time.Millisecond, Max: 50 * time.Minute}
 
-// lane is what the leader knows of its deliveries to one webhook. The events are named by the paths
-// of their records.
+// lane is what the leader knows of its deliveries to one webhook. Events are named by the paths of
+// their records.
 type lane struct {
-	// busy says that a worker sends events.
+	// busy is true while a worker serves the webhook.
 	busy bool
-	// failures are those since the last success, and failure says why the last attempt has failed.
+	// healthy is true if the last attempt succeeded.
+	healthy bool
+	// failures counts those since the last success, and failure is the cause of the last one.
 	failures int
 	failure  string
 	rests    map[string]backoff.State
-	// lossy says that events were lost since the last success.
+	// paused is the time that the receiver named in Retry-After.
+	paused time.Time
+	// lossy is true if events were lost since the last success, or the receiver responded with 410.
 	lossy bool
 }
 
-// next returns the event to send now, "" if there is none. They come in the order of their time.
-func (l *lane) next(events iter.Seq[string], now time.Time) string {
+// next returns the events to send now, in order. It returns a single event until the webhook has
+// accepted one.
+func (l *lane) next(events iter.Seq[string], now time.Time) (due []string) {
+	if now.Before(l.paused) {
+		return nil
+	}
 	for at := range events {
 		switch r := l.rests[at]; {
 		case r.Ready(now):
-			return at
+			if due = append(due, at); !l.healthy || len(due) == roundSize {
+				return due
+			}
 		case r.Failures < patience:
-			return ""
+			return due
 		}
 	}
-	return ""
+	return due
 }
 
-// fail lets an event rest. While the webhook takes nothing, each failure makes the pauses longer,
+// fail delays an event. While the webhook accepts nothing, each failure makes the pauses longer,
 // whichever event it was.
 func (l *lane) fail(at, why string, now time.Time) {
 	if l.rests == nil {
@@ -49,32 +60,29 @@ func (l *lane) fail(at, why string, now time.Time) {
 	l.failures++
 	failed := l.rests[at].Failures + 1
 	l.rests[at] = backoff.State{Failures: failed, Until: now.Add(retries.Jittered(max(l.failures, failed)))}
-	l.failure = why
+	l.failure, l.healthy = why, false
 }
 
-// succeed follows an event that was taken. If the webhook was down, the others need not rest any
-// more.
+// succeed follows an accepted event. If the webhook was down, the other events are due immediately.
 func (l *lane) succeed(at string) {
 	delete(l.rests, at)
 	if l.failures >= patience {
-		l.retry()
+		for at, r := range l.rests {
+			l.rests[at] = backoff.State{Failures: r.Failures}
+		}
 	}
-	l.failures, l.failure, l.lossy = 0, "", false
+	l.failures, l.failure, l.lossy, l.healthy = 0, "", false, true
 }
 
-// retry ends all rests.
-func (l *lane) retry() {
-	for at, r := range l.rests {
-		l.rests[at] = backoff.State{Failures: r.Failures}
-	}
-}
-
-// due is when the first event that rests is tried again, the zero time if none does.
+// due is the time of the next attempt after a failure, or the zero time.
 func (l *lane) due() (first time.Time) {
 	for _, r := range l.rests {
 		if first.IsZero() || r.Until.Before(first) {
 			first = r.Until
 		}
+	}
+	if l.paused.After(first) {
+		return l.paused
 	}
 	return first
 }

@@ -14,10 +14,11 @@ func sent(l *lane, events []string, takes func(event string, at time.Duration) b
 	for at := time.Duration(0); at < lasts; at += 100 * time.Millisecond {
 		now := began.Add(at)
 		for {
-			event := l.next(slices.Values(events), now)
-			if event == "" {
+			due := l.next(slices.Values(events), now)
+			if len(due) == 0 {
 				break
 			}
+			event := due[0]
 			attempts, when = append(attempts, event), append(when, at)
 			if !takes(event, at) {
 				l.fail(event, "failed", now)
@@ -66,9 +67,19 @@ func TestWebhookThatIsDownIsAskedRarely(t *testing.T) {
 	if last := when[len(when)-1]; last < 70*time.Hour {
 		t.Errorf("the last attempt is after %v", last)
 	}
-	first := l.next(slices.Values(events), time.Now().Add(100*time.Hour))
+	first := l.next(slices.Values(events), time.Now().Add(100*time.Hour))[0]
 	l.succeed(first)
-	if next := l.next(slices.Values(events[1:]), time.Now()); first != "e" || next != "ee" {
+	if next := l.next(slices.Values(events[1:]), time.Now())[0]; first != "e" || next != "ee" {
 		t.Errorf("once it is back, it gets %d and %d", len(first), len(next))
+	}
+}
+
+func TestRetryAfterPausesAllEvents(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	l := &lane{healthy: true, paused: now.Add(time.Minute)}
+	events := slices.Values([]string{"a", "b"})
+	if early, late := l.next(events, now.Add(59*time.Second)), l.next(events, now.Add(time.Minute)); len(early) != 0 || len(late) != 2 {
+		t.Errorf("%v are due during the pause and %v after it", early, late)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -94,22 +95,71 @@ func refuses(status int) bool {
 	return status/100 == 4 && status != http.StatusRequestTimeout && status != http.StatusTooEarly && status != http.StatusTooManyRequests
 }
 
-// send returns the answer if its status is 2xx. An error of the kind Precondition says that the
-// service refuses, and after one of the kind Unknown it may have done what it was asked for.
+// prepareEvents returns the request that delivers events. Only a chat message has more than one.
+func (s *Store) prepareEvents(name string, r *peerv1.WebhookRecord, all []*peerv1.WebhookEvent) *request {
+	if r.Webhook.Format == formatSlack {
+		return &request{name, r.Webhook.Url, termsOf(r.Webhook), http.Header{"User-Agent": {"conclave"}}, chatBody(all)}
+	}
+	return s.prepare(name, r, all[0].Id, all[0].Body)
+}
+
+// statusError is a response with a status other than 2xx.
+type statusError struct {
+	code       int
+	retryAfter time.Duration
+}
+
+func (e *statusError) Error() string { return http.StatusText(e.code) }
+
+const maxRetryAfter = time.Hour
+
+// retryAfter parses the header Retry-After (RFC 9110, section 10.2.3). It is 0 for an invalid
+// value.
+func retryAfter(value string, now time.Time) time.Duration {
+	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil || errors.Is(err, strconv.ErrRange) {
+		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
+	}
+	at, _ := http.ParseTime(value)
+	return min(max(at.Sub(now), 0), maxRetryAfter)
+}
+
+// send returns the response if its status is 2xx. An error of the kind Precondition means that the
+// service rejected the request. After one of the kind Unknown, the request may have taken effect.
 func (r *request) send(ctx context.Context) (*outbound.Answer, error) {
 	a, err := r.terms.Post(ctx, r.url, r.header, r.body)
+	if err := r.check(a, err); err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+// notify is send for events, for which the body of the response does not matter.
+func (r *request) notify(ctx context.Context) (status int, err error) {
+	a, err := r.terms.Post(ctx, r.url, r.header, r.body)
+	if a != nil {
+		return a.Status, r.check(a, nil)
+	}
+	return 0, r.check(nil, err)
+}
+
+func (r *request) check(a *outbound.Answer, err error) error {
+	if withURL, ok := errors.AsType[*url.Error](err); ok {
+		err = fmt.Errorf("%s: %w", hostOf(r.url), withURL.Err) // the rest of the URL can be a secret
+	}
 	var known *fault.Error
 	switch {
 	case errors.As(err, &known):
-		return nil, fault.Wrap(err, known.Kind, "the webhook %s: %s", r.name, known.Msg)
+		return fault.Wrap(err, known.Kind, "the webhook %s: %s", r.name, known.Msg)
 	case errors.Is(err, context.DeadlineExceeded):
-		return nil, fault.Wrap(err, fault.Unknown, "the webhook %s did not respond in time", r.name)
+		return fault.Wrap(err, fault.Unknown, "the webhook %s did not respond in time", r.name)
 	case err != nil:
-		return nil, fault.Wrap(err, fault.Unknown, "the webhook %s is unreachable or closed the connection: check its address and certificate, and see the leader's server log", r.name)
-	case refuses(a.Status):
-		return nil, fault.New(fault.Precondition, "the webhook %s rejected the request with status %d", r.name, a.Status)
-	case a.Status/100 != 2:
-		return nil, fault.New(fault.Unknown, "the webhook %s responded with status %d", r.name, a.Status)
+		return fault.Wrap(err, fault.Unknown, "the webhook %s is unreachable or closed the connection: check its address and certificate, and see the leader's server log", r.name)
+	case a.Status/100 == 2:
+		return nil
 	}
-	return a, nil
+	status := &statusError{a.Status, retryAfter(a.Header.Get("Retry-After"), time.Now())}
+	if refuses(a.Status) {
+		return fault.Wrap(status, fault.Precondition, "the webhook %s rejected the request with status %d", r.name, a.Status)
+	}
+	return fault.Wrap(status, fault.Unknown, "the webhook %s responded with status %d", r.name, a.Status)
 }

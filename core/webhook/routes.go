@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -31,6 +33,7 @@ func (s *Store) routes() []engine.Route {
 		engine.Handle(engine.Delete, "webhooks/+", "delete a webhook and its queued events", s.delete),
 		engine.Handle(engine.Write, "webhooks/+/test", "send a test event to a webhook", s.test),
 		engine.Handle(engine.Write, "webhooks/+/rotate-key", "rotate a webhook's signing key", s.rotateKey),
+		engine.Handle(engine.Write, "webhooks/+/resume", "resume a webhook that a break-glass order suspended", s.resume),
 	}
 	for i := range all {
 		all[i].Sudo = true
@@ -52,19 +55,26 @@ func (s *Store) show(_ context.Context, call *engine.Call, _ *conclavev1.Nothing
 	out := &conclavev1.WebhookStatus{
 		Name: call.Path, Url: w.Url, Events: w.Events, Ca: w.Ca, AllowLoopback: w.AllowLoopback,
 		Waiting: uint64(tx.View.Count(eventsOf(prefix+call.Path, r))), Dropped: r.Dropped, GivenUp: r.GivenUp,
+		Format: cmp.Or(w.Format, formatStandard), SuspendedBy: r.SuspendedBy, Disabled: r.Gone,
+	}
+	if w.Format == formatSlack {
+		out.Url = hostOf(w.Url)
+	}
+	if r.Author != nil {
+		out.WrittenBy, out.Written = r.Author.Name, timestamppb.New(time.Unix(r.Author.Time, 0))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if l := s.lanes[tx.View.Key(prefix+call.Path)]; l != nil && l.failure != "" {
 		out.Failure = l.failure
-		if next := l.due(); !next.IsZero() {
+		if next := l.due(); !next.IsZero() && !paused(r) {
 			out.Next = timestamppb.New(call.Now.Add(max(time.Until(next), 0)))
 		}
 	}
 	return out, nil
 }
 
-func (s *Store) write(_ context.Context, call *engine.Call, in *conclavev1.Webhook) (*conclavev1.WebhookKey, error) {
+func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Webhook) (*conclavev1.WebhookKey, error) {
 	if err := engine.CheckName("the name of a webhook", call.Path); err != nil {
 		return nil, err
 	}
@@ -74,10 +84,17 @@ func (s *Store) write(_ context.Context, call *engine.Call, in *conclavev1.Webho
 	if err := check(in); err != nil {
 		return nil, err
 	}
+	call.Audit("host", hostOf(in.Url))
 	tx := state.Whole(call.Tx)
+	if in.Format == formatSlack && state.FormatOf(tx.View) < 3 {
+		return nil, fault.New(fault.Precondition, "a node runs an older version that would disclose the URL of a Slack webhook; upgrade it first (see 'conclave operator members')")
+	}
 	r, err := load(tx, call.Path)
 	if err != nil {
 		return nil, err
+	}
+	if r.Webhook != nil && (r.Webhook.Format == formatSlack) != (in.Format == formatSlack) {
+		return nil, fault.New(fault.Precondition, "this webhook has the format %s, which cannot be changed; specify that format, or delete the webhook first", cmp.Or(r.Webhook.Format, formatStandard))
 	}
 	out := &conclavev1.WebhookKey{Name: call.Path}
 	if r.Webhook == nil {
@@ -85,9 +102,14 @@ func (s *Store) write(_ context.Context, call *engine.Call, in *conclavev1.Webho
 			return nil, fault.New(fault.Exhausted, "a namespace can have at most %d webhooks", maxWebhooks)
 		}
 		r.Id, r.Keys = state.NewID(), []*peerv1.WebhookRecord_Key{newKey()}
-		out.SigningKey = keyText(r.Keys[0])
+		if in.Format != formatSlack {
+			out.SigningKey = keyText(r.Keys[0])
+		}
 	}
-	r.Webhook, r.Lossy = in, false
+	if len(r.SuspendedBy) > 0 {
+		call.Warn("the webhook is still suspended by a break-glass order; run 'conclave webhook resume %s'", call.Path)
+	}
+	r.Webhook, r.Lossy, r.Gone, r.Author = in, false, false, cutoff.AuthorOf(ctx, call)
 	s.startAnew(tx, call.Path)
 	return out, state.Write(tx, prefix+call.Path, r, 0)
 }
@@ -123,25 +145,28 @@ func (s *Store) test(ctx context.Context, call *engine.Call, _ *conclavev1.Nothi
 	if err != nil {
 		return nil, err
 	}
+	if len(r.SuspendedBy) > 0 {
+		return nil, fault.New(fault.Precondition, "%s", ErrSuspended)
+	}
 	id := state.NewID()
 	body, err := s.encode(tx.View, call.Now, id, "webhook.test", nil)
 	if err != nil {
 		return nil, err
 	}
-	m := s.prepare(call.Path, r, id, body)
+	m := s.prepareEvents(call.Path, r, []*peerv1.WebhookEvent{{Id: id, Type: "webhook.test", Body: body}})
 	status, err := engine.Ask(ctx, call, "test", func(ctx context.Context) (int, error) {
-		a, err := m.send(ctx)
+		status, err := m.notify(ctx)
 		if err != nil {
 			s.host.Logger().Warn("a webhook test failed", "cause", fault.Detail(err))
 			return 0, fault.New(fault.Precondition, "%s", fault.From(err).Msg)
 		}
-		return a.Status, nil
+		return status, nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	if r.Lossy {
-		r.Lossy = false
+	if r.Lossy || r.Gone {
+		r.Lossy, r.Gone = false, false
 		if err := state.Write(tx, prefix+call.Path, r, 0); err != nil {
 			return nil, err
 		}
@@ -150,11 +175,33 @@ func (s *Store) test(ctx context.Context, call *engine.Call, _ *conclavev1.Nothi
 	return &conclavev1.WebhookTest{Status: uint32(status)}, nil
 }
 
+// resume lifts all suspensions. The caller becomes the author, because they approve the URL.
+func (s *Store) resume(ctx context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+	tx := state.Whole(call.Tx)
+	r, err := read(tx, call.Path)
+	if err != nil {
+		return nil, err
+	}
+	if len(r.SuspendedBy) == 0 {
+		return nil, fault.New(fault.Precondition, "the webhook is not suspended")
+	}
+	call.Audit("host", hostOf(r.Webhook.Url))
+	for _, order := range r.SuspendedBy {
+		call.Audit("order", order)
+	}
+	r.SuspendedBy, r.Author = nil, cutoff.AuthorOf(ctx, call)
+	s.startAnew(tx, call.Path)
+	return in, state.Write(tx, prefix+call.Path, r, 0)
+}
+
 func (s *Store) rotateKey(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.WebhookKey, error) {
 	tx := state.Whole(call.Tx)
 	r, err := read(tx, call.Path)
 	if err != nil {
 		return nil, err
+	}
+	if r.Webhook.Format == formatSlack {
+		return nil, fault.New(fault.Precondition, "a webhook in the format slack has no signing key; to replace its URL, run 'conclave webhook create' again")
 	}
 	r.Keys = slices.DeleteFunc(r.Keys, func(k *peerv1.WebhookRecord_Key) bool { return k.Until != 0 && k.Until <= call.Now.Unix() })
 	if len(r.Keys) >= maxKeys {

@@ -3,6 +3,7 @@ package webhook
 import (
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -15,35 +16,53 @@ import (
 )
 
 const (
-	// maxWaiting is how many events wait for a webhook. The oldest make room for new ones.
-	maxWaiting = 1000
-	// lifetime is how long a webhook is given to take an event.
+	// While a webhook is down, its events are safe for gracePeriod. Of the older events,
+	// maxWaiting are kept. No event is dropped for a webhook that accepts requests.
+	maxWaiting  = 1000
+	gracePeriod = time.Hour
+	// lifetime is how long an event that keeps failing is retried.
 	lifetime = 3 * 24 * time.Hour
 )
 
-// settle removes an event that was taken. It goes on until that is committed, or the event would be
-// sent again.
-func (s *Store) settle(ctx context.Context, d *delivery) {
-	for {
-		err := s.change(ctx, d.to, func(tx *state.Tx, r *peerv1.WebhookRecord) error {
-			if _, there, err := tx.Get(d.at); err != nil || !there {
-				return err
+// settle removes accepted events. It retries until that is committed, or they would be sent again.
+func (s *Store) settle(ctx context.Context, to state.Key, accepted []string) {
+	for len(accepted) > 0 {
+		err := s.change(ctx, to, func(tx *state.Tx, r *peerv1.WebhookRecord) error {
+			for _, at := range accepted {
+				tx.Delete(at)
 			}
-			tx.Delete(d.at)
 			if !r.Lossy {
 				return nil
 			}
 			r.Lossy = false
-			return state.Write(tx, d.to.Path, r, 0)
+			return state.Write(tx, to.Path, r, 0)
 		})
 		if err == nil {
-			s.delivered.Add(1)
+			s.delivered.Add(int64(len(accepted)))
 			return
 		}
-		s.warn("cannot remove a delivered webhook event yet", err)
+		s.warn("cannot remove delivered webhook events yet", err)
 		if !sleep.For(ctx, time.Second) {
 			return
 		}
+	}
+}
+
+// disable stops the delivery to a receiver that responded with 410, until the webhook is written or
+// passes a test.
+func (s *Store) disable(ctx context.Context, failed *round) {
+	disabled := false
+	err := s.change(ctx, failed.to, func(tx *state.Tx, r *peerv1.WebhookRecord) error {
+		if disabled = r.Id == failed.id && r.Webhook.Url == failed.url; !disabled {
+			return nil
+		}
+		r.Gone = true
+		return state.Write(tx, failed.to.Path, r, 0)
+	})
+	if err != nil {
+		s.warn("cannot disable a webhook yet", err)
+	} else if disabled {
+		s.report(failed.to, nil, "disabled", "410 Gone")
 	}
 }
 
@@ -51,7 +70,7 @@ func (s *Store) settle(ctx context.Context, d *delivery) {
 // its namespace is sealed.
 func (s *Store) change(ctx context.Context, to state.Key, do func(tx *state.Tx, r *peerv1.WebhookRecord) error) error {
 	_, err := domain.ChangeIn(ctx, s.host, to.Namespace, func(tx *state.Tx) error {
-		r, err := load(tx, strings.TrimPrefix(to.Path, prefix))
+		r, err := load(tx, nameOf(to))
 		if err != nil || r.Webhook == nil {
 			return err
 		}
@@ -60,84 +79,107 @@ func (s *Store) change(ctx context.Context, to state.Key, do func(tx *state.Tx, 
 	return err
 }
 
-// crowded returns the webhooks for which too many events wait.
-func (s *Store) crowded() (found []state.Key) {
-	s.open(func(root *state.View) {
-		for in := range root.Namespaces() {
-			for name := range waiting(in) {
-				if in.Count(eventsPrefix+name+"/") > maxWaiting {
-					found = append(found, in.Key(prefix+name))
-				}
+// trim drops the excess events of a webhook that is down or paused, routine events first.
+func (s *Store) trim(ctx context.Context, to state.Key) {
+	s.mu.Lock()
+	down := s.laneOf(to).failures >= patience
+	s.mu.Unlock()
+	now := s.host.Node().Now()
+	s.lose(ctx, to, "dropped", func(tx *state.Tx, r *peerv1.WebhookRecord) []string {
+		if !down && !paused(r) || tx.View.Count(eventsOf(to.Path, r)) <= maxWaiting {
+			return nil
+		}
+		var routine, normal, urgent []string
+		for at := range olderThan(tx, to, r, now, gracePeriod) {
+			switch {
+			case strings.HasSuffix(at, routineMark):
+				routine = append(routine, at)
+			case isUrgent(at):
+				urgent = append(urgent, at)
+			default:
+				normal = append(normal, at)
+			}
+			if len(routine) == maxWaiting+state.Piece {
+				break
 			}
 		}
-	})
-	return found
-}
-
-// drop makes room for new events.
-func (s *Store) drop(ctx context.Context, to state.Key) {
-	s.lose(ctx, to, "dropped", func(tx *state.Tx, r *peerv1.WebhookRecord) []string {
-		all := slices.Collect(eventsIn(tx.View, to, r))
-		lost := all[:min(max(len(all)-maxWaiting, 0), state.Piece)]
+		old := slices.Concat(routine, normal, urgent)
+		lost := old[:min(max(len(old)-maxWaiting, 0), state.Piece)]
 		r.Dropped += uint64(len(lost))
 		return lost
 	})
 }
 
-// giveUp removes what a webhook has not taken for too long, after an event has failed again. One
-// that was down for days, or sealed, has a few attempts before that.
-func (s *Store) giveUp(ctx context.Context, d *delivery) {
-	if !s.hopeless(d) {
+// olderThan yields the events that have been pending for at least some time.
+func olderThan(tx *state.Tx, to state.Key, r *peerv1.WebhookRecord, now time.Time, age time.Duration) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for at := range eventsIn(tx.View, to, r) {
+			if old := ageOf(tx, at, now) >= age; old && !yield(at) || !old && !isUrgent(at) {
+				return
+			}
+		}
+	}
+}
+
+// giveUp removes expired events after one has failed again. A webhook that was suspended or sealed
+// for days gets several attempts first.
+func (s *Store) giveUp(ctx context.Context, to state.Key, failed string) {
+	s.mu.Lock()
+	l := s.laneOf(to)
+	down, rejected := l.failures >= patience, l.rests[failed].Failures >= patience
+	s.mu.Unlock()
+	if !down && !rejected {
 		return
 	}
 	now := s.host.Node().Now()
-	s.lose(ctx, d.to, "given_up", func(tx *state.Tx, r *peerv1.WebhookRecord) (lost []string) {
-		for at := range eventsIn(tx.View, d.to, r) {
-			e, err := state.Read(tx, at, new(peerv1.WebhookEvent))
-			if err != nil || now.Sub(time.Unix(e.Created-tx.Older(at), 0)) < lifetime || len(lost) == state.Piece {
+	s.lose(ctx, to, "given_up", func(tx *state.Tx, r *peerv1.WebhookRecord) (lost []string) {
+		for at := range olderThan(tx, to, r, now, lifetime) {
+			if down || at == failed {
+				lost = append(lost, at)
+			}
+			if len(lost) == state.Piece {
 				break
 			}
-			lost = append(lost, at)
 		}
 		r.GivenUp += uint64(len(lost))
 		return lost
 	})
 }
 
-func (s *Store) hopeless(d *delivery) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l := s.lanes[d.to]
-	return max(l.failures, l.rests[d.at].Failures) >= patience
+// lose removes undelivered events and lists them in the audit log, until choose returns none.
+func (s *Store) lose(ctx context.Context, to state.Key, why string, choose func(tx *state.Tx, r *peerv1.WebhookRecord) []string) {
+	for ctx.Err() == nil {
+		var lost, names []string
+		err := s.change(ctx, to, func(tx *state.Tx, r *peerv1.WebhookRecord) error {
+			lost, names = choose(tx, r), nil
+			if len(lost) == 0 {
+				return nil
+			}
+			for _, at := range lost {
+				e, err := state.Read(tx, at, new(peerv1.WebhookEvent))
+				if err != nil {
+					return err
+				}
+				names = append(names, e.Type+" "+e.Id)
+				tx.Delete(at)
+			}
+			r.Lossy = true
+			return state.Write(tx, to.Path, r, 0)
+		})
+		if err != nil {
+			s.warn("cannot remove undeliverable webhook events", err)
+		}
+		if err != nil || len(lost) == 0 {
+			return
+		}
+		s.lost.Add(int64(len(lost)))
+		s.report(to, lost, why, strings.Join(names, ", "))
+	}
 }
 
-// lose removes events that a webhook has not taken, and puts them on record. Until it takes one,
-// operators have an alarm.
-func (s *Store) lose(ctx context.Context, to state.Key, why string, choose func(tx *state.Tx, r *peerv1.WebhookRecord) []string) {
-	var lost, names []string
-	err := s.change(ctx, to, func(tx *state.Tx, r *peerv1.WebhookRecord) error {
-		lost, names = choose(tx, r), nil
-		if len(lost) == 0 {
-			return nil
-		}
-		for _, at := range lost {
-			e, err := state.Read(tx, at, new(peerv1.WebhookEvent))
-			if err != nil {
-				return err
-			}
-			names = append(names, e.Type+" "+e.Id)
-			tx.Delete(at)
-		}
-		r.Lossy = true
-		return state.Write(tx, to.Path, r, 0)
-	})
-	if err != nil {
-		s.warn("cannot remove undeliverable webhook events", err)
-		return
-	}
-	if len(lost) == 0 {
-		return
-	}
+// report writes an audit record about a webhook that misses events. An alarm follows, until the
+// webhook accepts an event.
+func (s *Store) report(to state.Key, lost []string, what, detail string) {
 	s.mu.Lock()
 	l := s.laneOf(to)
 	l.lossy = true
@@ -145,11 +187,11 @@ func (s *Store) lose(ctx context.Context, to state.Key, why string, choose func(
 		delete(l.rests, at)
 	}
 	s.mu.Unlock()
-	fields := []audit.Field{{Name: "webhook", Value: strings.TrimPrefix(to.Path, prefix)}, {Name: why, Value: strings.Join(names, ", ")}}
+	fields := []audit.Field{{Name: "webhook", Value: nameOf(to)}, {Name: what, Value: detail}}
 	if to.Namespace != "" {
 		fields = append(fields, audit.Field{Name: "namespace_id", Value: to.Namespace})
 	}
-	_ = s.host.Note("jobs/webhooks", fields...) // a log that fails ends the node
+	_ = s.host.Note("jobs/webhooks", fields...) // a log that fails stops the node
 }
 
 // watch forgets webhooks that were deleted, and raises an alarm for those that have lost events.
@@ -167,7 +209,7 @@ func (s *Store) watch() {
 		}
 		text := ""
 		if lossy > 0 {
-			text = fmt.Sprintf("events were lost because %d webhooks did not accept them: run 'conclave webhook list' in each namespace for the cause; a successful 'conclave webhook test' clears the alarm", lossy)
+			text = fmt.Sprintf("%d webhooks have lost events or were disabled by their receiver: run 'conclave webhook list' in each namespace for the cause; a successful 'conclave webhook test' clears the alarm", lossy)
 		}
 		s.host.Node().Alarm(alarm, text)
 	})

@@ -9,8 +9,6 @@ package webhook
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"net"
 	"net/url"
 	"slices"
@@ -28,20 +26,17 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-const (
-	prefix = "core/webhooks/"
-	// eventsPrefix has a folder for each webhook by its name, in it one by its id, and there the
-	// events in the order of their time.
-	eventsPrefix = "core/webhook-events/"
-)
+const prefix = "core/webhooks/"
 
 // Store knows the webhooks and delivers events to them. Make it with New.
 type Store struct {
 	host domain.Host
 	// raised orders events of the same millisecond.
 	raised atomic.Uint32
-	// delivered counts the events that are not on record yet.
-	delivered atomic.Int64
+	// delivered and lost count events since the node started.
+	delivered, lost atomic.Int64
+	// extra has a slot for each request beyond the first of a webhook.
+	extra chan struct{}
 
 	// mu guards what the leader knows of its deliveries, by the record of the webhook.
 	mu    sync.Mutex
@@ -49,7 +44,9 @@ type Store struct {
 }
 
 // New returns a store.
-func New(host domain.Host) *Store { return &Store{host: host, lanes: map[state.Key]*lane{}} }
+func New(host domain.Host) *Store {
+	return &Store{host: host, lanes: map[state.Key]*lane{}, extra: make(chan struct{}, maxExtra)}
+}
 
 var recordKinds = slices.Concat(
 	engine.Declare(engine.RestoreWithCluster, prefix+"*"),
@@ -63,89 +60,6 @@ func (s *Store) Domain() domain.Domain {
 		Sys:     s.routes(),
 		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
 		Jobs:    []cluster.Job{{Name: "webhooks", Run: s.run}},
-	}
-}
-
-// message is what a webhook gets of an event.
-type message struct {
-	Type      string         `json:"type"`
-	Timestamp time.Time      `json:"timestamp"`
-	ID        string         `json:"id"`
-	Cluster   string         `json:"cluster"`
-	Epoch     uint64         `json:"epoch"`
-	Namespace string         `json:"namespace"`
-	Data      map[string]any `json:"data"`
-}
-
-// encode writes an event that happens in a namespace.
-func (s *Store) encode(in *state.View, now time.Time, id, kind string, data map[string]any) ([]byte, error) {
-	path, err := in.Path()
-	if err != nil {
-		return nil, err
-	}
-	if data == nil {
-		data = map[string]any{}
-	}
-	return json.Marshal(message{kind, now.UTC().Truncate(time.Second), id, state.Cluster(s.host.State()), in.Revision().Epoch, path, data})
-}
-
-// Raise buffers an event for each webhook of the namespace of tx that wants it. It is delivered
-// after the commit, at least once. The data names what the event is about, and has no value of a
-// secret.
-func (s *Store) Raise(tx *state.Tx, now time.Time, event string, data map[string]any) error {
-	var e *peerv1.WebhookEvent
-	for path := range tx.View.Scan(prefix, "") {
-		r, err := state.Read(tx, path, new(peerv1.WebhookRecord))
-		if err != nil {
-			return err
-		}
-		if !slices.ContainsFunc(r.Webhook.GetEvents(), func(pattern string) bool { return engine.Glob(pattern, event) }) {
-			continue
-		}
-		if e == nil {
-			e = &peerv1.WebhookEvent{Id: state.NewID(), Type: event, Created: now.Unix()}
-			if e.Body, err = s.encode(tx.View, now, e.Id, event, data); err != nil {
-				return err
-			}
-		}
-		at := fmt.Sprintf("%s%013x-%08x-%s", eventsOf(path, r), now.UnixMilli(), s.raised.Add(1), e.Id)
-		if err := state.Write(tx, at, e, 0); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// eventsOf is where the events of a webhook lie, by the path of its record.
-func eventsOf(path string, r *peerv1.WebhookRecord) string {
-	return eventsPrefix + strings.TrimPrefix(path, prefix) + "/" + r.Id + "/"
-}
-
-// orphans are events of webhooks that were deleted.
-func orphans(v *state.View, _ time.Time) (found []string) {
-	for name := range waiting(v) {
-		r, err := state.Read(v.Begin(false), prefix+name, new(peerv1.WebhookRecord))
-		if err != nil {
-			continue
-		}
-		own := eventsOf(prefix+name, r)
-		for path := range v.Scan(eventsPrefix+name+"/", "") {
-			if !strings.HasPrefix(path, own) {
-				found = append(found, path)
-			}
-		}
-	}
-	return found
-}
-
-// waiting yields the names under which there are events.
-func waiting(v *state.View) func(yield func(name string) bool) {
-	return func(yield func(string) bool) {
-		for name := range engine.Names(v.Begin(false).Below(eventsPrefix), "", "") {
-			if !yield(strings.TrimSuffix(name, "/")) {
-				return
-			}
-		}
 	}
 }
 
@@ -171,9 +85,18 @@ func read(tx *state.Tx, name string) (*peerv1.WebhookRecord, error) {
 	return r, err
 }
 
-// Check fails unless there is a webhook of that name.
+// readCallable returns the record of a webhook that may receive secret values.
+func readCallable(tx *state.Tx, name string) (*peerv1.WebhookRecord, error) {
+	r, err := read(tx, name)
+	if err == nil && r.Webhook.Format == formatSlack {
+		err = fault.New(fault.Precondition, "the webhook %s has the format slack and receives only events; use a webhook in the standard format", name)
+	}
+	return r, err
+}
+
+// Check fails unless a webhook with that name exists and can be used with Call.
 func Check(tx *state.Tx, name string) error {
-	_, err := read(tx, name)
+	_, err := readCallable(tx, name)
 	return err
 }
 
@@ -189,7 +112,10 @@ func (s *Store) Call(ctx context.Context, v *state.View, name, id string, body [
 	if err != nil {
 		return nil, err
 	}
-	r, err := read(v.Begin(false), name)
+	r, err := readCallable(v.Begin(false), name)
+	if err == nil && len(r.SuspendedBy) > 0 {
+		err = ErrSuspended
+	}
 	if err != nil {
 		done()
 		return nil, err
@@ -207,6 +133,12 @@ func (s *Store) Call(ctx context.Context, v *state.View, name, id string, body [
 func check(in *conclavev1.Webhook) error {
 	if len(in.Events) > maxPatterns {
 		return fault.New(fault.Invalid, "a webhook can have at most %d event patterns", maxPatterns)
+	}
+	switch {
+	case in.Format != "" && in.Format != formatStandard && in.Format != formatSlack:
+		return fault.New(fault.Invalid, `the format of a webhook must be "standard" or "slack"`)
+	case in.Format == formatSlack && len(in.Events) == 0:
+		return fault.New(fault.Invalid, `a webhook in the format slack needs events, such as "alarm.*"`)
 	}
 	for _, e := range in.Events {
 		if !pattern.MatchString(e) {

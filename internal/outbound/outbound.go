@@ -146,6 +146,7 @@ func (t Terms) permitsTarget(ip netip.Addr, secure bool) bool {
 // Answer is what a server said.
 type Answer struct {
 	Status int
+	Header http.Header
 	Body   []byte
 }
 
@@ -197,7 +198,8 @@ func (t Terms) Dial(ctx context.Context, network, address string) (net.Conn, err
 }
 
 // Post sends JSON to a server that does something for it, and returns its answer of any status. It
-// waits longer than Do, in a line of its own: logins never stand behind it.
+// waits longer than Do, in a queue for each URL: neither logins nor the other services
+// behind the same gateway wait for it.
 func (t Terms) Post(ctx context.Context, address string, header http.Header, body []byte) (*Answer, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
@@ -205,15 +207,17 @@ func (t Terms) Post(ctx context.Context, address string, header http.Header, bod
 	}
 	r.Header = header.Clone()
 	r.Header.Set("Content-Type", "application/json")
-	return t.do(r, &posts, postPatience, maxPosted)
+	return t.do(r, &posts, address, postPatience, maxPosted)
 }
 
 // Do makes one request, on a connection of its own. Its errors are for the log.
-func (t Terms) Do(r *http.Request) (*Answer, error) { return t.do(r, &turns, patience, maxBody) }
+func (t Terms) Do(r *http.Request) (*Answer, error) {
+	return t.do(r, &turns, r.URL.Host, patience, maxBody)
+}
 
 var errRedirect = fault.New(fault.Unknown, "the server responded with a redirect; configure the final address instead")
 
-func (t Terms) do(r *http.Request, turns *lines, patience time.Duration, most int) (*Answer, error) {
+func (t Terms) do(r *http.Request, turns *lines, server string, patience time.Duration, most int) (*Answer, error) {
 	transport, err := t.Transport(r.URL.String())
 	if err != nil {
 		return nil, err
@@ -222,7 +226,7 @@ func (t Terms) do(r *http.Request, turns *lines, patience time.Duration, most in
 	defer transport.CloseIdleConnections()
 	ctx, cancel := context.WithTimeout(r.Context(), patience)
 	defer cancel()
-	done, err := turns.wait(ctx, r.URL.Host)
+	done, err := turns.wait(ctx, server)
 	if err != nil {
 		return nil, err
 	}
@@ -239,7 +243,7 @@ func (t Terms) do(r *http.Request, turns *lines, patience time.Duration, most in
 	if err == nil && len(body) > most {
 		err = fmt.Errorf("the response is larger than %d bytes", most)
 	}
-	return &Answer{response.StatusCode, body}, err
+	return &Answer{response.StatusCode, response.Header, body}, err
 }
 
 // atOnce is how many requests a server gets at a time. Strangers can cause them, and each has a

@@ -25,8 +25,7 @@ const (
 // Webhook is an HTTP service that the cluster calls.
 type Webhook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The https:// URL to call, or an http:// URL at a loopback address. It appears in audit records, so it must not
-	// contain a secret.
+	// The https:// URL to call, or an http:// URL at a loopback address. Audit records and logs show only its host.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
 	// The events to send, such as "rotation.failed", "rotation.*" or "*". Without events, the webhook is called only by
 	// name.
@@ -35,6 +34,9 @@ type Webhook struct {
 	Ca string `protobuf:"bytes,3,opt,name=ca,proto3" json:"ca,omitempty"`
 	// Allows a service at a loopback address, with or without TLS. Only the root namespace can set it.
 	AllowLoopback bool `protobuf:"varint,4,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
+	// "standard" sends each event as signed JSON. "slack" sends text to a Slack-compatible incoming webhook, whose URL
+	// cannot be read back.
+	Format        string `protobuf:"bytes,5,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -97,12 +99,20 @@ func (x *Webhook) GetAllowLoopback() bool {
 	return false
 }
 
+func (x *Webhook) GetFormat() string {
+	if x != nil {
+		return x.Format
+	}
+	return ""
+}
+
 // WebhookKey contains the key with which a webhook verifies requests. It is returned only once.
 type WebhookKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the webhook.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The signing key in Standard Webhooks format: "whsec_" and base64. Empty if an existing webhook keeps its key.
+	// The signing key in Standard Webhooks format: "whsec_" and base64. Empty if an existing webhook keeps its key,
+	// and for the format "slack".
 	SigningKey    string `protobuf:"bytes,2,opt,name=signing_key,json=signingKey,proto3" json:"signing_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -157,7 +167,7 @@ type WebhookStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the webhook.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The URL that is called.
+	// The URL that is called. For the format "slack", only its scheme and host.
 	Url string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
 	// The events that are sent.
 	Events []string `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
@@ -171,10 +181,20 @@ type WebhookStatus struct {
 	Failure string `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
 	// The time of the next attempt after a failure.
 	Next *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=next,proto3" json:"next,omitempty"`
-	// The number of events dropped because the queue was full.
+	// The number of events dropped because too many were pending while the webhook was down.
 	Dropped uint64 `protobuf:"varint,9,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	// The number of events abandoned after three days.
-	GivenUp       uint64 `protobuf:"varint,10,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
+	GivenUp uint64 `protobuf:"varint,10,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
+	// The format of requests: "standard" or "slack".
+	Format string `protobuf:"bytes,11,opt,name=format,proto3" json:"format,omitempty"`
+	// The display name of the caller who last wrote or resumed the webhook. Empty if a version before 0.3.0 did.
+	WrittenBy string `protobuf:"bytes,12,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
+	// When the webhook was last written or resumed.
+	Written *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=written,proto3" json:"written,omitempty"`
+	// The IDs of the break-glass orders that suspended the webhook.
+	SuspendedBy []string `protobuf:"bytes,14,rep,name=suspended_by,json=suspendedBy,proto3" json:"suspended_by,omitempty"`
+	// Whether delivery stopped because the receiver responded with 410 Gone.
+	Disabled      bool `protobuf:"varint,15,opt,name=disabled,proto3" json:"disabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,6 +299,41 @@ func (x *WebhookStatus) GetGivenUp() uint64 {
 	return 0
 }
 
+func (x *WebhookStatus) GetFormat() string {
+	if x != nil {
+		return x.Format
+	}
+	return ""
+}
+
+func (x *WebhookStatus) GetWrittenBy() string {
+	if x != nil {
+		return x.WrittenBy
+	}
+	return ""
+}
+
+func (x *WebhookStatus) GetWritten() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Written
+	}
+	return nil
+}
+
+func (x *WebhookStatus) GetSuspendedBy() []string {
+	if x != nil {
+		return x.SuspendedBy
+	}
+	return nil
+}
+
+func (x *WebhookStatus) GetDisabled() bool {
+	if x != nil {
+		return x.Disabled
+	}
+	return false
+}
+
 // WebhookTest is the result of sending a "webhook.test" event.
 type WebhookTest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -329,17 +384,18 @@ var File_conclave_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x19conclave/v1/webhook.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x80\x01\n" +
+	"\x19conclave/v1/webhook.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbc\x01\n" +
 	"\aWebhook\x12\x1a\n" +
-	"\x03url\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x03url\x12\x1c\n" +
+	"\x03url\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x03url\x12\x1c\n" +
 	"\x06events\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x06events\x12\x14\n" +
 	"\x02ca\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
-	"\x0eallow_loopback\x18\x04 \x01(\bR\rallowLoopback\"M\n" +
+	"\x0eallow_loopback\x18\x04 \x01(\bR\rallowLoopback\x12:\n" +
+	"\x06format\x18\x05 \x01(\tB\"\xa8\xb2\x19\x01\xba\xb2\x19\bstandard²\x19\x0estandard slackR\x06format\"M\n" +
 	"\n" +
 	"WebhookKey\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12%\n" +
 	"\vsigning_key\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\n" +
-	"signingKey\"\xbb\x02\n" +
+	"signingKey\"\xf9\x03\n" +
 	"\rWebhookStatus\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x16\n" +
 	"\x03url\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x03url\x12\x1c\n" +
@@ -351,7 +407,13 @@ const file_conclave_v1_webhook_proto_rawDesc = "" +
 	"\x04next\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x18\n" +
 	"\adropped\x18\t \x01(\x04R\adropped\x12\x19\n" +
 	"\bgiven_up\x18\n" +
-	" \x01(\x04R\agivenUp\"%\n" +
+	" \x01(\x04R\agivenUp\x12\x1c\n" +
+	"\x06format\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x06format\x12#\n" +
+	"\n" +
+	"written_by\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\twrittenBy\x124\n" +
+	"\awritten\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\awritten\x12'\n" +
+	"\fsuspended_by\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\vsuspendedBy\x12\x1a\n" +
+	"\bdisabled\x18\x0f \x01(\bR\bdisabled\"%\n" +
 	"\vWebhookTest\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06statusBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
@@ -377,11 +439,12 @@ var file_conclave_v1_webhook_proto_goTypes = []any{
 }
 var file_conclave_v1_webhook_proto_depIdxs = []int32{
 	4, // 0: conclave.v1.WebhookStatus.next:type_name -> google.protobuf.Timestamp
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	4, // 1: conclave.v1.WebhookStatus.written:type_name -> google.protobuf.Timestamp
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_webhook_proto_init() }

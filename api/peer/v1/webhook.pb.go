@@ -33,7 +33,12 @@ type WebhookRecord struct {
 	Dropped uint64               `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	GivenUp uint64               `protobuf:"varint,5,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
 	// Events were lost since the webhook took the last one.
-	Lossy         bool `protobuf:"varint,6,opt,name=lossy,proto3" json:"lossy,omitempty"`
+	Lossy  bool    `protobuf:"varint,6,opt,name=lossy,proto3" json:"lossy,omitempty"`
+	Author *Author `protobuf:"bytes,7,opt,name=author,proto3" json:"author,omitempty"`
+	// The IDs of the orders that suspended the webhook.
+	SuspendedBy []string `protobuf:"bytes,8,rep,name=suspended_by,json=suspendedBy,proto3" json:"suspended_by,omitempty"`
+	// The receiver responded with 410.
+	Gone          bool `protobuf:"varint,9,opt,name=gone,proto3" json:"gone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -110,6 +115,27 @@ func (x *WebhookRecord) GetLossy() bool {
 	return false
 }
 
+func (x *WebhookRecord) GetAuthor() *Author {
+	if x != nil {
+		return x.Author
+	}
+	return nil
+}
+
+func (x *WebhookRecord) GetSuspendedBy() []string {
+	if x != nil {
+		return x.SuspendedBy
+	}
+	return nil
+}
+
+func (x *WebhookRecord) GetGone() bool {
+	if x != nil {
+		return x.Gone
+	}
+	return false
+}
+
 // WebhookEvent waits until its webhook takes it.
 type WebhookEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -118,7 +144,9 @@ type WebhookEvent struct {
 	// In Unix seconds.
 	Created int64 `protobuf:"varint,3,opt,name=created,proto3" json:"created,omitempty"`
 	// As it is sent, JSON.
-	Body          []byte `protobuf:"bytes,4,opt,name=body,proto3" json:"body,omitempty"`
+	Body []byte `protobuf:"bytes,4,opt,name=body,proto3" json:"body,omitempty"`
+	// Events with the same subject are delivered in order.
+	Subject       string `protobuf:"bytes,5,opt,name=subject,proto3" json:"subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +209,59 @@ func (x *WebhookEvent) GetBody() []byte {
 	return nil
 }
 
+func (x *WebhookEvent) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+// AnnouncedAlarms are the active alarms for which an event was raised.
+type AnnouncedAlarms struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By the ID of the alarm.
+	Alarms        map[string]*AnnouncedAlarms_Alarm `protobuf:"bytes,1,rep,name=alarms,proto3" json:"alarms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnouncedAlarms) Reset() {
+	*x = AnnouncedAlarms{}
+	mi := &file_peer_v1_webhook_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnouncedAlarms) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnouncedAlarms) ProtoMessage() {}
+
+func (x *AnnouncedAlarms) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_webhook_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnouncedAlarms.ProtoReflect.Descriptor instead.
+func (*AnnouncedAlarms) Descriptor() ([]byte, []int) {
+	return file_peer_v1_webhook_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *AnnouncedAlarms) GetAlarms() map[string]*AnnouncedAlarms_Alarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
+}
+
 type WebhookRecord_Key struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -192,7 +273,7 @@ type WebhookRecord_Key struct {
 
 func (x *WebhookRecord_Key) Reset() {
 	*x = WebhookRecord_Key{}
-	mi := &file_peer_v1_webhook_proto_msgTypes[2]
+	mi := &file_peer_v1_webhook_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -204,7 +285,7 @@ func (x *WebhookRecord_Key) String() string {
 func (*WebhookRecord_Key) ProtoMessage() {}
 
 func (x *WebhookRecord_Key) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_webhook_proto_msgTypes[2]
+	mi := &file_peer_v1_webhook_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -234,26 +315,90 @@ func (x *WebhookRecord_Key) GetUntil() int64 {
 	return 0
 }
 
+type AnnouncedAlarms_Alarm struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnouncedAlarms_Alarm) Reset() {
+	*x = AnnouncedAlarms_Alarm{}
+	mi := &file_peer_v1_webhook_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnouncedAlarms_Alarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnouncedAlarms_Alarm) ProtoMessage() {}
+
+func (x *AnnouncedAlarms_Alarm) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_webhook_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnouncedAlarms_Alarm.ProtoReflect.Descriptor instead.
+func (*AnnouncedAlarms_Alarm) Descriptor() ([]byte, []int) {
+	return file_peer_v1_webhook_proto_rawDescGZIP(), []int{2, 0}
+}
+
+func (x *AnnouncedAlarms_Alarm) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *AnnouncedAlarms_Alarm) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 var File_peer_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_peer_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x15peer/v1/webhook.proto\x12\apeer.v1\x1a\x19conclave/v1/webhook.proto\"\xf9\x01\n" +
+	"\x15peer/v1/webhook.proto\x12\apeer.v1\x1a\x19conclave/v1/webhook.proto\x1a\x14peer/v1/author.proto\"\xd9\x02\n" +
 	"\rWebhookRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\awebhook\x18\x02 \x01(\v2\x14.conclave.v1.WebhookR\awebhook\x12.\n" +
 	"\x04keys\x18\x03 \x03(\v2\x1a.peer.v1.WebhookRecord.KeyR\x04keys\x12\x18\n" +
 	"\adropped\x18\x04 \x01(\x04R\adropped\x12\x19\n" +
 	"\bgiven_up\x18\x05 \x01(\x04R\agivenUp\x12\x14\n" +
-	"\x05lossy\x18\x06 \x01(\bR\x05lossy\x1a-\n" +
+	"\x05lossy\x18\x06 \x01(\bR\x05lossy\x12'\n" +
+	"\x06author\x18\a \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12!\n" +
+	"\fsuspended_by\x18\b \x03(\tR\vsuspendedBy\x12\x12\n" +
+	"\x04gone\x18\t \x01(\bR\x04gone\x1a-\n" +
 	"\x03Key\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05until\x18\x02 \x01(\x03R\x05until\"`\n" +
+	"\x05until\x18\x02 \x01(\x03R\x05until\"z\n" +
 	"\fWebhookEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
 	"\acreated\x18\x03 \x01(\x03R\acreated\x12\x12\n" +
-	"\x04body\x18\x04 \x01(\fR\x04bodyB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x04body\x18\x04 \x01(\fR\x04body\x12\x18\n" +
+	"\asubject\x18\x05 \x01(\tR\asubject\"\xe1\x01\n" +
+	"\x0fAnnouncedAlarms\x12<\n" +
+	"\x06alarms\x18\x01 \x03(\v2$.peer.v1.AnnouncedAlarms.AlarmsEntryR\x06alarms\x1a5\n" +
+	"\x05Alarm\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x1aY\n" +
+	"\vAlarmsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x124\n" +
+	"\x05value\x18\x02 \x01(\v2\x1e.peer.v1.AnnouncedAlarms.AlarmR\x05value:\x028\x01B9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_webhook_proto_rawDescOnce sync.Once
@@ -267,21 +412,28 @@ func file_peer_v1_webhook_proto_rawDescGZIP() []byte {
 	return file_peer_v1_webhook_proto_rawDescData
 }
 
-var file_peer_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_peer_v1_webhook_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_peer_v1_webhook_proto_goTypes = []any{
-	(*WebhookRecord)(nil),     // 0: peer.v1.WebhookRecord
-	(*WebhookEvent)(nil),      // 1: peer.v1.WebhookEvent
-	(*WebhookRecord_Key)(nil), // 2: peer.v1.WebhookRecord.Key
-	(*v1.Webhook)(nil),        // 3: conclave.v1.Webhook
+	(*WebhookRecord)(nil),         // 0: peer.v1.WebhookRecord
+	(*WebhookEvent)(nil),          // 1: peer.v1.WebhookEvent
+	(*AnnouncedAlarms)(nil),       // 2: peer.v1.AnnouncedAlarms
+	(*WebhookRecord_Key)(nil),     // 3: peer.v1.WebhookRecord.Key
+	(*AnnouncedAlarms_Alarm)(nil), // 4: peer.v1.AnnouncedAlarms.Alarm
+	nil,                           // 5: peer.v1.AnnouncedAlarms.AlarmsEntry
+	(*v1.Webhook)(nil),            // 6: conclave.v1.Webhook
+	(*Author)(nil),                // 7: peer.v1.Author
 }
 var file_peer_v1_webhook_proto_depIdxs = []int32{
-	3, // 0: peer.v1.WebhookRecord.webhook:type_name -> conclave.v1.Webhook
-	2, // 1: peer.v1.WebhookRecord.keys:type_name -> peer.v1.WebhookRecord.Key
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	6, // 0: peer.v1.WebhookRecord.webhook:type_name -> conclave.v1.Webhook
+	3, // 1: peer.v1.WebhookRecord.keys:type_name -> peer.v1.WebhookRecord.Key
+	7, // 2: peer.v1.WebhookRecord.author:type_name -> peer.v1.Author
+	5, // 3: peer.v1.AnnouncedAlarms.alarms:type_name -> peer.v1.AnnouncedAlarms.AlarmsEntry
+	4, // 4: peer.v1.AnnouncedAlarms.AlarmsEntry.value:type_name -> peer.v1.AnnouncedAlarms.Alarm
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_webhook_proto_init() }
@@ -289,13 +441,14 @@ func file_peer_v1_webhook_proto_init() {
 	if File_peer_v1_webhook_proto != nil {
 		return
 	}
+	file_peer_v1_author_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_webhook_proto_rawDesc), len(file_peer_v1_webhook_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,6 +1,7 @@
 package engines
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/events"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -19,7 +21,7 @@ const webhooksPath = "sys/webhooks"
 
 // WebhookCommand returns "conclave webhook".
 func WebhookCommand() *cobra.Command {
-	c := cli.Group("webhook", "Manage webhooks", webhookCreate(), webhookList(), webhookTest(), webhookRotate(), webhookDelete())
+	c := cli.Group("webhook", "Manage webhooks", webhookCreate(), webhookList(), webhookTest(), webhookRotate(), webhookResume(), webhookDelete())
 	c.Long = `Manage webhooks.
 
 A webhook receives events from its namespace, such as secret.expiring or
@@ -40,11 +42,56 @@ type webhookView struct {
 	Next          string   `json:"next,omitempty"`
 	Dropped       uint64   `json:"dropped,omitempty"`
 	GivenUp       uint64   `json:"given_up,omitempty"`
+	Format        string   `json:"format,omitempty"`
+	WrittenBy     string   `json:"written_by,omitempty"`
+	Written       string   `json:"written,omitempty"`
+	SuspendedBy   []string `json:"suspended_by,omitempty"`
+	Disabled      bool     `json:"disabled,omitempty"`
 }
 
-var events = []string{
-	"secret.expiring", "secret.expired", "rotation.due", "rotation.overdue", "rotation.begun", "rotation.promoted",
-	"rotation.finished", "rotation.failed", "rotation.waiting", "rotation.stragglers",
+// problem returns why a webhook receives no events, or an empty string.
+func (v webhookView) problem() string {
+	switch {
+	case len(v.SuspendedBy) > 0:
+		return "suspended by the break-glass order " + strings.Join(v.SuspendedBy, ", ")
+	case v.Disabled:
+		return "disabled, because the receiver responded with 410 Gone"
+	}
+	return v.Failure
+}
+
+// warnOfUnknownEvents warns of patterns that match no event type.
+func warnOfUnknownEvents(c *cobra.Command, patterns []string) {
+	var known []string
+	for _, e := range events.All {
+		known = append(known, e.Name)
+	}
+	for _, pattern := range patterns {
+		if prefix, many := strings.CutSuffix(pattern, "*"); !slices.ContainsFunc(known, func(e string) bool { return e == pattern || many && strings.HasPrefix(e, prefix) }) {
+			c.PrintErrf("Warning: unknown event %s. Known events: %s.\n", cli.Printable(pattern), strings.Join(known, ", "))
+		}
+	}
+}
+
+// webhookURL returns the URL that an argument names. "-" prompts or reads standard input.
+func webhookURL(c *cobra.Command, argument, format string) (string, error) {
+	var text []byte
+	var err error
+	switch {
+	case argument == "-":
+		text, err = cli.ReadSecret(c, "URL")
+	case strings.HasPrefix(argument, "@"):
+		text, err = cli.ReadText(c, argument)
+	case format == "slack":
+		err = cli.Usagef("the URL of a Slack webhook is a secret; pass - to enter it or read it from standard input, or @FILE")
+	default:
+		text = []byte(argument)
+	}
+	address := strings.TrimSpace(string(text))
+	if format != "slack" && strings.HasPrefix(address, "https://hooks.slack.com/services/") {
+		cli.Warn(c, "this is the URL of a Slack webhook, which needs --format slack")
+	}
+	return address, err
 }
 
 func webhookCreate() *cobra.Command {
@@ -53,16 +100,23 @@ func webhookCreate() *cobra.Command {
 	c := &cobra.Command{
 		Use: "create NAME URL", Short: "Create a webhook or replace its settings", Args: cli.Positional("NAME", "URL"),
 		Long: `Create a webhook or replace its settings. The signing key is shown only once,
-when the webhook is created.`,
+when the webhook is created.
+
+With --format slack, events are sent as text to a Slack-compatible incoming
+webhook. Such a URL is a secret: pass - to enter it at a prompt or read it from
+standard input, or @FILE. It cannot be read back.`,
 		Example: `  conclave webhook create ops https://hooks.example.com/conclave --event 'rotation.*' --event secret.expiring
-  conclave webhook create rotator https://rotate.example.com/ --ca internal-ca.crt       # a rotator; receives no events`,
+  conclave webhook create rotator https://rotate.example.com/ --ca internal-ca.crt       # a rotator; receives no events
+  conclave webhook create chat - --format slack --event 'alarm.*' --event 'breakglass.*'`,
 		RunE: func(c *cobra.Command, args []string) error {
-			v.URL = args[1]
-			for _, pattern := range v.Events {
-				if prefix, many := strings.CutSuffix(pattern, "*"); !slices.ContainsFunc(events, func(e string) bool { return e == pattern || many && strings.HasPrefix(e, prefix) }) {
-					c.PrintErrf("Warning: unknown event %s. Known events: %s.\n", cli.Printable(pattern), strings.Join(events, ", "))
-				}
+			var err error
+			if v.URL, err = webhookURL(c, args[1], v.Format); err != nil {
+				return err
 			}
+			if v.Format == "standard" {
+				v.Format = "" // older servers reject the field
+			}
+			warnOfUnknownEvents(c, v.Events)
 			if caFile != "" {
 				authorities, err := textfile.Read(caFile)
 				if err != nil {
@@ -74,11 +128,12 @@ when the webhook is created.`,
 			if err != nil {
 				return err
 			}
-			return showWebhookKey(c, args[0], "", input)
+			return showWebhookKey(c, args[0], "", input, v.Format)
 		},
 	}
 	f := c.Flags()
 	f.StringSliceVar(&v.Events, "event", []string{}, "`event` to subscribe to, a prefix such as \"rotation.*\", or \"*\" for all")
+	f.StringVar(&v.Format, "format", "standard", "`format` of requests: standard or slack")
 	f.StringVar(&caFile, "ca", "", "CA certificate `file` of the receiver, if the system does not trust it")
 	f.BoolVar(&v.AllowLoopback, "allow-loopback", false, "allow a receiver at a loopback address")
 	return cli.WithIdempotencyKey(c)
@@ -90,12 +145,12 @@ func webhookRotate() *cobra.Command {
 		Long: `Rotate the signing key of a webhook. For 24 hours, requests are signed with both
 keys, so that the receiver can switch.`,
 		Example: "  conclave webhook rotate ops",
-		RunE:    func(c *cobra.Command, args []string) error { return showWebhookKey(c, args[0], "/rotate-key", nil) },
+		RunE:    func(c *cobra.Command, args []string) error { return showWebhookKey(c, args[0], "/rotate-key", nil, "") },
 	})
 }
 
 // showWebhookKey writes to a path of a webhook that answers with its key.
-func showWebhookKey(c *cobra.Command, name, action string, input []byte) error {
+func showWebhookKey(c *cobra.Command, name, action string, input []byte, format string) error {
 	cluster, err := cli.Connect(c)
 	if err != nil {
 		return err
@@ -110,6 +165,10 @@ func showWebhookKey(c *cobra.Command, name, action string, input []byte) error {
 	}
 	if err := json.Unmarshal(r.GetOutput(), &made); err != nil {
 		return err
+	}
+	cli.ShowWarnings(c, r)
+	if format == "slack" {
+		return cli.Show(c, made, cli.Linef("Saved the webhook %s. Run `conclave webhook test %[1]s` to send a message.", made.Name))
 	}
 	if made.Key == "" {
 		return cli.Show(c, made, cli.Linef("Updated the webhook %s. Its signing key is unchanged.", made.Name))
@@ -135,7 +194,7 @@ func webhookList() *cobra.Command {
 			}
 			t := cli.NewTable("NAME", "URL", "EVENTS", "WAITING", "LOST", "FAILURE")
 			for _, v := range all {
-				t.Add(v.Name, v.URL, strings.Join(v.Events, ", "), cli.FormatNonZero(v.Waiting), cli.FormatNonZero(v.Dropped+v.GivenUp), v.Failure)
+				t.Add(v.Name, v.URL, strings.Join(v.Events, ", "), cli.FormatNonZero(v.Waiting), cli.FormatNonZero(v.Dropped+v.GivenUp), v.problem())
 			}
 			return cli.Show(c, all, t)
 		},
@@ -193,6 +252,38 @@ events are retried immediately.`,
 			return cli.Show(c, answer, cli.Linef("The webhook %s accepted the event with status %d.", cli.Printable(args[0]), answer.Status))
 		},
 	}
+}
+
+func webhookResume() *cobra.Command {
+	return cli.WithYes(&cobra.Command{
+		Use: "resume NAME", Short: "Resume a webhook that a break-glass order suspended", Args: cli.Positional("NAME"),
+		Long: `Resume a webhook that a break-glass order suspended. The webhook receives its
+pending events, and secret values if a rotation policy names it.`,
+		Example: "  conclave webhook resume ops",
+		RunE: func(c *cobra.Command, args []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			output, err := cluster.Call(c.Context(), "read", webhooksPath+"/"+args[0], nil)
+			if err != nil {
+				return err
+			}
+			var v webhookView
+			if err := json.Unmarshal(output, &v); err != nil {
+				return err
+			}
+			if len(v.SuspendedBy) > 0 {
+				if err := cli.Confirm(c, "This resumes requests to %s, last set by %s.", cli.Printable(v.URL), cli.Printable(cmp.Or(v.WrittenBy, "an unknown caller"))); err != nil {
+					return err
+				}
+			}
+			if _, err := cluster.Call(c.Context(), "write", webhooksPath+"/"+args[0]+"/resume", nil); err != nil {
+				return err
+			}
+			return cli.Show(c, map[string]string{"name": args[0]}, cli.Linef("Resumed the webhook %s.", cli.Printable(args[0])))
+		},
+	})
 }
 
 func webhookDelete() *cobra.Command {

@@ -1,0 +1,37 @@
+package events
+
+// aboutSecret returns the fields of every event about a secret, and more.
+func aboutSecret(more ...Field) []Field {
+	return append([]Field{
+		{Name: "path", Meaning: "The path of the secret in its namespace, such as `secret/app/db`."},
+		{Name: "owner", Meaning: "The secret's `owner` label, or an empty string."},
+		{Name: "environment", Meaning: "The secret's `environment` label, or an empty string."},
+	}, more...)
+}
+
+var (
+	rotationID = Field{Name: "id", Meaning: "The ID of the rotation. All events of one rotation have the same value."}
+	policy     = Field{Name: "policy", Meaning: "The name of the rotation policy that applies to the secret."}
+	dueTime    = Field{Name: "time", Meaning: "When the secret is due for rotation, in RFC 3339 format."}
+	expiryTime = Field{Name: "time", Meaning: "When the secret expires, in RFC 3339 format."}
+	stragglers = Field{Name: "stragglers", Meaning: "The readers that have not read the new value, separated by semicolons."}
+	version    = Field{Name: "version", Meaning: "The version number of the new value."}
+)
+
+var rotation = []Type{
+	{Name: "rotation.begun", Meaning: "A rotation started.", Fields: aboutSecret(rotationID, policy), Routine: true},
+	{Name: "rotation.due", Meaning: "A secret whose policy has no rotator must be rotated soon. Sent at each alert time of the policy.", Fields: aboutSecret(policy, dueTime)},
+	{Name: "rotation.failed", Meaning: "A rotation step failed. Retries that fail again do not repeat the event.", Fields: aboutSecret(rotationID,
+		Field{Name: "step", Meaning: "The step that failed, such as `create`, `set` or `test`."},
+		Field{Name: "reason", Meaning: "The error message of the failed step."},
+	)},
+	{Name: "rotation.finished", Meaning: "A rotation completed. Its grace period, if any, is over.", Fields: aboutSecret(rotationID, optional(version), optional(stragglers)), Routine: true},
+	{Name: "rotation.overdue", Meaning: "A secret is past its rotation time and has no exception.", Fields: aboutSecret(policy, dueTime)},
+	{Name: "rotation.promoted", Meaning: "The new value became the current version. The grace period starts.", Fields: aboutSecret(rotationID, version), Routine: true},
+	{Name: "rotation.stragglers", Meaning: "The previous value expired before all known readers had read the new value.", Fields: aboutSecret(rotationID, version, stragglers)},
+	{Name: "rotation.waiting", Meaning: "Half of the grace period has passed, and some known readers have not read the new value.", Fields: aboutSecret(rotationID, stragglers,
+		Field{Name: "until", Meaning: "When the grace period ends, in RFC 3339 format."},
+	)},
+	{Name: "secret.expired", Meaning: "A secret reached its expiration time.", Fields: aboutSecret(optional(policy), expiryTime)},
+	{Name: "secret.expiring", Meaning: "A secret expires soon. Sent at each alert time, even for a secret without a rotation policy.", Fields: aboutSecret(optional(policy), expiryTime)},
+}
