@@ -3,7 +3,6 @@ package webhook
 import (
 	"context"
 	"errors"
-	"net/http"
 	"strconv"
 	"sync"
 	"time"
@@ -133,7 +132,7 @@ func (s *Store) deliver(ctx context.Context, to state.Key) {
 		}
 		s.learn(r)
 		s.settle(ctx, to, r.accepted)
-		if status, ok := errors.AsType[*statusError](r.err); ok && status.code == http.StatusGone {
+		if errors.Is(r.err, errGone) {
 			s.disable(ctx, r)
 		} else if r.err != nil {
 			s.trim(ctx, to)

@@ -26,7 +26,7 @@ type lane struct {
 	failures int
 	failure  string
 	rests    map[string]backoff.State
-	// paused is the time that the receiver named in Retry-After.
+	// paused is the time that the receiver named in Retry-After, or that of the last failure.
 	paused time.Time
 	// lossy is true if events were lost since the last success, or the receiver responded with 410.
 	lossy bool

@@ -103,13 +103,8 @@ func (s *Store) prepareEvents(name string, r *peerv1.WebhookRecord, all []*peerv
 	return s.prepare(name, r, all[0].Id, all[0].Body)
 }
 
-// statusError is a response with a status other than 2xx.
-type statusError struct {
-	code       int
-	retryAfter time.Duration
-}
-
-func (e *statusError) Error() string { return http.StatusText(e.code) }
+// errGone is the cause of a response with the status 410.
+var errGone = errors.New("the receiver is gone permanently")
 
 const maxRetryAfter = time.Hour
 
@@ -157,9 +152,13 @@ func (r *request) check(a *outbound.Answer, err error) error {
 	case a.Status/100 == 2:
 		return nil
 	}
-	status := &statusError{a.Status, retryAfter(a.Header.Get("Retry-After"), time.Now())}
+	failure := fault.New(fault.Unknown, "the webhook %s responded with status %d", r.name, a.Status)
 	if refuses(a.Status) {
-		return fault.Wrap(status, fault.Precondition, "the webhook %s rejected the request with status %d", r.name, a.Status)
+		failure = fault.New(fault.Precondition, "the webhook %s rejected the request with status %d", r.name, a.Status)
 	}
-	return fault.Wrap(status, fault.Unknown, "the webhook %s responded with status %d", r.name, a.Status)
+	if a.Status == http.StatusGone {
+		failure.Err = errGone
+	}
+	failure.After = retryAfter(a.Header.Get("Retry-After"), time.Now())
+	return failure
 }

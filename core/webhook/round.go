@@ -2,7 +2,6 @@ package webhook
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -182,8 +181,6 @@ func (s *Store) learn(r *round) {
 		return
 	}
 	l.fail(r.failed, fault.From(r.err).Msg, time.Now())
-	if status, ok := errors.AsType[*statusError](r.err); ok {
-		l.paused = time.Now().Add(status.retryAfter)
-	}
+	l.paused = time.Now().Add(fault.From(r.err).After)
 	s.host.Logger().Warn("a webhook did not accept an event", "again_in", time.Until(l.due()).Round(time.Millisecond).String(), "cause", fault.Detail(r.err))
 }
