@@ -12,7 +12,7 @@ CHECKS := $(GO) run ./internal/checks
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 
-.PHONY: help build test accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated package demo-datacenters
+.PHONY: help build test accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated lint-other package release demo-datacenters
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -49,6 +49,12 @@ lint: contract generated ## check format, modules, generated code and common mis
 	$(GO) vet -tags accept,faults ./...
 	$(GO) vet ./internal/inject
 	$(TOOL) staticcheck -tags accept,faults ./...
+
+lint-other: ## check the example clients, the release scripts and the workflows
+	cd examples/python && ./generate && ruff check && ruff format --check && mypy
+	cd examples/node && npm ci --ignore-scripts --no-audit --no-fund && npm run -s lint
+	cd deploy/package && shellcheck -x build release postinst prerm postrm ../../examples/python/generate
+	actionlint
 
 fmt: ## format the code and wrap its comments
 	@$(GO) run ./internal/comments $(OURS)
@@ -91,3 +97,6 @@ cover: ## show how much of the code the tests reach
 
 package: ## build the Debian package in dist/
 	deploy/package/build
+
+release: ## build the archives, packages, SBOMs and checksums of a release in dist/VERSION [VERSION=1.2.3]
+	deploy/package/release

@@ -1,4 +1,4 @@
-# The Debian package, made by `make package`. Variables come from the script `build`.
+# The deb and rpm packages. Variables come from common.sh.
 name: conclave
 arch: ${ARCH}
 version: ${PACKAGE_VERSION}
@@ -13,6 +13,8 @@ description: |
   a threshold of key shares, and serves secrets over mutually authenticated TLS.
 depends: [passwd]
 recommends: [ca-certificates]
+overrides: {rpm: {depends: [shadow-utils]}}
+rpm: {buildhost: localhost}
 contents:
   - {src: "${STAGE}/conclave", dst: /usr/bin/conclave, expand: true, file_info: {mode: 0755}}
   - {src: deploy/systemd/conclave.service, dst: /lib/systemd/system/conclave.service, file_info: {mode: 0644}}
@@ -36,7 +38,10 @@ contents:
   - {src: deploy/package/conclave.hcl, dst: /usr/share/doc/conclave/deploy/package/conclave.hcl, file_info: {mode: 0644}}
   - {src: "deploy/three-sites/*.hcl", dst: /usr/share/doc/conclave/deploy/three-sites/, file_info: {mode: 0644}}
   - {src: "deploy/prometheus/*.yml", dst: /usr/share/doc/conclave/deploy/prometheus/, file_info: {mode: 0644}}
+  - {src: examples/python/client.py, dst: /usr/share/doc/conclave/examples/python/client.py, file_info: {mode: 0644}}
+  - {src: examples/node/client.mjs, dst: /usr/share/doc/conclave/examples/node/client.mjs, file_info: {mode: 0644}}
   - {src: deploy/grafana/conclave.json, dst: /usr/share/doc/conclave/deploy/grafana/conclave.json, file_info: {mode: 0644}}
+  - {src: "${STAGE}/THIRD-PARTY-NOTICES", dst: /usr/share/doc/conclave/THIRD-PARTY-NOTICES, expand: true, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/conclave/copyright, file_info: {mode: 0644}}
 scripts:
   postinstall: deploy/package/postinst

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // The package installs and runs as shipped. An upgrade and a downgrade keep the data and the edited
@@ -69,6 +70,31 @@ func TestPackageLifecycle(t *testing.T) {
 	}
 	s.run("getent passwd conclave || echo code $?", "code 2")
 	s.run("stat -c %U:%G /var/backups/conclave/archive", "root:root")
+}
+
+// The scripts of the packages get other arguments from rpm than from dpkg.
+func TestRPM(t *testing.T) {
+	testsize.FullOnly(t, "it needs rpm, which CI does not install")
+	needsRootAndTools(t)
+	if _, err := exec.LookPath("rpm"); err != nil {
+		t.Skip("needs rpm (Debian package rpm)")
+	}
+	dir := t.TempDir()
+	c := exec.CommandContext(t.Context(), "bash", "-ec",
+		`source deploy/package/common.sh; arch=$(go env GOARCH); compile linux "$arch" conclave; package "$arch" rpm "$0"`, dir)
+	c.Dir = harness.Root()
+	if out, err := c.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	s := boot(t, dir)
+	s.run("rpm --install --nodeps --force-debian /mnt/conclave-*.rpm")
+	s.run("stat -c %U:%a /var/lib/conclave", "conclave:700")
+	s.run("systemctl restart conclave")
+	s.await("test -S /var/lib/conclave/setup.sock")
+	s.run("conclave operator init --out /tmp/shares")
+	s.run("rpm --erase --force-debian conclave")
+	s.await("! { : </dev/tcp/localhost/8210; }")
+	s.run("test ! -e /usr/bin/conclave && test -d /var/lib/conclave/raft")
 }
 
 // build returns a directory with packages of some versions.

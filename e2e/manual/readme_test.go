@@ -17,6 +17,11 @@ import (
 // of `go install`.
 func TestReadmeCommands(t *testing.T) {
 	t.Parallel()
+	followReadme(t, newDevShell(t))
+}
+
+func followReadme(t *testing.T, s *shell) {
+	t.Helper()
 	all := blocks(t, "README.md")
 	if len(all) != 2 {
 		t.Fatalf("README.md has %d command blocks, want one for each of two terminals", len(all))
@@ -25,7 +30,6 @@ func TestReadmeCommands(t *testing.T) {
 	if len(first) != 2 || first[0] != "go install ./cmd/conclave" {
 		t.Fatalf("README.md begins with %q, want `go install` and one more command", first)
 	}
-	s := newDevShell(t)
 	s.dev(first[1])
 
 	// The script fails unless the output matches, including the password that is typed here.

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Number is the version of this source tree. The script deploy/package/build reads this line.
+// Number is the version of this source tree. The script deploy/package/common.sh reads this line.
 const Number = "0.3.0-dev"
 
 const module = "github.com/conclave-secrets/conclave"

@@ -1,0 +1,40 @@
+# shellcheck shell=bash
+# Shared by build and release, which source it in the repository's root. VERSION defaults to the one in internal/version.
+
+ldflags="-s -w"
+if [[ ${VERSION:-} ]]; then
+  VERSION=${VERSION#v}
+  ldflags+=" -X github.com/conclave-secrets/conclave/internal/version.release=$VERSION"
+else
+  VERSION=$(sed -n 's/^const Number = "\(.*\)"$/\1/p' internal/version/version.go)
+fi
+STAGE=$(mktemp -d)
+trap 'rm -rf "$STAGE"' EXIT
+# For dpkg and rpm, 0.3.0~dev precedes 0.3.0, whereas 0.3.0-dev would follow it.
+export PACKAGE_VERSION=${VERSION/-/\~} STAGE CGO_ENABLED=0 LC_ALL=C TZ=UTC
+export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+GOFLAGS="$(go env GOFLAGS) -trimpath" # also for the SBOM tool, which records its own checksum
+export GOFLAGS
+umask 022
+
+# compile OS ARCH FILE writes the binary, and the licenses of what it contains, to STAGE.
+compile() {
+  local module dir file
+  GOOS=$1 GOARCH=$2 go build -ldflags "$ldflags" -o "$STAGE/$3" ./cmd/conclave
+  {
+    echo "Go $(go env GOROOT)"
+    GOOS=$1 GOARCH=$2 go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}}@{{.Version}} {{.Dir}}{{end}}{{end}}' ./cmd/conclave | sort -u
+  } | while read -r module dir; do
+    for file in "$dir"/{LICEN[SC]E,[Ll]icense,COPYING,NOTICE}*; do
+      if [[ -f $file ]]; then printf '==== %s: %s\n\n%s\n\n' "$module" "${file##*/}" "$(<"$file")"; fi
+    done
+  done >"$STAGE/THIRD-PARTY-NOTICES"
+}
+
+# package ARCH FORMAT DIRECTORY packages the Linux binary in STAGE.
+package() {
+  local conclave=("$STAGE/conclave")
+  [[ $(go env GOHOSTOS)/$(go env GOHOSTARCH) == "linux/$1" ]] || conclave=(go run ./cmd/conclave)
+  [[ -e $STAGE/completion.bash ]] || "${conclave[@]}" completion bash >"$STAGE/completion.bash"
+  ARCH=$1 go tool -modfile=internal/tools/go.mod nfpm package --config deploy/package/nfpm.yaml --packager "$2" --target "$3/"
+}
