@@ -291,7 +291,7 @@ func TestWarningOfARevocation(t *testing.T) {
 		stop := s.runJobs()
 		testwait.Eventually(s, func() error { return errors.Join(f.empty(), s.hasBelow(state.IntentsPrefix, 0)) })
 		if stop(); !strings.Contains(s.Logged.String(), f.warning) {
-			s.Errorf("the log lacks the warning: %s", &s.Logged)
+			s.Errorf("the log lacks the warning: %s", s.Logged)
 		}
 	})
 }
