@@ -31,6 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/intent"
+	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/lease"
 	"github.com/conclave-secrets/conclave/core/lockout"
 	"github.com/conclave-secrets/conclave/core/member"
@@ -113,6 +114,7 @@ type Core struct {
 	wrapped    *wrapping.Store
 	intents    *intent.Store
 	leases     *lease.Store
+	inventory  *inventory.Store
 	snapshots  *snapshot.Store
 	ceremonies *ceremony.Store
 	backups    *backup.Store
@@ -171,15 +173,16 @@ func New(cfg Config) *Core {
 	c.unsealer = c.newUnsealer()
 	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash, DRMode: c.Replication.Mode}
 	webhooks := webhook.New(c.host)
-	rotations := rotation.New(c.host, c.mounts, c.intents, webhooks, c.readers)
 	enrollments := enrollment.New(c.authority, c.cutoffs)
+	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed, webhooks.Raise)
+	rotations := rotation.New(c.host, c.mounts, c.inventory, c.intents, webhooks, c.readers)
 	c.domains = []domain.Domain{
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
 		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), ceremony.ShareDomain(c.ceremonies.Shown), lockout.Domain(),
-		c.intents.Domain(), c.leases.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts, backup.Resume),
+		c.intents.Domain(), c.leases.Domain(), c.inventory.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts, backup.Resume),
 		breakglass.New(breakglass.Parts{
 			Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
-			Readers: c.readers, Intents: c.intents, Rotations: rotations, Members: c.members, Authority: c.authority, Terms: terms,
+			Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Members: c.members, Authority: c.authority, Terms: terms,
 		}).Domain(),
 		c.sharing.Domain(), c.Replication.Domain(), auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask).Domain(),
 		enrollments.Domain(),
@@ -187,7 +190,9 @@ func New(cfg Config) *Core {
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
+	c.inventory.Include(c.domains)
 	c.metrics = []prometheus.Collector{c.durations, c.backups, c.intents, rotations, webhooks, c.Replication}
+
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()
 	return c

@@ -25,7 +25,7 @@ func TestBothAccountsOfACompromisedPairAreRotated(t *testing.T) {
 		s.op(engine.Write, "safe/turn/now", "")
 		codes := map[string]bool{}
 		d.pair, d.before = true, func() { codes[d.code] = true }
-		s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "database", "paused": true}`)
+		s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "safe", "paused": true}`)
 		s.op(engine.Write, "sys/rotation/rotate/safe/now", `{"compromised": true}`)
 		for r := s.rotation("now"); r.Id != ""; r = s.rotation("now") {
 			s.later(time.Minute)

@@ -100,7 +100,7 @@ func TestRotationSurvivesARestore(t *testing.T) {
 func TestAnApprovalIsForWhatWasSeen(t *testing.T) {
 	t.Parallel()
 	s := setUpGenerated(t)
-	s.op(engine.Write, "sys/rotation/exceptions/secret/db", `{"reason": "vendor", "expires": "2099-01-01T00:00:00Z"}`)
+	s.op(engine.Write, "sys/rotation/exceptions/secret/db", `{"reason": "vendor", "expires": "`+s.node.clock.AddDate(0, 6, 0).Format(time.RFC3339)+`"}`)
 	_, err := s.issueTo("second").as("", engine.Write, "sys/rotation/approve/secret/db", `{"reason": "vendor", "expires": "2090-01-01T00:00:00Z"}`)
 	if !fault.Is(err, fault.Precondition) {
 		t.Errorf("another end is approved: %v", err)

@@ -148,14 +148,16 @@ func TestFailedRotationsBeginEverMoreRarely(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		s := setUp(t).unseal()
-		s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "1d", "rotator": "generate"}`)
-		s.must(engine.Write, "secret/data/plain", put("plain", "v"))
+		s.op(engine.Write, "sys/policies/password/gone", `{"policy": "length = 20\nrule \"charset\" { charset = \"abcdefgh\" }"}`)
+		s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "1d", "rotator": "generate", "password_policy": "gone"}`)
+		s.op(engine.Delete, "sys/policies/password/gone", "")
+		s.must(engine.Write, "secret/data/plain", classed("v", conclavev1.Class_CLASS_PASSWORD))
 		var last time.Duration
 		for range 4 {
 			s.op(engine.Write, "sys/rotation/rotate/secret/plain", "")
 			s.awaitStep("plain", "")
 			if s.why("plain")["failure"] == "" {
-				t.Fatal("a secret without class was rotated")
+				t.Fatal("a secret was rotated without its password policy")
 			}
 			rest := time.Unix(s.rotation("plain").Next, 0).Sub(s.node.clock)
 			if rest <= last {
@@ -163,29 +165,11 @@ func TestFailedRotationsBeginEverMoreRarely(t *testing.T) {
 			}
 			last = rest
 		}
-		s.must(engine.Write, "secret/data/plain", put("plain", "by hand"))
+		s.must(engine.Write, "secret/data/plain", classed("by hand", conclavev1.Class_CLASS_PASSWORD))
 		if state := s.why("plain"); state["failure"] != "" {
 			t.Errorf("somebody has written a new value, and the state is %v", state)
 		}
 	})
-}
-
-// The service has done all that counts by the last step, and cannot keep the former value alive.
-func TestNobodyRefusesTheEndOfAFormerValue(t *testing.T) {
-	t.Parallel()
-	s, k := setUpKeeper(t)
-	k.answer = func(step string, _ int) int {
-		if step == "finish" {
-			return http.StatusNotFound
-		}
-		return 0
-	}
-	s.op(engine.Write, "sys/rotation/rotate/secret/key", `{"compromised": true}`)
-	s.awaitRotation("key", "first")
-	s.awaitStep("key", "")
-	if _, err := s.stageOf("key", "previous"); !fault.Is(err, fault.NotFound) {
-		t.Errorf("the former value: %v", err)
-	}
 }
 
 // Until a target has the new password, the policy wanted another one each time it looked.
@@ -197,7 +181,7 @@ func TestARotationWaitsForItsTarget(t *testing.T) {
 	server := httptest.NewServer(heard)
 	t.Cleanup(server.Close)
 	s.op(engine.Write, "sys/webhooks/team", `{"url": "`+server.URL+`", "allow_loopback": true, "events": ["rotation.*"]}`)
-	s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "database", "paused": true}`)
+	s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "safe", "paused": true}`)
 	d.mu.Lock()
 	first := d.code
 	d.jammed = "code"
@@ -240,7 +224,7 @@ func TestOnlyTheirOwnRotatorChangesPasswordsAtDatabases(t *testing.T) {
 		defer s.runJobs()()
 		testwait.Eventually(t, func() error {
 			state := s.op(engine.Read, "sys/rotation/why/safe/now", "")["state"].(map[string]any)
-			if state["failure"] == "" {
+			if state["obstacle"] == "" || !strings.Contains(s.journal(), "sys/rotation/overdue") {
 				return fmt.Errorf("nobody hears of it: %v", state)
 			}
 			return nil

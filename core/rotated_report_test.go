@@ -33,7 +33,7 @@ func example(t *testing.T, key *ecdsa.PrivateKey, c conclavev1.Class, expires ti
 		}
 		text = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 	case conclavev1.Class_CLASS_SSH_KEY:
-		made, err := class.Generate(c, class.Value{}, nil)
+		made, err := class.Generate(c, class.Value{Data: []byte("-----BEGIN")}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,7 +105,7 @@ func TestRotationReport(t *testing.T) {
 		}
 		want["secret/"+f[0]] = fmt.Sprint(f[6], " [", f[8], "]")
 	}
-	report := s.must(engine.Read, "sys/rotation/report", new(conclavev1.NamesRequest)).(*conclavev1.RotationReport)
+	report := s.must(engine.Read, "sys/rotation/report", new(conclavev1.RotationReportRequest)).(*conclavev1.RotationReport)
 	if len(report.Secrets) != len(want) {
 		t.Errorf("the report has %d of %d secrets", len(report.Secrets), len(want))
 	}

@@ -229,7 +229,7 @@ func TestPoliciesRotateAtTargets(t *testing.T) {
 		s, d := setUpSafe(t)
 		s.op(engine.Write, "safe/turn/now", "")
 		first := d.code
-		s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "database"}`)
+		s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "safe"}`)
 		stop := s.runJobs()
 		defer stop()
 		testwait.Eventually(t, func() error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"os"
 	"slices"
 	"sync"
@@ -112,20 +111,19 @@ func (d *safe) engine() engine.Engine {
 			return nil
 		},
 		Due: func(ctx context.Context, call *engine.Call) error { return d.rotate(ctx, call, false) },
-		Rotation: &engine.Rotation{
-			Secrets: func(tx engine.Tx) iter.Seq2[string, *engine.Index] { return tx.Scan("now", "") },
-			Index: func(tx engine.Tx, name string) (*engine.Index, error) {
-				r, there, err := tx.Get(name)
-				if !there {
+		Credentials: &engine.Credentials{
+			Scan: engine.NamesBelow("now"),
+			Get: func(call *engine.Call) (*engine.Entry, error) {
+				if _, there, err := call.Tx.Get(call.Path); !there {
 					return nil, err
 				}
-				return &r.Index, err
+				return &engine.Entry{Kind: "code", Alternates: d.pair, Can: engine.Rotate}, nil
 			},
-			Written:    func(engine.Tx, string) (time.Time, error) { return time.Unix(0, 0), nil },
-			Describes:  func(name string) string { return name },
-			Changes:    func(name string) string { return "turn/" + name },
-			Alternates: func(engine.Tx, string) (bool, error) { return d.pair, nil },
-			Begin:      func(ctx context.Context, call *engine.Call) error { return d.rotate(ctx, call, false) },
+			Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
+			Changes:   func(name string) string { return "turn/" + name },
+			Steps: &engine.Steps{Set: func(ctx context.Context, call *engine.Call, _ engine.Rotation) error {
+				return d.rotate(ctx, call, false)
+			}},
 		},
 	}
 }

@@ -27,6 +27,7 @@ func servers(validated *int) (*engine.Collection[*conclavev1.DatabaseConfig], en
 func TestCollectionConforms(t *testing.T) {
 	t.Parallel()
 	_, e := servers(new(int))
+	e.Credentials = engine.NoCredentials("it stores only settings")
 	enginetest.Run(t, e)
 }
 

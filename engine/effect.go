@@ -53,8 +53,8 @@ type Target struct {
 // Effect reads what an intent needs from its mount, and returns the function that makes the change.
 // Call.Expires is when the lease on it expires. The function has three outcomes:
 //
-//   - Done: it returns nil. It may call Call.Warn first. The warning goes to the caller who waits
-//     for the change, and otherwise to the log.
+//   - Done: it returns nil. It may set Call.Result and call Call.Warn first. The warning goes to
+//     the caller who waits for the change, and otherwise to the log.
 //   - Rejected: it returns an error from Reject.
 //   - Unknown: it returns any other error. Core repeats the change with the same data.
 //

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/crypto/password"
 	"github.com/conclave-secrets/conclave/engine/schema"
 )
@@ -86,7 +87,7 @@ type Engine struct {
 	Compare func(call *Call, leased map[string]bool) (func(context.Context) ([]string, error), error)
 	// Settled notes in the records of the mount that a change is made, in the transaction in which
 	// core does. While an earlier attempt may be late, core makes the change once more after that,
-	// and calls again; last says that it will not.
+	// and calls again; last says that it will not. Call.Result is that of the effect.
 	Settled func(call *Call, in *Intent, last bool) error
 	// Withdrawn notes in the records of the mount that core has given up an intent without a lease:
 	// the target rejected it, an operator forced that, or the mount was removed. Certain says that
@@ -98,8 +99,8 @@ type Engine struct {
 	// Due does what Plan has put off until now, named by Call.Path, and plans the next time. It
 	// reads and changes as a route does, and may set Call.Intent.
 	Due func(ctx context.Context, call *Call) error
-	// Rotation is set by engines whose secrets are rotated by policies.
-	Rotation *Rotation
+	// Credentials supplies the inventory. Every secrets engine sets it, if only to NoCredentials.
+	Credentials *Credentials
 	// Failing counts the targets, such as databases, that this node could not use at its last try.
 	Failing func() int
 	// Disconnect closes what the engine keeps open for its effects, because this node does not make
@@ -333,6 +334,10 @@ type Call struct {
 	// one that changes something outside of the cluster.
 	Lease  *Lease
 	Intent *Intent
+	// Result is set by an effect that succeeds, such as to a key that the target has created. Core
+	// passes it to Engine.Settled, so it is committed with the confirmation. If that commit is
+	// lost, the effect runs again, and must find or remove what the earlier attempt has created.
+	Result []byte
 	// Warnings are what the caller should know although the call succeeds.
 	Warnings []string
 	// Facts are added by Audit.
@@ -386,9 +391,10 @@ type Login struct {
 
 // Options are the settings of a mount.
 type Options struct {
-	// RequiredMetadata names the metadata that every new secret must have: class, owner,
-	// environment.
+	// RequiredMetadata names the labels that every new secret must have.
 	RequiredMetadata []string
+	// Labels are the other label settings, nil if there are none. See Inherited and CheckLabels.
+	Labels *conclavev1.MountLabels
 	// Tenant says that the mount is in a namespace below the root one: who looks after it does not
 	// operate the nodes.
 	Tenant bool

@@ -126,6 +126,9 @@ func (r Route) LoggingIn() Route {
 	return r
 }
 
+// IsLogin reports whether the route logs a caller in.
+func (r Route) IsLogin() bool { return r.logsIn }
+
 // InputOf returns the schema of a message as Decode accepts it.
 func InputOf(m proto.Message) schema.Type { return inputs.message(m.ProtoReflect().Descriptor()) }
 

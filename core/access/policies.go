@@ -44,10 +44,12 @@ path "sys/leases/renew"              { capabilities = ["update"] }
 path "sys/renew"                     { capabilities = ["update"] }
 path "cubbyhole/*"                   { capabilities = ["create", "read", "update", "delete", "list"] }
 path "sys/wrapping/*"                { capabilities = ["update"] }
+path "sys/inventory"                 { capabilities = ["read"] }
 path "sys/rotation/report"           { capabilities = ["read"] }
 path "sys/rotation/why/*"            { capabilities = ["read"] }
 path "sys/rotation/impact/*"         { capabilities = ["read"] }
 path "sys/rotation/rotate/*"         { capabilities = ["update"] }
+path "sys/rotation/cancel/*"         { capabilities = ["update"] }
 path "sys/rotation/pause/*"          { capabilities = ["update"] }
 path "sys/rotation/exceptions/*"     { capabilities = ["update", "delete"] }
 `

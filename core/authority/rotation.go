@@ -45,7 +45,8 @@ var recordKinds = slices.Concat(
 // Domain looks after the certificate authority and what it signs.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
-		Records: recordKinds,
+		Records:     recordKinds,
+		Credentials: credentials(),
 		Sys: domain.ForOperators(
 			engine.Handle(engine.Write, "certificates", "issue a certificate", s.issueCertificate),
 			engine.Handle(engine.Read, "certificates", "list certificates", s.listCertificates),

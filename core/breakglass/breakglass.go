@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/intent"
+	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/readers"
@@ -42,6 +43,7 @@ type Parts struct {
 	Readers    *readers.Store
 	Intents    *intent.Store
 	Rotations  *rotation.Store
+	Inventory  *inventory.Store
 	Members    *member.Store
 	Authority  *authority.Store
 	Terms      *ceremony.Terms

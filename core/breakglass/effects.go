@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/lease"
-	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -77,7 +76,8 @@ func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string
 		return order.Manual, "the secret was removed: make sure that its value is no longer accepted anywhere", nil
 	}
 	if t.Shown.Status == order.Waiting {
-		switch step, failure, err := rotation.Progress(tx.View, t.Record); {
+		status, err := rotation.StatusOf(tx.View, t.Record)
+		switch step, failure := status.Step, status.Failure; {
 		case err != nil || step != "" && (failure == "" || e.age() < day): // the rotation itself never gives up
 			return order.Waiting, failure, err
 		case failure != "":
@@ -85,8 +85,12 @@ func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string
 		}
 		return order.Done, "rotated", nil
 	}
-	value, err := stampOf(tx.View, s.Mounts.ByPrefix(tx.View, prefix), name)
-	if err != nil || t.Before != "" && t.Before != value {
+	item, err := s.Inventory.FindKey(tx, e.now, t.Record)
+	if item == nil || err != nil {
+		return order.Manual, noRotator, err
+	}
+	value := fmt.Sprintf("%d %x", item.Generation, item.Identity)
+	if t.Before != "" && t.Before != value {
 		return order.Done, "replaced", err
 	}
 	if t.Before = value; !rotates {
@@ -100,13 +104,4 @@ func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string
 		return order.Manual, noRotator, err
 	}
 	return order.Waiting, "", err
-}
-
-// stampOf changes with the value of a secret.
-func stampOf(v *state.View, m *mount.Mount, name string) (string, error) {
-	if m.Engine.Rotation == nil {
-		return fmt.Sprint(v.PositionOf(m.Prefix + name)), nil
-	}
-	written, err := m.Engine.Rotation.Written(v.Begin(false).Below(m.Prefix), name)
-	return fmt.Sprint(v.Index(m.Prefix+name).Version, written.UnixMilli()), err
 }

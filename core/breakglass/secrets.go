@@ -2,18 +2,16 @@ package breakglass
 
 import (
 	"iter"
-	"maps"
 	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/readers"
-	"github.com/conclave-secrets/conclave/core/rotation"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
@@ -34,40 +32,31 @@ func (f *search) findSecrets(in *space) error {
 	if !in.Inside(f.scope.Namespace) || !closes && !f.has(order.Rotate) && f.scope.Node == "" {
 		return nil
 	}
-	rotatable, err := rotation.Rotatable(in.View)
+	rotators, err := f.Rotations.Rotators(in.View)
 	if err != nil {
 		return err
 	}
 	may := newReach(f.rights, in, f.now)
-	for _, at := range slices.Sorted(maps.Keys(in.mounts)) {
-		m := in.mounts[at]
-		for name, x := range secretsOf(in.View, m) {
-			hit := f.scope.HasSecret(in.View, m.Prefix, name, x) && (m.Engine.Rotation == nil || x.Version != 0)
-			if hit && f.scope.NamesCallers() && !may.allows(at, m, name, x) {
-				if hit, err = f.wasRead(in, m.Prefix+name); err != nil {
-					return err
-				}
+	for item, err := range f.Inventory.List(in.View, f.now, inventory.Query{NoLeases: true, NoDomains: true}) {
+		if err != nil {
+			return err
+		}
+		m, at := item.Mount, strings.TrimSuffix(item.Path, "/"+item.Name)
+		hit := f.scope.HasSecret(in.View, m.Prefix, item.Name, cutoff.IndexOf(item.Labels))
+		if hit && f.scope.NamesCallers() && !may.allows(at, m, item.Name, cutoff.IndexOf(item.Exact)) {
+			if hit, err = f.wasRead(in, item.Key); err != nil {
+				return err
 			}
-			if !hit {
-				continue
-			}
-			t := f.add(in, kindOfSecrets(m), m.Prefix+name, at+"/"+name, x.Owner)
-			if f.has(order.Rotate) && !rotatable(m, t.Shown.Id, x) {
-				t.Shown.Detail = noRotator
-			}
+		}
+		if !hit {
+			continue
+		}
+		t := f.add(in, kindOfSecrets(m), item.Key, item.Path, item.Owner)
+		if f.has(order.Rotate) && rotators(item).Name == "" {
+			t.Shown.Detail = noRotator
 		}
 	}
 	return nil
-}
-
-func secretsOf(v *state.View, m *mount.Mount) iter.Seq2[string, *engine.Index] {
-	switch tx := v.Begin(false).Below(m.Prefix); {
-	case m.Engine.Rotation != nil && m.Engine.Rotation.Stages == nil:
-		return m.Engine.Rotation.Secrets(tx)
-	case m.Engine.Revealing() != nil: // with deleted ones, which an intruder may have read first
-		return engine.Below(tx, "", "")
-	}
-	return func(func(string, *engine.Index) bool) {}
 }
 
 func (f *search) wasRead(in *space, record string) (bool, error) {

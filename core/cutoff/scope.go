@@ -7,6 +7,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -129,13 +130,18 @@ func (s *Scope) HasTarget(v *state.View, t mount.Target) bool {
 		}
 	}
 	var x *engine.Index
-	if r := t.Mount.Engine.Rotation; r != nil && s.NamesLabels() {
-		var err error
-		if x, err = r.Index(v.Begin(false).Below(t.Mount.Prefix), name); err != nil {
+	if s.NamesLabels() {
+		labels, err := inventory.LabelsOf(v, t.Mount, name)
+		if x = IndexOf(labels); err != nil {
 			return true // nobody can tell that it is another
 		}
 	}
 	return s.HasSecret(v, t.Mount.Prefix, name, x)
+}
+
+// IndexOf returns labels in the form that HasSecret takes.
+func IndexOf(l engine.Labels) *engine.Index {
+	return &engine.Index{Class: int32(l.Class), Owner: l.Owner, Environment: l.Environment, Sensitivity: l.Sensitivity}
 }
 
 // Under reports whether a path is a folder or lies in it. The empty folder has everything.

@@ -26,6 +26,9 @@ type Domain struct {
 	// Records declares what a restore and a promotion do with each kind of its records, by their
 	// whole paths. It is empty only if the domain stores nothing.
 	Records engine.Kinds
+	// Credentials are its entries in the inventory. Their functions get the records below "core/",
+	// and the entries and permissions have paths below "sys/".
+	Credentials *engine.Credentials
 	// Tidy finds the records that serve nothing any more. The leader removes them.
 	Tidy []Search
 	// Jobs are the leader's.

@@ -27,7 +27,7 @@ func (s *Store) route(in *state.View, at state.Key, r *peerv1.IntentRecord, awai
 	switch failed := r.Failure != ""; {
 	case awaited && failed:
 		c.Class = queue.Repeated
-	case awaited && r.Ended != "":
+	case awaited && r.Ended != "", r.Urgent && !failed:
 		c.Class = queue.Urgent
 	case awaited:
 		c.Class = queue.Awaited
@@ -101,7 +101,7 @@ func (s *Store) settle(ctx context.Context, at state.Key, wanted bool) (warnings
 	if err != nil {
 		return nil, err
 	}
-	if err := s.confirm(ctx, at, made.fence.Index); err != nil {
+	if err := s.confirm(ctx, at, made); err != nil {
 		return nil, fault.Wrap(err, fault.Unknown, "the change is made but not recorded yet; check its result before you repeat it (%s)", fault.From(err).Msg)
 	}
 	s.confirmed(at, made)

@@ -38,7 +38,7 @@ func (s *Store) confirmMany(ctx context.Context, made <-chan *done, settled *ato
 		for _, d := range all {
 			var err error
 			if apart {
-				err = s.confirm(ctx, d.claim.at[0], d.fence.Index)
+				err = s.confirm(ctx, d.claim.at[0], d.step)
 			}
 			if err == nil {
 				s.confirmed(d.claim.at[0], d.step)
@@ -61,7 +61,7 @@ func (s *Store) confirmAll(ctx context.Context, all []*done) error {
 			}
 			r, err := state.Read(tx.In(in), at.Path, new(peerv1.IntentRecord))
 			if err == nil {
-				err = s.made(tx.In(in), at, r, d.fence.Index)
+				err = s.made(tx.In(in), at, r, d.fence.Index, d.call.Result)
 			}
 			if err != nil {
 				return err

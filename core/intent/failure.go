@@ -93,7 +93,7 @@ func (s *Store) giveUp(ctx context.Context, at state.Key, cause error) (err erro
 				return err
 			}
 			undone.Once = true
-			return s.made(tx, at, undone, revision)
+			return s.made(tx, at, undone, revision, nil)
 		})
 	} else {
 		err = s.takeBack(ctx, at)

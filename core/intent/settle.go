@@ -194,19 +194,21 @@ func (s *Store) isFresh(at state.Key, f engine.Fence) bool {
 // transaction. While an attempt of before may still take effect the record stays, as one that is
 // not to be undone: the change is made once more after that. The end of a lease is not, as a rule,
 // because all attempts at it are the same.
-func (s *Store) confirm(ctx context.Context, at state.Key, revision uint64) error {
-	return s.change(ctx, at, func(tx *state.Tx, r *peerv1.IntentRecord) error { return s.made(tx, at, r, revision) })
+func (s *Store) confirm(ctx context.Context, at state.Key, done *step) error {
+	return s.change(ctx, at, func(tx *state.Tx, r *peerv1.IntentRecord) error {
+		return s.made(tx, at, r, done.fence.Index, done.call.Result)
+	})
 }
 
 // made buffers what confirms a change.
-func (s *Store) made(tx *state.Tx, at state.Key, r *peerv1.IntentRecord, revision uint64) error {
+func (s *Store) made(tx *state.Tx, at state.Key, r *peerv1.IntentRecord, revision uint64, result []byte) error {
 	if tx.View.RevisionOf(at.Path) != revision {
 		return domain.ErrMoved
 	}
 	now := s.host.Node().Now()
 	left := time.UnixMilli(r.Late).Sub(now)
 	last := left <= 0 || r.Once
-	if err := s.Note(tx, now, mountOf(at.Path), r.Intent, last); err != nil {
+	if err := s.settled(tx, now, mountOf(at.Path), r.Intent, last, result); err != nil {
 		return err
 	}
 	if left <= 0 {
@@ -223,11 +225,15 @@ func (s *Store) made(tx *state.Tx, at state.Key, r *peerv1.IntentRecord, revisio
 
 // Note lets the engine of a mount note that a change is made, or that it is given up.
 func (s *Store) Note(tx *state.Tx, now time.Time, mountPrefix string, in *peerv1.Intent, last bool) error {
+	return s.settled(tx, now, mountPrefix, in, last, nil)
+}
+
+func (s *Store) settled(tx *state.Tx, now time.Time, mountPrefix string, in *peerv1.Intent, last bool, result []byte) error {
 	m := s.mounts.ByPrefix(tx.View, mountPrefix)
 	if m == nil || m.Engine.Settled == nil {
 		return nil
 	}
-	call := &engine.Call{Now: now, Options: m.Options, Tx: tx.Below(m.Prefix)}
+	call := &engine.Call{Now: now, Options: m.Options, Tx: tx.Below(m.Prefix), Result: result}
 	return m.Engine.Settled(call, fromPeer(in), last)
 }
 

@@ -82,15 +82,15 @@ func (s *Router) enableMount(_ context.Context, call *engine.Call, in *conclavev
 	if s.Engines[m.Type] == nil {
 		return nil, s.noType(m.Type, false)
 	}
-	for _, field := range m.RequiredMetadata {
-		if !slices.Contains([]string{"class", "owner", "environment"}, field) {
-			return nil, fault.New(fault.Invalid, "required metadata may be class, owner and environment")
-		}
-	}
-	if err := s.configure(m, in.Mount.Config); err != nil {
+	tx := state.Whole(call.Tx)
+	if err := cmp.Or(checkRequired(tx.View, m.RequiredMetadata), s.configure(m, in.Mount.Config)); err != nil {
 		return nil, err
 	}
-	tx := state.Whole(call.Tx)
+	if in.Mount.Labels != nil {
+		if err := s.label(tx.View, m, in.Mount.Labels); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.checkMountPath(tx, m.Path); err != nil {
 		return nil, err
 	}

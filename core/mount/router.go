@@ -55,7 +55,7 @@ var recordKinds = slices.Concat(
 func (s *Router) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
-		Sys:     append(s.routes(), s.methodRoutes()...),
+		Sys:     slices.Concat(s.routes(), s.methodRoutes(), s.labelRoutes()),
 		Tidy:    []domain.Search{{Job: "sweep", Every: 2 * time.Second, Find: s.orphans}, {Job: "stale", Every: 10 * time.Second, Find: s.garbage}},
 		Keep:    s.tables.Keep,
 	}
@@ -300,7 +300,7 @@ func (s *Router) mounted(v *state.View, e *peerv1.MountTable_Entry) *Mount {
 		UsualTTL: time.Duration(e.Mount.Config.GetDefaultLeaseTtl()) * time.Second,
 		MaxTTL:   time.Duration(e.Mount.Config.GetMaxLeaseTtl()) * time.Second,
 		Engine:   eng, Prefix: e.Id + "/", Method: method, Accessor: AccessorOf(e), Config: e.Config,
-		Options: engine.Options{RequiredMetadata: e.Mount.RequiredMetadata, Tenant: v.Namespace() != ""},
+		Options: engine.Options{RequiredMetadata: e.Mount.RequiredMetadata, Labels: e.Mount.Labels, Tenant: v.Namespace() != ""},
 	}
 }
 

@@ -14,7 +14,7 @@ func optionsSchema() schema.Type {
 }
 
 func mountSchema(schema.Type) schema.Type {
-	t := engine.ResponseOf(new(conclavev1.Mount)).Without("version_omitted")
+	t := engine.ResponseOf(new(conclavev1.Mount)).Without("version_omitted", "labels")
 	config := t.Field("config")
 	return t.With(config.Without(omitted...), optionsSchema()).With(config.Only(beside...).Fields...).With(
 		schema.String("deprecation_status", schema.Compatibility),

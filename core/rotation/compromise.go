@@ -4,33 +4,53 @@ import (
 	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// Rotatable returns what tells whether a policy of a namespace has a rotator for a secret.
-func Rotatable(v *state.View) (func(m *mount.Mount, path string, x *engine.Index) bool, error) {
-	all, err := loadRules(v.Begin(false))
-	return func(m *mount.Mount, path string, x *engine.Index) bool { return all.of(path, x).fits(m, x) }, err
+// Rotator is what would rotate a compromised credential.
+type Rotator struct {
+	// Name is generate, webhook or the type of an engine. It is empty if Obstacle says why there is
+	// none.
+	Name, Obstacle string
+	// Policy is the policy that applies, and Webhook the one that would receive the values.
+	Policy, Webhook string
 }
 
-// Compromise begins a rotation without grace, and reports false if the secret has no rotator. The
-// caller puts it on record.
+// Rotators returns a function that finds the rotator of each credential in a namespace.
+func (s *Store) Rotators(v *state.View) (func(*inventory.Item) Rotator, error) {
+	all, err := loadRules(v.Begin(false))
+	return func(item *inventory.Item) Rotator { return rotatorOf(item, all.of(item)) }, err
+}
+
+// Compromise begins a rotation without a grace period, and reports false if the secret has no
+// rotator. The caller marks the secret, and puts the rotation on record.
 func (s *Store) Compromise(tx *state.Tx, now time.Time, path string) (begun bool, err error) {
 	x, err := s.find(tx, now, path)
 	if err == errNoSecret {
 		return false, nil
 	}
-	if err != nil || !x.rule.fits(x.mount, x.index) {
+	if err != nil || x.rotator().Name == "" {
 		return false, err
 	}
 	return true, (&turn{Store: s, secret: x}).begin(true)
 }
 
-// Progress returns the step of a secret's rotation, "" if none is under way, and why it has failed
-// last. The secret is named by its record.
-func Progress(v *state.View, record string) (step, failure string, err error) {
-	r, err := state.Read(v.Begin(false), statesPrefix+record, new(peerv1.RotationRecord))
-	return r.Step, r.Failure, err
+// Status is the state of a secret's present or last rotation.
+type Status struct {
+	// Step is empty if no rotation is in progress. Failure is why it last failed.
+	Step, Failure string
+	// Revoking says that the new value is current, and the former one is not revoked yet.
+	Revoking bool
+	// Canceled says who canceled the last rotation, and why. The former value may still work.
+	Canceled string
+	// AcceptedUntil is when the target stops accepting the former value, if it has said so.
+	AcceptedUntil time.Time
+}
+
+// StatusOf returns the status of the secret with an inventory.Item.Key.
+func StatusOf(v *state.View, key string) (Status, error) {
+	r, err := state.Read(v.Begin(false), statesPrefix+key, new(peerv1.RotationRecord))
+	return Status{r.Step, r.Failure, r.Step == stepGrace || r.Promoted, r.Canceled, engine.UnixTime(r.AcceptedUntil)}, err
 }

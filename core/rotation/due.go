@@ -41,8 +41,6 @@ type task struct {
 	mount     *mount.Mount
 	at        time.Time
 	what      string
-	// rotation is that of a policy which has the engine do it, nil for what the engine has planned.
-	rotation *order
 }
 
 // key names a task for its next attempt.
@@ -58,7 +56,7 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 			if ctx.Err() != nil {
 				break
 			}
-			committed, err := s.do(ctx, &t)
+			committed, err := s.commit(ctx, func(tx *state.Tx, answers *engine.Answers) error { return s.performDue(ctx, tx, &t, answers) })
 			if _, busy := err.(*intent.Pending); busy { // its last change is not settled yet
 				failed[t.key()] = time.Now().Add(intent.Patience)
 			} else if err != nil {
@@ -115,33 +113,28 @@ func (s *Store) due(failed map[string]time.Time) (found []task) {
 	return found
 }
 
-// do lets the engine say what changes, and commits it. The answers that the engine needs first are
-// found while nothing is held.
-func (s *Store) do(ctx context.Context, t *task) (committed bool, err error) {
-	answers := new(engine.Answers)
-	for range 10 {
-		committed, err = s.try(ctx, t, answers)
-		if pending, ok := err.(*engine.Pending); ok {
-			pending.Do(ctx)
-			continue
-		}
-		return committed, err
-	}
-	return false, err
-}
-
-func (s *Store) try(ctx context.Context, t *task, answers *engine.Answers) (committed bool, err error) {
+// commit lets an engine say what changes, and commits it. The answers that the engine needs first
+// are found while nothing is held.
+func (s *Store) commit(ctx context.Context, do func(*state.Tx, *engine.Answers) error) (committed bool, err error) {
 	defer func() { // an engine that panics would otherwise end one leader after the other
 		if p := recover(); p != nil {
 			err = fault.Caught(p)
 		}
 	}()
-	committed, err = s.intents.Commit(ctx, func(tx *state.Tx) error { return s.perform(ctx, tx, t, answers) })
+	answers := new(engine.Answers)
+	for range 10 {
+		committed, err = s.intents.Commit(ctx, func(tx *state.Tx) error { return do(tx, answers) })
+		pending, asks := err.(*engine.Pending)
+		if !asks {
+			break
+		}
+		pending.Do(ctx)
+	}
 	return committed, domain.IgnoreTransient(err)
 }
 
-// perform buffers what the engine changes for a task.
-func (s *Store) perform(ctx context.Context, tx *state.Tx, t *task, answers *engine.Answers) error {
+// performDue buffers what the engine changes for a task.
+func (s *Store) performDue(ctx context.Context, tx *state.Tx, t *task, answers *engine.Answers) error {
 	v, open := tx.View.In(t.namespace)
 	if !open {
 		return nil
@@ -151,45 +144,15 @@ func (s *Store) perform(ctx context.Context, tx *state.Tx, t *task, answers *eng
 	if !s.mounts.Has(v, t.mount.Prefix) {
 		return nil
 	}
-	do := t.mount.Engine.Due
-	if t.rotation != nil {
-		do = t.mount.Engine.Rotation.Begin
-	} else if planned, err := engine.IsPlanned(tx.Below(t.mount.Prefix), t.at, t.what); err != nil || !planned { // somebody else has done it
-		return err
-	}
 	call := &engine.Call{
 		Path: t.what, Now: now, Options: t.mount.Options, Tx: tx.Below(t.mount.Prefix), Answers: answers, Passwords: password.In(tx),
 	}
-	if t.rotation == nil {
-		engine.Unplan(call.Tx, t.at, t.what)
-	}
-	if err := do(ctx, call); err != nil {
+	if planned, err := engine.IsPlanned(call.Tx, t.at, t.what); err != nil || !planned { // somebody else has done it
 		return err
 	}
-	if call.Intent != nil {
-		if err := s.intents.Begin(tx, now, t.mount.Prefix, &peerv1.IntentRecord{Intent: intent.ToPeer(call.Intent), Backup: call.Intent.Backup}); err != nil {
-			return err
-		}
+	engine.Unplan(call.Tx, t.at, t.what)
+	if err := t.mount.Engine.Due(ctx, call); err != nil || call.Intent == nil {
+		return err
 	}
-	if t.rotation != nil {
-		x, err := s.find(tx, now, s.mounts.PathOf(v, t.mount.Prefix)+"/"+t.what)
-		if err != nil {
-			return err
-		}
-		if by := (&turn{Store: s, secret: x}); !t.rotation.isOf(by) {
-			tx.Reset()
-			return nil
-		} else if err := by.await(settledBy(tx)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// settledBy is the intent that a transaction begins, "" without one.
-func settledBy(tx *state.Tx) string {
-	for _, at := range tx.Settles() {
-		return at.Path
-	}
-	return ""
+	return s.intents.Begin(tx, now, t.mount.Prefix, &peerv1.IntentRecord{Intent: intent.ToPeer(call.Intent), Backup: call.Intent.Backup})
 }

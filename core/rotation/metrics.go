@@ -2,7 +2,7 @@ package rotation
 
 import "github.com/prometheus/client_golang/prometheus"
 
-var secretsMetric = prometheus.NewDesc("conclave_rotation_secrets", "secrets that have a rotation policy or an expiration time, by status such as overdue; reported by the leader, 0 on other nodes", []string{"note"}, nil)
+var secretsMetric = prometheus.NewDesc("conclave_rotation_secrets", "secrets that have a rotation policy, an expiration time or a compromised mark, by status such as overdue; reported by the leader, 0 on other nodes", []string{"note"}, nil)
 
 // Describe implements prometheus.Collector.
 func (s *Store) Describe(out chan<- *prometheus.Desc) { out <- secretsMetric }
@@ -11,7 +11,7 @@ func (s *Store) Describe(out chan<- *prometheus.Desc) { out <- secretsMetric }
 func (s *Store) Collect(out chan<- prometheus.Metric) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, note := range []string{expired, failed, overdue, expiring, dueSoon, exempt, paused, rotating, noOwner} {
+	for _, note := range []string{compromised, expired, failed, overdue, expiring, dueSoon, noRotator, weakened, ageUnknown, exempt, paused, rotating, noOwner} {
 		out <- prometheus.MustNewConstMetric(secretsMetric, prometheus.GaugeValue, float64(s.counts[note]), note)
 	}
 }

@@ -8,8 +8,15 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/inventory"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/engine"
 )
+
+// storedItem is a secret of an engine that only stores values.
+func storedItem(e engine.Entry) *inventory.Item {
+	return &inventory.Item{Entry: e, Mount: &mount.Mount{Engine: &engine.Engine{Credentials: &engine.Credentials{Values: new(engine.Values)}}}}
+}
 
 // A password keeps the expiry that a person has given it when it is rotated. So from the first
 // renewal on it was due again at once, for ever.
@@ -18,11 +25,12 @@ func TestRenewalsComeToAnEnd(t *testing.T) {
 	r := &rule{RotationPolicy: &conclavev1.RotationPolicy{RenewBeforeSeconds: uint64(30 * day / time.Second)}}
 	written := time.Unix(1_700_000_000, 0)
 	expires := written.Add(365 * day)
-	if due := r.due(written, expires.Unix()); !due.Equal(expires.Add(-30 * day)) {
+	made := func(at time.Time) *engine.Entry { return &engine.Entry{Made: at, Starts: at, Expires: expires} }
+	if due := r.due(made(written)); !due.Equal(expires.Add(-30 * day)) {
 		t.Errorf("it is due at %v and expires at %v", due, expires)
 	}
 	n := 0
-	for due := r.due(written, expires.Unix()); !due.IsZero() && n < 100; due = r.due(written, expires.Unix()) {
+	for due := r.due(made(written)); !due.IsZero() && n < 100; due = r.due(made(written)) {
 		written = due.Add(time.Minute)
 		n++
 	}
@@ -31,7 +39,7 @@ func TestRenewalsComeToAnEnd(t *testing.T) {
 	}
 }
 
-// The survey does not look at a secret until the time that quietUntil names.
+// The job does not look at a secret until the time that quietUntil names.
 func TestNothingChangesWhileASecretIsQuiet(t *testing.T) {
 	t.Parallel()
 	written := time.Unix(1_700_000_000, 0)
@@ -43,10 +51,11 @@ func TestNothingChangesWhileASecretIsQuiet(t *testing.T) {
 	} {
 		for _, record := range []*peerv1.RotationRecord{
 			{},
+			{Paused: true, Pause: &conclavev1.RotationPause{Until: inventory.Stamp(written.Add(50 * day))}},
 			{Next: written.Add(43 * day).Unix()},
-			{Exception: &conclavev1.RotationException{ApprovedBy: "second", Expires: stamp(written.Add(45 * day))}},
+			{Exception: &conclavev1.RotationException{ApprovedBy: "second", Expires: inventory.Stamp(written.Add(45 * day))}},
 		} {
-			x := &secret{rule: r, r: record, written: written, index: &engine.Index{Expires: written.Add(55 * day).Unix()}}
+			x := &secret{rule: r, r: record, Item: storedItem(engine.Entry{Made: written, Expires: written.Add(55 * day)})}
 			said, until := "", int64(0)
 			for x.now = written; x.now.Before(written.Add(60 * day)); x.now = x.now.Add(30 * time.Minute) {
 				says := fmt.Sprint(x.notes(), x.warnings(), x.begins())
@@ -65,7 +74,7 @@ func TestNothingChangesWhileASecretIsQuiet(t *testing.T) {
 func TestABrokenPolicyIsReported(t *testing.T) {
 	t.Parallel()
 	r := newRule(&conclavev1.RotationPolicy{Name: "old", MaxAgeSeconds: 1, Rotator: byGenerate, Schedule: "CRON_TZ=No/Where 0 3 * * *"})
-	x := &secret{rule: r, index: new(engine.Index), written: time.Unix(1, 0), now: time.Unix(100, 0)}
+	x := &secret{rule: r, r: new(peerv1.RotationRecord), Item: storedItem(engine.Entry{Made: time.Unix(1, 0)}), now: time.Unix(100, 0)}
 	if x.begins() || !strings.Contains(x.failure(), "the policy old") {
 		t.Errorf("it begins: %v; its failure is %q", x.begins(), x.failure())
 	}
@@ -77,7 +86,7 @@ func TestPlannedIsWhenARotationBegins(t *testing.T) {
 	written := time.Unix(1_700_000_000, 0).Truncate(time.Hour)
 	for _, schedule := range []string{"", "0 3 * * SAT", "0 3 1 * *", "0 * * * MON", "0 3 1 3 *"} {
 		r := newRule(&conclavev1.RotationPolicy{MaxAgeSeconds: 40 * 86400, Rotator: byGenerate, Schedule: schedule})
-		due := r.due(written, 0)
+		due := r.due(&engine.Entry{Made: written})
 		for _, now := range []time.Time{written, due.Add(-day), due.Add(day)} {
 			want := now
 			for !r.begins(written, due, want) {

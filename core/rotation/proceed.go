@@ -3,6 +3,7 @@ package rotation
 import (
 	"context"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -10,7 +11,6 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/hold"
-	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -57,7 +57,7 @@ func (s *Store) proceed(ctx context.Context, _ uint64) error {
 	for pause := steps; sleep.About(ctx, pause); {
 		maps.DeleteFunc(j.queued, func(at place, _ func()) bool { return j.free(at) })
 		due := s.planned(j.free)
-		if pause = steps; len(due) >= maxSteps { // more are waiting
+		if pause = steps; len(due) > 0 { // more are waiting, or their next steps will be
 			pause = steps / 20
 		}
 		for _, p := range due {
@@ -93,6 +93,8 @@ func (j *stepper) begin(ctx context.Context, p plan) {
 	change := queue.Change{Class: queue.Background}
 	if o.attempts > 0 {
 		change.Class = queue.Unsettled
+	} else if o.urgent {
+		change.Class = queue.Urgent
 	}
 	j.queued[p.place] = j.rotators.Add(state.Key{Namespace: p.namespace, Path: o.webhook}, change, func(slot *queue.Turn) {
 		j.workers.Go(func() { j.run(ctx, p, slot) })
@@ -144,6 +146,7 @@ func (s *Store) planned(free func(place) bool) (found []plan) {
 			}
 		}
 	}
+	slices.SortStableFunc(found, func(a, b plan) int { return a.at.Compare(b.at) }) // compromised secrets first
 	return found
 }
 
@@ -159,8 +162,13 @@ func (s *Store) step(ctx context.Context, p plan, slot *queue.Turn) error {
 		return s.drop(ctx, p)
 	case order == nil || err != nil:
 		return err
-	case order.waits:
-		return s.change(ctx, p.place, (*turn).glance)
+	case order.local != nil:
+		return s.change(ctx, p.place, func(t *turn) error {
+			if !order.isOf(t) {
+				return nil
+			}
+			return order.local(t)
+		})
 	case order.engine:
 		return s.start(ctx, p.place, order)
 	case order.external() && slot == nil: // the step changed after it was started; the next scan queues it
@@ -189,11 +197,6 @@ func (s *Store) step(ctx context.Context, p plan, slot *queue.Turn) error {
 	return err
 }
 
-// isOf reports whether nobody else has taken the step meanwhile.
-func (o *order) isOf(t *turn) bool {
-	return t.r.Id == o.id && t.r.Step == o.step && t.r.Attempts == o.attempts
-}
-
 // drop takes back a plan that belongs to nothing: its rotation has ended, or the secret is gone. A
 // secret that is only deleted can come back, and its target may have the new value, so that
 // rotation goes on then.
@@ -219,42 +222,4 @@ func (s *Store) drop(ctx context.Context, p plan) error {
 		return nil
 	})
 	return err
-}
-
-// start has an engine rotate what it sets at targets itself. The change and the next step, which
-// waits until the target has it, are one transaction.
-func (s *Store) start(ctx context.Context, at place, o *order) error {
-	done, err := s.host.Use()
-	if err != nil {
-		return nil
-	}
-	root, err := s.host.View()
-	if err != nil {
-		done()
-		return nil
-	}
-	var m *mount.Mount
-	if v, open := root.In(at.namespace); open {
-		m = s.mounts.ByPrefix(v, at.mount)
-	}
-	done()
-	if m == nil {
-		return nil
-	}
-	_, err = s.do(ctx, &task{namespace: at.namespace, mount: m, what: at.name, rotation: o})
-	if err == nil {
-		return nil
-	}
-	return s.change(ctx, at, func(t *turn) error {
-		if !o.isOf(t) {
-			return nil
-		}
-		if earlier, busy := err.(*intent.Pending); busy { // that gives it a new value, too
-			if t.r.Compromised { // readers have seen that one as pending
-				t.r.Again = t.accounts
-			}
-			return t.await(earlier.At.Path)
-		}
-		return t.stumble(err)
-	})
 }

@@ -2,7 +2,7 @@
 //
 // An engine can put something off until a certain time, such as the next password of a database
 // account: the leader has it done then, see due.go. Other secrets are rotated by the policies of
-// their namespace. The leader finds out what they demand, see survey.go, and takes each rotation
+// their namespace. The leader finds out what they demand, see follow.go, and takes each rotation
 // through its steps, see steps.go: it makes a new value, has it set and tried at the target, makes
 // it the current one, and ends the former value once everybody has the new one.
 package rotation
@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/intent"
+	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -24,11 +25,12 @@ import (
 
 // Store rotates secrets. Make it with New.
 type Store struct {
-	host     domain.Host
-	mounts   *mount.Router
-	intents  *intent.Store
-	webhooks *webhook.Store
-	readers  *readers.Store
+	host      domain.Host
+	mounts    *mount.Router
+	inventory *inventory.Store
+	intents   *intent.Store
+	webhooks  *webhook.Store
+	readers   *readers.Store
 	// rotators has the queue of each webhook that rotates secrets, by namespace and name.
 	rotators queue.Queues[state.Key]
 
@@ -39,12 +41,12 @@ type Store struct {
 }
 
 // New returns a store.
-func New(host domain.Host, mounts *mount.Router, intents *intent.Store, webhooks *webhook.Store, readers *readers.Store) *Store {
+func New(host domain.Host, mounts *mount.Router, inventory *inventory.Store, intents *intent.Store, webhooks *webhook.Store, readers *readers.Store) *Store {
 	intents.Withdrawn = withdrawn
-	return &Store{host: host, mounts: mounts, intents: intents, webhooks: webhooks, readers: readers}
+	return &Store{host: host, mounts: mounts, inventory: inventory, intents: intents, webhooks: webhooks, readers: readers}
 }
 
-var recordKinds = engine.Declare(engine.RestoreWithCluster, policiesPrefix+"*", statesPrefix+"*", plansPrefix+"*")
+var recordKinds = engine.Declare(engine.RestoreWithCluster, policiesPrefix+"*", termsPrefix+"*", statesPrefix+"*", plansPrefix+"*")
 
 // Domain has the routes of rotation and the leader's jobs.
 func (s *Store) Domain() domain.Domain {

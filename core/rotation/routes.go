@@ -2,14 +2,13 @@ package rotation
 
 import (
 	"context"
-	"slices"
-	"strings"
+	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -21,12 +20,13 @@ import (
 
 func (s *Store) routes() []engine.Route {
 	// A policy changes secrets that its author may not write, and gives them to a webhook.
-	write := engine.Handle(engine.Write, "rotation/policies/+", "write a rotation policy", writePolicy).Accepts(schema.OneOf("max_age_seconds", "renew_before_seconds"))
+	write := engine.Handle(engine.Write, "rotation/policies/+", "write a rotation policy", s.writePolicy).Accepts(schema.OneOf("max_age_seconds", "renew_before_seconds"))
 	remove := engine.Handle(engine.Delete, "rotation/policies/+", "delete a rotation policy", deletePolicy)
 	approve := engine.Handle(engine.Write, "rotation/approve/*", "approve a rotation exception for a secret", s.approve)
-	write.Sudo, remove.Sudo, approve.Sudo = true, true, true
+	preview := engine.Handle(engine.Write, "rotation/policies/+/preview", "show what writing a rotation policy would change", s.preview).AsReadOnly()
+	write.Sudo, remove.Sudo, approve.Sudo, preview.Sudo = true, true, true, true
 	return []engine.Route{
-		write, remove, approve,
+		write, remove, approve, preview,
 		engine.Handle(engine.Read, "rotation/policies/+", "read a rotation policy", readPolicy),
 		engine.Handle(engine.List, "rotation/policies", "list rotation policies", listPolicies),
 		engine.Handle(engine.Read, "rotation/report", "report the age and next rotation of secrets", s.report),
@@ -35,23 +35,31 @@ func (s *Store) routes() []engine.Route {
 		engine.Handle(engine.Read, "rotation/why/*", "explain which rotation policy applies to a secret", s.why),
 		engine.Handle(engine.Read, "rotation/impact/*", "show which clients a rotation affects", s.impact),
 		engine.Handle(engine.Write, "rotation/rotate/*", "rotate a secret now", s.rotate),
-		engine.Handle(engine.Write, "rotation/pause/*", "pause or resume the rotation of a secret", s.pause),
+		engine.Handle(engine.Write, "rotation/cancel/*", "cancel the rotation of a secret that is in progress", s.cancel),
+		engine.Handle(engine.Write, "rotation/pause/*", "pause or resume the rotation of a secret", s.setPause),
 		engine.Handle(engine.Write, "rotation/exceptions/*", "request a rotation exception for a secret", s.except).Accepts(schema.Requiring("reason", "expires")),
 		engine.Handle(engine.Delete, "rotation/exceptions/*", "remove the rotation exception of a secret", s.endException),
 	}
 }
 
-// named finds the secret of a call whose caller has a capability there. Others do not hear whether
-// there is one.
-func (s *Store) named(ctx context.Context, call *engine.Call, capability policy.Capability) (*secret, error) {
-	x, err := s.find(state.Whole(call.Tx), call.Now, call.Path)
-	if x == nil {
-		return nil, err
+// named finds the secret of a request whose caller may see it, or change it. Others do not learn
+// whether there is one.
+func (s *Store) named(ctx context.Context, call *engine.Call, changes bool) (*secret, error) {
+	tx, viewer := state.Whole(call.Tx), inventory.ViewerOf(ctx, call.Now)
+	x, err := s.find(tx, call.Now, call.Path)
+	item := s.inventory.Placeholder(tx.View, call.Path)
+	if err == nil {
+		item = x.Item
 	}
-	if !x.permits(ctx, capability) {
-		return nil, fault.New(fault.Denied, "permission denied: no policy allows %s on %q", capability, x.judged(capability))
+	allowed, capability, path := viewer.Sees(item)
+	if changes {
+		capability = policy.Update
+		allowed, path = viewer.Changes(item)
 	}
-	if err == nil && x.index.Gone {
+	if !allowed {
+		return nil, fault.New(fault.Denied, "permission denied: no policy allows %s on %q", capability, path)
+	}
+	if err == nil && x.Deleted && x.r.Id == "" && x.Compromised == nil {
 		err = errNoSecret
 	}
 	return x, err
@@ -59,12 +67,12 @@ func (s *Store) named(ctx context.Context, call *engine.Call, capability policy.
 
 // told finds the secret of a call that asks about it.
 func (s *Store) told(ctx context.Context, call *engine.Call) (*secret, error) {
-	return s.named(ctx, call, policy.Read)
+	return s.named(ctx, call, false)
 }
 
 // changed finds the secret of a call that changes it.
 func (s *Store) changed(ctx context.Context, call *engine.Call) (*turn, error) {
-	x, err := s.named(ctx, call, policy.Update)
+	x, err := s.named(ctx, call, true)
 	return &turn{Store: s, secret: x}, err
 }
 
@@ -77,21 +85,26 @@ func (s *Store) why(ctx context.Context, call *engine.Call, _ *conclavev1.Rotati
 	if out.State, err = s.describe(x); err != nil {
 		return nil, err
 	}
-	all, err := loadRules(x.tx)
-	for _, r := range all {
-		if !r.selects(x.path, x.index) {
+	for _, r := range x.rules {
+		c := &conclavev1.RotationWhy_Candidate{Policy: r.RotationPolicy}
+		switch {
+		case !r.matches(x.Item):
 			continue
-		}
-		c := &conclavev1.RotationWhy_Candidate{Policy: r.RotationPolicy, Reason: "does not apply: " + x.rule.Name + " " + x.rule.prevails(r)}
-		if r == all.of(x.path, x.index) {
+		case !r.selects(x.Item):
+			c.Reason = "does not apply: an earlier release stored it, so it ignores inherited labels and other spellings until it is saved again"
+		case r != x.rule:
+			c.Reason = "does not apply: " + x.rule.Name + " " + x.rule.prevails(r)
+		default:
 			c.Reason = "applies: it is the most specific policy that matches the secret"
-			if r.rotates() && !r.fits(x.mount, x.index) {
-				c.Reason += "; but its rotator " + r.Rotator + " cannot rotate a secret of this class"
+			if x.obstacle() != "" {
+				c.Reason += "; but its rotator " + r.Rotator + " cannot rotate it"
 			}
+			out.Policies = append([]*conclavev1.RotationWhy_Candidate{c}, out.Policies...)
+			continue
 		}
 		out.Policies = append(out.Policies, c)
 	}
-	return out, err
+	return out, nil
 }
 
 func (s *Store) impact(ctx context.Context, call *engine.Call, _ *conclavev1.RotationRequest) (*conclavev1.RotationImpact, error) {
@@ -108,7 +121,7 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	if out.State, err = s.describe(x); err != nil {
 		return nil, err
 	}
-	known, err := s.readers.Of(x.tx.View, x.mount.Prefix, x.name)
+	known, err := s.readers.Of(x.tx.View, x.Mount.Prefix, x.Name)
 	programs := 0
 	for _, r := range known {
 		if r.Kind != readers.Person {
@@ -120,13 +133,15 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	}
 	say := func(text string) { out.Advice = append(out.Advice, text) }
 	switch {
-	case !x.rule.rotates():
+	case x.rotator().Name == "" && !x.rule.rotates():
 		say("No policy specifies a rotator, so this secret must be rotated manually. See 'conclave rotation policy --help' to set a rotator.")
-	case x.accounts > 1 && compromised:
+	case x.rotator().Name == "":
+		say("This secret cannot be rotated: " + x.rotator().Obstacle + ".")
+	case x.Alternates && compromised:
 		say("Both accounts of the pair get new passwords in sequence, so the previous passwords stop working within seconds.")
-	case x.accounts > 1:
+	case x.Alternates:
 		say("Two accounts alternate, so the previous password works until the next rotation.")
-	case x.mount.Engine.Rotation.Stages == nil:
+	case x.hasSteps():
 		say("The target accepts only one password, so the previous password stops working immediately. With alternating accounts (alternate_username), it works until the next rotation.")
 	case compromised:
 		say("The previous value expires immediately, with no grace period.")
@@ -137,166 +152,107 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	default:
 		say("The previous value remains readable until all of these clients have read the new value, for at most " + graceText(x.rule) + ".")
 	}
+	if compromised && x.Can&engine.EndSessions != 0 {
+		say("The open sessions of the account are closed.")
+	}
 	return out, err
 }
 
 func graceText(r *rule) string { return span.String(graceOf(r.RotationPolicy)) }
 
+// rotate marks a compromised secret even if nothing can rotate it. It fails all the same then, so
+// that no client reports a rotation.
 func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.RotateRequest) (*conclavev1.RotationImpact, error) {
 	t, err := s.changed(ctx, call)
 	if err != nil {
 		return nil, err
 	}
-	if !t.rule.rotates() {
+	marks, rotator := in.Compromised && !in.DryRun, t.rotator()
+	if marks {
+		if err := s.inventory.Mark(t.tx, t.now, t.Item, "", access.CallerOf(ctx).Name); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case rotator.Name == "" && marks:
+		t.tx.Await(func(context.Context) ([]string, error) {
+			return nil, fault.New(fault.Precondition, "the secret is marked as compromised until its value changes, but it was not rotated: %s", rotator.Obstacle)
+		})
+	case rotator.Name == "" && t.values() != nil && !t.rule.rotates():
 		return nil, fault.New(fault.Precondition, "no rotation policy specifies a rotator for this secret: create one (see 'conclave rotation policy --help'), or write the new value yourself")
+	case rotator.Name == "":
+		return nil, fault.New(fault.Precondition, "%s", rotator.Obstacle)
+	case !in.DryRun:
+		if err := t.begin(in.Compromised); err != nil {
+			return nil, err
+		}
+		t.tx.After(func(context.Context) error { return t.note() })
 	}
-	if in.DryRun {
-		return s.impactOf(t.secret, in.Compromised)
-	}
-	if err := t.begin(in.Compromised); err != nil {
-		return nil, err
-	}
-	t.tx.After(func(context.Context) error { return t.note() })
 	return s.impactOf(t.secret, in.Compromised)
 }
 
-func (s *Store) pause(ctx context.Context, call *engine.Call, in *conclavev1.RotationPause) (*conclavev1.RotationEmpty, error) {
+// cancel ends a rotation without asking its target. What the target may have stays readable.
+func (s *Store) cancel(ctx context.Context, call *engine.Call, in *conclavev1.RotationCancel) (*conclavev1.RotationEmpty, error) {
 	t, err := s.changed(ctx, call)
 	if err != nil {
 		return nil, err
 	}
-	t.r.Paused = in.Paused
-	return new(conclavev1.RotationEmpty), t.keep()
+	if err := inventory.CheckReason(in.Reason); err != nil {
+		return nil, err
+	}
+	if t.r.Id == "" {
+		return nil, fault.New(fault.Precondition, "no rotation of this secret is in progress")
+	}
+	by, id, step := access.CallerOf(ctx).Name, t.r.Id, t.r.Step
+	if err := t.abandon(call); err != nil {
+		return nil, err
+	}
+	t.r.Again = 0
+	if err := t.end(""); err != nil {
+		return nil, err
+	}
+	t.r.Promoted = step == stepGrace
+	t.r.Canceled, t.r.Next = "by "+by+" at the step "+step+": "+in.Reason, t.now.Add(retries.Max).Unix()
+	return new(conclavev1.RotationEmpty), t.announce("rotation.canceled", map[string]any{"id": id, "step": step, "reason": in.Reason, "by": by})
 }
 
-// personOf names who asks for an exception or approves one, so that nobody does both. Tokens
-// without an entity could all be of one person.
-func personOf(ctx context.Context) (string, error) {
-	c := access.CallerOf(ctx)
+// abandon removes what a canceled rotation no longer needs, and warns of what it leaves.
+func (t *turn) abandon(call *engine.Call) error {
 	switch {
-	case c.Entity != nil:
-		return c.Name + " (" + c.Entity.ID + ")", nil
-	case access.IsCertificate(c.Record):
-		return c.Name, nil
+	case t.r.Step == stepGrace:
+		call.Warn("The previous value was not revoked at its target. Revoke it there if it is still valid")
+		if t.r.Intent != "" {
+			t.tx.Delete(t.r.Intent)
+		}
+	case t.r.Intent != "":
+		call.Warn("The change at the target may have been made, so the cluster keeps trying to complete it")
+	case t.hasSteps():
+	case t.r.Step == stepCreate:
+		return t.propose(nil)
+	default:
+		call.Warn("The target may have the new value. It stays readable with --stage pending until the next rotation")
 	}
-	return "", fault.New(fault.Precondition, "an exception requires two identified people: log in as yourself, or use your own certificate")
+	return nil
 }
 
-func (s *Store) except(ctx context.Context, call *engine.Call, in *conclavev1.RotationException) (*conclavev1.RotationException, error) {
+func (s *Store) setPause(ctx context.Context, call *engine.Call, in *conclavev1.RotationPause) (*conclavev1.RotationEmpty, error) {
 	t, err := s.changed(ctx, call)
 	if err != nil {
 		return nil, err
-	}
-	by, err := personOf(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if in.ApprovedBy != "" || in.RequestedBy != "" || in.Path != "" && in.Path != call.Path {
-		return nil, fault.New(fault.Invalid, "an exception accepts only reason and expires; the requester and approver are taken from their requests")
 	}
 	if err := engine.CheckLine("the reason", in.Reason, 512); err != nil {
 		return nil, err
 	}
-	if strings.TrimSpace(in.Reason) == "" || in.Expires == nil || in.Expires.CheckValid() != nil || !in.Expires.AsTime().After(call.Now) {
-		return nil, fault.New(fault.Invalid, "an exception requires a reason and an expiration time in the future")
+	if in.Until != nil && (in.Until.CheckValid() != nil || !in.Until.AsTime().After(call.Now)) {
+		return nil, fault.New(fault.Invalid, "the end of a pause must be in the future")
 	}
-	in.Path, in.RequestedBy = t.path, by
-	t.r.Exception = in
-	return in, t.keep()
-}
-
-var errNoException = fault.New(fault.NotFound, "no exception has been requested for this secret")
-
-// approve takes the reason and the end that the approver has seen, if they are given: the requester
-// can change both until then.
-func (s *Store) approve(ctx context.Context, call *engine.Call, seen *conclavev1.RotationException) (*conclavev1.RotationException, error) {
-	x, err := s.find(state.Whole(call.Tx), call.Now, call.Path)
-	if err != nil {
-		return nil, err
+	if t.r.Paused, t.r.Pause = in.Paused, nil; !in.Paused {
+		return new(conclavev1.RotationEmpty), t.keep()
 	}
-	by, err := personOf(ctx)
-	switch e := x.r.Exception; {
-	case err != nil:
-		return nil, err
-	case e == nil:
-		return nil, errNoException
-	case !e.Expires.AsTime().After(call.Now):
-		return nil, fault.New(fault.Precondition, "the exception has expired; request a new one")
-	case seen.Reason != "" && seen.Reason != e.Reason, seen.Expires != nil && !proto.Equal(seen.Expires, e.Expires):
-		return nil, fault.New(fault.Precondition, "the reason or expiration of the exception has changed; review it again with 'conclave rotation why %s'", x.path)
-	case samePerson(e.RequestedBy, by):
-		return nil, fault.New(fault.Denied, "permission denied: the requester cannot approve their own exception")
+	t.r.Pause = &conclavev1.RotationPause{Paused: true, Reason: in.Reason, Until: in.Until, PausedBy: access.CallerOf(ctx).Name}
+	data := map[string]any{"reason": in.Reason, "by": t.r.Pause.PausedBy}
+	if in.Until != nil {
+		data["until"] = in.Until.AsTime().UTC().Format(time.RFC3339)
 	}
-	x.r.Exception.ApprovedBy = by
-	return x.r.Exception, (&turn{Store: s, secret: x}).keep()
-}
-
-// samePerson compares what personOf returns: an entity is the same whatever it is called.
-func samePerson(a, b string) bool {
-	id := func(s string) string { return s[strings.LastIndexByte(s, '(')+1:] }
-	return a == b || strings.HasSuffix(a, ")") && strings.HasSuffix(b, ")") && id(a) == id(b)
-}
-
-func (s *Store) endException(ctx context.Context, call *engine.Call, _ *conclavev1.RotationRequest) (*conclavev1.RotationEmpty, error) {
-	t, err := s.changed(ctx, call)
-	if err != nil {
-		return nil, err
-	}
-	if t.r.Exception == nil {
-		return nil, errNoException
-	}
-	t.r.Exception = nil
-	return new(conclavev1.RotationEmpty), t.keep()
-}
-
-// report has the secrets that the caller may know of.
-func (s *Store) report(ctx context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.RotationReport, error) {
-	tx := state.Whole(call.Tx)
-	all, err := loadRules(tx)
-	if err != nil {
-		return nil, err
-	}
-	table, err := s.mounts.Table(tx.View)
-	if err != nil {
-		return nil, err
-	}
-	out := &conclavev1.RotationReport{Time: timestamppb.New(call.Now), Cluster: state.Cluster(s.host.State())}
-	if out.Namespace, err = tx.View.Path(); err != nil {
-		return nil, err
-	}
-	var secrets []*secret
-	reader := tx.View.Begin(false)
-	for path, m := range table.ByPath {
-		if m.Engine.Rotation == nil {
-			continue
-		}
-		for name, index := range m.Engine.Rotation.Secrets(reader.Below(m.Prefix)) {
-			x := &secret{tx: reader, mount: m, path: path + "/" + name, name: name, index: index, now: call.Now}
-			if x.path > in.After && x.permits(ctx, policy.Read) {
-				secrets = append(secrets, x)
-			}
-		}
-	}
-	slices.SortFunc(secrets, func(a, b *secret) int { return strings.Compare(a.path, b.path) })
-	secrets, out.NextAfter = engine.Page(secrets, in.After, in.Limit, func(x *secret) string { return x.path })
-	for _, x := range secrets {
-		described, err := s.row(x, all)
-		if err != nil {
-			return nil, err
-		}
-		out.Secrets = append(out.Secrets, described)
-	}
-	return out, nil
-}
-
-func (s *Store) row(x *secret, all rules) (*conclavev1.RotationState, error) {
-	x.rule = all.of(x.path, x.index)
-	var err error
-	if x.written, err = x.mount.Engine.Rotation.Written(x.tx.Below(x.mount.Prefix), x.name); err != nil {
-		return nil, err
-	}
-	if err = x.load(); err != nil {
-		return nil, err
-	}
-	return s.describe(x)
+	return new(conclavev1.RotationEmpty), t.announce("rotation.paused", data)
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/hold"
-	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/backoff"
@@ -30,13 +29,16 @@ import (
 //	set      the target gets it; from now on it may take either value
 //	test     the target is asked whether it takes it; then it is promoted, in the same transaction
 //	grace    the former value stays readable until all its readers have the new one, or time is up
+//	         then the target revokes it, which is retried until it is accepted or canceled
 //	undo     the target did not take the new value: it gets the present one again
 const (
 	stepCreate = "create"
 	stepSet    = "set"
 	stepTest   = "test"
-	stepGrace  = "grace"
-	stepUndo   = "undo"
+	// stepPromote is a step of its own only for engine.Steps.
+	stepPromote = "promote"
+	stepGrace   = "grace"
+	stepUndo    = "undo"
 )
 
 const (
@@ -102,8 +104,8 @@ func (t *turn) note() error {
 
 // tell puts an event about the secret on record, and brings it to the webhooks that want it.
 func (t *turn) tell(name string, more map[string]any) error {
-	data := map[string]any{"path": t.path, "owner": t.index.Owner, "environment": t.index.Environment}
-	fields := []audit.Field{{Name: "path", Value: t.path}}
+	data := map[string]any{"path": t.Path, "owner": t.Owner, "environment": t.Environment}
+	fields := []audit.Field{{Name: "path", Value: t.Path}}
 	if id := t.tx.View.Namespace(); id != "" {
 		fields = append(fields, audit.Field{Name: "namespace_id", Value: id})
 	}
@@ -120,7 +122,7 @@ func (t *turn) tell(name string, more map[string]any) error {
 // unplan takes back the next step.
 func (t *turn) unplan() {
 	if t.r.Id != "" && t.r.Next != 0 {
-		engine.Unplan(t.tx.Below(plansPrefix), time.Unix(t.r.Next, 0), t.mount.Prefix+t.name)
+		engine.Unplan(t.tx.Below(plansPrefix), time.Unix(t.r.Next, 0), t.Key)
 	}
 }
 
@@ -128,7 +130,7 @@ func (t *turn) unplan() {
 func (t *turn) plan(next time.Time) error {
 	t.unplan()
 	t.r.Next = next.Unix()
-	engine.Plan(t.tx.Below(plansPrefix), next, t.mount.Prefix+t.name)
+	engine.Plan(t.tx.Below(plansPrefix), next, t.Key)
 	return t.keep()
 }
 
@@ -146,7 +148,9 @@ func (t *turn) heed() error {
 	all := t.warnings()
 	for _, w := range all {
 		more := map[string]any{"time": w.about.UTC().Format(time.RFC3339)}
-		if t.rule != nil {
+		if w.event == exceptionEnded {
+			more = exceptionData(t.r.Exception)
+		} else if t.rule != nil {
 			more["policy"] = t.rule.Name
 		}
 		if err := t.tell(w.event, more); err != nil {
@@ -175,31 +179,55 @@ func (t *turn) begin(compromised bool) error {
 		if t.r.Id != "" {
 			return t.hurry()
 		}
-		t.r.Again = t.accounts - 1
+		t.r.Again = t.accounts() - 1
 	}
 	if t.r.Step == stepGrace {
 		return fault.New(fault.Precondition, "the last rotation is in progress until the previous value expires, at %s at the latest; --compromised expires it now",
 			time.Unix(t.r.Until, 0).UTC().Format("2006-01-02 15:04 UTC"))
 	}
 	if t.r.Id != "" {
-		return fault.New(fault.Precondition, "a rotation of this secret is in progress; see 'conclave rotation why %s'", t.path)
+		return fault.New(fault.Precondition, "a rotation of this secret is in progress; see 'conclave rotation why %s'", t.Path)
 	}
-	t.r.Id, t.r.Step, t.r.Policy, t.r.Compromised = state.NewID(), stepCreate, t.rule.RotationPolicy, compromised
-	t.r.Former, t.r.Version, t.r.Until, t.r.Attempts, t.r.Failure = t.index.Version, 0, 0, 0, ""
+	policy := &conclavev1.RotationPolicy{Rotator: t.rotator().Name}
+	if t.rule != nil {
+		policy, t.r.Binding = proto.CloneOf(t.rule.RotationPolicy), t.rule.binding
+		policy.Rotator = t.rotator().Name
+	}
+	t.r.Id, t.r.Policy, t.r.Compromised = state.NewID(), policy, compromised
+	t.r.Former, t.r.Version, t.r.Until, t.r.Failure, t.r.Canceled = t.former(), 0, 0, "", ""
+	t.r.Promoted = false
 	t.r.Next = 0 // when a new rotation was allowed after a failure
-	if err := t.tell("rotation.begun", map[string]any{"id": t.r.Id, "policy": t.rule.Name}); err != nil {
+	if err := t.tell("rotation.begun", map[string]any{"id": t.r.Id, "policy": policy.Name}); err != nil {
 		return err
+	}
+	return t.enter(stepCreate)
+}
+
+// enter plans another step.
+func (t *turn) enter(step string) error {
+	t.r.Step, t.r.Attempts, t.r.Intent = step, 0, ""
+	return t.soon()
+}
+
+// soon plans the step for now, with a new request. Plans are taken in the order of their times, so
+// a compromised secret gets the earliest one.
+func (t *turn) soon() error {
+	at := t.tx.View.Revision()
+	if t.r.Sequence = at.Epoch<<40 + at.Index + 1; t.r.Compromised {
+		return t.plan(urgently)
 	}
 	return t.plan(t.now)
 }
 
+var urgently = time.Unix(1, 0)
+
 // hurry lets the rotation that is under way end without grace, and has new ones follow it.
 func (t *turn) hurry() error {
-	t.r.Compromised, t.r.Again = true, t.accounts
+	t.r.Compromised, t.r.Again = true, t.accounts()
 	if t.r.Step == stepGrace {
 		t.r.Until = t.now.Unix()
 	}
-	return t.plan(t.now)
+	return t.soon()
 }
 
 // end forgets a rotation. Why says that it has failed; then the next one waits, the longer the more
@@ -207,8 +235,15 @@ func (t *turn) hurry() error {
 func (t *turn) end(why string) error {
 	t.unplan()
 	before := t.r
-	t.r = &peerv1.RotationRecord{Paused: before.Paused, Exception: before.Exception, Warned: before.Warned, Failure: why}
-	if before.Again > 0 && t.rule.rotates() && (why == "" || t.accounts == 1) { // of a pair, none may be left out
+	t.r = &peerv1.RotationRecord{Paused: before.Paused, Pause: before.Pause, Exception: before.Exception, Warned: before.Warned, Failure: why}
+	if before.AcceptedUntil > t.now.Unix() {
+		t.r.AcceptedUntil = before.AcceptedUntil
+	}
+	if before.Again > 0 && why == "" && t.rotator().Name == "" {
+		why = "the secret needs another rotation, but " + t.rotator().Obstacle
+		t.r.Failure, before.Former = why, t.former()
+	}
+	if before.Again > 0 && t.rotator().Name != "" && (why == "" || !t.Alternates) { // of a pair, none may be left out
 		err := t.begin(true)
 		t.r.Again = before.Again - 1
 		return cmp.Or(err, t.keep())
@@ -220,62 +255,24 @@ func (t *turn) end(why string) error {
 	return t.keep()
 }
 
-// await has the next step wait for a change at a target.
-func (t *turn) await(intent string) error {
-	t.r.Step, t.r.Intent, t.r.Attempts = stepSet, intent, 0
-	return t.settled()
-}
-
-// settled ends the rotation once the target has the new value.
-func (t *turn) settled() error {
-	if t.r.Step == stepUndo { // see withdrawn
-		if err := t.tell("rotation.failed", map[string]any{"id": t.r.Id, "step": stepSet, "reason": t.r.Failure}); err != nil {
-			return err
-		}
-		return t.end(t.r.Failure)
-	}
-	if t.tx.View.RevisionOf(t.r.Intent) == 0 && t.r.Attempts > 0 {
-		if err := t.tell("rotation.finished", map[string]any{"id": t.r.Id}); err != nil {
-			return err
-		}
-		return t.end("")
-	}
-	t.r.Attempts++
-	return t.plan(t.now.Add(backoff.Pauses{First: 2 * time.Second, Max: glances}.After(int(t.r.Attempts))))
-}
-
-// withdrawn fails the rotation that waits for an intent. Without it, the intent's absence would
-// look like a success.
-func withdrawn(tx *state.Tx, mountPrefix, intent, why string) error {
-	reader := tx.View.Begin(false)
-	for path := range tx.View.Scan(statesPrefix+mountPrefix, "") {
-		r, err := state.Read(reader, path, new(peerv1.RotationRecord))
-		if err != nil {
-			return err
-		}
-		if r.Intent == intent {
-			tx.Guard(path)
-			r.Step, r.Failure = stepUndo, why
-			return state.Write(tx, path, r, 0)
-		}
-	}
-	return nil
-}
-
 // isRefusal reports whether a step would fail again.
 func isRefusal(err error) bool {
 	return fault.Is(err, fault.Precondition) || fault.Is(err, fault.Invalid) || fault.Is(err, fault.NotFound)
 }
 
-// stumble notes that a step has failed. Services that refuse one get the present value back. By
-// then nobody can refuse the end of the former value.
+// stumble notes that a step has failed. A target that rejects the new value gets the present one
+// back. Nothing ends the attempts to revoke the former value, but an operator or the next rotation,
+// whose finish step revokes all older values.
 func (t *turn) stumble(why error) error {
 	text, refused := fault.From(why).Msg, isRefusal(why)
 	if refused && t.r.Policy.Rotator == byWebhook {
-		text = "step " + t.r.Step + ": " + text
+		text = "step " + t.requestStep() + ": " + text
 		if t.r.Step == stepUndo {
 			text += "; the step is retried until a webhook named " + t.r.Policy.Webhook + " accepts it"
 		}
+	}
+	if t.r.Step == stepGrace {
+		text += "; the previous value may still work, so the step is retried until it succeeds or 'conclave rotation cancel' stops it"
 	}
 	first := t.r.Failure == ""
 	t.r.Attempts++
@@ -286,67 +283,91 @@ func (t *turn) stumble(why error) error {
 		}
 	}
 	switch {
-	case t.r.Step == stepCreate && refused:
+	case t.r.Step == stepGrace && !t.hasSteps():
+		if err := t.hideFormer(); err != nil {
+			return err
+		}
+		if refused && t.r.Compromised && t.isDue() {
+			t.r.Again = max(t.r.Again, 1)
+		}
+		if refused && t.rotator().Name != "" && (t.r.Again > 0 || t.isDue()) {
+			return t.supersede()
+		}
+	case !refused, t.r.Step == stepGrace, t.r.Step == stepUndo:
+	case t.r.Step == stepCreate && !t.hasSteps():
+		if err := t.propose(nil); err != nil {
+			return err
+		}
 		return t.end(text)
-	case (t.r.Step == stepSet || t.r.Step == stepTest) && refused:
-		t.r.Step, t.r.Attempts = stepUndo, 0
-		return t.plan(t.now)
-	case t.r.Step == stepGrace && refused:
-		return t.retire()
+	default:
+		return t.enter(stepUndo)
 	}
-	return t.plan(t.now.Add(retries.Jittered(int(t.r.Attempts))))
+	pause := retries.Jittered(int(t.r.Attempts))
+	return t.plan(t.now.Add(max(pause, min(fault.From(why).After, retries.Max))))
 }
 
-// take goes on after a step has succeeded. The answer is a value that a service has made.
-func (t *turn) take(answer *conclavev1.Value) error {
-	stages, call := t.mount.Engine.Rotation.Stages, t.call()
-	t.r.Attempts = 0
+// supersede replaces a rotation whose finish step is rejected with the next one.
+func (t *turn) supersede() error {
+	if err := t.end(""); err != nil || t.r.Id != "" {
+		return err
+	}
+	return t.begin(false)
+}
+
+func (t *turn) propose(value *conclavev1.Value) error {
+	if t.values() == nil {
+		return nil
+	}
+	return t.values().Propose(t.call(), value, engine.Rotation{Compromised: t.r.Compromised})
+}
+
+// take goes on after a step of the generate or webhook rotator has succeeded.
+func (t *turn) take(result response) error {
 	switch t.r.Step {
 	case stepCreate:
-		if answer == nil {
+		if result.value == nil {
 			return t.stumble(fault.New(fault.Precondition, `there is no new value: the service must respond to the create step with {"pending": `+
 				"VALUE}, or the secret needs a class whose values can be generated, such as password"))
 		}
-		if err := stages.Propose(call, answer); err != nil {
+		if err := t.propose(result.value); err != nil {
 			return t.stumble(err)
 		}
 		if t.r.Policy.Rotator == byGenerate {
 			return t.promote()
 		}
-		t.r.Step = stepSet
+		return t.enter(stepSet)
 	case stepSet:
-		t.r.Step = stepTest
+		return t.enter(stepTest)
 	case stepTest:
 		return t.promote()
 	case stepUndo:
-		if err := stages.Propose(call, nil); err != nil {
+		if err := t.propose(nil); err != nil {
 			return err
 		}
 		return t.end(t.r.Failure)
-	case stepGrace:
-		return t.retire()
 	}
-	return t.plan(t.now)
+	t.r.AcceptedUntil = max(t.r.AcceptedUntil, result.acceptedUntil)
+	return t.retire()
 }
 
 // promote makes the pending value the current one, unless somebody has written another meanwhile.
 func (t *turn) promote() error {
-	if t.index.Version != t.r.Former {
-		t.r.Failure, t.r.Step = "another value was written during the rotation", stepUndo
-		if t.r.Policy.Rotator == byGenerate {
-			return t.take(nil)
+	if t.Version != t.r.Former {
+		if t.r.Failure = "another value was written during the rotation"; t.r.Policy.Rotator == byGenerate {
+			t.r.Step = stepUndo
+			return t.take(response{})
 		}
-		return t.plan(t.now)
+		return t.enter(stepUndo)
 	}
 	var err error
-	if t.r.Version, err = t.mount.Engine.Rotation.Stages.Promote(t.call(), t.nextExpiry()); err != nil {
+	if t.r.Version, err = t.values().Promote(t.call(), t.nextExpiry(), t.r.Policy.Rotator == byGenerate); err != nil {
 		return err
 	}
-	promoted, err := t.find(t.tx, t.now, t.path)
+	promoted, err := t.find(t.tx, t.now, t.Path)
 	if err != nil {
 		return err
 	}
-	t.r.Step, t.r.Failure, t.r.Until = stepGrace, "", t.now.Unix()
+	t.r.Failure, t.r.Until = "", t.now.Unix()
 	if !t.r.Compromised {
 		t.r.Until = t.now.Add(graceOf(t.r.Policy)).Unix()
 		if next := promoted.planned(); next.After(t.now) { // none begins during a grace
@@ -356,69 +377,8 @@ func (t *turn) promote() error {
 	if err := t.tell("rotation.promoted", map[string]any{"id": t.r.Id, "version": strconv.FormatUint(uint64(t.r.Version), 10)}); err != nil {
 		return err
 	}
+	if err := t.enter(stepGrace); err != nil || t.r.Compromised {
+		return err
+	}
 	return t.plan(t.now.Add(min(glances, time.Unix(t.r.Until, 0).Sub(t.now))))
-}
-
-// nextExpiry lets the new value live as long as the present one, if the policy renews by expiry:
-// with the same expiry it would be due again and again, and then never. Otherwise it is 0.
-func (t *turn) nextExpiry() int64 {
-	life := t.index.Expires - t.written.Unix()
-	if t.r.Policy.RenewBeforeSeconds == 0 || life <= 0 {
-		return 0
-	}
-	return t.now.Unix() + life
-}
-
-// behind are the programs that have read the secret and do not have the new version yet. People are
-// not waited for, nor programs whose version an earlier rotation has ended. Complete says that
-// there are no others: of too many readers the silent ones are forgotten first, and without any
-// reader nobody knows how the value has reached its users.
-func (t *turn) behind() (all []readers.Reader, complete bool, err error) {
-	oldest := uint32(0)
-	if t.r.Former > 1 {
-		if _, err := t.mount.Engine.Rotation.Stages.Value(t.call(), t.r.Former-1); isRefusal(err) {
-			oldest = t.r.Former
-		}
-	}
-	known, err := t.readers.Of(t.tx.View, t.mount.Prefix, t.name)
-	for _, r := range known {
-		if r.Kind == readers.Person || r.Version < oldest && !r.Confirms {
-			continue
-		}
-		complete = len(known) < readers.Most
-		if r.Version < t.r.Version {
-			all = append(all, r)
-		}
-	}
-	return all, complete, err
-}
-
-func namesOf(all []readers.Reader) string {
-	names := make([]string, len(all))
-	for i, r := range all {
-		names[i] = r.Kind + " " + r.Name + " (" + r.ID + "), last seen " + r.Last.UTC().Format("2006-01-02 15:04 UTC")
-	}
-	return strings.Join(names, "; ")
-}
-
-// retire ends the former value.
-func (t *turn) retire() error {
-	late, _, err := t.behind()
-	if err != nil {
-		return err
-	}
-	if err := t.mount.Engine.Rotation.Stages.End(t.call(), t.r.Former); err != nil {
-		return err
-	}
-	more := map[string]any{"id": t.r.Id, "version": strconv.FormatUint(uint64(t.r.Version), 10)}
-	if len(late) > 0 {
-		more["stragglers"] = namesOf(late)
-		if err := t.tell("rotation.stragglers", more); err != nil {
-			return err
-		}
-	}
-	if err := t.tell("rotation.finished", more); err != nil {
-		return err
-	}
-	return t.end("")
 }

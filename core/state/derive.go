@@ -164,9 +164,9 @@ func (d *Deriver) Update(last any, s *fsm.State, changes []fsm.Applied) (any, er
 
 // tell adds an event of a place. Nobody watches core's own records, and when very many of them
 // change at once, such as tokens that expire, watchers of secrets must not lose their place in the
-// feed.
+// feed. The exceptions are the records about single credentials, which the inventory follows.
 func (p place) tell(events []Event, e Event) []Event {
-	if strings.HasPrefix(p.path, "core/") {
+	if strings.HasPrefix(p.path, "core/") && !strings.HasPrefix(p.path, RotationsPrefix) && !strings.HasPrefix(p.path, CompromisedPrefix) {
 		return events
 	}
 	e.Namespace, e.Path = p.home.id, p.path

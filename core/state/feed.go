@@ -2,6 +2,7 @@ package state
 
 import (
 	"context"
+	"slices"
 	"sort"
 	"sync"
 
@@ -21,6 +22,12 @@ type Event struct {
 	// Purged says that the record is no more.
 	Purged bool
 }
+
+// The records about a credential are below these prefixes, by the path of its own record.
+const (
+	RotationsPrefix   = "core/rotations/"
+	CompromisedPrefix = "core/compromised/"
+)
 
 // window is how many events a node holds for watchers that resume.
 const window = 1 << 14
@@ -88,6 +95,21 @@ func (f *Feed) holds(after engine.Revision) error {
 	return nil
 }
 
+// Between returns the changes after one revision and up to another, without waiting. It reports
+// false if they are no longer held.
+func (f *Feed) Between(after, until engine.Revision) ([]Event, bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.holds(after) != nil || until.Epoch != after.Epoch || until.Index < after.Index {
+		return nil, false
+	}
+	return slices.Clone(f.events[f.firstAfter(after):f.firstAfter(until)]), true
+}
+
+func (f *Feed) firstAfter(r engine.Revision) int {
+	return sort.Search(len(f.events), func(i int) bool { return f.events[i].Revision > r.Index })
+}
+
 // Next waits for changes after the revision and returns all of them that match, with the revision
 // up to which they are complete. It returns without events when ctx ends. A revision that is no
 // longer held is fault.OutOfRange.
@@ -98,7 +120,7 @@ func (f *Feed) Next(ctx context.Context, after engine.Revision, match func(e *Ev
 			f.mu.Unlock()
 			return nil, after, err
 		}
-		from := sort.Search(len(f.events), func(i int) bool { return f.events[i].Revision > after.Index })
+		from := f.firstAfter(after)
 		var found []Event
 		for i := range f.events[from:] {
 			if e := &f.events[from+i]; match(e) {

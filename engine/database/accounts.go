@@ -23,6 +23,7 @@ const (
 	dropAccount   = "drop"
 	setPassword   = "set-password"
 	setRoot       = "set-root"
+	endSessions   = "end-sessions"
 )
 
 // credentials creates an account. Its lease stores all that the revocation needs, in case the role
@@ -271,6 +272,7 @@ func (d *databases) set(call *engine.Call, data []byte) (func(context.Context, e
 			return err
 		}
 		if err := server.Login(ctx, a); err != nil { // no failure: the account may be limited to other hosts
+			call.Result = []byte("the login with the new password failed: " + fault.From(err).Msg)
 			call.Warn("The rotation ran, but Conclave cannot log in as %q with the new password (%s). Unless the account is limited to other hosts, "+
 				"check that rotation_statements change it, and that it is not locked or expired", a.Name, fault.From(err).Msg)
 		}

@@ -22,7 +22,8 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 		return nil, err
 	}
 	c, err := connectionNamed(call.Tx, call.Path)
-	if fault.Is(err, fault.NotFound) {
+	isNew := fault.Is(err, fault.NotFound)
+	if isNew {
 		c, err = newConnection(ctx, call)
 	}
 	if err != nil {
@@ -33,6 +34,9 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	}
 	before := proto.CloneOf(c.DatabaseConnectionRecord)
 	if err := c.update(in); err != nil {
+		return nil, err
+	}
+	if err := checkLabels(call, before.Config, c.Config, isNew, ""); err != nil {
 		return nil, err
 	}
 	if _, err := d.check(c.Config); err != nil {
@@ -57,6 +61,9 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	}
 	if err := d.keepPassword(c, before, to, in.Password != "", call.Options); err != nil {
 		return nil, err
+	}
+	if !isNew && in.Password != "" && in.Password != before.Current.Password {
+		c.Generation++
 	}
 	d.warnIfMoved(call, &connection{DatabaseConnectionRecord: before}, t)
 	if plain := to.Plain(); plain != "" {

@@ -121,6 +121,8 @@ func (s *fakeServer) SetPassword(_ context.Context, a *driver.Account, with *dri
 
 func (s *fakeServer) Check(context.Context) ([]string, error) { return nil, s.down }
 
+func (s *fakeServer) EndSessions(context.Context, string) error { return nil }
+
 func (s *fakeServer) Lock(context.Context, string, *driver.Statements) error { return nil }
 
 func (s *fakeServer) Remove(_ context.Context, name string, with *driver.Statements) error {

@@ -36,6 +36,9 @@ func (d *databases) checkRole(_ context.Context, call *engine.Call, r, previous 
 	if r.DefaultTtl > engine.Century || r.MaxTtl > engine.Century || r.MaxTtl != 0 && r.DefaultTtl > r.MaxTtl {
 		return fault.New(fault.Invalid, "default_ttl must not exceed max_ttl, and neither may exceed 100 years")
 	}
+	if err := checkLabels(call, previous, r, previous.GetDbName() == "", r.DbName); err != nil {
+		return err
+	}
 	if err := normalize(call.Tx, &r.CreationStatements, &r.RevocationStatements, &r.RollbackStatements, &r.RenewStatements); err != nil {
 		return err
 	}

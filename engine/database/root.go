@@ -106,7 +106,7 @@ func settledRoot(call *engine.Call, change *peerv1.DatabaseChange) error {
 		return err
 	}
 	if c.Current.Username == c.Pending.Username {
-		c.Current, c.Rotated = c.Pending, call.Now.Unix()
+		c.Current, c.Rotated, c.Generation = c.Pending, call.Now.Unix(), c.Generation+1
 	}
 	c.Pending = nil
 	c.save(call.Tx)

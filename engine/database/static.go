@@ -79,7 +79,13 @@ func (d *databases) writeStatic(ctx context.Context, call *engine.Call, in *conc
 	if err := t.kind.CheckStatements(&driver.Statements{Rotation: r.Role.RotationStatements}); err != nil {
 		return nil, err
 	}
+	if err := checkLabels(call, before, r.Role, isNew, r.Role.DbName); err != nil {
+		return nil, err
+	}
 	if given := in.Password; given != "" {
+		if r.Current.GetUsername() == r.Role.Username && r.Current.Password != given {
+			r.Generation++
+		}
 		r.Current = &peerv1.DatabaseLogin{Username: r.Role.Username, Password: given}
 	}
 	skip := r.Role.SkipImportRotation
@@ -253,6 +259,7 @@ func settledStatic(call *engine.Call, c *peerv1.DatabaseChange) error {
 	}
 	call.Tx.Delete(overduePath + c.StaticRole)
 	r.Current, r.Pending, r.Rotated = r.Pending, nil, call.Now.Unix()
+	r.Generation, r.Unverified = r.Generation+1, string(call.Result)
 	return staticRoles.Put(call.Tx, c.StaticRole, r)
 }
 

@@ -31,6 +31,7 @@ type Example struct {
 //
 //   - routes are well-formed, and no call fits two of them;
 //   - every record that is written has a kind, which says what a restore and a promotion do with it;
+//   - a secrets engine supplies the inventory, with entries that hold no secret, or declares that it has no credentials;
 //   - no handler panics, whatever the input and however damaged its records;
 //   - reads change nothing but for a lease, and neither does a call that fails;
 //   - parameters have distinct names, only writes are read-only, and raw routes keep their declarations;
@@ -44,6 +45,7 @@ type Example struct {
 func Run(t *testing.T, e engine.Engine, examples ...Example) {
 	t.Run("routes", func(t *testing.T) { checkRoutes(t, &e) })
 	t.Run("kinds", func(t *testing.T) { checkKinds(t, &e) })
+	t.Run("credentials", func(t *testing.T) { checkCredentials(t, &e) })
 	s := newSuite(e)
 	t.Run("examples", func(t *testing.T) {
 		for _, x := range examples {
@@ -55,12 +57,14 @@ func Run(t *testing.T, e engine.Engine, examples ...Example) {
 				t.Fatalf("%s %s: %v", x.Verb, x.Path, err)
 			}
 		}
+		s.checkEntries(t)
 	})
-	t.Run("random calls", func(t *testing.T) { s.random(t, 3000) })
+	t.Run("random calls", func(t *testing.T) { s.random(t, 3000); s.checkEntries(t) })
 	t.Run("damaged records", func(t *testing.T) {
 		s.damaged = true
 		for range 50 {
 			s.damage()
+			s.checkEntries(t)
 			s.random(t, 20)
 		}
 	})

@@ -21,20 +21,28 @@ type edit struct {
 	versions []version
 	config   *conclavev1.KvConfig
 	isNew    bool
+	// maker is that of the version that is added.
+	maker maker
 }
 
-// begin opens the secret that the call names.
-func begin(call *engine.Call) (*edit, error) {
+// open reads the secret that the call names.
+func open(call *engine.Call) (*edit, error) {
 	e := &edit{call: call}
 	index, err := load(call, &e.secret)
 	if err != nil {
 		return nil, err
 	}
 	e.index = *index
-	if e.versions, err = e.secret.versions(index.Version); err != nil {
-		return nil, err
+	e.versions, err = e.secret.versions(index.Version)
+	return e, err
+}
+
+// begin opens a secret in order to change it.
+func begin(call *engine.Call) (*edit, error) {
+	e, err := open(call)
+	if err == nil {
+		e.config, err = configOf(call.Tx)
 	}
-	e.config, err = configOf(call.Tx)
 	return e, err
 }
 
@@ -54,6 +62,9 @@ func (e *edit) save() {
 	if n := len(e.versions); n > 0 {
 		e.newest = e.versions[n-1]
 		e.older, e.olderWriters = encodeHistory(e.versions[:n-1]), encodeWriters(e.versions[:n-1])
+		if !engine.FormatBelow(e.call.Tx, 3) {
+			e.origins = encodeOrigins(e.versions, e.index.Version)
+		}
 		e.index.Gone = e.newest.kind == none || e.newest.gone(e.call.Now)
 		e.index.GoneAt = 0
 		if e.newest.planned {
@@ -64,14 +75,14 @@ func (e *edit) save() {
 }
 
 // add makes value the newest version.
-func (e *edit) add(kind kind, value []byte) {
+func (e *edit) add(kind kind, value []byte) error {
 	v := version{kind: kind, created: e.call.Now.UnixMilli(), writer: writerOf(e.call)}
 	if lasts := e.lasts(); lasts != 0 {
 		// A whole second, rounded up, because that is how the index counts.
 		end := e.call.Now.Add(time.Duration(lasts)*time.Second + time.Second - 1)
 		v.deleted, v.planned = end.Unix()*1000, true
 	}
-	e.follow(v, value)
+	return e.follow(v, value)
 }
 
 // maxWriter bounds the name that each version keeps, in bytes.
@@ -88,7 +99,10 @@ func writerOf(call *engine.Call) string {
 }
 
 // follow puts a version behind the newest, which moves to a record of its own.
-func (e *edit) follow(v version, value []byte) {
+func (e *edit) follow(v version, value []byte) (err error) {
+	if v.origin, err = e.originOf(v, value); err != nil {
+		return err
+	}
 	e.noteDestroyed(e.kept() - 1)
 	if last := len(e.versions) - 1; last >= 0 && e.versions[last].kind != none {
 		if e.kept() > 1 {
@@ -101,6 +115,7 @@ func (e *edit) follow(v version, value []byte) {
 	e.value = value
 	e.versions = append(e.versions, v)
 	e.prune()
+	return nil
 }
 
 // prune removes the versions that are too many.
@@ -121,7 +136,7 @@ func (e *edit) drop(i int) {
 	default:
 		e.call.Tx.Delete(versionPath(e.call.Path, e.number(i)))
 	}
-	v.kind = none
+	v.kind, v.print = none, 0
 }
 
 func (e *edit) number(i int) uint32 { return e.index.Version - uint32(len(e.versions)-1-i) }

@@ -61,7 +61,6 @@ func (e *edit) takeOver(entry *conclavev1.HistoryRequest_Entry) error {
 			return err
 		}
 	}
-	e.follow(v, value)
 	e.newest = v
-	return nil
+	return e.follow(v, value)
 }

@@ -27,19 +27,19 @@ const (
 	MaxValue       = 1 << 20
 	MaxVersions    = 1000
 	defaultKept    = 10
-	maxLabel       = 256
+	maxLabel       = engine.MaxLabel
 	maxDescription = 1024
 )
 
 // Engine returns the engine for mounts of type "kv".
 func Engine() engine.Engine {
 	e := engine.Engine{
-		Type:     "kv",
-		Summary:  "versioned secrets with typed metadata",
-		Rotation: rotation(),
-		Upgrade:  upgrade(),
-		Records:  recordKinds,
-		Restorer: restorer(),
+		Type:        "kv",
+		Summary:     "versioned secrets with typed metadata",
+		Credentials: credentials(),
+		Upgrade:     upgrade(),
+		Records:     recordKinds,
+		Restorer:    restorer(),
 		Routes: []engine.Route{
 			engine.Handle(engine.Read, "data/*", "read a version", get).Shaped(getShape).Revealing(engine.Credential{About: "metadata/", Version: versionIn}),
 			engine.Handle(engine.Write, "data/*", "write a new version", put).Shaped(putShape),

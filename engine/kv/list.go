@@ -56,6 +56,7 @@ func search(_ context.Context, call *engine.Call, in *conclavev1.SearchRequest) 
 	if folder != "" {
 		folder += "/"
 	}
+	p.inherited = call.Options.Inherited()
 	p.all(in.After, func(path string, x *engine.Index) bool { return containsFold(folder+path, part) && matches(x) })
 	return p.out, nil
 }
@@ -65,6 +66,8 @@ type page struct {
 	call  *engine.Call
 	limit int
 	out   *conclavev1.ListResponse
+	// inherited are the labels that a search assumes for secrets without their own.
+	inherited engine.Labels
 }
 
 func newPage(call *engine.Call, limit uint32) *page {
@@ -85,6 +88,10 @@ func (p *page) all(after string, matches func(path string, x *engine.Index) bool
 			return
 		}
 		seen++
+		if l := x.Labels().Or(p.inherited); l != x.Labels() {
+			x = new(*x)
+			x.Owner, x.Environment, x.Sensitivity = l.Owner, l.Environment, l.Sensitivity
+		}
 		if after = path; matches(path, x) && !p.add(path, x) {
 			return
 		}
@@ -130,7 +137,7 @@ func matcher(m *conclavev1.Metadata) (func(*engine.Index) bool, error) {
 	if err := new(edit).setIndex(m); err != nil {
 		return nil, err
 	}
-	is := func(want *string, have string) bool { return want == nil || *want == have }
+	is := func(want *string, have string) bool { return want == nil || engine.SameLabel(*want, have) }
 	return func(x *engine.Index) bool {
 		return (m.Class == nil || int32(*m.Class) == x.Class) &&
 			is(m.Owner, x.Owner) && is(m.Environment, x.Environment) && is(m.Sensitivity, x.Sensitivity) && is(m.Description, x.Description) &&

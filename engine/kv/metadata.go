@@ -2,7 +2,6 @@ package kv
 
 import (
 	"context"
-	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -48,7 +47,7 @@ func (e *edit) writeMetadata(in *conclavev1.WriteMetadataRequest) (*conclavev1.W
 // describe changes the fields that are present. A text that is present and empty is removed, as is
 // a zero time.
 func (e *edit) describe(m *conclavev1.Metadata) error {
-	before := e.index
+	before := e.index.Labels()
 	if m != nil {
 		if err := e.setIndex(m); err != nil {
 			return err
@@ -60,7 +59,10 @@ func (e *edit) describe(m *conclavev1.Metadata) error {
 			return err
 		}
 	}
-	return e.complete(&before)
+	if e.isNew {
+		return e.call.Options.CheckLabels(nil, e.index.Labels())
+	}
+	return e.call.Options.CheckLabels(&before, e.index.Labels())
 }
 
 func (e *edit) setIndex(m *conclavev1.Metadata) error {
@@ -68,6 +70,14 @@ func (e *edit) setIndex(m *conclavev1.Metadata) error {
 	if m.Class != nil {
 		if err := class.Known(*m.Class); err != nil {
 			return err
+		}
+		if x.Class != int32(*m.Class) { // the secret part is another one now
+			if err := e.trace(); err != nil {
+				return err
+			}
+			for i := range e.versions {
+				e.versions[i].print = 0
+			}
 		}
 		x.Class = int32(*m.Class)
 	}
@@ -116,33 +126,6 @@ func (e *edit) setSettings(m *conclavev1.Metadata) error {
 		e.casRequired = *m.CasRequired
 	}
 	return nil
-}
-
-// complete refuses a new secret without the metadata that the mount requires, and the removal of
-// such metadata later on.
-func (e *edit) complete(before *engine.Index) error {
-	var missing []string
-	for _, field := range e.call.Options.RequiredMetadata {
-		if !has(&e.index, field) && (e.isNew || has(before, field)) {
-			missing = append(missing, field)
-		}
-	}
-	if missing == nil {
-		return nil
-	}
-	return fault.New(fault.Invalid, "this mount requires metadata that is missing: %s", strings.Join(missing, ", "))
-}
-
-func has(x *engine.Index, field string) bool {
-	switch field {
-	case "class":
-		return x.Class != 0
-	case "owner":
-		return x.Owner != ""
-	case "environment":
-		return x.Environment != ""
-	}
-	return false
 }
 
 // classify checks a value by the secret's class and takes over the expiry that the value states. An

@@ -49,7 +49,11 @@ func valueOf(call *engine.Call, in *conclavev1.GetRequest) (*conclavev1.GetRespo
 		case stagePending:
 			return getPending(call, index)
 		case stagePrevious:
-			if in = (&conclavev1.GetRequest{Version: index.Version - 1}); in.Version == 0 {
+			in = new(conclavev1.GetRequest)
+			if in.Version, err = previous(call); err != nil {
+				return nil, err
+			}
+			if in.Version == 0 {
 				return nil, fault.New(fault.NotFound, "the secret has only one version, so there is no previous version")
 			}
 		default:

@@ -20,6 +20,7 @@ import (
 //	11 value                           of the newest version
 //	12 custom metadata                 (name text)*, each with its length before it
 //	13 writer  14 older writers        since format 2; name*, each with its length, in the order of 10
+//	15 origins                         since format 3; see encodeOrigins
 type secret struct {
 	created, updated int64
 	settings
@@ -27,6 +28,7 @@ type secret struct {
 	newest        version
 	older         []byte
 	olderWriters  []byte
+	origins       []byte
 	custom        []byte
 	value         []byte
 }
@@ -46,6 +48,8 @@ type version struct {
 	planned bool
 	// writer is the name of who has written it, if that is known.
 	writer string
+	// origin is set only by secret.versions.
+	origin
 }
 
 func (v version) gone(now time.Time) bool {
@@ -74,7 +78,7 @@ func (v *version) setState(state uint64) bool {
 var errDamaged = fault.New(fault.Internal, "cannot decode the stored secret: it was written by a newer version or is damaged; restore it from a snapshot or purge it")
 
 func (s *secret) encode() []byte {
-	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+len(s.newest.writer)+len(s.olderWriters)+88)
+	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+len(s.newest.writer)+len(s.olderWriters)+len(s.origins)+92)
 	for i, v := range [...]uint64{
 		uint64(s.created), uint64(s.updated), uint64(s.maxVersions), s.deleteAfter, protowire.EncodeBool(s.casRequired),
 		protowire.EncodeBool(s.derivedExpiry), uint64(s.newest.created), uint64(s.newest.deleted), s.newest.state(),
@@ -99,6 +103,10 @@ func (s *secret) encode() []byte {
 	if len(s.olderWriters) > 0 {
 		b = protowire.AppendTag(b, 14, protowire.BytesType)
 		b = protowire.AppendBytes(b, s.olderWriters)
+	}
+	if len(s.origins) > 0 {
+		b = protowire.AppendTag(b, 15, protowire.BytesType)
+		b = protowire.AppendBytes(b, s.origins)
 	}
 	if s.newest.kind != none {
 		b = protowire.AppendTag(b, 11, protowire.BytesType)
@@ -145,6 +153,8 @@ func (s *secret) setBytes(number protowire.Number, v []byte) bool {
 		s.newest.writer = string(v)
 	case 14:
 		s.olderWriters = v
+	case 15:
+		s.origins = v
 	default:
 		return false
 	}
@@ -216,7 +226,8 @@ func (s *secret) versions(newest uint32) ([]version, error) {
 	if uint64(len(versions)) >= uint64(newest) {
 		return nil, errDamaged
 	}
-	return append(versions, s.newest), nil
+	versions = append(versions, s.newest)
+	return versions, decodeOrigins(s.origins, versions, newest)
 }
 
 func encodeHistory(versions []version) []byte {

@@ -124,7 +124,9 @@ func applySaved(call *engine.Call, saved *engine.Record) error {
 	if e.kept() > 1 {
 		e.maxVersions = MaxVersions
 	}
-	e.add(s.newest.kind, s.value)
+	if err := e.add(s.newest.kind, s.value); err != nil {
+		return err
+	}
 	e.maxVersions = setting
 	e.save()
 	return nil

@@ -24,7 +24,7 @@ func TestRestorerNoticesRotations(t *testing.T) {
 		}
 	}
 	want("after a write", false, nil)
-	want("during a rotation", true, propose(call, valueIn(false, []byte("three"))))
-	_, err := promote(call, 0)
+	want("during a rotation", true, propose(call, valueIn(false, []byte("three")), engine.Rotation{}))
+	_, err := promote(call, 0, false)
 	want("after a rotation", true, err)
 }

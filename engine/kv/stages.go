@@ -1,9 +1,6 @@
 package kv
 
 import (
-	"iter"
-	"time"
-
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv/class"
@@ -30,42 +27,25 @@ var (
 // this name.
 func pendingPath(path string) string { return engine.Private + path + "/pending" }
 
-func rotation() *engine.Rotation {
-	return &engine.Rotation{
-		Secrets: func(tx engine.Tx) iter.Seq2[string, *engine.Index] {
-			return func(yield func(string, *engine.Index) bool) {
-				for name, x := range engine.Below(tx, "", "") {
-					if hasValue(x) && !yield(name, x) {
-						return
-					}
-				}
-			}
-		},
-		Index: func(tx engine.Tx, name string) (*engine.Index, error) {
-			r, ok, err := tx.Get(name)
-			if err != nil || !ok || r.Index.Version == 0 {
-				return nil, err
-			}
-			return &r.Index, nil
-		},
-		Written: func(tx engine.Tx, name string) (time.Time, error) {
-			var s secret
-			if _, err := load(&engine.Call{Path: name, Tx: tx}, &s); err != nil {
-				return time.Time{}, err
-			}
-			return time.UnixMilli(s.newest.created), nil
-		},
-		Describes: func(name string) string { return "metadata/" + name },
-		Changes:   func(name string) string { return "data/" + name },
-		Stages:    &engine.Stages{Value: versionValue, Pending: pending, Generates: class.Generates, Generate: generate, Propose: propose, Promote: promote, End: endVersion},
-	}
-}
-
-func hasValue(x *engine.Index) bool { return x != nil && x.Version != 0 && !x.Gone }
-
 func versionValue(call *engine.Call, n uint32) (*conclavev1.Value, error) {
 	out, err := valueOf(call, &conclavev1.GetRequest{Version: n})
 	return out.GetValue(), err
+}
+
+func hiddenValue(call *engine.Call, n uint32) (*conclavev1.Value, error) {
+	e, err := open(call)
+	if err != nil {
+		return nil, err
+	}
+	i, err := find(e.versions, e.index.Version, n)
+	if err != nil {
+		return nil, err
+	}
+	if e.versions[i].kind == none {
+		return nil, e.versions[i].readable(n, call.Now)
+	}
+	v, err := e.valueAt(i)
+	return valueIn(v.Object, v.Data), err
 }
 
 func loadPending(call *engine.Call, s *secret) (there bool, err error) {
@@ -119,14 +99,28 @@ func generate(call *engine.Call, password func() (string, error)) (*conclavev1.V
 	return valueIn(made.Object, made.Data), nil
 }
 
-// propose checks a value as a write does, so that what was set at a target can be promoted.
-func propose(call *engine.Call, value *conclavev1.Value) error {
-	if value == nil {
-		if _, there, err := call.Tx.Get(pendingPath(call.Path)); err != nil || !there {
-			return err
-		}
+func dropPending(call *engine.Call) error {
+	_, there, err := call.Tx.Get(pendingPath(call.Path))
+	if there {
 		call.Tx.Delete(pendingPath(call.Path))
-		return nil
+	}
+	return err
+}
+
+// checkNew rejects a value that replaces nothing. A certificate can be renewed with the same key,
+// unless that key has leaked.
+func (e *edit) checkNew(value class.Value, compromised bool) error {
+	i, found, err := e.earlier(value)
+	if err != nil || i < 0 || !compromised && !class.Same(conclavev1.Class_CLASS_UNSPECIFIED, found, value) {
+		return err
+	}
+	return fault.New(fault.Precondition, "the new value has the same secret as version %d; the rotator must create a new one", e.number(i))
+}
+
+// propose checks a value as a write does, so that what was set at a target can be promoted.
+func propose(call *engine.Call, value *conclavev1.Value, r engine.Rotation) error {
+	if value == nil {
+		return dropPending(call)
 	}
 	kind, b, err := checkValue(value)
 	if err != nil {
@@ -140,12 +134,15 @@ func propose(call *engine.Call, value *conclavev1.Value) error {
 	if err := e.classify(kind, b, false); err != nil {
 		return err
 	}
+	if err := e.checkNew(class.Value{Object: kind == object, Data: b}, r.Compromised); err != nil {
+		return err
+	}
 	s := secret{newest: version{kind: kind, created: call.Now.UnixMilli()}, value: b}
 	call.Tx.Put(pendingPath(call.Path), &engine.Record{Value: s.encode()})
 	return nil
 }
 
-func promote(call *engine.Call, expires int64) (uint32, error) {
+func promote(call *engine.Call, expires int64, random bool) (uint32, error) {
 	var s secret
 	there, err := loadPending(call, &s)
 	if err == nil && !there {
@@ -161,7 +158,9 @@ func promote(call *engine.Call, expires int64) (uint32, error) {
 	if expires != 0 && !e.derivedExpiry {
 		e.index.Expires = expires
 	}
-	call.Caller = rotationWriter
+	if call.Caller, e.maker = rotationWriter, rotated; random {
+		e.maker |= generated
+	}
 	out, err := e.write(s.newest.kind, s.value, nil)
 	if err != nil {
 		return 0, err
@@ -175,7 +174,14 @@ func endVersion(call *engine.Call, n uint32) error {
 		if i == len(e.versions)-1 { // the secret was purged and written again, and this is its only value
 			return false, nil
 		}
-		return hide(e, i)
+		changed, _ := hide(e, i)
+		for j := range i {
+			if e.versions[j].sameValue(e.versions[i].origin) {
+				also, _ := hide(e, j)
+				changed = changed || also
+			}
+		}
+		return changed, nil
 	})
 	return err
 }

@@ -63,6 +63,9 @@ func alter(call *engine.Call, in *conclavev1.VersionsRequest, change func(e *edi
 	if err != nil {
 		return nil, err
 	}
+	if err := e.trace(); err != nil { // a destroyed version can no longer be compared
+		return nil, err
+	}
 	changed := false
 	for _, i := range named {
 		did, err := change(e, i)
@@ -85,7 +88,7 @@ func purge(_ context.Context, call *engine.Call, _ *conclavev1.PurgeRequest) (*c
 	for i := range e.versions {
 		e.drop(i)
 	}
-	if err := propose(call, nil); err != nil {
+	if err := dropPending(call); err != nil {
 		return nil, err
 	}
 	if _, marked, err := call.Tx.Get(destroyedPath(call.Path)); err != nil {

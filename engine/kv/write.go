@@ -22,6 +22,9 @@ func put(_ context.Context, call *engine.Call, in *conclavev1.PutRequest) (*conc
 	if err := e.compare(in.CheckAndSet); err != nil {
 		return nil, err
 	}
+	if in.Generated {
+		e.maker = generated
+	}
 	return e.write(kind, value, in.Metadata)
 }
 
@@ -105,7 +108,9 @@ func (e *edit) write(kind kind, value []byte, meta *conclavev1.Metadata) (*concl
 	if err := e.classify(kind, value, meta.GetExpires() != nil); err != nil {
 		return nil, err
 	}
-	e.add(kind, value)
+	if err := e.add(kind, value); err != nil {
+		return nil, err
+	}
 	e.save()
 	var out struct {
 		conclavev1.PutResponse

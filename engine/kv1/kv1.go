@@ -27,10 +27,11 @@ func Engine() engine.Engine {
 		return ok, err
 	}
 	return engine.Engine{
-		Type:     "kv-v1",
-		Summary:  "unversioned key-value secrets",
-		Records:  engine.Declare(engine.RestoreSecret, "*"),
-		Restorer: restorer(),
+		Type:        "kv-v1",
+		Summary:     "unversioned key-value secrets",
+		Records:     engine.Declare(engine.RestoreSecret, "*"),
+		Restorer:    restorer(),
+		Credentials: credentials(),
 		Routes: []engine.Route{
 			engine.Handle(engine.Read, "*", "read an object", get).Shaped(engine.Shape{Encode: func(m proto.Message) ([]byte, error) {
 				return m.(*conclavev1.Kv1Object).Object, nil

@@ -43,6 +43,7 @@ func Engine() engine.Engine {
 			engine.Declare(engine.RestoreWithMount, keyPrefix+"*"),
 			engine.Declare(engine.RestoreNever, usagePrefix+"*", historyPath),
 		),
+		Credentials: credentials(),
 		Routes: []engine.Route{
 			engine.Handle(engine.Write, keys.Pattern, "generate or import a key", writeKey).Issuing().
 				Accepts(schema.OneOf("key", "url", "generate")),

@@ -76,6 +76,12 @@ type DatabaseConfig struct {
 	Port uint32 `protobuf:"varint,31,opt,name=port,proto3" json:"port,omitempty"`
 	// Connects to a Redis server with TLS.
 	Tls bool `protobuf:"varint,32,opt,name=tls,proto3" json:"tls,omitempty"`
+	// The owner label of the connection and its roles.
+	Owner *string `protobuf:"bytes,50,opt,name=owner,proto3,oneof" json:"owner,omitempty"`
+	// The environment label of the connection and its roles.
+	Environment *string `protobuf:"bytes,51,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
+	// The sensitivity label of the connection and its roles.
+	Sensitivity *string `protobuf:"bytes,52,opt,name=sensitivity,proto3,oneof" json:"sensitivity,omitempty"`
 	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
 	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
@@ -281,6 +287,27 @@ func (x *DatabaseConfig) GetTls() bool {
 	return false
 }
 
+func (x *DatabaseConfig) GetOwner() string {
+	if x != nil && x.Owner != nil {
+		return *x.Owner
+	}
+	return ""
+}
+
+func (x *DatabaseConfig) GetEnvironment() string {
+	if x != nil && x.Environment != nil {
+		return *x.Environment
+	}
+	return ""
+}
+
+func (x *DatabaseConfig) GetSensitivity() string {
+	if x != nil && x.Sensitivity != nil {
+		return *x.Sensitivity
+	}
+	return ""
+}
+
 func (x *DatabaseConfig) GetGiven() []string {
 	if x != nil {
 		return x.Given
@@ -314,6 +341,12 @@ type DatabaseRole struct {
 	ConnectionDetails bool `protobuf:"varint,10,opt,name=connection_details,json=connectionDetails,proto3" json:"connection_details,omitempty"`
 	// The PostgreSQL role that receives the objects of a revoked account. Without it, an account that owns objects stays locked.
 	ReassignOwnedTo string `protobuf:"bytes,11,opt,name=reassign_owned_to,json=reassignOwnedTo,proto3" json:"reassign_owned_to,omitempty"`
+	// The owner label of the role's credentials.
+	Owner *string `protobuf:"bytes,50,opt,name=owner,proto3,oneof" json:"owner,omitempty"`
+	// The environment label of the role's credentials.
+	Environment *string `protobuf:"bytes,51,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
+	// The sensitivity label of the role's credentials.
+	Sensitivity *string `protobuf:"bytes,52,opt,name=sensitivity,proto3,oneof" json:"sensitivity,omitempty"`
 	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
 	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
@@ -424,6 +457,27 @@ func (x *DatabaseRole) GetConnectionDetails() bool {
 func (x *DatabaseRole) GetReassignOwnedTo() string {
 	if x != nil {
 		return x.ReassignOwnedTo
+	}
+	return ""
+}
+
+func (x *DatabaseRole) GetOwner() string {
+	if x != nil && x.Owner != nil {
+		return *x.Owner
+	}
+	return ""
+}
+
+func (x *DatabaseRole) GetEnvironment() string {
+	if x != nil && x.Environment != nil {
+		return *x.Environment
+	}
+	return ""
+}
+
+func (x *DatabaseRole) GetSensitivity() string {
+	if x != nil && x.Sensitivity != nil {
+		return *x.Sensitivity
 	}
 	return ""
 }
@@ -583,6 +637,12 @@ type DatabaseStaticRole struct {
 	LastVaultRotation string `protobuf:"bytes,20,opt,name=last_vault_rotation,json=lastVaultRotation,proto3" json:"last_vault_rotation,omitempty"`
 	// The time of the next rotation, in RFC 3339 format.
 	NextVaultRotation string `protobuf:"bytes,21,opt,name=next_vault_rotation,json=nextVaultRotation,proto3" json:"next_vault_rotation,omitempty"`
+	// The owner label of the account.
+	Owner *string `protobuf:"bytes,50,opt,name=owner,proto3,oneof" json:"owner,omitempty"`
+	// The environment label of the account.
+	Environment *string `protobuf:"bytes,51,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
+	// The sensitivity label of the account.
+	Sensitivity *string `protobuf:"bytes,52,opt,name=sensitivity,proto3,oneof" json:"sensitivity,omitempty"`
 	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
 	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
@@ -707,6 +767,27 @@ func (x *DatabaseStaticRole) GetLastVaultRotation() string {
 func (x *DatabaseStaticRole) GetNextVaultRotation() string {
 	if x != nil {
 		return x.NextVaultRotation
+	}
+	return ""
+}
+
+func (x *DatabaseStaticRole) GetOwner() string {
+	if x != nil && x.Owner != nil {
+		return *x.Owner
+	}
+	return ""
+}
+
+func (x *DatabaseStaticRole) GetEnvironment() string {
+	if x != nil && x.Environment != nil {
+		return *x.Environment
+	}
+	return ""
+}
+
+func (x *DatabaseStaticRole) GetSensitivity() string {
+	if x != nil && x.Sensitivity != nil {
+		return *x.Sensitivity
 	}
 	return ""
 }
@@ -1097,7 +1178,7 @@ var File_conclave_v1_database_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_database_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/database.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xf6\t\n" +
+	"\x1aconclave/v1/database.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x9b\v\n" +
 	"\x0eDatabaseConfig\x12)\n" +
 	"\vplugin_name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\n" +
 	"pluginName\x12+\n" +
@@ -1125,9 +1206,15 @@ const file_conclave_v1_database_proto_rawDesc = "" +
 	"\x0ftls_skip_verify\x18\x19 \x01(\bB\x10\x92\xb2\x19\finsecure_tlsR\rtlsSkipVerify\x12\x18\n" +
 	"\x04host\x18\x1e \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x12\n" +
 	"\x04port\x18\x1f \x01(\rR\x04port\x12\x10\n" +
-	"\x03tls\x18  \x01(\bR\x03tls\x12\x1a\n" +
+	"\x03tls\x18  \x01(\bR\x03tls\x12\x1f\n" +
+	"\x05owner\x182 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\x05owner\x88\x01\x01\x12+\n" +
+	"\venvironment\x183 \x01(\tB\x04\xa8\xb2\x19\x01H\x02R\venvironment\x88\x01\x01\x12+\n" +
+	"\vsensitivity\x184 \x01(\tB\x04\xa8\xb2\x19\x01H\x03R\vsensitivity\x88\x01\x01\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\x16\x9a\xb2\x19\x12connection_detailsB\x14\n" +
-	"\x12_verify_connection\"\xd5\x05\n" +
+	"\x12_verify_connectionB\b\n" +
+	"\x06_ownerB\x0e\n" +
+	"\f_environmentB\x0e\n" +
+	"\f_sensitivity\"\xfa\x06\n" +
 	"\fDatabaseRole\x12!\n" +
 	"\adb_name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06dbName\x12\x1f\n" +
 	"\vdefault_ttl\x18\x02 \x01(\x04R\n" +
@@ -1141,11 +1228,17 @@ const file_conclave_v1_database_proto_rawDesc = "" +
 	"\x11credential_config\x18\t \x03(\v2/.conclave.v1.DatabaseRole.CredentialConfigEntryB\x04\x88\xb2\x19\x01R\x10credentialConfig\x12-\n" +
 	"\x12connection_details\x18\n" +
 	" \x01(\bR\x11connectionDetails\x120\n" +
-	"\x11reassign_owned_to\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x0freassignOwnedTo\x12\x1a\n" +
+	"\x11reassign_owned_to\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x0freassignOwnedTo\x12\x1f\n" +
+	"\x05owner\x182 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x05owner\x88\x01\x01\x12+\n" +
+	"\venvironment\x183 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\venvironment\x88\x01\x01\x12+\n" +
+	"\vsensitivity\x184 \x01(\tB\x04\xa8\xb2\x19\x01H\x02R\vsensitivity\x88\x01\x01\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\x1aC\n" +
 	"\x15CredentialConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
+	"\x06_ownerB\x0e\n" +
+	"\f_environmentB\x0e\n" +
+	"\f_sensitivity\"\xde\x02\n" +
 	"\x13DatabaseCredentials\x12 \n" +
 	"\busername\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\busername\x12 \n" +
 	"\bpassword\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x123\n" +
@@ -1156,7 +1249,7 @@ const file_conclave_v1_database_proto_rawDesc = "" +
 	"\x04host\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x12\n" +
 	"\x04port\x18\a \x01(\rR\x04port\x12 \n" +
 	"\bdatabase\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\bdatabase\x12'\n" +
-	"\fdatabase_url\x18\t \x01(\tB\x04\x88\xb2\x19\x01R\vdatabaseUrl\"\xa4\x06\n" +
+	"\fdatabase_url\x18\t \x01(\tB\x04\x88\xb2\x19\x01R\vdatabaseUrl\"\xc9\a\n" +
 	"\x12DatabaseStaticRole\x12!\n" +
 	"\adb_name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06dbName\x12$\n" +
 	"\busername\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\busername\x123\n" +
@@ -1171,11 +1264,17 @@ const file_conclave_v1_database_proto_rawDesc = "" +
 	" \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\bpassword\x120\n" +
 	"\x14skip_import_rotation\x18\v \x01(\bR\x12skipImportRotation\x128\n" +
 	"\x13last_vault_rotation\x18\x14 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x11lastVaultRotation\x128\n" +
-	"\x13next_vault_rotation\x18\x15 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x11nextVaultRotation\x12\x1a\n" +
+	"\x13next_vault_rotation\x18\x15 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x11nextVaultRotation\x12\x1f\n" +
+	"\x05owner\x182 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x05owner\x88\x01\x01\x12+\n" +
+	"\venvironment\x183 \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\venvironment\x88\x01\x01\x12+\n" +
+	"\vsensitivity\x184 \x01(\tB\x04\xa8\xb2\x19\x01H\x02R\vsensitivity\x88\x01\x01\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\x1aC\n" +
 	"\x15CredentialConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xad\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
+	"\x06_ownerB\x0e\n" +
+	"\f_environmentB\x0e\n" +
+	"\f_sensitivity\"\xad\x03\n" +
 	"\x19DatabaseStaticCredentials\x12 \n" +
 	"\busername\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\busername\x12 \n" +
 	"\bpassword\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bpassword\x12\x10\n" +
@@ -1246,6 +1345,8 @@ func file_conclave_v1_database_proto_init() {
 	}
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_database_proto_msgTypes[0].OneofWrappers = []any{}
+	file_conclave_v1_database_proto_msgTypes[1].OneofWrappers = []any{}
+	file_conclave_v1_database_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

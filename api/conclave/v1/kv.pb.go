@@ -451,7 +451,9 @@ type PutRequest struct {
 	// The version that must be current. 0 requires that the secret does not exist.
 	CheckAndSet *uint32 `protobuf:"varint,4,opt,name=check_and_set,json=checkAndSet,proto3,oneof" json:"check_and_set,omitempty"`
 	// The metadata fields to update in the same write.
-	Metadata      *Metadata `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Metadata *Metadata `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// Declares that the value is random and was not issued by another system, so that a rotation may generate the next one.
+	Generated     bool `protobuf:"varint,6,opt,name=generated,proto3" json:"generated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -519,6 +521,13 @@ func (x *PutRequest) GetMetadata() *Metadata {
 		return x.Metadata
 	}
 	return nil
+}
+
+func (x *PutRequest) GetGenerated() bool {
+	if x != nil {
+		return x.Generated
+	}
+	return false
 }
 
 type PutResponse struct {
@@ -1467,7 +1476,8 @@ type SearchRequest struct {
 	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// A case-insensitive substring of the path.
 	Contains string `protobuf:"bytes,3,opt,name=contains,proto3" json:"contains,omitempty"`
-	// The metadata fields that must be equal. For expires, secrets that expire at or before that time match.
+	// The metadata fields that must be equal, without regard to case. Labels of the mount count for secrets without their
+	// own. For expires, secrets that expire at or before that time match.
 	Metadata *Metadata `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
@@ -2395,14 +2405,15 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\adeleted\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\adeleted\x12\x1c\n" +
 	"\tdestroyed\x18\x04 \x01(\bR\tdestroyed\x12#\n" +
 	"\n" +
-	"created_by\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\tcreatedBy\"\xe0\x01\n" +
+	"created_by\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\tcreatedBy\"\xfe\x01\n" +
 	"\n" +
 	"PutRequest\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12.\n" +
 	"\x05value\x18\x03 \x01(\v2\x12.conclave.v1.ValueB\x04\xb0\xb2\x19\x01R\x05value\x12'\n" +
 	"\rcheck_and_set\x18\x04 \x01(\rH\x00R\vcheckAndSet\x88\x01\x01\x121\n" +
-	"\bmetadata\x18\x05 \x01(\v2\x15.conclave.v1.MetadataR\bmetadataB\x10\n" +
+	"\bmetadata\x18\x05 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\x12\x1c\n" +
+	"\tgenerated\x18\x06 \x01(\bR\tgeneratedB\x10\n" +
 	"\x0e_check_and_set\"\xa3\x01\n" +
 	"\vPutResponse\x12.\n" +
 	"\aversion\x18\x01 \x01(\v2\x14.conclave.v1.VersionR\aversion\x12D\n" +

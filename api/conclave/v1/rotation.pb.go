@@ -60,6 +60,13 @@ type RotationPolicy struct {
 	Webhook string `protobuf:"bytes,18,opt,name=webhook,proto3" json:"webhook,omitempty"`
 	// Stops automatic rotations.
 	Paused bool `protobuf:"varint,19,opt,name=paused,proto3" json:"paused,omitempty"`
+	// Requires every response of the webhook to be a JSON object with the ID of the rotation, and the response to the
+	// create step to contain the new value.
+	Strict bool `protobuf:"varint,20,opt,name=strict,proto3" json:"strict,omitempty"`
+	// The caller who last wrote the policy. Absent if an earlier release stored it.
+	WrittenBy *string `protobuf:"bytes,30,opt,name=written_by,json=writtenBy,proto3,oneof" json:"written_by,omitempty"`
+	// Why the policy rotates nothing until it is saved again. Absent otherwise.
+	Suspended *string `protobuf:"bytes,31,opt,name=suspended,proto3,oneof" json:"suspended,omitempty"`
 	// The names of the fields that the request sets, including empty ones. If the list is empty, the request sets its
 	// non-empty fields.
 	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
@@ -209,6 +216,27 @@ func (x *RotationPolicy) GetPaused() bool {
 	return false
 }
 
+func (x *RotationPolicy) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
+}
+
+func (x *RotationPolicy) GetWrittenBy() string {
+	if x != nil && x.WrittenBy != nil {
+		return *x.WrittenBy
+	}
+	return ""
+}
+
+func (x *RotationPolicy) GetSuspended() string {
+	if x != nil && x.Suspended != nil {
+		return *x.Suspended
+	}
+	return ""
+}
+
 func (x *RotationPolicy) GetGiven() []string {
 	if x != nil {
 		return x.Given
@@ -347,7 +375,13 @@ func (x *RotateRequest) GetDryRun() bool {
 type RotationPause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether automatic rotation is paused.
-	Paused        bool `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	Paused bool `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	// The reason for the pause.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The time at which automatic rotation resumes. Absent pauses it until it is resumed.
+	Until *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
+	// The caller who paused the rotation.
+	PausedBy      string `protobuf:"bytes,4,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -387,6 +421,27 @@ func (x *RotationPause) GetPaused() bool {
 		return x.Paused
 	}
 	return false
+}
+
+func (x *RotationPause) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RotationPause) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *RotationPause) GetPausedBy() string {
+	if x != nil {
+		return x.PausedBy
+	}
+	return ""
 }
 
 // RotationException exempts a secret from its policy for a limited time. It takes effect when someone other than the
@@ -530,7 +585,7 @@ type RotationState struct {
 	Environment string `protobuf:"bytes,4,opt,name=environment,proto3" json:"environment,omitempty"`
 	// The time at which the secret itself expires.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
-	// The time at which the current value was written.
+	// The time at which the secret part last changed. Absent if it is unknown.
 	Rotated *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=rotated,proto3" json:"rotated,omitempty"`
 	// The time of the last read.
 	LastRead *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_read,json=lastRead,proto3" json:"last_read,omitempty"`
@@ -538,8 +593,8 @@ type RotationState struct {
 	Policy string `protobuf:"bytes,8,opt,name=policy,proto3" json:"policy,omitempty"`
 	// The time at which rotation is due.
 	Due *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=due,proto3" json:"due,omitempty"`
-	// The findings, most severe first: expired, failed, overdue, expiring, due, exempt, paused, rotating, no-owner,
-	// no-policy.
+	// The findings, most severe first: compromised, expired, failed, overdue, expiring, due, no-rotator, weakened,
+	// age-unknown, exempt, paused, rotating, no-owner, no-policy.
 	Notes []string `protobuf:"bytes,10,rep,name=notes,proto3" json:"notes,omitempty"`
 	// The exception for the secret, if any.
 	Exception *RotationException `protobuf:"bytes,11,opt,name=exception,proto3" json:"exception,omitempty"`
@@ -550,7 +605,27 @@ type RotationState struct {
 	// The latest time at which the previous value is revoked.
 	FormerUntil *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=former_until,json=formerUntil,proto3" json:"former_until,omitempty"`
 	// The time of the next automatic rotation. With a schedule, it is before due.
-	Planned       *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=planned,proto3" json:"planned,omitempty"`
+	Planned *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=planned,proto3" json:"planned,omitempty"`
+	// The sensitivity of the secret.
+	Sensitivity string `protobuf:"bytes,16,opt,name=sensitivity,proto3" json:"sensitivity,omitempty"`
+	// The kind of credential, such as "secret" or "static-account".
+	Kind string `protobuf:"bytes,17,opt,name=kind,proto3" json:"kind,omitempty"`
+	// A number that increases when the secret part changes.
+	Generation uint64 `protobuf:"varint,18,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Present while the secret has a value that was declared compromised.
+	Compromised *CompromiseMark `protobuf:"bytes,19,opt,name=compromised,proto3" json:"compromised,omitempty"`
+	// Why the rotator of the policy cannot rotate the secret.
+	Obstacle string `protobuf:"bytes,20,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// How the policy that applies is weaker than a policy for the secret's class or labels.
+	Weakened string `protobuf:"bytes,21,opt,name=weakened,proto3" json:"weakened,omitempty"`
+	// The pause of this secret, if any.
+	Pause *RotationPause `protobuf:"bytes,22,opt,name=pause,proto3" json:"pause,omitempty"`
+	// Who canceled the last rotation, and why.
+	Canceled string `protobuf:"bytes,23,opt,name=canceled,proto3" json:"canceled,omitempty"`
+	// The time until which the target accepts the previous value or the tokens issued for it, if the rotator reported one.
+	AcceptedUntil *timestamppb.Timestamp `protobuf:"bytes,24,opt,name=accepted_until,json=acceptedUntil,proto3" json:"accepted_until,omitempty"`
+	// What the engine could not verify in the last rotation.
+	Warning       string `protobuf:"bytes,25,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -690,6 +765,76 @@ func (x *RotationState) GetPlanned() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *RotationState) GetSensitivity() string {
+	if x != nil {
+		return x.Sensitivity
+	}
+	return ""
+}
+
+func (x *RotationState) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *RotationState) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *RotationState) GetCompromised() *CompromiseMark {
+	if x != nil {
+		return x.Compromised
+	}
+	return nil
+}
+
+func (x *RotationState) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *RotationState) GetWeakened() string {
+	if x != nil {
+		return x.Weakened
+	}
+	return ""
+}
+
+func (x *RotationState) GetPause() *RotationPause {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+func (x *RotationState) GetCanceled() string {
+	if x != nil {
+		return x.Canceled
+	}
+	return ""
+}
+
+func (x *RotationState) GetAcceptedUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AcceptedUntil
+	}
+	return nil
+}
+
+func (x *RotationState) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
 // RotationImpact describes which clients a rotation affects and what happens to the previous value.
 type RotationImpact struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -766,7 +911,11 @@ type RotationReport struct {
 	// The full path of the namespace.
 	Namespace string `protobuf:"bytes,4,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// The value of after for the next page. Empty or absent on the last page.
-	NextAfter     *string `protobuf:"bytes,5,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
+	NextAfter *string `protobuf:"bytes,5,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
+	// The caller whose permissions determine which secrets are listed.
+	Caller string `protobuf:"bytes,6,opt,name=caller,proto3" json:"caller,omitempty"`
+	// What the report leaves out, and why.
+	NotCovered    []string `protobuf:"bytes,7,rep,name=not_covered,json=notCovered,proto3" json:"not_covered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -836,6 +985,20 @@ func (x *RotationReport) GetNextAfter() string {
 	return ""
 }
 
+func (x *RotationReport) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
+func (x *RotationReport) GetNotCovered() []string {
+	if x != nil {
+		return x.NotCovered
+	}
+	return nil
+}
+
 // RotationWhy explains which policy applies to a secret.
 type RotationWhy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -891,6 +1054,198 @@ func (x *RotationWhy) GetPolicies() []*RotationWhy_Candidate {
 	return nil
 }
 
+// RotationReportRequest selects a page of the rotation report.
+type RotationReportRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Returns the entries after this key. Use next_after from the previous page.
+	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// The maximum number of secrets to return. 0 returns all of them.
+	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Includes the child namespaces, at any depth.
+	Recursive     bool `protobuf:"varint,3,opt,name=recursive,proto3" json:"recursive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotationReportRequest) Reset() {
+	*x = RotationReportRequest{}
+	mi := &file_conclave_v1_rotation_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotationReportRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotationReportRequest) ProtoMessage() {}
+
+func (x *RotationReportRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_rotation_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotationReportRequest.ProtoReflect.Descriptor instead.
+func (*RotationReportRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RotationReportRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *RotationReportRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *RotationReportRequest) GetRecursive() bool {
+	if x != nil {
+		return x.Recursive
+	}
+	return false
+}
+
+// RotationCancel stops a rotation that is in progress.
+type RotationCancel struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the rotation is canceled.
+	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotationCancel) Reset() {
+	*x = RotationCancel{}
+	mi := &file_conclave_v1_rotation_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotationCancel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotationCancel) ProtoMessage() {}
+
+func (x *RotationCancel) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_rotation_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotationCancel.ProtoReflect.Descriptor instead.
+func (*RotationCancel) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RotationCancel) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// RotationPreview describes what saving a rotation policy would change.
+type RotationPreview struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The secrets that the policy would apply to.
+	Applies *RotationPreview_Group `protobuf:"bytes,1,opt,name=applies,proto3" json:"applies,omitempty"`
+	// The secrets that are already due, and would be rotated immediately or at the next scheduled time.
+	Rotates *RotationPreview_Group `protobuf:"bytes,2,opt,name=rotates,proto3" json:"rotates,omitempty"`
+	// The secrets that another policy applies to now.
+	Takes *RotationPreview_Group `protobuf:"bytes,3,opt,name=takes,proto3" json:"takes,omitempty"`
+	// The secrets that the rotator cannot rotate.
+	Skips *RotationPreview_Group `protobuf:"bytes,4,opt,name=skips,proto3" json:"skips,omitempty"`
+	// The secrets for which a directory's policy would be weaker than a policy for their class or labels.
+	Weakens       *RotationPreview_Group `protobuf:"bytes,5,opt,name=weakens,proto3" json:"weakens,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotationPreview) Reset() {
+	*x = RotationPreview{}
+	mi := &file_conclave_v1_rotation_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotationPreview) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotationPreview) ProtoMessage() {}
+
+func (x *RotationPreview) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_rotation_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotationPreview.ProtoReflect.Descriptor instead.
+func (*RotationPreview) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *RotationPreview) GetApplies() *RotationPreview_Group {
+	if x != nil {
+		return x.Applies
+	}
+	return nil
+}
+
+func (x *RotationPreview) GetRotates() *RotationPreview_Group {
+	if x != nil {
+		return x.Rotates
+	}
+	return nil
+}
+
+func (x *RotationPreview) GetTakes() *RotationPreview_Group {
+	if x != nil {
+		return x.Takes
+	}
+	return nil
+}
+
+func (x *RotationPreview) GetSkips() *RotationPreview_Group {
+	if x != nil {
+		return x.Skips
+	}
+	return nil
+}
+
+func (x *RotationPreview) GetWeakens() *RotationPreview_Group {
+	if x != nil {
+		return x.Weakens
+	}
+	return nil
+}
+
 type RotationWhy_Candidate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The policy.
@@ -903,7 +1258,7 @@ type RotationWhy_Candidate struct {
 
 func (x *RotationWhy_Candidate) Reset() {
 	*x = RotationWhy_Candidate{}
-	mi := &file_conclave_v1_rotation_proto_msgTypes[11]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +1270,7 @@ func (x *RotationWhy_Candidate) String() string {
 func (*RotationWhy_Candidate) ProtoMessage() {}
 
 func (x *RotationWhy_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_rotation_proto_msgTypes[11]
+	mi := &file_conclave_v1_rotation_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,11 +1300,119 @@ func (x *RotationWhy_Candidate) GetReason() string {
 	return ""
 }
 
+type RotationPreview_Secret struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path of the secret, including the mount.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The explanation for this secret.
+	Detail        string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotationPreview_Secret) Reset() {
+	*x = RotationPreview_Secret{}
+	mi := &file_conclave_v1_rotation_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotationPreview_Secret) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotationPreview_Secret) ProtoMessage() {}
+
+func (x *RotationPreview_Secret) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_rotation_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotationPreview_Secret.ProtoReflect.Descriptor instead.
+func (*RotationPreview_Secret) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{13, 0}
+}
+
+func (x *RotationPreview_Secret) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *RotationPreview_Secret) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+type RotationPreview_Group struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of secrets, including those that the caller cannot see.
+	Count uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// The first 100 secrets that the caller can see.
+	Secrets       []*RotationPreview_Secret `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotationPreview_Group) Reset() {
+	*x = RotationPreview_Group{}
+	mi := &file_conclave_v1_rotation_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotationPreview_Group) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotationPreview_Group) ProtoMessage() {}
+
+func (x *RotationPreview_Group) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_rotation_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotationPreview_Group.ProtoReflect.Descriptor instead.
+func (*RotationPreview_Group) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_rotation_proto_rawDescGZIP(), []int{13, 1}
+}
+
+func (x *RotationPreview_Group) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *RotationPreview_Group) GetSecrets() []*RotationPreview_Secret {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
 var File_conclave_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x90\x05\n" +
+	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa0\x06\n" +
 	"\x0eRotationPolicy\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
@@ -967,15 +1430,25 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\arotator\x18\x10 \x01(\tB!\xa8\xb2\x19\x01²\x19\x19generate webhook databaseR\arotator\x12-\n" +
 	"\x0fpassword_policy\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\x0epasswordPolicy\x12\x1e\n" +
 	"\awebhook\x18\x12 \x01(\tB\x04\xa8\xb2\x19\x01R\awebhook\x12\x16\n" +
-	"\x06paused\x18\x13 \x01(\bR\x06paused\x12\x1a\n" +
-	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\"\x11\n" +
+	"\x06paused\x18\x13 \x01(\bR\x06paused\x12\x16\n" +
+	"\x06strict\x18\x14 \x01(\bR\x06strict\x12,\n" +
+	"\n" +
+	"written_by\x18\x1e \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01H\x00R\twrittenBy\x88\x01\x01\x12+\n" +
+	"\tsuspended\x18\x1f \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01H\x01R\tsuspended\x88\x01\x01\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05givenB\r\n" +
+	"\v_written_byB\f\n" +
+	"\n" +
+	"_suspended\"\x11\n" +
 	"\x0fRotationRequest\"\x0f\n" +
 	"\rRotationEmpty\"J\n" +
 	"\rRotateRequest\x12 \n" +
 	"\vcompromised\x18\x01 \x01(\bR\vcompromised\x12\x17\n" +
-	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"'\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\x9e\x01\n" +
 	"\rRotationPause\x12\x16\n" +
-	"\x06paused\x18\x01 \x01(\bR\x06paused\"\xd9\x01\n" +
+	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x1c\n" +
+	"\x06reason\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x120\n" +
+	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12%\n" +
+	"\tpaused_by\x18\x04 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\bpausedBy\"\xd9\x01\n" +
 	"\x11RotationException\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1c\n" +
 	"\x06reason\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x124\n" +
@@ -986,7 +1459,7 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\x12RotationExceptions\x12>\n" +
 	"\n" +
 	"exceptions\x18\x01 \x03(\v2\x1e.conclave.v1.RotationExceptionR\n" +
-	"exceptions\"\x83\x05\n" +
+	"exceptions\"\x9f\b\n" +
 	"\rRotationState\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05class\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05class\x12\x1a\n" +
@@ -1003,25 +1476,58 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\afailure\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\afailure\x12\x18\n" +
 	"\x04step\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\x04step\x12=\n" +
 	"\fformer_until\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\vformerUntil\x124\n" +
-	"\aplanned\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\aplanned\"\x97\x01\n" +
+	"\aplanned\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\aplanned\x12&\n" +
+	"\vsensitivity\x18\x10 \x01(\tB\x04\xa8\xb2\x19\x01R\vsensitivity\x12\x18\n" +
+	"\x04kind\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x12 \x01(\x04R\n" +
+	"generation\x12=\n" +
+	"\vcompromised\x18\x13 \x01(\v2\x1b.conclave.v1.CompromiseMarkR\vcompromised\x12 \n" +
+	"\bobstacle\x18\x14 \x01(\tB\x04\xa8\xb2\x19\x01R\bobstacle\x12 \n" +
+	"\bweakened\x18\x15 \x01(\tB\x04\xa8\xb2\x19\x01R\bweakened\x120\n" +
+	"\x05pause\x18\x16 \x01(\v2\x1a.conclave.v1.RotationPauseR\x05pause\x12 \n" +
+	"\bcanceled\x18\x17 \x01(\tB\x04\xa8\xb2\x19\x01R\bcanceled\x12A\n" +
+	"\x0eaccepted_until\x18\x18 \x01(\v2\x1a.google.protobuf.TimestampR\racceptedUntil\x12\x1e\n" +
+	"\awarning\x18\x19 \x01(\tB\x04\xa8\xb2\x19\x01R\awarning\"\x97\x01\n" +
 	"\x0eRotationImpact\x120\n" +
 	"\x05state\x18\x01 \x01(\v2\x1a.conclave.v1.RotationStateR\x05state\x125\n" +
 	"\areaders\x18\x02 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x1c\n" +
-	"\x06advice\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x06advice\"\xf3\x01\n" +
+	"\x06advice\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x06advice\"\xb8\x02\n" +
 	"\x0eRotationReport\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x124\n" +
 	"\asecrets\x18\x02 \x03(\v2\x1a.conclave.v1.RotationStateR\asecrets\x12\x1e\n" +
 	"\acluster\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\acluster\x12\"\n" +
 	"\tnamespace\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12(\n" +
 	"\n" +
-	"next_after\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
+	"next_after\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x12\x1c\n" +
+	"\x06caller\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x06caller\x12%\n" +
+	"\vnot_covered\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"notCoveredB\r\n" +
 	"\v_next_after\"\xdf\x01\n" +
 	"\vRotationWhy\x120\n" +
 	"\x05state\x18\x01 \x01(\v2\x1a.conclave.v1.RotationStateR\x05state\x12>\n" +
 	"\bpolicies\x18\x02 \x03(\v2\".conclave.v1.RotationWhy.CandidateR\bpolicies\x1a^\n" +
 	"\tCandidate\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.conclave.v1.RotationPolicyR\x06policy\x12\x1c\n" +
-	"\x06reason\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reasonBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x06reason\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\"g\n" +
+	"\x15RotationReportRequest\x12\x1a\n" +
+	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x1c\n" +
+	"\trecursive\x18\x03 \x01(\bR\trecursive\"2\n" +
+	"\x0eRotationCancel\x12 \n" +
+	"\x06reason\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06reason\"\xdf\x03\n" +
+	"\x0fRotationPreview\x12<\n" +
+	"\aapplies\x18\x01 \x01(\v2\".conclave.v1.RotationPreview.GroupR\aapplies\x12<\n" +
+	"\arotates\x18\x02 \x01(\v2\".conclave.v1.RotationPreview.GroupR\arotates\x128\n" +
+	"\x05takes\x18\x03 \x01(\v2\".conclave.v1.RotationPreview.GroupR\x05takes\x128\n" +
+	"\x05skips\x18\x04 \x01(\v2\".conclave.v1.RotationPreview.GroupR\x05skips\x12<\n" +
+	"\aweakens\x18\x05 \x01(\v2\".conclave.v1.RotationPreview.GroupR\aweakens\x1a@\n" +
+	"\x06Secret\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1c\n" +
+	"\x06detail\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x1a\\\n" +
+	"\x05Group\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x12=\n" +
+	"\asecrets\x18\x02 \x03(\v2#.conclave.v1.RotationPreview.SecretR\asecretsBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_rotation_proto_rawDescOnce sync.Once
@@ -1035,45 +1541,61 @@ func file_conclave_v1_rotation_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_rotation_proto_rawDescData
 }
 
-var file_conclave_v1_rotation_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_conclave_v1_rotation_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_conclave_v1_rotation_proto_goTypes = []any{
-	(*RotationPolicy)(nil),        // 0: conclave.v1.RotationPolicy
-	(*RotationRequest)(nil),       // 1: conclave.v1.RotationRequest
-	(*RotationEmpty)(nil),         // 2: conclave.v1.RotationEmpty
-	(*RotateRequest)(nil),         // 3: conclave.v1.RotateRequest
-	(*RotationPause)(nil),         // 4: conclave.v1.RotationPause
-	(*RotationException)(nil),     // 5: conclave.v1.RotationException
-	(*RotationExceptions)(nil),    // 6: conclave.v1.RotationExceptions
-	(*RotationState)(nil),         // 7: conclave.v1.RotationState
-	(*RotationImpact)(nil),        // 8: conclave.v1.RotationImpact
-	(*RotationReport)(nil),        // 9: conclave.v1.RotationReport
-	(*RotationWhy)(nil),           // 10: conclave.v1.RotationWhy
-	(*RotationWhy_Candidate)(nil), // 11: conclave.v1.RotationWhy.Candidate
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
-	(*Readers_Reader)(nil),        // 13: conclave.v1.Readers.Reader
+	(*RotationPolicy)(nil),         // 0: conclave.v1.RotationPolicy
+	(*RotationRequest)(nil),        // 1: conclave.v1.RotationRequest
+	(*RotationEmpty)(nil),          // 2: conclave.v1.RotationEmpty
+	(*RotateRequest)(nil),          // 3: conclave.v1.RotateRequest
+	(*RotationPause)(nil),          // 4: conclave.v1.RotationPause
+	(*RotationException)(nil),      // 5: conclave.v1.RotationException
+	(*RotationExceptions)(nil),     // 6: conclave.v1.RotationExceptions
+	(*RotationState)(nil),          // 7: conclave.v1.RotationState
+	(*RotationImpact)(nil),         // 8: conclave.v1.RotationImpact
+	(*RotationReport)(nil),         // 9: conclave.v1.RotationReport
+	(*RotationWhy)(nil),            // 10: conclave.v1.RotationWhy
+	(*RotationReportRequest)(nil),  // 11: conclave.v1.RotationReportRequest
+	(*RotationCancel)(nil),         // 12: conclave.v1.RotationCancel
+	(*RotationPreview)(nil),        // 13: conclave.v1.RotationPreview
+	(*RotationWhy_Candidate)(nil),  // 14: conclave.v1.RotationWhy.Candidate
+	(*RotationPreview_Secret)(nil), // 15: conclave.v1.RotationPreview.Secret
+	(*RotationPreview_Group)(nil),  // 16: conclave.v1.RotationPreview.Group
+	(*timestamppb.Timestamp)(nil),  // 17: google.protobuf.Timestamp
+	(*CompromiseMark)(nil),         // 18: conclave.v1.CompromiseMark
+	(*Readers_Reader)(nil),         // 19: conclave.v1.Readers.Reader
 }
 var file_conclave_v1_rotation_proto_depIdxs = []int32{
-	12, // 0: conclave.v1.RotationException.expires:type_name -> google.protobuf.Timestamp
-	5,  // 1: conclave.v1.RotationExceptions.exceptions:type_name -> conclave.v1.RotationException
-	12, // 2: conclave.v1.RotationState.expires:type_name -> google.protobuf.Timestamp
-	12, // 3: conclave.v1.RotationState.rotated:type_name -> google.protobuf.Timestamp
-	12, // 4: conclave.v1.RotationState.last_read:type_name -> google.protobuf.Timestamp
-	12, // 5: conclave.v1.RotationState.due:type_name -> google.protobuf.Timestamp
-	5,  // 6: conclave.v1.RotationState.exception:type_name -> conclave.v1.RotationException
-	12, // 7: conclave.v1.RotationState.former_until:type_name -> google.protobuf.Timestamp
-	12, // 8: conclave.v1.RotationState.planned:type_name -> google.protobuf.Timestamp
-	7,  // 9: conclave.v1.RotationImpact.state:type_name -> conclave.v1.RotationState
-	13, // 10: conclave.v1.RotationImpact.readers:type_name -> conclave.v1.Readers.Reader
-	12, // 11: conclave.v1.RotationReport.time:type_name -> google.protobuf.Timestamp
-	7,  // 12: conclave.v1.RotationReport.secrets:type_name -> conclave.v1.RotationState
-	7,  // 13: conclave.v1.RotationWhy.state:type_name -> conclave.v1.RotationState
-	11, // 14: conclave.v1.RotationWhy.policies:type_name -> conclave.v1.RotationWhy.Candidate
-	0,  // 15: conclave.v1.RotationWhy.Candidate.policy:type_name -> conclave.v1.RotationPolicy
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	17, // 0: conclave.v1.RotationPause.until:type_name -> google.protobuf.Timestamp
+	17, // 1: conclave.v1.RotationException.expires:type_name -> google.protobuf.Timestamp
+	5,  // 2: conclave.v1.RotationExceptions.exceptions:type_name -> conclave.v1.RotationException
+	17, // 3: conclave.v1.RotationState.expires:type_name -> google.protobuf.Timestamp
+	17, // 4: conclave.v1.RotationState.rotated:type_name -> google.protobuf.Timestamp
+	17, // 5: conclave.v1.RotationState.last_read:type_name -> google.protobuf.Timestamp
+	17, // 6: conclave.v1.RotationState.due:type_name -> google.protobuf.Timestamp
+	5,  // 7: conclave.v1.RotationState.exception:type_name -> conclave.v1.RotationException
+	17, // 8: conclave.v1.RotationState.former_until:type_name -> google.protobuf.Timestamp
+	17, // 9: conclave.v1.RotationState.planned:type_name -> google.protobuf.Timestamp
+	18, // 10: conclave.v1.RotationState.compromised:type_name -> conclave.v1.CompromiseMark
+	4,  // 11: conclave.v1.RotationState.pause:type_name -> conclave.v1.RotationPause
+	17, // 12: conclave.v1.RotationState.accepted_until:type_name -> google.protobuf.Timestamp
+	7,  // 13: conclave.v1.RotationImpact.state:type_name -> conclave.v1.RotationState
+	19, // 14: conclave.v1.RotationImpact.readers:type_name -> conclave.v1.Readers.Reader
+	17, // 15: conclave.v1.RotationReport.time:type_name -> google.protobuf.Timestamp
+	7,  // 16: conclave.v1.RotationReport.secrets:type_name -> conclave.v1.RotationState
+	7,  // 17: conclave.v1.RotationWhy.state:type_name -> conclave.v1.RotationState
+	14, // 18: conclave.v1.RotationWhy.policies:type_name -> conclave.v1.RotationWhy.Candidate
+	16, // 19: conclave.v1.RotationPreview.applies:type_name -> conclave.v1.RotationPreview.Group
+	16, // 20: conclave.v1.RotationPreview.rotates:type_name -> conclave.v1.RotationPreview.Group
+	16, // 21: conclave.v1.RotationPreview.takes:type_name -> conclave.v1.RotationPreview.Group
+	16, // 22: conclave.v1.RotationPreview.skips:type_name -> conclave.v1.RotationPreview.Group
+	16, // 23: conclave.v1.RotationPreview.weakens:type_name -> conclave.v1.RotationPreview.Group
+	0,  // 24: conclave.v1.RotationWhy.Candidate.policy:type_name -> conclave.v1.RotationPolicy
+	15, // 25: conclave.v1.RotationPreview.Group.secrets:type_name -> conclave.v1.RotationPreview.Secret
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_rotation_proto_init() }
@@ -1081,8 +1603,10 @@ func file_conclave_v1_rotation_proto_init() {
 	if File_conclave_v1_rotation_proto != nil {
 		return
 	}
+	file_conclave_v1_inventory_proto_init()
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_readers_proto_init()
+	file_conclave_v1_rotation_proto_msgTypes[0].OneofWrappers = []any{}
 	file_conclave_v1_rotation_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1091,7 +1615,7 @@ func file_conclave_v1_rotation_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_rotation_proto_rawDesc), len(file_conclave_v1_rotation_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3101,7 +3101,7 @@ type Mount struct {
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
 	// A human-readable description.
 	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	// The metadata that every new secret must have: any of class, owner and environment.
+	// The metadata that every new secret must have: any of class, owner, environment and sensitivity.
 	RequiredMetadata []string `protobuf:"bytes,4,rep,name=required_metadata,json=requiredMetadata,proto3" json:"required_metadata,omitempty"`
 	// The settings of the mount.
 	Config *MountConfig `protobuf:"bytes,5,opt,name=config,proto3" json:"config,omitempty"`
@@ -3111,8 +3111,10 @@ type Mount struct {
 	Uuid string `protobuf:"bytes,7,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	// A version 1 kv mount was enabled without the version option. The HTTP API then returns no options, as Vault does. Never set in gRPC responses.
 	VersionOmitted bool `protobuf:"varint,8,opt,name=version_omitted,json=versionOmitted,proto3" json:"version_omitted,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The label settings of the mount. Change them at sys/labels.
+	Labels        *MountLabels `protobuf:"bytes,9,opt,name=labels,proto3" json:"labels,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Mount) Reset() {
@@ -3199,6 +3201,13 @@ func (x *Mount) GetVersionOmitted() bool {
 		return x.VersionOmitted
 	}
 	return false
+}
+
+func (x *Mount) GetLabels() *MountLabels {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
 }
 
 // MountConfig holds the settings of a mount.
@@ -4180,7 +4189,7 @@ var File_conclave_v1_sys_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
-	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x1cconclave/v1/enrollment.proto\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
+	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x1cconclave/v1/enrollment.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
 	"\rStatusRequest\"\xef\x04\n" +
 	"\x0eStatusResponse\x12\x1e\n" +
 	"\aversion\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aversion\x12 \n" +
@@ -4426,7 +4435,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\v_next_after\"8\n" +
 	"\x18RevokeCertificateRequest\x12\x1c\n" +
 	"\x06serial\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\"\x1b\n" +
-	"\x19RevokeCertificateResponse\"\x92\x03\n" +
+	"\x19RevokeCertificateResponse\"\xc4\x03\n" +
 	"\x05Mount\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\x04type\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04type\x12&\n" +
@@ -4435,7 +4444,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06config\x18\x05 \x01(\v2\x18.conclave.v1.MountConfigR\x06config\x12 \n" +
 	"\baccessor\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12\x18\n" +
 	"\x04uuid\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x04uuid\x12'\n" +
-	"\x0fversion_omitted\x18\b \x01(\bR\x0eversionOmitted:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"\xab\x06\n" +
+	"\x0fversion_omitted\x18\b \x01(\bR\x0eversionOmitted\x120\n" +
+	"\x06labels\x18\t \x01(\v2\x18.conclave.v1.MountLabelsR\x06labels:c\x9a\xb2\x19\x12deprecation_status\x9a\xb2\x19\vplugin_name\x9a\xb2\x19\x0eplugin_version\x9a\xb2\x19\x16running_plugin_version\x9a\xb2\x19\x0erunning_sha256\"\xab\x06\n" +
 	"\vMountConfig\x12&\n" +
 	"\vdescription\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\x12*\n" +
 	"\x11default_lease_ttl\x18\x02 \x01(\x04R\x0fdefaultLeaseTtl\x12\"\n" +
@@ -4614,6 +4624,7 @@ var file_conclave_v1_sys_proto_goTypes = []any{
 	(*SnapshotChange)(nil),             // 62: conclave.v1.SnapshotChange
 	(*SnapshotSecret)(nil),             // 63: conclave.v1.SnapshotSecret
 	(*CertificateRenewal)(nil),         // 64: conclave.v1.CertificateRenewal
+	(*MountLabels)(nil),                // 65: conclave.v1.MountLabels
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
 	60, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
@@ -4642,52 +4653,53 @@ var file_conclave_v1_sys_proto_depIdxs = []int32{
 	64, // 23: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
 	37, // 24: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
 	43, // 25: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	43, // 26: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	42, // 27: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	42, // 28: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
-	1,  // 29: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
-	10, // 30: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
-	12, // 31: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
-	14, // 32: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
-	16, // 33: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
-	21, // 34: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	24, // 35: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	26, // 36: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	30, // 37: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	32, // 38: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	35, // 39: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	38, // 40: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	40, // 41: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	48, // 42: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	50, // 43: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	52, // 44: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	54, // 45: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	56, // 46: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	58, // 47: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
-	2,  // 48: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
-	11, // 49: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
-	13, // 50: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
-	15, // 51: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
-	17, // 52: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
-	22, // 53: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	25, // 54: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	27, // 55: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	31, // 56: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	33, // 57: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	36, // 58: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	39, // 59: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	41, // 60: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	49, // 61: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	51, // 62: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	53, // 63: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	55, // 64: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	57, // 65: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	59, // 66: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
-	48, // [48:67] is the sub-list for method output_type
-	29, // [29:48] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	65, // 26: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
+	43, // 27: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	42, // 28: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	42, // 29: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	1,  // 30: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
+	10, // 31: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
+	12, // 32: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
+	14, // 33: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
+	16, // 34: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
+	21, // 35: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
+	24, // 36: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	26, // 37: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	30, // 38: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	32, // 39: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	35, // 40: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	38, // 41: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	40, // 42: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	48, // 43: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	50, // 44: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	52, // 45: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	54, // 46: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	56, // 47: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	58, // 48: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	2,  // 49: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
+	11, // 50: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
+	13, // 51: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
+	15, // 52: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
+	17, // 53: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
+	22, // 54: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
+	25, // 55: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	27, // 56: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	31, // 57: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	33, // 58: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	36, // 59: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	39, // 60: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	41, // 61: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	49, // 62: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	51, // 63: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	53, // 64: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	55, // 65: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	57, // 66: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	59, // 67: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	49, // [49:68] is the sub-list for method output_type
+	30, // [30:49] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_sys_proto_init() }
@@ -4696,6 +4708,7 @@ func file_conclave_v1_sys_proto_init() {
 		return
 	}
 	file_conclave_v1_enrollment_proto_init()
+	file_conclave_v1_inventory_proto_init()
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_snapshot_proto_init()
 	file_conclave_v1_sys_proto_msgTypes[21].OneofWrappers = []any{}

@@ -85,7 +85,9 @@ type DatabaseConnectionRecord struct {
 	// Set while that is changed. The database takes either one.
 	Pending *DatabaseLogin `protobuf:"bytes,3,opt,name=pending,proto3" json:"pending,omitempty"`
 	// When the password was changed last, in Unix seconds; 0 if nobody knows.
-	Rotated       int64 `protobuf:"varint,4,opt,name=rotated,proto3" json:"rotated,omitempty"`
+	Rotated int64 `protobuf:"varint,4,opt,name=rotated,proto3" json:"rotated,omitempty"`
+	// How often the password has changed. Releases up to 0.2.0 do not count.
+	Generation    uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,6 +150,13 @@ func (x *DatabaseConnectionRecord) GetRotated() int64 {
 	return 0
 }
 
+func (x *DatabaseConnectionRecord) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 // DatabaseStaticRecord is a static role with what it has become. Times are in Unix seconds.
 type DatabaseStaticRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -159,7 +168,11 @@ type DatabaseStaticRecord struct {
 	Pending *DatabaseLogin `protobuf:"bytes,4,opt,name=pending,proto3" json:"pending,omitempty"`
 	Rotated int64          `protobuf:"varint,5,opt,name=rotated,proto3" json:"rotated,omitempty"`
 	// When the next rotation is due.
-	Next          int64 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`
+	Next int64 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`
+	// How often a password has changed. Releases up to 0.2.0 do not count.
+	Generation uint64 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Why the login with the current password failed after its rotation.
+	Unverified    string `protobuf:"bytes,8,opt,name=unverified,proto3" json:"unverified,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -236,6 +249,20 @@ func (x *DatabaseStaticRecord) GetNext() int64 {
 	return 0
 }
 
+func (x *DatabaseStaticRecord) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *DatabaseStaticRecord) GetUnverified() string {
+	if x != nil {
+		return x.Unverified
+	}
+	return ""
+}
+
 // DatabaseChange is what the intents of the engine say.
 type DatabaseChange struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -256,8 +283,10 @@ type DatabaseChange struct {
 	// The role that issued the account. Empty in leases of release 0.2.0.
 	Role            string `protobuf:"bytes,9,opt,name=role,proto3" json:"role,omitempty"`
 	ReassignOwnedTo string `protobuf:"bytes,10,opt,name=reassign_owned_to,json=reassignOwnedTo,proto3" json:"reassign_owned_to,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The second account of a static role, whose sessions end too.
+	AlternateUsername string `protobuf:"bytes,11,opt,name=alternate_username,json=alternateUsername,proto3" json:"alternate_username,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DatabaseChange) Reset() {
@@ -381,6 +410,13 @@ func (x *DatabaseChange) GetReassignOwnedTo() string {
 	return ""
 }
 
+func (x *DatabaseChange) GetAlternateUsername() string {
+	if x != nil {
+		return x.AlternateUsername
+	}
+	return ""
+}
+
 var File_peer_v1_database_proto protoreflect.FileDescriptor
 
 const file_peer_v1_database_proto_rawDesc = "" +
@@ -388,12 +424,15 @@ const file_peer_v1_database_proto_rawDesc = "" +
 	"\x16peer/v1/database.proto\x12\apeer.v1\x1a\x1aconclave/v1/database.proto\"G\n" +
 	"\rDatabaseLogin\x12\x1a\n" +
 	"\busername\x18\x01 \x01(\tR\busername\x12\x1a\n" +
-	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xcd\x01\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xed\x01\n" +
 	"\x18DatabaseConnectionRecord\x123\n" +
 	"\x06config\x18\x01 \x01(\v2\x1b.conclave.v1.DatabaseConfigR\x06config\x120\n" +
 	"\acurrent\x18\x02 \x01(\v2\x16.peer.v1.DatabaseLoginR\acurrent\x120\n" +
 	"\apending\x18\x03 \x01(\v2\x16.peer.v1.DatabaseLoginR\apending\x12\x18\n" +
-	"\arotated\x18\x04 \x01(\x03R\arotated\"\xfd\x01\n" +
+	"\arotated\x18\x04 \x01(\x03R\arotated\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\x04R\n" +
+	"generation\"\xbd\x02\n" +
 	"\x14DatabaseStaticRecord\x123\n" +
 	"\x04role\x18\x01 \x01(\v2\x1f.conclave.v1.DatabaseStaticRoleR\x04role\x12\x1e\n" +
 	"\n" +
@@ -402,7 +441,13 @@ const file_peer_v1_database_proto_rawDesc = "" +
 	"\acurrent\x18\x03 \x01(\v2\x16.peer.v1.DatabaseLoginR\acurrent\x120\n" +
 	"\apending\x18\x04 \x01(\v2\x16.peer.v1.DatabaseLoginR\apending\x12\x18\n" +
 	"\arotated\x18\x05 \x01(\x03R\arotated\x12\x12\n" +
-	"\x04next\x18\x06 \x01(\x03R\x04next\"\xbe\x03\n" +
+	"\x04next\x18\x06 \x01(\x03R\x04next\x12\x1e\n" +
+	"\n" +
+	"generation\x18\a \x01(\x04R\n" +
+	"generation\x12\x1e\n" +
+	"\n" +
+	"unverified\x18\b \x01(\tR\n" +
+	"unverified\"\xed\x03\n" +
 	"\x0eDatabaseChange\x12\x1e\n" +
 	"\n" +
 	"connection\x18\x01 \x01(\tR\n" +
@@ -423,7 +468,8 @@ const file_peer_v1_database_proto_rawDesc = "" +
 	"\brollback\x18\b \x03(\tR\brollback\x12\x12\n" +
 	"\x04role\x18\t \x01(\tR\x04role\x12*\n" +
 	"\x11reassign_owned_to\x18\n" +
-	" \x01(\tR\x0freassignOwnedToB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	" \x01(\tR\x0freassignOwnedTo\x12-\n" +
+	"\x12alternate_username\x18\v \x01(\tR\x11alternateUsernameB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_database_proto_rawDescOnce sync.Once

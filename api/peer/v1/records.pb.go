@@ -942,8 +942,10 @@ type IntentRecord struct {
 	// The target rejected the last attempt.
 	Rejected bool `protobuf:"varint,13,opt,name=rejected,proto3" json:"rejected,omitempty"`
 	// Who held the lease that the change revokes, as in the index of a LeaseRecord.
-	Holder        string `protobuf:"bytes,14,opt,name=holder,proto3" json:"holder,omitempty"`
-	Origin        string `protobuf:"bytes,15,opt,name=origin,proto3" json:"origin,omitempty"`
+	Holder string `protobuf:"bytes,14,opt,name=holder,proto3" json:"holder,omitempty"`
+	Origin string `protobuf:"bytes,15,opt,name=origin,proto3" json:"origin,omitempty"`
+	// The change replaces or cuts off a compromised credential, so it goes first.
+	Urgent        bool `protobuf:"varint,30,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1081,6 +1083,13 @@ func (x *IntentRecord) GetOrigin() string {
 		return x.Origin
 	}
 	return ""
+}
+
+func (x *IntentRecord) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
 }
 
 // LeaseRecord lies below the id of its mount. Its index has the holder as owner, the role that the holder came by as environment, and the end.
@@ -1900,7 +1909,7 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06Intent\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"\xff\x02\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\"\x97\x03\n" +
 	"\fIntentRecord\x12'\n" +
 	"\x06intent\x18\x01 \x01(\v2\x0f.peer.v1.IntentR\x06intent\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\tR\x05lease\x12\x16\n" +
@@ -1917,7 +1926,8 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\banswered\x18\f \x01(\bR\banswered\x12\x1a\n" +
 	"\brejected\x18\r \x01(\bR\brejected\x12\x16\n" +
 	"\x06holder\x18\x0e \x01(\tR\x06holder\x12\x16\n" +
-	"\x06origin\x18\x0f \x01(\tR\x06origin\"\xfd\x01\n" +
+	"\x06origin\x18\x0f \x01(\tR\x06origin\x12\x16\n" +
+	"\x06urgent\x18\x1e \x01(\bR\x06urgent\"\xfd\x01\n" +
 	"\vLeaseRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +

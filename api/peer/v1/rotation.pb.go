@@ -51,7 +51,23 @@ type RotationRecord struct {
 	// Where the change is that an engine makes at its target, while that is not settled.
 	Intent string `protobuf:"bytes,15,opt,name=intent,proto3" json:"intent,omitempty"`
 	// How many rotations follow because the secret is compromised: the new value may be known, too, or another account has a known one.
-	Again         uint32 `protobuf:"varint,16,opt,name=again,proto3" json:"again,omitempty"`
+	Again uint32 `protobuf:"varint,16,opt,name=again,proto3" json:"again,omitempty"`
+	// The random value that the create step offers is stored as the pending one, so that a retry offers the same.
+	Offered bool `protobuf:"varint,17,opt,name=offered,proto3" json:"offered,omitempty"`
+	// The sequence number of the step's request, which is the same for each retry.
+	Sequence uint64 `protobuf:"varint,18,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// The webhook that the policy was bound to when the rotation began.
+	Binding string `protobuf:"bytes,19,opt,name=binding,proto3" json:"binding,omitempty"`
+	// The former version is hidden, although the target has not confirmed its revocation.
+	Hidden bool `protobuf:"varint,20,opt,name=hidden,proto3" json:"hidden,omitempty"`
+	// Until when the target accepts the former value, by its own statement.
+	AcceptedUntil int64 `protobuf:"varint,21,opt,name=accepted_until,json=acceptedUntil,proto3" json:"accepted_until,omitempty"`
+	// Who canceled the last rotation, and why.
+	Canceled string `protobuf:"bytes,22,opt,name=canceled,proto3" json:"canceled,omitempty"`
+	// The details of paused.
+	Pause *v1.RotationPause `protobuf:"bytes,23,opt,name=pause,proto3" json:"pause,omitempty"`
+	// The canceled rotation had made its value the current one.
+	Promoted      bool `protobuf:"varint,24,opt,name=promoted,proto3" json:"promoted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,11 +214,201 @@ func (x *RotationRecord) GetAgain() uint32 {
 	return 0
 }
 
+func (x *RotationRecord) GetOffered() bool {
+	if x != nil {
+		return x.Offered
+	}
+	return false
+}
+
+func (x *RotationRecord) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *RotationRecord) GetBinding() string {
+	if x != nil {
+		return x.Binding
+	}
+	return ""
+}
+
+func (x *RotationRecord) GetHidden() bool {
+	if x != nil {
+		return x.Hidden
+	}
+	return false
+}
+
+func (x *RotationRecord) GetAcceptedUntil() int64 {
+	if x != nil {
+		return x.AcceptedUntil
+	}
+	return 0
+}
+
+func (x *RotationRecord) GetCanceled() string {
+	if x != nil {
+		return x.Canceled
+	}
+	return ""
+}
+
+func (x *RotationRecord) GetPause() *v1.RotationPause {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+func (x *RotationRecord) GetPromoted() bool {
+	if x != nil {
+		return x.Promoted
+	}
+	return false
+}
+
+// RotationTerms is what is known of a rotation policy besides its settings. A policy of release 0.2.0 has no author.
+type RotationTerms struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Author *Author                `protobuf:"bytes,1,opt,name=author,proto3" json:"author,omitempty"`
+	// The digest of the webhook's ID and address.
+	Binding string `protobuf:"bytes,2,opt,name=binding,proto3" json:"binding,omitempty"`
+	// The IDs of the break-glass orders that have suspended the policy.
+	SuspendedBy   []string `protobuf:"bytes,3,rep,name=suspended_by,json=suspendedBy,proto3" json:"suspended_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotationTerms) Reset() {
+	*x = RotationTerms{}
+	mi := &file_peer_v1_rotation_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotationTerms) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotationTerms) ProtoMessage() {}
+
+func (x *RotationTerms) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_rotation_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotationTerms.ProtoReflect.Descriptor instead.
+func (*RotationTerms) Descriptor() ([]byte, []int) {
+	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RotationTerms) GetAuthor() *Author {
+	if x != nil {
+		return x.Author
+	}
+	return nil
+}
+
+func (x *RotationTerms) GetBinding() string {
+	if x != nil {
+		return x.Binding
+	}
+	return ""
+}
+
+func (x *RotationTerms) GetSuspendedBy() []string {
+	if x != nil {
+		return x.SuspendedBy
+	}
+	return nil
+}
+
+// CompromiseRecord marks the values of a credential up to a generation.
+type CompromiseRecord struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Mark       *v1.CompromiseMark     `protobuf:"bytes,1,opt,name=mark,proto3" json:"mark,omitempty"`
+	Generation uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	// See engine.Entry.Identity.
+	Identity []byte `protobuf:"bytes,3,opt,name=identity,proto3" json:"identity,omitempty"`
+	// The type of the mount when the mark was set.
+	Engine        string `protobuf:"bytes,4,opt,name=engine,proto3" json:"engine,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompromiseRecord) Reset() {
+	*x = CompromiseRecord{}
+	mi := &file_peer_v1_rotation_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompromiseRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompromiseRecord) ProtoMessage() {}
+
+func (x *CompromiseRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_rotation_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompromiseRecord.ProtoReflect.Descriptor instead.
+func (*CompromiseRecord) Descriptor() ([]byte, []int) {
+	return file_peer_v1_rotation_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CompromiseRecord) GetMark() *v1.CompromiseMark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
+func (x *CompromiseRecord) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *CompromiseRecord) GetIdentity() []byte {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
+}
+
+func (x *CompromiseRecord) GetEngine() string {
+	if x != nil {
+		return x.Engine
+	}
+	return ""
+}
+
 var File_peer_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\n" +
-	"\x16peer/v1/rotation.proto\x12\apeer.v1\x1a\x1aconclave/v1/rotation.proto\"\xd5\x03\n" +
+	"\x16peer/v1/rotation.proto\x12\apeer.v1\x1a\x1bconclave/v1/inventory.proto\x1a\x1aconclave/v1/rotation.proto\x1a\x14peer/v1/author.proto\"\xce\x05\n" +
 	"\x0eRotationRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x123\n" +
@@ -220,7 +426,26 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\x06warned\x18\r \x03(\tR\x06warned\x12\x1a\n" +
 	"\bfailures\x18\x0e \x01(\rR\bfailures\x12\x16\n" +
 	"\x06intent\x18\x0f \x01(\tR\x06intent\x12\x14\n" +
-	"\x05again\x18\x10 \x01(\rR\x05againB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x05again\x18\x10 \x01(\rR\x05again\x12\x18\n" +
+	"\aoffered\x18\x11 \x01(\bR\aoffered\x12\x1a\n" +
+	"\bsequence\x18\x12 \x01(\x04R\bsequence\x12\x18\n" +
+	"\abinding\x18\x13 \x01(\tR\abinding\x12\x16\n" +
+	"\x06hidden\x18\x14 \x01(\bR\x06hidden\x12%\n" +
+	"\x0eaccepted_until\x18\x15 \x01(\x03R\racceptedUntil\x12\x1a\n" +
+	"\bcanceled\x18\x16 \x01(\tR\bcanceled\x120\n" +
+	"\x05pause\x18\x17 \x01(\v2\x1a.conclave.v1.RotationPauseR\x05pause\x12\x1a\n" +
+	"\bpromoted\x18\x18 \x01(\bR\bpromoted\"u\n" +
+	"\rRotationTerms\x12'\n" +
+	"\x06author\x18\x01 \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12\x18\n" +
+	"\abinding\x18\x02 \x01(\tR\abinding\x12!\n" +
+	"\fsuspended_by\x18\x03 \x03(\tR\vsuspendedBy\"\x97\x01\n" +
+	"\x10CompromiseRecord\x12/\n" +
+	"\x04mark\x18\x01 \x01(\v2\x1b.conclave.v1.CompromiseMarkR\x04mark\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\x12\x1a\n" +
+	"\bidentity\x18\x03 \x01(\fR\bidentity\x12\x16\n" +
+	"\x06engine\x18\x04 \x01(\tR\x06engineB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_rotation_proto_rawDescOnce sync.Once
@@ -234,20 +459,28 @@ func file_peer_v1_rotation_proto_rawDescGZIP() []byte {
 	return file_peer_v1_rotation_proto_rawDescData
 }
 
-var file_peer_v1_rotation_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
+var file_peer_v1_rotation_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_peer_v1_rotation_proto_goTypes = []any{
 	(*RotationRecord)(nil),       // 0: peer.v1.RotationRecord
-	(*v1.RotationPolicy)(nil),    // 1: conclave.v1.RotationPolicy
-	(*v1.RotationException)(nil), // 2: conclave.v1.RotationException
+	(*RotationTerms)(nil),        // 1: peer.v1.RotationTerms
+	(*CompromiseRecord)(nil),     // 2: peer.v1.CompromiseRecord
+	(*v1.RotationPolicy)(nil),    // 3: conclave.v1.RotationPolicy
+	(*v1.RotationException)(nil), // 4: conclave.v1.RotationException
+	(*v1.RotationPause)(nil),     // 5: conclave.v1.RotationPause
+	(*Author)(nil),               // 6: peer.v1.Author
+	(*v1.CompromiseMark)(nil),    // 7: conclave.v1.CompromiseMark
 }
 var file_peer_v1_rotation_proto_depIdxs = []int32{
-	1, // 0: peer.v1.RotationRecord.policy:type_name -> conclave.v1.RotationPolicy
-	2, // 1: peer.v1.RotationRecord.exception:type_name -> conclave.v1.RotationException
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	3, // 0: peer.v1.RotationRecord.policy:type_name -> conclave.v1.RotationPolicy
+	4, // 1: peer.v1.RotationRecord.exception:type_name -> conclave.v1.RotationException
+	5, // 2: peer.v1.RotationRecord.pause:type_name -> conclave.v1.RotationPause
+	6, // 3: peer.v1.RotationTerms.author:type_name -> peer.v1.Author
+	7, // 4: peer.v1.CompromiseRecord.mark:type_name -> conclave.v1.CompromiseMark
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_rotation_proto_init() }
@@ -255,13 +488,14 @@ func file_peer_v1_rotation_proto_init() {
 	if File_peer_v1_rotation_proto != nil {
 		return
 	}
+	file_peer_v1_author_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_rotation_proto_rawDesc), len(file_peer_v1_rotation_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   1,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -33,10 +33,9 @@ def policy(n, kind, environment):
     return min(fits, default="")
 
 
-def near(written, at, alerts):
-    """Whether the first warning is due. Those that are not shorter than the whole time are not given."""
-    span = at + written
-    return any(a < span and at <= a for a in alerts)
+def near(span, at, alerts):
+    """Whether the first warning is due. Those that are not shorter than the span are not given; if none is left, its last quarter counts."""
+    return any(at <= a for a in [a for a in alerts if a < span] or [span / 4])
 
 
 print("# secret, class, owner, environment, written, expires, policy, exempt, notes; made by report.py")
@@ -49,10 +48,10 @@ for n in range(1000):
     exempt = n % 11 == 0
     name = policy(n, kind, environment)
     max_age, renew, alerts, rotator = policies.get(name, (0, 0, [30, 7, 1], ""))
+    life = 730 if kind == "tls-cert" else float("inf")  # only a certificate says when it became valid
     dues = [max_age - written] if max_age else []
     if renew and expires != "" and expires + written > 0:
-        # A value that was made shortly before it expires has half of its life.
-        dues.append(expires - min(renew, (expires + written) / 2))
+        dues.append(expires - min(renew, life / 2))
     due = min(dues, default=None)
     notes = []
     if expires != "" and expires <= 0:
@@ -60,9 +59,9 @@ for n in range(1000):
     late = due is not None and due <= (-1 / 24 if rotator else 0)
     if late and not exempt:
         notes.append("overdue")
-    if expires != "" and expires > 0 and near(written, expires, alerts):
+    if expires != "" and expires > 0 and near(life, expires, alerts):
         notes.append("expiring")
-    if due is not None and not rotator and not late and not exempt and near(written, due, alerts):
+    if due is not None and not rotator and not late and not exempt and near(written + due, due, alerts):
         notes.append("due")
     if exempt:
         notes.append("exempt")

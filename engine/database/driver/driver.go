@@ -109,6 +109,9 @@ type Server interface {
 	// Lock keeps an account from logging in and closes its sessions. It runs no statement of the
 	// role, and succeeds when there is no such account.
 	Lock(ctx context.Context, name string, s *Statements) error
+	// EndSessions closes the present sessions of an account that stays, except the one that it uses
+	// itself. It returns nil only when they are gone.
+	EndSessions(ctx context.Context, name string) error
 	// Remove drops an account, whether or not Lock succeeded. It returns nil only if neither the
 	// account nor a session is left, and a Warning if the account has to stay. The statements of a
 	// role also run if there is no such account.

@@ -41,6 +41,20 @@ func (s *server) Lock(ctx context.Context, name string, st *driver.Statements) e
 	return explain(err, "")
 }
 
+// EndSessions leaves the sessions that begin meanwhile, because those have the new password.
+func (s *server) EndSessions(ctx context.Context, name string) error {
+	return explain(s.session(ctx, func(c *sql.Conn) error {
+		if err := seesSessions(ctx, c); err != nil {
+			return err
+		}
+		ids, err := column(ctx, c, sessionsOf+" AND id <> CONNECTION_ID()", name)
+		if err == nil && len(ids) > 0 {
+			err = closeAll(ctx, c, sessionsOf+" AND id IN ("+strings.Join(ids, ",")+")", name)
+		}
+		return explainStatement(err, "cannot close the sessions of the account: ")
+	}), "")
+}
+
 func (s *server) Remove(ctx context.Context, name string, st *driver.Statements) error {
 	hosts, unread := s.hostsToRevoke(ctx, name, st)
 	if unread != nil && !engine.IsRejected(unread) {

@@ -45,10 +45,14 @@ func (s *server) Lock(ctx context.Context, name string, _ *driver.Statements) er
 	}), "cannot lock the account out: ")
 }
 
+func (s *server) EndSessions(ctx context.Context, name string) error {
+	return explain(s.use(ctx, func(c *pgconn.PgConn) error { return closeSessions(ctx, c, name) }), "cannot close the sessions of the account: ")
+}
+
 // closeSessions closes the present sessions of an account, and waits until they are gone. The view
 // pg_stat_activity would take ten times as long as its function.
 func closeSessions(ctx context.Context, c *pgconn.PgConn, name string) error {
-	rows, err := query(ctx, c, "SELECT pid FROM pg_stat_get_activity(NULL) WHERE usesysid = %s", oid(name))
+	rows, err := query(ctx, c, "SELECT pid FROM pg_stat_get_activity(NULL) WHERE usesysid = %s AND pid <> pg_backend_pid()", oid(name))
 	if err != nil || len(rows) == 0 {
 		return err
 	}

@@ -163,6 +163,24 @@ func (s *server) mayRotate(ctx context.Context, l ledger, a *driver.Account) err
 // does can make it fail.
 func (s *server) Lock(context.Context, string, *driver.Statements) error { return nil }
 
+// EndSessions also closes the sessions on replicas.
+func (s *server) EndSessions(ctx context.Context, name string) error {
+	l, err := s.ledger(ctx)
+	if err != nil {
+		return err
+	}
+	others, err := s.each(ctx, l.addresses(), func(ctx context.Context, c *redis.Client) error {
+		if _, there, err := passwords(ctx, c, name); err != nil || !there {
+			return err
+		}
+		return c.Do(ctx, "CLIENT", "KILL", "USER", name, "SKIPME", "yes").Err()
+	})
+	if failure := others.failure(); failure != "" {
+		return rejectFor(failure)
+	}
+	return err
+}
+
 // Remove is done when all servers that got the account have deleted it.
 func (s *server) Remove(ctx context.Context, name string, _ *driver.Statements) error {
 	l, unread := s.ledger(ctx)

@@ -16,7 +16,7 @@ import (
 // certificate is what a tls-cert needs of one (RFC 5280, 4.1).
 type certificate struct {
 	issuer, subject, key []byte
-	expires              time.Time
+	starts, expires      time.Time
 	authority            bool
 	// skipped is set if some TLS servers do not know the type of its PEM block.
 	skipped bool
@@ -50,7 +50,7 @@ func certificateIn(b *pem.Block) (*certificate, bool) {
 		return nil, false
 	}
 	s := &plain.Signed
-	c := &certificate{issuer: s.Issuer.FullBytes, subject: s.Subject.FullBytes, key: s.Key.Bits.Bytes, expires: s.Validity.NotAfter, skipped: b.Type != "CERTIFICATE"}
+	c := &certificate{issuer: s.Issuer.FullBytes, subject: s.Subject.FullBytes, key: s.Key.Bits.Bytes, starts: s.Validity.NotBefore, expires: s.Validity.NotAfter, skipped: b.Type != "CERTIFICATE"}
 	if known, err := x509.ParseCertificate(plain.Raw); err == nil {
 		c.public, c.authority = known.PublicKey, known.IsCA
 	}

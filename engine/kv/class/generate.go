@@ -1,6 +1,7 @@
 package class
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"crypto/rand"
 	"encoding/base64"
@@ -18,30 +19,32 @@ import (
 // Generate returns a new random value in the form of the present one, which has passed Check. Only
 // what is secret changes: other fields of an object stay.
 func Generate(c conclavev1.Class, present Value, password func() (string, error)) (Value, error) {
+	if why := NotGenerable(c, present); why != "" {
+		return Value{}, invalid("%s", why)
+	}
 	switch c {
-	case conclavev1.Class_CLASS_PASSWORD:
-		return present.replace(password, "password")
-	case conclavev1.Class_CLASS_API_KEY:
-		return present.replace(password, "api_key", "key")
-	case conclavev1.Class_CLASS_TOKEN:
-		return present.replace(password, "token", "access_token")
 	case conclavev1.Class_CLASS_ENCRYPTION_KEY:
-		return present.replace(func() (string, error) { return newKey(present) }, "key")
+		return present.replace(func() (string, error) { return newKey(present) }, secretFields[c]...)
 	case conclavev1.Class_CLASS_SSH_KEY:
 		return newSSH(present)
-	case conclavev1.Class_CLASS_UNSPECIFIED:
-		return Value{}, invalid("cannot identify the password in a secret without a class: set a class, or rotate it with a webhook")
 	}
-	return Value{}, invalid("a new %s must come from its issuer: rotate it with a webhook", engine.ClassName(c))
+	return present.replace(password, secretFields[c]...)
 }
 
-// Generates reports whether Generate makes values of a class.
-func Generates(c conclavev1.Class) bool {
+// NotGenerable says why Generate cannot replace a value, and is empty if it can.
+func NotGenerable(c conclavev1.Class, v Value) string {
 	switch c {
-	case conclavev1.Class_CLASS_PASSWORD, conclavev1.Class_CLASS_API_KEY, conclavev1.Class_CLASS_TOKEN, conclavev1.Class_CLASS_ENCRYPTION_KEY, conclavev1.Class_CLASS_SSH_KEY:
-		return true
+	case conclavev1.Class_CLASS_PASSWORD, conclavev1.Class_CLASS_API_KEY, conclavev1.Class_CLASS_TOKEN, conclavev1.Class_CLASS_ENCRYPTION_KEY:
+		return ""
+	case conclavev1.Class_CLASS_SSH_KEY:
+		if v.Object && v.has("private_key") || !v.Object && bytes.Contains(v.Data, []byte("-----BEGIN")) {
+			return ""
+		}
+		return "the secret is only a public key, so its owner must create the new key pair"
+	case conclavev1.Class_CLASS_UNSPECIFIED:
+		return "cannot identify the password in a secret without a class: set a class, or rotate it with a webhook"
 	}
-	return false
+	return "a new " + engine.ClassName(c) + " must come from its issuer: rotate it with a webhook"
 }
 
 // replace puts a new text in the place of the one that word finds.

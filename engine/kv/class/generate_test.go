@@ -11,7 +11,7 @@ import (
 func TestGeneratedValuesAreOfTheirClass(t *testing.T) {
 	t.Parallel()
 	password := func() (string, error) { return "a-new-password", nil }
-	ssh, err := Generate(conclavev1.Class_CLASS_SSH_KEY, Value{}, password)
+	ssh, err := Generate(conclavev1.Class_CLASS_SSH_KEY, Value{Data: []byte("-----BEGIN")}, password)
 	if err != nil {
 		t.Fatal(err)
 	}

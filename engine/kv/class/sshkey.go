@@ -91,3 +91,12 @@ func sshPublic(line []byte) (ssh.PublicKey, int64, error) {
 	}
 	return c.Key, int64(c.ValidBefore), nil
 }
+
+// sshStarts returns the start of a certificate's validity, and 0 for anything else.
+func sshStarts(line []byte) int64 {
+	key, _, _, _, _ := ssh.ParseAuthorizedKey(line)
+	if c, ok := key.(*ssh.Certificate); ok && c.ValidAfter <= latest {
+		return int64(c.ValidAfter)
+	}
+	return 0
+}

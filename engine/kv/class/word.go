@@ -31,7 +31,7 @@ func token(v Value) (int64, error) {
 	if !ok || !isWord(word) {
 		return 0, invalid("a token must be a string without whitespace, or a JSON object with such a string in the field token or access_token")
 	}
-	return jwtExpiry(word), nil
+	return jwtTime(word, "exp"), nil
 }
 
 func oauthClient(v Value) (int64, error) {
@@ -50,18 +50,18 @@ func isLine(b []byte) bool { return utf8.Valid(b) && bytes.IndexFunc(b, unicode.
 
 func isWord(b []byte) bool { return isLine(b) && bytes.IndexFunc(b, unicode.IsSpace) < 0 }
 
-// jwtExpiry returns the claim exp of a signed JSON Web Token (RFC 7519), 0 for any other token.
+// jwtTime returns a time claim of a signed JSON Web Token (RFC 7519), 0 for any other token.
 // Nobody relies on the claim for access, so the signature is not asked for.
-func jwtExpiry(token []byte) int64 {
+func jwtTime(token []byte, claim string) int64 {
 	parts := bytes.Split(token, []byte("."))
 	if len(parts) != 3 || object.Get(jwtPart(parts[0]), "alg") == nil {
 		return 0
 	}
-	exp, err := strconv.ParseFloat(string(object.Get(jwtPart(parts[1]), "exp")), 64)
-	if err != nil || exp < 1 || exp > latest {
+	at, err := strconv.ParseFloat(string(object.Get(jwtPart(parts[1]), claim)), 64)
+	if err != nil || at < 1 || at > latest {
 		return 0
 	}
-	return int64(exp)
+	return int64(at)
 }
 
 // latest is the last second that a timestamp can name, the end of the year 9999.

@@ -1,0 +1,83 @@
+package inventory
+
+import (
+	"bytes"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+)
+
+// A mark covers the present value of a credential and all earlier ones. Its record stays when the
+// value is replaced, so that a rollback is compromised again.
+
+func (item *Item) markPath() string { return state.CompromisedPrefix + item.Key }
+
+func (item *Item) engineType() string {
+	if item.Mount == nil {
+		return ""
+	}
+	return item.Mount.Engine.Type
+}
+
+func (item *Item) loadMark(tx *state.Tx) error {
+	r, err := state.Read(tx, item.markPath(), new(peerv1.CompromiseRecord))
+	if err == nil && r.Mark != nil && item.isCoveredBy(r) {
+		item.Compromised = r.Mark
+	}
+	return err
+}
+
+func (item *Item) isCoveredBy(r *peerv1.CompromiseRecord) bool {
+	if r.Engine != item.engineType() { // the mount was upgraded, and the marked value became the first generation
+		return item.Generation <= 1
+	}
+	return bytes.Equal(r.Identity, item.Identity) && item.Generation <= r.Generation
+}
+
+// Mark buffers that the present value of a credential has leaked, and raises secret.compromised
+// unless it was marked already. The incident may be empty.
+func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by string) error {
+	r := &peerv1.CompromiseRecord{
+		Mark:       &conclavev1.CompromiseMark{Incident: incident, By: by, Time: timestamppb.New(now.Truncate(time.Second))},
+		Generation: item.Generation, Identity: item.Identity, Engine: item.engineType(),
+	}
+	if item.Alternates { // the other account's password is known too
+		r.Generation++
+	}
+	before, err := state.Read(tx, item.markPath(), new(peerv1.CompromiseRecord))
+	if err != nil {
+		return err
+	}
+	marked := item.Compromised != nil
+	if marked { // after a rollback, later values stay covered
+		r.Generation = max(r.Generation, before.Generation)
+		if incident == "" {
+			r.Mark = item.Compromised
+		}
+	}
+	item.Compromised = r.Mark
+	if err := state.Write(tx, item.markPath(), r, 0); err != nil || marked {
+		return err
+	}
+	return s.raise(tx, now, "secret.compromised", map[string]any{
+		"path": item.Path, "owner": item.Owner, "environment": item.Environment, "incident": incident, "by": by,
+	})
+}
+
+// IsMarked reports whether a credential has a mark, which may be for a former value. It opens no
+// record.
+func IsMarked(v *state.View, key string) bool { return v.RevisionOf(state.CompromisedPrefix+key) != 0 }
+
+// orphans are the marks of credentials that are gone.
+func orphans(v *state.View, _ time.Time) (found []string) {
+	for path := range v.Scan(state.CompromisedPrefix, "") {
+		if v.RevisionOf(path[len(state.CompromisedPrefix):]) == 0 {
+			found = append(found, path)
+		}
+	}
+	return found
+}

@@ -1,0 +1,100 @@
+package inventory
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func (s *Store) routes() []engine.Route {
+	dismiss := engine.Handle(engine.Write, "inventory/dismiss/*", "remove the compromised mark of a credential", s.dismiss)
+	dismiss.Sudo = true
+	return []engine.Route{engine.Handle(engine.Read, "inventory", "list the credentials of all mounts", s.list), dismiss}
+}
+
+func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.InventoryRequest) (_ *conclavev1.Inventory, err error) {
+	v := state.Whole(call.Tx).View
+	q := Query{
+		Path: strings.Trim(strings.TrimSuffix(in.Path, "*"), "/"), After: in.After, Kind: in.Kind, Compromised: in.Compromised, Viewer: ViewerOf(ctx, call.Now),
+		Labels: engine.Labels{Owner: in.Owner, Environment: in.Environment, Sensitivity: in.Sensitivity},
+	}
+	if in.Class != "" {
+		if q.Labels.Class, err = engine.ClassNamed(strings.ToLower(in.Class)); err != nil {
+			return nil, err
+		}
+	}
+	scope, err := s.ScopeOf(v, q.Viewer, in.Recursive)
+	if err != nil {
+		return nil, err
+	}
+	out := &conclavev1.Inventory{Time: timestamppb.New(call.Now), Cluster: state.Cluster(s.host.State())}
+	for l, err := range s.ListIn(scope.Spaces, call.Now, q) {
+		if n := len(out.Credentials); in.Limit > 0 && n == int(in.Limit) {
+			out.NextAfter = new(out.Credentials[n-1].Path)
+			break
+		}
+		if err != nil {
+			scope.Unreadable(l)
+			continue
+		}
+		out.Credentials = append(out.Credentials, describe(l))
+	}
+	out.NotCovered = append(scope.NotCovered, "Tokens, the credentials of auth methods and cubbyholes are not in the inventory.")
+	out.Namespace, err = v.Path()
+	return out, err
+}
+
+func describe(l Listed) *conclavev1.InventoryEntry {
+	e := &conclavev1.InventoryEntry{
+		Path: l.FullPath(), Kind: l.Kind, Class: l.Values()[0], Owner: l.Owner, Environment: l.Environment, Sensitivity: l.Sensitivity,
+		Inherited: l.Missing(l.Own), Changed: Stamp(l.Made), Expires: Stamp(l.Expires), Generation: l.Generation, Holder: l.Holder,
+		Abilities: l.Can.Names(), Deleted: l.Deleted, Compromised: l.Compromised,
+	}
+	if l.Parent != "" {
+		e.Parent = l.In.Prefix + l.ParentPath()
+	}
+	return e
+}
+
+// Stamp returns nil for the zero time.
+func Stamp(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return timestamppb.New(t)
+}
+
+// dismiss is for a false alarm, or a value that was revoked and needs no successor.
+func (s *Store) dismiss(ctx context.Context, call *engine.Call, in *conclavev1.DismissRequest) (*conclavev1.RotationEmpty, error) {
+	if err := CheckReason(in.Reason); err != nil {
+		return nil, err
+	}
+	tx := state.Whole(call.Tx)
+	item, err := s.Find(tx, call.Now, call.Path)
+	if err != nil || item == nil || item.Compromised == nil {
+		return nil, cmp.Or(err, error(fault.New(fault.NotFound, "no credential at this path is marked as compromised; see 'conclave inventory --compromised'")))
+	}
+	tx.Delete(item.markPath())
+	call.Audit("dismissal_reason", in.Reason)
+	return new(conclavev1.RotationEmpty), s.raise(tx, call.Now, "secret.dismissed", map[string]any{
+		"path": item.Path, "owner": item.Owner, "environment": item.Environment, "incident": item.Compromised.Incident,
+		"reason": in.Reason, "by": access.CallerOf(ctx).Name,
+	})
+}
+
+// CheckReason rejects a reason that is empty or no single line.
+func CheckReason(reason string) error {
+	if strings.TrimSpace(reason) == "" {
+		return fault.New(fault.Invalid, "a reason is required")
+	}
+	return engine.CheckLine("the reason", reason, 512)
+}

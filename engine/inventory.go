@@ -1,0 +1,161 @@
+package engine
+
+import (
+	"iter"
+	"time"
+)
+
+// Credentials is how an engine or a core domain supplies the inventory. Reports, rotation policies
+// and break-glass orders all read it, so they cannot disagree. A name is the path of a credential
+// inside its mount, and also the path of its record unless Entry.Record names another.
+type Credentials struct {
+	// None says why there are no credentials. No other field is set then. See NoCredentials.
+	None string
+	// Scan yields the names that come after the given one, in order, without opening a record.
+	Scan func(tx Tx, after string) iter.Seq[string]
+	// Get describes the credential that Call.Path names. It returns nil if there is none.
+	Get func(call *Call) (*Entry, error)
+	// Labels returns what Get and Leased would, Entry.Labels or else Entry.Inherited, at a cost
+	// that suits the request path. Nil means that only the mount has labels.
+	Labels func(tx Tx, name string) (Labels, error)
+	// Shared are the prefixes of other records that entries are derived from, such as issuers.
+	// When one of them changes, core reads all entries of the mount again.
+	Shared []string
+	// Leased is set by engines with leases. It describes what the path in Call.Path issues, such as
+	// "creds/readonly". Core adds the times and the holder of each lease.
+	Leased func(call *Call) (*Entry, error)
+	// Describes returns the permission that lets a caller see an entry.
+	Describes func(name string) Permission
+	// Changes returns the path in the mount that gives a credential a new value. A caller who may
+	// write there may also rotate the credential, or declare it compromised.
+	Changes func(name string) string
+	// Act buffers an action of Entry.Can, other than Rotate, for the credential in Call.Path. It
+	// may set Call.Intent. The effect of that intent must not use Reject: it is retried until it
+	// succeeds.
+	Act func(call *Call, action Action) error
+	// Steps rotate the credentials that can Rotate.
+	Steps *Steps
+	// Values let the rotator of a policy replace values that the engine only stores.
+	Values *Values
+	// Drill is required.
+	Drill Drill
+}
+
+// NoCredentials declares that an engine neither stores nor issues anything that grants access.
+func NoCredentials(why string) *Credentials { return &Credentials{None: why} }
+
+// The kinds of credentials.
+const (
+	KindSecret            = "secret"
+	KindStaticAccount     = "static-account"
+	KindDynamicAccount    = "dynamic-account"
+	KindConnection        = "connection"
+	KindTOTPKey           = "totp-key"
+	KindClientCertificate = "client-certificate"
+)
+
+// Entry describes a credential without its value.
+type Entry struct {
+	Kind string
+	// Labels are the credential's own, and Inherited those of its role or issuer.
+	Labels
+	Inherited Labels
+	// Record is the path of its record, if that is not its name.
+	Record string
+	// Made is when the secret part last changed; the zero time means that nobody knows. Writing
+	// the same value again, or another field, changes neither Made nor Generation.
+	Made time.Time
+	// Starts and Expires are the validity of the value, as far as it is known. In a mount, Expires
+	// is also the Index.Expires of the record.
+	Starts, Expires time.Time
+	// Generation increases when the secret part changes. A value that returns has its former
+	// generation again. Generations are comparable only while Identity stays the same, which tells
+	// a credential from a later one of the same name. An engine that does not count generations
+	// uses a digest of the value as the identity. Core never shows it.
+	Generation uint64
+	Identity   []byte
+	// Alternates says that two accounts take turns. A value is then valid for two generations.
+	Alternates bool
+	// Version is the newest version, 0 without versions. Deleted says that it cannot be read.
+	Version uint32
+	Deleted bool
+	// Parent is the name of the role, issuer or original that the credential derives from.
+	Parent string
+	// Holder is who uses the credential, if the engine knows.
+	Holder string
+	Can    Action
+	// Scheduled is when the engine will rotate the credential without a policy, if ever.
+	Scheduled time.Time
+	// Failure says why the engine's own last rotation failed, and Warning what it could not verify.
+	Failure, Warning string
+	// NotGenerable says why Values.Generate cannot replace the value. Foreign says that it could,
+	// but that another system has probably issued the value.
+	NotGenerable string
+	Foreign      bool
+}
+
+// Action is a set of things that can be done to a credential.
+type Action uint8
+
+// The actions.
+const (
+	// Rotate means that the engine has Steps for the credential, and so needs no policy.
+	Rotate Action = 1 << iota
+	// Revoke makes the credential invalid permanently.
+	Revoke
+	// EndSessions closes the sessions that were opened with the credential.
+	EndSessions
+)
+
+// Names returns the names of the actions in the set.
+func (a Action) Names() (names []string) {
+	for i, name := range []string{"rotate", "revoke", "end-sessions"} {
+		if a&(1<<i) != 0 {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Permission is a capability on a path inside a mount. Verb is Read or List.
+type Permission struct {
+	Verb Verb
+	Path string
+	Sudo bool
+}
+
+// Drill says how a break-glass drill creates a canary credential in a temporary mount, or why it
+// cannot.
+type Drill struct {
+	// None says why there is no step. The drill's report repeats it.
+	None string
+	// Body is written to the path Write, with random base32 text in place of DrillSecret. A read of
+	// the path Read then returns the credential.
+	Write, Body, Read string
+}
+
+// DrillSecret is the placeholder in Drill.Body.
+const DrillSecret = "{{secret}}"
+
+// NamesBelow is Credentials.Scan for records below the given prefixes, which must be in order.
+func NamesBelow(prefixes ...string) func(tx Tx, after string) iter.Seq[string] {
+	return func(tx Tx, after string) iter.Seq[string] {
+		return func(yield func(string) bool) {
+			for _, prefix := range prefixes {
+				for name := range tx.Scan(prefix, max(after, Private+last)) {
+					if !yield(name) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// UnixTime converts Unix seconds, of which 0 is the zero time.
+func UnixTime(seconds int64) time.Time {
+	if seconds == 0 {
+		return time.Time{}
+	}
+	return time.Unix(seconds, 0)
+}

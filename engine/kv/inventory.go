@@ -1,0 +1,64 @@
+package kv
+
+import (
+	"errors"
+	"strconv"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/kv/class"
+)
+
+func credentials() *engine.Credentials {
+	return &engine.Credentials{
+		Scan: engine.NamesBelow(""), Get: inventoryEntry, Labels: labelsOf,
+		Describes: func(name string) engine.Permission {
+			return engine.Permission{Verb: engine.Read, Path: "metadata/" + name}
+		},
+		Changes: func(name string) string { return "data/" + name },
+		Values: &engine.Values{
+			Value: versionValue, Hidden: hiddenValue, Pending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion,
+		},
+		Drill: engine.Drill{Write: "data/canary", Body: `{"data": {"password": "` + engine.DrillSecret + `"}}`, Read: "data/canary"},
+	}
+}
+
+// labelsOf reads the index, and so decrypts nothing.
+func labelsOf(tx engine.Tx, name string) (labels engine.Labels, err error) {
+	for path, x := range tx.Scan(name, "") {
+		if path == name {
+			labels = x.Labels()
+		}
+		break
+	}
+	return labels, nil
+}
+
+func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
+	e, err := traced(call)
+	if errors.Is(err, engine.ErrNoSecret) || err == nil && len(e.versions) == 0 {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	newest, c := e.versions[len(e.versions)-1], e.class()
+	value, err := e.valueAt(len(e.versions) - 1)
+	if err != nil {
+		return nil, err
+	}
+	out := &engine.Entry{
+		Kind: engine.KindSecret, Labels: e.index.Labels(), Made: time.UnixMilli(newest.made), Expires: engine.UnixTime(e.index.Expires),
+		Generation: uint64(newest.generation), Identity: strconv.AppendInt(nil, e.created, 10), Version: e.index.Version, Deleted: e.index.Gone,
+		NotGenerable: class.NotGenerable(c, value),
+		Foreign:      newest.by&generated == 0 && (c == conclavev1.Class_CLASS_API_KEY || c == conclavev1.Class_CLASS_TOKEN),
+	}
+	if e.derivedExpiry {
+		out.Starts = engine.UnixTime(class.Starts(c, value, e.index.Expires))
+	}
+	if newest.by&rotated != 0 && out.Starts.Before(out.Made) { // or a late renewal would be due again immediately
+		out.Starts = out.Made
+	}
+	return out, nil
+}

@@ -1,0 +1,29 @@
+package kv1
+
+import (
+	"path"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/object"
+)
+
+// The engine stores no times, so the age of a secret is unknown, and its labels are the mount's.
+func credentials() *engine.Credentials {
+	return &engine.Credentials{
+		Scan: engine.NamesBelow(""),
+		Get: func(call *engine.Call) (*engine.Entry, error) {
+			r, ok, err := call.Tx.Get(call.Path)
+			if err != nil || !ok {
+				return nil, err
+			}
+			return &engine.Entry{Kind: engine.KindSecret, Identity: object.Digest(r.Value)}, nil
+		},
+		Describes: func(name string) engine.Permission {
+			directory, _ := path.Split(name)
+			return engine.Permission{Verb: engine.List, Path: strings.TrimSuffix(directory, "/")}
+		},
+		Changes: func(name string) string { return name },
+		Drill:   engine.Drill{Write: "canary", Body: `{"password": "` + engine.DrillSecret + `"}`, Read: "canary"},
+	}
+}
