@@ -2,7 +2,9 @@ package audit
 
 import (
 	"encoding/hex"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -28,22 +30,89 @@ func appendRecord(b []byte, r *Record) []byte {
 	b = appendMember(b, `,"identity_kind":`, r.Identity.Kind)
 	b = appendMember(b, `,"identity_name":`, r.Identity.Name)
 	b = appendMember(b, `,"identity_id":`, r.Identity.ID)
+	b = appendMember(b, `,"identity_namespace":`, r.CallerNamespace)
+	b = appendMetadata(b, r.Metadata)
+	b = appendMember(b, `,"entity_id":`, r.Entity)
+	b = appendList(b, `,"policies":[`, r.Policies)
+	b = appendList(b, `,"identity_policies":[`, r.IdentityPolicies)
+	b = appendMember(b, `,"mount":`, r.Mount)
+	b = appendMember(b, `,"mount_type":`, r.MountType)
+	b = appendMember(b, `,"operation":`, r.Operation)
+	b = appendMember(b, `,"requested":`, r.Requested)
+	b = appendMember(b, `,"requested_verb":`, r.RequestedVerb)
+	if seconds := int64(r.WrapTTL / time.Second); seconds != 0 {
+		b = strconv.AppendInt(append(b, `,"wrap_ttl_s":`...), seconds, 10)
+	}
+	if r.Sudo {
+		b = append(b, `,"sudo":true`...)
+	}
 	b = appendMember(b, `,"decision":`, r.Decision)
 	b = appendMember(b, `,"error":`, r.Error)
 	if us := r.Duration.Microseconds(); us != 0 {
 		b = strconv.AppendInt(append(b, `,"duration_us":`...), us, 10)
 	}
 	b = appendMember(b, `,"revision":`, r.Revision)
-	return appendFields(b, r.Fields)
+	b = appendFields(b, `,"request_fields":{`, `,"request_hashed":{`, r.Input)
+	return appendFields(b, `,"fields":{`, `,"hashed":{`, r.Fields)
+}
+
+// AppendJSON appends the record as the log spells it, without its place in the log.
+func (r *Record) AppendJSON(b []byte) []byte { return append(appendRecord(b, r), '}') }
+
+// AppendString appends a JSON string in which every character that does not print is escaped.
+func AppendString(b []byte, s string) []byte { return appendString(b, s) }
+
+// AppendTime appends a time as the log spells it: RFC 3339 in UTC, with microseconds.
+func AppendTime(b []byte, t time.Time) []byte { return appendTime(b, t) }
+
+func appendList(b []byte, member string, list []string) []byte {
+	for i, s := range list {
+		b = appendString(append(b, opening(i, member)...), s)
+	}
+	if len(list) > 0 {
+		b = append(b, ']')
+	}
+	return b
+}
+
+// A token's creator chooses its metadata, and each of the token's records repeats it.
+const (
+	maxMetadataKeys  = 16
+	maxMetadataBytes = 128
+)
+
+func appendMetadata(b []byte, metadata map[string]string) []byte {
+	if len(metadata) == 0 {
+		return b
+	}
+	keys := make([]string, 0, maxMetadataKeys)
+	for key := range metadata {
+		if len(key) <= maxMetadataBytes {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	for i, key := range keys[:min(len(keys), maxMetadataKeys)] {
+		value := metadata[key]
+		if len(value) > maxMetadataBytes {
+			value = strings.ToValidUTF8(value[:maxMetadataBytes], "") + "..."
+		}
+		b = appendString(append(b, opening(i, `,"identity_metadata":{`)...), key)
+		b = appendString(append(b, ':'), value)
+	}
+	if len(keys) > 0 {
+		b = append(b, '}')
+	}
+	return b
 }
 
 // appendFields keeps clear values and hashes in objects of their own, so that no clear value can
 // pose as a hash.
-func appendFields(b []byte, fields []Field) []byte {
+func appendFields(b []byte, clearObject, hashedObject string, fields []Field) []byte {
 	clear, hashed := 0, 0
 	for i := range fields {
 		if f := &fields[i]; f.Hash == nil {
-			b = appendString(append(b, opening(clear, `,"fields":{`)...), f.Name)
+			b = appendString(append(b, opening(clear, clearObject)...), f.Name)
 			b = appendString(append(b, ':'), f.Value)
 			clear++
 		}
@@ -53,7 +122,7 @@ func appendFields(b []byte, fields []Field) []byte {
 	}
 	for i := range fields {
 		if f := &fields[i]; f.Hash != nil {
-			b = appendString(append(b, opening(hashed, `,"hashed":{`)...), f.Name)
+			b = appendString(append(b, opening(hashed, hashedObject)...), f.Name)
 			b = append(b, `:"`+hashPrefix...)
 			b = append(hex.AppendEncode(b, f.Hash), '"')
 			hashed++

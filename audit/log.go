@@ -85,6 +85,8 @@ type Log struct {
 
 	written, synced, wanted atomic.Uint64
 
+	cursors cursors
+
 	lock    *os.File   // the folder
 	disk    sync.Mutex // held around an fsync and the change to a new segment
 	segment *segment   // changed by who writes

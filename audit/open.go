@@ -32,6 +32,10 @@ func Open(o Options) (*Log, error) {
 		l.release()
 		return nil, err
 	}
+	if err := l.loadCursors(); err != nil {
+		l.release()
+		return nil, err
+	}
 	go l.run()
 	return l, nil
 }

@@ -52,4 +52,25 @@ type Record struct {
 	Duration  time.Duration
 	Revision  string
 	Fields    []Field
+
+	// Mount is the path of the mount, such as "secret/", and MountType its type.
+	Mount, MountType string
+	// Operation is "create" or "update" for a write that was evaluated against policies.
+	Operation string
+	// Requested and RequestedVerb are what the client sent, where Vault's API spells an endpoint
+	// differently. WrapTTL is set if it asked for response wrapping.
+	Requested, RequestedVerb string
+	WrapTTL                  time.Duration // to the second
+	// Sudo says that the endpoint requires the sudo capability.
+	Sudo bool
+	// Policies are the caller's own, and IdentityPolicies those of its Entity and groups.
+	Policies, IdentityPolicies []string
+	Entity                     string
+	// CallerNamespace is the namespace of the caller and its policies if that is not Namespace. The
+	// root namespace is "/".
+	CallerNamespace string
+	// Metadata is that of the caller's token. The log keeps a bounded part of it.
+	Metadata map[string]string
+	// Input repeats the Fields of the request record in the response record.
+	Input []Field
 }

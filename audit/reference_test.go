@@ -35,6 +35,9 @@ func TestReferenceListsEveryField(t *testing.T) {
 		Time: time.Now(), Kind: Response, ID: "id", Edge: "grpc", Remote: "remote", Namespace: "team", Verb: "read", Path: "path",
 		Identity: Identity{Kind: "token", Name: "name", ID: "id"}, Decision: "denied", Error: "denied", Duration: time.Second,
 		Revision: "1", Fields: []Field{{Name: "plain", Value: "value"}, {Name: "secret", Hash: []byte{1}}},
+		Mount: "secret/", MountType: "kv", Operation: "create", Sudo: true, Policies: []string{"a"}, IdentityPolicies: []string{"b"}, Entity: "e",
+		Requested: "b", RequestedVerb: "read", WrapTTL: time.Minute,
+		CallerNamespace: "/", Metadata: map[string]string{"role": "r"}, Input: []Field{{Name: "plain", Value: "value"}, {Name: "secret", Hash: []byte{1}}},
 	}
 	for _, v := range []reflect.Value{reflect.ValueOf(record), reflect.ValueOf(record.Identity)} {
 		for i := range v.NumField() {

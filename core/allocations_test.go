@@ -33,7 +33,7 @@ func TestAllocationsOfARequest(t *testing.T) {
 		most float64
 		run  func()
 	}{
-		{"a write", 132, func() { s.must(engine.Write, "secret/data/app/db", put("app/db", string(value))) }},
+		{"a write", 140, func() { s.must(engine.Write, "secret/data/app/db", put("app/db", string(value))) }},
 		{"a read", 28, func() { s.must(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"}) }},
 		{"authorizing a token", 5, authorize(withToken(""))},
 		{"authorizing a batch token", 5, authorize(withToken("batch"))},

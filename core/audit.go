@@ -10,8 +10,10 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/lease"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/sharing"
 	"github.com/conclave-secrets/conclave/core/stale"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -23,6 +25,8 @@ type recorded struct {
 	requested bool
 	// caller is who has logged in.
 	caller audit.Identity
+	// from is the way from the caller's namespace to that of the request.
+	from string
 	// givers are who has shared what operations read.
 	givers map[*Op]string
 	// idle says that the call got an answer that anybody gets, and changed nothing.
@@ -95,11 +99,16 @@ func (c *call) answer(ctx context.Context, a *attempt, revision uint64) error {
 		if cause := c.stale.Cause(err); cause != err || response.Decision == "denied" || response.Decision == "limited" {
 			response.Fields = append(response.Fields, audit.Field{Name: "reason", Value: trail.ReasonOf(cause)})
 		}
+		trail.Issued(response, out)
 		both := []*audit.Record{request, response}
 		if c.recorded.requested {
 			both = both[1:]
-		} else {
+		}
+		if !c.recorded.requested || len(c.request.Ops) > 1 { // otherwise the record still has what announce found
 			request.Fields = c.told(request.Fields[:0], i)
+		}
+		if response.Input = request.Fields; len(response.Input) > 0 && response.Input[0].Name == "entity" {
+			response.Input = response.Input[1:]
 		}
 		var failed error
 		if p, failed = c.append(both...); failed != nil {
@@ -181,9 +190,42 @@ func (c *call) record(r *audit.Record, i int) *audit.Record {
 	}
 	r.Identity = c.recorded.caller
 	if c.identity != nil {
-		r.Identity = c.identity.Identity
+		trail.Caller(r, c.identity, c.recorded.from)
+	}
+	op.about.Describe(r)
+	if r.WrapTTL = c.request.WrapTTL; op.Alias != nil {
+		r.Requested = op.Alias.Path[:min(len(op.Alias.Path), engine.MaxPath)]
+		if op.Alias.Verb != op.Verb {
+			r.RequestedVerb = string(op.Alias.Verb)
+		}
 	}
 	return r
+}
+
+// noteMounts finds the mount of each operation for its records.
+func (c *call) noteMounts(v *state.View) {
+	for i := range c.request.Ops {
+		op := &c.request.Ops[i]
+		op.about = trail.Operation{}
+		if m, rest := c.core.mounts.Of(v, op.Path); m != nil {
+			op.about.Mount, op.about.MountType = op.Path[:len(op.Path)-len(rest)], m.Engine.Type
+		}
+	}
+}
+
+// noteCapability finds which capabilities an operation needs, for its records.
+func (c *call) noteCapability(a *attempt, t mount.Target, op *Op) {
+	op.about.Sudo = t.Route.Sudo
+	if op.Verb != engine.Write {
+		return
+	}
+	op.about.Operation = "update"
+	if t.Route.Exists != nil {
+		call := &engine.Call{Path: t.Rest, Route: t.Route, Now: a.now, Options: t.Mount.Options, Tx: a.tx.Below(t.Mount.Prefix), Cache: &c.core.parsed}
+		if exists, err := t.Route.Exists(call); err == nil && !exists {
+			op.about.Operation = "create"
+		}
+	}
 }
 
 // append adds records of the call to the log and returns the position after all of them.

@@ -307,6 +307,7 @@ func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, writes 
 	first := &c.request.Ops[0]
 	first.Path = c.core.mounts.Canonical(at.View(), first.Path)
 	a.tx, a.depth = at.View().Begin(writes), len(at.Names)
+	c.noteMounts(a.tx.View)
 	if a.err = c.core.node.Serving(); a.err != nil {
 		return a
 	}
@@ -356,6 +357,7 @@ func (c *call) identify(ctx context.Context, a *attempt, at *state.Chain) (err e
 		if c.identity, a.from, err = c.authenticate(ctx, at, a.now); err != nil {
 			return err
 		}
+		c.recorded.from = a.from
 	} else if err := c.core.gate.Open(at.Views[0], &t); err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -272,10 +273,8 @@ func TestAuditKnowsCallersWithoutAToken(t *testing.T) {
 	}
 	calls := 0
 	for line := range strings.Lines(string(text)) {
-		_, after, found := strings.Cut(line, `"identity_kind":`)
-		identity, _, _ := strings.Cut(after, `,"decision"`)
-		if found && strings.Contains(line, `"remote":"10.0.0.1:1"`) {
-			who[identity] = true
+		if r, err := audit.Parse([]byte(line)); err == nil && r.Identity.Kind != "" && r.Remote == "10.0.0.1:1" {
+			who[r.Identity.Kind+" "+r.Identity.Name+" "+r.Identity.ID] = true
 			calls++
 		}
 	}

@@ -47,6 +47,7 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 		if t.Route.Sudo {
 			q.Capability |= policy.Sudo
 		}
+		c.noteCapability(a, t, op)
 		if c.identity.ACL.Pinned(&q) {
 			input, _ := op.decode(t.Route) // without an input the call fails even if it is allowed
 			var err error

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -70,6 +71,8 @@ type Op struct {
 	facts    []engine.Fact
 	answers  engine.Answers
 	target   mount.Target
+	// about is what audit records say of the operation, also if it is denied.
+	about trail.Operation
 	// Mount is set by Do: the type of the mount that has taken the call, "" if none has.
 	Mount string
 }

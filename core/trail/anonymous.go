@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -134,6 +135,9 @@ func (a *Anonymous) Tell(log *audit.Log) {
 // Shorten leaves of a record what the log has room for, however many there are.
 func Shorten(r *audit.Record) {
 	r.Verb, r.Path, r.Namespace, r.Fields = brief(r.Verb), brief(r.Path), brief(r.Namespace), r.Fields[:0]
+	if r.Input, r.Requested = nil, ""; !strings.HasPrefix(r.Path, r.Mount) {
+		r.Mount = ""
+	}
 }
 
 // brief cuts a text to what takes maxBrief bytes in the log, where each character that does not

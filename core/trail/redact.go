@@ -3,6 +3,7 @@ package trail
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"maps"
 	"regexp"
 	"strings"
 
@@ -17,9 +18,17 @@ var (
 // Redact removes the credentials that a caller has put where none belongs: a token in the path or
 // in a cleartext field, and the password of a URL.
 func Redact(r *audit.Record) {
-	r.Path, r.Namespace = redact(r.Path), redact(r.Namespace)
-	for i := range r.Fields {
-		r.Fields[i].Value = redact(r.Fields[i].Value)
+	r.Path, r.Namespace, r.Requested = redact(r.Path), redact(r.Namespace), redact(r.Requested)
+	for _, fields := range [...][]audit.Field{r.Fields, r.Input} {
+		for i := range fields {
+			fields[i].Value = redact(fields[i].Value)
+		}
+	}
+	for key, value := range r.Metadata {
+		if clean := redact(value); clean != value {
+			r.Metadata = maps.Clone(r.Metadata) // it is the token's
+			r.Metadata[key] = clean
+		}
 	}
 }
 

@@ -191,9 +191,11 @@ func records(t *testing.T, c *harness.Cluster, since time.Time) (lines []string)
 			if edge, _ := r["edge"].(string); edge != "http" && edge != "grpc" || at.Before(since) {
 				continue
 			}
-			for _, own := range []string{"time", "edge", "remote", "duration_us", "revision", "node", "n", "prev", "sum"} {
+			for _, own := range []string{"time", "edge", "remote", "duration_us", "revision", "node", "n", "prev", "sum", "requested", "requested_verb"} {
 				delete(r, own)
 			}
+			delete(r, "request_fields") // copies of what the request record has
+			delete(r, "request_hashed")
 			if r["decision"] == "denied" { // what nobody has looked at is one hash, or one for each field of a message
 				if told, ok := r["fields"].(map[string]any); ok {
 					maps.DeleteFunc(told, func(name string, _ any) bool { return name != "reason" && name != "entity" })
