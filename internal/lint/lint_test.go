@@ -44,8 +44,9 @@ var layers = map[string]string{
 	// An import asks the engines what they would take, so that it can tell before it writes.
 	"client/vaultimport": "client core engine auth crypto",
 	"agent":              "client",
-	"cmd/conclave":       "client agent crypto audit server core/snapshot/snapfile",
-	"e2e":                "client crypto server auth audit cmd fsm cluster core engine seal transport",
+	"cmd/conclave":       "client agent scan crypto audit server core/snapshot/snapfile",
+	"e2e":                "client crypto server auth audit cmd fsm cluster core engine seal transport scan",
+	"scan":               "",
 	"deploy":             "",
 }
 

@@ -1,0 +1,10 @@
+//go:build !linux
+
+package scan
+
+import "io/fs"
+
+func isKernelDirectory(name string) bool { return name == "/dev" }
+
+// isDeliveryDirectory is always false, because only Linux has the tmpfs that identifies one.
+func isDeliveryDirectory(string, fs.FileInfo) bool { return false }

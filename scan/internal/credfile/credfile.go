@@ -1,0 +1,204 @@
+// Package credfile finds credentials by parsing the files that hold them.
+//
+// A password has no format, so no regular expression finds it. Its place does: the fifth field of a
+// .pgpass line, or the value of a setting whose name ends in "password". The parsers skip what they
+// do not understand and never fail, because files on servers are often templates, fragments or
+// damaged.
+package credfile
+
+import (
+	"bytes"
+	"path"
+	"strings"
+)
+
+// The classes of secrets.
+const (
+	Password      = "password"
+	APIKey        = "api-key"
+	Token         = "token"
+	TLSCert       = "tls-cert"
+	SSHKey        = "ssh-key"
+	DBCredential  = "db-credential"
+	EncryptionKey = "encryption-key"
+	OAuthClient   = "oauth-client"
+)
+
+// Credential is a secret that a parser has found.
+type Credential struct {
+	Rule, Class string
+	// Start and End are the bytes of the text that spell the value.
+	Start, End int
+	Value      string
+}
+
+// document is a file that is being parsed.
+type document struct {
+	text  string
+	path  string // in lowercase
+	rule  string
+	found []Credential
+	// phrases is set for formats that hold no prose, in which "Open Sesame" is a password.
+	phrases bool
+}
+
+// field is a piece of a document, without its quotes and escapes.
+type field struct {
+	value      string
+	start, end int
+}
+
+// Parse returns the credentials in a text. The path selects the format. The text is UTF-8 with LF
+// line ends, and can be a part of the file.
+func Parse(filePath string, text []byte) []Credential {
+	filePath = plainPath(filePath)
+	rule, parse := formatOf(filePath, text)
+	if parse == nil {
+		return nil
+	}
+	d := &document{text: string(text), path: filePath, rule: rule}
+	parse(d)
+	return d.found
+}
+
+// plainPath removes the suffixes of backups and templates.
+func plainPath(p string) string {
+	p = "/" + strings.ToLower(strings.ReplaceAll(p, "!", "/"))
+	for {
+		p = strings.TrimRight(p, "~")
+		ext := path.Ext(p)
+		const suffixes = ".bak .backup .old .orig .save .tmp .gz .bz2 .zst .dist .example .sample .template .tpl .j2 .erb .dpkg-old .dpkg-dist .rpmsave .rpmnew"
+		if ext == "" || ext == path.Base(p) || !among(ext, suffixes) && strings.Trim(ext, ".0123456789-") != "" {
+			return p
+		}
+		p = strings.TrimSuffix(p, ext)
+	}
+}
+
+// formatOf returns the rule and the parser for a file, or no parser.
+func formatOf(p string, text []byte) (rule string, parse func(*document)) {
+	name, ext := path.Base(p), path.Ext(p)
+	switch {
+	case containsAny(p, "/locale/", "/locales/", "/i18n/", "/l10n/", "/lang/", "/translations/"):
+		return "", nil
+	case strings.Contains(name, "pgpass"):
+		return "pgpass", parsePgpass
+	case among(name, ".netrc _netrc netrc .authinfo") || strings.Contains(p, "/apt/auth.conf"):
+		return "netrc", parseNetrc
+	case among(name, "userlist.txt sasl_passwd chap-secrets pap-secrets ipsec.secrets rsyncd.secrets .passwd-s3fs passwd-s3fs"):
+		return "password-table", parseTable
+	case isSecretFile(p, text):
+		return "secret-file", parseSecretFile
+	case strings.HasSuffix(name, "_history") || strings.HasSuffix(name, "_history.txt") || among(name, ".history .histfile"):
+		return "shell-history", parseScript
+	case among(ext, ".service .socket .timer .mount .container") || ext == ".conf" && strings.HasSuffix(path.Dir(p), ".service.d"):
+		return "systemd-unit", parseUnit
+	case name == "crontab" || containsAny(p, "/cron.d/", "/spool/cron/"):
+		return "crontab", parseScript
+	case among(ext, ".sh .bash .zsh .ksh .fish .ps1 .psm1 .bat .cmd .sql .dockerfile") ||
+		among(name, ".bashrc .bash_profile .profile .zshrc .zshenv .zprofile .envrc dockerfile containerfile fstab"):
+		return "script", parseScript
+	case ext == ".tfstate":
+		return "terraform-state", parseJSON
+	case among(ext, ".json .jsonc .json5 .jsonl .ndjson") || name == ".dockercfg":
+		return "json-file", parseJSON
+	case among(ext, ".yaml .yml .kubeconfig"):
+		return "yaml-file", parseYAML
+	case among(ext, ".xml .pubxml .publishsettings .cscfg .udl") && startsWith(text, "<"):
+		return "xml-file", parseXML
+	case among(ext, ".php .py .rb .js") && (containsAny(name, "config", "settings", "database", "secrets", "credentials") || among(name, "env.php db.php")):
+		return "source-config", parseSource
+	case ext == ".env" || name == "environment" || strings.HasPrefix(name, ".env.") || containsAny(p, "/etc/default/", "/etc/sysconfig/"):
+		return "env-file", parseEnv
+	case among(ext, ".ini .cnf .cfg .conf .config .cf .properties .toml .tfvars .hcl .nmconnection .repo .xml .local") ||
+		ext == "" || ext == name || ext == ".txt" && containsAny(name, "pass", "secret", "cred"):
+		return formatByContent(text)
+	}
+	return "", nil
+}
+
+func formatByContent(text []byte) (rule string, parse func(*document)) {
+	head := text[:min(len(text), 1024)]
+	switch {
+	case bytes.IndexByte(head, 0) >= 0:
+		return "", nil
+	case startsWith(head, "{"):
+		return "json-file", parseJSON
+	case startsWith(head, "<?xml") || startsWith(head, "<configuration"):
+		return "xml-file", parseXML
+	case startsWith(head, "#!"):
+		if line, _, _ := bytes.Cut(head, []byte("\n")); !bytes.Contains(line, []byte("sh")) {
+			return "", nil
+		}
+		return "script", parseScript
+	case startsWith(head, "apiVersion:") || startsWith(head, "---") || bytes.Contains(head, []byte("\napiVersion:")):
+		return "yaml-file", parseYAML
+	}
+	return "config-file", parseConfig
+}
+
+func startsWith(text []byte, prefix string) bool {
+	return bytes.HasPrefix(bytes.TrimLeft(text, " \t\n"), []byte(prefix))
+}
+
+// among reports whether a word is in a list that is separated by spaces.
+func among(word, list string) bool {
+	for at := 0; word != ""; at++ {
+		i := strings.Index(list[at:], word)
+		if i < 0 {
+			break
+		}
+		at += i
+		if end := at + len(word); (at == 0 || list[at-1] == ' ') && (end == len(list) || list[end] == ' ') {
+			return true
+		}
+	}
+	return false
+}
+
+func containsAny(text string, parts ...string) bool {
+	for _, part := range parts {
+		if strings.Contains(text, part) {
+			return true
+		}
+	}
+	return false
+}
+
+// lines calls f with each line of a part of the document.
+func (d *document) lines(start, end int, f func(line field)) {
+	for line := range strings.Lines(d.text[start:end]) {
+		f(d.trimmed(start, start+len(line)))
+		start += len(line)
+	}
+}
+
+// trimmed returns a part of the document without the white space around it.
+func (d *document) trimmed(start, end int) field {
+	start = end - len(strings.TrimLeft(d.text[start:end], " \t\n\ufeff\u00a0"))
+	value := strings.TrimRight(d.text[start:end], " \t\n")
+	return field{value, start, start + len(value)}
+}
+
+// add records a value that is a credential by its place, unless it is a placeholder.
+func (d *document) add(class string, f field) {
+	if !isPlaceholder(f.value) {
+		d.found = append(d.found, Credential{d.rule, class, f.start, f.end, f.value})
+	}
+}
+
+// setting records a value if its name says that it is a credential. The context has the names of
+// the enclosing sections.
+func (d *document) setting(context, name string, f field) {
+	if len(f.value) < minPassword {
+		return
+	}
+	class := classOfName(name)
+	if class == "" || !d.isPlausible(class, name, f.value) {
+		return
+	}
+	if class == Password && (namesDatabase(context+" "+name+" "+path.Base(d.path)) || strings.Contains(d.path, "/mysql/")) {
+		class = DBCredential
+	}
+	d.add(class, f)
+}

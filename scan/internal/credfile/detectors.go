@@ -1,0 +1,151 @@
+package credfile
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/json"
+	"hash/crc32"
+	"html"
+	"net/url"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/scan/internal/rules"
+)
+
+// Detectors returns the detectors of this package. Those with a regular expression apply to every
+// file, and the first group that is not empty is the secret.
+func Detectors() []rules.Detector {
+	const (
+		inURL = `[^\s/?#@"'<>\\\x60]`
+		// The value of Password= in a connection string of ADO.NET, ODBC, libpq, JDBC or Redis.
+		setting = `(?i)\b(?:password|pwd) ?= ?('[^'\n]{1,200}'|\{[^}\n]{1,200}\}|&quot;[^\n;]{1,200}&quot;|(?:&amp;|[^\s;&,"'<>\\\x60]){1,200})`
+		server  = `(?i)\b(?:server|host|hostaddr|data source|dsn|dbname|initial catalog)=[^\s;=,"][^\n"\x60]{0,300}?[; ]`
+	)
+	return []rules.Detector{
+		{
+			ID: "url-password", Description: "Password in a URL", Check: checkURL,
+			Regex: `\b[a-zA-Z][a-zA-Z0-9+._-]{1,30}://[^\s:/?#"'<>\\\x60]{0,100}:([^\s/?"'<>\\\x60]{1,300})@` + inURL + `{0,200}`,
+		},
+		{
+			ID: "connection-string", Description: "Password in a database connection string", Check: checkConnectionString,
+			Regex: server + setting +
+				`|\b(?:jdbc:[a-z0-9:]{2,30}|postgres(?:ql)?:|mysql:|sqlserver:|redis:|mongodb:|clickhouse:)//[^\s"'\x60]{1,300}?[?&;]` + setting +
+				`|:6(?:379|380),[^\s"]{0,100}?` + setting +
+				`|` + setting + `[; ][^\n"\x60]{0,200}?\b(?:server|host|data source|dbname)=[^\s;=]`,
+		},
+		{
+			ID: "database-dsn", Description: "Password in a MySQL or Oracle data source name", Check: checkDSN,
+			Regex: `\w:([^\s:"'\x60]{1,100})@(?:tcp|unix)\([^\s()]{1,200}\)/|jdbc:oracle:\w{1,10}:\w{1,100}/([^\s@"']{1,100})@`,
+		},
+		{
+			ID: "conclave-token", Description: "Conclave service, batch, join or pairing token", Check: checkToken,
+			Regex: `\b(?:cvs|cvb|cjt|cvp)_[\w-]{38,}`,
+		},
+		{
+			ID: "conclave-key-share", Description: "Conclave key share",
+			Check: func(groups []string) (string, string) { return groups[0], EncryptionKey },
+			Regex: `(?i)\bconclave-g\d{1,10}-s\d{1,3}(?:[- ][0-9a-z]{6}){11}\b`,
+		},
+		{ID: "env-file", Description: "Credential in an environment file"},
+		{ID: "config-file", Description: "Credential in a configuration file"},
+		{ID: "source-config", Description: "Credential in a configuration file that is source code"},
+		{ID: "json-file", Description: "Credential in a JSON file"},
+		{ID: "yaml-file", Description: "Credential in a YAML file"},
+		{ID: "xml-file", Description: "Credential in an XML file"},
+		{ID: "pgpass", Description: "Password in a PostgreSQL password file"},
+		{ID: "netrc", Description: "Password in a netrc file"},
+		{ID: "password-table", Description: "Password in the password table of a service"},
+		{ID: "secret-file", Description: "File that holds a single credential"},
+		{ID: "shell-history", Description: "Credential in a command history"},
+		{ID: "script", Description: "Credential in a script"},
+		{ID: "crontab", Description: "Credential in a crontab"},
+		{ID: "systemd-unit", Description: "Credential in a systemd unit"},
+		{ID: "kubeconfig", Description: "Credential in a kubeconfig file"},
+		{ID: "kubernetes-secret", Description: "Credential in a Kubernetes Secret"},
+		{ID: "docker-auth", Description: "Registry password in a Docker configuration"},
+		{ID: "terraform-state", Description: "Credential in a Terraform state"},
+		{ID: "putty-key", Description: "PuTTY private key"},
+		{ID: "pkcs12-key", Description: "PKCS #12 file with a private key"},
+		{ID: "der-private-key", Description: "Private key in DER encoding"},
+		{ID: "java-keystore", Description: "Java keystore with a private key"},
+		{ID: "kerberos-keytab", Description: "Kerberos keytab"},
+	}
+}
+
+// isStandIn also recognizes the verbs of format strings, which stand for values in source code.
+func isStandIn(value string) bool {
+	return isPlaceholder(value) || isVariableName(value) || isExpression(value) || len(value) < 12 && containsAny(value, "%s", "%v") || strings.HasPrefix(value, "%[")
+}
+
+// isExampleHost recognizes the domains that RFC 2606 reserves for documentation.
+func isExampleHost(text string) bool {
+	return containsAny(strings.ToLower(text), "example.com", "example.org", "example.net")
+}
+
+func checkURL(groups []string) (value, class string) {
+	scheme, rest, _ := strings.Cut(groups[0], "://")
+	user, _, _ := strings.Cut(rest, ":")
+	value = groups[1]
+	if unescaped, err := url.PathUnescape(value); err == nil {
+		value = unescaped
+	}
+	switch {
+	case isStandIn(value) || isExampleHost(rest) || value == user || strings.HasPrefix(user, "["):
+		return "", ""
+	case namesDatabase(scheme) || containsAny(scheme, "sqlserver", "clickhouse", "cockroach", "cassandra", "valkey"):
+		return value, DBCredential
+	}
+	return value, Password
+}
+
+func firstGroup(groups []string) string {
+	for _, g := range groups[1:] {
+		if g != "" {
+			return g
+		}
+	}
+	return ""
+}
+
+func checkConnectionString(groups []string) (value, class string) {
+	value = firstGroup(groups)
+	if containsAny(value, "&amp;", "&quot;") {
+		value = html.UnescapeString(value)
+	}
+	if n := len(value); n > 2 && (among(value[:1]+value[n-1:], `'' ""`) || value[0] == '{' && value[n-1] == '}' && !isName(value[1:n-1]) && value[1] != '{') {
+		value = value[1 : n-1]
+	}
+	if unescaped, err := url.PathUnescape(value); err == nil && strings.Contains(groups[0], "?") {
+		value = unescaped
+	}
+	if isStandIn(value) || isExampleHost(groups[0]) {
+		return "", ""
+	}
+	return value, DBCredential
+}
+
+func checkDSN(groups []string) (value, class string) {
+	if value = firstGroup(groups); isStandIn(value) || isExampleHost(groups[0]) {
+		return "", ""
+	}
+	return value, DBCredential
+}
+
+func checkToken(groups []string) (value, class string) {
+	prefix, text, _ := strings.Cut(groups[0], "_")
+	body, err := base64.RawURLEncoding.DecodeString(text)
+	switch {
+	case err != nil:
+	case prefix == "cvs":
+		if len(body) == 28 && crc32.ChecksumIEEE(body[:24]) == binary.BigEndian.Uint32(body[24:]) {
+			class = Token
+		}
+	case prefix == "cjt":
+		if json.Valid(body) {
+			class = Token
+		}
+	case len(body) >= 48 && looksRandom(text):
+		class = Token
+	}
+	return groups[0], class
+}
