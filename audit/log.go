@@ -91,6 +91,8 @@ type Log struct {
 	disk    sync.Mutex // held around an fsync and the change to a new segment
 	segment *segment   // changed by who writes
 
+	indexes indexes
+
 	err      atomic.Pointer[fault.Error]
 	failed   chan struct{}
 	kick     chan struct{}

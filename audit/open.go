@@ -114,6 +114,9 @@ func (l *Log) resume() (repairs []*Record, err error) {
 // segment before, which was synced before this one began.
 func (l *Log) continueSegment(path string) (good int64, end, err error) {
 	f, err := openRegular(path, os.O_RDWR|os.O_APPEND)
+	if errors.Is(err, os.ErrNotExist) {
+		return 0, nil, errors.New("the newest file is compressed; put back the file that followed it, or decompress it with zstd -d")
+	}
 	if err != nil {
 		return 0, nil, err
 	}

@@ -3,7 +3,6 @@ package audit
 import (
 	"bytes"
 	"io"
-	"os"
 )
 
 // Recent gives the last records of the log to a function, in their order: so many bytes of the
@@ -34,17 +33,13 @@ func (l *Log) Recent(most int64, each func(*Record)) error {
 
 // tail reads the end of a file.
 func tail(path string, most int64) ([]byte, error) {
-	f, err := os.Open(path)
+	c, err := openContent(path)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
-	size, err := f.Seek(0, io.SeekEnd)
-	if err != nil {
-		return nil, err
-	}
-	part := make([]byte, min(size, most))
-	n, err := f.ReadAt(part, size-int64(len(part)))
+	defer c.Close()
+	part := make([]byte, min(c.size, most))
+	n, err := c.ReadAt(part, c.size-int64(len(part)))
 	if err == io.EOF {
 		err = nil
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -75,7 +76,8 @@ func segmentFirst(path string) (uint64, bool) {
 	return first, err == nil && name == segmentName(first)
 }
 
-// segments returns the paths of a folder's segments in order.
+// segments returns the paths of a folder's segments in order. A compressed segment has its plain
+// name, see openSegment.
 func segments(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir) // sorted by name, and so by number
 	if err != nil {
@@ -83,11 +85,12 @@ func segments(dir string) ([]string, error) {
 	}
 	var paths []string
 	for _, e := range entries {
-		if _, ok := segmentFirst(e.Name()); ok {
-			paths = append(paths, filepath.Join(dir, e.Name()))
+		name := strings.TrimSuffix(e.Name(), compressedSuffix)
+		if _, ok := segmentFirst(name); ok {
+			paths = append(paths, filepath.Join(dir, name))
 		}
 	}
-	return paths, nil
+	return slices.Compact(paths), nil
 }
 
 // prepareDir makes the folder, or refuses one that others could write to or have put there.

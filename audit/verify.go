@@ -35,6 +35,14 @@ type Report struct {
 	Repairs []uint64 `json:"repairs,omitempty"`
 	// Head fixes all that was read, for the next time.
 	Head Checkpoint `json:"head"`
+	// Deleted says that retention has deleted the records before First.
+	Deleted bool `json:"deleted,omitempty"`
+	// Anchor is the newest signed checkpoint that the log matches, nil without one.
+	Anchor *Anchor `json:"anchor,omitempty"`
+	// Exported says that the records are from an export, and Skipped counts its lines that are no
+	// records of a log.
+	Exported bool `json:"exported,omitempty"`
+	Skipped  int  `json:"skipped,omitempty"`
 }
 
 // Finding is the first place where a log is not what it was.
@@ -59,7 +67,7 @@ func (f *Finding) Error() string {
 // it reads with every checkpoint; without one it can only tell whether the log agrees with itself.
 // Report.Bad says whether something is wrong; an error says that the log could not be read.
 func Verify(path string, against ...*Checkpoint) (Report, error) {
-	return read(path, against, func([]byte) error { return nil })
+	return read(path, against, nil)
 }
 
 // Read verifies a log as Verify does and gives each record to a function until that returns an
@@ -82,9 +90,15 @@ func read(path string, against []*Checkpoint, each func(line []byte) error) (Rep
 	if err != nil {
 		return Report{}, err
 	}
-	against = slices.DeleteFunc(slices.Clone(against), func(c *Checkpoint) bool { return c == nil })
-	slices.SortFunc(against, func(a, b *Checkpoint) int { return cmp.Compare(a.Size, b.Size) })
-	v := verifier{against: against, whole: whole, each: each}
+	return (&verifier{against: against, whole: whole, each: each}).run(files)
+}
+
+func bySize(a, b *Checkpoint) int { return cmp.Compare(a.Size, b.Size) }
+
+func (v *verifier) run(files []string) (_ Report, err error) {
+	v.files = files
+	v.against = slices.DeleteFunc(slices.Clone(v.against), func(c *Checkpoint) bool { return c == nil })
+	slices.SortFunc(v.against, bySize)
 	for i, file := range files {
 		if err = v.file(file, i == len(files)-1); err != nil {
 			break
@@ -126,14 +140,17 @@ func filesOf(path string) (files []string, whole bool, err error) {
 type verifier struct {
 	Report
 	against []*Checkpoint // not yet reached, by size
-	whole   bool
-	each    func(line []byte) error
-	chain   *chain // nil before the first file
+	// signed are heads from cluster checkpoints. They join against, but excuse no missing file.
+	signed []*Checkpoint
+	files  []string
+	whole  bool
+	each   func(line []byte) error // may be nil
+	chain  *chain                  // nil before the first file
 }
 
 // file reads one segment. An unfinished end is fine in the last.
 func (v *verifier) file(path string, last bool) error {
-	f, err := os.Open(path)
+	f, err := openSegment(path)
 	if err != nil {
 		return fault.Wrap(err, fault.NotFound, "cannot read %s: %v", path, err)
 	}
@@ -143,6 +160,11 @@ func (v *verifier) file(path string, last bool) error {
 	var bad *Finding
 	switch {
 	case errors.As(err, &bad):
+	case errors.Is(err, errCompressed):
+		bad = &Finding{Reason: "damaged: " + err.Error()}
+		if v.chain != nil {
+			bad.Record = v.chain.tree.size
+		}
 	case err == errTorn && last && v.chain != nil:
 		v.Unfinished = true
 		return nil
@@ -154,7 +176,7 @@ func (v *verifier) file(path string, last bool) error {
 			bad.Record = v.chain.tree.size
 		}
 	case err == errTorn, err == errNoHeader:
-		return fault.New(fault.Invalid, "%s does not start with an audit log header", path)
+		return fault.New(fault.Invalid, "%s does not start with an audit log header; to verify an export from a SIEM, add --key", path)
 	default:
 		return err
 	}
@@ -177,8 +199,10 @@ func (v *verifier) lines(f io.Reader) error {
 		if err := v.compare(&r.chain.tree); err != nil {
 			return err
 		}
-		if err := v.each(line); err != nil {
-			return err
+		if v.each != nil {
+			if err := v.each(line); err != nil {
+				return err
+			}
 		}
 		if isRepair(line) {
 			v.Repairs = append(v.Repairs, r.chain.tree.size-1)
@@ -207,8 +231,14 @@ func (v *verifier) begin(r *reader) error {
 	}
 	// Whoever has a checkpoint of just the files before has them, or has had them.
 	if v.whole && v.Proven < h.N {
-		return &Finding{Upto: h.N - 1, Reason: "missing: if the files were moved, verify them with --save, then verify these files with that --checkpoint"}
+		before := deletedBefore(v.files)
+		if v.Deleted = before >= h.N; !v.Deleted {
+			return &Finding{Record: before, Upto: h.N - 1, Reason: "missing: if the files were moved, verify them with --save, then verify these files with that --checkpoint"}
+		}
 	}
+	v.signed = slices.DeleteFunc(v.signed, func(c *Checkpoint) bool { return c.Size <= h.N })
+	v.against = append(v.against, v.signed...)
+	slices.SortStableFunc(v.against, bySize)
 	return nil
 }
 
@@ -217,8 +247,7 @@ func (v *verifier) compare(t *tree) error {
 	for len(v.against) > 0 && v.against[0].Size == t.size {
 		c := v.against[0]
 		if t.root() != c.Root {
-			return &Finding{Record: v.Proven, Upto: max(c.Size, 1) - 1, Reason: fmt.Sprintf(
-				"does not match the checkpoint of %s: altered, and the rest of the chain was recomputed", appendTime(nil, c.Time))}
+			return &Finding{Record: min(v.Proven, max(c.Size, 1)-1), Upto: max(c.Size, 1) - 1, Reason: mismatch(c.Time)}
 		}
 		v.Proven = t.size
 		v.against = v.against[1:]
@@ -228,6 +257,9 @@ func (v *verifier) compare(t *tree) error {
 
 // missing complains about checkpoints beyond the end.
 func (v *verifier) missing() error {
+	if !v.whole { // the checkpoints of other inputs go beyond a single file
+		v.against = slices.DeleteFunc(v.against, func(c *Checkpoint) bool { return slices.Contains(v.signed, c) })
+	}
 	if len(v.against) == 0 {
 		return nil
 	}

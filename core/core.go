@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/backup"
 	"github.com/conclave-secrets/conclave/core/breakglass"
 	"github.com/conclave-secrets/conclave/core/ceremony"
+	"github.com/conclave-secrets/conclave/core/checkpoint"
 	"github.com/conclave-secrets/conclave/core/cubbyhole"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/domain"
@@ -83,6 +84,8 @@ type Config struct {
 	Full func() bool
 	// Scratch is where snapshots are kept while they are verified or restored.
 	Scratch snapshot.Scratch
+	// Checkpoints configure the signed checkpoints of the audit logs.
+	Checkpoints checkpoint.Options
 }
 
 // Peers carries what core says to other members. A call that certainly did not reach the member
@@ -125,7 +128,8 @@ type Core struct {
 	shapes     map[protoreflect.FullName]func(proto.Message) ([]byte, error)
 	feed       state.Feed
 
-	unsealer *unseal.Unsealer
+	unsealer    *unseal.Unsealer
+	checkpoints *checkpoint.Store
 
 	inlines   state.Cache[credential, struct{}, *inline]
 	parsed    state.Parsed
@@ -158,6 +162,10 @@ func New(cfg Config) *Core {
 	hash := func(value []byte) []byte { return c.unsealer.Keys().Hash(value) }
 	c.cutoffs = cutoff.NewGate(c.tokens)
 	c.tokens.LeastTerm = c.cutoffs.LeastTerm
+	c.checkpoints = checkpoint.New(checkpoint.Parts{
+		Options: cfg.Checkpoints, Host: c.host, Log: cfg.Audit, Node: cfg.ID, Incarnation: cfg.Incarnation, Ask: c.ask, Report: c.report, LeastTerm: c.cutoffs.LeastTerm,
+	})
+	searches := auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask)
 	c.sharing = sharing.New(c.mounts, c.identities, c.tokens, c.cutoffs)
 	c.mounts.Received = c.sharing.Received
 	c.wrapped = wrapping.New(hash, c.cutoffs.AdmitUnwrap)
@@ -184,7 +192,7 @@ func New(cfg Config) *Core {
 			Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
 			Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Members: c.members, Authority: c.authority, Terms: terms,
 		}).Domain(),
-		c.sharing.Domain(), c.Replication.Domain(), auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask).Domain(),
+		c.sharing.Domain(), c.Replication.Domain(), searches.Domain(), c.checkpoints.Domain(),
 		enrollments.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
@@ -215,6 +223,9 @@ func (c *Core) use() (k *unseal.Keys, done func(), err error) { return c.unseale
 func (c *Core) servable(s *fsm.State) (*state.View, error) {
 	if c.unsealer.Removed() {
 		return nil, state.ErrSealed
+	}
+	if err := c.checkpoints.Admit(s); err != nil {
+		return nil, err
 	}
 	return state.Unsealed(s)
 }

@@ -12,6 +12,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/authority"
+	"github.com/conclave-secrets/conclave/core/checkpoint"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -85,7 +86,7 @@ func (c *Core) Init(ctx context.Context, f InitConfig) (*conclavev1.InitResponse
 }
 
 // writeFirst writes the first sealed records: the authority's key, the first operator, the root
-// token and the mount "secret".
+// token, the mount "secret" and the key for audit checkpoints.
 func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.InitResponse) error {
 	v, ok := state.From(c.cfg.FSM.State())
 	if !ok {
@@ -115,6 +116,9 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 		return err
 	}
 	if err := state.Write(tx, mount.TablePath, mounts, 0); err != nil {
+		return err
+	}
+	if err := checkpoint.Init(tx); err != nil {
 		return err
 	}
 	verdict, err := c.node.Propose(ctx, tx.Txn())

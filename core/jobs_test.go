@@ -70,6 +70,7 @@ func jobCases(t *testing.T) map[string]jobCase {
 				return state.Write(tx, "core/alarms", &peerv1.AnnouncedAlarms{Alarms: map[string]*peerv1.AnnouncedAlarms_Alarm{"backup": {Node: "n1"}}}, 0)
 			})
 		}},
+		"audit-checkpoints": {1, func(*response) {}},
 		"authority": {1, func(r *response) {
 			r.rotate()
 			r.issueTo("dana")

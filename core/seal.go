@@ -37,6 +37,7 @@ func (c *Core) Run(ctx context.Context) error {
 	others.Go(func() { tidy.Shred(ctx, c.host) })
 	others.Go(func() { c.openNamespaces(ctx) })
 	others.Go(func() { c.backups.Run(ctx) })
+	others.Go(func() { c.checkpoints.Run(ctx) })
 	defer others.Wait()
 	retry, tell := time.NewTimer(sleep.Rounded(250*time.Millisecond)), time.NewTicker(trail.TellEvery)
 	defer tell.Stop()

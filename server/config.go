@@ -66,9 +66,11 @@ type Config struct {
 	// limit. Default: `0`.
 	CatchUpMbps int     `hcl:"catch_up_mbps,optional"`
 	Listen      *Listen `hcl:"listen,block"`
+	Audit       *Audit  `hcl:"audit,block"`
 
 	certificateTTL, electionTimeout time.Duration
 	proxies                         proxies
+	audit                           auditSettings
 }
 
 // Listen configures the ports of a node.
@@ -106,6 +108,28 @@ type Proxy struct {
 	// ProtocolPorts are the ports on which those proxies use the PROXY protocol: `"http"`, `"api"`
 	// or both. Default: both.
 	ProtocolPorts []string `hcl:"proxy_protocol_ports,optional"`
+}
+
+// Audit configures the audit log of a node.
+type Audit struct {
+	// Compress compresses each closed log file with Zstandard, as `N.jsonl.zst`. Default: `false`.
+	Compress bool `hcl:"compress,optional"`
+	// MaxAge deletes a closed log file when its newest record is older, such as `"400d"`. The
+	// minimum is `1d`. Default: no limit.
+	MaxAge string `hcl:"max_age,optional"`
+	// MaxSize deletes the oldest closed log files while the log is larger, such as `"50GiB"`. The
+	// minimum is `8MiB`. Default: no limit.
+	MaxSize string `hcl:"max_size,optional"`
+	// DeleteUndelivered lets `max_size` delete records that a sink has not delivered. Without it,
+	// the log grows until the sink recovers or the disk is full. Default: `false`.
+	DeleteUndelivered bool `hcl:"delete_undelivered,optional"`
+	// CheckpointInterval is the time between two signed checkpoints while this node leads and
+	// records are being written, from `1s` to `1h`. Default: `"1m"`.
+	CheckpointInterval string `hcl:"checkpoint_interval,optional"`
+	// CheckpointFile is the absolute path of a file in which the node keeps the newest checkpoint,
+	// to [detect a rollback](../govern/audit-verification.md#detect-a-rollback) of all disks. It
+	// must be on storage that is not restored together with `data_dir`. Default: none.
+	CheckpointFile string `hcl:"checkpoint_file,optional"`
 }
 
 // ReadConfig reads and checks a file. The error names all problems.
@@ -201,6 +225,8 @@ func (c *Config) Check() error {
 	}
 	var wrong []error
 	c.proxies, wrong = c.Listen.Proxy.check()
+	problems = append(problems, wrong...)
+	c.audit, wrong = c.Audit.check(c.DataDir)
 	problems = append(problems, wrong...)
 	for _, p := range c.Peers {
 		if host, port, err := net.SplitHostPort(c.gossipOf(p)); err != nil || host == "" || port == "" || strings.ContainsAny(host, "/ ") {

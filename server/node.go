@@ -106,8 +106,13 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	n.tls.Known = func(who ca.Subject, publicKey []byte) bool {
 		return who.Cluster == id.Cluster && member.IsMember(n.state.State(), who, publicKey)
 	}
+	checkpoints, err := n.checkpointOptions()
+	if err != nil {
+		return nil, err
+	}
 	n.audit, err = audit.Open(audit.Options{
 		Dir: filepath.Join(cfg.DataDir, "audit"), Node: id.ID, Cluster: id.Cluster, MakeRoom: n.reserve.release, Logger: logger,
+		SegmentBytes: cfg.audit.segmentBytes(),
 	})
 	if err != nil {
 		return nil, err
@@ -130,8 +135,9 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 	n.core = core.New(core.Config{
 		ID: id.ID, Incarnation: id.Incarnation, APIAddress: cfg.reach(cfg.Listen.API), Version: Version,
 		FSM: n.state, Audit: n.audit, Engines: engines, Methods: methods, Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
-		Scratch: snapshot.Scratch{Dir: cfg.DataDir, Free: func() int64 { free, _, _ := n.reserve.space(); return free }},
-		Full:    func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
+		Checkpoints: checkpoints,
+		Scratch:     snapshot.Scratch{Dir: cfg.DataDir, Free: func() int64 { free, _, _ := n.reserve.space(); return free }},
+		Full:        func() bool { return n.cluster.Full() }, Metrics: metrics, AdoptFormat: func(format uint32) error { return id.adopt(cfg.DataDir, format) },
 	})
 	n.cluster, err = cluster.Open(cluster.Config{
 		ID: server, Dir: dir, FSM: n.state, Network: n.net, Roster: member.Roster, SetBack: state.SetBack,
@@ -219,6 +225,7 @@ func (n *node) run(ctx context.Context, api, web net.Listener, settle func(conte
 	inner.Go(func() error { return n.keepMembers(ctx) })
 	inner.Go(func() error { return n.askMembers(ctx) })
 	inner.Go(func() error { return n.endRestart(ctx) })
+	inner.Go(func() error { return n.tidyAudit(ctx) })
 	inner.Go(func() error { return settle(ctx) })
 	inner.Go(func() error {
 		select {

@@ -1,10 +1,10 @@
 package auditsearch
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -33,14 +33,15 @@ type result struct {
 }
 
 // gather asks all members at once.
-func (s *Store) gather(ctx context.Context, q *peerv1.AuditQuery) []result {
+func (s *Store) gather(ctx context.Context, queryFor func(node string) *peerv1.AuditQuery) []result {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	servers := slices.Sorted(maps.Keys(member.All(s.host.State())))
 	all := make([]result, len(servers))
 	var asking sync.WaitGroup
 	for i, server := range servers {
-		asking.Go(func() { all[i] = result{member.NodeID(server), s.foundBy(ctx, server, q)} })
+		node := member.NodeID(server)
+		asking.Go(func() { all[i] = result{node, s.foundBy(ctx, server, queryFor(node))} })
 	}
 	asking.Wait()
 	return all
@@ -51,17 +52,33 @@ func (s *Store) foundBy(ctx context.Context, server string, q *peerv1.AuditQuery
 		return s.read(ctx, q)
 	}
 	answer, err := s.ask(ctx, server, q)
-	if found, ok := answer.(*peerv1.AuditFound); ok {
-		return found
+	found, ok := answer.(*peerv1.AuditFound)
+	switch {
+	case !ok:
+		return &peerv1.AuditFound{Failure: Failure(err)}
+	case found.Indexed || found.Failure != "":
+	case q.Below || q.RequestId != "" || len(q.Incidents) > 0 || q.Result != "" || q.Kind == kindEvent || q.From != nil:
+		return &peerv1.AuditFound{Failure: tooOld}
+	default:
+		for _, e := range found.Entries {
+			e.Namespace = q.Namespace
+		}
 	}
-	// The text of the error is not passed on: it has addresses, which are not for tenants.
+	return found
+}
+
+const tooOld = "its version of Conclave does not support this request"
+
+// Failure says why a member has not answered. The text of the error is not passed on: it has
+// addresses, which are not for tenants.
+func Failure(err error) string {
 	switch {
 	case fault.Is(err, fault.Sealed):
-		return &peerv1.AuditFound{Failure: "it is sealed"}
+		return "it is sealed"
 	case fault.Is(err, fault.Invalid):
-		return &peerv1.AuditFound{Failure: "its version of Conclave does not support audit search"}
+		return tooOld
 	}
-	return &peerv1.AuditFound{Failure: "it did not respond"}
+	return "it did not respond"
 }
 
 // answer is that to another member.
@@ -82,17 +99,26 @@ func (s *Store) read(ctx context.Context, q *peerv1.AuditQuery) *peerv1.AuditFou
 	case <-ctx.Done():
 		return &peerv1.AuditFound{Failure: "it is busy with other searches"}
 	}
-	found, err := s.log.Search(ctx, audit.Query{
-		Namespace: q.Namespace, Paths: q.Paths, By: q.By, Entity: q.EntityId,
+	query := audit.Query{
+		Namespace: q.Namespace, Below: q.Below, NamespacePaths: q.NamespacePaths, Paths: q.Paths, By: q.By, Entity: q.EntityId,
+		ID: q.RequestId, Incidents: q.Incidents, Result: q.Result, Events: q.Kind != kindRequest, NoRequests: q.Kind == kindEvent,
 		Since: q.Since.AsTime(), Until: q.Until.AsTime(), Limit: int(min(max(q.Limit, 1), maxLimit)),
-	})
+	}
+	var found audit.Found
+	var next audit.Position
+	var err error
+	if q.From == nil {
+		found, err = s.log.Search(ctx, query)
+	} else {
+		found.Calls, next, err = s.log.Tail(ctx, query, audit.Position(*q.From))
+	}
 	if err != nil {
 		s.host.Logger().Error("the audit log cannot be searched", "cause", err)
 		return &peerv1.AuditFound{Failure: "it cannot read its audit log; see its server log"}
 	}
-	out := &peerv1.AuditFound{Reached: optional(found.Reached), Begins: optional(found.Begins)}
+	out := &peerv1.AuditFound{Reached: optional(found.Reached), Begins: optional(found.Begins), Next: uint64(next), Indexed: true}
 	for _, c := range found.Calls {
-		out.Entries = append(out.Entries, entryOf(c))
+		out.Entries = append(out.Entries, entryOf(c, query.NamespaceOf(c.Request)))
 	}
 	return out
 }
@@ -104,15 +130,23 @@ func optional(t time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(t)
 }
 
-func entryOf(c audit.Call) *conclavev1.AuditEntry {
+// maxDetail bounds a detail of an event, so that a full page fits into a message between members.
+const maxDetail = 512
+
+func entryOf(c audit.Call, namespace string) *conclavev1.AuditEntry {
 	r := c.Request
 	e := &conclavev1.AuditEntry{
-		Time: timestamppb.New(r.Time), RequestId: r.ID, Verb: r.Verb, Path: r.Path, Remote: r.Remote, Result: "unknown",
+		Time: timestamppb.New(r.Time), RequestId: r.ID, Namespace: namespace, Verb: r.Verb, Path: r.Path, Remote: r.Remote, Result: c.Result(),
 		IdentityKind: r.Identity.Kind, IdentityName: r.Identity.Name, IdentityId: r.Identity.ID,
 		EntityId: r.Field("entity"), SharedBy: r.Field(sharing.GiverField),
 	}
-	if c.Response != nil {
-		e.Result = cmp.Or(c.Response.Error, "ok")
+	if r.Kind == audit.Event {
+		e.Verb, e.Details = kindEvent, map[string]string{}
+		for _, f := range r.Fields {
+			if e.Details[f.Name] = f.Value; len(f.Value) > maxDetail {
+				e.Details[f.Name] = strings.ToValidUTF8(f.Value[:maxDetail], "") + "..."
+			}
+		}
 	}
 	return e
 }
@@ -127,7 +161,7 @@ func merge(all []result, limit int) *conclavev1.AuditSearchResponse {
 		case r.Failure != "":
 			out.Gaps = append(out.Gaps, &conclavev1.AuditGap{Node: r.node, Reason: r.Failure})
 		case r.Begins != nil:
-			out.Gaps = append(out.Gaps, &conclavev1.AuditGap{Node: r.node, Reason: "its older audit log files were moved", Before: r.Begins})
+			out.Gaps = append(out.Gaps, &conclavev1.AuditGap{Node: r.node, Reason: "its older audit log files were deleted or moved", Before: r.Begins})
 		}
 		if r.Reached != nil && r.Reached.AsTime().After(floor) {
 			floor = r.Reached.AsTime()
@@ -137,7 +171,7 @@ func merge(all []result, limit int) *conclavev1.AuditSearchResponse {
 			out.Entries = append(out.Entries, e)
 		}
 	}
-	slices.SortStableFunc(out.Entries, func(a, b *conclavev1.AuditEntry) int { return a.Time.AsTime().Compare(b.Time.AsTime()) })
+	slices.SortStableFunc(out.Entries, byTime)
 	if n := len(out.Entries); n > limit {
 		if oldest := out.Entries[n-limit].Time.AsTime(); oldest.After(floor) && out.Entries[0].Time.AsTime().Before(oldest) {
 			floor = oldest
@@ -147,3 +181,5 @@ func merge(all []result, limit int) *conclavev1.AuditSearchResponse {
 	out.NextUntil = optional(floor)
 	return out
 }
+
+func byTime(a, b *conclavev1.AuditEntry) int { return a.Time.AsTime().Compare(b.Time.AsTime()) }

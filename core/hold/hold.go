@@ -36,7 +36,7 @@ import (
 // fence of rights, which writes are guarded by.
 const path = mount.TablePath + "-held"
 
-// confirmedPath changes the same mark when the hold after a recovery ends.
+// confirmedPath changes the same mark when a hold in the open area begins or ends.
 const confirmedPath = mount.TablePath + "-confirmed"
 
 // Restoring holds the sum of the archive while its restore into an empty cluster is under way. One
@@ -61,6 +61,18 @@ func Put(tx *state.Tx, why string, now time.Time, notes ...string) error {
 func Recovered(why string, now time.Time) (fsm.Change, error) {
 	b, err := proto.Marshal(&peerv1.HoldRecord{Why: why, Since: now.Unix()})
 	return fsm.Change{Name: fsm.Open(state.OpenHeld), Value: b}, err
+}
+
+// PutOpen is Put for a cluster that may be a follower, which cannot write replicated records. The
+// reason of an earlier hold in the open area is kept.
+func PutOpen(tx *state.Tx, why string, now time.Time) error {
+	tx.Put(confirmedPath, new(engine.Record))
+	if _, already := tx.Open(state.OpenHeld); already {
+		return nil
+	}
+	change, err := Recovered(why, now)
+	tx.PutOpen(state.OpenHeld, change.Value)
+	return err
 }
 
 func held(root *state.View) bool {

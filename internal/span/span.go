@@ -3,6 +3,8 @@ package span
 
 import (
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -28,4 +30,17 @@ func String(d time.Duration) string {
 		return text
 	}
 	return d.String()
+}
+
+// Parse reads a duration that is not negative, in Go's form after an optional number of days.
+func Parse(text string) (d time.Duration, ok bool) {
+	d, err := time.ParseDuration(text)
+	if days, rest, found := strings.Cut(text, "d"); found {
+		n, wrong := strconv.ParseUint(days, 10, 16) // 179 years
+		if d, err = time.ParseDuration("0s" + rest); wrong != nil {
+			err = wrong
+		}
+		d += time.Duration(n) * 24 * time.Hour
+	}
+	return d, err == nil && d >= 0
 }

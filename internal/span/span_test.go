@@ -17,3 +17,12 @@ func TestString(t *testing.T) {
 		}
 	}
 }
+
+func FuzzParse(f *testing.F) {
+	f.Add("400d12h")
+	f.Fuzz(func(t *testing.T, text string) {
+		if d, ok := span.Parse(text); ok && d < 0 {
+			t.Errorf("%q is %v", text, d)
+		}
+	})
+}

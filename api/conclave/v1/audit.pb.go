@@ -34,7 +34,20 @@ type AuditSearchRequest struct {
 	Until *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
 	// The number of most recent requests to return, at most 1000. Requests with the same timestamp are never split across
 	// pages.
-	Limit         uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Returns only the request or event with this ID.
+	RequestId string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Returns only the requests and events of the break-glass orders with this incident reference or order ID.
+	Incident string `protobuf:"bytes,6,opt,name=incident,proto3" json:"incident,omitempty"`
+	// Returns only the requests with this result: "ok", "failed" for any other, "unknown", or an error reason such as
+	// "denied".
+	Result string `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
+	// Returns only requests or only events. The default is both.
+	Kind string `protobuf:"bytes,8,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Also searches the child namespaces in which the caller may search.
+	AllNamespaces bool `protobuf:"varint,9,opt,name=all_namespaces,json=allNamespaces,proto3" json:"all_namespaces,omitempty"`
+	// Returns what was logged since an earlier response, by its next_follow, in place of since and until. Start with "now".
+	Follow        string `protobuf:"bytes,10,opt,name=follow,proto3" json:"follow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -97,6 +110,48 @@ func (x *AuditSearchRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *AuditSearchRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *AuditSearchRequest) GetIncident() string {
+	if x != nil {
+		return x.Incident
+	}
+	return ""
+}
+
+func (x *AuditSearchRequest) GetResult() string {
+	if x != nil {
+		return x.Result
+	}
+	return ""
+}
+
+func (x *AuditSearchRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *AuditSearchRequest) GetAllNamespaces() bool {
+	if x != nil {
+		return x.AllNamespaces
+	}
+	return false
+}
+
+func (x *AuditSearchRequest) GetFollow() string {
+	if x != nil {
+		return x.Follow
+	}
+	return ""
+}
+
 type AuditSearchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The matching requests, oldest first.
@@ -104,9 +159,13 @@ type AuditSearchResponse struct {
 	// The nodes whose records are missing or incomplete.
 	Gaps []*AuditGap `protobuf:"bytes,2,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	// The value of until that continues the search. Absent if the search reached since.
-	NextUntil     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=next_until,json=nextUntil,proto3" json:"next_until,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NextUntil *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=next_until,json=nextUntil,proto3" json:"next_until,omitempty"`
+	// The value of follow for the next request.
+	NextFollow string `protobuf:"bytes,4,opt,name=next_follow,json=nextFollow,proto3" json:"next_follow,omitempty"`
+	// The number of child namespaces that the search did not cover.
+	NamespacesLeftOut uint32 `protobuf:"varint,5,opt,name=namespaces_left_out,json=namespacesLeftOut,proto3" json:"namespaces_left_out,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *AuditSearchResponse) Reset() {
@@ -160,7 +219,21 @@ func (x *AuditSearchResponse) GetNextUntil() *timestamppb.Timestamp {
 	return nil
 }
 
-// AuditEntry is one audited request.
+func (x *AuditSearchResponse) GetNextFollow() string {
+	if x != nil {
+		return x.NextFollow
+	}
+	return ""
+}
+
+func (x *AuditSearchResponse) GetNamespacesLeftOut() uint32 {
+	if x != nil {
+		return x.NamespacesLeftOut
+	}
+	return 0
+}
+
+// AuditEntry is one audited request or event.
 type AuditEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The time of the request.
@@ -169,7 +242,7 @@ type AuditEntry struct {
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	// The ID of the request in that log.
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The operation, such as "read".
+	// The operation, such as "read", or "event" for an event.
 	Verb string `protobuf:"bytes,4,opt,name=verb,proto3" json:"verb,omitempty"`
 	// The request path.
 	Path string `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
@@ -186,7 +259,11 @@ type AuditEntry struct {
 	// "ok", an error reason such as "denied", or "unknown" if no response was recorded.
 	Result string `protobuf:"bytes,11,opt,name=result,proto3" json:"result,omitempty"`
 	// The user who shared the secret with the caller, if sharing authorized the request.
-	SharedBy      string `protobuf:"bytes,12,opt,name=shared_by,json=sharedBy,proto3" json:"shared_by,omitempty"`
+	SharedBy string `protobuf:"bytes,12,opt,name=shared_by,json=sharedBy,proto3" json:"shared_by,omitempty"`
+	// The path of the namespace, empty for the root namespace. For an event of a deleted or sealed namespace, it is "#" and the ID.
+	Namespace string `protobuf:"bytes,13,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The details of an event.
+	Details       map[string]string `protobuf:"bytes,14,rep,name=details,proto3" json:"details,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -305,6 +382,20 @@ func (x *AuditEntry) GetSharedBy() string {
 	return ""
 }
 
+func (x *AuditEntry) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *AuditEntry) GetDetails() map[string]string {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
 type AuditGap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the node.
@@ -368,21 +459,214 @@ func (x *AuditGap) GetBefore() *timestamppb.Timestamp {
 	return nil
 }
 
+// AuditCheckpoint is a signed statement of where the audit log of each node ends.
+type AuditCheckpoint struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the checkpoint.
+	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// When the checkpoint was signed.
+	Time *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	// The logs that the checkpoint covers.
+	Logs []*AuditHead `protobuf:"bytes,3,rep,name=logs,proto3" json:"logs,omitempty"`
+	// The checkpoint with its signatures, as a file for 'conclave audit verify --checkpoint'.
+	Text          string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditCheckpoint) Reset() {
+	*x = AuditCheckpoint{}
+	mi := &file_conclave_v1_audit_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditCheckpoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditCheckpoint) ProtoMessage() {}
+
+func (x *AuditCheckpoint) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_audit_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditCheckpoint.ProtoReflect.Descriptor instead.
+func (*AuditCheckpoint) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_audit_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AuditCheckpoint) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *AuditCheckpoint) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *AuditCheckpoint) GetLogs() []*AuditHead {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
+}
+
+func (x *AuditCheckpoint) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+type AuditHead struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the node.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// The number of records that are covered.
+	Records uint64 `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
+	// False if the node did not respond, so that its newer records are not covered.
+	Current       bool `protobuf:"varint,3,opt,name=current,proto3" json:"current,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditHead) Reset() {
+	*x = AuditHead{}
+	mi := &file_conclave_v1_audit_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditHead) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditHead) ProtoMessage() {}
+
+func (x *AuditHead) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_audit_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditHead.ProtoReflect.Descriptor instead.
+func (*AuditHead) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_audit_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AuditHead) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *AuditHead) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *AuditHead) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
+type AuditKeys struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The public keys that verify checkpoints, in PEM format: the current key first, then retired keys and those of
+	// clusters that this one was restored or replicated from.
+	Keys          string `protobuf:"bytes,1,opt,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditKeys) Reset() {
+	*x = AuditKeys{}
+	mi := &file_conclave_v1_audit_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditKeys) ProtoMessage() {}
+
+func (x *AuditKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_audit_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditKeys.ProtoReflect.Descriptor instead.
+func (*AuditKeys) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_audit_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *AuditKeys) GetKeys() string {
+	if x != nil {
+		return x.Keys
+	}
+	return ""
+}
+
 var File_conclave_v1_audit_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x17conclave/v1/audit.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xad\x01\n" +
+	"\x17conclave/v1/audit.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x82\x03\n" +
 	"\x12AuditSearchRequest\x12\x14\n" +
 	"\x02by\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02by\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x1d\n" +
-	"\x05limit\x18\x04 \x01(\rB\a\xba\xb2\x19\x03100R\x05limit\"\xae\x01\n" +
+	"\x05limit\x18\x04 \x01(\rB\a\xba\xb2\x19\x03100R\x05limit\x12#\n" +
+	"\n" +
+	"request_id\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\trequestId\x12 \n" +
+	"\bincident\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\bincident\x12\x1c\n" +
+	"\x06result\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x06result\x12)\n" +
+	"\x04kind\x18\b \x01(\tB\x15\xa8\xb2\x19\x01²\x19\rrequest eventR\x04kind\x12%\n" +
+	"\x0eall_namespaces\x18\t \x01(\bR\rallNamespaces\x12\x1c\n" +
+	"\x06follow\x18\n" +
+	" \x01(\tB\x04\xa8\xb2\x19\x01R\x06follow\"\x85\x02\n" +
 	"\x13AuditSearchResponse\x121\n" +
 	"\aentries\x18\x01 \x03(\v2\x17.conclave.v1.AuditEntryR\aentries\x12)\n" +
 	"\x04gaps\x18\x02 \x03(\v2\x15.conclave.v1.AuditGapR\x04gaps\x129\n" +
 	"\n" +
-	"next_until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tnextUntil\"\xae\x03\n" +
+	"next_until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tnextUntil\x12%\n" +
+	"\vnext_follow\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"nextFollow\x12.\n" +
+	"\x13namespaces_left_out\x18\x05 \x01(\rR\x11namespacesLeftOut\"\xd4\x04\n" +
 	"\n" +
 	"AuditEntry\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
@@ -399,11 +683,27 @@ const file_conclave_v1_audit_proto_rawDesc = "" +
 	"\x06remote\x18\n" +
 	" \x01(\tB\x04\xa8\xb2\x19\x01R\x06remote\x12\x1c\n" +
 	"\x06result\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\x06result\x12!\n" +
-	"\tshared_by\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\bsharedBy\"v\n" +
+	"\tshared_by\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\bsharedBy\x12\"\n" +
+	"\tnamespace\x18\r \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12D\n" +
+	"\adetails\x18\x0e \x03(\v2$.conclave.v1.AuditEntry.DetailsEntryB\x04\xa8\xb2\x19\x01R\adetails\x1a:\n" +
+	"\fDetailsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"v\n" +
 	"\bAuditGap\x12\x18\n" +
 	"\x04node\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04node\x12\x1c\n" +
 	"\x06reason\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x122\n" +
-	"\x06before\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06beforeBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x06before\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\"\xa3\x01\n" +
+	"\x0fAuditCheckpoint\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12*\n" +
+	"\x04logs\x18\x03 \x03(\v2\x16.conclave.v1.AuditHeadR\x04logs\x12\x18\n" +
+	"\x04text\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x04text\"Y\n" +
+	"\tAuditHead\x12\x18\n" +
+	"\x04node\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04node\x12\x18\n" +
+	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x18\n" +
+	"\acurrent\x18\x03 \x01(\bR\acurrent\"%\n" +
+	"\tAuditKeys\x12\x18\n" +
+	"\x04keys\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04keysBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_audit_proto_rawDescOnce sync.Once
@@ -417,27 +717,34 @@ func file_conclave_v1_audit_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_audit_proto_rawDescData
 }
 
-var file_conclave_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_conclave_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_conclave_v1_audit_proto_goTypes = []any{
 	(*AuditSearchRequest)(nil),    // 0: conclave.v1.AuditSearchRequest
 	(*AuditSearchResponse)(nil),   // 1: conclave.v1.AuditSearchResponse
 	(*AuditEntry)(nil),            // 2: conclave.v1.AuditEntry
 	(*AuditGap)(nil),              // 3: conclave.v1.AuditGap
-	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
+	(*AuditCheckpoint)(nil),       // 4: conclave.v1.AuditCheckpoint
+	(*AuditHead)(nil),             // 5: conclave.v1.AuditHead
+	(*AuditKeys)(nil),             // 6: conclave.v1.AuditKeys
+	nil,                           // 7: conclave.v1.AuditEntry.DetailsEntry
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
 }
 var file_conclave_v1_audit_proto_depIdxs = []int32{
-	4, // 0: conclave.v1.AuditSearchRequest.since:type_name -> google.protobuf.Timestamp
-	4, // 1: conclave.v1.AuditSearchRequest.until:type_name -> google.protobuf.Timestamp
-	2, // 2: conclave.v1.AuditSearchResponse.entries:type_name -> conclave.v1.AuditEntry
-	3, // 3: conclave.v1.AuditSearchResponse.gaps:type_name -> conclave.v1.AuditGap
-	4, // 4: conclave.v1.AuditSearchResponse.next_until:type_name -> google.protobuf.Timestamp
-	4, // 5: conclave.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	4, // 6: conclave.v1.AuditGap.before:type_name -> google.protobuf.Timestamp
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	8,  // 0: conclave.v1.AuditSearchRequest.since:type_name -> google.protobuf.Timestamp
+	8,  // 1: conclave.v1.AuditSearchRequest.until:type_name -> google.protobuf.Timestamp
+	2,  // 2: conclave.v1.AuditSearchResponse.entries:type_name -> conclave.v1.AuditEntry
+	3,  // 3: conclave.v1.AuditSearchResponse.gaps:type_name -> conclave.v1.AuditGap
+	8,  // 4: conclave.v1.AuditSearchResponse.next_until:type_name -> google.protobuf.Timestamp
+	8,  // 5: conclave.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	7,  // 6: conclave.v1.AuditEntry.details:type_name -> conclave.v1.AuditEntry.DetailsEntry
+	8,  // 7: conclave.v1.AuditGap.before:type_name -> google.protobuf.Timestamp
+	8,  // 8: conclave.v1.AuditCheckpoint.time:type_name -> google.protobuf.Timestamp
+	5,  // 9: conclave.v1.AuditCheckpoint.logs:type_name -> conclave.v1.AuditHead
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_audit_proto_init() }
@@ -453,7 +760,7 @@ func file_conclave_v1_audit_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_audit_proto_rawDesc), len(file_conclave_v1_audit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

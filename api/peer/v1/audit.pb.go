@@ -25,14 +25,23 @@ const (
 
 // AuditQuery asks a member to search its own log. The sender has authorised the search. See audit.Query.
 type AuditQuery struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	Paths         []string               `protobuf:"bytes,2,rep,name=paths,proto3" json:"paths,omitempty"`
-	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
-	EntityId      string                 `protobuf:"bytes,4,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
-	Since         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
-	Until         *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`
-	Limit         uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Paths     []string               `protobuf:"bytes,2,rep,name=paths,proto3" json:"paths,omitempty"`
+	By        string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
+	EntityId  string                 `protobuf:"bytes,4,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
+	Since     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
+	Until     *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`
+	Limit     uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	// A member that does not know the following fields ignores them, see AuditFound.indexed.
+	Below          bool              `protobuf:"varint,8,opt,name=below,proto3" json:"below,omitempty"`
+	NamespacePaths map[string]string `protobuf:"bytes,9,rep,name=namespace_paths,json=namespacePaths,proto3" json:"namespace_paths,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	RequestId      string            `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Incidents      []string          `protobuf:"bytes,11,rep,name=incidents,proto3" json:"incidents,omitempty"`
+	Result         string            `protobuf:"bytes,12,opt,name=result,proto3" json:"result,omitempty"`
+	Kind           string            `protobuf:"bytes,13,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Present in place of since and until: the calls from this position on, or from the end if it is beyond it.
+	From          *uint64 `protobuf:"varint,14,opt,name=from,proto3,oneof" json:"from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -116,6 +125,55 @@ func (x *AuditQuery) GetLimit() uint32 {
 	return 0
 }
 
+func (x *AuditQuery) GetBelow() bool {
+	if x != nil {
+		return x.Below
+	}
+	return false
+}
+
+func (x *AuditQuery) GetNamespacePaths() map[string]string {
+	if x != nil {
+		return x.NamespacePaths
+	}
+	return nil
+}
+
+func (x *AuditQuery) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *AuditQuery) GetIncidents() []string {
+	if x != nil {
+		return x.Incidents
+	}
+	return nil
+}
+
+func (x *AuditQuery) GetResult() string {
+	if x != nil {
+		return x.Result
+	}
+	return ""
+}
+
+func (x *AuditQuery) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *AuditQuery) GetFrom() uint64 {
+	if x != nil && x.From != nil {
+		return *x.From
+	}
+	return 0
+}
+
 type AuditFound struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Entries []*v1.AuditEntry       `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
@@ -124,7 +182,11 @@ type AuditFound struct {
 	// Present if earlier files of the log are not there.
 	Begins *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=begins,proto3" json:"begins,omitempty"`
 	// Why the member could not search.
-	Failure       string `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure string `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
+	// Set by members that know the fields of AuditQuery from below on.
+	Indexed bool `protobuf:"varint,5,opt,name=indexed,proto3" json:"indexed,omitempty"`
+	// The value of from that continues.
+	Next          uint64 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -187,6 +249,20 @@ func (x *AuditFound) GetFailure() string {
 	return ""
 }
 
+func (x *AuditFound) GetIndexed() bool {
+	if x != nil {
+		return x.Indexed
+	}
+	return false
+}
+
+func (x *AuditFound) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
 // StatusQuery asks a member for its conclave.v1.NodeStatus. It is not a public message, because a member responds to it
 // without authorizing a client.
 type StatusQuery struct {
@@ -225,11 +301,741 @@ func (*StatusQuery) Descriptor() ([]byte, []int) {
 	return file_peer_v1_audit_proto_rawDescGZIP(), []int{2}
 }
 
+// AuditHeadQuery asks a member where its audit log ends.
+type AuditHeadQuery struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The newest checkpoint, which the member's log must continue. Empty before the first.
+	Previous      string `protobuf:"bytes,1,opt,name=previous,proto3" json:"previous,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditHeadQuery) Reset() {
+	*x = AuditHeadQuery{}
+	mi := &file_peer_v1_audit_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditHeadQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditHeadQuery) ProtoMessage() {}
+
+func (x *AuditHeadQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditHeadQuery.ProtoReflect.Descriptor instead.
+func (*AuditHeadQuery) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AuditHeadQuery) GetPrevious() string {
+	if x != nil {
+		return x.Previous
+	}
+	return ""
+}
+
+// AuditHeadAnswer is an audit.Head. Its size is 0 if the member cannot tell.
+type AuditHeadAnswer struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Size   uint64                 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
+	Root   []byte                 `protobuf:"bytes,2,opt,name=root,proto3" json:"root,omitempty"`
+	Last   string                 `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
+	Broken uint64                 `protobuf:"varint,4,opt,name=broken,proto3" json:"broken,omitempty"`
+	// The log has records since the previous checkpoint, besides that checkpoint.
+	Changed       bool `protobuf:"varint,5,opt,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditHeadAnswer) Reset() {
+	*x = AuditHeadAnswer{}
+	mi := &file_peer_v1_audit_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditHeadAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditHeadAnswer) ProtoMessage() {}
+
+func (x *AuditHeadAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditHeadAnswer.ProtoReflect.Descriptor instead.
+func (*AuditHeadAnswer) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AuditHeadAnswer) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *AuditHeadAnswer) GetRoot() []byte {
+	if x != nil {
+		return x.Root
+	}
+	return nil
+}
+
+func (x *AuditHeadAnswer) GetLast() string {
+	if x != nil {
+		return x.Last
+	}
+	return ""
+}
+
+func (x *AuditHeadAnswer) GetBroken() uint64 {
+	if x != nil {
+		return x.Broken
+	}
+	return 0
+}
+
+func (x *AuditHeadAnswer) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+// AuditSignerRecord is the key with which a cluster signs checkpoints.
+type AuditSignerRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Seed  []byte                 `protobuf:"bytes,1,opt,name=seed,proto3" json:"seed,omitempty"`
+	// The least key term that was valid when the seed was made. The seed is replaced when that changes.
+	LeastTerm uint32 `protobuf:"varint,2,opt,name=least_term,json=leastTerm,proto3" json:"least_term,omitempty"`
+	// The public keys of former seeds, as audit.EncodeKeys writes them.
+	Retired       []byte `protobuf:"bytes,3,opt,name=retired,proto3" json:"retired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditSignerRecord) Reset() {
+	*x = AuditSignerRecord{}
+	mi := &file_peer_v1_audit_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditSignerRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditSignerRecord) ProtoMessage() {}
+
+func (x *AuditSignerRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditSignerRecord.ProtoReflect.Descriptor instead.
+func (*AuditSignerRecord) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AuditSignerRecord) GetSeed() []byte {
+	if x != nil {
+		return x.Seed
+	}
+	return nil
+}
+
+func (x *AuditSignerRecord) GetLeastTerm() uint32 {
+	if x != nil {
+		return x.LeastTerm
+	}
+	return 0
+}
+
+func (x *AuditSignerRecord) GetRetired() []byte {
+	if x != nil {
+		return x.Retired
+	}
+	return nil
+}
+
+// RollbackReport asks the leader to hold the cluster, whose state is older than a member's checkpoint file.
+type RollbackReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Checkpoint    string                 `protobuf:"bytes,2,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RollbackReport) Reset() {
+	*x = RollbackReport{}
+	mi := &file_peer_v1_audit_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RollbackReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RollbackReport) ProtoMessage() {}
+
+func (x *RollbackReport) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RollbackReport.ProtoReflect.Descriptor instead.
+func (*RollbackReport) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RollbackReport) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *RollbackReport) GetCheckpoint() string {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return ""
+}
+
+// ReplayQuery asks a member to evaluate the requests in its log against a policy. The sender has authorized that.
+type ReplayQuery struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	NamespaceId string                 `protobuf:"bytes,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Absent if the stored policy is examined for unused permissions.
+	Proposed *string `protobuf:"bytes,3,opt,name=proposed,proto3,oneof" json:"proposed,omitempty"`
+	// The position of the stored policy, which the member must have too.
+	Position uint64                 `protobuf:"varint,4,opt,name=position,proto3" json:"position,omitempty"`
+	Since    *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
+	Until    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`
+	// See audit.Range.
+	Before        uint64 `protobuf:"varint,7,opt,name=before,proto3" json:"before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayQuery) Reset() {
+	*x = ReplayQuery{}
+	mi := &file_peer_v1_audit_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayQuery) ProtoMessage() {}
+
+func (x *ReplayQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayQuery.ProtoReflect.Descriptor instead.
+func (*ReplayQuery) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ReplayQuery) GetNamespaceId() string {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return ""
+}
+
+func (x *ReplayQuery) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ReplayQuery) GetProposed() string {
+	if x != nil && x.Proposed != nil {
+		return *x.Proposed
+	}
+	return ""
+}
+
+func (x *ReplayQuery) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *ReplayQuery) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ReplayQuery) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *ReplayQuery) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+// ReplayTally is what a part of the logs has shown.
+type ReplayTally struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Replayed uint64                 `protobuf:"varint,2,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	Unknown  map[string]uint64      `protobuf:"bytes,3,rep,name=unknown,proto3" json:"unknown,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Denied   *v1.PolicyEffect       `protobuf:"bytes,4,opt,name=denied,proto3" json:"denied,omitempty"`
+	Allowed  *v1.PolicyEffect       `protobuf:"bytes,5,opt,name=allowed,proto3" json:"allowed,omitempty"`
+	// The capabilities that were used, by the number of the rule in the policy.
+	Used          map[uint32]uint32 `protobuf:"bytes,6,rep,name=used,proto3" json:"used,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayTally) Reset() {
+	*x = ReplayTally{}
+	mi := &file_peer_v1_audit_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayTally) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayTally) ProtoMessage() {}
+
+func (x *ReplayTally) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayTally.ProtoReflect.Descriptor instead.
+func (*ReplayTally) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ReplayTally) GetReplayed() uint64 {
+	if x != nil {
+		return x.Replayed
+	}
+	return 0
+}
+
+func (x *ReplayTally) GetUnknown() map[string]uint64 {
+	if x != nil {
+		return x.Unknown
+	}
+	return nil
+}
+
+func (x *ReplayTally) GetDenied() *v1.PolicyEffect {
+	if x != nil {
+		return x.Denied
+	}
+	return nil
+}
+
+func (x *ReplayTally) GetAllowed() *v1.PolicyEffect {
+	if x != nil {
+		return x.Allowed
+	}
+	return nil
+}
+
+func (x *ReplayTally) GetUsed() map[uint32]uint32 {
+	if x != nil {
+		return x.Used
+	}
+	return nil
+}
+
+type ReplayResult struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Failure string                 `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	Tally   *ReplayTally           `protobuf:"bytes,2,opt,name=tally,proto3" json:"tally,omitempty"`
+	// See audit.Pass.
+	Rest          uint64                 `protobuf:"varint,3,opt,name=rest,proto3" json:"rest,omitempty"`
+	Begins        *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=begins,proto3" json:"begins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayResult) Reset() {
+	*x = ReplayResult{}
+	mi := &file_peer_v1_audit_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayResult) ProtoMessage() {}
+
+func (x *ReplayResult) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayResult.ProtoReflect.Descriptor instead.
+func (*ReplayResult) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ReplayResult) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+func (x *ReplayResult) GetTally() *ReplayTally {
+	if x != nil {
+		return x.Tally
+	}
+	return nil
+}
+
+func (x *ReplayResult) GetRest() uint64 {
+	if x != nil {
+		return x.Rest
+	}
+	return 0
+}
+
+func (x *ReplayResult) GetBegins() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Begins
+	}
+	return nil
+}
+
+// ReplayProgress is the continuation that a client holds between the requests of one replay.
+type ReplayProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Since *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	Until *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"`
+	// Identifies the stored and the proposed policy.
+	Subject []byte       `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	Tally   *ReplayTally `protobuf:"bytes,4,opt,name=tally,proto3" json:"tally,omitempty"`
+	// The last result of each member by its server ID, without the tally.
+	Members       map[string]*ReplayResult `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayProgress) Reset() {
+	*x = ReplayProgress{}
+	mi := &file_peer_v1_audit_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayProgress) ProtoMessage() {}
+
+func (x *ReplayProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayProgress.ProtoReflect.Descriptor instead.
+func (*ReplayProgress) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ReplayProgress) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ReplayProgress) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *ReplayProgress) GetSubject() []byte {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
+func (x *ReplayProgress) GetTally() *ReplayTally {
+	if x != nil {
+		return x.Tally
+	}
+	return nil
+}
+
+func (x *ReplayProgress) GetMembers() map[string]*ReplayResult {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+// DetectionReport hands the leader what a member has detected in its log. The answer is a DetectionReceipt.
+type DetectionReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Detections    []*Detection           `protobuf:"bytes,1,rep,name=detections,proto3" json:"detections,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DetectionReport) Reset() {
+	*x = DetectionReport{}
+	mi := &file_peer_v1_audit_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DetectionReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DetectionReport) ProtoMessage() {}
+
+func (x *DetectionReport) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DetectionReport.ProtoReflect.Descriptor instead.
+func (*DetectionReport) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DetectionReport) GetDetections() []*Detection {
+	if x != nil {
+		return x.Detections
+	}
+	return nil
+}
+
+type Detection struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The type of the event.
+	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// The namespace that remembers the detection, and the name under which it does, for so many seconds.
+	NamespaceId     string            `protobuf:"bytes,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	Key             string            `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	RememberSeconds int64             `protobuf:"varint,4,opt,name=remember_seconds,json=rememberSeconds,proto3" json:"remember_seconds,omitempty"`
+	Data            map[string]string `protobuf:"bytes,5,rep,name=data,proto3" json:"data,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Detection) Reset() {
+	*x = Detection{}
+	mi := &file_peer_v1_audit_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Detection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Detection) ProtoMessage() {}
+
+func (x *Detection) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Detection.ProtoReflect.Descriptor instead.
+func (*Detection) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Detection) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *Detection) GetNamespaceId() string {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return ""
+}
+
+func (x *Detection) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Detection) GetRememberSeconds() int64 {
+	if x != nil {
+		return x.RememberSeconds
+	}
+	return 0
+}
+
+func (x *Detection) GetData() map[string]string {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+type DetectionReceipt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For each detection, the request ID of the one that was first under its key.
+	First         []string `protobuf:"bytes,1,rep,name=first,proto3" json:"first,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DetectionReceipt) Reset() {
+	*x = DetectionReceipt{}
+	mi := &file_peer_v1_audit_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DetectionReceipt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DetectionReceipt) ProtoMessage() {}
+
+func (x *DetectionReceipt) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_audit_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DetectionReceipt.ProtoReflect.Descriptor instead.
+func (*DetectionReceipt) Descriptor() ([]byte, []int) {
+	return file_peer_v1_audit_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *DetectionReceipt) GetFirst() []string {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
 var File_peer_v1_audit_proto protoreflect.FileDescriptor
 
 const file_peer_v1_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x13peer/v1/audit.proto\x12\apeer.v1\x1a\x17conclave/v1/audit.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe7\x01\n" +
+	"\x13peer/v1/audit.proto\x12\apeer.v1\x1a\x17conclave/v1/audit.proto\x1a\x1fconclave/v1/policy_replay.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9d\x04\n" +
 	"\n" +
 	"AuditQuery\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
@@ -238,14 +1044,97 @@ const file_peer_v1_audit_proto_rawDesc = "" +
 	"\tentity_id\x18\x04 \x01(\tR\bentityId\x120\n" +
 	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x14\n" +
-	"\x05limit\x18\a \x01(\rR\x05limit\"\xc3\x01\n" +
+	"\x05limit\x18\a \x01(\rR\x05limit\x12\x14\n" +
+	"\x05below\x18\b \x01(\bR\x05below\x12P\n" +
+	"\x0fnamespace_paths\x18\t \x03(\v2'.peer.v1.AuditQuery.NamespacePathsEntryR\x0enamespacePaths\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\n" +
+	" \x01(\tR\trequestId\x12\x1c\n" +
+	"\tincidents\x18\v \x03(\tR\tincidents\x12\x16\n" +
+	"\x06result\x18\f \x01(\tR\x06result\x12\x12\n" +
+	"\x04kind\x18\r \x01(\tR\x04kind\x12\x17\n" +
+	"\x04from\x18\x0e \x01(\x04H\x00R\x04from\x88\x01\x01\x1aA\n" +
+	"\x13NamespacePathsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\a\n" +
+	"\x05_from\"\xf1\x01\n" +
 	"\n" +
 	"AuditFound\x121\n" +
 	"\aentries\x18\x01 \x03(\v2\x17.conclave.v1.AuditEntryR\aentries\x124\n" +
 	"\areached\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\areached\x122\n" +
 	"\x06begins\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06begins\x12\x18\n" +
-	"\afailure\x18\x04 \x01(\tR\afailure\"\r\n" +
-	"\vStatusQueryB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\afailure\x18\x04 \x01(\tR\afailure\x12\x18\n" +
+	"\aindexed\x18\x05 \x01(\bR\aindexed\x12\x12\n" +
+	"\x04next\x18\x06 \x01(\x04R\x04next\"\r\n" +
+	"\vStatusQuery\",\n" +
+	"\x0eAuditHeadQuery\x12\x1a\n" +
+	"\bprevious\x18\x01 \x01(\tR\bprevious\"\x7f\n" +
+	"\x0fAuditHeadAnswer\x12\x12\n" +
+	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x12\n" +
+	"\x04root\x18\x02 \x01(\fR\x04root\x12\x12\n" +
+	"\x04last\x18\x03 \x01(\tR\x04last\x12\x16\n" +
+	"\x06broken\x18\x04 \x01(\x04R\x06broken\x12\x18\n" +
+	"\achanged\x18\x05 \x01(\bR\achanged\"`\n" +
+	"\x11AuditSignerRecord\x12\x12\n" +
+	"\x04seed\x18\x01 \x01(\fR\x04seed\x12\x1d\n" +
+	"\n" +
+	"least_term\x18\x02 \x01(\rR\tleastTerm\x12\x18\n" +
+	"\aretired\x18\x03 \x01(\fR\aretired\"D\n" +
+	"\x0eRollbackReport\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1e\n" +
+	"\n" +
+	"checkpoint\x18\x02 \x01(\tR\n" +
+	"checkpoint\"\x8a\x02\n" +
+	"\vReplayQuery\x12!\n" +
+	"\fnamespace_id\x18\x01 \x01(\tR\vnamespaceId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
+	"\bproposed\x18\x03 \x01(\tH\x00R\bproposed\x88\x01\x01\x12\x1a\n" +
+	"\bposition\x18\x04 \x01(\x04R\bposition\x120\n" +
+	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
+	"\x06before\x18\a \x01(\x04R\x06beforeB\v\n" +
+	"\t_proposed\"\xf7\x02\n" +
+	"\vReplayTally\x12\x1a\n" +
+	"\breplayed\x18\x02 \x01(\x04R\breplayed\x12;\n" +
+	"\aunknown\x18\x03 \x03(\v2!.peer.v1.ReplayTally.UnknownEntryR\aunknown\x121\n" +
+	"\x06denied\x18\x04 \x01(\v2\x19.conclave.v1.PolicyEffectR\x06denied\x123\n" +
+	"\aallowed\x18\x05 \x01(\v2\x19.conclave.v1.PolicyEffectR\aallowed\x122\n" +
+	"\x04used\x18\x06 \x03(\v2\x1e.peer.v1.ReplayTally.UsedEntryR\x04used\x1a:\n" +
+	"\fUnknownEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a7\n" +
+	"\tUsedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x9c\x01\n" +
+	"\fReplayResult\x12\x18\n" +
+	"\afailure\x18\x01 \x01(\tR\afailure\x12*\n" +
+	"\x05tally\x18\x02 \x01(\v2\x14.peer.v1.ReplayTallyR\x05tally\x12\x12\n" +
+	"\x04rest\x18\x03 \x01(\x04R\x04rest\x122\n" +
+	"\x06begins\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06begins\"\xcd\x02\n" +
+	"\x0eReplayProgress\x120\n" +
+	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x18\n" +
+	"\asubject\x18\x03 \x01(\fR\asubject\x12*\n" +
+	"\x05tally\x18\x04 \x01(\v2\x14.peer.v1.ReplayTallyR\x05tally\x12>\n" +
+	"\amembers\x18\x05 \x03(\v2$.peer.v1.ReplayProgress.MembersEntryR\amembers\x1aQ\n" +
+	"\fMembersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
+	"\x05value\x18\x02 \x01(\v2\x15.peer.v1.ReplayResultR\x05value:\x028\x01\"E\n" +
+	"\x0fDetectionReport\x122\n" +
+	"\n" +
+	"detections\x18\x01 \x03(\v2\x12.peer.v1.DetectionR\n" +
+	"detections\"\xea\x01\n" +
+	"\tDetection\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\tR\x04type\x12!\n" +
+	"\fnamespace_id\x18\x02 \x01(\tR\vnamespaceId\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12)\n" +
+	"\x10remember_seconds\x18\x04 \x01(\x03R\x0frememberSeconds\x120\n" +
+	"\x04data\x18\x05 \x03(\v2\x1c.peer.v1.Detection.DataEntryR\x04data\x1a7\n" +
+	"\tDataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"(\n" +
+	"\x10DetectionReceipt\x12\x14\n" +
+	"\x05first\x18\x01 \x03(\tR\x05firstB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_audit_proto_rawDescOnce sync.Once
@@ -259,25 +1148,58 @@ func file_peer_v1_audit_proto_rawDescGZIP() []byte {
 	return file_peer_v1_audit_proto_rawDescData
 }
 
-var file_peer_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_peer_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_peer_v1_audit_proto_goTypes = []any{
 	(*AuditQuery)(nil),            // 0: peer.v1.AuditQuery
 	(*AuditFound)(nil),            // 1: peer.v1.AuditFound
 	(*StatusQuery)(nil),           // 2: peer.v1.StatusQuery
-	(*timestamppb.Timestamp)(nil), // 3: google.protobuf.Timestamp
-	(*v1.AuditEntry)(nil),         // 4: conclave.v1.AuditEntry
+	(*AuditHeadQuery)(nil),        // 3: peer.v1.AuditHeadQuery
+	(*AuditHeadAnswer)(nil),       // 4: peer.v1.AuditHeadAnswer
+	(*AuditSignerRecord)(nil),     // 5: peer.v1.AuditSignerRecord
+	(*RollbackReport)(nil),        // 6: peer.v1.RollbackReport
+	(*ReplayQuery)(nil),           // 7: peer.v1.ReplayQuery
+	(*ReplayTally)(nil),           // 8: peer.v1.ReplayTally
+	(*ReplayResult)(nil),          // 9: peer.v1.ReplayResult
+	(*ReplayProgress)(nil),        // 10: peer.v1.ReplayProgress
+	(*DetectionReport)(nil),       // 11: peer.v1.DetectionReport
+	(*Detection)(nil),             // 12: peer.v1.Detection
+	(*DetectionReceipt)(nil),      // 13: peer.v1.DetectionReceipt
+	nil,                           // 14: peer.v1.AuditQuery.NamespacePathsEntry
+	nil,                           // 15: peer.v1.ReplayTally.UnknownEntry
+	nil,                           // 16: peer.v1.ReplayTally.UsedEntry
+	nil,                           // 17: peer.v1.ReplayProgress.MembersEntry
+	nil,                           // 18: peer.v1.Detection.DataEntry
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*v1.AuditEntry)(nil),         // 20: conclave.v1.AuditEntry
+	(*v1.PolicyEffect)(nil),       // 21: conclave.v1.PolicyEffect
 }
 var file_peer_v1_audit_proto_depIdxs = []int32{
-	3, // 0: peer.v1.AuditQuery.since:type_name -> google.protobuf.Timestamp
-	3, // 1: peer.v1.AuditQuery.until:type_name -> google.protobuf.Timestamp
-	4, // 2: peer.v1.AuditFound.entries:type_name -> conclave.v1.AuditEntry
-	3, // 3: peer.v1.AuditFound.reached:type_name -> google.protobuf.Timestamp
-	3, // 4: peer.v1.AuditFound.begins:type_name -> google.protobuf.Timestamp
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	19, // 0: peer.v1.AuditQuery.since:type_name -> google.protobuf.Timestamp
+	19, // 1: peer.v1.AuditQuery.until:type_name -> google.protobuf.Timestamp
+	14, // 2: peer.v1.AuditQuery.namespace_paths:type_name -> peer.v1.AuditQuery.NamespacePathsEntry
+	20, // 3: peer.v1.AuditFound.entries:type_name -> conclave.v1.AuditEntry
+	19, // 4: peer.v1.AuditFound.reached:type_name -> google.protobuf.Timestamp
+	19, // 5: peer.v1.AuditFound.begins:type_name -> google.protobuf.Timestamp
+	19, // 6: peer.v1.ReplayQuery.since:type_name -> google.protobuf.Timestamp
+	19, // 7: peer.v1.ReplayQuery.until:type_name -> google.protobuf.Timestamp
+	15, // 8: peer.v1.ReplayTally.unknown:type_name -> peer.v1.ReplayTally.UnknownEntry
+	21, // 9: peer.v1.ReplayTally.denied:type_name -> conclave.v1.PolicyEffect
+	21, // 10: peer.v1.ReplayTally.allowed:type_name -> conclave.v1.PolicyEffect
+	16, // 11: peer.v1.ReplayTally.used:type_name -> peer.v1.ReplayTally.UsedEntry
+	8,  // 12: peer.v1.ReplayResult.tally:type_name -> peer.v1.ReplayTally
+	19, // 13: peer.v1.ReplayResult.begins:type_name -> google.protobuf.Timestamp
+	19, // 14: peer.v1.ReplayProgress.since:type_name -> google.protobuf.Timestamp
+	19, // 15: peer.v1.ReplayProgress.until:type_name -> google.protobuf.Timestamp
+	8,  // 16: peer.v1.ReplayProgress.tally:type_name -> peer.v1.ReplayTally
+	17, // 17: peer.v1.ReplayProgress.members:type_name -> peer.v1.ReplayProgress.MembersEntry
+	12, // 18: peer.v1.DetectionReport.detections:type_name -> peer.v1.Detection
+	18, // 19: peer.v1.Detection.data:type_name -> peer.v1.Detection.DataEntry
+	9,  // 20: peer.v1.ReplayProgress.MembersEntry.value:type_name -> peer.v1.ReplayResult
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_audit_proto_init() }
@@ -285,13 +1207,15 @@ func file_peer_v1_audit_proto_init() {
 	if File_peer_v1_audit_proto != nil {
 		return
 	}
+	file_peer_v1_audit_proto_msgTypes[0].OneofWrappers = []any{}
+	file_peer_v1_audit_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_audit_proto_rawDesc), len(file_peer_v1_audit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

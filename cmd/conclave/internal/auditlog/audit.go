@@ -1,8 +1,11 @@
 package auditlog
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,26 +17,35 @@ import (
 
 // Command holds the commands on audit logs.
 func Command() *cobra.Command {
-	return cli.Group("audit", "Search and verify audit logs", auditSearch(), auditVerify())
+	return cli.Group("audit", "Search and verify audit logs", auditSearch(), auditTail(), auditVerify(), auditKey(), auditCheckpoint())
 }
 
 func auditVerify() *cobra.Command {
 	var v verification
 	c := &cobra.Command{
-		Use:   "verify DIR|FILE",
-		Short: "Verify the integrity of an audit log",
-		Long: `Verify the integrity of an audit log. The command works offline and needs no
-keys. It exits with code 2 if verification fails.
+		Use:   "verify DIR|FILE...",
+		Short: "Verify the integrity of audit logs",
+		Long: `Verify the integrity of audit logs. The command works offline. It exits with
+code 2 if verification fails.
 
 Each node writes its log to the audit directory under its data directory. The
-hash chain detects edited, inserted and reordered records. An attacker with
-write access can still rewrite the whole chain. To detect that, save a
-checkpoint with --save, store it elsewhere, and pass it to later runs.`,
-		Example: `  conclave audit verify /var/lib/conclave/audit --save monday.checkpoint
-  conclave audit verify /var/lib/conclave/audit --checkpoint monday.checkpoint`,
-		Args: cli.Positional("DIR|FILE"),
-		RunE: func(c *cobra.Command, args []string) error { return v.run(c, args[0]) },
+hash chain detects edited, inserted and reordered records. With --key, the
+command also verifies the signed checkpoints in the logs, which detect a
+rewritten chain. Pass the logs of several nodes together to detect a log whose
+newest checkpoints were removed.
+
+With --key, a FILE can also be an export from a SIEM: the native records of any
+nodes, one per line, in any order.`,
+		Example: `  conclave audit key > audit.pub
+  conclave audit verify --key audit.pub /var/lib/conclave/audit
+  conclave audit verify --key audit.pub n1/audit n2/audit n3/audit
+  conclave audit verify --key audit.pub export.jsonl`,
+		Args: func(c *cobra.Command, args []string) error {
+			return cli.Positional("DIR|FILE")(c, args[:min(len(args), 1)])
+		},
+		RunE: v.run,
 	}
+	c.Flags().StringVar(&v.key, "key", "", "`file` with the cluster's public keys, from \"conclave audit key\"")
 	c.Flags().StringArrayVar(&v.checkpoints, "checkpoint", nil, "checkpoint `file` that the log must match; repeat it to narrow down a change")
 	c.Flags().StringVar(&v.signer, "signer", "", "certificate `file` of the node that must have signed the checkpoints")
 	c.Flags().StringVar(&v.save, "save", "", "write a checkpoint to this `file` if verification succeeds")
@@ -41,33 +53,43 @@ checkpoint with --save, store it elsewhere, and pass it to later runs.`,
 }
 
 type verification struct {
-	checkpoints  []string
-	signer, save string
+	checkpoints       []string
+	key, signer, save string
 }
 
-func (v *verification) run(c *cobra.Command, path string) error {
-	against, err := v.read()
+func (v *verification) run(c *cobra.Command, paths []string) error {
+	trust, err := v.read()
 	if err != nil {
 		return err
 	}
-	cli.Spinner.Start("Reading " + path)
-	report, err := audit.Verify(path, against...)
+	cli.Spinner.Start("Reading " + strings.Join(paths, ", "))
+	reports, err := audit.VerifyAll(paths, trust)
 	if err != nil {
 		return err
 	}
-	if v.save != "" && report.Bad == nil {
-		if err := keepCheckpoint(v.save, []byte(report.Head.Text())); err != nil {
-			return err
+	var text cli.Sections
+	var failed error
+	for i := range reports {
+		r := &reports[i]
+		facts := verdict(r)
+		if r.Bad != nil {
+			failed = cli.ErrReported
+		} else if v.save != "" {
+			if len(reports) > 1 || r.Head.Size == 0 {
+				return cli.Usagef("--save requires the files of one node; for the whole cluster, run 'conclave audit checkpoint --save FILE'")
+			}
+			if err := keepCheckpoint(v.save, []byte(r.Head.Text())); err != nil {
+				return err
+			}
+			facts = append(facts, [2]string{"Checkpoint", v.save})
 		}
+		text = append(text, facts)
 	}
-	facts := verdict(&report)
-	if v.save != "" && report.Bad == nil {
-		facts = append(facts, [2]string{"Checkpoint", v.save})
+	var data any = reports
+	if len(paths) == 1 && !reports[0].Exported { // the shape depends on the input, not on what is found in it
+		data = reports[0]
 	}
-	if err := cli.Show(c, report, facts); err != nil || report.Bad == nil {
-		return err
-	}
-	return cli.ErrReported
+	return cmp.Or(cli.Show(c, data, text), failed)
 }
 
 // keepCheckpoint replaces an older checkpoint once the new one is written.
@@ -82,41 +104,71 @@ func keepCheckpoint(file string, text []byte) error {
 	return files.Replace(text)
 }
 
-func (v *verification) read() (against []*audit.Checkpoint, err error) {
-	var signed func(digest, signature []byte) error
-	if v.signer != "" {
-		text, err := textfile.Read(v.signer)
+func (v *verification) read() (trust audit.Trust, err error) {
+	signed, err := v.signedBy()
+	if err != nil {
+		return trust, err
+	}
+	if v.key != "" {
+		text, err := textfile.Read(v.key)
 		if err != nil {
-			return nil, err
+			return trust, err
 		}
-		certificates, err := ca.ParseCertificates(text)
-		if err != nil {
-			return nil, err
-		}
-		if signed, err = audit.VerifyKey(certificates[0].PublicKey); err != nil {
-			return nil, err
+		if trust.Keys, err = audit.ParseKeys(text); err != nil {
+			return trust, fmt.Errorf("%s: %w", v.key, err)
 		}
 	}
 	for _, file := range v.checkpoints {
 		text, err := textfile.Read(file)
 		if err != nil {
-			return nil, err
+			return trust, err
 		}
-		checkpoint, err := audit.ParseCheckpoint(text, signed)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
+		if err := addCheckpoint(&trust, text, signed); err != nil {
+			return trust, fmt.Errorf("%s: %w", file, err)
 		}
-		against = append(against, checkpoint)
 	}
-	if v.signer != "" && len(against) == 0 {
-		return nil, cli.Usagef("--signer requires --checkpoint")
+	if v.signer != "" && len(v.checkpoints) == 0 {
+		return trust, cli.Usagef("--signer requires --checkpoint")
 	}
-	return against, nil
+	return trust, nil
+}
+
+// signedBy returns the check of --signer, nil without it.
+func (v *verification) signedBy() (func(digest, signature []byte) error, error) {
+	if v.signer == "" {
+		return nil, nil
+	}
+	text, err := textfile.Read(v.signer)
+	if err != nil {
+		return nil, err
+	}
+	certificates, err := ca.ParseCertificates(text)
+	if err != nil {
+		return nil, err
+	}
+	return audit.VerifyKey(certificates[0].PublicKey)
+}
+
+func addCheckpoint(trust *audit.Trust, text []byte, signed func(digest, signature []byte) error) error {
+	if !audit.IsClusterCheckpoint(text) {
+		saved, err := audit.ParseCheckpoint(text, signed)
+		trust.Saved = append(trust.Saved, saved)
+		return err
+	}
+	if signed != nil {
+		return errors.New("a cluster checkpoint is verified with --key, not with --signer")
+	}
+	c, err := audit.ParseClusterCheckpoint(text)
+	trust.Signed = append(trust.Signed, c)
+	return err
 }
 
 func verdict(r *audit.Report) cli.Facts {
 	result, place, last, repairs := "intact", "", "", ""
-	if r.First > 0 {
+	switch {
+	case r.Deleted:
+		result = fmt.Sprintf("intact; retention has deleted records 0 to %d", r.First-1)
+	case r.First > 0:
 		result = fmt.Sprintf("intact, but records 0 to %d are absent; check that they are archived elsewhere", r.First-1)
 	}
 	if r.Bad != nil {
@@ -133,6 +185,18 @@ func verdict(r *audit.Report) cli.Facts {
 	if r.Proven == 0 {
 		proven = "no; without a checkpoint, truncation or a full rewrite is not detected"
 	}
+	if r.Bad != nil && r.Proven == 0 {
+		proven = ""
+	}
+	signed, later := "", ""
+	if a := r.Anchor; a != nil {
+		if signed = fmt.Sprintf("checkpoint %d of %s, key %s", a.Sequence, cli.FormatTime(a.Time), a.Key); a.Retired {
+			signed += " (RETIRED: old key shares with an old snapshot reveal this key)"
+		}
+		if r.Bad == nil && r.Next > r.Proven {
+			later = fmt.Sprintf("records %d to %d follow the newest checkpoint", r.Proven, r.Next-1)
+		}
+	}
 	if r.Unfinished {
 		last = "incomplete (still being written, or truncated by a crash)"
 	}
@@ -147,6 +211,9 @@ func verdict(r *audit.Report) cli.Facts {
 		{"Records", records},
 		{"Files", cli.FormatNonZero(r.Files)},
 		{"Anchored", proven},
+		{"Signed", signed},
+		{"Not signed", later},
+		{"Other lines", cli.FormatNonZero(r.Skipped)},
 		{"Last line", last},
 		{"Repairs", repairs},
 	}

@@ -2,8 +2,9 @@ package auditlog
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,30 +17,28 @@ import (
 
 func auditSearch() *cobra.Command {
 	var q client.AuditQuery
-	var until past
-	since := past(time.Now().Add(-7 * 24 * time.Hour))
+	var until cli.Past
+	since := cli.Past(time.Now().Add(-7 * 24 * time.Hour))
 	c := &cobra.Command{
 		Use:   "search [PATH]",
 		Short: "Search the audit logs of all nodes",
-		Long: `Search the audit logs of all nodes. Requests are listed oldest first.
+		Long: `Search the audit logs of all nodes. Requests and events are listed oldest first.
 
 PATH is a secret or directory, as for "conclave kv", or any API path. The search
-covers the current namespace only. It requires the read and sudo capabilities on
-sys/audit-search/PATH.
+covers the current namespace, unless --all-namespaces is set. It requires the
+read and sudo capabilities on sys/audit-search/PATH.
 
 If a node does not respond, the command shows the results of the other nodes and
 exits with code 2.`,
 		Example: `  conclave audit search secret/app/db --since 7d
-  conclave audit search --by alice --since 2027-01-31
-  conclave audit search secret/app --by billing -o json`,
+  conclave audit search --by alice --all-namespaces --since 2027-01-31
+  conclave audit search --incident INC-4711
+  conclave audit search --result denied --since 1h -o json`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: cli.CompletePath,
 		RunE: func(c *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				q.Path = strings.TrimSuffix(args[0], "/*")
-			}
-			if q.Path = cli.TrimSlash(q.Path); q.Path == "" && q.By == "" {
-				return cli.Usagef("specify a PATH, or a caller with --by")
+			if q.Path = pathIn(args); q.Path+q.By+q.RequestID+q.Incident+q.Result+q.Kind == "" {
+				return cli.Usagef("specify a PATH, or one of --by, --request-id, --incident, --result and --kind")
 			}
 			if q.Since, q.Until = time.Time(since), time.Time(until); !q.Until.IsZero() && !c.Flags().Changed("since") {
 				q.Since = q.Until.Add(-7 * 24 * time.Hour)
@@ -56,8 +55,8 @@ exits with code 2.`,
 			return showCalls(c, q, found)
 		},
 	}
+	addFilters(c, &q)
 	f := c.Flags()
-	f.StringVar(&q.By, "by", "", "only requests by this `caller`: a name, token accessor or entity")
 	f.Var(&since, "since", "start of the search: a duration such as 12h, a date or an RFC 3339 time")
 	f.Lookup("since").DefValue = "7d"
 	f.Var(&until, "until", "end of the search (exclusive), in the same forms as --since")
@@ -65,11 +64,51 @@ exits with code 2.`,
 	return c
 }
 
+func pathIn(args []string) string {
+	if len(args) == 0 {
+		return ""
+	}
+	return cli.TrimSlash(strings.TrimSuffix(args[0], "/*"))
+}
+
+func addFilters(c *cobra.Command, q *client.AuditQuery) {
+	f := c.Flags()
+	f.StringVar(&q.By, "by", "", "only requests by this `caller`: a name, token accessor or entity")
+	f.StringVar(&q.RequestID, "request-id", "", "only the request or event with this `ID`")
+	f.StringVar(&q.Incident, "incident", "", "only the break-glass orders with this incident `reference` or order ID")
+	f.StringVar(&q.Result, "result", "", "only requests with this `result`: ok, failed, unknown, or an error reason such as denied")
+	f.StringVar(&q.Kind, "kind", "", "only this `kind` of entry: request or event")
+	f.BoolVar(&q.AllNamespaces, "all-namespaces", false, "include child namespaces")
+}
+
+func callerOf(e *conclavev1.AuditEntry) string {
+	if e.Verb == "event" {
+		return "cluster"
+	}
+	return cmp.Or(e.IdentityName, e.IdentityId, "unauthenticated")
+}
+
+func detailsOf(e *conclavev1.AuditEntry) string {
+	const most = 60
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(e.Details)) {
+		value, _, more := strings.Cut(e.Details[name], "\n")
+		if more || len(value) > most {
+			value = strings.ToValidUTF8(value[:min(len(value), most)], "") + "..."
+		}
+		parts = append(parts, name+"="+value)
+	}
+	return strings.Join(parts, " ")
+}
+
 func showCalls(c *cobra.Command, q client.AuditQuery, found *conclavev1.AuditSearchResponse) error {
-	t := cli.NewTable("TIME", "CALLER", "VERB", "PATH", "RESULT", "SHARED BY", "FROM", "NODE")
+	t := cli.NewTable("TIME", "CALLER", "VERB", "NAMESPACE", "PATH", "RESULT", "SHARED BY", "FROM", "NODE", "DETAILS")
 	for _, e := range found.Entries {
-		who := cmp.Or(e.IdentityName, e.IdentityId, "unauthenticated")
-		t.Add(cli.FormatTime(e.Time.AsTime()), who, e.Verb, e.Path, e.Result, e.SharedBy, e.Remote, e.Node)
+		namespace := ""
+		if q.AllNamespaces {
+			namespace = cmp.Or(e.Namespace, "root")
+		}
+		t.Add(cli.FormatTime(e.Time.AsTime()), callerOf(e), e.Verb, namespace, e.Path, e.Result, e.SharedBy, e.Remote, e.Node, detailsOf(e))
 	}
 	searched := q.Since
 	if found.NextUntil != nil {
@@ -81,6 +120,7 @@ func showCalls(c *cobra.Command, q client.AuditQuery, found *conclavev1.AuditSea
 	if found.NextUntil != nil {
 		fmt.Fprintf(c.ErrOrStderr(), "For older requests, repeat the search with --until %s\n", searched.Format(time.RFC3339Nano))
 	}
+	noteNamespaces(c, q, found)
 	var failed error
 	for _, gap := range found.Gaps {
 		missing := "requests"
@@ -94,20 +134,12 @@ func showCalls(c *cobra.Command, q client.AuditQuery, found *conclavev1.AuditSea
 	return failed
 }
 
-// past is a time: a day, a time in RFC 3339, or how long ago.
-type past time.Time
-
-func (p *past) String() string { return cli.FormatTime(time.Time(*p)) }
-func (*past) Type() string     { return "time" }
-
-func (p *past) Set(text string) error {
-	var ago cli.Duration
-	if ago.Set(text) == nil {
-		*p = past(time.Now().Add(-time.Duration(ago)))
-		return nil
+func noteNamespaces(c *cobra.Command, q client.AuditQuery, found *conclavev1.AuditSearchResponse) {
+	advice := "add --all-namespaces to include them"
+	if q.AllNamespaces {
+		advice = "you lack the permission to search them"
 	}
-	if (*cli.Time)(p).Set(text) != nil {
-		return errors.New("expected a duration such as 7d or 12h, a date such as 2027-01-31, or a time such as 2027-01-31T12:00:00Z")
+	if n := found.NamespacesLeftOut; n > 0 {
+		fmt.Fprintf(c.ErrOrStderr(), "Not searched: %s; %s.\n", cli.Plural(n, "child namespace"), advice)
 	}
-	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -252,15 +251,8 @@ func (p *Duration) String() string {
 func (*Duration) Type() string { return "duration" }
 
 func (p *Duration) Set(text string) error {
-	d, err := time.ParseDuration(text)
-	if days, rest, found := strings.Cut(text, "d"); found {
-		n, wrong := strconv.ParseUint(days, 10, 16) // 179 years
-		if d, err = time.ParseDuration("0s" + rest); wrong != nil {
-			err = wrong
-		}
-		d += time.Duration(n) * 24 * time.Hour
-	}
-	if err != nil || d < 0 {
+	d, ok := span.Parse(text)
+	if !ok {
 		return errors.New("expected a duration such as 90d, 12h or 30m")
 	}
 	*p = Duration(d)
