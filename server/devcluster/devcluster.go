@@ -38,6 +38,8 @@ type Options struct {
 type Address struct {
 	Host   string
 	Listen server.Listen
+	// Audit is the node's audit block; nil means the defaults.
+	Audit *server.Audit
 }
 
 // Cluster is a running cluster.
@@ -91,7 +93,7 @@ func Start(ctx context.Context, o Options) (_ *Cluster, err error) {
 	}
 	for i, a := range o.Nodes {
 		listen := a.Listen
-		cfg := &server.Config{NodeID: id(i), DataDir: filepath.Join(o.Dir, id(i)), Advertise: a.Host, Peers: peers, Listen: &listen}
+		cfg := &server.Config{NodeID: id(i), DataDir: filepath.Join(o.Dir, id(i)), Advertise: a.Host, Peers: peers, Listen: &listen, Audit: a.Audit}
 		if err := cfg.Check(); err != nil {
 			return nil, err
 		}
