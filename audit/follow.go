@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"math"
-	"os"
 	"time"
 
 	"golang.org/x/mod/sumdb/tlog"
@@ -189,8 +188,6 @@ func (f *Follower) advance(end Position) error {
 	return nil
 }
 
-func openSegment(path string) (io.ReadCloser, error) { return openRegular(path, os.O_RDONLY) }
-
 // numberOf reads the sequence number at the end of a line, without allocating.
 func numberOf(line []byte) (n Position, ok bool) {
 	end := len(line) - len(prevMember+`"`+sumMember+lineEnd) - 2*len(link{})
@@ -250,17 +247,6 @@ func OriginOf(dir string) (Origin, error) {
 		return Origin{}, fault.Wrap(err, fault.Invalid, "cannot read %s: %v", paths[0], err)
 	}
 	return Origin{Cluster: h.Cluster, Node: h.Node, First: Position(h.N)}, nil
-}
-
-func headerOf(path string) (header, error) {
-	file, err := openSegment(path)
-	if err != nil {
-		return header{}, err
-	}
-	defer file.Close()
-	line, _ := bufio.NewReaderSize(file, 8<<10).ReadSlice('\n')
-	h, _, err := parseHeader(bytes.TrimSuffix(line, []byte("\n")))
-	return h, err
 }
 
 // Since returns the position of the first line that is not older than a time, or the end of what

@@ -183,7 +183,7 @@ type indexes struct {
 }
 
 // indexDir is beside the log, where log shippers do not pick the files up.
-func (l *Log) indexDir() string { return l.dir + ".index" }
+func (l *Log) indexDir() string { return l.dir + "-index" }
 
 func (l *Log) indexPath(segment string) string {
 	return filepath.Join(l.indexDir(), strings.TrimSuffix(filepath.Base(segment), extension))

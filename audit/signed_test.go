@@ -125,7 +125,9 @@ func TestMutationsOfCoveredRecordsAreLocated(t *testing.T) {
 			lines[at] = lines[at][:random.IntN(len(lines[at]))]
 			return lines[:at+1]
 		}},
-		{"drop", func(lines []string, at int) []string { return slices.Delete(lines, at, at+1+random.IntN(min(20, covered-at))) }},
+		{"drop", func(lines []string, at int) []string {
+			return slices.Delete(lines, at, at+1+random.IntN(min(20, covered-at)))
+		}},
 		{"insert", func(lines []string, at int) []string { return slices.Insert(lines, at, resealed(alter(lines[at]))) }},
 		{"swap", func(lines []string, at int) []string {
 			other := at + 1 + random.IntN(len(lines)-at-1)
@@ -163,8 +165,8 @@ func TestMutationsOfCoveredRecordsAreLocated(t *testing.T) {
 		if bad == nil {
 			t.Fatalf("%s at record %d is not detected", m.name, at)
 		}
-		// The finding names the record or its neighbor, or at most the records between two checkpoints.
-		// What is missing at the end is named as a whole.
+		// The finding names the record or its neighbor, or at most the records between two
+		// checkpoints. What is missing at the end is named as a whole.
 		wide := bad.Upto-bad.Record > 15 && !strings.HasPrefix(bad.Reason, "missing")
 		if bad.Record > uint64(at)+1 || bad.Upto+1 < uint64(at) || wide {
 			t.Fatalf("%s at record %d is located as %v", m.name, at, bad)
@@ -239,13 +241,13 @@ func TestExportOfAllNodes(t *testing.T) {
 		t.Errorf("with the nodes' own logs: %v", bad)
 	}
 	changed := func(line string) []string { return slices.Replace(slices.Clone(first), 20, 21, line) }
-	altered := strings.Replace(first[20], "data/a", "data/b", 1)
+	altered := strings.Replace(first[20], `"time":"2`, `"time":"3`, 1)
 	for want, lines := range map[string][]string{
-		"record 20: missing":                     changed(""),
-		"record 20: altered or damaged":          changed(altered),
-		"records 20 to 21: altered with":         changed(resealed(altered)),
-		"record 20: the export has two":          changed(first[20] + resealed(altered)),
-		"does not match the checkpoint":          rechained(changed(altered)),
+		"record 20: missing":                       changed(""),
+		"record 20: altered or damaged":            changed(altered),
+		"records 20 to 21: altered with":           changed(resealed(altered)),
+		"record 20: the export has two":            changed(first[20] + resealed(altered)),
+		"does not match the checkpoint":            rechained(changed(altered)),
 		fmt.Sprint("records 30 to ", len(first)-2): first[:30],
 	} {
 		if bad := firstFinding(t, trust, export(lines, others)); bad == nil || !strings.Contains(bad.Error(), want) {

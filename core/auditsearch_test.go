@@ -8,6 +8,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -97,5 +98,74 @@ func TestAuditSearchStaysInItsNamespace(t *testing.T) {
 	a.Namespace = "later"
 	if got := a.calls("sys/mounts", ""); got != nil {
 		t.Errorf("a tenant sees calls from before its time: %q", got)
+	}
+}
+
+func (s *stage) entries(path, input string) (all []string, out *conclavev1.AuditSearchResponse) {
+	s.Helper()
+	out = s.must(engine.Read, strings.TrimSuffix("sys/audit-search/"+path, "/"), &conclavev1.CallRequest{Input: []byte(input)}).(*conclavev1.AuditSearchResponse)
+	for _, e := range out.Entries {
+		all = append(all, strings.Join(strings.Fields(strings.Join([]string{e.Namespace, e.Verb, e.Path, e.Result}, " ")), " "))
+	}
+	return all, out
+}
+
+// A search for a stolen token showed one namespace without saying so.
+func TestAuditSearchAcrossNamespaces(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	s.tenant("a")
+	s.tenant("b")
+	s.policy("auditor", `path "sys/audit-search/*" { capabilities = ["read", "sudo"] }
+path "a/sys/audit-search/*" { capabilities = ["read", "sudo"] }`)
+	auditor := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"auditor"}}).Token)
+	a, b := "a write secret/data/k ok", "b write secret/data/k ok"
+	for _, x := range []struct {
+		who     *stage
+		input   string
+		want    []string
+		leftOut uint32
+	}{{s, `{}`, nil, 2}, {s, `{"all_namespaces": true}`, []string{a, b}, 0}, {auditor, `{"all_namespaces": true}`, []string{a}, 1}} {
+		if got, out := x.who.entries("secret/k", x.input); !slices.Equal(got, x.want) || out.NamespacesLeftOut != x.leftOut {
+			t.Errorf("%s: %q, and %d namespaces left out", x.input, got, out.NamespacesLeftOut)
+		}
+	}
+}
+
+// No search found an incident or what a leader job had done.
+func TestAuditSearchFindsIncidentsAndEvents(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	note := func(what string, fields ...audit.Field) {
+		if err := s.core.Host().Note(what, fields...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	note("breakglass/proposed", audit.Field{Name: "incident", Value: "INC-1"}, audit.Field{Name: "order", Value: "o1"})
+	note("breakglass/proposed", audit.Field{Name: "incident", Value: "INC-2"}, audit.Field{Name: "order", Value: "o2"})
+	note("rotation/failed", audit.Field{Name: "path", Value: "secret/app/db"})
+	_, start := s.entries("", `{"follow": "now"}`)
+	r := s.request(engine.Read, "sys/breakglass/orders/o1", new(conclavev1.Nothing))
+	_, _ = s.do(r)
+	read := "read sys/breakglass/orders/o1 not_found"
+	for _, x := range []struct {
+		path, input string
+		want        []string
+	}{
+		{"", `{"incident": "INC-1"}`, []string{"event sys/breakglass/proposed", read}},
+		{"", `{"request_id": "` + r.ID + `"}`, []string{read}},
+		{"", `{"result": "failed"}`, []string{read}},
+		{"", `{"follow": "` + start.NextFollow + `"}`, []string{read}},
+		{"secret/app", `{}`, []string{"event sys/rotation/failed"}},
+		{"secret/app", `{"kind": "request"}`, nil},
+	} {
+		if got, _ := s.entries(x.path, x.input); !slices.Equal(got, x.want) {
+			t.Errorf("%s %s: %q", x.path, x.input, got)
+		}
+	}
+	for _, input := range []string{`{"result": "refused"}`, `{"kind": "job"}`, `{"follow": "n1"}`} {
+		if _, err := s.as("", engine.Read, "sys/audit-search", input); !fault.Is(err, fault.Invalid) {
+			t.Errorf("%s: %v", input, err)
+		}
 	}
 }

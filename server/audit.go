@@ -74,6 +74,7 @@ func (n *node) checkpointOptions() (o checkpoint.Options, err error) {
 // tidyAudit indexes, compresses and deletes old audit log files until ctx ends.
 func (n *node) tidyAudit(ctx context.Context) error {
 	retention := n.cfg.audit.retention
+	retention.Needed = n.audit.Needed
 	for sleep.About(ctx, tidyEvery) {
 		alarm := ""
 		if err := n.audit.Tidy(ctx, retention); err != nil && ctx.Err() == nil {

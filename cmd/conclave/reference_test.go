@@ -124,7 +124,8 @@ These commands print their normal output and then exit with code %[2]d:
 | 'database health' | A connection is unhealthy. |
 | 'policy why' | The request would be denied. |
 | 'audit verify' | The log was modified. |
-| 'audit search' | A node did not respond. |
+| 'audit search', 'audit checkpoint', 'policy unused' | A node did not respond. |
+| 'policy what-if' | A request would be denied, or a node did not respond. |
 | 'import vault' | Some items cannot be imported. |
 | 'breakglass drill' | An objective was missed. |
 | 'breakglass status --wait' | The order did not run, or a target failed. |

@@ -31,6 +31,16 @@ data_dir = "/var/lib/conclave"
 # How many megabits a second this node, as the leader, sends to members in other datacenters while they catch up. 0 is no limit.
 # catch_up_mbps = 0
 
+# Without this block, audit files are neither compressed nor deleted. See docs/govern/audit-log.md.
+# audit {
+#   compress            = true
+#   max_age             = "400d"
+#   max_size            = "50GiB"
+#   delete_undelivered  = false    # whether max_size may delete records that a sink has not delivered
+#   checkpoint_interval = "1m"
+#   checkpoint_file     = "/mnt/witness/checkpoint"  # on other storage than data_dir, to detect a rollback of all disks
+# }
+
 # listen {
 #   http      = ":8200"           # clients of Vault's API
 #   http_certificate = true       # only those who have a certificate of the cluster may connect to it

@@ -38,7 +38,7 @@ exits with code 2.`,
 		ValidArgsFunction: cli.CompletePath,
 		RunE: func(c *cobra.Command, args []string) error {
 			if q.Path = pathIn(args); q.Path+q.By+q.RequestID+q.Incident+q.Result+q.Kind == "" {
-				return cli.Usagef("specify a PATH, or one of --by, --request-id, --incident, --result and --kind")
+				return cli.Usagef("specify a PATH, or a caller with --by, or one of --request-id, --incident, --result and --kind")
 			}
 			if q.Since, q.Until = time.Time(since), time.Time(until); !q.Until.IsZero() && !c.Flags().Changed("since") {
 				q.Since = q.Until.Add(-7 * 24 * time.Hour)

@@ -2,6 +2,3 @@ conclave kv put secret/app/db user=app
 conclave operator cert issue alice --allow 'read:secret/data/app/*' --out alice
 conclave login --context alice --cert alice/client.crt --key alice/client.key
 conclave --context alice kv get secret/app/db
-
-# The test's node has another data directory than the Debian package.
-conclave() { command conclave "${@/#\/var\/lib\/conclave/$DATA_DIR}"; }
