@@ -45,6 +45,7 @@ func TestAccounts(t *testing.T) {
 		path "sys/leases/*" { capabilities = ["update"] }`})
 	for name, test := range map[string]func(*testing.T){
 		"revoked lease": s.revokedLease, "replaced token": s.replacedToken, "late token": s.lateToken, "bad field": s.badField, "ignored change": s.ignoredChange,
+		"agent": s.agentAccount,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -61,7 +62,7 @@ func (s *shop) revokedLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.write(t, "sys/leases/revoke", map[string]string{"lease_id": lease.ID})
-	f := &follower{agent: &agent{cluster: s.operator}, replaced: s.operator.WatchIdentity()}
+	f := &follower{feed: &feed{cluster: s.operator}, replaced: s.operator.WatchIdentity()}
 	if _, why := f.hold(t.Context(), lease, time.Millisecond); why != "was revoked" {
 		t.Errorf("the lease %s", why)
 	}

@@ -1,7 +1,8 @@
-// Package agent gives a program the values of secrets, and keeps them current while it runs.
+// Package agent gives a program the values of secrets, and keeps them current while it runs. Run
+// starts the program itself. Serve writes files for a program that something else starts.
 //
-// A follower for each path reports what the path holds, whenever that changes. One loop, in Run,
-// takes the reports, the signals and the end of the program, and alone decides what happens.
+// A follower for each path reports what the path holds, whenever that changes. One loop, in Run or
+// in Serve, takes the reports and all other events, and alone decides what happens.
 package agent
 
 import (
@@ -12,9 +13,9 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/conclave-secrets/conclave/agent/internal/render"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/child"
 )
@@ -50,17 +51,12 @@ type Options struct {
 	Log func(format string, args ...any)
 }
 
-// farewell is how long the revocation of leases may take at the end.
-const farewell = 10 * time.Second
-
 type agent struct {
 	Options
-	cluster   *client.Client
-	reports   chan report
-	signals   chan os.Signal
-	followers sync.WaitGroup
-	keeper    *child.Keeper
-	folder    *folder
+	feed
+	signals chan os.Signal
+	keeper  *child.Keeper
+	folder  *folder
 
 	process  *child.Process
 	contents map[string]content       // the last usable one of each path
@@ -69,8 +65,7 @@ type agent struct {
 	former   []*client.Lease          // the program may still use what they cover
 	current  map[string]string        // what the program has
 	wanted   map[string]string        // what it is to have
-	versions map[string]uint32        // of the secrets that this comes from
-	uses     chan map[string]uint32   // the versions that the program has now
+	versions map[string]use           // of the secrets that this comes from
 
 	due        <-chan time.Time // when to hand over what is wanted
 	dueAt      time.Time
@@ -84,8 +79,8 @@ type agent struct {
 func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err error) {
 	forbidDumps()
 	a := &agent{
-		Options: o, cluster: cluster, reports: make(chan report), contents: map[string]content{}, leases: map[string]*client.Lease{},
-		unusable: map[string]report{}, uses: make(chan map[string]uint32, 1),
+		Options: o, feed: newFeed(cluster, o.Log), contents: map[string]content{}, leases: map[string]*client.Lease{},
+		unusable: map[string]report{},
 	}
 	var stop func()
 	a.signals, stop = child.Signals()
@@ -99,13 +94,13 @@ func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err 
 		defer a.folder.remove()
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	defer a.revokeAll()
-	defer a.followers.Wait()
+	defer func() { a.revokeAll(a.allLeases()) }()
+	defer a.workers.Wait()
 	defer cancel()
 	if err := a.begin(ctx); err != nil {
 		return 0, err
 	}
-	a.followers.Go(func() { a.confirm(ctx) })
+	a.workers.Go(func() { a.confirm(ctx) })
 	o.Ready()
 	if err := a.start(); err != nil {
 		return child.FailedCode(err), err
@@ -122,8 +117,11 @@ func (a *agent) begin(ctx context.Context) error {
 	slices.Sort(paths)
 	paths = slices.Compact(paths)
 	for _, path := range paths {
-		f := &follower{agent: a, path: path}
-		a.followers.Go(func() { f.run(ctx) })
+		f := &follower{feed: &a.feed, Query: render.Query{Verb: "read", Path: path}}
+		if a.frozen() {
+			f.frozen = a.Program
+		}
+		a.workers.Go(func() { f.run(ctx) })
 	}
 	for len(a.contents) < len(paths) {
 		select {
@@ -147,10 +145,10 @@ func (a *agent) want(contents map[string]content) error {
 	if err != nil {
 		return err
 	}
-	a.wanted, a.versions = values, map[string]uint32{}
+	a.wanted, a.versions = values, map[string]use{}
 	for path, c := range contents {
 		if a.leases[path] == nil {
-			a.versions[c.at] = c.version
+			a.versions[c.at] = c.use()
 		}
 	}
 	return nil
@@ -225,31 +223,19 @@ func (a *agent) start() (err error) {
 		return err
 	}
 	a.current, a.restarting, a.late = a.wanted, false, nil
-	a.has()
+	a.using(a.versions)
 	for _, l := range a.former { // nobody uses them any more
-		a.followers.Go(func() { a.revoke(l) })
+		a.workers.Go(func() { a.revoke(l) })
 	}
 	a.former = nil
 	return nil
 }
 
-// revokeAll takes back what the program has got.
-func (a *agent) revokeAll() {
+// allLeases returns the leases on everything that the program has got.
+func (a *agent) allLeases() []*client.Lease {
+	all := slices.AppendSeq(a.former, maps.Values(a.leases))
 	for _, r := range a.unusable {
-		a.former = append(a.former, r.lease)
+		all = append(all, r.lease)
 	}
-	for _, l := range append(slices.Collect(maps.Values(a.leases)), a.former...) {
-		if l != nil {
-			a.followers.Go(func() { a.revoke(l) })
-		}
-	}
-	a.followers.Wait()
-}
-
-func (a *agent) revoke(l *client.Lease) {
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
-	defer cancel()
-	if err := l.Revoke(ctx); err != nil {
-		a.Log("failed to revoke lease %s, which expires at %s: %v", l.ID, l.Expires().UTC().Format(time.DateTime+" UTC"), err)
-	}
+	return all
 }

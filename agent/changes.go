@@ -37,7 +37,7 @@ func (a *agent) take(r report) {
 	case maps.Equal(a.wanted, a.current):
 		a.due = nil
 		if !a.IgnoreChanges {
-			a.has()
+			a.using(a.versions)
 		}
 	case a.IgnoreChanges:
 		a.handOver()
@@ -129,6 +129,6 @@ func (a *agent) handOver() {
 	}
 	if !a.IgnoreChanges { // otherwise nothing says that the program reads the new files
 		a.process.Signal(a.Signal)
-		a.has()
+		a.using(a.versions)
 	}
 }

@@ -55,4 +55,7 @@ func TestProgramsConfirmWhatTheyHave(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
+	if r, err := kv.Readers(t.Context(), "app"); err != nil || len(r.Readers) > 0 {
+		t.Errorf("the program has not signed off: %+v, %v", r, err)
+	}
 }

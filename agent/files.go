@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/agent/internal/volume"
 	"github.com/conclave-secrets/conclave/internal/child"
 )
 
@@ -37,7 +38,10 @@ func openFolder(path string, k *child.Keeper) (*folder, error) {
 	}
 	err = checkFolder(path)
 	if err == nil {
-		f.lock, err = lockFolder(path)
+		f.lock, err = volume.Lock(path) // another instance would remove these files when it exits
+	}
+	if errors.Is(err, volume.ErrLocked) {
+		err = fmt.Errorf("another `conclave run` is using %s: give each instance its own directory", path)
 	}
 	if err != nil {
 		f.remove()

@@ -6,15 +6,13 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-secrets/conclave/agent/internal/volume"
 )
 
 // checkFolder refuses folders on a disk, and those that others may change.
 func checkFolder(path string) error {
-	var disk unix.Statfs_t
-	if err := unix.Statfs(path, &disk); err != nil {
-		return err
-	}
-	if disk.Type != unix.TMPFS_MAGIC && disk.Type != unix.RAMFS_MAGIC {
+	if !volume.InMemory(path) {
 		return fmt.Errorf("%s is on a disk, where secrets would outlive the command: use a directory on a tmpfs, such as /dev/shm/app", path)
 	}
 	info, err := os.Stat(path)
@@ -26,20 +24,6 @@ func checkFolder(path string) error {
 		return fmt.Errorf("other users can write to %s: use a private directory or one that does not exist yet, such as /dev/shm/app", path)
 	}
 	return nil
-}
-
-// lockFolder keeps other instances out, which would remove the files of this one when they end. The
-// lock ends with this process.
-func lockFolder(path string) (*os.File, error) {
-	folder, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	if err := unix.Flock(int(folder.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		_ = folder.Close()
-		return nil, fmt.Errorf("another `conclave run` is using %s: give each instance its own directory", path)
-	}
-	return folder, nil
 }
 
 // forbidDumps keeps the memory of this process off the disk, and from others of the same user. The

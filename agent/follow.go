@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/agent/internal/render"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -16,6 +16,7 @@ import (
 
 // report is what a path holds now, or why that is not known.
 type report struct {
+	from    *follower
 	path    string
 	content content
 	lease   *client.Lease // on the content, if that is taken back
@@ -24,13 +25,18 @@ type report struct {
 	err      error
 }
 
-// follower reports what a path holds: versioned secrets as they are written, credentials when it is
-// time for the next one, and everything else as often as it is read.
+// follower reports the response to a query: versioned secrets as they are written, credentials when
+// it is time for the next one, and everything else as often as it is read.
 type follower struct {
-	*agent
-	path string
-	at   string // the path of the read
-	told bool   // something was reported
+	*feed
+	render.Query
+	// apiPaths takes data/, metadata/ and subkeys/ in a versioned mount as the API does, and not as
+	// part of the name of a secret.
+	apiPaths bool
+	// frozen names the program if that cannot get new credentials.
+	frozen string
+
+	at   string // the path of the request
 	said string // what the last error was about
 
 	replaced func() bool // whether the identity has changed since the current attempt began
@@ -46,7 +52,7 @@ const (
 	identityPoll = time.Second
 )
 
-// run ends with ctx, or when there is no first value.
+// run ends with ctx.
 func (f *follower) run(ctx context.Context) {
 	pauses, attempts := backoff.Pauses{First: time.Second, Max: again}, 1
 	for {
@@ -60,18 +66,7 @@ func (f *follower) run(ctx context.Context) {
 			attempts = 1
 			continue
 		}
-		if !f.told {
-			f.send(ctx, report{err: err})
-			return
-		}
-		what := err.Error()
-		if e := client.FromError(err); e != nil {
-			what = string(e.Reason) // the text names one node or the other
-		}
-		if f.said != what {
-			f.said = what
-			f.send(ctx, report{err: err})
-		}
+		f.fail(ctx, err)
 		if attempts++; time.Since(began) > again {
 			attempts = 1
 		}
@@ -86,11 +81,11 @@ func spread(d time.Duration) time.Duration { return d*3/4 + rand.N(d/2) }
 
 // send returns false if ctx has ended, when nobody takes reports any more.
 func (f *follower) send(ctx context.Context, r report) bool {
-	r.path, r.content.at = f.path, f.at
+	r.from, r.path, r.content.at = f, f.Path, f.at
 	select {
 	case f.reports <- r:
 		if r.err == nil {
-			f.told, f.said = true, ""
+			f.said = ""
 		}
 		return true
 	case <-ctx.Done():
@@ -98,11 +93,31 @@ func (f *follower) send(ctx context.Context, r report) bool {
 	}
 }
 
+// fail reports an error, unless the last report said the same.
+func (f *follower) fail(ctx context.Context, err error) {
+	what := err.Error()
+	if e := client.FromError(err); e != nil {
+		what = string(e.Reason) // the text names one node or the other
+	}
+	if f.said != what {
+		f.said = what
+		f.send(ctx, report{err: err})
+	}
+}
+
+var errNoAccess = errors.New("permission denied, or the mount does not exist; run `conclave policy paths --capability read` to list the paths that you can read")
+
+// isDenial reports whether the cluster has rejected the caller, as opposed to being unable to
+// respond.
+func isDenial(err error) bool {
+	return errors.Is(err, errNoAccess) || errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrUnauthenticated)
+}
+
 // follow reports until something fails. Without an error it is to be called again.
 func (f *follower) follow(ctx context.Context) error {
-	text, err := f.cluster.Call(ctx, "read", "sys/internal/ui/mounts/"+f.path, nil)
+	text, err := f.cluster.Call(ctx, "read", "sys/internal/ui/mounts/"+f.Path, nil)
 	if errors.Is(err, client.ErrDenied) {
-		return errors.New("permission denied, or the mount does not exist; run `conclave policy paths --capability read` to list the paths that you can read")
+		return errNoAccess
 	}
 	if err != nil {
 		return err
@@ -114,54 +129,56 @@ func (f *follower) follow(ctx context.Context) error {
 	if err := json.Unmarshal(text, &mount); err != nil {
 		return err
 	}
-	if mount.Type == "kv" && mount.Options["version"] == "2" {
-		path := strings.TrimPrefix(f.path, mount.Path)
-		f.at = mount.Path + "data/" + path
-		return f.watch(ctx, f.cluster.KV(strings.TrimSuffix(mount.Path, "/")), path)
+	if f.at = f.Path; mount.Type == "kv" && mount.Options["version"] == "2" && f.Verb != "write" {
+		return f.followVersioned(ctx, mount.Path)
 	}
-	f.at = f.path
 	return f.read(ctx)
 }
 
-// watch reports each new version of a secret.
-func (f *follower) watch(ctx context.Context, kv *client.KV, path string) error {
-	for event, err := range kv.Watch(ctx, path, client.WatchOptions{Existing: true, Values: true}) {
-		switch {
-		case errors.Is(err, client.ErrExhausted): // the identity has all the watches that it may have
-			secret, err := kv.Get(ctx, path)
-			if err != nil {
-				return err
-			}
-			f.send(ctx, report{content: contentOf(secret)})
-			sleep.For(ctx, spread(again))
-			return nil
-		case err != nil:
-			return err
-		case event.Secret != nil:
-			f.send(ctx, report{content: contentOf(event.Secret)})
-		case event.Kind == client.Listed && !f.told:
-			_, err := kv.Get(ctx, path) // says why there is none
-			if errors.Is(err, client.ErrNotFound) && strings.HasPrefix(path, "data/") {
-				err = fmt.Errorf("%w; did you mean %s, without data/?", err, strings.Replace(f.path, "data/", "", 1))
-			}
-			return err
-		case event.Deleted:
-			f.send(ctx, report{err: errors.New("the secret was deleted")})
-		}
+// input returns the input of the request, or nil.
+func (f *follower) input() any {
+	if f.Input == "" {
+		return nil
 	}
-	return nil
+	return json.RawMessage(f.Input)
+}
+
+// request reports the response to a request that gives no lease.
+func (f *follower) request(ctx context.Context) error {
+	output, err := f.cluster.Call(ctx, f.Verb, f.at, f.input())
+	if f.Verb == "list" && errors.Is(err, client.ErrNotFound) { // an empty directory
+		output, err = nil, nil
+	}
+	if err == nil {
+		f.send(ctx, report{content: contentOfAnswer(output)})
+	}
+	return err
+}
+
+// poll is request that returns when it is time for the next one.
+func (f *follower) poll(ctx context.Context) error {
+	err := f.request(ctx)
+	if err == nil {
+		sleep.For(ctx, again)
+	}
+	return err
 }
 
 // read reports an answer, and returns when it is time for the next one.
 func (f *follower) read(ctx context.Context) error {
+	if f.Verb == "list" {
+		return f.poll(ctx)
+	}
 	f.cluster.RefreshCertificate() // a lease expires with the certificate that requested it
-	lease, err := f.cluster.Lease(ctx, "read", f.path, nil)
+	lease, err := f.cluster.Lease(ctx, f.Verb, f.at, f.input())
 	if err != nil {
 		return err
 	}
 	c := contentOfAnswer(lease.Data)
 	if lease.ID == "" {
-		f.send(ctx, report{content: c})
+		if f.send(ctx, report{content: c}); f.Verb == "write" { // repeating it could have an effect
+			<-ctx.Done()
+		}
 		sleep.For(ctx, pauseAfter(lease.Data))
 		return nil
 	}
@@ -173,11 +190,11 @@ func (f *follower) read(ctx context.Context) error {
 	f.deadline, why = f.hold(ctx, lease, again)
 	switch {
 	case ctx.Err() != nil:
-	case f.frozen():
-		f.Log("the lease on %s %s; %s gets no new credentials (--on-change ignore)", f.path, why, f.Program)
+	case f.frozen != "":
+		f.log("the lease on %s %s; %s gets no new credentials (--on-change ignore)", f.Path, why, f.frozen)
 		<-ctx.Done()
 	default:
-		f.Log("the lease on %s %s; requesting a new one", f.path, why)
+		f.log("the lease on %s %s; requesting a new one", f.Path, why)
 	}
 	return nil
 }
@@ -190,6 +207,9 @@ func (f *follower) hold(ctx context.Context, lease *client.Lease, every time.Dur
 		_, err := f.cluster.Call(ctx, "write", "sys/leases/lookup", map[string]string{"lease_id": lease.ID})
 		if errors.Is(err, client.ErrNotFound) {
 			return time.Now(), "was revoked"
+		}
+		if errors.Is(err, client.ErrUnauthenticated) && !f.replaced() {
+			return time.Now(), "belongs to an identity that is no longer valid"
 		}
 	}
 	select {

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"regexp"
@@ -9,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
@@ -32,53 +30,6 @@ func (m Mapping) source() string {
 		return m.Path
 	}
 	return m.Path + "#" + m.Field
-}
-
-// content is what a path holds: all of it, and its fields as text if it has some.
-type content struct {
-	all    string
-	fields map[string]string
-	// at is the path of the read that gives it, and version is 0 for what has no versions.
-	at      string
-	version uint32
-	// account marks dynamic or rotated credentials, whose predecessor stops working.
-	account bool
-}
-
-func contentOf(s *client.Secret) content {
-	c := content{all: string(s.Bytes()), version: s.Version}
-	if s.IsObject() {
-		c.fields = dotenv.Fields(s.Bytes())
-	}
-	return c
-}
-
-// contentOfAnswer leaves out when a rotated password changes, which is another time at each
-// reading.
-func contentOfAnswer(output []byte) content {
-	fields := map[string]json.RawMessage{}
-	_ = json.Unmarshal(output, &fields) // an empty answer has none
-	_, rotated := fields["last_vault_rotation"]
-	if rotated {
-		maps.DeleteFunc(fields, func(name string, _ json.RawMessage) bool { return schedule[name] })
-		output, _ = json.Marshal(fields)
-	}
-	return content{all: string(output), fields: dotenv.Fields(output), account: rotated}
-}
-
-// limitedTo returns the content without the fields that an earlier one did not have.
-func (c content) limitedTo(earlier content) content {
-	c.fields = maps.Clone(c.fields)
-	maps.DeleteFunc(c.fields, func(name, _ string) bool {
-		_, known := earlier.fields[name]
-		return !known
-	})
-	return c
-}
-
-// schedule are the fields that tell of rotations.
-var schedule = map[string]bool{
-	"ttl": true, "pending": true, "last_vault_rotation": true, "next_vault_rotation": true, "rotation_period": true, "rotation_schedule": true, "rotation_window": true,
 }
 
 var (

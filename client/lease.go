@@ -21,6 +21,9 @@ type Lease struct {
 	Data json.RawMessage
 	// Warnings are what the caller should know although the call has succeeded.
 	Warnings []string
+	// TTL and Renewable are as the cluster issued the lease.
+	TTL       time.Duration
+	Renewable bool
 
 	client *Client
 	token  string // that requested the lease; empty with a certificate
@@ -58,17 +61,17 @@ func (c *Client) Lease(ctx context.Context, verb, path string, input any) (*Leas
 	}
 	l := &Lease{
 		ID: r.GetLease().GetId(), Data: r.GetOutput(), Warnings: r.GetWarnings(),
+		TTL: seconds(r.GetLease().GetTtl()), Renewable: r.GetLease().GetRenewable(),
 		client: c, token: use.token, kept: make(chan struct{}), done: make(chan struct{}),
 	}
 	live, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel
-	life := seconds(r.GetLease().GetTtl())
 	if l.ID == "" || !c.leases.add(l) {
 		close(l.kept)
 		return l, nil
 	}
-	l.setEnd(began.Add(life))
-	go l.keep(live, life, r.GetLease().GetRenewable())
+	l.setEnd(began.Add(l.TTL))
+	go l.keep(live, l.TTL, l.Renewable)
 	return l, nil
 }
 

@@ -48,6 +48,8 @@ type Secret struct {
 	Path    string
 	Version uint32
 	Created time.Time
+	// Deletion is when the version will be deleted automatically; zero means never.
+	Deletion time.Time
 	// CreatedBy names the identity that wrote the version, if that is known.
 	CreatedBy string
 	Metadata  Metadata
@@ -60,7 +62,7 @@ type Secret struct {
 
 func newSecret(path string, r *conclavev1.GetResponse) *Secret {
 	s := &Secret{Path: path, Version: r.GetVersion().GetVersion(), Created: moment(r.GetVersion().GetCreated())}
-	s.CreatedBy = r.GetVersion().GetCreatedBy()
+	s.CreatedBy, s.Deletion = r.GetVersion().GetCreatedBy(), moment(r.GetVersion().GetDeleted())
 	s.Metadata.from(r.GetMetadata())
 	switch v := r.GetValue().GetKind().(type) {
 	case *conclavev1.Value_Object:

@@ -18,7 +18,9 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
+	"encoding/json"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -67,6 +69,7 @@ func Start(t testing.TB) client.Config {
 	)
 	conclavev1.RegisterKVServer(server, secrets{newStore()})
 	conclavev1.RegisterAuthServer(server, logins{})
+	conclavev1.RegisterGenericServer(server, mounts{})
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -105,4 +108,19 @@ type logins struct {
 
 func (logins) Login(context.Context, *conclavev1.LoginRequest) (*conclavev1.LoginResponse, error) {
 	return &conclavev1.LoginResponse{Token: rand.Text(), Accessor: rand.Text()}, nil
+}
+
+// mounts tells that the first segment of every path is a versioned mount, which package agent asks.
+type mounts struct {
+	conclavev1.UnimplementedGenericServer
+}
+
+func (mounts) Call(_ context.Context, in *conclavev1.CallRequest) (*conclavev1.CallResponse, error) {
+	path, found := strings.CutPrefix(in.Path, "sys/internal/ui/mounts/")
+	if !found {
+		return nil, status.Of(fault.New(fault.Unimplemented, "the fake supports KV requests and logins, not %s; use clienttest instead", in.Path))
+	}
+	mount, _, _ := strings.Cut(path, "/")
+	output, err := json.Marshal(map[string]any{"path": mount + "/", "type": "kv", "options": map[string]string{"version": "2"}})
+	return &conclavev1.CallResponse{Output: output}, err
 }

@@ -29,7 +29,7 @@ func main() { os.Exit(cli.Run(rootCommand(), os.Args[1:])) }
 
 func rootCommand() *cobra.Command {
 	root := cli.Group("conclave", "Manage secrets", versionCommand())
-	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), node.DevCommand())
+	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), run.AgentCommand(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
 	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), engines.LeaseCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), engines.WebhookCommand(), scan.Command())
 	cli.AddGroup(root, "Access control", access.AuthCommand(), access.PolicyCommand(), access.TokenCommand(), namespace.Command())

@@ -55,7 +55,7 @@ func Ends(os.Signal) bool { return true }
 
 // SignalOf fails.
 func SignalOf(string) (os.Signal, error) {
-	return nil, errors.New("signals are not supported on Windows: use --on-change restart or --on-change ignore")
+	return nil, errors.New("signals are not supported on Windows: use a restart or a command instead")
 }
 
 func code(s *os.ProcessState) int { return s.ExitCode() }
@@ -73,3 +73,8 @@ func (*Keeper) File(string) {}
 
 // Close does nothing.
 func (*Keeper) Close() {}
+
+// SignalPIDFile fails.
+func SignalPIDFile(string, os.Signal) error {
+	return errors.New("signals are not supported on Windows: use a command")
+}

@@ -1,2 +1,3 @@
-// Package run implements "conclave run".
+// Package run has the commands that deliver secrets to programs: "conclave run" and "conclave
+// agent".
 package run

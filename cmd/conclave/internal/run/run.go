@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/agent"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/child"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
@@ -45,10 +44,8 @@ runs and revoked when it exits. The exit code is that of the command.`,
 			if err := cmp.Or(readRun(&o, mappings), readOnChange(&o, onChange, signal)); err != nil {
 				return cli.Usagef("%v", err)
 			}
-			o.Program, o.Args, o.Environment = args[0], args[1:], withoutOurs(os.Environ())
-			o.Log = func(format string, args ...any) {
-				_, _ = fmt.Fprintf(c.ErrOrStderr(), "conclave: %s\n", cli.Printable(fmt.Sprintf(format, args...)))
-			}
+			o.Program, o.Args, o.Environment = args[0], args[1:], agent.WithoutCredentials(os.Environ())
+			o.Log = stderrLog(c)
 			return runWithSecrets(c, o)
 		},
 	}
@@ -113,22 +110,14 @@ func readOnChange(o *agent.Options, onChange, signal string) (err error) {
 }
 
 func runWithSecrets(c *cobra.Command, o agent.Options) error {
-	config, err := cli.Config(c)
-	if err != nil {
-		return err
-	}
-	config.FailFast = false // a service that starts with the machine waits for the cluster
-	cli.Spinner.Start("waiting for the cluster")
-	cluster, err := client.New(config)
+	cluster, hasToken, err := connect(c, o.Log)
 	if err != nil {
 		return err
 	}
 	defer cluster.Close()
-	if config.Token != "" {
-		err := cluster.KeepToken(c.Context())
-		if errors.Is(err, client.ErrDenied) {
-			o.Log("the token will not be renewed: %v", err)
-		} else if err != nil {
+	cli.Spinner.Start("waiting for the cluster")
+	if hasToken {
+		if err := keepToken(c.Context(), cluster, o.Log); err != nil {
 			return err
 		}
 	}
@@ -143,14 +132,4 @@ func runWithSecrets(c *cobra.Command, o agent.Options) error {
 		return cli.ExitCode(code)
 	}
 	return nil
-}
-
-// withoutOurs leaves out what this command finds the cluster by, and with which rights.
-func withoutOurs(environment []string) (rest []string) {
-	for _, variable := range environment {
-		if name := strings.ToUpper(variable); !strings.HasPrefix(name, "CONCLAVE_") && !strings.HasPrefix(name, "VAULT_") {
-			rest = append(rest, variable)
-		}
-	}
-	return rest
 }

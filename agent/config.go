@@ -1,0 +1,159 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/agent/internal/render"
+	"github.com/conclave-secrets/conclave/agent/internal/volume"
+)
+
+// Config says which files Serve writes, and how the program learns of changes.
+type Config struct {
+	// Directory is the absolute path of the directory for all files.
+	Directory string
+	// AllowDisk accepts a directory that is not in memory.
+	AllowDisk bool
+	// SharedDirectory accepts a directory that other users can write to.
+	SharedDirectory bool
+	// RemoveOnDenial removes all files while the cluster denies access to a secret that one needs.
+	RemoveOnDenial bool
+	// ProgramRereads says that the program reads its files at each use, so that a version is in use
+	// as soon as it is written.
+	ProgramRereads bool
+	Outputs        []Output
+	// Once makes Serve return when the files are written and the actions have run. It leaves the
+	// leases to expire.
+	Once bool
+	// Environment has the variables for templates and commands, as NAME=value. Commands do not get
+	// CONCLAVE_* and VAULT_*.
+	Environment []string
+	// Ready, if set, is called when the first files are written.
+	Ready func()
+	// Log, if set, tells a person what happens. It never gets a value.
+	Log func(format string, args ...any)
+}
+
+// Output is a file, or a directory with a file for each field of a secret.
+type Output struct {
+	// Name is relative to the directory and has slashes. With Fields, "." is the directory itself.
+	Name string
+	// Template renders the file. Without one, the content comes from Path.
+	Template *Template
+	// Path is that of a secret or of credentials. Field selects one field instead of the whole
+	// value.
+	Path, Field string
+	// Fields writes each field of Path to a file of its name.
+	Fields bool
+	// Owner and Group are names or numeric IDs. Empty means those of this process.
+	Owner, Group string
+	// Mode is 0600 by default, or 0640 with a Group.
+	Mode fs.FileMode
+	// OnChange is done after the output has changed. An action that several outputs share is done
+	// once for a change of all of them.
+	OnChange []Action
+}
+
+// Template is a template in the syntax of Vault Agent.
+type Template struct {
+	Text string
+	// LeftDelimiter and RightDelimiter replace {{ and }}.
+	LeftDelimiter, RightDelimiter string
+	// ErrorOnMissingKey is as in Vault Agent. With nil, a template can test for a missing key, but
+	// fails if it prints one.
+	ErrorOnMissingKey *bool
+}
+
+// Action tells a program that its files have changed, with either a command or a signal.
+type Action struct {
+	// Command is a program and its arguments. No shell interprets them.
+	Command []string
+	// Timeout is how long the command may run; 0 means 30 seconds.
+	Timeout time.Duration
+	// Signal is sent to the process whose ID is in PIDFile.
+	Signal  os.Signal
+	PIDFile string
+	// Jitter is the maximum random delay, so that many instances do not reload at once.
+	Jitter time.Duration
+}
+
+// Check returns all problems that can be found without the cluster and the directory.
+func (c *Config) Check() error {
+	_, err := c.outputs()
+	return err
+}
+
+// outputs validates the configuration, and parses its templates.
+func (c *Config) outputs() (all []*output, err error) {
+	var problems []error
+	if !filepath.IsAbs(c.Directory) {
+		problems = append(problems, errors.New("directory must be an absolute path"))
+	}
+	if len(c.Outputs) == 0 {
+		problems = append(problems, errors.New("no files are configured: add a template, file or fields block"))
+	}
+	names := map[string]volume.File{}
+	for _, o := range c.Outputs {
+		out := &output{Output: o, access: volume.Access{Owner: o.Owner, Group: o.Group, Mode: o.mode()}}
+		found := o.problems()
+		if _, twice := names[o.Name]; twice && !o.Fields {
+			found = append(found, errors.New("the name is used twice"))
+		}
+		if !o.Fields && volume.CheckName(o.Name) == nil {
+			names[o.Name] = volume.File{}
+		}
+		for _, problem := range found {
+			problems = append(problems, fmt.Errorf("%s: %w", o.Name, problem))
+		}
+		if t := o.Template; t != nil {
+			out.template, err = render.Parse(o.Name, t.Text, render.Options{
+				LeftDelimiter: t.LeftDelimiter, RightDelimiter: t.RightDelimiter, ErrorOnMissingKey: t.ErrorOnMissingKey, Environment: c.Environment,
+			})
+			problems = append(problems, err)
+		}
+		all = append(all, out)
+	}
+	return all, errors.Join(append(problems, volume.CheckNames(names))...)
+}
+
+func (o *Output) mode() fs.FileMode {
+	switch {
+	case o.Mode != 0:
+		return o.Mode
+	case o.Group != "":
+		return 0o640
+	}
+	return 0o600
+}
+
+func (o *Output) problems() (found []error) {
+	require := func(ok bool, problem string) {
+		if !ok {
+			found = append(found, errors.New(problem))
+		}
+	}
+	if err := volume.CheckName(o.Name); err != nil && (!o.Fields || o.Name != ".") {
+		found = append(found, err)
+	}
+	if o.Template != nil {
+		require(o.Path == "" && o.Field == "" && !o.Fields, "a template takes no path or field")
+	} else {
+		require(render.Read(o.Path).Path != "", "path is empty: use a path such as secret/app")
+		require(!strings.ContainsAny(o.Path, "#?"), "path contains # or ?: select a field with field, and a version in a template")
+		require(!o.Fields || o.Field == "", "use either one field or all fields")
+	}
+	mode := o.mode()
+	require(mode&^0o755 == 0 && mode&0o400 != 0, "mode must let the owner read and nobody else write, as 0640 does")
+	require(o.Group == "" || mode&0o044 != 0, "the group could not read the file: use a mode such as 0640")
+	for _, a := range o.OnChange {
+		require((len(a.Command) > 0 && a.Command[0] != "") != (a.Signal != nil), "on_change needs either a command or a signal")
+		require((a.Signal != nil) == (a.PIDFile != ""), "signal and pid_file must be set together")
+		require(a.Timeout >= 0 && a.Jitter >= 0, "timeout and jitter cannot be negative")
+	}
+	return found
+}

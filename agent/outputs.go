@@ -1,0 +1,151 @@
+package agent
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/agent/internal/render"
+	"github.com/conclave-secrets/conclave/agent/internal/volume"
+)
+
+// output is an Output with what the agent remembers of it.
+type output struct {
+	Output
+	access   volume.Access
+	template *render.Template
+	actions  []*action
+
+	// last and published are kept so that a template runs only when its input has changed. One that
+	// prints the time would otherwise change with every event.
+	last, published *rendering
+	// unannounced says that the files have changed, and that no action tells the program.
+	unannounced bool
+}
+
+// view returns the report to use for a query, or nil if there is none.
+type view func(render.Query) *report
+
+// rendering is what an output gives for certain reports.
+type rendering struct {
+	inputs map[render.Query]*report
+	// missing are the queries without a report, in order. Only the first is certainly needed: the
+	// template took its further turns without that response.
+	missing []render.Query
+	files   map[string]string
+	err     error
+}
+
+// needs returns the queries that the output cannot do without.
+func (r *rendering) needs() []render.Query {
+	needs := slices.Collect(maps.Keys(r.inputs))
+	return slices.DeleteFunc(needs, func(q render.Query) bool { return r.inputs[q] == nil && q != r.missing[0] })
+}
+
+func (r *rendering) appliesTo(v view) bool {
+	for q, input := range r.inputs {
+		if v(q) != input {
+			return false
+		}
+	}
+	return true
+}
+
+func (o *output) render(v view) *rendering {
+	for _, known := range []*rendering{o.published, o.last} {
+		if known != nil && known.appliesTo(v) {
+			return known
+		}
+	}
+	r := &rendering{inputs: map[render.Query]*report{}}
+	lookUp := func(q render.Query) *report {
+		input, known := r.inputs[q]
+		if known {
+			return input
+		}
+		if input = v(q); input == nil {
+			if len(r.missing) > 0 && q.Verb == "write" { // a guess must have no effect
+				return nil
+			}
+			r.missing = append(r.missing, q)
+		}
+		r.inputs[q] = input
+		return input
+	}
+	if o.template != nil {
+		var text []byte
+		text, r.err = o.template.Execute(func(q render.Query) *render.Response { return responseOf(lookUp(q)) })
+		r.files = map[string]string{o.Name: string(text)}
+	} else if input := lookUp(render.Read(o.Path)); input != nil {
+		r.files, r.err = o.filesOf(input.content)
+	}
+	if len(r.missing) > 0 {
+		r.files, r.err = nil, nil
+	}
+	o.last = r
+	return r
+}
+
+func responseOf(r *report) *render.Response {
+	if r == nil {
+		return nil
+	}
+	response := &render.Response{Data: r.content.data}
+	if l := r.lease; l != nil {
+		response.LeaseID, response.LeaseDuration, response.Renewable = l.ID, int(l.TTL.Seconds()), l.Renewable
+	}
+	return response
+}
+
+func (o *output) filesOf(c content) (map[string]string, error) {
+	if !o.Fields {
+		value, err := c.value(Mapping{o.Name, o.Path, o.Field})
+		return map[string]string{o.Name: value}, err
+	}
+	if c.fields == nil {
+		return nil, fmt.Errorf("%s has no fields: use a file block for the whole value", o.Path)
+	}
+	files := map[string]string{}
+	for _, field := range slices.Sorted(maps.Keys(c.fields)) {
+		if strings.Contains(field, "/") || volume.CheckName(field) != nil {
+			return nil, fmt.Errorf("the field %.80q of %s is not a valid file name: use file blocks to name the fields", field, o.Path)
+		}
+		files[path.Join(o.Name, field)] = c.fields[field]
+	}
+	return files, nil
+}
+
+// plan is the result of rendering all outputs from one view, so that no two files have different
+// versions of a secret.
+type plan struct {
+	renderings map[*output]*rendering
+	files      map[string]volume.File
+	waiting    bool // for a report
+	problems   []error
+}
+
+func newPlan(outputs []*output, v view) *plan {
+	p := &plan{renderings: map[*output]*rendering{}, files: map[string]volume.File{}}
+	for _, o := range outputs {
+		r := o.render(v)
+		p.renderings[o], p.waiting = r, p.waiting || len(r.missing) > 0
+		if r.err != nil {
+			p.problems = append(p.problems, r.err)
+			continue
+		}
+		for _, name := range slices.Sorted(maps.Keys(r.files)) {
+			if _, twice := p.files[name]; twice {
+				p.problems = append(p.problems, fmt.Errorf("two blocks write %s: give each fields block its own directory", name))
+			}
+			p.files[name] = volume.File{Content: r.files[name], Access: o.access}
+		}
+	}
+	if err := volume.CheckNames(p.files); err != nil {
+		p.problems = append(p.problems, err)
+	}
+	return p
+}
+
+func (p *plan) complete() bool { return !p.waiting && len(p.problems) == 0 }

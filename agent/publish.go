@@ -1,0 +1,108 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/backoff"
+)
+
+// write publishes as much of the newest plan as can be used, or removes the files after a denial.
+func (d *daemon) write(newest *plan) {
+	switch needed := d.needed(newest); {
+	case d.config.RemoveOnDenial && slices.ContainsFunc(needed, func(s *subscription) bool { return s.denied }):
+		d.writeErr = d.remove()
+	case newest.complete():
+		d.writeErr = d.publish(newest)
+	case d.started:
+		d.writeErr = d.publish(d.fallback(needed))
+	default:
+		d.writeErr = nil
+	}
+	if d.writeErr != nil {
+		d.writing.Fail(retries, time.Now())
+	} else {
+		d.writing = backoff.State{}
+	}
+}
+
+func (d *daemon) remove() error {
+	if d.current = false; d.removed {
+		return nil
+	}
+	if err := errors.Join(d.volume.Publish(nil), d.volume.Prune()); err != nil {
+		return err
+	}
+	d.written, d.removed = nil, true
+	d.log("removed all files, because access is denied")
+	return nil
+}
+
+func (d *daemon) publish(p *plan) error {
+	contents := map[string]string{}
+	for name, file := range p.files {
+		contents[name] = file.Content
+	}
+	changed := differing(d.written, contents)
+	if len(changed) > 0 || !d.current || d.writeErr != nil {
+		if len(changed) > 0 && len(d.actions) > 0 { // in case this process is killed before the actions
+			if err := d.writeStatus(d.ready, d.problems, true); err != nil {
+				return err
+			}
+		}
+		d.removed = false
+		if err := d.volume.Publish(p.files); err != nil {
+			return err
+		}
+		d.pruneAt = time.Now().Add(linger)
+		if len(changed) > 0 {
+			d.log("wrote %s", summary(changed))
+		}
+	}
+	for o, r := range p.renderings {
+		names := maps.Clone(r.files)
+		if o.published != nil {
+			maps.Copy(names, o.published.files)
+		}
+		if !d.started && d.inherited || slices.ContainsFunc(changed, func(name string) bool { _, own := names[name]; return own }) {
+			d.announce(o, r)
+		}
+		o.published = r
+		for q, input := range r.inputs {
+			if s := d.subscriptions[q]; s.applied != input {
+				d.retire(s.applied)
+				s.applied = input
+			}
+		}
+	}
+	d.written, d.current, d.started = contents, true, true
+	return nil
+}
+
+// differing returns the names of the files that were added, changed or removed, in order.
+func differing(before, after map[string]string) (names []string) {
+	for name, text := range after {
+		if old, existed := before[name]; !existed || old != text {
+			names = append(names, name)
+		}
+	}
+	for name := range before {
+		if _, exists := after[name]; !exists {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+func summary(names []string) string {
+	const most = 10
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}

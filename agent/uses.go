@@ -1,0 +1,66 @@
+package agent
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// updateUses works out which versions the program has. Writing a file is not enough: the program
+// keeps the earlier version of a secret until it was told of every output that contains the secret.
+func (d *daemon) updateUses() {
+	if !d.current || d.writeErr != nil {
+		return
+	}
+	uses, behind := map[string]use{}, map[string]bool{}
+	for _, o := range d.outputs {
+		for _, input := range o.published.inputs {
+			u, tracked := input.use()
+			if !tracked {
+				continue
+			}
+			at := input.content.at
+			if other, twice := uses[at]; !twice || u.version < other.version {
+				uses[at] = u
+			}
+			behind[at] = behind[at] || o.unannounced || slices.ContainsFunc(o.actions, (*action).pending)
+		}
+	}
+	for at := range uses {
+		if behind[at] {
+			uses[at] = use{unknown: true}
+		}
+	}
+	for at, earlier := range d.inUse {
+		if _, used := uses[at]; behind[at] || !used && d.announcing() {
+			uses[at] = earlier
+		}
+	}
+	d.inUse = uses
+	d.using(uses)
+	if !d.announcing() {
+		// The program may need a moment to reload, so its former leases expire instead of being
+		// revoked.
+		for _, l := range d.former {
+			l.Close()
+		}
+	}
+	d.former = slices.DeleteFunc(d.former, func(l *client.Lease) bool { return time.Now().After(l.Expires()) })
+}
+
+// use returns the state of the secret in a report, if the cluster may track its readers.
+func (r *report) use() (u use, tracked bool) {
+	if u = r.content.use(); r.from.Input != "" {
+		u.version = pinnedVersion(r.content)
+	}
+	return u, r.lease == nil && r.from.Verb == "read"
+}
+
+// pinnedVersion returns the version in the response to a read with ?version=N.
+func pinnedVersion(c content) uint32 {
+	var response struct{ Metadata struct{ Version uint32 } }
+	_ = json.Unmarshal([]byte(c.data), &response) // other responses have none
+	return response.Metadata.Version
+}

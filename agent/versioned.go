@@ -1,0 +1,87 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/sleep"
+)
+
+// followVersioned is follow for a path in a versioned KV mount, whose changes are pushed.
+func (f *follower) followVersioned(ctx context.Context, mount string) error {
+	kv := f.cluster.KV(strings.TrimSuffix(mount, "/"))
+	endpoint, name := "data", strings.TrimSuffix(strings.TrimPrefix(f.Path+"/", mount), "/")
+	first, rest, nested := strings.Cut(name, "/")
+	switch {
+	case f.Verb == "list" && first == "metadata":
+		endpoint, name = first, rest
+	case f.Verb == "list":
+		endpoint = "metadata"
+	case f.apiPaths && nested && (first == "data" || first == "metadata" || first == "subkeys"):
+		endpoint, name = first, rest
+	}
+	switch f.at = strings.TrimSuffix(mount+endpoint+"/"+name, "/"); {
+	case endpoint == "metadata":
+		return f.requestOnChange(ctx, kv, name)
+	case endpoint == "data" && f.Input == "":
+		return f.watch(ctx, kv, name)
+	}
+	return f.poll(ctx)
+}
+
+// watch reports each new version of a secret.
+func (f *follower) watch(ctx context.Context, kv *client.KV, path string) error {
+	exists := false
+	for event, err := range kv.Watch(ctx, path, client.WatchOptions{Existing: true, Values: true}) {
+		switch {
+		case errors.Is(err, client.ErrExhausted): // the identity has all the watches that it may have
+			secret, err := kv.Get(ctx, path)
+			if err != nil {
+				return err
+			}
+			f.send(ctx, report{content: contentOf(secret)})
+			sleep.For(ctx, spread(again))
+			return nil
+		case err != nil:
+			return err
+		case event.Kind == client.Listing:
+			exists = false
+		case event.Secret != nil:
+			exists = true
+			f.send(ctx, report{content: contentOf(event.Secret)})
+		case event.Kind == client.Listed && !exists:
+			_, err := kv.Get(ctx, path) // says why there is none
+			if !errors.Is(err, client.ErrNotFound) {
+				return err
+			}
+			if strings.HasPrefix(path, "data/") && !f.apiPaths {
+				err = fmt.Errorf("%w; did you mean %s, without data/?", err, strings.Replace(f.Path, "data/", "", 1))
+			}
+			f.fail(ctx, err)
+		case event.Deleted:
+			f.fail(ctx, errors.New("the secret was deleted"))
+		}
+	}
+	return nil
+}
+
+// requestOnChange repeats the request for a list or for metadata whenever that may have changed.
+func (f *follower) requestOnChange(ctx context.Context, kv *client.KV, path string) error {
+	for event, err := range kv.Watch(ctx, path, client.WatchOptions{Folder: f.Verb == "list", Existing: true}) {
+		if err != nil { // a watch needs more permissions than the request, which tells the real error
+			return f.poll(ctx)
+		}
+		if event.Kind != client.Listed && event.Kind != client.Changed {
+			continue
+		}
+		if err := f.request(ctx); errors.Is(err, client.ErrNotFound) {
+			f.fail(ctx, err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}

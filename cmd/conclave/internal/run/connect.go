@@ -1,0 +1,42 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+type logger = func(format string, args ...any)
+
+// stderrLog writes one line for each message to standard error.
+func stderrLog(c *cobra.Command) logger {
+	return func(format string, args ...any) {
+		_, _ = fmt.Fprintf(c.ErrOrStderr(), "conclave: %s\n", cli.Printable(fmt.Sprintf(format, args...)))
+	}
+}
+
+// connect returns a client for a process that runs as long as a service does, and whether the
+// client has a token that keepToken must renew.
+func connect(c *cobra.Command, log logger) (cluster *client.Client, hasToken bool, err error) {
+	config, err := cli.Config(c)
+	if err != nil {
+		return nil, false, err
+	}
+	config.FailFast = false // a service that starts with the machine waits for the cluster
+	cluster, err = client.New(config)
+	return cluster, config.Token != "", err
+}
+
+func keepToken(ctx context.Context, cluster *client.Client, log logger) error {
+	err := cluster.KeepToken(ctx)
+	if errors.Is(err, client.ErrDenied) {
+		log("the token will not be renewed: %v", err)
+		return nil
+	}
+	return err
+}
