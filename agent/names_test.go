@@ -105,6 +105,7 @@ func TestScheduleIsNoValue(t *testing.T) {
 		`{"username":"app","ttl":3,"last_vault_rotation":"2026-12-24T05:00:00Z","pending":{"username":"app","password":"y"}}`: {all: `{"username":"app"}`, fields: map[string]string{"username": "app"}, account: true},
 		`{"ttl":3}`: {all: `{"ttl":3}`, fields: map[string]string{"ttl": "3"}},
 	} {
+		want.data = answer
 		if d := cmp.Diff(want, contentOfAnswer([]byte(answer)), cmp.AllowUnexported(content{})); d != "" {
 			t.Error(d)
 		}

@@ -122,10 +122,12 @@ func (s *served) awaitState(ready bool, problem string) {
 // awaitCalls waits until the command has succeeded so often, and the agent knows it.
 func (s *served) awaitCalls(n int) {
 	s.Helper()
-	s.await("../calls", strings.Repeat("\n", n))
 	testwait.Eventually(s.T, func() error {
 		if status := s.read("..status"); !strings.Contains(status, "ready") || strings.Contains(status, "unannounced") {
 			return errors.New(status)
+		}
+		if calls := s.read("../calls"); calls != strings.Repeat("\n", n) {
+			return fmt.Errorf("the calls are %q, not %d", calls, n)
 		}
 		return nil
 	})
@@ -255,7 +257,7 @@ func TestTemplateRunsOnlyWhenItsSecretsChange(t *testing.T) {
 	cluster := faketest.New(t)
 	put(t, cluster, "app", "key", "1")
 	s := newServed(t, cluster, templated("time", `{{ timestamp "15:04:05.000000000" }}`), Output{Name: "key", Path: "secret/app", Field: "key"}).start()
-	s.await("key", "1")
+	s.awaitState(true, "")
 	first := s.read("time")
 	put(t, cluster, "app", "key", "2")
 	s.await("key", "2", "time", first)

@@ -18,6 +18,7 @@ rpm: {buildhost: localhost}
 contents:
   - {src: "${STAGE}/conclave", dst: /usr/bin/conclave, expand: true, file_info: {mode: 0755}}
   - {src: deploy/systemd/conclave.service, dst: /lib/systemd/system/conclave.service, file_info: {mode: 0644}}
+  - {src: deploy/systemd/conclave-agent@.service, dst: /lib/systemd/system/conclave-agent@.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/conclave-drill.service, dst: /lib/systemd/system/conclave-drill.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/conclave-drill.timer, dst: /lib/systemd/system/conclave-drill.timer, file_info: {mode: 0644}}
   - {src: deploy/package/conclave.hcl, dst: /etc/conclave/conclave.hcl, type: config|noreplace, file_info: {mode: 0644}}

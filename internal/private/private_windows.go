@@ -58,13 +58,14 @@ func isDirectory(name string) bool {
 
 // prepare returns the arguments for creating an object. In SDDL, D:P is an ACL that inherits
 // nothing, FA is full access, FR is read access, and OICI passes an entry on to what a directory
-// contains.
+// contains. SY is the system account, which is to Windows what root is to Unix: a service that runs
+// as LocalSystem must be able to read the identity that an administrator has enrolled.
 func prepare(name, inheritance string, readers []*windows.SID) (*uint16, *windows.SecurityAttributes, error) {
 	self, err := windows.GetCurrentProcessToken().GetTokenUser()
 	if err != nil {
 		return nil, nil, fmt.Errorf("failed to identify the current user: %w", err)
 	}
-	sddl := fmt.Sprintf("D:P(A;%s;FA;;;%s)", inheritance, self.User.Sid)
+	sddl := fmt.Sprintf("D:P(A;%[1]s;FA;;;%[2]s)(A;%[1]s;FA;;;SY)", inheritance, self.User.Sid)
 	for _, reader := range readers {
 		sddl += fmt.Sprintf("(A;;FR;;;%s)", reader)
 	}

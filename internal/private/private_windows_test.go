@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// othersOf leaves out the system account, which can read every file anyway. Wine lists it always.
+// othersOf leaves out the system account.
 func othersOf(t *testing.T, name string) (others string) {
 	self, err := windows.GetCurrentProcessToken().GetTokenUser()
 	if err != nil {

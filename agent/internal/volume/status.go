@@ -43,7 +43,7 @@ func CurrentStatus(dir string) (Status, error) {
 	lock, err := tryLock(dir, false)
 	switch {
 	case err == nil, errors.Is(err, fs.ErrNotExist):
-		_ = lock.Close()
+		release(lock)
 		return Status{Problems: []string{"no agent is running for " + dir}}, nil
 	case !errors.Is(err, ErrLocked):
 		return Status{}, err
@@ -63,7 +63,7 @@ func Lock(dir string) (*os.File, error) { return tryLock(dir, true) }
 
 // acquire is Lock that outwaits a readiness check, which has the lock for a moment.
 func acquire(dir string) (*os.File, error) {
-	for giveUp := time.Now().Add(time.Second); ; <-time.After(20 * time.Millisecond) {
+	for giveUp := time.Now().Add(3 * time.Second); ; <-time.After(20 * time.Millisecond) {
 		lock, err := Lock(dir)
 		if !errors.Is(err, ErrLocked) {
 			return lock, err

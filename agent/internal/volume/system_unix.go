@@ -181,3 +181,10 @@ func tryLock(dir string, exclusive bool) (*os.File, error) {
 	}
 	return f, nil
 }
+
+// release takes nil too. Closing alone leaves the lock to a command that is just being started.
+func release(lock *os.File) {
+	if lock != nil {
+		_, _ = unix.Flock(int(lock.Fd()), unix.LOCK_UN), lock.Close()
+	}
+}

@@ -123,3 +123,10 @@ func tryLock(dir string, exclusive bool) (*os.File, error) {
 	}
 	return f, nil
 }
+
+// release takes nil too. Closing alone releases the lock only eventually.
+func release(lock *os.File) {
+	if lock != nil {
+		_, _ = windows.UnlockFileEx(windows.Handle(lock.Fd()), 0, 1, 0, new(windows.Overlapped)), lock.Close()
+	}
+}

@@ -288,8 +288,8 @@ func (v *Volume) prune(keep int) error {
 
 // Close releases the directory, and leaves the current files.
 func (v *Volume) Close() {
-	_ = v.Prune()      // the next process removes what is left
-	_ = v.lock.Close() // nil without one
+	_ = v.Prune() // the next process removes what is left
+	release(v.lock)
 	_ = v.root.Close()
 }
 

@@ -70,7 +70,7 @@ func TestKillAtEveryStep(t *testing.T) {
 				t.Fatal(err)
 			}
 			killed := publishUntil(t, v, after, step)
-			_ = v.lock.Close()
+			release(v.lock)
 			left, versions := visible(dir), map[string]bool{}
 			for _, file := range left {
 				versions[file.Content] = true

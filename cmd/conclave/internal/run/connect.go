@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -28,6 +29,13 @@ func connect(c *cobra.Command, log logger) (cluster *client.Client, hasToken boo
 		return nil, false, err
 	}
 	config.FailFast = false // a service that starts with the machine waits for the cluster
+	config.OnRenewal = func(expires time.Time, err error) {
+		if err != nil {
+			log("failed to check or renew the client certificate: %v", err)
+		} else {
+			log("renewed the client certificate until %s", cli.FormatTime(expires))
+		}
+	}
 	cluster, err = client.New(config)
 	return cluster, config.Token != "", err
 }
