@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"runtime"
 	"strings"
 	"testing"
 
@@ -88,6 +89,9 @@ func TestCaseAndPrefix(t *testing.T) {
 		{"keep case allows no loader variable", `{"PATH":"a"}`, Options{KeepCase: true}, nil, "changes how the command runs"},
 		{"nor does a prefix", `{"preload":"a"}`, Options{Prefix: "LD_"}, nil, "changes how the command runs"},
 	} {
+		if runtime.GOOS == "windows" && (c.problem == "--keep-case" || c.name == "keep case allows harmless spellings") {
+			continue // names are case-insensitive there
+		}
 		c.options.Paths = []string{"p"}
 		got, err := c.options.variables(map[string]content{"p": contentOfAnswer([]byte(c.fields))})
 		if (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) || !cmp.Equal(got, c.want) {

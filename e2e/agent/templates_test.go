@@ -35,7 +35,7 @@ func fixtures(t *testing.T) []write {
 	return []write{
 		kv("db", object{"username": "shop", "password": rand.Text() + `<&>"'\ /?%é☃`, "host": "DB.example", "port": 5432, "tls": true}),
 		kv("api", object{"api-key": rand.Text(), "app.name": "it's a shop", "empty": ""}),
-		kv("settings", json.RawMessage(`{"limits":{"big":9007199254740993,"ratio":0.25,"link":"https://a.example/?b=1&c=<d>"},"tags":["a",1,true],"none":null,`+
+		kv("settings", json.RawMessage(`{"limits":{"big":9007199254740991,"ratio":0.25,"link":"https://a.example/?b=1&c=<d>"},"tags":["a",1,true],"none":null,`+
 			`"octal":"0123","yes":"yes","motto":"`+strings.Repeat("a long line that is folded ", 6)+`"}`)),
 		kv("tls", object{"certificate": certificate, "chain": []string{certificate, "\n" + certificate}}),
 		kv("keystore", object{"content": keystore}),

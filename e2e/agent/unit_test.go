@@ -92,6 +92,18 @@ on_change {
 	s.awaitReaders("billing", 1, 2)
 	s.must(stop(syscall.SIGTERM))
 	s.awaitReaders("billing", 0, 0)
+
+	s.start(exec.Command(s.binary, "agent", "--config", config))
+	s.awaitReaders("billing", 1, 2)
+	r, err := s.operator.KV("secret").Readers(t.Context(), "billing")
+	s.must(err)
+	s.cluster.Run("", "operator", "cert", "revoke", r.Readers[0].ID, "--yes")
+	testwait.Eventually(t, func() error {
+		if out, err := s.cluster.Try("", "agent", "ready", s.path("files")); err == nil {
+			return fmt.Errorf("the agent is ready with a revoked certificate: %s", out)
+		}
+		return nil
+	})
 }
 
 // awaitReaders waits until a secret has so many readers, and all have confirmed a version.
