@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -65,7 +67,43 @@ func (r Rotation) Rotate(ctx context.Context, path string, options *conclavev1.R
 	return exchange(ctx, r.cluster, "write", "sys/rotation/rotate/"+path, options, new(conclavev1.RotationImpact))
 }
 
+// Cancel stops the rotation of a secret that is in progress. The warnings say what may stay valid at
+// its target.
+func (r Rotation) Cancel(ctx context.Context, path, reason string) (warnings []string, err error) {
+	input, _ := json.Marshal(map[string]string{"reason": reason}) // strings always encode
+	response, err := r.cluster.Sys().Call(ctx, &conclavev1.CallRequest{Verb: "write", Path: "sys/rotation/cancel/" + path, Input: input})
+	return response.GetWarnings(), err
+}
+
+// PreviewPolicy returns what WritePolicy would change.
+func (r Rotation) PreviewPolicy(ctx context.Context, p *conclavev1.RotationPolicy) (*conclavev1.RotationPreview, error) {
+	return exchange(ctx, r.cluster, "write", "sys/rotation/policies/"+p.Name+"/preview", p, new(conclavev1.RotationPreview))
+}
+
 // Report returns the state of all secrets whose metadata the caller may read.
 func (r Rotation) Report(ctx context.Context) (*conclavev1.RotationReport, error) {
-	return exchange(ctx, r.cluster, "read", "sys/rotation/report", nil, new(conclavev1.RotationReport))
+	all, err := r.report(ctx, false)
+	if errors.Is(err, ErrInvalid) { // a server of release 0.2.0 has no pages
+		return exchange(ctx, r.cluster, "read", "sys/rotation/report", nil, new(conclavev1.RotationReport))
+	}
+	return all, err
+}
+
+// ReportRecursive is Report with the secrets of all child namespaces.
+func (r Rotation) ReportRecursive(ctx context.Context) (*conclavev1.RotationReport, error) {
+	return r.report(ctx, true)
+}
+
+func (r Rotation) report(ctx context.Context, recursive bool) (*conclavev1.RotationReport, error) {
+	in := &conclavev1.RotationReportRequest{Limit: inventoryPage, Recursive: recursive}
+	all, err := exchange(ctx, r.cluster, "read", "sys/rotation/report", in, new(conclavev1.RotationReport))
+	for err == nil && all.GetNextAfter() != "" {
+		in.After = all.GetNextAfter()
+		page, err := exchange(ctx, r.cluster, "read", "sys/rotation/report", in, new(conclavev1.RotationReport))
+		if err != nil {
+			return nil, err
+		}
+		all.Secrets, all.NotCovered, all.NextAfter = append(all.Secrets, page.Secrets...), union(all.NotCovered, page.NotCovered), page.NextAfter
+	}
+	return all, err
 }

@@ -14,6 +14,8 @@ import (
 type expiry struct {
 	due  *btree.BTreeG[expiring]
 	held *btree.BTreeG[Holding]
+	// going are the records of mounts whose newest version is deleted at a time, by namespace.
+	going *btree.BTreeG[expiring]
 	// ended are holders whose record was removed, or has let go of what was made with it.
 	ended *btree.Map[string, struct{}]
 	// stirred is the revision of the last change that can end holders who keep their record.
@@ -38,11 +40,11 @@ func soonest(a, b expiring) bool {
 
 func newExpiry(stirred uint64) expiry {
 	unlocked := btree.Options{NoLocks: true, Degree: degree}
-	return expiry{btree.NewBTreeGOptions(soonest, unlocked), btree.NewBTreeGOptions(Holding.less, unlocked), new(btree.Map[string, struct{}]), stirred}
+	return expiry{btree.NewBTreeGOptions(soonest, unlocked), btree.NewBTreeGOptions(Holding.less, unlocked), btree.NewBTreeGOptions(soonest, unlocked), new(btree.Map[string, struct{}]), stirred}
 }
 
 func (e expiry) copy() expiryView {
-	return expiryView{e.due.Copy(), e.held.Copy(), e.ended.Copy(), e.stirred}
+	return expiryView{e.due.Copy(), e.held.Copy(), e.going.Copy(), e.ended.Copy(), e.stirred}
 }
 
 // groupOf returns how many bytes of a path name its group.
@@ -66,6 +68,12 @@ const corePrefix = "core/"
 func (d *Deriver) expires(h *home, whole string, before, now *item, revision uint64) {
 	path := whole[len(h.prefix):]
 	if !strings.HasPrefix(path, corePrefix) {
+		if before != nil && before.index.GoneAt != 0 {
+			d.expiry.going.Delete(expiring{whole, len(h.prefix), before.index.GoneAt})
+		}
+		if now != nil && now.index.GoneAt != 0 && !now.index.Gone {
+			d.expiry.going.Set(expiring{whole, len(h.prefix), now.index.GoneAt})
+		}
 		return
 	}
 	group := len(h.prefix) + groupOf(path)
@@ -152,6 +160,17 @@ func (v *View) Expired(prefix string, now time.Time) iter.Seq[string] {
 		whole := v.home.prefix + prefix
 		v.expiry.due.Ascend(expiring{whole, len(whole), math.MinInt64}, func(x expiring) bool {
 			return x.path[:x.group] == whole && x.at <= now.Unix() && yield(x.path[len(v.home.prefix):])
+		})
+	}
+}
+
+// Going yields the records of mounts whose newest version is deleted by now, although their index
+// does not say so yet.
+func (v *View) Going(now time.Time) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		prefix := v.home.prefix
+		v.expiry.going.Ascend(expiring{prefix, len(prefix), math.MinInt64}, func(x expiring) bool {
+			return x.path[:x.group] == prefix && x.at <= now.Unix() && yield(x.path[len(prefix):])
 		})
 	}
 }

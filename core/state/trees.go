@@ -42,6 +42,7 @@ type sortedSet[T any] interface {
 type expiryView struct {
 	due     sortedSet[expiring]
 	held    sortedSet[Holding]
+	going   sortedSet[expiring]
 	ended   sortedMap[struct{}]
 	stirred uint64
 }

@@ -2,7 +2,7 @@ package tidy
 
 import (
 	"context"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/domain"
@@ -39,14 +39,7 @@ func noteDeletions(ctx context.Context, host domain.Host, full func() bool) erro
 	return nil
 }
 
-func deletedByTime(v *state.View, now time.Time) (found []string) {
-	for path, x := range v.Scan("", "") {
-		if isDue(x, now) && !strings.HasPrefix(path, "core/") {
-			found = append(found, path)
-		}
-	}
-	return found
-}
+func deletedByTime(v *state.View, now time.Time) []string { return slices.Collect(v.Going(now)) }
 
 func isDue(x *engine.Index, now time.Time) bool {
 	return x.GoneAt != 0 && x.GoneAt <= now.Unix() && !x.Gone

@@ -21,8 +21,9 @@ type edit struct {
 	versions []version
 	config   *conclavev1.KvConfig
 	isNew    bool
-	// maker is that of the version that is added.
+	// maker is that of the version that is added. Made is when its value was, if that was earlier.
 	maker maker
+	made  int64
 }
 
 // open reads the secret that the call names.

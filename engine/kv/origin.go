@@ -153,6 +153,9 @@ func (e *edit) originOf(v version, data []byte) (origin, error) {
 		return origin{}, nil
 	}
 	o := origin{generation: e.index.Version + 1, made: v.created, by: e.maker}
+	if e.made > 0 {
+		o.made = min(o.made, e.made)
+	}
 	if v.kind == none {
 		return o, e.trace()
 	}

@@ -25,6 +25,9 @@ func put(_ context.Context, call *engine.Call, in *conclavev1.PutRequest) (*conc
 	if in.Generated {
 		e.maker = generated
 	}
+	if in.Changed.IsValid() {
+		e.made = in.Changed.AsTime().UnixMilli()
+	}
 	return e.write(kind, value, in.Metadata)
 }
 
@@ -51,6 +54,9 @@ func patch(_ context.Context, call *engine.Call, in *conclavev1.PatchRequest) (*
 	merged := jsonobject.Merge(e.value, in.MergePatch)
 	if err := checkObject(merged); err != nil {
 		return nil, fault.Wrap(err, fault.Invalid, "the patched secret would exceed the maximum size")
+	}
+	if in.Generated {
+		e.maker = generated
 	}
 	return e.write(object, merged, nil)
 }

@@ -48,6 +48,7 @@ var layers = map[string]string{
 	"e2e":                "client crypto server auth audit cmd fsm cluster core engine seal transport scan",
 	"scan":               "",
 	"deploy":             "",
+	"examples":           "client",
 }
 
 // serverSide lists the command packages that may import each server-side layer.

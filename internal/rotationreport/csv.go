@@ -4,6 +4,7 @@ import (
 	"encoding/csv"
 	"io"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,13 +19,10 @@ const byteOrderMark = "\ufeff"
 // CSV writes a line for each secret, in the order of the report. Times are in UTC, in a form that
 // spreadsheets recognise.
 func CSV(w io.Writer, r *conclavev1.RotationReport) error {
-	if _, err := io.WriteString(w, byteOrderMark); err != nil {
-		return err
-	}
-	c := csv.NewWriter(w)
 	rows := [][]string{{
 		"path", "class", "owner", "environment", "notes", "rotated", "due", "expires", "last_read", "policy",
 		"exception_reason", "exception_expires", "exception_requested_by", "exception_approved_by", "failure",
+		"sensitivity", "kind", "incident", "obstacle", "weakened",
 	}}
 	for _, s := range r.GetSecrets() {
 		x := s.GetException()
@@ -32,9 +30,34 @@ func CSV(w io.Writer, r *conclavev1.RotationReport) error {
 			cell(s.GetPath()), cell(s.GetClass()), cell(s.GetOwner()), cell(s.GetEnvironment()), cell(strings.Join(s.GetNotes(), ", ")),
 			stamp(s.GetRotated()), stamp(s.GetDue()), stamp(s.GetExpires()), stamp(s.GetLastRead()), cell(s.GetPolicy()),
 			cell(x.GetReason()), stamp(x.GetExpires()), cell(x.GetRequestedBy()), cell(x.GetApprovedBy()), cell(s.GetFailure()),
+			cell(s.GetSensitivity()), cell(s.GetKind()), cell(s.GetCompromised().GetIncident()), cell(s.GetObstacle()), cell(s.GetWeakened()),
 		})
 	}
-	return c.WriteAll(rows)
+	return writeRows(w, rows)
+}
+
+// InventoryCSV is CSV for the inventory.
+func InventoryCSV(w io.Writer, all *conclavev1.Inventory) error {
+	rows := [][]string{{
+		"path", "kind", "class", "owner", "environment", "sensitivity", "inherited", "changed", "expires", "generation",
+		"parent", "holder", "abilities", "deleted", "compromised", "incident",
+	}}
+	for _, e := range all.GetCredentials() {
+		rows = append(rows, []string{
+			cell(e.GetPath()), cell(e.GetKind()), cell(e.GetClass()), cell(e.GetOwner()), cell(e.GetEnvironment()), cell(e.GetSensitivity()),
+			cell(strings.Join(e.GetInherited(), ", ")), stamp(e.GetChanged()), stamp(e.GetExpires()), strconv.FormatUint(e.GetGeneration(), 10),
+			cell(e.GetParent()), cell(e.GetHolder()), cell(strings.Join(e.GetAbilities(), ", ")), strconv.FormatBool(e.GetDeleted()),
+			stamp(e.GetCompromised().GetTime()), cell(e.GetCompromised().GetIncident()),
+		})
+	}
+	return writeRows(w, rows)
+}
+
+func writeRows(w io.Writer, rows [][]string) error {
+	if _, err := io.WriteString(w, byteOrderMark); err != nil {
+		return err
+	}
+	return csv.NewWriter(w).WriteAll(rows)
 }
 
 // formula finds what a spreadsheet calculates: a cell that begins with such a character, in ASCII

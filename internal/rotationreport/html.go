@@ -35,9 +35,12 @@ type row struct {
 	now time.Time
 }
 
-// HTML writes one page that needs no other file and no script.
-func HTML(w io.Writer, r *conclavev1.RotationReport) error {
+// HTML writes one page that needs no other file and no script. Only are the notes that the
+// report was filtered by.
+func HTML(w io.Writer, r *conclavev1.RotationReport, only ...string) error {
 	var data struct {
+		Report *conclavev1.RotationReport
+		Only string
 		Time                   string
 		Total, Attention, Well count
 		Sections               []section
@@ -45,6 +48,7 @@ func HTML(w io.Writer, r *conclavev1.RotationReport) error {
 	}
 	now := r.GetTime().AsTime()
 	data.Time, data.Total = now.Format("2006-01-02 15:04:05 UTC"), count(len(r.GetSecrets()))
+	data.Report, data.Only = r, strings.Join(only, ", ")
 	sections := map[string]*section{}
 	for _, s := range WorstFirst(r.GetSecrets()) {
 		for _, name := range s.GetNotes() {
@@ -89,7 +93,7 @@ func (c count) Secrets() string {
 
 // Kind is what a secret is and where it is used.
 func (r row) Kind() string {
-	return strings.Join(slices.DeleteFunc([]string{r.GetClass(), r.GetEnvironment()}, func(s string) bool { return s == "" }), " · ")
+	return strings.Join(slices.DeleteFunc([]string{r.GetClass(), r.GetEnvironment(), r.GetSensitivity()}, func(s string) bool { return s == "" }), " · ")
 }
 
 // Others are the titles of the notes besides the worst.

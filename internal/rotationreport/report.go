@@ -21,11 +21,15 @@ type Note struct {
 
 // Notes are in the order of their weight, the worst first.
 var Notes = []Note{
+	{"compromised", "Compromised", "The value has leaked, and is not replaced or revoked yet."},
 	{"expired", "Expired", "The expiration date has passed."},
 	{"failed", "Rotation failed", "The last rotation attempt failed."},
 	{"overdue", "Overdue", "The secret is older than its policy allows."},
 	{"expiring", "Expires soon", "The expiration date is near."},
 	{"due", "Due", "The secret is due for rotation."},
+	{"no-rotator", "Cannot be rotated", "The rotator of the policy cannot rotate the secret."},
+	{"weakened", "Weaker policy", "A directory's policy overrides a stricter policy for the secret's class or labels."},
+	{"age-unknown", "Age unknown", "Conclave does not know when the value last changed."},
 	{"exempt", "Exempt", "The secret has an approved exception from its policy."},
 	{"paused", "Paused", "Automatic rotation is paused."},
 	{"rotating", "Being rotated", "A rotation is in progress."},

@@ -26,7 +26,7 @@ func days(n float64) *timestamppb.Timestamp {
 
 // sample has each note, and text that would be a formula, markup or another line elsewhere.
 func sample() *conclavev1.RotationReport {
-	return &conclavev1.RotationReport{Time: timestamppb.New(now), Secrets: []*conclavev1.RotationState{
+	return &conclavev1.RotationReport{Time: timestamppb.New(now), Cluster: "c1", Namespace: "shop", Caller: "auditor", NotCovered: []string{"Child namespaces: <a>."}, Secrets: []*conclavev1.RotationState{
 		{Path: "database/static-roles/billing", Class: "database", Owner: "payments", Environment: "production", Policy: "databases", Rotated: days(-3), Due: days(27), LastRead: days(-0.01)},
 		{Path: "secret/api/maps", Class: "api-key", Owner: "web", Policy: "api-keys", Rotated: days(-91), Due: days(-1), Notes: []string{"due"}},
 		{Path: "secret/api/old", Class: "api-key", Rotated: days(-412), Notes: []string{"no-owner", "no-policy"}},
@@ -46,7 +46,7 @@ func sample() *conclavev1.RotationReport {
 var formats = map[string]func(*bytes.Buffer, *conclavev1.RotationReport) error{
 	"report.csv":  func(b *bytes.Buffer, r *conclavev1.RotationReport) error { return CSV(b, r) },
 	"report.html": func(b *bytes.Buffer, r *conclavev1.RotationReport) error { return HTML(b, r) },
-	"report.ics":  func(b *bytes.Buffer, r *conclavev1.RotationReport) error { return Calendar(b, r, "10.0.0.1:8300") },
+	"report.ics":  func(b *bytes.Buffer, r *conclavev1.RotationReport) error { return Calendar(b, r, "10.0.0.1:8300", time.Time{}) },
 }
 
 func render(t *testing.T, name string, r *conclavev1.RotationReport) []byte {
@@ -117,6 +117,46 @@ func TestCalendarLines(t *testing.T) {
 	}
 	if ids := strings.Count(whole, "UID:"); ids != 12 {
 		t.Errorf("%d events, want 12", ids)
+	}
+}
+
+// An empty calendar had no component, a moved event no higher SEQUENCE, and Saturday 03:00 in Tokyo
+// was an all-day event on Friday.
+func TestCalendarFollowsRFC5545(t *testing.T) {
+	t.Parallel()
+	r := &conclavev1.RotationReport{Time: days(0)}
+	if empty := string(render(t, "report.ics", r)); strings.Count(empty, "BEGIN:") < 2 {
+		t.Errorf("no component in %q", empty)
+	}
+	r.Secrets = []*conclavev1.RotationState{{Path: "secret/a", Planned: timestamppb.New(time.Date(2026, 12, 25, 18, 0, 0, 0, time.UTC)), Expires: days(40)}}
+	sequence := func() (n int) {
+		_, after, _ := strings.Cut(string(render(t, "report.ics", r)), "SEQUENCE:")
+		_, _ = fmt.Sscanf(after, "%d", &n)
+		return n
+	}
+	first := sequence()
+	if r.Time = days(0.001); sequence() <= first {
+		t.Errorf("SEQUENCE went from %d to %d", first, sequence())
+	}
+	var b bytes.Buffer
+	if err := Calendar(&b, r, "c", days(30).AsTime()); err != nil || !strings.Contains(b.String(), "DTSTART:20261225T180000Z") || strings.Contains(b.String(), "Expires") {
+		t.Errorf("for 30 days: %v\n%s", err, &b)
+	}
+}
+
+// The page named no cluster, caller or filter, and showed an unapproved exception as "approved by .".
+func TestThePageSaysWhatItCovers(t *testing.T) {
+	t.Parallel()
+	r := sample()
+	r.Secrets[0].Exception = &conclavev1.RotationException{Reason: "Freeze.", Expires: days(3), RequestedBy: "carol"}
+	var b bytes.Buffer
+	if err := HTML(&b, r, "overdue"); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"Cluster c1, namespace shop", "that auditor has", "Child namespaces: &lt;a&gt;.", "Filtered by the findings overdue", "carol, not approved."} {
+		if !strings.Contains(b.String(), want) {
+			t.Errorf("the page lacks %q", want)
+		}
 	}
 }
 

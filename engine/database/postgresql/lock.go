@@ -45,24 +45,43 @@ func (s *server) Lock(ctx context.Context, name string, _ *driver.Statements) er
 	}), "cannot lock the account out: ")
 }
 
+// EndSessions leaves the memberships of the account as they are: the one that an administrator
+// without pg_signal_backend needs is rolled back, which does not bring the sessions back.
 func (s *server) EndSessions(ctx context.Context, name string) error {
-	return explain(s.use(ctx, func(c *pgconn.PgConn) error { return closeSessions(ctx, c, name) }), "cannot close the sessions of the account: ")
+	return explain(s.use(ctx, func(c *pgconn.PgConn) error {
+		return terminate(ctx, c, name, func(statement string) error {
+			who := quoted(name, `"`)
+			return transaction(ctx, c, []string{
+				lockTimeout, "SET LOCAL search_path = pg_catalog", "SAVEPOINT membership", "GRANT " + who + " TO CURRENT_USER",
+				"SET LOCAL ROLE " + who, statement, "ROLLBACK TO SAVEPOINT membership",
+			})
+		})
+	}), "cannot close the sessions of the account; grant pg_signal_backend to the connection's account: ")
 }
 
-// closeSessions closes the present sessions of an account, and waits until they are gone. The view
-// pg_stat_activity would take ten times as long as its function.
+// closeSessions closes the present sessions of an account that is being removed.
 func closeSessions(ctx context.Context, c *pgconn.PgConn, name string) error {
+	return terminate(ctx, c, name, func(statement string) error {
+		if err := join(ctx, c, name); err != nil {
+			return err
+		}
+		// SET ROLE also works with NOINHERIT.
+		return transaction(ctx, c, []string{"SET LOCAL search_path = pg_catalog", "SET LOCAL ROLE " + quoted(name, `"`), statement})
+	})
+}
+
+// terminate closes the other sessions of an account, and waits until they are gone. If the
+// connection lacks the privilege, asAccount runs the statement. The view pg_stat_activity would
+// take ten times as long as its function.
+func terminate(ctx context.Context, c *pgconn.PgConn, name string, asAccount func(statement string) error) error {
 	rows, err := query(ctx, c, "SELECT pid FROM pg_stat_get_activity(NULL) WHERE usesysid = %s AND pid <> pg_backend_pid()", oid(name))
 	if err != nil || len(rows) == 0 {
 		return err
 	}
 	pids := "'{" + strings.Join(slices.Concat(rows...), ",") + "}'::int[]"
-	terminate := "SELECT pg_terminate_backend(pid) FROM unnest(" + pids + ") pid"
-	err = transaction(ctx, c, []string{terminate})
-	if code(err) == noRight {
-		if err = join(ctx, c, name); err == nil { // SET ROLE also works with NOINHERIT
-			err = transaction(ctx, c, []string{"SET LOCAL search_path = pg_catalog", "SET LOCAL ROLE " + quoted(name, `"`), terminate})
-		}
+	statement := "SELECT pg_terminate_backend(pid) FROM unnest(" + pids + ") pid"
+	if err = transaction(ctx, c, []string{statement}); code(err) == noRight {
+		err = asAccount(statement)
 	}
 	pauses := backoff.Pauses{First: time.Millisecond, Max: 100 * time.Millisecond}
 	for polls := 1; err == nil; polls++ {

@@ -15,7 +15,7 @@ import (
 
 // MountCommand returns "conclave mount".
 func MountCommand() *cobra.Command {
-	return cli.Group("mount", "Manage secrets engine mounts by path", mountEnable(), mountDisable(), mountList())
+	return cli.Group("mount", "Manage secrets engine mounts by path", mountEnable(), mountDisable(), mountList(), mountLabels())
 }
 
 type mountView struct {
@@ -67,8 +67,10 @@ var engineNames = []string{
 	"aws", "azure", "consul", "database", "gcp", "kubernetes", "kv-v1", "ldap", "nomad", "pki", "rabbitmq", "ssh", "totp", "transit",
 }
 
+const requireUsage = "labels that every new secret must have: class, owner, environment, sensitivity"
+
 func requireFlag(c *cobra.Command, m *conclavev1.Mount) {
-	c.Flags().StringSliceVar(&m.RequiredMetadata, "require", nil, "labels that every new secret must have: class, owner, environment")
+	c.Flags().StringSliceVar(&m.RequiredMetadata, "require", nil, requireUsage)
 }
 
 func showEnabled(c *cobra.Command, m *conclavev1.Mount) error {
@@ -95,7 +97,7 @@ func firstWrite(m *conclavev1.Mount) string {
 
 // required are the flags that writes to a mount need.
 func required(metadata []string) (flags string) {
-	examples := map[string]string{"class": " --class password", "owner": " --owner payments", "environment": " --env dev"}
+	examples := map[string]string{"class": " --class password", "owner": " --owner payments", "environment": " --env dev", "sensitivity": " --sensitivity high"}
 	for _, name := range metadata {
 		flags += examples[name]
 	}

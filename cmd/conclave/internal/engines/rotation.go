@@ -1,16 +1,15 @@
 package engines
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
@@ -18,114 +17,19 @@ import (
 // RotationCommand returns "conclave rotation".
 func RotationCommand() *cobra.Command {
 	c := cli.Group("rotation", "Manage secret rotation",
-		append(rotationReportCommands(), rotationPolicy(), rotationWhy(), rotationImpact(), rotationNow(), rotationPause("pause", true), rotationPause("resume", false),
+		append(rotationReportCommands(), rotationPolicy(), rotationWhy(), rotationImpact(), rotationNow(), rotationCancel(), rotationPause("pause", true), rotationPause("resume", false),
 			rotationExcept(), rotationApprove())...)
 	c.Long = c.Short + `.
 
 A rotation policy selects secrets by path and labels. It sets their maximum age
 and the rotator that creates new values. The previous value stays readable until
 all its readers have the new one, or the grace period expires.`
-	c.Example = `  conclave rotation policy app path='secret/app/*' max_age=90d rotator=generate
+	c.Example = `  conclave rotation policy app path='secret/app/*' class=password max_age=90d rotator=generate
   conclave rotation why secret/app/db       # policy and due date
   conclave rotation impact secret/app/db    # who uses the secret
   conclave rotation now secret/app/db
   conclave rotation report`
 	return c
-}
-
-func rotationPolicy() *cobra.Command {
-	var remove bool
-	c := &cobra.Command{
-		Use: "policy [NAME [VALUE]...]", Short: "Write, show, list or delete rotation policies", Args: cli.Positional("[NAME]", "[VALUE]..."),
-		Long: `Write, show, list or delete rotation policies. With only NAME, the command shows
-the policy. Without arguments, it lists all policies. Fields that you omit are
-unchanged.
-
-Selection (an omitted field matches all; the most specific policy applies):
-  path              a secret, or a pattern such as secret/app/*
-  class, owner, environment, sensitivity
-
-Timing:
-  max_age           maximum age of a value, such as 90d
-  renew_before      time before expiration to rotate, such as 30d
-  schedule, window  when rotations can start: a cron expression such as
-                    '0 3 * * SAT' or 'CRON_TZ=Europe/Berlin 0 3 * * SAT',
-                    and the length of the window (default 1h)
-  grace             maximum time that the previous value stays readable
-                    while it is in use (default 1d)
-  alerts            when to warn before a secret is due or expires
-                    (default 30d,7d,1d)
-  paused            true stops automatic rotation
-
-New values:
-  rotator           generate: a random value, for secrets read only from here
-                    webhook: your service sets the value in the target system
-                    database: accounts and connections of a database mount
-                    (empty): manual rotation, with alerts
-  webhook           name of the webhook, for rotator=webhook
-  password_policy   password policy for generated values`,
-		Example: `  conclave rotation policy app path='secret/app/*' max_age=90d rotator=generate
-  conclave rotation policy certificates class=tls-cert renew_before=30d
-  conclave rotation policy prod-keys path='secret/prod/*' class=api-key environment=prod max_age=30d rotator=webhook webhook=keys schedule='0 3 * * SAT'
-  conclave rotation policy app --delete`,
-		RunE: func(c *cobra.Command, args []string) error {
-			cluster, err := cli.Connect(c)
-			if err != nil {
-				return err
-			}
-			const all = "sys/rotation/policies"
-			if len(args) == 0 {
-				output, err := cluster.Call(c.Context(), "list", all, nil)
-				if err != nil {
-					return err
-				}
-				return cli.ShowList(c, output)
-			}
-			path := all + "/" + cli.TrimSlash(args[0])
-			switch {
-			case remove && len(args) > 1:
-				return cli.Usagef("--delete accepts only a policy name")
-			case remove:
-				if err := cli.Confirm(c, "This deletes the rotation policy %s. It will no longer rotate its secrets.", cli.Printable(args[0])); err != nil {
-					return err
-				}
-				if _, err := cluster.Call(c.Context(), "delete", path, nil); err != nil {
-					return err
-				}
-				return cli.Show(c, map[string]string{"deleted": args[0]}, cli.Linef("Deleted the rotation policy %s.", cli.Printable(args[0])))
-			case len(args) == 1:
-				output, err := cluster.Call(c.Context(), "read", path, nil)
-				if err != nil {
-					return err
-				}
-				return showRotationPolicy(c, output)
-			}
-			input, err := cli.ReadFields(c, args[1:])
-			if err != nil {
-				return err
-			}
-			if _, err := cluster.Call(c.Context(), "write", path, input); err != nil {
-				return err
-			}
-			return cli.Show(c, map[string]string{"written": args[0]}, cli.Linef("Saved the rotation policy %s.%s", cli.Printable(args[0]), selectedBy(c, cluster, args[0], input)))
-		},
-	}
-	c.Flags().BoolVar(&remove, "delete", false, "delete the policy")
-	return cli.WithYes(c)
-}
-
-// selectedBy says for how many secrets a policy counts, if the caller may know.
-func selectedBy(c *cobra.Command, cluster *client.Client, policy string, input cli.Fields) string {
-	report, err := cluster.Rotation().Report(c.Context())
-	if err != nil {
-		return ""
-	}
-	n := len(slices.DeleteFunc(report.Secrets, func(s *conclavev1.RotationState) bool { return s.Policy != policy }))
-	text := fmt.Sprintf(" It applies to %s that you can see.", cli.Plural(n, "secret"))
-	if n == 0 && input.Values["path"] != nil {
-		text += " To match a directory, use a path such as secret/app/*, without data/."
-	}
-	return text
 }
 
 // rotationState is what the cluster says of the rotation of a secret.
@@ -145,6 +49,42 @@ type rotationState struct {
 	FormerUntil *time.Time         `json:"former_until,omitempty"`
 	Failure     string             `json:"failure,omitempty"`
 	Exception   *rotationException `json:"exception,omitempty"`
+
+	Kind string `json:"kind,omitempty"`
+	Sensitivity string `json:"sensitivity,omitempty"`
+	Compromised *compromiseMark `json:"compromised,omitempty"`
+	Obstacle string `json:"obstacle,omitempty"`
+	Weakened string `json:"weakened,omitempty"`
+	Pause *pauseView `json:"pause,omitempty"`
+	Canceled string `json:"canceled,omitempty"`
+	AcceptedUntil *time.Time `json:"accepted_until,omitempty"`
+	Warning string `json:"warning,omitempty"`
+}
+
+type compromiseMark struct {
+	Incident string    `json:"incident,omitempty"`
+	By       string    `json:"by,omitempty"`
+	Time     time.Time `json:"time"`
+}
+
+func (m *compromiseMark) String() string {
+	if m == nil {
+		return ""
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%s by %s, incident %s", cli.FormatTime(m.Time), m.By, m.Incident), ", incident ")
+}
+
+type pauseView struct {
+	Reason   string     `json:"reason,omitempty"`
+	Until    *time.Time `json:"until,omitempty"`
+	PausedBy string     `json:"paused_by,omitempty"`
+}
+
+func (p *pauseView) String() string {
+	if p == nil {
+		return ""
+	}
+	return fmt.Sprintf("until %s by %s: %s", cmp.Or(moment(p.Until), "further notice"), cmp.Or(p.PausedBy, "an unknown caller"), cmp.Or(p.Reason, "no reason given"))
 }
 
 type rotationException struct {
@@ -182,7 +122,14 @@ func (s *rotationState) facts() cli.Facts {
 		{"Notes", strings.Join(s.Notes, ", ")},
 		{"Step", s.Step},
 		{"Previous value until", moment(s.FormerUntil)},
+		{"Old tokens valid until", moment(s.AcceptedUntil)},
+		{"Compromised", s.Compromised.String()},
 		{"Last failure", s.Failure},
+		{"Warning", s.Warning},
+		{"Cannot be rotated", s.Obstacle},
+		{"Weakened", s.Weakened},
+		{"Canceled", s.Canceled},
+		{"Paused", s.Pause.String()},
 	}
 	if s.Exception != nil {
 		f = append(f, [2]string{"Exception", s.Exception.String()})
@@ -309,7 +256,7 @@ func rotationNow() *cobra.Command {
 			return cli.Show(c, state, cli.Sections{cli.Linef("Rotated %s.", cli.Printable(args[0])), state.facts()})
 		},
 	}
-	c.Flags().BoolVar(&input.Compromised, "compromised", false, "the value has leaked; invalidate it without a grace period")
+	c.Flags().BoolVar(&input.Compromised, "compromised", false, "the value has leaked; mark it, and invalidate it without a grace period")
 	c.Flags().BoolVar(&input.DryRun, "dry-run", false, "show who is affected, and change nothing")
 	return cli.WithYes(c)
 }
@@ -326,6 +273,10 @@ func awaitRotation(c *cobra.Command, cluster *client.Client, path string, compro
 			return nil, err
 		}
 		switch s := &out.State; {
+		case s.Canceled != "":
+			return nil, fmt.Errorf("the rotation was canceled %s", cli.Printable(s.Canceled))
+		case s.Failure != "" && s.Step == "grace":
+			return nil, fmt.Errorf("the new value is current, but the previous one is not revoked: %s", s.Failure)
 		case s.Failure != "" && s.Step != "" && s.Step != "undo":
 			return nil, fmt.Errorf("the step %s failed and will be retried: %s; check with `conclave rotation why %s`", s.Step, s.Failure, cli.Printable(path))
 		case s.Failure != "":
@@ -338,20 +289,68 @@ func awaitRotation(c *cobra.Command, cluster *client.Client, path string, compro
 	}
 }
 
+func rotationCancel() *cobra.Command {
+	var reason string
+	c := &cobra.Command{
+		Use: "cancel PATH", Short: "Stop a rotation that is in progress", Args: cli.Positional("PATH"),
+		Long: `Stop a rotation that is in progress, such as one whose service keeps failing.
+
+The target system is not contacted. If it may already have the new value, that
+value stays readable with --stage pending. If the new value is already current,
+revoke the previous one in the target system yourself.`,
+		Example: "  conclave rotation cancel secret/vendor/mail --reason 'revoked in the vendor console'",
+		RunE: func(c *cobra.Command, args []string) error {
+			if reason == "" {
+				return cli.Usagef("canceling a rotation requires --reason")
+			}
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			warnings, err := cluster.Rotation().Cancel(c.Context(), cli.TrimSlash(args[0]), reason)
+			if err != nil {
+				return err
+			}
+			for _, warning := range warnings {
+				cli.Warn(c, warning)
+			}
+			return cli.Show(c, map[string]bool{"canceled": true}, cli.Linef("Canceled the rotation of %s.", cli.Printable(args[0])))
+		},
+	}
+	c.Flags().StringVar(&reason, "reason", "", "why the rotation is canceled")
+	return c
+}
+
 func rotationPause(name string, paused bool) *cobra.Command {
+	var reason string
+	var until cli.Time
 	short, done := "Resume automatic rotation of a secret", "Resumed automatic rotation of %s."
 	if paused {
 		short, done = "Pause automatic rotation of a secret", "Paused automatic rotation of %s. Run `conclave rotation resume` to resume it."
 	}
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: name + " PATH", Short: short, Args: cli.Positional("PATH"), Example: "  conclave rotation " + name + " secret/app/db",
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := rotationCall(c, "write", "pause", args[0], map[string]bool{"paused": paused}, nil); err != nil {
+			input := map[string]any{"paused": paused}
+			if reason != "" {
+				input["reason"] = reason
+			}
+			if !time.Time(until).IsZero() {
+				input["until"] = time.Time(until)
+			}
+			if err := rotationCall(c, "write", "pause", args[0], input, nil); err != nil {
 				return err
 			}
 			return cli.Show(c, map[string]bool{"paused": paused}, cli.Linef(done, cli.Printable(args[0])))
 		},
 	}
+	if paused {
+		c.Long = short + ".\n\nA pause is no exception: the secret still becomes overdue in the report."
+		c.Example += " --reason 'database migration' --until 7d"
+		c.Flags().StringVar(&reason, "reason", "", "why the rotation is paused; shown in the report")
+		c.Flags().Var(&until, "until", "when automatic rotation resumes (default: never)")
+	}
+	return c
 }
 
 func rotationExcept() *cobra.Command {
@@ -364,7 +363,7 @@ func rotationExcept() *cobra.Command {
 
 The exception takes effect when another person approves it, and lasts until it
 expires. The secret stays in the rotation report.`,
-		Example: "  conclave rotation except secret/app/legacy --reason 'the vendor changes it manually' --until 2027-03-31\n  conclave rotation except secret/app/legacy --end",
+		Example: "  conclave rotation except secret/app/legacy --reason 'the vendor changes it manually' --until 90d\n  conclave rotation except secret/app/legacy --end",
 		RunE: func(c *cobra.Command, args []string) error {
 			if end {
 				if err := rotationCall(c, "delete", "exceptions", args[0], nil, nil); err != nil {
@@ -383,7 +382,7 @@ expires. The secret stays in the rotation report.`,
 		},
 	}
 	c.Flags().StringVar(&reason, "reason", "", "why the secret cannot be rotated")
-	c.Flags().Var(&until, "until", "when the exception expires")
+	c.Flags().Var(&until, "until", "when the exception expires, in at most one year")
 	c.Flags().BoolVar(&end, "end", false, "remove the exception")
 	return c
 }

@@ -26,6 +26,10 @@ func showRotationPolicy(c *cobra.Command, output json.RawMessage) error {
 	if p.Schedule != "" {
 		window = cmp.Or(window, "1h (default)")
 	}
+	strict := ""
+	if p.Webhook != "" {
+		strict = fmt.Sprint(p.Strict)
+	}
 	t := cli.NewTable("FIELD", "VALUE")
 	for _, field := range (cli.Facts{
 		{"name", p.Name},
@@ -43,13 +47,34 @@ func showRotationPolicy(c *cobra.Command, output json.RawMessage) error {
 		{"rotator", cmp.Or(p.Rotator, "none (manual rotation)")},
 		{"password_policy", p.PasswordPolicy},
 		{"webhook", p.Webhook},
+		{"strict", strict},
 		{"paused", fmt.Sprint(p.Paused)},
+		{"written_by", p.GetWrittenBy()},
+		{"suspended", p.GetSuspended()},
 	}) {
 		if field[1] != "" {
 			t.Add(field[:]...)
 		}
 	}
 	return cli.Show(c, data, t)
+}
+
+// policyRow is a policy in the list of policies.
+func policyRow(p *conclavev1.RotationPolicy) []string {
+	var selects []string
+	for _, field := range (cli.Facts{{"", p.Path}, {"class=", p.Class}, {"owner=", p.Owner}, {"environment=", p.Environment}, {"sensitivity=", p.Sensitivity}}) {
+		if field[1] != "" {
+			selects = append(selects, field[0]+field[1])
+		}
+	}
+	state := "active"
+	if p.Suspended != nil {
+		state = "suspended"
+	} else if p.Paused {
+		state = "paused"
+	}
+	rotator := strings.TrimSpace(cmp.Or(p.Rotator, "manual") + " " + p.Webhook)
+	return []string{p.Name, cmp.Or(strings.Join(selects, " "), "everything"), durationsText(p.MaxAgeSeconds), durationsText(p.RenewBeforeSeconds), rotator, state}
 }
 
 // durationsText lists durations that are given in seconds, and omits zeros.

@@ -3,6 +3,7 @@ package engines
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -16,13 +17,20 @@ import (
 )
 
 func rotationReportCommands() []*cobra.Command {
-	return []*cobra.Command{rotationReport(), rotationCalendar()}
+	all := []*cobra.Command{rotationReport(), rotationCalendar()}
+	for _, c := range all {
+		c.Flags().BoolP("recursive", "r", false, "include all child namespaces")
+	}
+	return all
 }
 
 func readReport(c *cobra.Command) (*conclavev1.RotationReport, error) {
 	cluster, err := cli.Connect(c)
 	if err != nil {
 		return nil, err
+	}
+	if recursive, _ := c.Flags().GetBool("recursive"); recursive {
+		return cluster.Rotation().ReportRecursive(c.Context())
 	}
 	return cluster.Rotation().Report(c.Context())
 }
@@ -35,8 +43,9 @@ func rotationReport() *cobra.Command {
 		Long: `Report the age and rotation status of secrets. The report covers the secrets
 that you have permission to see.
 
-Notes, from most to least severe: expired, failed, overdue, expiring, due,
-exempt, paused, rotating, no-owner, no-policy.`,
+Notes, from most to least severe: compromised, expired, failed, overdue,
+expiring, due, no-rotator, weakened, age-unknown, exempt, paused, rotating,
+no-owner, no-policy.`,
 		Example: `  conclave rotation report
   conclave rotation report --only overdue,expiring
   conclave rotation report --format html --file report.html
@@ -67,9 +76,10 @@ exempt, paused, rotating, no-owner, no-policy.`,
 			}
 			var b bytes.Buffer
 			if as == "csv" {
+				showNotCovered(c, r.NotCovered)
 				err = rotationreport.CSV(&b, r)
 			} else {
-				err = rotationreport.HTML(&b, r)
+				err = rotationreport.HTML(&b, r, only...)
 			}
 			if err != nil {
 				return err
@@ -83,6 +93,16 @@ exempt, paused, rotating, no-owner, no-policy.`,
 	return c
 }
 
+// showNotCovered writes to standard error, so that tables and CSV stay as programs expect them.
+// JSON and YAML have the lines in a field.
+func showNotCovered(c *cobra.Command, lines []string) {
+	if format := cli.Format(c); format != "json" && format != "yaml" {
+		for _, line := range lines {
+			c.PrintErrln("Not covered: " + cli.Printable(line))
+		}
+	}
+}
+
 func showReport(c *cobra.Command, r *conclavev1.RotationReport) error {
 	text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(r)
 	if err != nil {
@@ -91,10 +111,15 @@ func showReport(c *cobra.Command, r *conclavev1.RotationReport) error {
 	var views struct {
 		Time    time.Time       `json:"time"`
 		Secrets []rotationState `json:"secrets"`
+		Cluster string `json:"cluster"`
+		Namespace string `json:"namespace"`
+		Caller string `json:"caller"`
+		NotCovered []string `json:"not_covered"`
 	}
 	if err := json.Unmarshal(text, &views); err != nil {
 		return err
 	}
+	defer showNotCovered(c, r.NotCovered)
 	if len(views.Secrets) == 0 {
 		return cli.Show(c, views, cli.Line("No matching secrets."))
 	}
@@ -102,10 +127,10 @@ func showReport(c *cobra.Command, r *conclavev1.RotationReport) error {
 	for i := range views.Secrets {
 		of[views.Secrets[i].Path] = &views.Secrets[i]
 	}
-	t := cli.NewTable("PATH", "POLICY", "ROTATED", "DUE", "EXPIRES", "NOTES")
+	t := cli.NewTable("PATH", "POLICY", "ROTATED", "DUE", "EXPIRES", "NOTES", "SENSITIVITY")
 	for _, s := range rotationreport.WorstFirst(r.Secrets) {
 		v := of[s.Path]
-		t.Add(v.Path, v.Policy, moment(v.Rotated), moment(v.Due), moment(v.Expires), strings.Join(v.Notes, ", "))
+		t.Add(v.Path, v.Policy, moment(v.Rotated), moment(v.Due), moment(v.Expires), strings.Join(v.Notes, ", "), v.Sensitivity)
 	}
 	return cli.Show(c, views, t)
 }
@@ -116,25 +141,30 @@ func rotationCalendar() *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use: "calendar", Short: "Show upcoming rotations and expirations by date", Args: cli.Positional(),
+		Long: "Show upcoming rotations and expirations by date, in the local time zone.",
 		Example: "  conclave rotation calendar --days 30\n  conclave rotation calendar --ics --file rotation.ics   # for a calendar program",
 		RunE: func(c *cobra.Command, _ []string) error {
 			r, err := readReport(c)
 			if err != nil {
 				return err
 			}
-			if ics {
-				var b bytes.Buffer
-				if err := rotationreport.Calendar(&b, r, r.Cluster+"/"+r.Namespace); err != nil {
-					return err
-				}
-				return cli.WriteReport(c, file, b.Bytes())
+			if !ics {
+				return showCalendar(c, r, days, file)
 			}
-			return showCalendar(c, r, days)
+			var until time.Time
+			if c.Flags().Changed("days") {
+				until = r.Time.AsTime().AddDate(0, 0, days)
+			}
+			var b bytes.Buffer
+			if err := rotationreport.Calendar(&b, r, r.Cluster+"/"+r.Namespace, until); err != nil {
+				return err
+			}
+			return cli.WriteReport(c, file, b.Bytes())
 		},
 	}
 	c.Flags().BoolVar(&ics, "ics", false, "write an iCalendar file")
-	c.Flags().IntVar(&days, "days", 90, "number of `days` to show")
-	c.Flags().StringVarP(&file, "file", "f", "", "write the iCalendar data to this `file` instead of standard output")
+	c.Flags().IntVar(&days, "days", 90, "number of `days` to show; with --ics, the default is all")
+	c.Flags().StringVarP(&file, "file", "f", "", "write to this `file` instead of standard output")
 	return c
 }
 
@@ -144,7 +174,7 @@ type calendarEntry struct {
 	Path string `json:"path"`
 }
 
-func showCalendar(c *cobra.Command, r *conclavev1.RotationReport, days int) error {
+func showCalendar(c *cobra.Command, r *conclavev1.RotationReport, days int, file string) error {
 	all := []calendarEntry{}
 	last := r.Time.AsTime().AddDate(0, 0, days)
 	add := func(at time.Time, there bool, what, path string) {
@@ -154,20 +184,30 @@ func showCalendar(c *cobra.Command, r *conclavev1.RotationReport, days int) erro
 		if now := r.Time.AsTime(); at.Before(now) { // it is late, so today is the day
 			at = now
 		}
-		all = append(all, calendarEntry{at.UTC().Format(time.DateOnly), what, path})
+		all = append(all, calendarEntry{at.Local().Format(time.DateOnly), what, path})
 	}
 	for _, s := range r.Secrets {
 		add(s.Planned.AsTime(), s.Planned != nil, "rotation", s.Path)
 		add(s.Due.AsTime(), s.Due != nil && s.Planned == nil, "due", s.Path)
 		add(s.Expires.AsTime(), s.Expires != nil, "expires", s.Path)
 	}
-	if len(all) == 0 {
-		return cli.Show(c, all, cli.Linef("Nothing is due or expires in %d days.", days))
-	}
 	slices.SortFunc(all, func(a, b calendarEntry) int { return strings.Compare(a.Day+a.Path+a.What, b.Day+b.Path+b.What) })
 	t := cli.NewTable("DAY", "WHAT", "PATH")
 	for _, e := range all {
 		t.Add(e.Day, e.What, e.Path)
 	}
-	return cli.Show(c, all, t)
+	var text fmt.Stringer = t
+	if len(all) == 0 {
+		text = cli.Linef("Nothing is due or expires in %d days.", days)
+	}
+	if file == "" {
+		return cli.Show(c, all, text)
+	}
+	var b bytes.Buffer
+	c.SetOut(&b)
+	err := cli.Show(c, all, text)
+	if c.SetOut(nil); err != nil {
+		return err
+	}
+	return cli.WriteReport(c, file, b.Bytes())
 }

@@ -114,7 +114,7 @@ type written struct {
 
 func showVersion(c *cobra.Command, path string, version client.Version, err error) error {
 	if err != nil {
-		return err
+		return withLabelFlags(err)
 	}
 	if version.Warning != "" {
 		cli.Warn(c, version.Warning)
@@ -338,7 +338,7 @@ type entryView struct {
 
 func showEntries(c *cobra.Command, folder string, entries iter.Seq2[client.Entry, error]) error {
 	found := []entryView{}
-	text := cli.NewTable("NAME", "VERSION", "CLASS", "OWNER", "ENVIRONMENT", "EXPIRES", "DESCRIPTION")
+	text := cli.NewTable("NAME", "VERSION", "CLASS", "OWNER", "ENVIRONMENT", "SENSITIVITY", "EXPIRES", "DESCRIPTION")
 	for e, err := range entries {
 		if err != nil {
 			return err
@@ -351,7 +351,7 @@ func showEntries(c *cobra.Command, folder string, entries iter.Seq2[client.Entry
 		} else if expired {
 			version += " (expired)"
 		}
-		text.Add(listed(e.Name), version, string(m.Class), m.Owner, m.Environment, cli.FormatTime(m.Expires), m.Description)
+		text.Add(listed(e.Name), version, string(m.Class), m.Owner, m.Environment, m.Sensitivity, cli.FormatTime(m.Expires), m.Description)
 	}
 	if len(found) == 0 {
 		return cli.Show(c, found, cli.Line("No secrets found."))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
@@ -54,7 +55,7 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 			var written client.Version
 			switch {
 			case !target.Unversioned():
-				written, err = writeCopy(c.Context(), target, to, known.Metadata, values)
+				written, err = writeCopy(c.Context(), target, to, known.Metadata, values, ageOf(c, args[0]))
 			case history:
 				return cli.Usagef("the mount of %s is not versioned; omit --all-versions", cli.Printable(args[1]))
 			default:
@@ -105,9 +106,27 @@ func versionsOf(ctx context.Context, kv *client.KV, known *client.Description, h
 	return values, readable, nil
 }
 
-func writeCopy(ctx context.Context, kv *client.KV, path string, m client.Metadata, values []client.Value) (written client.Version, err error) {
+// ageOf returns when the value of a secret last changed, so that a copy does not look rotated. It
+// warns of what the copy loses.
+func ageOf(c *cobra.Command, path string) client.ChangedAt {
+	var found *conclavev1.Inventory
+	cluster, err := cli.Connect(c)
+	if err == nil {
+		found, err = cluster.Inventory(c.Context(), &conclavev1.InventoryRequest{Path: path, Limit: 1})
+	}
+	if err != nil || len(found.Credentials) == 0 {
+		cli.Warn(c, "the copy counts as a new value for rotation, because you cannot read the age of the source at sys/inventory")
+		return client.ChangedAt{}
+	}
+	if found.Credentials[0].Compromised != nil {
+		cli.Warn(c, "the source is marked as compromised, and the copy is not; mark it with `conclave rotation now --compromised`")
+	}
+	return client.ChangedAt(found.Credentials[0].Changed.AsTime())
+}
+
+func writeCopy(ctx context.Context, kv *client.KV, path string, m client.Metadata, values []client.Value, changed client.ChangedAt) (written client.Version, err error) {
 	for _, value := range values {
-		next, err := kv.Put(ctx, path, value, client.CheckAndSet(written.Number),
+		next, err := kv.Put(ctx, path, value, client.CheckAndSet(written.Number), changed,
 			client.SetClass(m.Class), client.SetOwner(m.Owner), client.SetEnvironment(m.Environment), client.SetSensitivity(m.Sensitivity), client.SetDescription(m.Description),
 			client.SetCustom(m.Custom), client.SetMaxVersions(m.MaxVersions), client.SetDeleteVersionAfter(m.DeleteVersionAfter), client.SetCASRequired(m.CASRequired))
 		if errors.Is(err, client.ErrCheckAndSet) {

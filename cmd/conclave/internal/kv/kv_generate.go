@@ -1,12 +1,10 @@
 package kv
 
 import (
-	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/password"
 )
@@ -19,11 +17,12 @@ var generated = password.Rules{Length: 32, Charsets: []password.Charset{
 }}
 
 func kvGenerate() *cobra.Command {
-	return &cobra.Command{
+	var metadata metadataFlags
+	c := &cobra.Command{
 		Use: "generate PATH KEY...", Short: "Set fields of a secret to random passwords", Args: cli.Positional("PATH", "KEY..."), ValidArgsFunction: cli.CompletePath,
 		Long: `Set fields of a secret to random passwords. Each password has 32 letters and
 digits and is not printed. Other fields are kept.`,
-		Example: "  conclave kv generate secret/app/cache password",
+		Example: "  conclave kv generate secret/app/cache password --class password --owner web",
 		RunE: func(c *cobra.Command, args []string) error {
 			made := cli.Fields{Values: map[string]any{}}
 			for _, key := range args[1:] {
@@ -40,14 +39,10 @@ digits and is not printed. Other fields are kept.`,
 			if err != nil {
 				return err
 			}
-			version, err := kv.Patch(c.Context(), path, made)
-			if errors.Is(err, client.ErrNotFound) {
-				missing := err
-				if version, err = kv.Put(c.Context(), path, client.Object(made), client.CheckAndSet(0)); errors.Is(err, client.ErrCheckAndSet) {
-					err = missing // it says that the secret is deleted
-				}
-			}
+			version, err := kv.SetGenerated(c.Context(), path, made, metadata.fields(c)...)
 			return showVersion(c, args[0], version, err)
 		},
 	}
+	metadata.register(c)
+	return c
 }

@@ -87,12 +87,14 @@ func metadataFacts(m client.Metadata) cli.Facts {
 
 func metadataPut() *cobra.Command {
 	var flags metadataFlags
+	var recursive, dryRun bool
 	c := &cobra.Command{
 		Use:   "put PATH",
 		Short: "Update the metadata of a secret; omitted fields are unchanged",
 		Example: `  conclave kv metadata put secret/app/db --owner payments --env production
   conclave kv metadata put secret/app/db --max-versions 50 --delete-version-after 90d
-  conclave kv metadata put secret/app/db --custom team=payments,tier=1`,
+  conclave kv metadata put secret/app/db --custom team=payments,tier=1
+  conclave kv metadata put secret/shop --recursive --owner shop --dry-run`,
 		Args:              cli.Positional("PATH"),
 		ValidArgsFunction: cli.CompletePath,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -100,21 +102,22 @@ func metadataPut() *cobra.Command {
 			if len(fields) == 0 {
 				return cli.Usagef("no changes given; specify a flag such as --owner")
 			}
-			kv, path, err := secretAt(c, args[0])
-			if err != nil {
-				return err
+			switch {
+			case recursive:
+				return labelDirectory(c, args[0], &flags, dryRun)
+			case dryRun:
+				return cli.Usagef("--dry-run requires --recursive")
 			}
-			if err := kv.SetMetadata(c.Context(), path, fields...); err != nil {
-				return err
-			}
-			return cli.Show(c, map[string]string{"path": args[0]}, cli.Linef("Updated the metadata of %s.", cli.Printable(args[0])))
+			return labelSecret(c, args[0], fields)
 		},
 	}
 	flags.register(c)
 	c.Flags().Uint32Var(&flags.maxVersions, "max-versions", 0, "number of versions to keep; 0 means the mount's setting, 10 by default")
 	c.Flags().Var(&flags.deleteAfter, "delete-version-after", "soft-delete versions at this age; 0s means never")
 	c.Flags().BoolVar(&flags.casRequired, "cas-required", false, "require --cas on every write")
-	return c
+	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "update all secrets below PATH, after a preview")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "with --recursive, only show the preview")
+	return cli.WithYes(c)
 }
 
 func metadataPurge() *cobra.Command {

@@ -1,0 +1,392 @@
+package core_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// awaitState runs the jobs until a field of a secret's rotation state contains a text.
+func (s *stage) awaitState(path, field, text string) {
+	s.Helper()
+	defer s.runJobs()()
+	testwait.Eventually(s, func() error {
+		if state := s.why(path); !strings.Contains(fmt.Sprint(state[field]), text) {
+			return fmt.Errorf("%s does not contain %q yet: %v", field, text, state)
+		}
+		return nil
+	})
+}
+
+func (s *stage) wantValue(path, stage, want string) {
+	s.Helper()
+	if got, err := s.stageOf(path, stage); got != want || want == "" && !fault.Is(err, fault.NotFound) {
+		s.Errorf("the %s value of %s is %q (%v), want %q", stage, path, got, err, want)
+	}
+}
+
+// rotatedBy returns a stage whose secret "key" is rotated by a service.
+func rotatedBy(t *testing.T, more string, respond func(w http.ResponseWriter, step stepRequest)) (*stage, *receiver) {
+	s := setUp(t).unseal()
+	var service atomic.Pointer[receiver]
+	service.Store(receive(t, func(w http.ResponseWriter, _ *http.Request, n int) {
+		var step stepRequest
+		_ = json.Unmarshal([]byte(service.Load().all()[n-1].body), &step)
+		respond(w, step)
+	}))
+	s.hook("keys", service.Load().URL)
+	s.op(engine.Write, "sys/rotation/policies/keys", `{"path": "secret/*", "max_age": "30d", "rotator": "webhook", "webhook": "keys"`+more+`}`)
+	s.must(engine.Write, "secret/data/key", classed("first", conclavev1.Class_CLASS_PASSWORD))
+	return s, service.Load()
+}
+
+type stepRequest struct {
+	Type, ID, Step string
+	Pending        json.RawMessage
+	Former         struct{ Password string }
+}
+
+// A service that rejected the revocation of a leaked key still yielded a successful rotation.
+func TestARejectedRevocationIsRetried(t *testing.T) {
+	t.Parallel()
+	var rejects atomic.Bool
+	var revoked atomic.Value
+	rejects.Store(true)
+	s, _ := rotatedBy(t, "", func(w http.ResponseWriter, r stepRequest) {
+		if r.Step == "finish" && rejects.Load() {
+			w.WriteHeader(http.StatusUnauthorized)
+		} else if r.Step == "finish" {
+			revoked.Store(r.Former.Password)
+		}
+	})
+	s.op(engine.Write, "sys/rotation/rotate/secret/key", `{"compromised": true}`)
+	s.awaitState("key", "failure", "status 401")
+	if notes := fmt.Sprint(s.why("key")["notes"]); !strings.HasPrefix(notes, "[compromised failed") || strings.Contains(s.journal(), "sys/rotation/finished") {
+		t.Errorf("the target still accepts the leaked value, and the notes are %s", notes)
+	}
+	s.wantValue("key", "previous", "")
+	rejects.Store(false)
+	s.later(time.Hour)
+	s.awaitStep("key", "")
+	if notes := fmt.Sprint(s.why("key")["notes"]); revoked.Load() != "first" || notes != "[no-owner]" {
+		t.Errorf("the retry revoked %v, and the notes are %s", revoked.Load(), notes)
+	}
+}
+
+// A revocation that is always rejected must not keep the current value from being rotated.
+func TestTheNextRotationSupersedesARejectedRevocation(t *testing.T) {
+	t.Parallel()
+	s, _ := rotatedBy(t, "", func(w http.ResponseWriter, r stepRequest) {
+		if r.Former.Password == "first" {
+			w.WriteHeader(http.StatusNotFound)
+		}
+	})
+	s.op(engine.Write, "sys/rotation/rotate/secret/key", `{"compromised": true}`)
+	s.awaitState("key", "failure", "status 404")
+	second, _ := s.stageOf("key", "current")
+	s.later(31 * 24 * time.Hour)
+	s.awaitRotation("key", second)
+}
+
+// Nothing could end a rotation whose service kept failing.
+func TestAStuckRotationCanBeCanceled(t *testing.T) {
+	t.Parallel()
+	for _, step := range []string{"create", "set", "finish"} {
+		t.Run(step, func(t *testing.T) {
+			t.Parallel()
+			s, _ := rotatedBy(t, "", func(w http.ResponseWriter, r stepRequest) {
+				if r.Step == step {
+					w.WriteHeader(http.StatusServiceUnavailable)
+				}
+			})
+			s.op(engine.Write, "sys/rotation/rotate/secret/key", `{"compromised": true}`)
+			s.awaitState("key", "failure", "status 503")
+			if _, err := s.as(s.Bearer, engine.Write, "sys/rotation/cancel/secret/key", `{"reason": " "}`); !fault.Is(err, fault.Invalid) {
+				t.Errorf("without a reason: %v", err)
+			}
+			s.op(engine.Write, "sys/rotation/cancel/secret/key", `{"reason": "the service is gone"}`)
+			state := s.why("key")
+			if state["step"] != "" || !strings.Contains(fmt.Sprint(state["canceled"]), "the service is gone") || !strings.Contains(s.journal(), "sys/rotation/canceled") {
+				t.Errorf("after the cancellation: %v", state)
+			}
+			if leaked := strings.Contains(fmt.Sprint(state["notes"]), "compromised"); leaked != (step != "finish") {
+				t.Errorf("the notes are %v", state["notes"])
+			}
+			if _, err := s.stageOf("key", "pending"); (err == nil) != (step == "set") {
+				t.Errorf("the pending value must stay exactly if the target may have it: %v", err)
+			}
+		})
+	}
+}
+
+// Any response with the status 200 promoted a random value that no target knew.
+func TestAResponseThatCannotBeReadPromotesNothing(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ policy, response, failure string }{
+		"a page":         {"", "<html>Please sign in</html>", "HTML"},
+		"another field":  {"", `{"value": {"password": "issued"}}`, `must be in "pending"`},
+		"cut off":        {"", `{"pending": {"password": "iss`, "not a valid JSON"},
+		"the same value": {"", `{"pending": {"password":"first", "user":"app"}}`, "same secret"},
+		"strict, empty":  {`, "strict": true`, "", "not a valid JSON"},
+		"strict, no ID":  {`, "strict": true`, `{"pending": {"password": "issued"}}`, `lacks the "id"`},
+		"strict, no key": {`, "strict": true`, `{"id": "ID"}`, `no "pending"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, _ := rotatedBy(t, c.policy, func(w http.ResponseWriter, r stepRequest) {
+				_, _ = io.WriteString(w, strings.ReplaceAll(c.response, "ID", r.ID))
+			})
+			s.op(engine.Write, "sys/rotation/rotate/secret/key", "")
+			s.awaitState("key", "failure", c.failure)
+			s.wantValue("key", "current", "first")
+		})
+	}
+}
+
+// A repeated create step had the same webhook-id and another value, and steps had no type.
+func TestARepeatedStepIsTheSameRequest(t *testing.T) {
+	t.Parallel()
+	var lost atomic.Bool
+	s, service := rotatedBy(t, "", func(w http.ResponseWriter, _ stepRequest) {
+		if !lost.Swap(true) {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+		_, _ = io.WriteString(w, "ok") // which a released service may respond
+	})
+	s.op(engine.Write, "sys/rotation/rotate/secret/key", "")
+	s.awaitState("key", "failure", "status 502")
+	s.later(time.Minute)
+	s.awaitStep("key", "grace")
+	all := service.all()
+	if all[0].body != all[1].body || all[0].header.Get("webhook-id") != all[1].header.Get("webhook-id") || !strings.Contains(all[0].body, `"type":"rotation.step.create"`) {
+		t.Errorf("the retry differs, or has no type:\n%s\n%s", all[0].body, all[1].body)
+	}
+}
+
+// A policy for a directory replaced the keys of vendors with random text, without a preview.
+func TestGenerateSkipsWhatOthersHaveIssued(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	write := func(path string, class conclavev1.Class, value string, generated bool) {
+		s.must(engine.Write, "secret/data/app/"+path, &conclavev1.PutRequest{
+			Value: &conclavev1.Value{Kind: &conclavev1.Value_Binary{Binary: []byte(value)}}, Metadata: &conclavev1.Metadata{Class: &class}, Generated: generated,
+		})
+	}
+	write("vendor", conclavev1.Class_CLASS_API_KEY, "issued", false)
+	write("own", conclavev1.Class_CLASS_API_KEY, "random", true)
+	write("public", conclavev1.Class_CLASS_SSH_KEY, "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI"+strings.Repeat("A", 43), false)
+	s.op(engine.Write, "sys/rotation/policies/keys", `{"class": "api-key", "max_age": "30d"}`)
+	s.later(100 * 24 * time.Hour)
+	const policy = `{"path": "secret/app/*", "max_age": "90d", "rotator": "generate"}`
+	preview := s.op(engine.Write, "sys/rotation/policies/app/preview", policy)
+	for group, want := range map[string]string{"applies": "own public vendor", "rotates": "own", "takes": "own vendor", "weakens": "own vendor", "skips": "public vendor"} {
+		var got []string
+		for _, x := range preview[group].(map[string]any)["secrets"].([]any) {
+			got = append(got, strings.TrimPrefix(x.(map[string]any)["path"].(string), "secret/app/"))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: got %q, want %q", group, got, want)
+		}
+	}
+	if _, err := s.as(s.Bearer, engine.Read, "sys/rotation/policies/app", ""); !fault.Is(err, fault.NotFound) {
+		t.Fatalf("the preview has saved the policy: %v", err)
+	}
+	s.op(engine.Write, "sys/rotation/policies/app", policy)
+	s.awaitStep("app/own", "grace")
+	for path, want := range map[string]string{"app/vendor": "[overdue no-rotator weakened no-owner]", "app/public": "[overdue no-rotator no-owner]"} {
+		if got := fmt.Sprint(s.why(path)["notes"]); got != want {
+			t.Errorf("%s: got %s, want %s", path, got, want)
+		}
+	}
+	s.op(engine.Write, "sys/rotation/policies/app", `{"class": "api-key"}`)
+	s.awaitStep("app/vendor", "grace")
+}
+
+// Any write made an old password look just rotated.
+func TestOnlyANewSecretPartResetsTheAge(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "90d"}`)
+	write := func(password string, overdue bool) {
+		t.Helper()
+		s.must(engine.Write, "secret/data/key", classed(password, conclavev1.Class_CLASS_PASSWORD))
+		if notes := fmt.Sprint(s.why("key")["notes"]); strings.Contains(notes, "overdue") != overdue {
+			t.Fatalf("after writing %s, the notes are %s", password, notes)
+		}
+	}
+	write("first", false)
+	s.later(200 * 24 * time.Hour)
+	s.op(engine.Patch, "secret/data/key", `{"data": {"comment": "ask the shop team"}}`)
+	for range 12 { // more than the history keeps
+		write("first", true)
+	}
+	write("second", false)
+	write("first", true)
+}
+
+// The life of a secret counted from its last write, so one that was stored late got no warning.
+func TestWhatIsStoredLateIsExpiring(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	s.op(engine.Write, "sys/rotation/policies/certificates", `{"renew_before": "30d"}`)
+	for _, left := range []time.Duration{480 * time.Hour, 144 * time.Hour, 20 * time.Hour} {
+		path := left.String()
+		s.must(engine.Write, "secret/data/"+path, classed("first", conclavev1.Class_CLASS_PASSWORD))
+		s.op(engine.Write, "secret/metadata/"+path, `{"owner": "web", "expires": "`+s.node.clock.Add(left).UTC().Format(time.RFC3339)+`"}`)
+		if notes := fmt.Sprint(s.why(path)["notes"]); notes != "[overdue expiring]" {
+			t.Errorf("it expires in %v, and the notes are %s", left, notes)
+		}
+	}
+}
+
+// The report left out unversioned mounts and child namespaces, and did not say so.
+func TestTheReportSaysWhatItCovers(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	s.op(engine.Write, "sys/mounts/old", `{"type": "kv-v1"}`)
+	s.op(engine.Write, "old/db", `{"password": "first"}`)
+	s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "90d"}`)
+	s.tenant("shop")
+	report := fmt.Sprint(s.op(engine.Read, "sys/rotation/report", ""))
+	for _, want := range []string{"path:old/db", "notes:[age-unknown no-owner]", "--recursive: shop", "caller:first-operator"} {
+		if !strings.Contains(report, want) {
+			t.Errorf("the report lacks %q: %s", want, report)
+		}
+	}
+	if report := fmt.Sprint(s.op(engine.Read, "sys/rotation/report", `{"recursive": true}`)); !strings.Contains(report, "path:shop/secret/k") {
+		t.Errorf("the recursive report: %s", report)
+	}
+}
+
+// The stage "previous" was the version before the newest, and older versions with the replaced
+// value stayed readable.
+func TestPreviousIsTheReplacedValue(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	s.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "90d", "rotator": "generate"}`)
+	s.must(engine.Write, "secret/data/key", classed("first", conclavev1.Class_CLASS_PASSWORD))
+	s.op(engine.Patch, "secret/data/key", `{"data": {"comment": "old"}}`)
+	s.op(engine.Write, "sys/rotation/rotate/secret/key", "")
+	s.awaitStep("key", "grace")
+	s.op(engine.Patch, "secret/data/key", `{"data": {"comment": "rotated today"}}`)
+	s.wantValue("key", "previous", "first")
+	s.later(25 * time.Hour)
+	s.awaitStep("key", "")
+	if _, err := s.as(s.Bearer, engine.Read, "secret/data/key", `{"version": 1}`); !fault.Is(err, fault.NotFound) {
+		t.Errorf("version 1 has the replaced password: %v", err)
+	}
+}
+
+// All steps shared 32 workers, so a service that hung stopped the rotations of every namespace.
+func TestAHangingServiceDelaysNoOtherRotation(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	var abandoned atomic.Bool
+	service := receive(t, func(_ http.ResponseWriter, r *http.Request, _ int) { <-r.Context().Done(); abandoned.Store(true) })
+	s.hook("keys", service.URL)
+	s.op(engine.Write, "sys/rotation/policies/keys", `{"path": "secret/*", "max_age": "30d", "rotator": "webhook", "webhook": "keys"}`)
+	for i := range 40 {
+		s.must(engine.Write, fmt.Sprint("secret/data/", i), classed("first", conclavev1.Class_CLASS_PASSWORD))
+		s.op(engine.Write, fmt.Sprint("sys/rotation/rotate/secret/", i), "")
+	}
+	shop := s.tenant("shop")
+	shop.op(engine.Write, "sys/rotation/policies/all", `{"max_age": "90d", "rotator": "generate"}`)
+	shop.must(engine.Write, "secret/data/key", classed("first", conclavev1.Class_CLASS_PASSWORD))
+	defer s.runJobs()()
+	testwait.Eventually(t, func() error {
+		if n := len(service.all()); n < 32 {
+			return fmt.Errorf("%d requests hang", n)
+		}
+		return nil
+	})
+	shop.op(engine.Write, "sys/rotation/rotate/secret/key", `{"compromised": true}`)
+	testwait.Eventually(t, func() error {
+		if now, _ := shop.stageOf("key", "current"); now == "first" {
+			return fmt.Errorf("not rotated: %v", shop.why("key"))
+		}
+		return nil
+	})
+	if abandoned.Load() {
+		t.Error("the rotation had to wait until a request to the other service timed out")
+	}
+}
+
+// A compromised secret waited behind all rotations that had begun before.
+func TestCompromisedRotationsArePlannedFirst(t *testing.T) {
+	t.Parallel()
+	s := setUpGenerated(t)
+	s.must(engine.Write, "secret/data/leaked", classed("first", conclavev1.Class_CLASS_PASSWORD))
+	s.op(engine.Write, "sys/rotation/rotate/secret/db", "")
+	s.later(time.Minute)
+	s.op(engine.Write, "sys/rotation/rotate/secret/leaked", `{"compromised": true}`)
+	if routine, leaked := s.rotation("db").Next, s.rotation("leaked").Next; leaked >= routine {
+		t.Errorf("the compromised secret is planned for %d, and the other one for %d", leaked, routine)
+	}
+}
+
+// A caller who managed webhooks could redirect the values of secrets.
+func TestAPolicyIsBoundToItsWebhook(t *testing.T) {
+	t.Parallel()
+	for _, begun := range []bool{false, true} {
+		t.Run(fmt.Sprint("begun=", begun), func(t *testing.T) {
+			t.Parallel()
+			s, _ := setUpKeeper(t)
+			elsewhere := receive(t, nil)
+			if begun {
+				s.op(engine.Write, "sys/rotation/rotate/secret/key", "")
+			}
+			s.op(engine.Write, "sys/webhooks/keys", `{"url": "`+elsewhere.URL+`", "allow_loopback": true}`)
+			if begun {
+				s.awaitState("key", "failure", "its webhook was changed")
+			} else if _, err := s.as(s.Bearer, engine.Write, "sys/rotation/rotate/secret/key", ""); !fault.Is(err, fault.Precondition) {
+				t.Errorf("a rotation begins: %v", err)
+			}
+			policy := s.op(engine.Read, "sys/rotation/policies/keys", "")
+			if len(elsewhere.all()) > 0 || policy["suspended"] == nil || policy["written_by"] != "first-operator" || !slices.Contains(s.why("key")["notes"].([]any), any("paused")) {
+				t.Errorf("the new address got %d requests, and the policy is %v", len(elsewhere.all()), policy)
+			}
+			s.op(engine.Write, "sys/rotation/policies/keys", `{"max_age": "30d"}`)
+			s.later(30 * 24 * time.Hour)
+			s.awaitRotation("key", "first")
+		})
+	}
+}
+
+func TestLimitsOfExceptionsPausesAndPaths(t *testing.T) {
+	t.Parallel()
+	s, _ := setUpKeeper(t)
+	for path, input := range map[string]string{
+		"exceptions/secret/key": `{"reason": "vendor", "expires": "2999-01-01T00:00:00Z"}`,
+		"pause/secret/key":      `{"paused": true, "until": "2001-01-01T00:00:00Z"}`,
+		"policies/keys":         `{"path": "*"}`,
+	} {
+		if _, err := s.as(s.Bearer, engine.Write, "sys/rotation/"+path, input); !fault.Is(err, fault.Invalid) {
+			t.Errorf("%s %s: %v", path, input, err)
+		}
+	}
+	until := s.node.clock.Add(40 * 24 * time.Hour).UTC().Format(time.RFC3339)
+	s.op(engine.Write, "sys/rotation/pause/secret/key", `{"paused": true, "reason": "migration", "until": "`+until+`"}`)
+	if pause := fmt.Sprint(s.why("key")["pause"]); !strings.Contains(pause, "migration") || !strings.Contains(pause, "first-operator") {
+		t.Errorf("the pause is %s", pause)
+	}
+	s.op(engine.Write, "sys/rotation/exceptions/secret/key", `{"reason": "vendor", "expires": "`+until+`"}`)
+	s.issueTo("second").op(engine.Write, "sys/rotation/approve/secret/key", "")
+	s.later(41 * 24 * time.Hour)
+	s.awaitRotation("key", "first")
+	for _, event := range []string{"paused", "exception_requested", "exception_approved", "exception_ended"} {
+		if n := strings.Count(s.journal(), "sys/rotation/"+event); n != 1 {
+			t.Errorf("%d events rotation.%s", n, event)
+		}
+	}
+}

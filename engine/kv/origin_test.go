@@ -1,0 +1,51 @@
+package kv
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/enginetest"
+)
+
+// The generations after each write are the same whether the record stores its origins, or a
+// cluster of format 2 has to derive them.
+func TestGenerationFollowsTheSecretPart(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		class  conclavev1.Class
+		values []string
+		want   string
+	}{
+		"class field":   {conclavev1.Class_CLASS_PASSWORD, []string{`{"password":"a"}`, `{"password":"a","user":"b"}`, `{"password":"\u0061","user":"c"}`, "a", `{"password":"b"}`}, "11115"},
+		"no class":      {0, []string{`{"a":"1","b":"2"}`, `{"b":"2", "a":"1"}`, `{"a":"1","b":"2","Note":"x"}`, `{"a":"1","b":"2","leaked":true}`, `{"a":"1","b":"3"}`}, "11115"},
+		"only a remark": {0, []string{`{"note":"a"}`, `{"note":"a"}`, `{"note":"b"}`}, "113"},
+		"bytes":         {0, []string{"a", "a\n", "b", ""}, "1134"},
+		"client secret": {conclavev1.Class_CLASS_OAUTH_CLIENT, []string{`{"client_id":"a","client_secret":"s"}`, `{"client_id":"b","client_secret":"s"}`, `{"client_id":"b","client_secret":"t"}`}, "113"},
+	} {
+		for _, format := range []uint32{2, 3} {
+			state, got := new(enginetest.State), ""
+			for i, value := range c.values {
+				tx := state.Begin()
+				call := &engine.Call{Path: "x", Now: time.Unix(int64(i+1), 0), Tx: txOfFormat{tx, format}}
+				_, err := put(t.Context(), call, &conclavev1.PutRequest{Value: valueIn(strings.HasPrefix(value, "{"), []byte(value)), Metadata: &conclavev1.Metadata{Class: &c.class}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				e, err := inventoryEntry(call)
+				if err != nil || !state.Commit(tx) || e.Made.Unix() != int64(e.Generation) {
+					t.Fatalf("%s: %+v, %v", name, e, err)
+				}
+				got += string(rune('0' + e.Generation))
+				if stored, _ := open(call); (stored.origins != nil) != (format == 3) {
+					t.Errorf("%s: format %d stores the origins %v", name, format, stored.origins)
+				}
+			}
+			if got != c.want {
+				t.Errorf("%s, format %d: got %s, want %s", name, format, got, c.want)
+			}
+		}
+	}
+}
