@@ -62,9 +62,9 @@ func (t ChangedAt) put(r *conclavev1.PutRequest) {
 	}
 }
 
-// SetGenerated sets fields of a secret to random values that the caller has created, and creates the
-// secret if there is none. Unlike Patch, it records that no other system has issued the values, so
-// a rotation may generate the next ones.
+// SetGenerated sets fields of a secret to random values that the caller has created, and creates
+// the secret if there is none. Unlike Patch, it records that no other system has issued the values,
+// so a rotation may generate the next ones.
 func (k *KV) SetGenerated(ctx context.Context, path string, fields any, metadata ...SetMetadata) (Version, error) {
 	patch, err := k.patchRequest(path, fields, nil)
 	if err != nil {

@@ -67,11 +67,11 @@ func (r Rotation) Rotate(ctx context.Context, path string, options *conclavev1.R
 	return exchange(ctx, r.cluster, "write", "sys/rotation/rotate/"+path, options, new(conclavev1.RotationImpact))
 }
 
-// Cancel stops the rotation of a secret that is in progress. The warnings say what may stay valid at
-// its target.
+// Cancel stops the rotation of a secret that is in progress. The warnings say what may stay valid
+// at its target.
 func (r Rotation) Cancel(ctx context.Context, path, reason string) (warnings []string, err error) {
 	input, _ := json.Marshal(map[string]string{"reason": reason}) // strings always encode
-	response, err := r.cluster.Sys().Call(ctx, &conclavev1.CallRequest{Verb: "write", Path: "sys/rotation/cancel/" + path, Input: input})
+	response, err := r.cluster.Generic().Call(ctx, &conclavev1.CallRequest{Verb: "write", Path: "sys/rotation/cancel/" + path, Input: input})
 	return response.GetWarnings(), err
 }
 

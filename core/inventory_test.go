@@ -138,10 +138,8 @@ func TestMountsRestrictAndPassOnLabels(t *testing.T) {
 	if entries := found.(*conclavev1.ListResponse).Entries; len(entries) != 1 {
 		t.Errorf("the search finds %v", entries)
 	}
-	s.policy("prod", `path "secret/data/*" {
-		capabilities = ["read"]
-		environment = "prod"
-	}`)
+	s.policy("prod", `environment = "prod"
+		path "secret/data/*" { capabilities = ["read"] }`)
 	if _, err := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"prod"}}).Token).get("old"); !fault.Is(err, fault.Denied) {
 		t.Errorf("an ACL policy uses the inherited label: %v", err)
 	}

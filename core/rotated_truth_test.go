@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -230,6 +232,11 @@ func TestOnlyANewSecretPartResetsTheAge(t *testing.T) {
 	s.op(engine.Patch, "secret/data/key", `{"data": {"comment": "ask the shop team"}}`)
 	for range 12 { // more than the history keeps
 		write("first", true)
+	}
+	copied := classed("first", conclavev1.Class_CLASS_PASSWORD)
+	copied.Changed = timestamppb.New(s.node.clock.Add(-200 * 24 * time.Hour))
+	if s.must(engine.Write, "secret/data/moved", copied); s.why("moved")["rotated"] != s.why("key")["rotated"] {
+		t.Errorf("a copy has another age: %v", s.why("moved"))
 	}
 	write("second", false)
 	write("first", true)

@@ -21,13 +21,13 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-type fields = map[string]any
+type input = map[string]any
 
 // A compromised static role was not rotated without a policy, and its sessions stayed open.
 func TestACompromisedAccountLosesItsPasswordAndSessions(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(*testing.T) (server *dbtest.Server, config fields, probe string){
-		"postgresql": func(t *testing.T) (*dbtest.Server, fields, string) {
+	for name, start := range map[string]func(*testing.T) (server *dbtest.Server, config input, probe string){
+		"postgresql": func(t *testing.T) (*dbtest.Server, input, string) {
 			s := dbtest.PostgreSQL(t)
 			s.Exec("CREATE ROLE admin LOGIN CREATEROLE PASSWORD '"+s.Password+"'", "CREATE ROLE app LOGIN")
 			t.Cleanup(func() {
@@ -35,34 +35,34 @@ func TestACompromisedAccountLosesItsPasswordAndSessions(t *testing.T) {
 					t.Errorf("the administrator is still a member of the account: %v", err)
 				}
 			})
-			return s, fields{"username": "admin", "connection_url": "postgresql://{{username}}:{{password}}@" + s.Address() + "/postgres?sslmode=disable"}, "SELECT 1"
+			return s, input{"username": "admin", "connection_url": "postgresql://{{username}}:{{password}}@" + s.Address() + "/postgres?sslmode=disable"}, "SELECT 1"
 		},
-		"mariadb": func(t *testing.T) (*dbtest.Server, fields, string) {
+		"mariadb": func(t *testing.T) (*dbtest.Server, input, string) {
 			s := dbtest.MariaDB(t)
 			s.Exec("CREATE USER app@'%'")
-			return s, fields{"username": s.User, "connection_url": "{{username}}:{{password}}@tcp(" + s.Address() + ")/"}, "SELECT 1"
+			return s, input{"username": s.User, "connection_url": "{{username}}:{{password}}@tcp(" + s.Address() + ")/"}, "SELECT 1"
 		},
-		"redis": func(t *testing.T) (*dbtest.Server, fields, string) {
+		"redis": func(t *testing.T) (*dbtest.Server, input, string) {
 			s := dbtest.Redis(t)
 			s.Exec("ACL SETUSER app on +@connection")
-			return s, fields{"username": s.User, "host": s.Host, "port": s.Port}, "CLIENT ID"
+			return s, input{"username": s.User, "host": s.Host, "port": s.Port}, "CLIENT ID"
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server, config, probe := start(t)
 			c, ctx := clienttest.New(t), t.Context()
-			call := func(path string, input fields) {
+			call := func(path string, in input) {
 				t.Helper()
-				if _, err := c.Call(ctx, "write", path, input); err != nil {
+				if _, err := c.Call(ctx, "write", path, in); err != nil {
 					t.Fatal(path, ": ", err)
 				}
 			}
 			config["plugin_name"], config["password"], config["allowed_roles"], config["owner"] = name, server.Password, "*", "shop"
-			call("sys/mounts/database", fields{"type": "database"})
-			call("sys/labels/database", fields{"environment": "prod"})
+			call("sys/mounts/database", input{"type": "database"})
+			call("sys/labels/database", input{"environment": "prod"})
 			call("database/config/shop", config)
-			call("database/static-roles/app", fields{"db_name": "shop", "username": "app", "rotation_period": "24h", "sensitivity": "high"})
+			call("database/static-roles/app", input{"db_name": "shop", "username": "app", "rotation_period": "24h", "sensitivity": "high"})
 			leaked := staticPassword(t, c)
 			session, err := server.Login("app", leaked)
 			if err != nil {
@@ -99,8 +99,8 @@ func TestACompromisedAccountLosesItsPasswordAndSessions(t *testing.T) {
 	}
 }
 
-func checkInheritance(t *testing.T, c *client.Client, call func(string, fields)) {
-	call("database/roles/reader", fields{"db_name": "shop", "owner": "reports"})
+func checkInheritance(t *testing.T, c *client.Client, call func(string, input)) {
+	call("database/roles/reader", input{"db_name": "shop", "owner": "reports"})
 	if _, err := c.Call(t.Context(), "read", "database/creds/reader", nil); err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func staticPassword(t *testing.T, c *client.Client) string {
 // collections, so each has one.
 func BenchmarkIdleUnderPolicies(b *testing.B) {
 	secrets, window := testsize.Rounds(100_000, 2000), time.Duration(testsize.Rounds(125, 5))*time.Second
-	c := clienttest.Connect(b, clienttest.Start(b, 3).Operator())
+	c := clienttest.Connect(b, clienttest.Start(b, 3).Config)
 	used := func() time.Duration {
 		var u syscall.Rusage
 		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -149,7 +149,7 @@ func BenchmarkIdleUnderPolicies(b *testing.B) {
 	for from := 0; from < secrets; from += 250 {
 		var batch client.Batch
 		for i := range 250 {
-			batch.Put(fmt.Sprintf("%d/%d", from, i), client.Object(fields{"password": fmt.Sprint(from + i)}), client.SetClass("password"))
+			batch.Put(fmt.Sprintf("%d/%d", from, i), client.Object(input{"password": fmt.Sprint(from + i)}), client.SetClass("password"))
 		}
 		if _, err := c.KV("secret").BatchWrite(b.Context(), &batch); err != nil {
 			b.Fatal(err)

@@ -14,10 +14,9 @@ import (
 func TestGuidesWithWebhooks(t *testing.T) {
 	t.Parallel()
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var request struct{ Step string }
-		if json.NewDecoder(r.Body).Decode(&request) == nil && request.Step == "create" {
-			_, _ = io.WriteString(w, `{"pending": {"api_key": "issued-by-the-vendor"}}`)
-		}
+		var request struct{ ID, Step string }
+		_ = json.NewDecoder(r.Body).Decode(&request)
+		_, _ = io.WriteString(w, `{"id": "`+request.ID+`", "pending": {"api_key": "issued-for-`+request.ID+`"}}`)
 	}))
 	t.Cleanup(receiver.Close)
 	for page, hook := range map[string]struct{ name, url string }{

@@ -46,7 +46,7 @@ func (s *Store) Include(domains []domain.Domain) {
 	}
 }
 
-// Domain has the routes of the inventory. A restored secret is as compromised as it was.
+// Domain has the routes of the inventory.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, state.CompromisedPrefix+"*"),

@@ -26,6 +26,7 @@ import (
 //	3  snapshots and proofs between nodes that are authenticated under a key term
 //	   consent for pairing; followers that retain their former data until a copy is complete
 //	   enrolled certificates and their renewals
+//	   the origins of KV versions; label settings of mounts; strict rotation policies
 const NewestFormat = 3
 
 // CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not

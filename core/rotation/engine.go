@@ -77,11 +77,8 @@ func (t *turn) awaitIntent(path string) error {
 
 // await goes on once the intent of the step is settled, and shows why it is not.
 func (t *turn) await() error {
-	if t.r.Step == stepUndo && t.r.Failure != "" && t.tx.View.RevisionOf(t.r.Intent) == 0 && t.r.Attempts == 0 { // see withdrawn
-		if err := t.tell("rotation.failed", map[string]any{"id": t.r.Id, "step": stepSet, "reason": t.r.Failure}); err != nil {
-			return err
-		}
-		return t.enter(stepUndo)
+	if t.r.Attempts == 0 && t.r.Failure != "" {
+		return t.rejected()
 	}
 	r, err := state.Read(t.tx, t.r.Intent, new(peerv1.IntentRecord))
 	if err != nil {
@@ -101,8 +98,24 @@ func (t *turn) await() error {
 	return t.plan(t.now.Add(backoff.Pauses{First: time.Second, Max: glances}.After(int(t.r.Attempts))))
 }
 
-// withdrawn fails the step that waits for an intent. Without it, the intent's absence would look
-// like a success. Retire and Undo run again; any other step is undone.
+// rejected goes on after withdrawn: Retire and Undo run, or run again, after a pause.
+func (t *turn) rejected() error {
+	step := t.r.Step
+	if step == stepUndo {
+		step = stepSet
+	}
+	if err := t.tell("rotation.failed", map[string]any{"id": t.r.Id, "step": step, "reason": t.r.Failure}); err != nil {
+		return err
+	}
+	if t.r.Intent = ""; t.stepOf() == nil {
+		return t.advance()
+	}
+	t.r.Failures++
+	return t.plan(t.now.Add(retries.Jittered(int(t.r.Failures))))
+}
+
+// withdrawn fails the step that waits for an intent, and marks that by zero attempts. Without it,
+// the intent's absence would look like a success.
 func withdrawn(tx *state.Tx, mountPrefix, intent, why string) error {
 	reader := tx.View.Begin(false)
 	for path := range tx.View.Scan(statesPrefix+mountPrefix, "") {
@@ -114,10 +127,8 @@ func withdrawn(tx *state.Tx, mountPrefix, intent, why string) error {
 			continue
 		}
 		tx.Guard(path)
-		if r.Failure = why; r.Step == stepGrace || r.Step == stepUndo {
-			r.Intent = ""
-		} else {
-			r.Step, r.Attempts = stepUndo, 0
+		if r.Failure, r.Attempts = why, 0; r.Step != stepGrace {
+			r.Step = stepUndo
 		}
 		return state.Write(tx, path, r, 0)
 	}

@@ -112,7 +112,7 @@ func (x *secret) notes() (all []string) {
 	add(paused, x.isPaused())
 	add(rotating, x.r.Id != "")
 	add(noOwner, x.Owner == "")
-	add(noPolicy, x.rule == nil)
+	add(noPolicy, x.rule == nil && x.Scheduled.IsZero())
 	return all
 }
 
@@ -206,6 +206,9 @@ func (s *Store) describe(x *secret) (*conclavev1.RotationState, error) {
 	}
 	if x.Made.IsZero() && out.Due != nil { // not a day in 1970
 		out.Due = stamp(x.now)
+	}
+	if !x.Scheduled.IsZero() && (out.Due == nil || x.Scheduled.Before(x.due())) {
+		out.Due = stamp(x.Scheduled)
 	}
 	if x.r.AcceptedUntil > x.now.Unix() {
 		out.AcceptedUntil = stamp(time.Unix(x.r.AcceptedUntil, 0))

@@ -148,6 +148,9 @@ func (t *turn) heed() error {
 	all := t.warnings()
 	for _, w := range all {
 		more := map[string]any{"time": w.about.UTC().Format(time.RFC3339)}
+		if t.Made.IsZero() && w.event == "rotation.overdue" { // not a day in 1970
+			more["time"] = t.now.UTC().Format(time.RFC3339)
+		}
 		if w.event == exceptionEnded {
 			more = exceptionData(t.r.Exception)
 		} else if t.rule != nil {

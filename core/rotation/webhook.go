@@ -63,7 +63,11 @@ func (t *turn) requestStep() string {
 func (t *turn) offer() error {
 	value, _ := t.generate()
 	t.r.Offered = true
-	if err := t.propose(value); err != nil {
+	err := t.propose(value)
+	if isRefusal(err) { // such as a password with a space for an api-key
+		err = t.propose(nil)
+	}
+	if err != nil {
 		return err
 	}
 	return t.soon()

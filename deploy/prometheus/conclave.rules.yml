@@ -52,7 +52,7 @@ groups:
           summary: "{{ $value }} databases give out no accounts"
           description: "`conclave database health` says which, and why."
       - alert: ConclaveSecretsOverdue
-        expr: conclave_rotation_secrets{note=~"overdue|failed|expired"} > 0
+        expr: conclave_rotation_secrets{note=~"compromised|overdue|failed|expired"} > 0
         for: 1h
         labels: {severity: warning}
         annotations:

@@ -49,8 +49,8 @@ const (
 
 type rotator struct {
 	key []byte
-	// clients maps the path of each secret to its client ID. Without this list, anyone who can write
-	// a secret could obtain a credential for any application that the service owns.
+	// clients maps the path of each secret to its client ID. Without this list, anyone who can
+	// write a secret could obtain a credential for any application that the service owns.
 	clients  map[string]string
 	provider *entra
 

@@ -16,9 +16,10 @@ import (
 )
 
 // Calendar writes an iCalendar file (RFC 5545) with an event at each time at which a secret is
-// rotated, is due or expires. Calendar programs show it in the viewer's time zone. The source tells its events from those of other clusters and
-// namespaces in the same calendar. A later file of the same source moves events instead of adding
-// them again. Events after until are left out, unless that is the zero time.
+// rotated, is due or expires. Calendar programs show it in the viewer's time zone. The source tells
+// its events from those of other clusters and namespaces in the same calendar. A later file of the
+// same source moves events instead of adding them again. Events after until are left out, unless
+// that is the zero time.
 func Calendar(w io.Writer, r *conclavev1.RotationReport, source string, until time.Time) error {
 	var b bytes.Buffer
 	add := func(s *conclavev1.RotationState, at *timestamppb.Timestamp, kind, summary string) {
@@ -47,8 +48,8 @@ func Calendar(w io.Writer, r *conclavev1.RotationReport, source string, until ti
 // utcZone is there because a calendar needs a component even without events (section 3.6).
 const utcZone = "BEGIN:VTIMEZONE\r\nTZID:UTC\r\nBEGIN:STANDARD\r\nDTSTART:19700101T000000\r\nTZOFFSETFROM:+0000\r\nTZOFFSETTO:+0000\r\nEND:STANDARD\r\nEND:VTIMEZONE\r\n"
 
-// sequenceStart is 2020. SEQUENCE counts the seconds since then, so that it increases with each file
-// and fits into 32 bits until 2088.
+// sequenceStart is 2020. SEQUENCE counts the seconds since then, so that it increases with each
+// file and fits into 32 bits until 2088.
 const sequenceStart = 1577836800
 
 const dateTime = "20060102T150405Z"

@@ -39,8 +39,8 @@ type row struct {
 // report was filtered by.
 func HTML(w io.Writer, r *conclavev1.RotationReport, only ...string) error {
 	var data struct {
-		Report *conclavev1.RotationReport
-		Only string
+		Report                 *conclavev1.RotationReport
+		Only                   string
 		Time                   string
 		Total, Attention, Well count
 		Sections               []section

@@ -46,7 +46,9 @@ func sample() *conclavev1.RotationReport {
 var formats = map[string]func(*bytes.Buffer, *conclavev1.RotationReport) error{
 	"report.csv":  func(b *bytes.Buffer, r *conclavev1.RotationReport) error { return CSV(b, r) },
 	"report.html": func(b *bytes.Buffer, r *conclavev1.RotationReport) error { return HTML(b, r) },
-	"report.ics":  func(b *bytes.Buffer, r *conclavev1.RotationReport) error { return Calendar(b, r, "10.0.0.1:8300", time.Time{}) },
+	"report.ics": func(b *bytes.Buffer, r *conclavev1.RotationReport) error {
+		return Calendar(b, r, "10.0.0.1:8300", time.Time{})
+	},
 }
 
 func render(t *testing.T, name string, r *conclavev1.RotationReport) []byte {
@@ -144,7 +146,8 @@ func TestCalendarFollowsRFC5545(t *testing.T) {
 	}
 }
 
-// The page named no cluster, caller or filter, and showed an unapproved exception as "approved by .".
+// The page named no cluster, caller or filter, and showed an unapproved exception as "approved by
+// .".
 func TestThePageSaysWhatItCovers(t *testing.T) {
 	t.Parallel()
 	r := sample()

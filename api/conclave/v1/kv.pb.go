@@ -453,7 +453,10 @@ type PutRequest struct {
 	// The metadata fields to update in the same write.
 	Metadata *Metadata `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// Declares that the value is random and was not issued by another system, so that a rotation may generate the next one.
-	Generated     bool `protobuf:"varint,6,opt,name=generated,proto3" json:"generated,omitempty"`
+	Generated bool `protobuf:"varint,6,opt,name=generated,proto3" json:"generated,omitempty"`
+	// The time at which the value was created, if it is copied from another secret. It determines the age of the value, and
+	// is ignored unless it is in the past.
+	Changed       *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=changed,proto3" json:"changed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -530,6 +533,13 @@ func (x *PutRequest) GetGenerated() bool {
 	return false
 }
 
+func (x *PutRequest) GetChanged() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
 type PutResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The new version.
@@ -602,7 +612,9 @@ type PatchRequest struct {
 	// A JSON merge patch (RFC 7396).
 	MergePatch []byte `protobuf:"bytes,3,opt,name=merge_patch,json=mergePatch,proto3" json:"merge_patch,omitempty"`
 	// The version that must be current. 0 requires that the secret does not exist.
-	CheckAndSet   *uint32 `protobuf:"varint,4,opt,name=check_and_set,json=checkAndSet,proto3,oneof" json:"check_and_set,omitempty"`
+	CheckAndSet *uint32 `protobuf:"varint,4,opt,name=check_and_set,json=checkAndSet,proto3,oneof" json:"check_and_set,omitempty"`
+	// Declares that the patched fields are random, as in PutRequest.
+	Generated     bool `protobuf:"varint,5,opt,name=generated,proto3" json:"generated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -663,6 +675,13 @@ func (x *PatchRequest) GetCheckAndSet() uint32 {
 		return *x.CheckAndSet
 	}
 	return 0
+}
+
+func (x *PatchRequest) GetGenerated() bool {
+	if x != nil {
+		return x.Generated
+	}
+	return false
 }
 
 type GetRequest struct {
@@ -2405,7 +2424,7 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\adeleted\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\adeleted\x12\x1c\n" +
 	"\tdestroyed\x18\x04 \x01(\bR\tdestroyed\x12#\n" +
 	"\n" +
-	"created_by\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\tcreatedBy\"\xfe\x01\n" +
+	"created_by\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\tcreatedBy\"\xb4\x02\n" +
 	"\n" +
 	"PutRequest\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
@@ -2413,18 +2432,20 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\v2\x12.conclave.v1.ValueB\x04\xb0\xb2\x19\x01R\x05value\x12'\n" +
 	"\rcheck_and_set\x18\x04 \x01(\rH\x00R\vcheckAndSet\x88\x01\x01\x121\n" +
 	"\bmetadata\x18\x05 \x01(\v2\x15.conclave.v1.MetadataR\bmetadata\x12\x1c\n" +
-	"\tgenerated\x18\x06 \x01(\bR\tgeneratedB\x10\n" +
+	"\tgenerated\x18\x06 \x01(\bR\tgenerated\x124\n" +
+	"\achanged\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\achangedB\x10\n" +
 	"\x0e_check_and_set\"\xa3\x01\n" +
 	"\vPutResponse\x12.\n" +
 	"\aversion\x18\x01 \x01(\v2\x14.conclave.v1.VersionR\aversion\x12D\n" +
 	"\x0fcustom_metadata\x18\x02 \x01(\v2\x1b.conclave.v1.CustomMetadataR\x0ecustomMetadata\x12\x1e\n" +
-	"\awarning\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\awarning\"\xaa\x01\n" +
+	"\awarning\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\awarning\"\xc8\x01\n" +
 	"\fPatchRequest\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12)\n" +
 	"\vmerge_patch\x18\x03 \x01(\fB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\n" +
 	"mergePatch\x12'\n" +
-	"\rcheck_and_set\x18\x04 \x01(\rH\x00R\vcheckAndSet\x88\x01\x01B\x10\n" +
+	"\rcheck_and_set\x18\x04 \x01(\rH\x00R\vcheckAndSet\x88\x01\x01\x12\x1c\n" +
+	"\tgenerated\x18\x05 \x01(\bR\tgeneratedB\x10\n" +
 	"\x0e_check_and_set\"\x94\x01\n" +
 	"\n" +
 	"GetRequest\x12\x1a\n" +
@@ -2621,70 +2642,71 @@ var file_conclave_v1_kv_proto_depIdxs = []int32{
 	37, // 5: conclave.v1.Version.deleted:type_name -> google.protobuf.Timestamp
 	1,  // 6: conclave.v1.PutRequest.value:type_name -> conclave.v1.Value
 	2,  // 7: conclave.v1.PutRequest.metadata:type_name -> conclave.v1.Metadata
-	4,  // 8: conclave.v1.PutResponse.version:type_name -> conclave.v1.Version
-	3,  // 9: conclave.v1.PutResponse.custom_metadata:type_name -> conclave.v1.CustomMetadata
-	1,  // 10: conclave.v1.GetResponse.value:type_name -> conclave.v1.Value
-	4,  // 11: conclave.v1.GetResponse.version:type_name -> conclave.v1.Version
-	2,  // 12: conclave.v1.GetResponse.metadata:type_name -> conclave.v1.Metadata
-	2,  // 13: conclave.v1.ReadMetadataResponse.metadata:type_name -> conclave.v1.Metadata
-	4,  // 14: conclave.v1.ReadMetadataResponse.versions:type_name -> conclave.v1.Version
-	37, // 15: conclave.v1.ReadMetadataResponse.created:type_name -> google.protobuf.Timestamp
-	37, // 16: conclave.v1.ReadMetadataResponse.updated:type_name -> google.protobuf.Timestamp
-	2,  // 17: conclave.v1.WriteMetadataRequest.metadata:type_name -> conclave.v1.Metadata
-	33, // 18: conclave.v1.HistoryRequest.versions:type_name -> conclave.v1.HistoryRequest.Entry
-	2,  // 19: conclave.v1.HistoryRequest.metadata:type_name -> conclave.v1.Metadata
-	34, // 20: conclave.v1.ListResponse.entries:type_name -> conclave.v1.ListResponse.Entry
-	38, // 21: conclave.v1.ListResponse.revision:type_name -> conclave.v1.Revision
-	2,  // 22: conclave.v1.SearchRequest.metadata:type_name -> conclave.v1.Metadata
-	8,  // 23: conclave.v1.BatchGetRequest.reads:type_name -> conclave.v1.GetRequest
-	35, // 24: conclave.v1.BatchGetResponse.results:type_name -> conclave.v1.BatchGetResponse.Result
-	36, // 25: conclave.v1.BatchWriteRequest.writes:type_name -> conclave.v1.BatchWriteRequest.Write
-	6,  // 26: conclave.v1.BatchWriteResponse.results:type_name -> conclave.v1.PutResponse
-	38, // 27: conclave.v1.WatchRequest.after:type_name -> conclave.v1.Revision
-	38, // 28: conclave.v1.WatchEvent.revision:type_name -> conclave.v1.Revision
-	9,  // 29: conclave.v1.WatchEvent.secret:type_name -> conclave.v1.GetResponse
-	4,  // 30: conclave.v1.HistoryRequest.Entry.version:type_name -> conclave.v1.Version
-	1,  // 31: conclave.v1.HistoryRequest.Entry.value:type_name -> conclave.v1.Value
-	2,  // 32: conclave.v1.ListResponse.Entry.metadata:type_name -> conclave.v1.Metadata
-	9,  // 33: conclave.v1.BatchGetResponse.Result.secret:type_name -> conclave.v1.GetResponse
-	39, // 34: conclave.v1.BatchGetResponse.Result.error:type_name -> conclave.v1.Error
-	5,  // 35: conclave.v1.BatchWriteRequest.Write.put:type_name -> conclave.v1.PutRequest
-	7,  // 36: conclave.v1.BatchWriteRequest.Write.patch:type_name -> conclave.v1.PatchRequest
-	10, // 37: conclave.v1.BatchWriteRequest.Write.delete:type_name -> conclave.v1.VersionsRequest
-	18, // 38: conclave.v1.BatchWriteRequest.Write.purge:type_name -> conclave.v1.PurgeRequest
-	5,  // 39: conclave.v1.KV.Put:input_type -> conclave.v1.PutRequest
-	7,  // 40: conclave.v1.KV.Patch:input_type -> conclave.v1.PatchRequest
-	8,  // 41: conclave.v1.KV.Get:input_type -> conclave.v1.GetRequest
-	10, // 42: conclave.v1.KV.Delete:input_type -> conclave.v1.VersionsRequest
-	10, // 43: conclave.v1.KV.Undelete:input_type -> conclave.v1.VersionsRequest
-	10, // 44: conclave.v1.KV.Destroy:input_type -> conclave.v1.VersionsRequest
-	12, // 45: conclave.v1.KV.ReadMetadata:input_type -> conclave.v1.ReadMetadataRequest
-	14, // 46: conclave.v1.KV.WriteMetadata:input_type -> conclave.v1.WriteMetadataRequest
-	18, // 47: conclave.v1.KV.Purge:input_type -> conclave.v1.PurgeRequest
-	20, // 48: conclave.v1.KV.List:input_type -> conclave.v1.ListRequest
-	22, // 49: conclave.v1.KV.Search:input_type -> conclave.v1.SearchRequest
-	23, // 50: conclave.v1.KV.BatchGet:input_type -> conclave.v1.BatchGetRequest
-	25, // 51: conclave.v1.KV.BatchWrite:input_type -> conclave.v1.BatchWriteRequest
-	30, // 52: conclave.v1.KV.Watch:input_type -> conclave.v1.WatchRequest
-	6,  // 53: conclave.v1.KV.Put:output_type -> conclave.v1.PutResponse
-	6,  // 54: conclave.v1.KV.Patch:output_type -> conclave.v1.PutResponse
-	9,  // 55: conclave.v1.KV.Get:output_type -> conclave.v1.GetResponse
-	11, // 56: conclave.v1.KV.Delete:output_type -> conclave.v1.VersionsResponse
-	11, // 57: conclave.v1.KV.Undelete:output_type -> conclave.v1.VersionsResponse
-	11, // 58: conclave.v1.KV.Destroy:output_type -> conclave.v1.VersionsResponse
-	13, // 59: conclave.v1.KV.ReadMetadata:output_type -> conclave.v1.ReadMetadataResponse
-	15, // 60: conclave.v1.KV.WriteMetadata:output_type -> conclave.v1.WriteMetadataResponse
-	19, // 61: conclave.v1.KV.Purge:output_type -> conclave.v1.PurgeResponse
-	21, // 62: conclave.v1.KV.List:output_type -> conclave.v1.ListResponse
-	21, // 63: conclave.v1.KV.Search:output_type -> conclave.v1.ListResponse
-	24, // 64: conclave.v1.KV.BatchGet:output_type -> conclave.v1.BatchGetResponse
-	26, // 65: conclave.v1.KV.BatchWrite:output_type -> conclave.v1.BatchWriteResponse
-	31, // 66: conclave.v1.KV.Watch:output_type -> conclave.v1.WatchEvent
-	53, // [53:67] is the sub-list for method output_type
-	39, // [39:53] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	37, // 8: conclave.v1.PutRequest.changed:type_name -> google.protobuf.Timestamp
+	4,  // 9: conclave.v1.PutResponse.version:type_name -> conclave.v1.Version
+	3,  // 10: conclave.v1.PutResponse.custom_metadata:type_name -> conclave.v1.CustomMetadata
+	1,  // 11: conclave.v1.GetResponse.value:type_name -> conclave.v1.Value
+	4,  // 12: conclave.v1.GetResponse.version:type_name -> conclave.v1.Version
+	2,  // 13: conclave.v1.GetResponse.metadata:type_name -> conclave.v1.Metadata
+	2,  // 14: conclave.v1.ReadMetadataResponse.metadata:type_name -> conclave.v1.Metadata
+	4,  // 15: conclave.v1.ReadMetadataResponse.versions:type_name -> conclave.v1.Version
+	37, // 16: conclave.v1.ReadMetadataResponse.created:type_name -> google.protobuf.Timestamp
+	37, // 17: conclave.v1.ReadMetadataResponse.updated:type_name -> google.protobuf.Timestamp
+	2,  // 18: conclave.v1.WriteMetadataRequest.metadata:type_name -> conclave.v1.Metadata
+	33, // 19: conclave.v1.HistoryRequest.versions:type_name -> conclave.v1.HistoryRequest.Entry
+	2,  // 20: conclave.v1.HistoryRequest.metadata:type_name -> conclave.v1.Metadata
+	34, // 21: conclave.v1.ListResponse.entries:type_name -> conclave.v1.ListResponse.Entry
+	38, // 22: conclave.v1.ListResponse.revision:type_name -> conclave.v1.Revision
+	2,  // 23: conclave.v1.SearchRequest.metadata:type_name -> conclave.v1.Metadata
+	8,  // 24: conclave.v1.BatchGetRequest.reads:type_name -> conclave.v1.GetRequest
+	35, // 25: conclave.v1.BatchGetResponse.results:type_name -> conclave.v1.BatchGetResponse.Result
+	36, // 26: conclave.v1.BatchWriteRequest.writes:type_name -> conclave.v1.BatchWriteRequest.Write
+	6,  // 27: conclave.v1.BatchWriteResponse.results:type_name -> conclave.v1.PutResponse
+	38, // 28: conclave.v1.WatchRequest.after:type_name -> conclave.v1.Revision
+	38, // 29: conclave.v1.WatchEvent.revision:type_name -> conclave.v1.Revision
+	9,  // 30: conclave.v1.WatchEvent.secret:type_name -> conclave.v1.GetResponse
+	4,  // 31: conclave.v1.HistoryRequest.Entry.version:type_name -> conclave.v1.Version
+	1,  // 32: conclave.v1.HistoryRequest.Entry.value:type_name -> conclave.v1.Value
+	2,  // 33: conclave.v1.ListResponse.Entry.metadata:type_name -> conclave.v1.Metadata
+	9,  // 34: conclave.v1.BatchGetResponse.Result.secret:type_name -> conclave.v1.GetResponse
+	39, // 35: conclave.v1.BatchGetResponse.Result.error:type_name -> conclave.v1.Error
+	5,  // 36: conclave.v1.BatchWriteRequest.Write.put:type_name -> conclave.v1.PutRequest
+	7,  // 37: conclave.v1.BatchWriteRequest.Write.patch:type_name -> conclave.v1.PatchRequest
+	10, // 38: conclave.v1.BatchWriteRequest.Write.delete:type_name -> conclave.v1.VersionsRequest
+	18, // 39: conclave.v1.BatchWriteRequest.Write.purge:type_name -> conclave.v1.PurgeRequest
+	5,  // 40: conclave.v1.KV.Put:input_type -> conclave.v1.PutRequest
+	7,  // 41: conclave.v1.KV.Patch:input_type -> conclave.v1.PatchRequest
+	8,  // 42: conclave.v1.KV.Get:input_type -> conclave.v1.GetRequest
+	10, // 43: conclave.v1.KV.Delete:input_type -> conclave.v1.VersionsRequest
+	10, // 44: conclave.v1.KV.Undelete:input_type -> conclave.v1.VersionsRequest
+	10, // 45: conclave.v1.KV.Destroy:input_type -> conclave.v1.VersionsRequest
+	12, // 46: conclave.v1.KV.ReadMetadata:input_type -> conclave.v1.ReadMetadataRequest
+	14, // 47: conclave.v1.KV.WriteMetadata:input_type -> conclave.v1.WriteMetadataRequest
+	18, // 48: conclave.v1.KV.Purge:input_type -> conclave.v1.PurgeRequest
+	20, // 49: conclave.v1.KV.List:input_type -> conclave.v1.ListRequest
+	22, // 50: conclave.v1.KV.Search:input_type -> conclave.v1.SearchRequest
+	23, // 51: conclave.v1.KV.BatchGet:input_type -> conclave.v1.BatchGetRequest
+	25, // 52: conclave.v1.KV.BatchWrite:input_type -> conclave.v1.BatchWriteRequest
+	30, // 53: conclave.v1.KV.Watch:input_type -> conclave.v1.WatchRequest
+	6,  // 54: conclave.v1.KV.Put:output_type -> conclave.v1.PutResponse
+	6,  // 55: conclave.v1.KV.Patch:output_type -> conclave.v1.PutResponse
+	9,  // 56: conclave.v1.KV.Get:output_type -> conclave.v1.GetResponse
+	11, // 57: conclave.v1.KV.Delete:output_type -> conclave.v1.VersionsResponse
+	11, // 58: conclave.v1.KV.Undelete:output_type -> conclave.v1.VersionsResponse
+	11, // 59: conclave.v1.KV.Destroy:output_type -> conclave.v1.VersionsResponse
+	13, // 60: conclave.v1.KV.ReadMetadata:output_type -> conclave.v1.ReadMetadataResponse
+	15, // 61: conclave.v1.KV.WriteMetadata:output_type -> conclave.v1.WriteMetadataResponse
+	19, // 62: conclave.v1.KV.Purge:output_type -> conclave.v1.PurgeResponse
+	21, // 63: conclave.v1.KV.List:output_type -> conclave.v1.ListResponse
+	21, // 64: conclave.v1.KV.Search:output_type -> conclave.v1.ListResponse
+	24, // 65: conclave.v1.KV.BatchGet:output_type -> conclave.v1.BatchGetResponse
+	26, // 66: conclave.v1.KV.BatchWrite:output_type -> conclave.v1.BatchWriteResponse
+	31, // 67: conclave.v1.KV.Watch:output_type -> conclave.v1.WatchEvent
+	54, // [54:68] is the sub-list for method output_type
+	40, // [40:54] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_kv_proto_init() }

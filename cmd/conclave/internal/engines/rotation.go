@@ -50,15 +50,15 @@ type rotationState struct {
 	Failure     string             `json:"failure,omitempty"`
 	Exception   *rotationException `json:"exception,omitempty"`
 
-	Kind string `json:"kind,omitempty"`
-	Sensitivity string `json:"sensitivity,omitempty"`
-	Compromised *compromiseMark `json:"compromised,omitempty"`
-	Obstacle string `json:"obstacle,omitempty"`
-	Weakened string `json:"weakened,omitempty"`
-	Pause *pauseView `json:"pause,omitempty"`
-	Canceled string `json:"canceled,omitempty"`
-	AcceptedUntil *time.Time `json:"accepted_until,omitempty"`
-	Warning string `json:"warning,omitempty"`
+	Kind          string          `json:"kind,omitempty"`
+	Sensitivity   string          `json:"sensitivity,omitempty"`
+	Compromised   *compromiseMark `json:"compromised,omitempty"`
+	Obstacle      string          `json:"obstacle,omitempty"`
+	Weakened      string          `json:"weakened,omitempty"`
+	Pause         *pauseView      `json:"pause,omitempty"`
+	Canceled      string          `json:"canceled,omitempty"`
+	AcceptedUntil *time.Time      `json:"accepted_until,omitempty"`
+	Warning       string          `json:"warning,omitempty"`
 }
 
 type compromiseMark struct {

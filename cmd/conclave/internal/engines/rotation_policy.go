@@ -138,8 +138,10 @@ func previewText(p *conclavev1.RotationPreview) (text cli.Sections) {
 		title string
 		*conclavev1.RotationPreview_Group
 	}{
-		{"Already due, so rotated as soon as the schedule allows", p.Rotates}, {"Taken over from another policy", p.Takes},
-		{"Under a weaker policy than their class or labels have", p.Weakens}, {"Skipped", p.Skips},
+		{"Already due, so rotated as soon as the schedule allows", p.Rotates},
+		{"Taken over from another policy", p.Takes},
+		{"Under a weaker policy than their class or labels have", p.Weakens},
+		{"Skipped", p.Skips},
 	} {
 		if g.GetCount() == 0 {
 			continue

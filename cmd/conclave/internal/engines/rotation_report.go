@@ -109,12 +109,12 @@ func showReport(c *cobra.Command, r *conclavev1.RotationReport) error {
 		return err
 	}
 	var views struct {
-		Time    time.Time       `json:"time"`
-		Secrets []rotationState `json:"secrets"`
-		Cluster string `json:"cluster"`
-		Namespace string `json:"namespace"`
-		Caller string `json:"caller"`
-		NotCovered []string `json:"not_covered"`
+		Time       time.Time       `json:"time"`
+		Secrets    []rotationState `json:"secrets"`
+		Cluster    string          `json:"cluster"`
+		Namespace  string          `json:"namespace"`
+		Caller     string          `json:"caller"`
+		NotCovered []string        `json:"not_covered"`
 	}
 	if err := json.Unmarshal(text, &views); err != nil {
 		return err
@@ -141,7 +141,7 @@ func rotationCalendar() *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use: "calendar", Short: "Show upcoming rotations and expirations by date", Args: cli.Positional(),
-		Long: "Show upcoming rotations and expirations by date, in the local time zone.",
+		Long:    "Show upcoming rotations and expirations by date, in the local time zone.",
 		Example: "  conclave rotation calendar --days 30\n  conclave rotation calendar --ics --file rotation.ics   # for a calendar program",
 		RunE: func(c *cobra.Command, _ []string) error {
 			r, err := readReport(c)

@@ -52,8 +52,11 @@ type relabeled struct {
 // changes describes what the flags would change. A listing does not show the other settings.
 func (m *metadataFlags) changes(c *cobra.Command, now client.Metadata) (all []string) {
 	for _, l := range [][3]string{
-		{"class", string(now.Class), m.class}, {"owner", now.Owner, m.owner}, {"env", now.Environment, m.environment},
-		{"sensitivity", now.Sensitivity, m.sensitivity}, {"description", now.Description, m.description},
+		{"class", string(now.Class), m.class},
+		{"owner", now.Owner, m.owner},
+		{"env", now.Environment, m.environment},
+		{"sensitivity", now.Sensitivity, m.sensitivity},
+		{"description", now.Description, m.description},
 	} {
 		if c.Flags().Changed(l[0]) && l[1] != l[2] {
 			all = append(all, fmt.Sprintf("%s: %s -> %s", l[0], cmp.Or(l[1], "(none)"), cmp.Or(l[2], "(none)")))
