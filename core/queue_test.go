@@ -429,7 +429,7 @@ func TestRejectedRotationOfAPolicyFails(t *testing.T) {
 		s, d := setUpSafe(t)
 		s.node.running = time.Now()
 		s.op(engine.Write, "safe/turn/now", "")
-		s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "database", "paused": true}`)
+		s.op(engine.Write, "sys/rotation/policies/safes", `{"path": "safe/*", "max_age": "1h", "rotator": "safe", "paused": true}`)
 		d.jammed, d.rejects = "code", true
 		s.op(engine.Write, "sys/rotation/rotate/safe/now", "")
 		defer s.runJobs()()

@@ -29,13 +29,13 @@ func TestACompromisedAccountLosesItsPasswordAndSessions(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) (server *dbtest.Server, config input, probe string){
 		"postgresql": func(t *testing.T) (*dbtest.Server, input, string) {
 			s := dbtest.PostgreSQL(t)
-			s.Exec("CREATE ROLE admin LOGIN CREATEROLE PASSWORD '"+s.Password+"'", "CREATE ROLE app LOGIN")
+			s.Exec("CREATE ROLE manager LOGIN CREATEROLE PASSWORD $$"+s.Password+"$$", "CREATE ROLE app LOGIN")
 			t.Cleanup(func() {
 				if rows, err := s.Query(s.User, s.Password, "SELECT 1 FROM pg_auth_members WHERE roleid = 'app'::regrole"); err != nil || len(rows) > 0 {
 					t.Errorf("the administrator is still a member of the account: %v", err)
 				}
 			})
-			return s, input{"username": "admin", "connection_url": "postgresql://{{username}}:{{password}}@" + s.Address() + "/postgres?sslmode=disable"}, "SELECT 1"
+			return s, input{"username": "manager", "connection_url": "postgresql://{{username}}:{{password}}@" + s.Address() + "/postgres?sslmode=disable"}, "SELECT 1"
 		},
 		"mariadb": func(t *testing.T) (*dbtest.Server, input, string) {
 			s := dbtest.MariaDB(t)
