@@ -51,6 +51,8 @@ func (s *Scanner) Reader(ctx context.Context, name string, r io.Reader) (*Result
 // leavesOut reports whether a path is excluded or in an allowlist, and counts it.
 func (j *job) leavesOut(at rules.Place) bool {
 	switch {
+	case at.Path == ".": // a pattern for hidden files does not mean the whole repository
+		return false
 	case j.scope.Excludes(at.Path):
 		j.skip(at.Path, "excluded")
 	case j.rules.SkipsPath(at):
@@ -185,7 +187,7 @@ func (j *job) readText(src *source, r io.Reader) error {
 			c.own, at = len(c.text), at.after(c.text)
 			c.text = append(c.text, normalize(repeated)...)
 		}
-		j.share(func() {
+		j.workers.share(func() {
 			j.detect(src, c)
 			buffers.Put(buffer)
 		})

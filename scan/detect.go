@@ -186,6 +186,6 @@ func (j *job) report(src *source, all []*candidate) {
 			a := src.access()
 			f.Owner, f.Mode, f.WorldReadable = a.owner, a.mode, a.worldReadable
 		}
-		j.update(func(r *Result) { r.Findings = append(r.Findings, f) })
+		j.record(f)
 	}
 }

@@ -66,6 +66,7 @@ func (s *Scanner) walk(ctx context.Context, kind, root string, paths []string) (
 // count walks the directories once more, for the progress display.
 func (s *Scanner) count(ctx context.Context, scope Scope, tops []entry) (files int64) {
 	j := s.silent().start(ctx, scope)
+	defer j.workers.stop()
 	for _, top := range tops {
 		j.visitTop(top, func(*entry) { files++ })
 	}
@@ -104,6 +105,7 @@ func (j *job) visitTop(top entry, found func(*entry)) {
 	case !top.info.IsDir() && !top.info.Mode().IsRegular():
 		j.gap(top.path, "not a regular file or directory; pass a stream on standard input")
 	case j.leavesOut(j.placeOf(&top)):
+		j.warn("%s is excluded or in an allowlist, and was not scanned", top.path)
 	case top.info.IsDir():
 		j.visit(&top, found)
 	default:

@@ -207,22 +207,17 @@ func (j *job) scanVersions(repo repository, versions []version) (*Result, error)
 	// If an older version cannot be read, its secrets count as new. That is no gap.
 	before := j.silent().start(j.ctx, j.scope)
 	before.readVersions(repo, older)
+	before.workers.stop()
 
-	key := func(f Finding) [4]string { return [4]string{f.Path, f.Rule, f.Known, f.Value.expose()} }
-	seen := map[[4]string]bool{}
-	for _, f := range before.result.Findings {
-		seen[key(f)] = true
-	}
-	slices.SortFunc(j.result.Findings, compareFindings)
 	j.result.Findings = slices.DeleteFunc(j.result.Findings, func(f Finding) bool {
-		repeated := seen[key(f)]
-		seen[key(f)] = true
-		return repeated
+		_, old := before.firsts[f.identity()]
+		return old
 	})
 	return j.finish()
 }
 
 func (j *job) readVersions(repo repository, versions []version) {
+	j.firsts = map[identity]int{}
 	idle := make(chan *objectReader, runtime.GOMAXPROCS(0))
 	for i, v := range versions {
 		j.spawn(func() {
@@ -238,7 +233,7 @@ func (j *job) readVersions(repo repository, versions []version) {
 			idle <- objects
 		})
 	}
-	j.wait()
+	j.workers.wait()
 	close(idle)
 	for objects := range idle {
 		objects.close()

@@ -9,12 +9,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
 	"github.com/conclave-secrets/conclave/scan/internal/credfile"
@@ -26,6 +24,9 @@ const (
 	DefaultDecodeDepth  = 5
 	DefaultArchiveDepth = 8
 )
+
+// maxFindings bounds the memory of a scan.
+const maxFindings = 100_000
 
 // Config holds the rules of a configuration file of gitleaks or Infisical.
 type Config struct{ file *rules.File }
@@ -113,7 +114,7 @@ func (s *Scanner) silent() *Scanner {
 type job struct {
 	*Scanner
 	ctx      context.Context
-	workers  errgroup.Group
+	workers  *pool
 	progress *Progress
 	scope    Scope
 	files    atomic.Int64
@@ -121,40 +122,58 @@ type job struct {
 
 	mu     sync.Mutex
 	result Result
+	// firsts has the index of each distinct finding of a Git scan.
+	firsts map[identity]int
+	full   bool
 }
 
 func (s *Scanner) start(ctx context.Context, scope Scope) *job {
 	scope.Excluded, scope.Baseline = slices.Clone(s.options.Exclude), s.options.Ignore != nil && s.options.Ignore.baseline
 	j := &job{Scanner: s, ctx: ctx, scope: scope, progress: cmp.Or(s.options.Progress, new(Progress))}
 	j.result = Result{Scope: scope, Warnings: slices.Clone(s.warnings), Skipped: map[string]int{}}
-	j.workers.SetLimit(runtime.GOMAXPROCS(0))
+	j.workers = newPool()
 	return j
 }
 
 // spawn runs f on the next free worker. A worker must not call it.
 func (j *job) spawn(f func()) {
-	j.workers.Go(func() error {
+	j.workers.run(func() {
 		if j.ctx.Err() == nil {
 			f()
 		}
 		j.progress.Done.Add(1)
-		return nil
 	})
 }
-
-// share runs f on an idle worker, or else immediately.
-func (j *job) share(f func()) {
-	if !j.workers.TryGo(func() error { f(); return nil }) {
-		f()
-	}
-}
-
-func (j *job) wait() { _ = j.workers.Wait() } // workers report gaps, not errors
 
 func (j *job) update(f func(r *Result)) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	f(&j.result)
+}
+
+// identity is what stays the same while a secret remains in a file.
+type identity struct{ path, rule, known, value string }
+
+func (f *Finding) identity() identity { return identity{f.Path, f.Rule, f.Known, f.Value.expose()} }
+
+// record adds a finding. In Git, it keeps only the earliest of each identity.
+func (j *job) record(f Finding) {
+	j.update(func(r *Result) {
+		switch i, repeated := j.firsts[f.identity()]; {
+		case repeated:
+			if compareFindings(f, r.Findings[i]) < 0 {
+				r.Findings[i] = f
+			}
+		case len(r.Findings) < maxFindings:
+			if j.firsts != nil {
+				j.firsts[f.identity()] = len(r.Findings)
+			}
+			r.Findings = append(r.Findings, f)
+		case !j.full:
+			j.full = true
+			r.Gaps = append(r.Gaps, Gap{f.Path, fmt.Sprintf("the scan has reached its limit of %d findings; scan fewer paths at a time", maxFindings)})
+		}
+	})
 }
 
 func (j *job) gap(path, reason string) {
@@ -175,7 +194,7 @@ func (j *job) skip(path, reason string) {
 
 // finish waits for the workers, and applies the ignore entries.
 func (j *job) finish() (*Result, error) {
-	j.wait()
+	j.workers.stop()
 	if err := j.ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -185,6 +204,8 @@ func (j *job) finish() (*Result, error) {
 	r.Findings = slices.DeleteFunc(r.Findings, func(f Finding) bool { return f.commitAllowed || j.options.Ignore.hides(&f) })
 	r.Ignored = all - len(r.Findings)
 	slices.SortFunc(r.Findings, compareFindings)
+	// The platforms of an image can have the same configuration.
+	r.Findings = slices.CompactFunc(r.Findings, func(a, b Finding) bool { return compareFindings(a, b) == 0 && a.identity() == b.identity() })
 	slices.SortFunc(r.Gaps, func(a, b Gap) int { return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Reason, b.Reason)) })
 	r.Gaps = slices.Compact(r.Gaps)
 	if r.Findings == nil {

@@ -126,9 +126,12 @@ These commands print their normal output and then exit with code %[2]d:
 | 'audit verify' | The log was modified. |
 | 'audit search', 'audit checkpoint', 'policy unused' | A node did not respond. |
 | 'policy what-if' | A request would be denied, or a node did not respond. |
+| 'scan' | The scan is incomplete. |
 | 'import vault' | Some items cannot be imported. |
 | 'breakglass drill' | An objective was missed. |
 | 'breakglass status --wait' | The order did not run, or a target failed. |
+
+'conclave scan' exits with code 3 if the scan is complete and has found secrets.
 
 'conclave run' exits with the code of its program. If a signal terminated the program, the code is 128 plus the signal number.
 `, cli.ExitUsage, cli.ExitFailed)

@@ -125,7 +125,7 @@ func checkConnectionString(groups []string) (value, class string) {
 }
 
 func checkDSN(groups []string) (value, class string) {
-	if value = firstGroup(groups); isStandIn(value) || isExampleHost(groups[0]) {
+	if value = firstGroup(groups); isStandIn(value) || isExampleHost(groups[0]) || strings.HasSuffix(value, "}") && isName(value[:len(value)-1]) { // ${env:NAME}
 		return "", ""
 	}
 	return value, DBCredential

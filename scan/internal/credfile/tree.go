@@ -13,6 +13,8 @@ const maxDepth = 200
 type object struct {
 	name    string
 	members []member
+	// earlier is the number of credentials that were found before the object began.
+	earlier int
 	// data has the members of a child named data or stringData, which a Kubernetes Secret holds.
 	data, stringData []member
 }
@@ -37,7 +39,7 @@ func (t *tree) begin(name string) {
 		t.tooDeep++
 		return
 	}
-	t.open = append(t.open, object{name: name})
+	t.open = append(t.open, object{name: name, earlier: len(t.found)})
 }
 
 func (t *tree) value(name string, f field) {
@@ -143,6 +145,12 @@ func (d *document) as(rule string, f func()) {
 }
 
 func (t *tree) kubernetesSecret(o *object) {
+	// The members of data were examined before their encoding was known.
+	if len(o.data) > 0 {
+		first, last := o.data[0].start, o.data[len(o.data)-1].start
+		kept := slices.DeleteFunc(t.found[o.earlier:], func(c Credential) bool { return first <= c.Start && c.Start <= last })
+		t.found = t.found[:o.earlier+len(kept)]
+	}
 	for i, m := range slices.Concat(o.data, o.stringData) {
 		if i < len(o.data) {
 			m.value = strings.TrimSuffix(decodeBase64(m.value), "\n")

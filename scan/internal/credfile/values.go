@@ -69,7 +69,7 @@ func isName(s string) bool {
 
 // isFiller reports whether a value consists of filler words, separators and counting digits.
 func isFiller(lower string) bool {
-	lower = strings.TrimRight(lower, "!")
+	lower = strings.ReplaceAll(strings.TrimRight(lower, "!"), ":", "")
 	if head := strings.TrimRight(lower, "0123456789"); len(lower)-len(head) == 1 || strings.HasPrefix("1234567890", lower[len(head):]) {
 		lower = head
 	}

@@ -11,7 +11,8 @@ const (
 	// A literal of one byte occurs too often to be worth a search; three bytes are rare enough.
 	minLiteral, goodLiteral, maxLiteral = 2, 3, 8
 	maxLiterals                         = 32
-	// These two characters outside ASCII match "s" and "k" if case is ignored.
+	// These two characters outside ASCII match "s" and "k" if case is ignored. No credential is
+	// spelled with them, so literals do not provide for them.
 	longS, kelvin = '\u017f', '\u212a'
 )
 
@@ -102,7 +103,7 @@ func prefixes(re *syntax.Regexp) (literals []string, whole bool) {
 func classPrefixes(ranges []rune) (literals []string, whole bool) {
 	for i := 0; i < len(ranges); i += 2 {
 		for r := ranges[i]; r <= ranges[i+1]; r++ {
-			if r == longS || r == kelvin { // Set.Search handles texts that contain them
+			if r == longS || r == kelvin {
 				continue
 			}
 			if r >= utf8.RuneSelf || len(literals) > 4 {

@@ -1,7 +1,6 @@
 package match
 
 import (
-	"bytes"
 	"slices"
 	"unicode/utf8"
 )
@@ -15,10 +14,11 @@ type Member struct {
 
 // Set searches for the matches of many patterns. It is safe for concurrent use.
 type Set struct {
-	members   []Member
-	anchored  []bool
-	automaton *Automaton
-	words     []word
+	members []Member
+	// unanchored has the DFA of each pattern that has no literal.
+	unanchored []*dfa
+	automaton  *Automaton
+	words      []word
 }
 
 // word is a keyword of a member, or a literal of one of its anchors.
@@ -29,7 +29,7 @@ type word struct {
 
 // NewSet analyzes the patterns. A member without a pattern never matches.
 func NewSet(members []Member) *Set {
-	s := &Set{members: members, anchored: make([]bool, len(members))}
+	s := &Set{members: members, unanchored: make([]*dfa, len(members))}
 	var texts []string
 	for i, m := range members {
 		if m.Pattern == nil {
@@ -38,8 +38,11 @@ func NewSet(members []Member) *Set {
 		for _, keyword := range m.Keywords {
 			texts, s.words = append(texts, keyword), append(s.words, word{member: i})
 		}
-		for _, a := range anchorsOf(m.Pattern.body) {
-			s.anchored[i] = true
+		anchors := anchorsOf(m.Pattern.body)
+		if anchors == nil {
+			s.unanchored[i] = &dfa{expr: m.Pattern.body}
+		}
+		for _, a := range anchors {
 			for _, literal := range a.literals {
 				texts, s.words = append(texts, literal), append(s.words, word{i, len(literal), &a})
 			}
@@ -71,20 +74,43 @@ func (s *Set) Search(text []byte, skip []bool) map[int][]Span {
 			windows[w.member] = append(windows[w.member], widen(text, at-w.anchor.before, at+longest))
 		}
 	})
-	folded := bytes.ContainsRune(text, longS) || bytes.ContainsRune(text, kelvin)
 	for i, m := range s.members {
 		switch {
 		case m.Pattern == nil:
 		case skip[i] || len(m.Keywords) > 0 && !hasKeyword[i]:
 			delete(windows, i)
-		case !s.anchored[i] || read[i] > budget || folded:
+		case read[i] > budget:
 			windows[i] = []Span{{0, len(text)}}
+		case s.unanchored[i] != nil:
+			if spans := tryEverywhere(s.unanchored[i], text); spans != nil {
+				windows[i] = spans
+			}
 		}
 	}
 	for i, spans := range windows {
 		windows[i] = merge(spans)
 	}
 	return windows
+}
+
+// tryEverywhere runs a DFA from each position, as long as that is cheaper than package regexp.
+func tryEverywhere(d *dfa, text []byte) (spans []Span) {
+	budget := 32*len(text) + 1024
+	for at := range len(text) + 1 {
+		longest, read := d.run(text[at:])
+		if budget -= read; budget < 0 {
+			return []Span{{0, len(text)}}
+		}
+		if longest < 0 {
+			continue
+		}
+		if w, n := widen(text, at, at+longest), len(spans); n > 0 && w.Start <= spans[n-1].End {
+			spans[n-1].End = max(spans[n-1].End, w.End)
+		} else {
+			spans = append(spans, w)
+		}
+	}
+	return spans
 }
 
 // widen adds a character on each side. No match can touch the edge of such a window, so assertions

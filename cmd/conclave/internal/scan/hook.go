@@ -115,14 +115,16 @@ func installHook(hook string) (message string, err error) {
 }
 
 // invocation returns the command that runs the previous hook. A shell script keeps its original
-// name in $0, by which hook managers such as Husky choose their work.
+// name in $0, by which hook managers such as Husky choose their work, unless it looks for its own
+// file.
 func invocation(previous []byte) string {
 	line, _, _ := bytes.Cut(previous, []byte("\n"))
 	interpreter, ok := strings.CutPrefix(strings.TrimSpace(string(line)), "#!")
 	fields := strings.Fields(interpreter)
 	isShell := func(program string) bool { return filepath.Base(program) == "sh" || filepath.Base(program) == "bash" }
 	usesName := bytes.Contains(previous, []byte("$0")) || bytes.Contains(previous, []byte("${0"))
-	if ok && usesName && (len(fields) > 0 && isShell(fields[0]) || len(fields) > 1 && isShell(fields[1])) {
+	usesFile := bytes.Contains(previous, []byte("readlink")) || bytes.Contains(previous, []byte("realpath")) || bytes.Contains(previous, []byte("BASH_SOURCE"))
+	if ok && usesName && !usesFile && (len(fields) > 0 && isShell(fields[0]) || len(fields) > 1 && isShell(fields[1])) {
 		return strings.Join(fields, " ") + ` -c "$(cat "$previous")" "$0" "$@"`
 	}
 	return `"$previous" "$@"`
