@@ -105,7 +105,9 @@ func (j *job) visitTop(top entry, found func(*entry)) {
 	case !top.info.IsDir() && !top.info.Mode().IsRegular():
 		j.gap(top.path, "not a regular file or directory; pass a stream on standard input")
 	case j.leavesOut(j.placeOf(&top)):
-		j.warn("%s is excluded or in an allowlist, and was not scanned", top.path)
+		if top.info.IsDir() {
+			j.warn("%s is excluded or in an allowlist, and was not scanned", top.path)
+		}
 	case top.info.IsDir():
 		j.visit(&top, found)
 	default:

@@ -252,6 +252,7 @@ func TestInvalidConfiguration(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"[[rules]]\nid = 'a'\nregexp = 'a'":                            `line 3: unknown key "rules.regexp"`,
+		"[extend]\nuseDefault = 'yes'":                                 "line 2: the value has the wrong type",
 		"[allowlist]\nfiles = ['a']":                                   `unknown key "allowlist.files"`,
 		"title = 'a'\n[[rules]\n":                                      "line 2",
 		"[[rules]]\nid = 'a'\nregex = '(?=a)'":                         `rule "a": error parsing regexp`,

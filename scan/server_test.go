@@ -199,6 +199,33 @@ func TestPlaceholdersRaiseNoAlarm(t *testing.T) {
 	}
 }
 
+// The store is searched for the exact value, so no part of it may be lost or added.
+func TestValuesWithSeparators(t *testing.T) {
+	t.Parallel()
+	for _, c := range [][3]string{
+		{"a.txt", "Server=db;Password={{S}},a&b;Encrypt=true", "{{S}},a&b"},
+		{"a.txt", "Server=db;PWD={{{S}};a};", "{{S}};a"},
+		{"a.txt", "host=db password='{{S}} a' user=app", "{{S}} a"},
+		{"a.txt", "cache:6380,password={{S}}=,ssl=True", "{{S}}="},
+		{"a.txt", "amqp://app:{{S}}%40a@b@queue/", "{{S}}@a@b"},
+		{"web.config", `<configuration><add connectionString="Server=db;Password={{S}}&amp;a;"/>`, "{{S}}&a"},
+		{"context.xml", `<Resource url="jdbc:mysql://db/a?user=app&amp;password={{S}}&amp;ssl=true"/>`, "{{S}}"},
+		{".pgpass", `db:*:*:app:{{S}}\:a\\`, `{{S}}:a\`},
+		{".env", "PASSWORD={{S}}#a$b # comment", "{{S}}#a$b"},
+		{".env", `PASSWORD="{{S}}\" a"`, `{{S}}" a`},
+		{"a.json", `{"password": "{{S}}\u0026\"a"}`, `{{S}}&"a`},
+	} {
+		secret := random(1, 7)
+		r := must(defaults().Reader(t.Context(), c[0], strings.NewReader(fill(c[1], secret))))
+		if len(r.Findings) != 1 || string(r.Findings[0].Value.Expose()) != fill(c[2], secret) {
+			t.Errorf("%s: found %d", c[1], len(r.Findings))
+			for _, f := range r.Findings {
+				t.Logf("%s %q", f.Rule, f.Value.Expose())
+			}
+		}
+	}
+}
+
 func TestSettingsThatAreNoSecrets(t *testing.T) {
 	t.Parallel()
 	expect(t, scanFiles(t, defaults(), map[string]string{

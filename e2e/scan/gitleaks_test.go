@@ -90,9 +90,9 @@ func TestAgainstGitleaks(t *testing.T) {
 				t.Fatal(err)
 			}
 			ourCommand := append([]string{conclave, "scan", "-o", "json"}, c.ourArgs...)
-			ourRuns := []outcome{expect(t, 3, tree, ourCommand...)}
-			theirRun := expect(t, 1, tree, append([]string{theirs, "dir", ".", "--no-banner", "-f", "json", "-r", "-"}, c.theirArgs...)...)
-			ourRun := median(append(ourRuns, expect(t, 3, tree, ourCommand...), expect(t, 3, tree, ourCommand...)), cpuOf)
+			ourRuns := []outcome{measure(t, 3, tree, ourCommand...)}
+			theirRun := measure(t, 1, tree, append([]string{theirs, "dir", ".", "--no-banner", "-f", "json", "-r", "-"}, c.theirArgs...)...)
+			ourRun := median(append(ourRuns, measure(t, 3, tree, ourCommand...), measure(t, 3, tree, ourCommand...)), cpuOf)
 
 			var found []theirFinding
 			if err := json.Unmarshal([]byte(theirRun.stdout), &found); err != nil || len(found) < 100 {

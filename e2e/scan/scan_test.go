@@ -28,7 +28,9 @@ type outcome struct {
 	stdout, stderr string
 	code           int
 	cpu, wall      time.Duration
-	peakMiB        int64
+	// peakMiB is at least the peak of the test itself, which a child inherits. measure corrects
+	// that.
+	peakMiB int64
 }
 
 func run(t *testing.T, dir string, command ...string) outcome {

@@ -6,8 +6,10 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -22,6 +24,22 @@ func wallOf(o outcome) time.Duration { return o.wall }
 func median(runs []outcome, by func(outcome) time.Duration) outcome {
 	slices.SortFunc(runs, func(a, b outcome) int { return cmp.Compare(by(a), by(b)) })
 	return runs[len(runs)/2]
+}
+
+// measure is expect with the true peak memory.
+func measure(t *testing.T, code int, dir string, command ...string) outcome {
+	t.Helper()
+	if _, err := exec.LookPath("time"); err != nil {
+		t.Skip("needs GNU time (Debian package time)")
+	}
+	o := expect(t, code, dir, append([]string{"time", "-f", "%M"}, command...)...)
+	words := strings.Fields(o.stderr)
+	peak, err := strconv.ParseInt(words[len(words)-1], 10, 64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o.peakMiB = peak >> 10
+	return o
 }
 
 func TestSpeedupOnTwoCores(t *testing.T) {
@@ -60,8 +78,8 @@ func TestLongHistory(t *testing.T) {
 	conclave, short, long := harness.Binary(t, harness.Build{}), history(t, 1000), history(t, 10_000)
 	var shortRuns, longRuns []outcome
 	for range 3 {
-		shortRuns = append(shortRuns, expect(t, 0, short, conclave, "scan", "--git"))
-		longRuns = append(longRuns, expect(t, 0, long, conclave, "scan", "--git"))
+		shortRuns = append(shortRuns, measure(t, 0, short, conclave, "scan", "--git"))
+		longRuns = append(longRuns, measure(t, 0, long, conclave, "scan", "--git"))
 	}
 	a, b := median(shortRuns, cpuOf), median(longRuns, cpuOf)
 	harness.Figure(t, "median CPU time of three scans, including git, of 1,000 and 10,000 commits that each change an 8 KiB file", "at most 12 times",

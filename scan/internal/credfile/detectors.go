@@ -17,9 +17,12 @@ import (
 func Detectors() []rules.Detector {
 	const (
 		inURL = `[^\s/?#@"'<>\\\x60]`
-		// The value of Password= in a connection string of ADO.NET, ODBC, libpq, JDBC or Redis.
-		setting = `(?i)\b(?:password|pwd) ?= ?('[^'\n]{1,200}'|\{[^}\n]{1,200}\}|&quot;[^\n;]{1,200}&quot;|(?:&amp;|[^\s;&,"'<>\\\x60]){1,200})`
-		server  = `(?i)\b(?:server|host|hostaddr|data source|dsn|dbname|initial catalog)=[^\s;=,"][^\n"\x60]{0,300}?[; ]`
+		// Password= in the connection strings of ADO.NET, ODBC and libpq, in a URL's query, and for
+		// Redis.
+		setting   = `(?i)\b(?:password|pwd) ?= ?('[^'\n]{1,200}'|\{[^}\n]{1,200}\}|&quot;[^\n;]{1,200}&quot;|(?:&amp;|[^\s;"'<>\\\x60]){1,200})`
+		parameter = `(?i)password=([^\s;&"'<>\\\x60]{1,200})`
+		option    = `(?i)password=([^\s,"'<>\\\x60]{1,200})`
+		server    = `(?i)\b(?:server|host|hostaddr|data source|dsn|dbname|initial catalog)=[^\s;=,"][^\n"\x60]{0,300}?[; ]`
 	)
 	return []rules.Detector{
 		{
@@ -29,8 +32,8 @@ func Detectors() []rules.Detector {
 		{
 			ID: "connection-string", Description: "Password in a database connection string", Check: checkConnectionString,
 			Regex: server + setting +
-				`|\b(?:jdbc:[a-z0-9:]{2,30}|postgres(?:ql)?:|mysql:|sqlserver:|redis:|mongodb:|clickhouse:)//[^\s"'\x60]{1,300}?[?&;]` + setting +
-				`|:6(?:379|380),[^\s"]{0,100}?` + setting +
+				`|\b(?:jdbc:[a-z0-9:]{2,30}|postgres(?:ql)?:|mysql:|sqlserver:|redis:|mongodb:|clickhouse:)//[^\s"'\x60]{1,300}?[?&;]` + parameter +
+				`|:6(?:379|380),[^\s"]{0,100}?` + option +
 				`|` + setting + `[; ][^\n"\x60]{0,200}?\b(?:server|host|data source|dbname)=[^\s;=]`,
 		},
 		{

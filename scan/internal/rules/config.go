@@ -131,6 +131,9 @@ func parseFile(text []byte) (*File, error) {
 	}
 	if invalid, ok := errors.AsType[*toml.DecodeError](err); ok {
 		line, _ := invalid.Position()
+		if strings.Contains(err.Error(), "cannot decode") { // the message goes on with Go types
+			err = errors.New("the value has the wrong type")
+		}
 		return nil, fmt.Errorf("line %d: %w", line, err)
 	}
 	if err != nil {
