@@ -1,10 +1,15 @@
 package client
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/conclave-secrets/conclave/crypto/ca"
+)
 
 // WatchIdentity returns a function that reports whether the client's token has been replaced since
 // WatchIdentity was called. Without a token, the function compares the client certificate. A lease
 // expires with the token or certificate that requested it, so its holder needs a new lease then.
+// The renewal of an enrolled certificate is not a replacement.
 func (c *Client) WatchIdentity() (replaced func() bool) {
 	first := c.nodes.credential()
 	return func() bool {
@@ -22,6 +27,9 @@ func (n *nodes) credential() string {
 	identity, err := n.identity()
 	if err != nil || len(identity.Certificate) == 0 {
 		return ""
+	}
+	if n.config.Enrollment != "" && identity.Leaf != nil { // a renewal keeps the leases
+		return ca.Lineage(ca.Serial(identity.Leaf))
 	}
 	return string(identity.Certificate[0])
 }

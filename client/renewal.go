@@ -73,6 +73,7 @@ func (r *renewal) start() {
 		defer close(r.done)
 		checked := sync.OnceFunc(func() { close(r.checked) })
 		for failures := 0; ; {
+			start := time.Now()
 			pause, err := r.check(ctx)
 			if err == nil {
 				failures = 0
@@ -82,11 +83,22 @@ func (r *renewal) start() {
 				r.report(time.Time{}, err)
 			}
 			checked()
-			if !sleep.For(ctx, pause-rand.N(pause/4+1)) {
+			if !wait(ctx, start, time.Since(start)+pause-rand.N(pause/4+1)) {
 				return
 			}
 		}
 	}()
+}
+
+// wait ends d after start by the monotonic clock or the wall clock. Timers stand still while a
+// machine is suspended, but the certificate ages.
+func wait(ctx context.Context, start time.Time, d time.Duration) bool {
+	for time.Since(start) < d && time.Since(start.Round(0)) < d {
+		if !sleep.For(ctx, time.Second) {
+			return false
+		}
+	}
+	return true
 }
 
 func (r *renewal) stop() {

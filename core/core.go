@@ -18,6 +18,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/app"
 	"github.com/conclave-secrets/conclave/core/auditsearch"
 	"github.com/conclave-secrets/conclave/core/authority"
 	"github.com/conclave-secrets/conclave/core/backup"
@@ -39,6 +40,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/namespace"
 	"github.com/conclave-secrets/conclave/core/password"
+	"github.com/conclave-secrets/conclave/core/profile"
 	"github.com/conclave-secrets/conclave/core/quota"
 	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/replication"
@@ -124,6 +126,7 @@ type Core struct {
 	gate       hold.Gate
 	cutoffs    *cutoff.Gate
 	sharing    *sharing.Store
+	profile    *profile.Store
 	domains    []domain.Domain
 	shapes     map[protoreflect.FullName]func(proto.Message) ([]byte, error)
 	feed       state.Feed
@@ -167,7 +170,7 @@ func New(cfg Config) *Core {
 	})
 	searches := auditsearch.New(c.host, c.mounts, cfg.Audit, c.self(), c.ask)
 	c.sharing = sharing.New(c.mounts, c.identities, c.tokens, c.cutoffs)
-	c.mounts.Received = c.sharing.Received
+	c.mounts.Received, c.mounts.DirectoryLabels = c.sharing.Received, app.DirectoryLabels
 	c.wrapped = wrapping.New(hash, c.cutoffs.AdmitUnwrap)
 	c.intents = intent.New(c.host, c.mounts, c.backups)
 	c.snapshots = snapshot.New(snapshot.Parts{
@@ -181,9 +184,10 @@ func New(cfg Config) *Core {
 	c.unsealer = c.newUnsealer()
 	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash, DRMode: c.Replication.Mode}
 	webhooks := webhook.New(c.host)
-	enrollments := enrollment.New(c.authority, c.cutoffs)
+	enrollments := enrollment.New(c.host, c.authority, c.cutoffs, webhooks.Raise)
 	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed, webhooks.Raise)
 	rotations := rotation.New(c.host, c.mounts, c.inventory, c.intents, webhooks, c.readers)
+	c.profile = profile.New(c.host, c.mounts, c.Replication)
 	c.domains = []domain.Domain{
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
 		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), ceremony.ShareDomain(c.ceremonies.Shown), lockout.Domain(),
@@ -193,7 +197,7 @@ func New(cfg Config) *Core {
 			Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Members: c.members, Authority: c.authority, Terms: terms,
 		}).Domain(),
 		c.sharing.Domain(), c.Replication.Domain(), searches.Domain(), c.checkpoints.Domain(),
-		enrollments.Domain(),
+		enrollments.Domain(), app.New(c.mounts, &c.access, c.tokens, enrollments).Domain(), c.profile.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},

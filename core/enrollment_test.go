@@ -218,3 +218,63 @@ func TestEnrollmentTokenEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestServersOfAnAppFollowItsPoliciesAndRemoval(t *testing.T) {
+	t.Parallel()
+	r := setUpResponse(t)
+	const app = "sys/apps/payments/api/prod"
+	r.op(engine.Write, app, `{"identity": "cert"}`)
+	token := func() string {
+		return r.op(engine.Write, app+"/credential", `{"ttl_seconds": 604800}`).text("credential")
+	}
+	first, err := r.tryEnroll(token())
+	if err != nil {
+		t.Fatal(err)
+	}
+	server, unused, neighbor := first.renewedAfter(0), token(), r.enrolled("web-1")
+	r.op(engine.Write, app, `{"identity": "cert", "policies": ["web"]}`)
+	server.must(engine.Read, "secret/data/web/prod", new(conclavev1.GetRequest))
+	r.op(engine.Delete, app, "")
+	r.op(engine.Write, app, `{"identity": "cert", "policies": ["web"]}`)
+	server.shutOut("a server of a removed app")
+	if _, err := r.tryEnroll(unused); !fault.Is(err, fault.Unauthenticated) {
+		t.Errorf("a token of a removed app: %v", err)
+	}
+	neighbor.renewedAfter(0)
+}
+
+func TestOnlyAServerThatStopsRenewingRaisesEvents(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		healthy, stopped, revoked := s.enrolled("healthy"), s.enrolled("stopped"), s.enrolled("revoked")
+		names := map[string]*stage{"healthy": healthy, "stopped": stopped, "revoked": revoked}
+		after := func(d time.Duration, want string) {
+			t.Helper()
+			before := len(s.journal())
+			s.later(d)
+			stop := s.RunJobs("certificate-expiry", "tidy")
+			<-time.After(5 * time.Minute)
+			stop()
+			var got []string
+			for line := range strings.Lines(s.journal()[before:]) {
+				for name, server := range names {
+					for _, event := range []string{"expiring", "expired"} {
+						if strings.Contains(line, "sys/secret/"+event) && strings.Contains(line, "sys/certificates/"+ca.Serial(server.Operator)) {
+							got = append(got, name+" "+event)
+						}
+					}
+				}
+			}
+			if slices.Sort(got); strings.Join(got, ", ") != want {
+				t.Errorf("the events are %q, want %q", got, want)
+			}
+		}
+		after(renewalAge, "")
+		healthy.renewedAfter(0)
+		after(8*24*time.Hour, "revoked expiring, stopped expiring")
+		revoked.must(engine.Write, "sys/enrollment/revoke-self", new(conclavev1.EnrollmentEmpty))
+		after(5*24*time.Hour+time.Hour, "stopped expiring")
+		after(24*time.Hour, "stopped expired")
+	})
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/checkpoint"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/profile"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
@@ -36,6 +37,11 @@ type InitConfig struct {
 func CheckInit(in *conclavev1.InitRequest) error {
 	if err := seal.CheckShares(&in.Shares, &in.Threshold, in.Recipients); err != nil {
 		return err
+	}
+	if in.Profile != "" {
+		if err := profile.Check(in.Profile); err != nil {
+			return err
+		}
 	}
 	if _, err := x509.ParseCertificateRequest(in.CertificateRequest); err != nil {
 		return fault.Wrap(err, fault.Invalid, "cannot parse the first operator's certificate request")
@@ -86,7 +92,7 @@ func (c *Core) Init(ctx context.Context, f InitConfig) (*conclavev1.InitResponse
 }
 
 // writeFirst writes the first sealed records: the authority's key, the first operator, the root
-// token, the mount "secret" and the key for audit checkpoints.
+// token, the mount "secret", the key for audit checkpoints and the settings of a profile.
 func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.InitResponse) error {
 	v, ok := state.From(c.cfg.FSM.State())
 	if !ok {
@@ -115,11 +121,19 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 	if err := state.Write(tx, authority.CertificatePath(cert.Serial, cert.Fingerprint), cert, cert.Expires.Seconds); err != nil {
 		return err
 	}
+	if out.Profile = f.Request.Profile; out.Profile != "" {
+		mounts.Entries[0].Mount.RequiredMetadata = mount.ProfileLabels
+	}
 	if err := state.Write(tx, mount.TablePath, mounts, 0); err != nil {
 		return err
 	}
 	if err := checkpoint.Init(tx); err != nil {
 		return err
+	}
+	if out.Profile != "" {
+		if _, err := c.profile.Adopt(tx, now); err != nil {
+			return err
+		}
 	}
 	verdict, err := c.node.Propose(ctx, tx.Txn())
 	if err != nil || !verdict.Committed() {

@@ -92,12 +92,17 @@ func jobCases(t *testing.T) map[string]jobCase {
 				return table.Save(tx)
 			})
 		}},
+		"certificate-expiry": {1, func(r *response) { r.later(295 * 24 * time.Hour) }},
 		"clear": {1, func(r *response) {
 			r.tenant("team")
 			r.must(engine.Delete, "sys/namespaces/team", new(conclavev1.EndNamespaceRequest))
 		}},
 		"deletions": {1, record("nomount/x", engine.Index{GoneAt: 1})},
-		"format":    {1, func(r *response) { r.setFormat(1) }},
+		"profile": {1, func(r *response) {
+			r.op(engine.Write, "sys/profile", `{"name": "production"}`)
+			r.op(engine.Write, "sys/namespaces/team", "")
+		}},
+		"format": {1, func(r *response) { r.setFormat(1) }},
 		"intents": {2, func(r *response) {
 			lease(r.stage)
 			r.later(2 * time.Hour)

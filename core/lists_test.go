@@ -28,6 +28,8 @@ var whole = map[string]string{
 	"secret/metadata/*":              "the versions are a part of one secret",
 	"sys/alarms":                     "one status",
 	"sys/upgrade-check":              "one verdict on all nodes",
+	"sys/apps/+/+/+":                 "one app",
+	"sys/profile":                    "one preview",
 	"sys/audit":                      "Vault's form of a fixed answer",
 	"sys/audit-search/*":             "it has pages by time: until, limit and next_until",
 	"sys/breakglass/orders/+":        "one order",
@@ -80,6 +82,7 @@ func fillLists(r *response) map[string]string {
 			"cubbyhole/%s":              `{"k": "v"}`,
 			"identity/group/name/%s":    `{"type": "external"}`,
 			"plain/%s":                  `{"k": "v"}`,
+			"sys/apps/team/%s/prod":     `{"identity": "cert"}`,
 			"sys/namespaces/%s":         `{}`,
 			"sys/policies/password/%s":  `{"policy": "length = 20\nrule \"charset\" { charset = \"abcdefghijklmnopqrstuvwxyz\" }"}`,
 			"sys/quotas/lease-count/%s": `{"path": "auth/NAME/", "max_leases": 1000}`,
@@ -106,6 +109,9 @@ func fillLists(r *response) map[string]string {
 	r.schedule(directory, 5)
 	r.passes(0, r.files(directory, 1, 0))
 	r.passes(time.Hour, r.files(directory, 2, 0))
+	for _, name := range []string{"a", "b", "c"} {
+		r.enrollmentToken(name)
+	}
 	for _, name := range slices.Repeat([]string{"a", "b"}, 5) {
 		(&door{r.stage}).want(fault.Unauthenticated, name, "guess", "with a wrong secret")
 	}

@@ -395,6 +395,9 @@ type Options struct {
 	RequiredMetadata []string
 	// Labels are the other label settings, nil if there are none. See Inherited and CheckLabels.
 	Labels *conclavev1.MountLabels
+	// Directory returns the labels that a new secret gets from its directory, and may be nil. See
+	// DirectoryLabels.
+	Directory func(tx Tx, path string) Labels
 	// Tenant says that the mount is in a namespace below the root one: who looks after it does not
 	// operate the nodes.
 	Tenant bool

@@ -60,6 +60,9 @@ type Entry struct {
 	// Labels are the credential's own, and Inherited those of its role or issuer.
 	Labels
 	Inherited Labels
+	// SelfRenewing says that the holder replaces the credential before it expires. It is never due
+	// for rotation, but its expiration is reported.
+	SelfRenewing bool
 	// Record is the path of its record, if that is not its name.
 	Record string
 	// Made is when the secret part last changed; the zero time means that nobody knows. Writing

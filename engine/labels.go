@@ -68,6 +68,15 @@ func (o *Options) Inherited() Labels {
 	return Labels{Owner: o.Labels.GetOwner(), Environment: o.Labels.GetEnvironment(), Sensitivity: o.Labels.GetSensitivity()}
 }
 
+// DirectoryLabels returns the labels that a new secret at Path starts with: those of the app whose
+// directory it is in.
+func (c *Call) DirectoryLabels() Labels {
+	if c.Options.Directory == nil {
+		return Labels{}
+	}
+	return c.Options.Directory(c.Tx, c.Path)
+}
+
 // CheckLabels applies the rules of the mount to a write. Before is nil for a new credential. A
 // credential that is older than a rule stays writable: only the labels that change are checked.
 func (o *Options) CheckLabels(before *Labels, after Labels) error {

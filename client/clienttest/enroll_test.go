@@ -96,6 +96,7 @@ func TestEnrolledClientFollowsTheNextCA(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	replaced := service.WatchIdentity()
 	mustWrite(t, operator, "sys/ca/rotate", nil)
 	testwait.Eventually(t, func() error { // a brief job renews for all users of the context
 		job, err := client.New(config)
@@ -117,6 +118,9 @@ func TestEnrolledClientFollowsTheNextCA(t *testing.T) {
 
 	if _, err := service.KV("").Get(t.Context(), "web"); err != nil {
 		t.Errorf("the client that was connected under the previous CA: %v", err)
+	}
+	if replaced() {
+		t.Error("a renewal counts as a new identity, so conclave run would replace its leases and restart the program")
 	}
 	restarted, err := client.ReadContext(file)
 	if err != nil {

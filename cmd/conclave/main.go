@@ -32,7 +32,7 @@ func rootCommand() *cobra.Command {
 	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), run.AgentCommand(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
 	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), engines.WebhookCommand(), scan.Command())
-	cli.AddGroup(root, "Access control", access.AuthCommand(), access.PolicyCommand(), access.TokenCommand(), namespace.Command())
+	cli.AddGroup(root, "Access control", app.Command(), access.AuthCommand(), access.PolicyCommand(), access.TokenCommand(), namespace.Command())
 	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(), auditlog.Command(), breakglass.Command())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.
 

@@ -52,7 +52,7 @@ func (s *Policies) Permit(ctx context.Context, tx *state.Tx, now time.Time, d Ch
 		}
 	}
 	for _, name := range Sorted(d.Gives) {
-		if has, err := s.hasWhole(CallerOf(ctx), tx.View, name, now); err != nil || !has && !inject.Off("identity-gives") {
+		if has, err := s.Holds(CallerOf(ctx), tx.View, name, now); err != nil || !has && !inject.Off("identity-gives") {
 			return fault.Wrap(err, fault.Denied, "you can grant only policies that you hold in full, unless you have the sudo capability on the path")
 		}
 	}
@@ -65,9 +65,9 @@ func (d *Change) changes(template string) bool {
 	})
 }
 
-// hasWhole reports whether an identity has a policy, and no other that forbids some of what it
+// Holds reports whether an identity has a policy, and no other that forbids some of what it
 // allows.
-func (s *Policies) hasWhole(id *Caller, v *state.View, name string, now time.Time) (bool, error) {
+func (s *Policies) Holds(id *Caller, v *state.View, name string, now time.Time) (bool, error) {
 	if id.Namespace != v.Namespace() || !slices.Contains(id.Policies, name) && !slices.Contains(id.IdentityPolicies(), name) {
 		return false, nil
 	}

@@ -13,6 +13,9 @@ const RenewalsPrefix = "core/certificate-renewals/"
 // CertificateRecord returns the record that represents the holder of the certificate at a path
 // below CertificatesPrefix.
 func CertificateRecord(root *state.View, path string) string {
+	if root.RevisionOf(path) != 0 {
+		return path
+	}
 	if x := root.Index(RenewalsPrefix + path[len(CertificatesPrefix):]); x != nil {
 		return x.Owner
 	}

@@ -57,6 +57,7 @@ func certificateEntry(call *engine.Call) (*engine.Entry, error) {
 		return &engine.Entry{
 			Kind: engine.KindClientCertificate, Labels: engine.Labels{Class: conclavev1.Class_CLASS_TLS_CERT, Owner: c.Owner, Environment: c.Environment}, Record: record,
 			Made: c.Issued.AsTime(), Starts: c.Issued.AsTime(), Expires: engine.UnixTime(x.Expires), Parent: "ca", Holder: c.Name, Can: engine.Revoke,
+			SelfRenewing: c.RenewalTtlSeconds != 0,
 		}, nil
 	}
 	return nil, nil

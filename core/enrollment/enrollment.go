@@ -6,23 +6,34 @@
 package enrollment
 
 import (
+	"time"
+
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/authority"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
 // Store enrolls servers. Make it with New.
 type Store struct {
+	host      domain.Host
 	authority *authority.Store
 	orders    *cutoff.Gate
+	raise     Raise
 }
 
-// New returns a store.
-func New(a *authority.Store, orders *cutoff.Gate) *Store { return &Store{a, orders} }
+// Raise buffers an event for webhooks.
+type Raise func(tx *state.Tx, now time.Time, event string, data map[string]any) error
 
-// Domain returns the routes and records of enrollment.
+// New returns a store.
+func New(host domain.Host, a *authority.Store, orders *cutoff.Gate, raise Raise) *Store {
+	return &Store{host, a, orders, raise}
+}
+
+// Domain returns the routes, records and job of enrollment.
 func (s *Store) Domain() domain.Domain {
 	enroll := engine.Handle(engine.Write, "enrollment/enroll", "exchange an enrollment token for a client certificate", s.enroll).Issuing()
 	// Bearer subjects the route to break-glass orders and to the hold after a restore.
@@ -37,7 +48,8 @@ func (s *Store) Domain() domain.Domain {
 		own[i].Open, own[i].RootNamespace = true, true
 	}
 	return domain.Domain{
-		Records: engine.Declare(engine.RestoreNever, tokensPrefix+"*", access.RenewalsPrefix+"*", fencesPrefix+"*"),
+		Records: engine.Declare(engine.RestoreNever, tokensPrefix+"*", access.RenewalsPrefix+"*", fencesPrefix+"*", noticesPrefix+"*"),
+		Jobs:    []cluster.Job{{Name: "certificate-expiry", Run: s.announceExpiry}},
 		Sys: append(append(own, enroll), domain.ForOperators(
 			engine.Handle(engine.Write, "enrollment/tokens", "create a one-time enrollment token", s.createToken).Issuing(),
 			engine.Handle(engine.Read, "enrollment/tokens", "list unused enrollment tokens", listTokens),

@@ -94,7 +94,7 @@ func (s *Router) enableMount(_ context.Context, call *engine.Call, in *conclavev
 	if err := s.checkMountPath(tx, m.Path); err != nil {
 		return nil, err
 	}
-	return &conclavev1.EnableMountResponse{}, addMount(tx, &peerv1.MountTable_Entry{Id: state.NewID(), Mount: m})
+	return &conclavev1.EnableMountResponse{}, s.addNew(call, &peerv1.MountTable_Entry{Id: state.NewID(), Mount: m})
 }
 
 // checkMountPath refuses paths that belong to the cluster or to a namespace in this one.

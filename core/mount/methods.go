@@ -49,7 +49,7 @@ func (s *Router) enableMethod(_ context.Context, call *engine.Call, in *conclave
 	if err := cmp.Or(checkMethod(m, config), checkTTLs(nil, mountConfigOf(config))); err != nil {
 		return nil, err
 	}
-	return new(conclavev1.AuthMethodEmpty), addMount(state.Whole(call.Tx), &peerv1.MountTable_Entry{Id: state.NewID(), Mount: m, Config: config})
+	return new(conclavev1.AuthMethodEmpty), s.addNew(call, &peerv1.MountTable_Entry{Id: state.NewID(), Mount: m, Config: config})
 }
 
 func (s *Router) checkMethodPath(path string) error {

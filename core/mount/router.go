@@ -17,6 +17,8 @@ import (
 
 // Router finds what answers. It is made before the engines of core's own mounts, which ask it.
 type Router struct {
+	// DirectoryLabels returns the labels of a new secret at a path in a mount.
+	DirectoryLabels func(v *state.View, mount, path string) engine.Labels
 	// Kinds are the engines and auth methods that mounts may be of, in the order in which people
 	// read of them.
 	Kinds            struct{ Engines, Methods []engine.Engine }
@@ -296,11 +298,17 @@ func (s *Router) mounted(v *state.View, e *peerv1.MountTable_Entry) *Mount {
 	if eng == nil {
 		return nil
 	}
+	var directory func(engine.Tx, string) engine.Labels
+	if s.DirectoryLabels != nil {
+		directory = func(tx engine.Tx, path string) engine.Labels {
+			return s.DirectoryLabels(state.Whole(tx).View, e.Mount.Path, path)
+		}
+	}
 	return &Mount{
 		UsualTTL: time.Duration(e.Mount.Config.GetDefaultLeaseTtl()) * time.Second,
 		MaxTTL:   time.Duration(e.Mount.Config.GetMaxLeaseTtl()) * time.Second,
 		Engine:   eng, Prefix: e.Id + "/", Method: method, Accessor: AccessorOf(e), Config: e.Config,
-		Options: engine.Options{RequiredMetadata: e.Mount.RequiredMetadata, Labels: e.Mount.Labels, Tenant: v.Namespace() != ""},
+		Options: engine.Options{RequiredMetadata: e.Mount.RequiredMetadata, Labels: e.Mount.Labels, Tenant: v.Namespace() != "", Directory: directory},
 	}
 }
 

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -30,6 +31,18 @@ func (s *Store) requireConsent(call *engine.Call, r *peerv1.PairRecord, required
 	r.RequireConsent = true
 	s.noteConsent(tx, "required")
 	return s.revokeToken(call, r)
+}
+
+// RequireConsent turns the setting on, and reports whether it was off.
+func (s *Store) RequireConsent(tx *state.Tx, now time.Time) (changed bool, err error) {
+	r, err := load(tx)
+	if err != nil || r.RequireConsent {
+		return false, err
+	}
+	if err := s.requireConsent(&engine.Call{Now: now, Tx: tx.Below("core/")}, r, true); err != nil {
+		return false, err
+	}
+	return true, save(tx, r)
 }
 
 // revokeToken revokes an unused pairing token and cancels the ceremony that it waits for.

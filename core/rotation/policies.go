@@ -46,6 +46,8 @@ func (s *Store) checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 		return fault.New(fault.Invalid, "max_age must be at least 15m; a number without a unit means seconds, so write days as 90d")
 	case p.WindowSeconds != 0 && p.Schedule == "":
 		return fault.New(fault.Invalid, "window requires a schedule: it limits how long after a scheduled time a rotation can start")
+	case p.Fallback && state.FormatOf(tx.View) < 3:
+		return fault.New(fault.Precondition, "some nodes run an older version that would ignore fallback; upgrade all nodes first")
 	case len(p.AlertsSeconds) > maxAlerts:
 		return fault.New(fault.Invalid, "a rotation policy can have at most %d alerts", maxAlerts)
 	case p.Rotator != "" && !slices.Contains(s.rotatorNames(), p.Rotator):
@@ -139,6 +141,17 @@ func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclave
 		return nil, err
 	}
 	return new(conclavev1.RotationEmpty), state.Write(tx, policiesPrefix+p.Name, p, 0)
+}
+
+// AddPolicy stores a valid policy without a rotator, unless one of its name exists.
+func AddPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) (added bool, err error) {
+	if _, exists, err := tx.Get(policiesPrefix + p.Name); exists || err != nil {
+		return false, err
+	}
+	if tx.View.Count(policiesPrefix) >= maxPolicies {
+		return false, fault.New(fault.Exhausted, "a namespace can have at most %d rotation policies", maxPolicies)
+	}
+	return true, state.Write(tx, policiesPrefix+p.Name, p, 0)
 }
 
 func deletePolicy(_ context.Context, call *engine.Call, _ *conclavev1.RotationRequest) (*conclavev1.RotationEmpty, error) {

@@ -99,7 +99,7 @@ func (r *rule) labels() (n int) {
 }
 
 // compare puts the more specific rule first: the one for a single path, then the one for the
-// deepest folder, then the one that selects by the most labels.
+// deepest folder, then the one that selects by the most labels. Fallback rules come last.
 func (r *rule) compare(other *rule) int {
 	single := func(r *rule) int {
 		if r.below {
@@ -107,12 +107,20 @@ func (r *rule) compare(other *rule) int {
 		}
 		return 1
 	}
+	if r.Fallback != other.Fallback {
+		if r.Fallback {
+			return 1
+		}
+		return -1
+	}
 	return cmp.Or(cmp.Compare(single(other), single(r)), cmp.Compare(len(other.folder), len(r.folder)), cmp.Compare(other.labels(), r.labels()), strings.Compare(r.Name, other.Name))
 }
 
 // prevails says why a rule comes before another.
 func (r *rule) prevails(other *rule) string {
 	switch {
+	case r.Fallback != other.Fallback:
+		return "is not a fallback policy"
 	case r.below != other.below:
 		return "matches this exact path"
 	case len(r.folder) != len(other.folder):
@@ -189,6 +197,9 @@ func graceOf(p *conclavev1.RotationPolicy) time.Duration {
 // validity is short has half of it, or it would be replaced immediately, and the next one too. A
 // password of unknown age that can be rotated is due now.
 func (r *rule) due(e *engine.Entry) (at time.Time) {
+	if e.SelfRenewing {
+		return at
+	}
 	if r.MaxAgeSeconds != 0 && (!e.Made.IsZero() || e.Can&engine.Rotate != 0) {
 		at = madeOf(e).Add(seconds(r.MaxAgeSeconds))
 	}

@@ -52,6 +52,8 @@ func beginAny(call *engine.Call) (*edit, error) {
 	e, err := begin(call)
 	if errors.Is(err, engine.ErrNoSecret) {
 		e = &edit{call: call, isNew: true, secret: secret{created: call.Now.UnixMilli()}}
+		l := call.DirectoryLabels()
+		e.index.Owner, e.index.Environment = l.Owner, l.Environment
 		e.config, err = configOf(call.Tx)
 	}
 	return e, err

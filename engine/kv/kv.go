@@ -104,8 +104,10 @@ func environments(call *engine.Call, input proto.Message) ([]string, error) {
 	default:
 		return all, err
 	}
-	if !ok || given != nil && given.Environment != nil {
-		all = append(all, given.GetEnvironment())
+	if given != nil && given.Environment != nil {
+		all = append(all, *given.Environment)
+	} else if !ok {
+		all = append(all, call.DirectoryLabels().Environment)
 	}
 	return all, err
 }

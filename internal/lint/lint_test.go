@@ -258,11 +258,13 @@ func TestDomainsCommitThroughPackageDomain(t *testing.T) {
 	})
 }
 
-// Routes return stored values, so a handler runs in one place, after authorization.
+// Routes return stored values, so a handler runs in one place, after authorization. The
+// exception is core/app, which authorizes its own changes of roles and policies, and runs no route
+// of a secrets engine (ADR 61).
 func TestRoutesRunInOnePlace(t *testing.T) {
 	var places []string
 	files(t, func(path string, file *ast.File, set *token.FileSet) {
-		if top, _, _ := strings.Cut(path, "/"); forTests(path) || top != "core" && top != "server" && top != "transport" {
+		if top, _, _ := strings.Cut(path, "/"); forTests(path) || path == "core/app/app.go" || top != "core" && top != "server" && top != "transport" {
 			return
 		}
 		ast.Inspect(file, func(n ast.Node) bool {

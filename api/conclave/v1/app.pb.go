@@ -37,13 +37,13 @@ type WriteAppRequest struct {
 	// The KV mount of the app's directory.
 	Mount string `protobuf:"bytes,5,opt,name=mount,proto3" json:"mount,omitempty"`
 	// The CA certificates of the SPIFFE trust domain, in PEM format. Empty uses those that the auth method's roles
-	// already trust for the domain. Other certificates require the sudo capability.
+	// already trust for the domain. Only a caller who can write the role and the policy can add others.
 	TrustBundle string `protobuf:"bytes,6,opt,name=trust_bundle,json=trustBundle,proto3" json:"trust_bundle,omitempty"`
-	// Additional policies. Without the sudo capability, the caller must hold each of them.
+	// Additional policies. A caller who cannot write the role and the policy must hold each of them.
 	Policies []string `protobuf:"bytes,7,rep,name=policies,proto3" json:"policies,omitempty"`
 	// The gRPC addresses at which the service reaches the cluster. Empty uses the addresses of the nodes.
 	Addresses []string `protobuf:"bytes,8,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// Replaces the app's policy and role even if they were edited directly. Requires the sudo capability.
+	// Replaces the app's policy and role even if they were edited directly. Requires permission to write both.
 	Overwrite bool `protobuf:"varint,9,opt,name=overwrite,proto3" json:"overwrite,omitempty"`
 	// Reports the changes without making them.
 	DryRun        bool `protobuf:"varint,10,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
@@ -319,7 +319,7 @@ type AppChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The action: create, update, delete, revoke or keep.
 	Action string `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
-	// The part: directory, policy, role, certificate or enrollment token.
+	// The part: directory, policy, role, certificate, enrollment token or addresses.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The name or path of the part.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
@@ -396,7 +396,7 @@ type AppDetails struct {
 	Changes []*AppChange `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The text of the app's policy.
 	Policy string `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
-	// The configuration that starts the service. It contains no secret.
+	// The configuration that starts the service. It contains the RoleID, but no other credential.
 	Snippet string `protobuf:"bytes,4,opt,name=snippet,proto3" json:"snippet,omitempty"`
 	// The kind of snippet: systemd, kubernetes, github-actions or gitlab-ci.
 	SnippetKind string `protobuf:"bytes,5,opt,name=snippet_kind,json=snippetKind,proto3" json:"snippet_kind,omitempty"`
@@ -983,7 +983,7 @@ const file_conclave_v1_app_proto_rawDesc = "" +
 	"\x03app\x18\x01 \x01(\v2\x10.conclave.v1.AppR\x03app\x120\n" +
 	"\achanges\x18\x02 \x03(\v2\x16.conclave.v1.AppChangeR\achanges\x12\x1c\n" +
 	"\x06policy\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06policy\x12\x1e\n" +
-	"\asnippet\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\asnippet\x12'\n" +
+	"\asnippet\x18\x04 \x01(\tB\x04\x88\xb2\x19\x01R\asnippet\x12'\n" +
 	"\fsnippet_kind\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\vsnippetKind\x12\x1d\n" +
 	"\arole_id\x18\x06 \x01(\tB\x04\x88\xb2\x19\x01R\x06roleId\"\f\n" +
 	"\n" +

@@ -63,6 +63,8 @@ type RotationPolicy struct {
 	// Requires every response of the webhook to be a JSON object with the ID of the rotation, and the response to the
 	// create step to contain the new value.
 	Strict bool `protobuf:"varint,20,opt,name=strict,proto3" json:"strict,omitempty"`
+	// Applies only to secrets that no policy without this flag selects.
+	Fallback bool `protobuf:"varint,25,opt,name=fallback,proto3" json:"fallback,omitempty"`
 	// The caller who last wrote the policy. Absent if an earlier release stored it.
 	WrittenBy *string `protobuf:"bytes,30,opt,name=written_by,json=writtenBy,proto3,oneof" json:"written_by,omitempty"`
 	// Why the policy rotates nothing until it is saved again. Absent otherwise.
@@ -219,6 +221,13 @@ func (x *RotationPolicy) GetPaused() bool {
 func (x *RotationPolicy) GetStrict() bool {
 	if x != nil {
 		return x.Strict
+	}
+	return false
+}
+
+func (x *RotationPolicy) GetFallback() bool {
+	if x != nil {
+		return x.Fallback
 	}
 	return false
 }
@@ -1412,7 +1421,7 @@ var File_conclave_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa0\x06\n" +
+	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbc\x06\n" +
 	"\x0eRotationPolicy\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
@@ -1431,7 +1440,8 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\x0fpassword_policy\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\x0epasswordPolicy\x12\x1e\n" +
 	"\awebhook\x18\x12 \x01(\tB\x04\xa8\xb2\x19\x01R\awebhook\x12\x16\n" +
 	"\x06paused\x18\x13 \x01(\bR\x06paused\x12\x16\n" +
-	"\x06strict\x18\x14 \x01(\bR\x06strict\x12,\n" +
+	"\x06strict\x18\x14 \x01(\bR\x06strict\x12\x1a\n" +
+	"\bfallback\x18\x19 \x01(\bR\bfallback\x12,\n" +
 	"\n" +
 	"written_by\x18\x1e \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01H\x00R\twrittenBy\x88\x01\x01\x12+\n" +
 	"\tsuspended\x18\x1f \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01H\x01R\tsuspended\x88\x01\x01\x12\x1a\n" +

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"fmt"
+	"os"
 	"regexp"
 	"strings"
 
@@ -40,8 +41,12 @@ func showEnv(c *cobra.Command, path string, s *client.Secret) error {
 		}
 	}
 	text, err := dotenv.Format(variables)
-	if err == nil {
-		_, err = fmt.Fprint(c.OutOrStdout(), text)
+	if err != nil {
+		return err
 	}
+	if info, err := os.Stdout.Stat(); err == nil && info.Mode().IsRegular() {
+		cli.Warn(c, "this writes plaintext secrets to a file, which rotations and revocations do not update; use `conclave run` or `conclave agent` instead")
+	}
+	_, err = fmt.Fprint(c.OutOrStdout(), text)
 	return err
 }

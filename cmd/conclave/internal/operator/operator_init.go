@@ -32,8 +32,11 @@ nothing. The shares are printed to a terminal, written to files with --out, or
 encrypted to their holders with --recipient.
 
 You become the first operator. Your private key is generated locally and saved
-with its certificate in your context.`,
-		Example: `  conclave operator init --data-dir /var/lib/conclave
+with its certificate in your context.
+
+Use --profile production for a cluster that will store real secrets. See
+"conclave operator profile adopt --help" for its settings.`,
+		Example: `  conclave operator init --profile production --data-dir /var/lib/conclave
   conclave operator init --shares 7 --threshold 4
   conclave operator init --out /media/usb
   conclave operator init --out shares --recipient age1alice... --recipient age1bob... --shares 2 --threshold 2`,
@@ -41,16 +44,20 @@ with its certificate in your context.`,
 		RunE: func(c *cobra.Command, _ []string) error { return i.run(c) },
 	}
 	dataDir(c, &i.dataDir)
+	c.Flags().StringVar(&i.profile, "profile", "", "`name` of a set of safe defaults: production")
 	i.Flags(c, "the cluster")
 	return cli.WithYes(c)
 }
 
 type initialisation struct {
 	keyshare.Output
-	dataDir string
+	dataDir, profile string
 }
 
 func (i *initialisation) run(c *cobra.Command) error {
+	if i.profile != "" && i.profile != productionProfile {
+		return cli.Usagef("the only profile is %s", productionProfile)
+	}
 	if err := i.Check(c); err != nil {
 		return err
 	}
@@ -78,10 +85,13 @@ func (i *initialisation) run(c *cobra.Command) error {
 	cli.Spinner.Start("initializing the cluster")
 	node := conclavev1.NewSetupClient(setup)
 	r, err := node.Init(c.Context(), &conclavev1.InitRequest{
-		Shares: i.Shares, Threshold: i.Threshold, Recipients: i.Recipients, CertificateRequest: request,
+		Shares: i.Shares, Threshold: i.Threshold, Recipients: i.Recipients, CertificateRequest: request, Profile: i.profile,
 	})
 	if err != nil {
 		return errors.Join(client.FromStatus(err), files.Discard())
+	}
+	if r.GetProfile() != i.profile {
+		return forgotten(errors.Join(errors.New("the node runs an older version that has no profiles"), files.Discard()))
 	}
 	return i.keep(c, node, r, files, key)
 }
@@ -177,10 +187,11 @@ type initView struct {
 	RootToken string   `json:"root_token,omitempty"`
 	Files     []string `json:"files,omitempty"`
 	Context   string   `json:"context,omitempty"`
+	Profile   string   `json:"profile,omitempty"`
 }
 
 func (i *initialisation) show(c *cobra.Command, r *conclavev1.InitResponse, files cli.OutputFiles, context string) error {
-	v := initView{Cluster: r.GetClusterId(), Threshold: i.Threshold, Context: context}
+	v := initView{Cluster: r.GetClusterId(), Threshold: i.Threshold, Context: context, Profile: r.GetProfile()}
 	text := cli.Sections{cli.Linef("Initialized the cluster %s. Any %d of its %d key shares unseal it.", v.Cluster, i.Threshold, i.Shares)}
 	for _, f := range files {
 		v.Files = append(v.Files, f.Name())
@@ -189,6 +200,9 @@ func (i *initialisation) show(c *cobra.Command, r *conclavev1.InitResponse, file
 		text = append(text, cli.Linef("Wrote the key shares, the initial root token and ca.crt to %s.\nAfter unsealing, give each share and ca.crt to a different person, and delete the share files.", i.Out))
 	} else {
 		text = append(text, i.shown(r, &v)...)
+	}
+	if v.Profile != "" {
+		text = append(text, cli.Linef("Applied the %s profile: new secrets need a class, an owner and an environment.", v.Profile))
 	}
 	if context != "" {
 		text = append(text, cli.Linef("Saved your operator certificate to the context %s.", context))

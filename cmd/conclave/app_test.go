@@ -1,0 +1,166 @@
+//go:build linux
+
+package main
+
+import (
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+	"gopkg.in/yaml.v3"
+
+	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testguide"
+	"github.com/conclave-secrets/conclave/internal/testidp"
+)
+
+// TestApps runs the snippet of each identity. "start KIND FILE" does what systemd, Kubernetes,
+// GitHub or GitLab would do with the snippet, as a user without a context.
+func TestApps(t *testing.T) {
+	t.Parallel()
+	for _, program := range []string{"curl", "jq"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skipf("needs %s (Debian package %[1]s)", program)
+		}
+	}
+	idp, domain, other := testidp.New(t), testca.New(t, "prod.example"), testca.New(t, "other")
+	svid, forged := domain.SPIFFE("spiffe://prod.example/ledger"), other.SPIFFE("spiffe://prod.example/ledger")
+	platform := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/id-token" {
+			_, _ = io.WriteString(w, `{"status":{"authenticated":true,"audiences":["conclave"],"user":{"uid":"1","username":"system:serviceaccount:payments-prod:pod"}}}`)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(map[string]string{"value": idp.Sign(map[string]any{
+			"aud": r.FormValue("audience"), "sub": "repo:acme/shop:environment:" + r.FormValue("environment"),
+			"repository": "acme/shop", "ref": "refs/heads/main", "environment": r.FormValue("environment"),
+		})})
+	}))
+	t.Cleanup(platform.Close)
+	signer, _ := idp.Key()
+	public, err := x509.MarshalPKIXPublicKey(signer.Public())
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := map[string]string{
+		"idp.pem":    string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})),
+		"bundle.pem": domain.PEM(), "svid.pem": svid.PEM(), "svid_key.pem": svid.KeyPEM(), "forged.pem": forged.PEM(), "forged.key": forged.KeyPEM(),
+		"pod-token":    idp.Sign(map[string]any{"aud": []string{"conclave"}, "sub": "system:serviceaccount:payments-prod:pod"}),
+		"branch-token": idp.Sign(map[string]any{"aud": "vault", "sub": "job", "repository": "acme/shop", "ref": "refs/heads/fix"}),
+	}
+	cluster := clienttest.Start(t, 1)
+	testscript.Run(t, testscript.Params{
+		Files: []string{"testdata/script/apps.txtar"}, RequireExplicitExec: true,
+		Setup: func(e *testscript.Env) error {
+			e.Setenv("IDP", idp.URL)
+			e.Setenv("PLATFORM", platform.URL)
+			err := operatorHome(e, cluster)
+			for name, text := range files {
+				err = errors.Join(err, os.WriteFile(filepath.Join(e.WorkDir, name), []byte(text), 0o600))
+			}
+			return err
+		},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"start": func(s *testscript.TestScript, negated bool, args []string) {
+			snippet, root := s.ReadFile(args[1]), s.MkAbs("machine")
+			var script string
+			switch args[0] {
+			case "systemd":
+				script = testguide.UnitScript(t, snippet, root)
+			case "pod":
+				script = podScript(s, snippet, root, idp)
+			case "github":
+				script = workflowScript(s, snippet, root, platform.URL)
+			case "gitlab":
+				script = gitlabScript(s, snippet, idp)
+			}
+			err := s.Exec("env", "-i", "PATH="+s.Getenv("PATH"), "HOME="+root, "TMPDIR="+root, "bash", "-euo", "pipefail", "-c", script)
+			if (err != nil) != negated {
+				s.Fatalf("the service: %v", err)
+			}
+		}},
+	})
+}
+
+func exports(variables map[string]string) (script string) {
+	for name, value := range variables {
+		script += fmt.Sprintf("export %s='%s'\n", name, value)
+	}
+	return script
+}
+
+func podScript(s *testscript.TestScript, snippet, root string, idp *testidp.Provider) string {
+	var account, configMap, pod struct {
+		Metadata struct{ Name, Namespace string }
+		Data     map[string]string
+		Spec     struct {
+			ServiceAccountName string `yaml:"serviceAccountName"`
+			Containers         []struct {
+				Command []string
+				Env     []struct{ Name, Value string }
+			}
+			Volumes []struct {
+				Projected struct {
+					Sources []map[string]struct{ Audience, Name string }
+				}
+			}
+		}
+	}
+	d := yaml.NewDecoder(strings.NewReader(strings.NewReplacer("/var/run/conclave", root, "/usr/local/bin", root+"/bin").Replace(snippet)))
+	s.Check(errors.Join(d.Decode(&account), d.Decode(&configMap), d.Decode(&pod)))
+	sources, container := pod.Spec.Volumes[0].Projected.Sources, pod.Spec.Containers[0]
+	if account.Metadata.Name != pod.Spec.ServiceAccountName || sources[1]["configMap"].Name != configMap.Metadata.Name {
+		s.Fatalf("the pod refers to objects that the snippet does not create")
+	}
+	token := idp.Sign(map[string]any{"aud": sources[0]["serviceAccountToken"].Audience, "sub": "system:serviceaccount:" + pod.Metadata.Namespace + ":" + account.Metadata.Name})
+	s.Check(errors.Join(os.WriteFile(root+"/token", []byte(token), 0o600), os.WriteFile(root+"/ca.crt", []byte(configMap.Data["ca.crt"]), 0o600)))
+	variables := map[string]string{}
+	for _, v := range container.Env {
+		variables[v.Name] = v.Value
+	}
+	return exports(variables) + strings.Join(container.Command, " ")
+}
+
+func workflowScript(s *testscript.TestScript, snippet, root, platform string) string {
+	var workflow struct {
+		Jobs map[string]struct {
+			Environment string
+			Env         map[string]string
+			Steps       []struct{ Run string }
+		}
+	}
+	s.Check(yaml.Unmarshal([]byte(snippet), &workflow))
+	job := workflow.Jobs["deploy"]
+	runner := map[string]string{"RUNNER_TEMP": root, "ACTIONS_ID_TOKEN_REQUEST_URL": platform + "/id-token?environment=" + job.Environment, "ACTIONS_ID_TOKEN_REQUEST_TOKEN": "job"}
+	return exports(runner) + exports(job.Env) + job.Steps[1].Run
+}
+
+func gitlabScript(s *testscript.TestScript, snippet string, idp *testidp.Provider) (script string) {
+	var jobs map[string]struct {
+		Environment string
+		IDTokens    map[string]struct{ Aud string } `yaml:"id_tokens"`
+		Variables   map[string]string
+		Script      []string
+	}
+	s.Check(yaml.Unmarshal([]byte(snippet), &jobs))
+	for _, job := range jobs {
+		for name, token := range job.IDTokens {
+			job.Variables[name] = idp.Sign(map[string]any{
+				"aud": token.Aud, "sub": "project_path:acme/web/shop:ref_type:branch:ref:release/1",
+				"project_path": "acme/web/shop", "ref_type": "branch", "ref": "release/1", "environment": job.Environment,
+			})
+		}
+		script += exports(job.Variables) + strings.Join(job.Script, "\n")
+	}
+	return script
+}

@@ -1,0 +1,214 @@
+package app
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+// Command returns "conclave app".
+func Command() *cobra.Command {
+	return cli.Group("app", "Onboard services", createCommand(), listCommand(), showCommand(), credentialCommand(), checkCommand(), removeCommand())
+}
+
+// selector picks apps by their labels.
+type selector struct{ owner, environment string }
+
+func (s *selector) flags(c *cobra.Command) {
+	c.Flags().StringVar(&s.owner, "owner", "", "`team` that owns the app")
+	c.Flags().StringVar(&s.environment, "env", "", "`environment` of the app, such as prod")
+}
+
+func (s *selector) list(c *cobra.Command, cluster *client.Client) (*conclavev1.ListAppsResponse, error) {
+	r, err := call(c, cluster, "read", "sys/apps", new(conclavev1.ListAppsRequest), new(conclavev1.ListAppsResponse))
+	r.Apps = slices.DeleteFunc(r.Apps, func(a *conclavev1.App) bool {
+		return s.owner != "" && a.Owner != s.owner || s.environment != "" && a.Environment != s.environment
+	})
+	return r, err
+}
+
+// path returns the API path of an app. A slash in a name would select another route.
+func (s *selector) path(name string) (string, error) {
+	parts := []string{s.owner, name, s.environment}
+	if slices.ContainsFunc(parts, func(part string) bool { return part == "" || strings.Contains(part, "/") }) {
+		return "", cli.Usagef("specify a name, --owner and --env, each without a slash")
+	}
+	return "sys/apps/" + strings.Join(parts, "/"), nil
+}
+
+// find returns the API path of the one app with a name.
+func (s selector) find(c *cobra.Command, cluster *client.Client, name string) (string, error) {
+	if s.owner != "" && s.environment != "" {
+		return s.path(name)
+	}
+	r, err := s.list(c, cluster)
+	if err != nil {
+		return "", err
+	}
+	var choices []string
+	for _, a := range r.Apps {
+		if a.Name == name {
+			s = selector{a.Owner, a.Environment}
+			choices = append(choices, fmt.Sprintf("--owner %s --env %s", a.Owner, a.Environment))
+		}
+	}
+	switch len(choices) {
+	case 0:
+		return "", fmt.Errorf("no app that you can read matches %s; run `conclave app list`", cli.Printable(name))
+	case 1:
+		return s.path(name)
+	}
+	return "", cli.Usagef("several apps are named %s; add %s", name, strings.Join(choices, ", or "))
+}
+
+// withApp completes a command that works on one existing app.
+func withApp(c *cobra.Command, run func(c *cobra.Command, cluster *client.Client, path string) error) *cobra.Command {
+	var s selector
+	s.flags(c)
+	c.Args = cli.Positional("NAME")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		cluster, err := cli.Connect(c)
+		if err != nil {
+			return err
+		}
+		path, err := s.find(c, cluster, args[0])
+		if err != nil {
+			return err
+		}
+		return run(c, cluster, path)
+	}
+	return c
+}
+
+func listCommand() *cobra.Command {
+	var s selector
+	c := &cobra.Command{
+		Use: "list", Short: "List the apps that you can read", Args: cli.Positional(),
+		Example: "  conclave app list --owner payments",
+		RunE: func(c *cobra.Command, _ []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			r, err := s.list(c, cluster)
+			if err != nil {
+				return err
+			}
+			table := cli.NewTable("NAME", "OWNER", "ENVIRONMENT", "IDENTITY", "SUBJECT", "DIRECTORY")
+			for _, a := range r.Apps {
+				table.Add(a.Name, a.Owner, a.Environment, a.Identity, a.Subject, a.Directory+"/")
+			}
+			return cli.ShowMessage(c, r, table.Or(cli.Line("No apps found. Create one with `conclave app create`.")))
+		},
+	}
+	s.flags(c)
+	return c
+}
+
+func showCommand() *cobra.Command {
+	var snippet bool
+	c := &cobra.Command{
+		Use: "show NAME", Short: "Show an app, its policy and its snippet",
+		Example: "  conclave app show billing --env prod\n  conclave app show billing --env prod --snippet > billing.service",
+	}
+	c.Flags().BoolVar(&snippet, "snippet", false, "print only the systemd unit, pod or CI job")
+	return withApp(c, func(c *cobra.Command, cluster *client.Client, path string) error {
+		d, err := call(c, cluster, "read", path, new(conclavev1.AppRequest), new(conclavev1.AppDetails))
+		if err != nil {
+			return err
+		}
+		if snippet {
+			return cli.WriteValue(c, []byte(d.Snippet))
+		}
+		a := d.App
+		return cli.ShowMessage(c, d, cli.Sections{
+			cli.Facts{
+				{"Name", a.Name},
+				{"Owner", a.Owner},
+				{"Environment", a.Environment},
+				{"Directory", a.Directory + "/"},
+				{"Identity", a.Identity},
+				{"Subject", a.Subject},
+				{"Branch", a.Branch},
+				{"Auth method", a.AuthPath},
+				{"Role", a.Role},
+				{"Other policies", strings.Join(a.Policies, ", ")},
+				{"Created", cli.FormatTime(a.Created.AsTime())},
+				{"Created by", a.CreatedBy},
+			},
+			lines(d.Policy), lines(d.Snippet),
+		})
+	})
+}
+
+// lines is text from the cluster that keeps its line breaks.
+func lines(text string) cli.Line {
+	all := strings.Split(strings.TrimSpace(text), "\n")
+	for i := range all {
+		all[i] = cli.Printable(all[i])
+	}
+	return cli.Line(strings.Join(all, "\n"))
+}
+
+func credentialCommand() *cobra.Command {
+	var ttl cli.Duration
+	var out string
+	c := &cobra.Command{
+		Use: "credential NAME", Short: "Issue an enrollment token or SecretID for a server",
+		Long: `Issue the credential for one server of an app: a one-time enrollment token for
+the cert identity, or a SecretID for the approle identity.`,
+		Example: "  conclave app credential billing --env prod --out billing.token",
+	}
+	c.Flags().Var(&ttl, "ttl", "how long it can be used (default 1h for a token, and unlimited for a SecretID)")
+	c.Flags().StringVar(&out, "out", "", "write the credential to this `file` instead of standard output")
+	return withApp(c, func(c *cobra.Command, cluster *client.Client, path string) error {
+		return deliver(c, out, func() (*conclavev1.AppCredential, error) { return issue(c, cluster, path, ttl.Seconds()) })
+	})
+}
+
+func issue(c *cobra.Command, cluster *client.Client, path string, ttlSeconds uint64) (*conclavev1.AppCredential, error) {
+	return call(c, cluster, "write", path+"/credential", &conclavev1.AppCredentialRequest{TtlSeconds: ttlSeconds}, new(conclavev1.AppCredential))
+}
+
+func removeCommand() *cobra.Command {
+	var dryRun bool
+	c := cli.WithYes(&cobra.Command{
+		Use: "remove NAME", Short: "Remove an app and revoke its credentials",
+		Long: `Remove an app with its policy and role, and revoke its certificates, tokens and
+leases. The secrets in its directory are kept.`,
+		Example: "  conclave app remove billing --env dev",
+	})
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes without making them")
+	return withApp(c, func(c *cobra.Command, cluster *client.Client, path string) error {
+		d, err := call(c, cluster, "delete", path, &conclavev1.RemoveAppRequest{DryRun: true}, new(conclavev1.AppDetails))
+		if err != nil {
+			return err
+		}
+		if dryRun {
+			return cli.ShowMessage(c, d, cli.Sections{changes(d), cli.Line("Nothing was changed.")})
+		}
+		if err := cli.Confirm(c, "%s\nThis removes the app %s.", changes(d), title(d.App)); err != nil {
+			return err
+		}
+		if d, err = call(c, cluster, "delete", path, new(conclavev1.RemoveAppRequest), new(conclavev1.AppDetails)); err != nil {
+			return err
+		}
+		return cli.ShowMessage(c, d, cli.Linef("Removed the app %s. Its secrets remain in %s/.", title(d.App), d.App.Directory))
+	})
+}
+
+func title(a *conclavev1.App) string { return a.Name + " (" + a.Environment + ")" }
+
+func changes(d *conclavev1.AppDetails) cli.Table {
+	table := cli.NewTable("ACTION", "KIND", "NAME", "DETAIL")
+	for _, x := range d.Changes {
+		table.Add(x.Action, x.Kind, x.Name, x.Detail)
+	}
+	return table
+}

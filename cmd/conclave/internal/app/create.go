@@ -1,0 +1,135 @@
+package app
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+var identities = []string{"k8s", "github", "gitlab", "spiffe", "approle", "cert"}
+
+type creation struct {
+	selector
+	in          conclavev1.WriteAppRequest
+	bundle, out string
+	dryRun      bool
+}
+
+func createCommand() *cobra.Command {
+	x := new(creation)
+	c := &cobra.Command{
+		Use: "create NAME --owner TEAM --env ENV --identity KIND", Short: "Create a service's directory, policy and role", Args: cli.Positional("NAME"),
+		Long: `Create the labeled directory secret/TEAM/NAME/ENV, a policy that can only read
+it, and the role that gets the policy. Print the systemd unit, pod or CI job
+that starts the service with its secrets.
+
+Repeating the command changes nothing, or restores a deleted policy or role.
+With different flags, it shows the changes and asks for confirmation.
+
+Identities and their subjects:
+  cert     a server that enrolls with a one-time token
+  k8s      a pod; NAMESPACE/SERVICE-ACCOUNT (default TEAM-ENV/NAME)
+  github   a GitHub Actions job; OWNER/REPOSITORY
+  gitlab   a GitLab CI job; GROUP/PROJECT
+  spiffe   a workload with an X.509-SVID; its SPIFFE ID
+  approle  a service with a RoleID and a SecretID`,
+		Example: `  conclave app create billing --owner payments --env prod --identity cert --out billing.token
+  conclave app create billing --owner payments --env dev --identity k8s --dry-run
+  conclave app create deploy --owner payments --env prod --identity github --subject acme/billing`,
+		RunE: func(c *cobra.Command, args []string) error { return x.run(c, args[0]) },
+	}
+	x.flags(c)
+	f := c.Flags()
+	f.StringVar(&x.in.Identity, "identity", "", "`kind` of identity: "+strings.Join(identities, ", "))
+	f.StringVar(&x.in.Subject, "subject", "", "service account, repository, project or SPIFFE ID, as a `string`")
+	f.StringVar(&x.in.Branch, "branch", "", "`branch` whose CI jobs can log in; * matches any text (default main)")
+	f.StringVar(&x.in.AuthPath, "auth-path", "", "`path` of the auth method (default kubernetes, github, gitlab, cert or approle)")
+	f.StringVar(&x.in.Mount, "mount", "", "KV `mount` of the directory (default secret)")
+	f.StringVar(&x.bundle, "trust-bundle", "", "`file` with the CAs of the SPIFFE trust domain (default: those of its other roles)")
+	f.StringSliceVar(&x.in.Policies, "policy", nil, "additional `policies`, such as one for database credentials")
+	f.StringSliceVar(&x.in.Addresses, "addr", nil, "where the service reaches the cluster, as `host:port` (default: all nodes)")
+	f.StringVar(&x.out, "out", "", "also write a new enrollment token or SecretID to this `file`")
+	f.BoolVar(&x.in.Overwrite, "overwrite", false, "discard direct edits of the app's policy and role")
+	f.BoolVar(&x.dryRun, "dry-run", false, "show the changes without making them")
+	cli.Must(c.RegisterFlagCompletionFunc("identity", cobra.FixedCompletions(identities, cobra.ShellCompDirectiveNoFileComp)))
+	return cli.WithYes(c)
+}
+
+func issuesCredentials(identity string) bool { return identity == "cert" || identity == "approle" }
+
+func (x *creation) run(c *cobra.Command, name string) error {
+	path, err := x.path(name)
+	switch {
+	case err != nil:
+		return err
+	case !slices.Contains(identities, x.in.Identity):
+		return cli.Usagef("--identity must be one of %s", strings.Join(identities, ", "))
+	case x.out != "" && !issuesCredentials(x.in.Identity):
+		return cli.Usagef("--out applies only to the cert and approle identities")
+	case x.bundle != "":
+		text, err := cli.ReadAll(c, x.bundle)
+		if err != nil {
+			return err
+		}
+		if strings.Contains(string(text), "PRIVATE KEY") {
+			return cli.Usagef("%s contains a private key; a trust bundle has only CA certificates", x.bundle)
+		}
+		x.in.TrustBundle = string(text)
+	}
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return err
+	}
+	x.in.DryRun = true
+	d := new(conclavev1.AppDetails)
+	warnings, err := exchange(c, cluster, "write", path, &x.in, d)
+	if err != nil {
+		return err
+	}
+	if x.dryRun {
+		cli.ShowWarnings(c, warnings)
+		return cli.ShowMessage(c, d, cli.Sections{changes(d), lines(d.Policy), cli.Line("Nothing was changed.")})
+	}
+	if has(d, "update") {
+		if err := cli.Confirm(c, "%s\nThis changes the existing app %s.", changes(d), title(d.App)); err != nil {
+			return err
+		}
+	}
+	x.in.DryRun = false
+	if d, err = call(c, cluster, "write", path, &x.in, new(conclavev1.AppDetails)); err != nil {
+		return err
+	}
+	a := d.App
+	next := fmt.Sprintf("Store its secrets:  conclave kv put %s/config KEY... --class CLASS", a.Directory)
+	flags := fmt.Sprintf("%s --owner %s --env %s", a.Name, a.Owner, a.Environment)
+	if x.out != "" {
+		r, err := save(x.out, func() (*conclavev1.AppCredential, error) { return issue(c, cluster, path, 0) })
+		if err != nil {
+			return fmt.Errorf("the app exists, but its credential is missing; run `conclave app credential %s`: %w", flags, err)
+		}
+		next = saved(r, x.out).String() + "\n" + next
+	} else if issuesCredentials(a.Identity) {
+		next += "\nFor each server:    conclave app credential " + flags + " --out FILE"
+	}
+	next += "\nVerify the setup:   conclave app check " + flags
+	return cli.ShowMessage(c, d, cli.Sections{outcome(d), changes(d), lines(d.Snippet), cli.Line(next)})
+}
+
+func has(d *conclavev1.AppDetails, action string) bool {
+	return slices.ContainsFunc(d.Changes, func(x *conclavev1.AppChange) bool { return x.Action == action })
+}
+
+func outcome(d *conclavev1.AppDetails) cli.Line {
+	switch {
+	case !has(d, "keep"):
+		return cli.Linef("Created the app %s.", title(d.App))
+	case has(d, "create") || has(d, "update"):
+		return cli.Linef("Updated the app %s.", title(d.App))
+	}
+	return cli.Linef("The app %s is unchanged.", title(d.App))
+}

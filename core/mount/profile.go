@@ -1,0 +1,88 @@
+package mount
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// ProfilePath exists in each namespace that the production profile was applied to. In the root
+// namespace, it also means that the cluster has adopted the profile.
+const ProfilePath = "core/profile"
+
+// ProfileLabels are the labels that the production profile requires.
+var ProfileLabels = []string{"class", "owner", "environment"}
+
+// ProfileTTL returns the default TTL that the production profile gives the tokens or leases of a
+// mount, in seconds. It is 0 if the profile has none for the mount.
+func ProfileTTL(e *peerv1.MountTable_Entry) uint64 {
+	switch {
+	case strings.HasPrefix(e.Mount.Path, Auth):
+		return uint64(time.Hour / time.Second)
+	case e.Mount.Type == "database":
+		return uint64(15 * time.Minute / time.Second)
+	}
+	return 0
+}
+
+// DefaultTTL returns the default TTL that is set for a mount or auth method, or 0. Reads show 32
+// days for "not set", and tools write that back.
+func DefaultTTL(e *peerv1.MountTable_Entry) uint64 {
+	if ttl := cmp.Or(e.Config.GetDefaultLeaseTtl(), e.Mount.Config.GetDefaultLeaseTtl()); ttl != usualLease {
+		return ttl
+	}
+	return 0
+}
+
+// SetProfileTTL gives a mount without a default TTL that of the profile, and reports whether it
+// did.
+func SetProfileTTL(e *peerv1.MountTable_Entry) bool {
+	ttl := ProfileTTL(e)
+	if ttl == 0 || DefaultTTL(e) != 0 {
+		return false
+	}
+	if strings.HasPrefix(e.Mount.Path, Auth) {
+		e.Config = cmp.Or(e.Config, new(conclavev1.AuthMethodConfig))
+		e.Config.DefaultLeaseTtl = min(ttl, cmp.Or(e.Config.MaxLeaseTtl, ttl))
+	} else {
+		e.Mount.Config = cmp.Or(e.Mount.Config, new(conclavev1.MountConfig))
+		e.Mount.Config.DefaultLeaseTtl = min(ttl, cmp.Or(e.Mount.Config.MaxLeaseTtl, ttl))
+	}
+	return true
+}
+
+// CanRequireLabels reports whether the credentials of a mount have labels of their own.
+func (s *Router) CanRequireLabels(m *conclavev1.Mount) bool {
+	e := s.Engines[m.Type]
+	return e != nil && e.Credentials != nil && e.Credentials.Labels != nil
+}
+
+// addNew adds a mount or auth method that a caller enables, with the defaults of the profile.
+func (s *Router) addNew(call *engine.Call, e *peerv1.MountTable_Entry) error {
+	tx := state.Whole(call.Tx)
+	_, production, err := tx.In(tx.Root()).Get(ProfilePath)
+	if err != nil {
+		return err
+	}
+	if !production {
+		return addMount(tx, e)
+	}
+	SetProfileTTL(e)
+	switch m := e.Mount; {
+	case s.CanRequireLabels(m):
+		required := slices.Concat(ProfileLabels, slices.DeleteFunc(slices.Clone(m.RequiredMetadata), func(name string) bool { return slices.Contains(ProfileLabels, name) }))
+		if err := s.label(tx.View, m, &conclavev1.MountLabels{Required: required}); err != nil {
+			return err
+		}
+		call.Warn("The production profile requires a class, an owner and an environment for everything in this mount; see sys/labels/%s", m.Path)
+	case !strings.HasPrefix(m.Path, Auth) && (m.Labels.GetOwner() == "" || m.Labels.GetEnvironment() == ""):
+		call.Warn("The secrets of a %s mount have no labels of their own; set owner and environment at sys/labels/%s", m.Type, m.Path)
+	}
+	return addMount(tx, e)
+}
