@@ -27,9 +27,11 @@ type Cursor struct {
 	End Position `json:"end,omitempty"`
 	// Settings identifies the settings of a sink in the node's configuration.
 	Settings string `json:"settings,omitempty"`
-	// Gap is when the sink last found records missing, and Missing which.
-	Gap     time.Time `json:"gap,omitzero"`
-	Missing *Gap      `json:"missing,omitempty"`
+	// Name is that of the sink, if the cursor's ID does not have it.
+	Name string `json:"name,omitempty"`
+	// Lost says which records the receiver will never get, until an operator acknowledges it.
+	Lost   string    `json:"lost,omitempty"`
+	LostAt time.Time `json:"lost_at,omitzero"`
 }
 
 // Done reports whether a changed or removed sink has received all its records.
@@ -64,7 +66,7 @@ func (l *Log) loadCursors() error {
 		}
 		// The cursor is damaged, or belongs to a log that was replaced. Repeating records is safe.
 		l.logger.Warn("the cursor of an audit sink does not match the log; the sink starts again at the oldest record", "cursor", e.Name())
-		c = Cursor{Settings: c.Settings}
+		c.End = 0
 		if c.Next, err = l.Since(time.Time{}); err == nil {
 			err = l.SaveCursor(id, c)
 		}

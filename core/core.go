@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/app"
 	"github.com/conclave-secrets/conclave/core/auditsearch"
+	"github.com/conclave-secrets/conclave/core/auditsink"
 	"github.com/conclave-secrets/conclave/core/authority"
 	"github.com/conclave-secrets/conclave/core/backup"
 	"github.com/conclave-secrets/conclave/core/breakglass"
@@ -69,7 +70,9 @@ type Config struct {
 	Version     string
 	FSM         *fsm.FSM
 	Audit       *audit.Log
-	Engines     []engine.Engine
+	// Sinks are the audit sinks of the node's configuration.
+	Sinks   auditsink.Config
+	Engines []engine.Engine
 	// Methods are the auth methods.
 	Methods []engine.Engine
 	Peers   Peers
@@ -123,6 +126,7 @@ type Core struct {
 	snapshots  *snapshot.Store
 	ceremonies *ceremony.Store
 	backups    *backup.Store
+	sinks      *auditsink.Store
 	gate       hold.Gate
 	cutoffs    *cutoff.Gate
 	sharing    *sharing.Store
@@ -182,6 +186,7 @@ func New(cfg Config) *Core {
 	c.ceremonies = ceremony.New(c.host, terms, c.namespaces, c.tokens, func(ctx context.Context, root *secret.Bytes) error { return c.unsealer.Offer(ctx, root) })
 	c.Replication = replication.New(c.host, c.mounts, c.ceremonies, func() replication.Keys { return c.unsealer.Keys() }, c.snapshots.Holds)
 	c.unsealer = c.newUnsealer()
+	c.sinks = auditsink.New(auditsink.Parts{Config: cfg.Sinks, Host: c.host, Log: cfg.Audit, Self: c.self(), Version: cfg.Version, Ask: c.ask})
 	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash, DRMode: c.Replication.Mode}
 	webhooks := webhook.New(c.host)
 	enrollments := enrollment.New(c.host, c.authority, c.cutoffs, webhooks.Raise)
@@ -199,11 +204,12 @@ func New(cfg Config) *Core {
 		c.sharing.Domain(), c.Replication.Domain(), searches.Domain(), c.checkpoints.Domain(),
 		enrollments.Domain(), app.New(c.mounts, &c.access, c.tokens, enrollments).Domain(), c.profile.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
+		c.sinks.Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, c.backups, c.intents, rotations, webhooks, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, c.sinks, c.backups, c.intents, rotations, webhooks, c.Replication}
 
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()

@@ -38,6 +38,7 @@ func (c *Core) Run(ctx context.Context) error {
 	others.Go(func() { c.openNamespaces(ctx) })
 	others.Go(func() { c.backups.Run(ctx) })
 	others.Go(func() { c.checkpoints.Run(ctx) })
+	others.Go(func() { c.sinks.Run(ctx) })
 	defer others.Wait()
 	retry, tell := time.NewTimer(sleep.Rounded(250*time.Millisecond)), time.NewTicker(trail.TellEvery)
 	defer tell.Stop()
@@ -180,6 +181,7 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 		for _, alarm := range out.AlarmDetails {
 			out.Alarms = append(out.Alarms, alarm.Message)
 		}
+		out.AuditSinks = c.sinks.Progress()
 		out.Advice = backup.Advice(v)
 	}
 	if r.stranger() {

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsimple"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/auditsink"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/textfile"
@@ -61,6 +62,11 @@ type Config struct {
 	// from `1s` to `1m`. Use at least three times the longest round trip between nodes. Default:
 	// `"2s"`.
 	ElectionTimeout string `hcl:"election_timeout,optional"`
+	// AuditSinkDir is the directory for the files and Unix sockets of [audit
+	// sinks](../govern/siem.md) that are added through the API. It must be outside `data_dir`.
+	// Default: none, which allows no such files.
+	AuditSinkDir string      `hcl:"audit_sink_dir,optional"`
+	AuditSinks   []AuditSink `hcl:"audit_sink,block"`
 	// CatchUpMbps limits the rate, in megabits per second, at which this node as the leader sends
 	// data to nodes in other datacenters that are catching up. The maximum is 10000, and 0 means no
 	// limit. Default: `0`.
@@ -68,6 +74,7 @@ type Config struct {
 	Listen      *Listen `hcl:"listen,block"`
 	Audit       *Audit  `hcl:"audit,block"`
 
+	sinks                           auditsink.Config
 	certificateTTL, electionTimeout time.Duration
 	proxies                         proxies
 	audit                           auditSettings
@@ -233,7 +240,8 @@ func (c *Config) Check() error {
 			add("peers: %q is not a valid hostname or IP address", p)
 		}
 	}
-	return errors.Join(problems...)
+	c.sinks, wrong = c.checkSinks()
+	return errors.Join(append(problems, wrong...)...)
 }
 
 // gossipOf returns the address of the gossip of a node that Peers names.

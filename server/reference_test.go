@@ -49,7 +49,7 @@ func capitalized(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 func TestConfigurationReference(t *testing.T) {
 	t.Parallel()
 	comments := map[string]string{} // by "Type.Field"
-	ast.Inspect(parseGo(t, "config.go"), func(n ast.Node) bool {
+	collect := func(n ast.Node) bool {
 		if spec, ok := n.(*ast.TypeSpec); ok {
 			if s, ok := spec.Type.(*ast.StructType); ok {
 				for _, f := range s.Fields.List {
@@ -58,7 +58,9 @@ func TestConfigurationReference(t *testing.T) {
 			}
 		}
 		return true
-	})
+	}
+	ast.Inspect(parseGo(t, "config.go"), collect)
+	ast.Inspect(parseGo(t, "audit_sinks.go"), collect)
 	defaults := &server.Config{NodeID: "n1", DataDir: t.TempDir(), Advertise: "10.0.0.1"}
 	if err := defaults.Check(); err != nil {
 		t.Fatal(err)
@@ -88,13 +90,15 @@ func describeSettings(t *testing.T, page *strings.Builder, path string, block re
 	var nested []func()
 	for field, value := range block.Fields() {
 		name, kind, _ := strings.Cut(field.Tag.Get("hcl"), ",")
-		if name == "" {
+		if name == "" || kind == "label" {
 			continue
 		}
 		if kind == "block" {
-			inner := value.Elem()
-			if value.IsNil() {
-				inner = reflect.Zero(field.Type.Elem())
+			inner := reflect.Zero(field.Type.Elem())
+			if value.Kind() == reflect.Slice {
+				name += ` "NAME"`
+			} else if !value.IsNil() {
+				inner = value.Elem()
 			}
 			nested = append(nested, func() { describeSettings(t, page, path+"."+name, inner, comments) })
 			continue

@@ -63,6 +63,10 @@ var Egresses = []Egress{
 	{What: "Compares a snapshot with the live secrets", Route: "write sys/snapshot/verify", Needs: "update sudo"},
 	{What: "Compares a snapshot with the live secrets, and restores the differences", Route: "write sys/snapshot/restore", Needs: "update sudo"},
 	{What: "Hashes a guess for comparison with the values in the audit log", Route: "write sys/audit-hash/*", Needs: "update", Note: "Useful only with access to the audit log."},
+	{
+		What: "Sends the audit log, with its keyed hashes, and the sink's own credentials to a receiver", Route: "write sys/audit-sinks/+", Needs: "update sudo",
+		Note: "`create` for a new sink. `sys/audit/*` does the same for Vault's audit devices.", Via: []string{"write sys/audit/*", "write sys/audit-sinks/+/test"},
+	},
 	{What: "Returns an AppRole role ID", Route: "read auth/approle/role/+/role-id", Needs: "read"},
 	{What: "Returns the AppRole role ID of an app", Route: "read sys/apps/+/+/+", Needs: "read", Via: []string{"write sys/apps/+/+/+"}},
 	{What: "Compares a secret ID with those of a role", Route: "write auth/approle/role/+/secret-id/lookup", Needs: "update", Via: []string{"write auth/approle/role/+/secret-id/destroy"}},

@@ -18,6 +18,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/auditsink"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -60,6 +61,8 @@ type Options struct {
 	Wrap func(*Node) (domain.Node, core.Peers)
 	// Full reports whether the disk is full.
 	Full func() bool
+	// Sinks are those of the node's configuration.
+	Sinks auditsink.Config
 }
 
 // New returns a sealed cluster with a KV engine at "secret/". At the end of the test, it checks
@@ -82,7 +85,7 @@ func New(t testing.TB, o Options) *Stage {
 	s.Core = core.New(core.Config{
 		ID: "n1", Incarnation: 1, FSM: s.Node.FSM, Audit: s.AuditLog, Peers: peers, Logger: slog.New(slog.NewTextHandler(serverLog{s}, nil)),
 		Engines: append([]engine.Engine{kv.Engine(), kv1.Engine()}, o.Engines...), Methods: o.Methods,
-		AdoptFormat: func(uint32) error { return nil }, Full: o.Full,
+		AdoptFormat: func(uint32) error { return nil }, Full: o.Full, Sinks: o.Sinks,
 	})
 	s.Core.Join(node)
 	t.Cleanup(s.checkKinds)

@@ -33,7 +33,6 @@ var missingPaths = []missingPath{
 	{paths: "jwt/oidc/poll oidc/oidc/poll", why: "the device flow"},
 	{paths: "identity/mfa sys/mfa", why: "login MFA; the userpass auth method supports TOTP"},
 	{paths: "identity/oidc", why: "identity tokens and the OIDC provider"},
-	{paths: "sys/audit", why: "audit devices; each node always writes an audit log"},
 	{paths: "sys/external-keys sys/managed-keys", why: "keys in a KMS or HSM"},
 	{paths: "sys/generate-recovery-token sys/rekey-recovery-key sys/rekey/recovery-key-backup sys/rotate/recovery sys/rotation/recovery", why: "recovery keys"},
 	{paths: "sys/generate-root-token", why: "this endpoint; use sys/generate-root"},

@@ -55,7 +55,6 @@ func (s *Store) aboutRoutes() []engine.Route {
 		engine.Handle(engine.Read, "host-info", "read this node's host information", s.hostInfo).Returns(hostInfoSchema),
 		engine.Handle(engine.List, "version-history", "list the Vault API versions that the cluster has reported", s.versionHistory).Returns(versionHistorySchema),
 		engine.Handle(engine.Read, "config/state/sanitized", "read this node's sanitized configuration", s.sanitizedConfig).Returns(sanitizedSchema),
-		engine.Handle(engine.Read, "audit", "list audit devices", s.listAudit).Returns(auditDevicesSchema).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Write, "audit-hash/*", "hash a value as the audit log does", s.auditHash).Returns(auditHashSchema).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Read, "plugins/catalog", "list the built-in secrets engines and auth methods", s.listKinds).Returns(catalogSchema),
 		engine.Handle(engine.List, "plugins/catalog/+", "list the built-in plugins of one type", s.listKindsOf),
@@ -63,7 +62,6 @@ func (s *Store) aboutRoutes() []engine.Route {
 	}
 	for i := range routes {
 		routes[i].RootNamespace = true
-		routes[i].Sudo = routes[i].Pattern == "audit"
 	}
 	api := engine.Handle(engine.Read, "internal/specs/openapi", "generate an OpenAPI document for the paths that the caller may use", s.openAPI)
 	replicas := engine.Handle(engine.Read, "replication/status", "read the replication status", s.replication).Returns(replicationSchema)
@@ -135,17 +133,6 @@ func (s *Store) version(context.Context, *engine.Call, *conclavev1.Nothing) (*co
 }
 
 // listAudit tells of the one log that each node has always.
-func (s *Store) listAudit(context.Context, *engine.Call, *conclavev1.Nothing) (*conclavev1.Json, error) {
-	type device struct {
-		Type    string            `json:"type"`
-		About   string            `json:"description"`
-		Options map[string]string `json:"options"`
-		Local   bool              `json:"local"`
-		Path    string            `json:"path"`
-	}
-	return engine.JSON(map[string]device{"log/": {"file", "the log of each node, which 'conclave audit verify' checks", map[string]string{}, true, "log/"}})
-}
-
 func (s *Store) auditHash(_ context.Context, _ *engine.Call, in *conclavev1.AuditHashRequest) (*conclavev1.Json, error) {
 	if in.Input == "" {
 		return nil, fault.New(fault.Invalid, `the "input" parameter is empty`)

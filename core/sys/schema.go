@@ -54,16 +54,6 @@ func replicationSchema(schema.Type) schema.Type {
 	)
 }
 
-func auditDevicesSchema(schema.Type) schema.Type {
-	return schema.Map("", "The audit devices, by path.", schema.Fields(
-		schema.String("path", "The path of the device."),
-		schema.String("type", "The type of the device."),
-		schema.String("description", "A description of the device."),
-		schema.Boolean("local", "Whether each node has its own log."),
-		schema.StringMap("options", schema.Compatibility),
-	))
-}
-
 func pluginSchema(schema.Type) schema.Type {
 	return schema.Fields(
 		schema.String("name", "The name of the plugin."),

@@ -41,6 +41,15 @@ data_dir = "/var/lib/conclave"
 #   checkpoint_file     = "/mnt/witness/checkpoint"  # on other storage than data_dir, to detect a rollback of all disks
 # }
 
+# Where audit sinks that are added through the API, such as by `vault audit enable file`, may write files.
+audit_sink_dir = "/var/log/conclave"
+
+# An audit sink that the API cannot change, and that also works while the node is sealed. See docs/govern/siem.md.
+# audit_sink "siem" {
+#   type    = "syslog"
+#   address = "tls://logs.example.com:6514"
+# }
+
 # listen {
 #   http      = ":8200"           # clients of Vault's API
 #   http_certificate = true       # only those who have a certificate of the cluster may connect to it

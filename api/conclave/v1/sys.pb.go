@@ -145,7 +145,9 @@ type StatusResponse struct {
 	// Risks that are not alarms, such as a missing snapshot schedule.
 	Advice []string `protobuf:"bytes,25,rep,name=advice,proto3" json:"advice,omitempty"`
 	// The active alarms with their IDs, in the order of alarms. Only operators receive them.
-	AlarmDetails  []*Alarm `protobuf:"bytes,26,rep,name=alarm_details,json=alarmDetails,proto3" json:"alarm_details,omitempty"`
+	AlarmDetails []*Alarm `protobuf:"bytes,26,rep,name=alarm_details,json=alarmDetails,proto3" json:"alarm_details,omitempty"`
+	// How far this node has delivered its audit log to each sink. Only operators receive it.
+	AuditSinks    []*AuditSinkProgress `protobuf:"bytes,31,rep,name=audit_sinks,json=auditSinks,proto3" json:"audit_sinks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -295,6 +297,13 @@ func (x *StatusResponse) GetAdvice() []string {
 func (x *StatusResponse) GetAlarmDetails() []*Alarm {
 	if x != nil {
 		return x.AlarmDetails
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetAuditSinks() []*AuditSinkProgress {
+	if x != nil {
+		return x.AuditSinks
 	}
 	return nil
 }
@@ -4189,8 +4198,8 @@ var File_conclave_v1_sys_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
-	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x1cconclave/v1/enrollment.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\xef\x04\n" +
+	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x1cconclave/v1/audit_sink.proto\x1a\x1cconclave/v1/enrollment.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
+	"\rStatusRequest\"\xb0\x05\n" +
 	"\x0eStatusResponse\x12\x1e\n" +
 	"\aversion\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aversion\x12 \n" +
 	"\vinitialized\x18\x02 \x01(\bR\vinitialized\x12\x16\n" +
@@ -4212,7 +4221,9 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\fshare_checks\x18\x11 \x03(\v2\x17.conclave.v1.ShareCheckR\vshareChecks\x12.\n" +
 	"\x10first_root_token\x18\x12 \x01(\tB\x04\xa8\xb2\x19\x01R\x0efirstRootToken\x12\x1c\n" +
 	"\x06advice\x18\x19 \x03(\tB\x04\xa8\xb2\x19\x01R\x06advice\x127\n" +
-	"\ralarm_details\x18\x1a \x03(\v2\x12.conclave.v1.AlarmR\falarmDetails\"=\n" +
+	"\ralarm_details\x18\x1a \x03(\v2\x12.conclave.v1.AlarmR\falarmDetails\x12?\n" +
+	"\vaudit_sinks\x18\x1f \x03(\v2\x1e.conclave.v1.AuditSinkProgressR\n" +
+	"auditSinks\"=\n" +
 	"\x05Alarm\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1e\n" +
 	"\amessage\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\amessage\"7\n" +
@@ -4620,86 +4631,88 @@ var file_conclave_v1_sys_proto_goTypes = []any{
 	(*UseJoinTokenRequest)(nil),        // 58: conclave.v1.UseJoinTokenRequest
 	(*UseJoinTokenResponse)(nil),       // 59: conclave.v1.UseJoinTokenResponse
 	(*Revision)(nil),                   // 60: conclave.v1.Revision
-	(*timestamppb.Timestamp)(nil),      // 61: google.protobuf.Timestamp
-	(*SnapshotChange)(nil),             // 62: conclave.v1.SnapshotChange
-	(*SnapshotSecret)(nil),             // 63: conclave.v1.SnapshotSecret
-	(*CertificateRenewal)(nil),         // 64: conclave.v1.CertificateRenewal
-	(*MountLabels)(nil),                // 65: conclave.v1.MountLabels
+	(*AuditSinkProgress)(nil),          // 61: conclave.v1.AuditSinkProgress
+	(*timestamppb.Timestamp)(nil),      // 62: google.protobuf.Timestamp
+	(*SnapshotChange)(nil),             // 63: conclave.v1.SnapshotChange
+	(*SnapshotSecret)(nil),             // 64: conclave.v1.SnapshotSecret
+	(*CertificateRenewal)(nil),         // 65: conclave.v1.CertificateRenewal
+	(*MountLabels)(nil),                // 66: conclave.v1.MountLabels
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
 	60, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
 	7,  // 1: conclave.v1.StatusResponse.share_checks:type_name -> conclave.v1.ShareCheck
 	3,  // 2: conclave.v1.StatusResponse.alarm_details:type_name -> conclave.v1.Alarm
-	3,  // 3: conclave.v1.AlarmList.alarms:type_name -> conclave.v1.Alarm
-	3,  // 4: conclave.v1.NodeStatus.alarms:type_name -> conclave.v1.Alarm
-	5,  // 5: conclave.v1.UpgradeCheck.nodes:type_name -> conclave.v1.NodeStatus
-	61, // 6: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
-	62, // 7: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
-	61, // 8: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
-	63, // 9: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
-	18, // 10: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
-	19, // 11: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
-	61, // 12: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	18, // 13: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	28, // 14: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
-	61, // 15: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
-	0,  // 16: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
-	34, // 17: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
-	61, // 18: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
-	0,  // 19: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
-	61, // 20: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
-	61, // 21: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	34, // 22: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
-	64, // 23: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
-	37, // 24: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
-	43, // 25: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	65, // 26: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
-	43, // 27: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	42, // 28: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	42, // 29: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
-	1,  // 30: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
-	10, // 31: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
-	12, // 32: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
-	14, // 33: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
-	16, // 34: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
-	21, // 35: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	24, // 36: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	26, // 37: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	30, // 38: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	32, // 39: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	35, // 40: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	38, // 41: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	40, // 42: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	48, // 43: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	50, // 44: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	52, // 45: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	54, // 46: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	56, // 47: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	58, // 48: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
-	2,  // 49: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
-	11, // 50: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
-	13, // 51: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
-	15, // 52: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
-	17, // 53: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
-	22, // 54: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	25, // 55: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	27, // 56: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	31, // 57: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	33, // 58: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	36, // 59: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	39, // 60: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	41, // 61: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	49, // 62: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	51, // 63: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	53, // 64: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	55, // 65: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	57, // 66: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	59, // 67: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
-	49, // [49:68] is the sub-list for method output_type
-	30, // [30:49] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	61, // 3: conclave.v1.StatusResponse.audit_sinks:type_name -> conclave.v1.AuditSinkProgress
+	3,  // 4: conclave.v1.AlarmList.alarms:type_name -> conclave.v1.Alarm
+	3,  // 5: conclave.v1.NodeStatus.alarms:type_name -> conclave.v1.Alarm
+	5,  // 6: conclave.v1.UpgradeCheck.nodes:type_name -> conclave.v1.NodeStatus
+	62, // 7: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
+	63, // 8: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
+	62, // 9: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
+	64, // 10: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
+	18, // 11: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
+	19, // 12: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
+	62, // 13: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	18, // 14: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
+	28, // 15: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
+	62, // 16: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
+	0,  // 17: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
+	34, // 18: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
+	62, // 19: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
+	0,  // 20: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
+	62, // 21: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
+	62, // 22: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	34, // 23: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
+	65, // 24: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
+	37, // 25: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
+	43, // 26: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
+	66, // 27: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
+	43, // 28: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	42, // 29: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	42, // 30: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	1,  // 31: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
+	10, // 32: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
+	12, // 33: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
+	14, // 34: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
+	16, // 35: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
+	21, // 36: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
+	24, // 37: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	26, // 38: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	30, // 39: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	32, // 40: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	35, // 41: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	38, // 42: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	40, // 43: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	48, // 44: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	50, // 45: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	52, // 46: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	54, // 47: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	56, // 48: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	58, // 49: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	2,  // 50: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
+	11, // 51: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
+	13, // 52: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
+	15, // 53: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
+	17, // 54: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
+	22, // 55: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
+	25, // 56: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	27, // 57: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	31, // 58: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	33, // 59: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	36, // 60: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	39, // 61: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	41, // 62: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	49, // 63: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	51, // 64: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	53, // 65: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	55, // 66: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	57, // 67: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	59, // 68: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	50, // [50:69] is the sub-list for method output_type
+	31, // [31:50] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_sys_proto_init() }
@@ -4707,6 +4720,7 @@ func file_conclave_v1_sys_proto_init() {
 	if File_conclave_v1_sys_proto != nil {
 		return
 	}
+	file_conclave_v1_audit_sink_proto_init()
 	file_conclave_v1_enrollment_proto_init()
 	file_conclave_v1_inventory_proto_init()
 	file_conclave_v1_options_proto_init()

@@ -17,7 +17,7 @@ import (
 
 // Command holds the commands on audit logs.
 func Command() *cobra.Command {
-	return cli.Group("audit", "Search and verify audit logs", auditSearch(), auditTail(), auditVerify(), auditKey(), auditCheckpoint())
+	return cli.Group("audit", "Search, verify and deliver audit logs", auditSearch(), auditTail(), auditVerify(), auditKey(), auditCheckpoint(), sinkCommand(), auditShip())
 }
 
 func auditVerify() *cobra.Command {

@@ -3,12 +3,14 @@ package operator
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 const statusHelp = "\n\nThe command exits with code 2 if the cluster is sealed or has no leader."
@@ -64,23 +66,42 @@ func operatorStatus() *cobra.Command {
 }
 
 type statusView struct {
-	Version     string      `json:"version"`
-	Initialized bool        `json:"initialized"`
-	Sealed      bool        `json:"sealed"`
-	Threshold   uint32      `json:"threshold,omitempty"`
-	Progress    uint32      `json:"progress,omitempty"`
-	Shares      uint32      `json:"shares,omitempty"`
-	Checked     []shareView `json:"share_checks,omitempty"`
-	Cluster     string      `json:"cluster,omitempty"`
-	Node        string      `json:"node,omitempty"`
-	Leader      string      `json:"leader,omitempty"`
-	Revision    string      `json:"revision,omitempty"`
-	Format      uint32      `json:"format,omitempty"`
-	RootToken   string      `json:"first_root_token,omitempty"`
-	Role        string      `json:"dr_role,omitempty"`
-	Alarms      []string    `json:"alarms,omitempty"`
-	Advice      []string    `json:"advice,omitempty"`
+	Version     string        `json:"version"`
+	Initialized bool          `json:"initialized"`
+	Sealed      bool          `json:"sealed"`
+	Threshold   uint32        `json:"threshold,omitempty"`
+	Progress    uint32        `json:"progress,omitempty"`
+	Shares      uint32        `json:"shares,omitempty"`
+	Checked     []shareView   `json:"share_checks,omitempty"`
+	Cluster     string        `json:"cluster,omitempty"`
+	Node        string        `json:"node,omitempty"`
+	Leader      string        `json:"leader,omitempty"`
+	Revision    string        `json:"revision,omitempty"`
+	Format      uint32        `json:"format,omitempty"`
+	RootToken   string        `json:"first_root_token,omitempty"`
+	Role        string        `json:"dr_role,omitempty"`
+	Alarms      []string      `json:"alarms,omitempty"`
+	Advice      []string      `json:"advice,omitempty"`
+	AuditSinks  []sinkLagView `json:"audit_sinks,omitempty"`
 	layoutView
+}
+
+// sinkLagView is how far the node is behind with an audit sink.
+type sinkLagView struct {
+	Sink       string `json:"sink"`
+	LagRecords uint64 `json:"lag_records"`
+	LagSeconds uint64 `json:"lag_seconds"`
+	Failure    string `json:"failure,omitempty"`
+}
+
+func (v sinkLagView) String() string {
+	switch {
+	case v.Failure != "":
+		return fmt.Sprintf("%s: %s waiting: %s", v.Sink, cli.Plural(v.LagRecords, "record"), v.Failure)
+	case v.LagSeconds > 0:
+		return fmt.Sprintf("%s: %s behind (%s)", v.Sink, cli.Plural(v.LagRecords, "record"), span.String(time.Duration(v.LagSeconds)*time.Second))
+	}
+	return v.Sink + ": up to date"
 }
 
 func statusOf(s *conclavev1.StatusResponse) statusView {
@@ -88,6 +109,9 @@ func statusOf(s *conclavev1.StatusResponse) statusView {
 		Version: s.GetVersion(), Initialized: s.GetInitialized(), Sealed: s.GetSealed(), Threshold: s.GetThreshold(),
 		Progress: s.GetProgress(), Shares: s.GetShares(), Cluster: s.GetClusterId(), Node: s.GetNodeId(), Leader: s.GetLeaderId(),
 		Format: s.GetFormat(), Alarms: s.GetAlarms(), Advice: s.GetAdvice(), RootToken: s.GetFirstRootToken(),
+	}
+	for _, p := range s.GetAuditSinks() {
+		v.AuditSinks = append(v.AuditSinks, sinkLagView{p.GetSink(), p.GetLagRecords(), p.GetLagSeconds(), p.GetFailure()})
 	}
 	for _, check := range s.GetShareChecks() {
 		v.Checked = append(v.Checked, shareView{check.GetShare(), check.GetTime().AsTime()})
@@ -126,6 +150,9 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	}
 	if v.RootToken != "" && passiveRole == "" { // only the primary revokes it
 		f = append(f, [2]string{"Initial root token", "still valid; `conclave operator generate-root` can create a new one. Once every operator can log in, run: conclave token revoke " + v.RootToken})
+	}
+	for _, lag := range v.AuditSinks {
+		f = append(f, [2]string{"Audit sink", lag.String()})
 	}
 	for _, advice := range v.Advice {
 		f = append(f, [2]string{"Warning", advice})
