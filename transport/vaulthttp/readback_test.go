@@ -204,6 +204,7 @@ func TestBodyMayRepeatThePath(t *testing.T) {
 		{"sys/namespaces/:path=team", ""},
 		{"sys/quotas/rate-limit/:name=a", `"rate": 1000, "path": "db/"`},
 		{"sys/quotas/lease-count/:name=a", `"max_leases": 1000`},
+		{"sys/audit/:path=file", `"type": "file", "options": {"file_path": "discard"}`},
 		{"sys/audit-hash/:path=file", `"input": "a"`},
 		{"sys/tools/hash/:algorithm=sha2-512", `"input": "YQ=="`},
 		{"sys/tools/hash/:urlalgorithm=sha2-512", `"input": "YQ=="`},
