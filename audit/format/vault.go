@@ -68,7 +68,7 @@ func vaultError(r *audit.Record) string {
 }
 
 func (o *object) callerToken(r *audit.Record) {
-	o.text("display_name", r.Identity.Name)
+	o.text("display_name", cmp.Or(r.Identity.Name, r.Identity.Kind))
 	o.text("accessor", r.Identity.ID)
 	o.text("entity_id", r.Entity)
 	o.list("policies", policies(r)...)

@@ -30,7 +30,7 @@ const (
 	confirmEvery = 10 * time.Minute
 	// A stream is failing after so many breaks, until it has had none for a while.
 	failingBreaks = 3
-	steadyAfter   = 30 * time.Second
+	steadyAfter   = time.Minute
 	idleCheck     = time.Second
 )
 

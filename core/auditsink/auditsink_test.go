@@ -20,6 +20,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/auditsink"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/hold"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 )
@@ -178,6 +180,25 @@ func TestRemovedSinkGetsItsRecordsFromALateNode(t *testing.T) {
 		if needed := s.AuditLog.Needed(); needed != s.AuditLog.SyncedTo() {
 			s.Errorf("the records from %d on are still needed", needed)
 		}
+	})
+}
+
+func TestRestoredSinkWaitsForAnOperator(t *testing.T) {
+	inStage(t, func(s *stage) {
+		s.add("a", `"address": "a"`)
+		s.write("restored")
+		root, _ := state.From(s.Node.FSM.State())
+		tx := root.Begin(true)
+		if err := hold.Put(tx, "restored", time.Now()); err != nil {
+			s.Fatal(err)
+		}
+		if _, err := s.Node.Propose(s.Context(), tx.Txn()); err != nil {
+			s.Fatal(err)
+		}
+		s.Run()
+		s.want("a", map[string]int{"secret/data/restored": 0})
+		s.JSON(engine.Write, "sys/hold/confirm", ``)
+		s.want("a", map[string]int{"secret/data/restored": 1})
 	})
 }
 

@@ -74,8 +74,12 @@ func (s *Store) enableDevice(ctx context.Context, call *engine.Call, in *conclav
 	if err := CheckName(call.Path); err != nil {
 		return nil, err
 	}
-	if found, err := exists(call); found || err != nil {
-		return nil, cmp.Or(err, error(fault.New(fault.Invalid, "path already in use")))
+	all, err := versions(state.Whole(call.Tx))
+	if err != nil {
+		return nil, err
+	}
+	if _, found := current(all, call.Path); found {
+		return nil, fault.New(fault.Invalid, "path already in use")
 	}
 	settings, err := settingsOf(call, in)
 	if err != nil {

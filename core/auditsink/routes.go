@@ -28,22 +28,14 @@ var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 var errNone = fault.New(fault.NotFound, "there is no such audit sink; see 'conclave audit sink list'")
 
 func (s *Store) routes() []engine.Route {
-	write := engine.Handle(engine.Write, "audit-sinks/+", "add an audit sink or replace its settings", s.write)
-	write.Exists = exists
 	return []engine.Route{
 		engine.Handle(engine.Read, "audit-sinks", "read all audit sinks and their delivery status", s.readAll),
 		engine.Handle(engine.Read, "audit-sinks/+", "read an audit sink and its delivery status", s.read),
-		write,
+		engine.Handle(engine.Write, "audit-sinks/+", "add an audit sink or replace its settings", s.write),
 		engine.Handle(engine.Delete, "audit-sinks/+", "remove an audit sink", s.delete),
 		engine.Handle(engine.Write, "audit-sinks/+/test", "send test events to an audit sink from every node", s.test).AsReadOnly(),
 		engine.Handle(engine.Write, "audit-sinks/+/acknowledge", "clear the alarms about an audit sink's changes and lost records", s.acknowledge),
 	}
-}
-
-func exists(call *engine.Call) (bool, error) {
-	all, err := versions(state.Whole(call.Tx))
-	_, found := current(all, call.Path)
-	return found, err
 }
 
 // CheckName returns an error unless a sink can have the name.

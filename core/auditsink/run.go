@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/audit/sink"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -44,7 +45,7 @@ type supervisor struct {
 }
 
 type mark struct {
-	open         bool
+	open, held   bool
 	epoch, fence uint64
 	count        int
 }
@@ -69,7 +70,7 @@ func (s *Store) Run(ctx context.Context) {
 // load reads the records if they have changed.
 func (v *supervisor) load() error {
 	return domain.Read(v.Host, func(root *state.View) error {
-		now := mark{true, root.Revision().Epoch, root.RevisionOf(fence), root.Count(prefix)}
+		now := mark{true, hold.Of(root) != nil, root.Revision().Epoch, root.RevisionOf(fence), root.Count(prefix)}
 		if _, partial := root.Open(state.OpenPartial); partial || !root.Complete() || now == v.seen {
 			return nil
 		}
@@ -179,7 +180,8 @@ func (v *supervisor) followVersion(r version, cursors map[string]audit.Cursor) {
 	d := v.deliveries[r.id]
 	if d == nil {
 		cursor, known := cursors[r.id]
-		if cursor.Done() {
+		// A snapshot can have sinks that were removed since. Their records wait for an operator.
+		if cursor.Done() || !known && v.seen.held {
 			return
 		}
 		if !known {

@@ -65,7 +65,7 @@ var Egresses = []Egress{
 	{What: "Hashes a guess for comparison with the values in the audit log", Route: "write sys/audit-hash/*", Needs: "update", Note: "Useful only with access to the audit log."},
 	{
 		What: "Sends the audit log, with its keyed hashes, and the sink's own credentials to a receiver", Route: "write sys/audit-sinks/+", Needs: "update sudo",
-		Note: "`create` for a new sink. `sys/audit/*` does the same for Vault's audit devices.", Via: []string{"write sys/audit/*", "write sys/audit-sinks/+/test"},
+		Note: "`sys/audit/*` does the same for Vault's audit devices.", Via: []string{"write sys/audit/*", "write sys/audit-sinks/+/test"},
 	},
 	{What: "Returns an AppRole role ID", Route: "read auth/approle/role/+/role-id", Needs: "read"},
 	{What: "Returns the AppRole role ID of an app", Route: "read sys/apps/+/+/+", Needs: "read", Via: []string{"write sys/apps/+/+/+"}},
