@@ -86,6 +86,12 @@ func (b BreakGlass) Resume(ctx context.Context, id string) (*conclavev1.Order, e
 	return exchange(ctx, b.cluster, "write", ordersPath+id+"/resume", nil, new(conclavev1.Order))
 }
 
+// Accept closes the residual targets of an order, whose previous values may still work outside the
+// cluster. The client must have the certificate of an approver.
+func (b BreakGlass) Accept(ctx context.Context, id, reason string) (*conclavev1.Order, error) {
+	return exchange(ctx, b.cluster, "write", ordersPath+id+"/accept", &conclavev1.AcceptResidualRequest{Reason: reason}, new(conclavev1.Order))
+}
+
 // Targets returns all targets of an order, each with its status.
 func (b BreakGlass) Targets(ctx context.Context, id string) (all []*conclavev1.OrderTarget, err error) {
 	for request := new(conclavev1.OrderTargetsRequest); ; {
@@ -114,6 +120,11 @@ func (b BreakGlass) Claim(ctx context.Context, id string) (token string, err err
 // Audited returns what the node that answers has of an order in its audit log.
 func (b BreakGlass) Audited(ctx context.Context, id string) (*conclavev1.OrderAudit, error) {
 	return exchange(ctx, b.cluster, "read", ordersPath+id+"/audit", nil, new(conclavev1.OrderAudit))
+}
+
+// DrillSteps returns the kinds of credentials in use, and how a drill exercises each.
+func (b BreakGlass) DrillSteps(ctx context.Context) (*conclavev1.DrillSteps, error) {
+	return exchange(ctx, b.cluster, "read", breakGlassPath+"drills", nil, new(conclavev1.DrillSteps))
 }
 
 // SignReport has the cluster complete and sign the report of a drill.

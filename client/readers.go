@@ -17,11 +17,15 @@ type Reader struct {
 	ID    string    `json:"id"`
 	Name  string    `json:"name"`
 	First time.Time `json:"first"`
-	// Last is up to 15 minutes earlier than the last read.
+	// Last is up to 30 minutes earlier than the last read.
 	Last time.Time `json:"last"`
 	// Version is the newest that it has read, or the one that it has confirmed if it Confirms.
 	Version  uint32 `json:"version"`
 	Confirms bool   `json:"confirms"`
+	// Entity is the ID of its entity, if it has one.
+	Entity string `json:"entity_id"`
+	// Wrapped says that all of its reads were response-wrapped.
+	Wrapped bool `json:"wrapped"`
 }
 
 // Readers are those who have read a secret.
@@ -32,6 +36,8 @@ type Readers struct {
 	Forgotten uint64 `json:"forgotten"`
 	// Current is the newest version of the secret.
 	Current uint32 `json:"current_version"`
+	// Gaps describe the periods in which reads may not have been recorded.
+	Gaps []string `json:"gaps"`
 }
 
 // Readers returns who reads a secret. Reads of the last seconds may be missing.

@@ -66,7 +66,7 @@ func TestSelectors(t *testing.T) {
 		"entity=ann":                          {"ann child entity" + ci, ann},
 		"alias=Ann":                           {"ann child entity" + ci, ann},
 		"group=ci environment=prod":           {"ann child entity secret/ci/prod", ann},
-		"token=ACCESSOR":                      {"ann child" + ci, ann},
+		"token=ACCESSOR":                      {"ann child entity" + ci, ann},
 		"network=10.1.0.0/16":                 {"ann child" + ci, ann},
 		"group=ci network=10.2.0.0/16":        {"", ""},
 		"spiffe=spiffe://x/ci":                {"entity" + ci + " spiffe://x/ci/a", "workload"},
@@ -75,7 +75,7 @@ func TestSelectors(t *testing.T) {
 		"role=auth/approle/role/runner":       {"auth/approle/role/runner runner secret-id" + ci, "runner"},
 		"mount=auth/approle":                  {"auth/approle auth/approle/role/runner runner secret-id" + ci, "runner"},
 		"certificate=car* owner=web":          {"carol secret/web/dev secret/web/prod web", "web"},
-		"read=secret/ci/dev since=2020-01-01": {"runner" + ci, "runner"},
+		"read=secret/ci/dev since=2020-01-01": {"entity runner" + ci, "runner"},
 		"read=secret/ci/dev since=2120-01-01": {"", ""},
 		"path=secret/ci/* class=password":     {ci[1:], ""},
 		"sensitivity=high":                    {"", ""},
@@ -107,7 +107,9 @@ func TestSelectorsThatAreRefused(t *testing.T) {
 	r := setUpResponse(t)
 	token := r.named("x").Token
 	for selector, want := range map[string]string{
-		"": "specify a selector", "all owner=ci": "alone", "team=ci": "keys", "owner=": "no value", "path=/": "no value", "owner=a owner=b": "twice",
+		"": "specify a selector", "all owner=ci": "alone", "team=ci": "keys", "owner=": "no value", "path=/": "no value", "node=n1 node=n2": "repeated",
+		"namespace=a namespace=b path=secret": "one namespace", "mount=secret mount=auth/token": "mixes", "path=secret/ci path=secret/none": "path (value 2)",
+		"read=secret/ci/dev since=2020-01-01 since=2021-01-01": "twice", strings.Repeat("owner=a ", 257): "at most 256",
 		"path=secret/data/ci": "without data/", "owner=c*": "does not accept patterns", "mount=none": "no such mount", "group=none": "no such group",
 		"entity=none": "no such entity", "namespace=none": "no such namespace", "role=auth/none": "no such auth method", "network=10": "10.0.0.0/8",
 		"read=secret/ci/dev": "must be used together", "node=n9": "no such node", "token=" + token: "accessor", token: "keys",

@@ -164,7 +164,7 @@ func New(cfg Config) *Core {
 	c.members = member.New(c.host, c.authority, about)
 	c.Restarts = member.NewRestarts(c.host, member.RestartConfig{Self: c.self(), Sealed: c.Sealed, Peers: cfg.Peers})
 	c.quotas = quota.New(c.host, c.tokens, cfg.ID, c.report)
-	c.readers = readers.New(c.host, c.mounts, c.tokens, cfg.Audit, c.report, cfg.Full)
+	c.readers = readers.New(c.host, c.mounts, c.tokens, cfg.Audit, readers.Cluster{Self: c.self(), Report: c.report, Ask: c.ask}, cfg.Full)
 	c.backups = backup.New(c.host, cfg.ID, c.saveArchive)
 	hash := func(value []byte) []byte { return c.unsealer.Keys().Hash(value) }
 	c.cutoffs = cutoff.NewGate(c.tokens)
@@ -193,15 +193,15 @@ func New(cfg Config) *Core {
 	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed, webhooks.Raise)
 	rotations := rotation.New(c.host, c.mounts, c.inventory, c.intents, webhooks, c.readers)
 	c.profile = profile.New(c.host, c.mounts, c.Replication)
+	orders := breakglass.New(breakglass.Parts{
+		Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
+		Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Webhooks: webhooks, Members: c.members, Authority: c.authority, Terms: terms,
+	})
 	c.domains = []domain.Domain{
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
 		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), ceremony.ShareDomain(c.ceremonies.Shown), lockout.Domain(),
 		c.intents.Domain(), c.leases.Domain(), c.inventory.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts, backup.Resume),
-		breakglass.New(breakglass.Parts{
-			Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
-			Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Members: c.members, Authority: c.authority, Terms: terms,
-		}).Domain(),
-		c.sharing.Domain(), c.Replication.Domain(), searches.Domain(), c.checkpoints.Domain(),
+		orders.Domain(), c.sharing.Domain(), c.Replication.Domain(), searches.Domain(), c.checkpoints.Domain(),
 		enrollments.Domain(), app.New(c.mounts, &c.access, c.tokens, enrollments).Domain(), c.profile.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		c.sinks.Domain(),
@@ -209,7 +209,7 @@ func New(cfg Config) *Core {
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, c.sinks, c.backups, c.intents, rotations, webhooks, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, c.sinks, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
 
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()

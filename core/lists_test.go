@@ -43,6 +43,7 @@ var whole = map[string]string{
 	"sys/plugins/catalog":            "Vault's form of sys/plugins/catalog/+",
 	"sys/quotas/top":                 "a ranking",
 	"sys/rotation/impact/*":          "one secret; sys/readers has pages",
+	"sys/breakglass/drills":          "one entry for each kind of credential",
 	"sys/rotation/why/*":             "one explanation",
 	"sys/storage/raft/configuration": "Vault's form of sys/members",
 	"identity/entity/id/*":           "one entity",

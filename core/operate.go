@@ -120,6 +120,13 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		err = fault.Wrap(err, fault.NotFound, "there is no secret at %s", strings.TrimSuffix(op.Path, rest)+target.Rest)
 	}
 	c.recorded.idle = err == nil && c.identity == nil && call.Login == nil && !a.tx.Changed() && !target.Route.Issues
+	if err == nil && target.Route.ReadOnly && (a.tx.Changed() || call.Login != nil || call.Lease != nil || call.Intent != nil) {
+		judged := c.judged(a, target, op)
+		judged.Changed = true
+		if err := c.core.cutoffs.Admit(judged); err != nil {
+			return nil, err
+		}
+	}
 	changes := c.request.readOnly && (a.tx.Changed() || call.Login != nil)
 	if (changes || err == nil && cutoff.NoteRead(a.tx, c.identity, target)) && !a.writes {
 		a.outcome = leaders

@@ -19,7 +19,7 @@ func (s *stage) readers(path string) (all []string) {
 	s.Helper()
 	s.core.HandOverReaders(s.Context())
 	for _, r := range s.must(engine.Read, "sys/readers/"+path, new(conclavev1.ReadersRequest)).(*conclavev1.Readers).Readers {
-		all = append(all, fmt.Sprint(r.Kind, " ", r.Name, " ", r.Version, map[bool]string{true: " confirms"}[r.Confirms]))
+		all = append(all, fmt.Sprint(r.Kind, " ", r.Name, " ", r.Version, map[bool]string{true: " confirms"}[r.Confirms], map[bool]string{true: " wrapped"}[r.Wrapped]))
 	}
 	return all
 }
@@ -73,7 +73,11 @@ func TestReaders(t *testing.T) {
 	s.must(engine.Write, "secret/data/app/db", put("app/db", "new"))
 	read(s.by(service.Token))
 	s.readBy(append([]string{"token billing 2"}, slices.DeleteFunc(slices.Clone(others), func(r string) bool { return r == "token billing 1" })...)...)
-	s.later(91 * 24 * time.Hour) // its token has expired as well
+	s.later(91 * 24 * time.Hour) // programs may still be running
+	s.readBy("token billing 2", "instance app 1", "instance app 1")
+	for range 10 {
+		s.must(engine.Write, "secret/data/app/db", put("app/db", "newer"))
+	}
 	s.readBy()
 }
 
@@ -93,12 +97,12 @@ func TestReadersOfEachKindOfRead(t *testing.T) {
 		t.Fatal(fault.Detail(err))
 	}
 	s.later(time.Second)
-	wrapped := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}}).Token).request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
-	wrapped.WrapTTL = time.Minute // it has not seen the value
+	wrapped := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"app"}, DisplayName: "wrapper"}).Token).request(engine.Read, "secret/data/app/db", &conclavev1.GetRequest{Path: "app/db"})
+	wrapped.WrapTTL = time.Minute
 	if _, err := s.do(wrapped); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
-	s.readBy("token once 1", "token batch 1")
+	s.readBy("token wrapper 0 wrapped", "token once 1", "token batch 1")
 	if _, err := s.do(s.request(engine.Read, "sys/readers/secret/data/app/missing", new(conclavev1.ReadersRequest))); !fault.Is(err, fault.NotFound) {
 		t.Errorf("the readers of a secret that is not there: %v", err)
 	}
@@ -251,7 +255,7 @@ func TestReadersAreRecalledFromTheAuditLog(t *testing.T) {
 	s.core.ForgetReaders()
 	got := s.readers("secret/data/app/db")
 	slices.Sort(got)
-	if want := []string{"instance app 1", "person first-operator 0", "token billing 2"}; !slices.Equal(got, want) {
+	if want := []string{"instance app 1", "instance spiffe://a.example/app 0 wrapped", "person first-operator 0", "token billing 2"}; !slices.Equal(got, want) {
 		t.Errorf("the node recalls %q, not %q", got, want)
 	}
 }

@@ -33,13 +33,28 @@ const (
 
 var actions = []string{order.Revoke, order.Disable, order.Rotate}
 
+// poll is the pause between two looks at an order.
+const poll = 50 * time.Millisecond
+
+// Options configure a drill. All are optional.
+type Options struct {
+	// Databases are paths that give accounts, such as database/creds/ro.
+	Databases []string
+	// ApprovalTime makes the drill wait so long for the real approvers to sign one of its orders.
+	// It is at most MaxApprovalTime.
+	ApprovalTime time.Duration
+	// AskApprovers is called with the ID of that order.
+	AskApprovers func(order string)
+}
+
 type drill struct {
+	Options
 	config   client.Config
 	operator *client.Client
 	name     string
-	// databases are paths that give accounts.
-	databases []string
-	report    *conclavev1.DrillReport
+	// steps are those of the engines in use.
+	steps  []*conclavev1.DrillSteps_Step
+	report *conclavev1.DrillReport
 	// undo takes back what was built, the last first.
 	undo []func(context.Context) error
 }
@@ -48,9 +63,17 @@ type drill struct {
 // paths that give accounts, such as database/creds/ro. A missed objective is in the report, and no
 // error. There may be a report besides an error, if something could not be removed.
 func Run(ctx context.Context, config client.Config, databases ...string) (report *conclavev1.SignedDrillReport, err error) {
+	return RunWith(ctx, config, Options{Databases: databases})
+}
+
+// RunWith is Run with options.
+func RunWith(ctx context.Context, config client.Config, o Options) (report *conclavev1.SignedDrillReport, err error) {
+	if o.ApprovalTime < 0 || o.ApprovalTime > MaxApprovalTime {
+		return nil, fmt.Errorf("the time for approvals must be at most %s", span.String(MaxApprovalTime))
+	}
 	id := make([]byte, 6)
 	_, _ = rand.Read(id) // never fails
-	d := &drill{config: config, name: order.DrillPrefix + hex.EncodeToString(id), databases: databases, report: new(conclavev1.DrillReport)}
+	d := &drill{config: config, name: order.DrillPrefix + hex.EncodeToString(id), Options: o, report: new(conclavev1.DrillReport)}
 	defer func() {
 		for _, undo := range slices.Backward(d.undo) {
 			if failed := undo(context.WithoutCancel(ctx)); failed != nil && !errors.Is(failed, client.ErrNotFound) {
@@ -77,12 +100,18 @@ func DryRun(ctx context.Context, operator *client.Client, selector []string) (*c
 	manual := order.Count(plan.Counts, order.Manual)
 	d.check("Approvers", "enough approvers are available, also after the order", plan.Obstacle == "", "%s", cmp.Or(plan.Obstacle, fmt.Sprintf("%d approvals required", plan.Required)))
 	d.check("Rotation", "every secret has a rotator", manual == 0, "secrets without a rotator: %d", manual)
-	d.report.Counts, d.report.Omitted = plan.Counts, append(plan.Warnings, "The order was planned but not run, so no cut-off was measured.")
+	d.report.Counts, d.report.Omitted = plan.Counts, plan.Warnings
+	d.omit("The order was planned but not run, so no cut-off was measured.")
 	return operator.BreakGlass().SignReport(ctx, d.report)
 }
 
 func (d *drill) check(name, objective string, passed bool, result string, args ...any) {
 	d.report.Checks = append(d.report.Checks, &conclavev1.DrillReport_Check{Name: name, Objective: objective, Passed: passed, Result: fmt.Sprintf(result, args...)})
+}
+
+// omit says in the report what the drill has not covered.
+func (d *drill) omit(format string, args ...any) {
+	d.report.Omitted = append(d.report.Omitted, fmt.Sprintf(format, args...))
 }
 
 // judge is check for what has passed unless there is a problem.
@@ -104,10 +133,14 @@ func (d *drill) plan(ctx context.Context, selector []string) (*conclavev1.Plan, 
 	return plan, err
 }
 
+func (d *drill) propose(ctx context.Context, s *conclavev1.OrderStatement) (*conclavev1.Order, error) {
+	s.Incident, s.Reason, s.Drill, s.Expires = d.name, "a drill", true, timestamppb.New(time.Now().Add(time.Hour))
+	return d.operator.BreakGlass().Propose(ctx, s)
+}
+
 // give proposes an order of the drill, and approves it.
 func (d *drill) give(ctx context.Context, s *conclavev1.OrderStatement) (*conclavev1.Order, error) {
-	s.Incident, s.Reason, s.Drill, s.Expires = d.name, "a drill", true, timestamppb.New(time.Now().Add(time.Hour))
-	proposed, err := d.operator.BreakGlass().Propose(ctx, s)
+	proposed, err := d.propose(ctx, s)
 	if err != nil {
 		return nil, err
 	}
@@ -115,11 +148,14 @@ func (d *drill) give(ctx context.Context, s *conclavev1.OrderStatement) (*concla
 }
 
 func (d *drill) rehearse(ctx context.Context) error {
-	if err := d.checkApprovers(ctx); err != nil {
+	if err := cmp.Or(d.checkApprovers(ctx), d.chooseSteps(ctx)); err != nil {
 		return err
 	}
 	canary, err := d.build(ctx, d.name)
 	if err != nil {
+		return err
+	}
+	if err := canary.plant(ctx); err != nil {
 		return err
 	}
 	control, err := d.build(ctx, d.name+"-control")
@@ -157,36 +193,21 @@ func (d *drill) rehearse(ctx context.Context) error {
 		problem = checkAudit(ctx, nodes, o)
 	}
 	d.judge("Audit", "records every event, target and read", problem, "%d events and %d targets recorded", len(o.Timeline), order.Count(o.Counts))
-	began := time.Now()
-	problem = d.recover(ctx, canary)
-	d.judge("Recovery", "after undo, a new login reads the rotated values within "+span.String(recoverWithin), problem, "access restored in %v", rounded(time.Since(began)))
-	return ctx.Err()
-}
-
-func (d *drill) checkApprovers(ctx context.Context) error {
-	r, err := d.operator.BreakGlass().Readiness(ctx)
+	undone, err := d.askApprovers(ctx)
 	if err != nil {
 		return err
 	}
-	if r.Settings == nil {
-		d.report.Omitted = append(d.report.Omitted, "No approvers are configured, so real orders are not possible yet; see 'conclave breakglass setup'.")
-		return nil
-	}
-	able := len(r.Settings.Approvers) - len(r.Unable)
-	needed := r.Settings.Threshold
-	for _, rule := range r.Settings.Rules {
-		needed = max(needed, rule.Threshold)
-	}
-	d.check("Approvers", fmt.Sprintf("at least %d available", needed), able >= int(needed), "%d of %d available", able, len(r.Settings.Approvers))
-	d.report.Omitted = append(d.report.Omitted, "One operator signed the order; the other approvers were not involved.")
-	return nil
+	began := time.Now()
+	problem = d.recover(ctx, canary, undone)
+	d.judge("Recovery", "after undo, a new login reads the rotated values within "+span.String(recoverWithin), problem, "access restored in %v", rounded(time.Since(began)))
+	return cmp.Or(d.checkSteps(ctx, canary), ctx.Err())
 }
 
 // await follows the order until it is done, or too late.
 func (d *drill) await(ctx context.Context, since time.Time, accounts int) (o *conclavev1.Order, err error) {
 	gone, goneAfter := 0, time.Duration(0)
 	for o.GetState() != order.Done && time.Since(since) < doneWithin {
-		sleep.For(ctx, 50*time.Millisecond)
+		sleep.For(ctx, poll)
 		if o, err = d.operator.BreakGlass().Order(ctx, d.report.Order); err != nil {
 			return nil, err
 		}
@@ -196,10 +217,10 @@ func (d *drill) await(ctx context.Context, since time.Time, accounts int) (o *co
 			}
 		}
 	}
-	done, all := order.Count(o.Counts, order.Done), order.Count(o.Counts)
+	done, all := order.Count(o.Counts, order.Done), order.Count(o.Counts)-len(d.steps) // checkSteps has the others
 	d.check("Order", "all targets are done within "+span.String(doneWithin), o.State == order.Done && done == all, "%d of %d completed in %v", done, all, rounded(time.Since(since)))
 	if accounts == 0 {
-		d.report.Omitted = append(d.report.Omitted, "No database was specified, so no dynamic credentials were revoked.")
+		d.omit("No database was specified, so no dynamic credentials were revoked.")
 	} else {
 		d.check("Database accounts", "the database confirms that the accounts are dropped within "+span.String(doneWithin), gone == accounts, "%d of %d completed in %v", gone, accounts, rounded(goneAfter))
 	}
@@ -237,11 +258,13 @@ func checkAudit(ctx context.Context, nodes []*node, o *conclavev1.Order) error {
 	return nil
 }
 
-func (d *drill) recover(ctx context.Context, canary *scope) error {
+func (d *drill) recover(ctx context.Context, canary *scope, undone bool) error {
 	ctx, cancel := context.WithTimeout(ctx, recoverWithin)
 	defer cancel()
-	if _, err := d.give(ctx, &conclavev1.OrderStatement{Actions: []string{order.Undo}, Undoes: d.report.Order}); err != nil {
-		return err
+	if !undone {
+		if _, err := d.give(ctx, d.undoOrder()); err != nil {
+			return err
+		}
 	}
 	for kind, config := range canary.callers {
 		if _, err := canary.read(ctx, config); !isRefusal(err) {

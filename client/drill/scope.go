@@ -68,11 +68,11 @@ func (d *drill) build(ctx context.Context, name string) (s *scope, err error) {
 		path  string
 		input fields
 	}{
-		{"sys/mounts/secret", fields{"type": "kv", "options": fields{"version": "2"}}},
+		{"sys/mounts/secret", mountInput("kv")},
 		{"secret/data/" + secretName, fields{"data": fields{"password": s.value}}},
 		{"secret/metadata/" + secretName, fields{"class": "password"}},
-		{"sys/rotation/policies/canary", fields{"max_age": "1d", "rotator": "generate"}},
-		{"sys/policies/acl/canary", fields{"policy": `path "secret/*" { capabilities = ["read"] }`}},
+		{"sys/rotation/policies/canary", fields{"path": "secret/*", "max_age": "1d", "rotator": "generate"}},
+		{"sys/policies/acl/canary", fields{"policy": `path "secret/*" { capabilities = ["read"] } path "` + mountPrefix + `*" { capabilities = ["read"] }`}},
 		{"sys/auth/approle", fields{"type": "approle"}},
 		{rolePath, fields{"role_id": name, "token_policies": "canary", "token_ttl": life.String(), "secret_id_ttl": life.String()}},
 	} {
@@ -126,7 +126,7 @@ func (s *scope) bearing(token string) client.Config {
 
 func (s *scope) certify(ctx context.Context) (config client.Config, err error) {
 	request := &conclavev1.IssueCertificateRequest{Name: s.name, Role: conclavev1.Role_ROLE_CLIENT, TtlSeconds: uint64(life / time.Second)}
-	for _, path := range append([]string{s.name + "/secret/*"}, s.drill.databases...) {
+	for _, path := range append([]string{s.name + "/secret/*"}, s.drill.Databases...) {
 		request.Grants = append(request.Grants, &conclavev1.Grant{Path: path, Capabilities: []string{"read"}})
 	}
 	key, err := ca.NewKey()
@@ -157,7 +157,7 @@ func (s *scope) lease(ctx context.Context, certified client.Config) error {
 	if err != nil {
 		return err
 	}
-	for _, path := range s.drill.databases {
+	for _, path := range s.drill.Databases {
 		out, err := holder.Generic().Call(ctx, &conclavev1.CallRequest{Verb: "read", Path: path})
 		if err == nil && out.Lease == nil {
 			err = errors.New("the path returns no lease; specify one such as database/creds/ro")

@@ -129,7 +129,7 @@ These commands print their normal output and then exit with code %[2]d:
 | 'scan' | The scan is incomplete. |
 | 'import vault' | Some items cannot be imported. |
 | 'breakglass drill' | An objective was missed. |
-| 'breakglass status --wait' | The order did not run, or a target failed. |
+| 'breakglass status --wait' | The order did not run, or a target is failed, manual or residual. |
 
 'conclave scan' exits with code 3 if the scan is complete and has found secrets.
 

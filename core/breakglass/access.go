@@ -100,8 +100,10 @@ func (s *Store) readByAccess(e *entry) (found []*target, err error) {
 		prefix, name := splitRecord(at.Path)
 		shown := &conclavev1.OrderTarget{Kind: kindSecret, Id: name, Status: order.Planned}
 		if in, open := e.tx.View.In(at.Namespace); open {
-			if m := s.Mounts.ByPrefix(in, prefix); m != nil {
-				shown.Kind, shown.Id = kindOfSecrets(m), s.Mounts.PathOf(in, prefix)+"/"+name
+			if item, _ := s.Inventory.FindKey(in.Begin(false), e.now, at.Path); item != nil { // the work reports an error
+				shown.Kind, shown.Id = kindOf(item), item.Path
+			} else if s.Mounts.Has(in, prefix) {
+				shown.Id = s.Mounts.PathOf(in, prefix) + "/" + name
 			}
 			if shown.Namespace, err = in.Path(); err != nil {
 				return nil, err

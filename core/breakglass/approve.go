@@ -42,7 +42,7 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, in *conclavev1.O
 	if err := e.addApproval(table, access.CallerOf(ctx), call, in.Signature); err != nil {
 		return nil, err
 	}
-	if e.Activated != 0 || !e.said.Emergency && !e.said.Drill && len(e.Order.Approvals) < int(table.Settings.Threshold) {
+	if e.Activated != 0 || !e.said.Emergency && needsApprovers(e.said) && len(e.Order.Approvals) < int(table.Settings.Threshold) {
 		return e.Order, s.hand(e)
 	}
 	if e.Step == stepStage {
@@ -94,7 +94,7 @@ func (e *entry) addApproval(table *cutoff.Table, by *access.Caller, call *engine
 		e.dropVoid(table)
 	}
 	switch {
-	case !e.said.Drill && !table.IsApprover(access.FirstSerial(by.Record, e.tx.View.Index(by.Record))):
+	case needsApprovers(e.said) && !table.IsApprover(access.FirstSerial(by.Record, e.tx.View.Index(by.Record))):
 		return e.refuse("this certificate does not belong to an approver; see 'conclave breakglass setup'")
 	case e.Order.State == order.Expired || pending && !e.now.Before(e.said.Expires.AsTime()):
 		return e.refuse("the order has expired; propose it again")

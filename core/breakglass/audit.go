@@ -32,14 +32,24 @@ func (s *Store) recordEvents(ctx context.Context, seen *entry) (bool, error) {
 			return false, err
 		}
 	}
-	return domain.Change(ctx, s.Host, func(tx *state.Tx) error {
+	committed, err := domain.Change(ctx, s.Host, func(tx *state.Tx) error {
 		e, err := load(tx, s.Host.Node().Now(), seen.said.Id)
 		if err != nil {
 			return err
 		}
-		e.Recorded = uint32(len(events))
+		for ; int(e.Recorded) < len(events); e.Recorded++ {
+			if err := s.raise(e, events[e.Recorded]); err != nil {
+				return err
+			}
+		}
 		return e.save()
 	})
+	if committed {
+		for _, x := range events[seen.Recorded:] {
+			s.counter.WithLabelValues(eventName(x), strconv.FormatBool(seen.said.Drill)).Inc()
+		}
+	}
+	return committed, err
 }
 
 // recordTargets names each target that is about to be hit, a line each.

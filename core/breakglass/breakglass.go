@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -27,6 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
+	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
 )
@@ -42,6 +45,7 @@ type Parts struct {
 	Tokens     *token.Store
 	Readers    *readers.Store
 	Intents    *intent.Store
+	Webhooks   *webhook.Store
 	Rotations  *rotation.Store
 	Inventory  *inventory.Store
 	Members    *member.Store
@@ -55,10 +59,13 @@ type Store struct {
 	wake chan struct{}
 	// matched has, by the ids of orders, what this node has found at their last approval.
 	matched sync.Map
+	counter *prometheus.CounterVec
 }
 
 // New returns a store.
-func New(p Parts) *Store { return &Store{Parts: p, wake: make(chan struct{}, 1)} }
+func New(p Parts) *Store {
+	return &Store{Parts: p, wake: make(chan struct{}, 1), counter: newCounter()}
+}
 
 var recordKinds = engine.Declare(engine.RestoreNever, cutoff.TablePath, cutoff.MarksPrefix+"*", cutoff.ReadsPrefix+"*", pagesPrefix+"*", ordersPrefix+"*", drillPath)
 
@@ -74,8 +81,10 @@ func (s *Store) Domain() domain.Domain {
 		engine.Handle(engine.Delete, "breakglass/orders/+", "withdraw an order that is not approved yet", s.withdraw),
 		engine.Handle(engine.Write, "breakglass/orders/+/approve", "approve an order with a signature", s.approve).Accepts(schema.Just("signature")),
 		engine.Handle(engine.Write, "breakglass/orders/+/resume", "retry the unfinished steps of an order", s.resume),
+		engine.Handle(engine.Write, "breakglass/orders/+/accept", "accept the residual targets of an order", s.accept),
 		engine.Handle(engine.Read, "breakglass/orders/+/targets", "list the targets of an order", listTargets),
 		engine.Handle(engine.Read, "breakglass/orders/+/audit", "read this node's audit records for an order", s.audited),
+		engine.Handle(engine.Read, "breakglass/drills", "list the kinds of credentials in use and their drill steps", s.drillSteps),
 		engine.Handle(engine.Write, "breakglass/drills", "sign the report of a drill", s.signReport).Accepts(schema.Requiring("checks")),
 	)
 	for i := range routes {

@@ -27,9 +27,9 @@ func (f *search) findCredentials(in *space) error {
 	if !f.scope.NamesCallers() && !f.scope.Whole() {
 		return nil
 	}
-	for _, id := range append([]string{f.scope.Token, f.scope.Certificate}, f.scope.Readers...) {
+	for _, id := range slices.Concat(f.scope.Tokens, f.scope.Certificates, f.scope.Readers) {
 		// What they have read counts although they may have ended.
-		f.ids[id] = f.ids[id] || id != "" && f.scope.HasCaller(f.root, &cutoff.Who{ID: id, Serial: id})
+		f.ids[id] = f.ids[id] || f.scope.HasCaller(f.root, &cutoff.Who{ID: id, Serial: id})
 	}
 	for kind, prefix := range map[string]string{kindCertificate: access.CertificatesPrefix, kindToken: token.Prefix} {
 		for record, x := range in.Scan(prefix, "") {
@@ -60,7 +60,15 @@ func (f *search) addCredential(in *space, kind, record string) error {
 	if f.has(order.Revoke, order.Disable, order.Quarantine) {
 		f.add(in, kind, record, c.ID, c.Name)
 	}
-	return nil
+	if kind == kindCertificate {
+		f.receivers = append(f.receivers, c)
+		return nil
+	}
+	if c.Entity == nil {
+		return f.takeLogin(in, c.ID, c.Name, "")
+	}
+	f.receivers = append(f.receivers, c)
+	return f.takeLogin(in, c.ID, c.Name, c.Entity.ID)
 }
 
 // isSelected reports whether a credential is selected, or one that it was made with.
@@ -120,7 +128,7 @@ func (f *search) entity(v *state.View, id string, login *peerv1.LoginRecord) (*a
 }
 
 func (f *search) findEntities(in *space) error {
-	if !f.scope.NamesIdentities() && !f.scope.Whole() || !in.Inside(f.scope.Namespace) {
+	if !f.scope.NamesIdentities() && !f.scope.Whole() || !f.scope.Covers(in.View) {
 		return nil
 	}
 	for record := range in.Scan(identity.EntitiesPrefix, "") {
@@ -137,6 +145,7 @@ func (f *search) findEntities(in *space) error {
 		if f.ids[e.ID] = true; f.scope.Whole() {
 			continue
 		}
+		f.receivers = append(f.receivers, &access.Caller{Entity: e})
 		if err := f.addLogins(in, e); err != nil {
 			return err
 		}
@@ -173,7 +182,7 @@ func (f *search) findRoles(in *space) error {
 	}
 	for _, at := range slices.Sorted(maps.Keys(in.mounts)) {
 		m, closes := in.mounts[at], f.has(order.Disable, order.Quarantine)
-		if closes && (m.Method && selects(m.Prefix) || m.Secrets() && !f.scope.NamesCallers() && f.scope.HasSecret(in.View, m.Prefix, "", nil)) {
+		if closes && (m.Method && selects(m.Prefix) || m.Secrets() && !f.scope.NamesCallers() && !f.scope.NamesLabels() && f.scope.HasPlace(in.View, m.Prefix, "")) {
 			f.add(in, kindMount, m.Prefix, at, m.Engine.Type)
 		}
 		if m.Engine.Roles == nil {

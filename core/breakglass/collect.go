@@ -10,16 +10,18 @@ import (
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
-// find returns the targets that an order has now. Its scope and warnings are brought up to date.
-func (s *Store) find(ctx context.Context, seen *entry) (found []*target, err error) {
+// find returns the targets that an order has now. Its scope, warnings and exclusions are brought up
+// to date.
+func (s *Store) find(ctx context.Context, seen *entry, q inquiry) (found []*target, err error) {
 	err = s.look(seen.said.Id, func(e *entry) (err error) {
 		if e.has(order.Access) {
 			found, err = s.readByAccess(e)
 			return err
 		}
-		f, err := s.search(ctx, e.tx.View, e.Scope, e.said.Actions)
+		q.scope = e.Scope
+		f, err := s.search(ctx, e.tx.View, q)
 		if err == nil {
-			found, seen.Scope, seen.Order.Warnings = f.targets, f.scope.Scope, f.cautions()
+			found, seen.Scope, seen.Order.Warnings, seen.Order.Exclusions = f.targets, f.scope.Scope, f.cautions(), f.exclusions()
 		}
 		return err
 	})
@@ -27,7 +29,7 @@ func (s *Store) find(ctx context.Context, seen *entry) (found []*target, err err
 }
 
 func (s *Store) stage(ctx context.Context, seen *entry) (bool, error) {
-	found, err := s.find(ctx, seen)
+	found, err := s.find(ctx, seen, inquiry{actions: seen.said.Actions})
 	if err == nil {
 		found, err = s.revise(ctx, seen.said.Id, found, nil)
 	}
@@ -57,15 +59,19 @@ func (s *Store) withMatched(e *entry, found []*target) (all []*target, known boo
 	return append(found, slices.DeleteFunc(slices.Clone(then.targets), func(t *target) bool { return now[keyOf(t)] })...), true
 }
 
-// collect skips what is known not to have matched when the order took effect. Secrets stay: who has
-// read them may have revoked their own token to hide that.
+// collect skips what is known not to have matched when the order took effect. Secrets stay, and so
+// do the entities of tokens: their holder may have revoked the token to hide.
 func (s *Store) collect(ctx context.Context, seen *entry) (bool, error) {
+	var q inquiry
+	if seen.Scope != nil {
+		q = s.inquire(ctx, seen.Scope, seen.said.Actions, usualListed)
+	}
 	if seen.Scope.GetRead() != "" {
-		if went, err := s.change(ctx, seen, "readers", s.cutOffReaders); went || err != nil || seen.age() < lastReads {
+		if went, err := s.change(ctx, seen, "readers", s.cutOffReaders); went || err != nil || len(q.behind) > 0 && seen.age() < lastReads {
 			return went, err
 		}
 	}
-	found, err := s.find(ctx, seen)
+	found, err := s.find(ctx, seen, q)
 	if err != nil {
 		return false, err
 	}
@@ -75,7 +81,7 @@ func (s *Store) collect(ctx context.Context, seen *entry) (bool, error) {
 	}
 	matches := keysOf(found)
 	all, err := s.revise(ctx, seen.said.Id, found, func(root *state.View, t *target) bool {
-		if !known || matches[keyOf(t)] || isSecret(t) {
+		if !known || matches[keyOf(t)] || isSecret(t) || t.Shown.Kind == kindEntity && cutoff.NewScope(seen.Scope).NamesTokens() {
 			return false
 		}
 		if in, open := root.In(t.Namespace); !open || in.RevisionOf(t.Record) == 0 {
@@ -92,7 +98,7 @@ func (s *Store) collect(ctx context.Context, seen *entry) (bool, error) {
 	}
 	s.matched.Delete(seen.said.Id)
 	return s.change(ctx, seen, stepCollect, func(e *entry) error {
-		e.Order.Counts, e.Order.Warnings, e.Step = countsOf(all), seen.Order.Warnings, stepWork
+		e.Order.Counts, e.Order.Warnings, e.Order.Exclusions, e.Step = countsOf(all), seen.Order.Warnings, seen.Order.Exclusions, stepWork
 		for _, t := range all {
 			if t.Shown.Late {
 				e.Order.Late++
@@ -105,10 +111,11 @@ func (s *Store) collect(ctx context.Context, seen *entry) (bool, error) {
 
 // cutOffReaders adds the readers of whom the leader has heard only after the order took effect.
 func (s *Store) cutOffReaders(e *entry) error {
-	f, known := &search{Store: s, root: e.tx.View, scope: cutoff.NewScope(e.Scope)}, len(e.Scope.Readers)
-	if err := f.findReaders(); err != nil || len(e.Scope.Readers) == known {
+	f, err := s.newSearch(e.tx.View, inquiry{scope: e.Scope})
+	if err != nil || len(f.scope.Readers) == len(e.Scope.Readers) {
 		return err
 	}
+	e.Scope = f.scope.Scope
 	e.tx.EndComputed()
 	return e.changeCutoff(func(c *peerv1.Cutoff) { c.Scope = e.Scope })
 }

@@ -3,6 +3,8 @@ package breakglass
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,6 +16,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -77,10 +81,51 @@ func (s *Store) reportOn(tx *state.Tx, now time.Time, r *conclavev1.DrillReport)
 	if e.Scope.GetCanary() == "" || e.age() > canaryAge || slices.ContainsFunc(e.Order.Timeline, func(x *conclavev1.OrderEvent) bool { return x.Event == reported }) {
 		return fault.New(fault.Precondition, "the order does not belong to a drill from the last hour, or already has a report")
 	}
-	r.Passed = r.Passed && e.Order.State == order.Done
+	table, err := cutoff.Load(tx)
+	if err != nil {
+		return err
+	}
+	r.Passed = r.Passed && e.Order.State == order.Done && !table.Stranded(tx.View, now) // or no real order could be given
 	r.Selector, r.Counts, r.Timeline = e.said.Selector, e.Order.Counts, slices.Clone(e.Order.Timeline)
 	if e.event(reported, "passed: %t", r.Passed); r.Passed {
 		err = state.Write(tx, drillPath, r, 0)
 	}
 	return cmp.Or(err, s.hand(e))
+}
+
+// drillSteps counts the credentials of all namespaces but those of drills.
+func (s *Store) drillSteps(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.DrillSteps, error) {
+	f, err := s.newSearch(state.Whole(call.Tx).View, inquiry{scope: new(peerv1.Scope), listed: usualListed})
+	if err != nil {
+		return nil, err
+	}
+	out, steps := new(conclavev1.DrillSteps), map[string]*conclavev1.DrillSteps_Step{}
+	if sealed := f.excluded[whySealed]; sealed != nil {
+		out.NotCovered = append(out.NotCovered, fmt.Sprintf("Sealed namespaces whose credentials are unknown: %d.", sealed.count))
+	}
+	for _, in := range f.spaces {
+		if canaryForm.MatchString("namespace=" + strings.TrimSuffix(in.path, "-control")) {
+			continue
+		}
+		out.NotCovered = append(out.NotCovered, s.Inventory.NotCovered(in.View)...)
+		for item, err := range s.Inventory.List(in.View, call.Now, inventory.Query{}) {
+			if err != nil { // a plan lists damaged records
+				continue
+			}
+			engineType := ""
+			if item.Mount != nil {
+				engineType = item.Mount.Engine.Type
+			}
+			key := engineType + " " + item.Kind
+			if steps[key] == nil {
+				d := s.Inventory.Credentials(item).Drill
+				steps[key] = &conclavev1.DrillSteps_Step{Kind: item.Kind, Engine: engineType, None: d.None, Write: d.Write, Body: d.Body, Read: d.Read}
+			}
+			steps[key].Count++
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(steps)) {
+		out.Steps = append(out.Steps, steps[key])
+	}
+	return out, nil
 }

@@ -1,12 +1,10 @@
 package breakglass
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/lease"
-	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
@@ -24,8 +22,10 @@ func (s *Store) hit(e *entry, t *target) (status, detail string, err error) {
 	switch t.Shown.Kind {
 	case kindNode, kindKeyTerm, kindAuthority, kindRootKey:
 		return s.replaceKey(e, t)
+	case kindWebhook, kindPolicy:
+		return suspend(e, tx, t)
 	case kindSecret, kindStatic:
-		if exposed, err := s.isExposed(e); exposed || err != nil {
+		if exposed, err := s.isExposed(e); exposed || e.suspending || err != nil {
 			return t.Shown.Status, t.Shown.Detail, err
 		}
 		return s.rotate(e, tx, t)
@@ -64,44 +64,4 @@ func endLease(tx *state.Tx, now time.Time, t *target) (status, detail string, er
 		return order.Done, "revoked", err
 	}
 	return order.Waiting, failure, err
-}
-
-func (s *Store) rotate(e *entry, tx *state.Tx, t *target) (status, detail string, err error) {
-	rotates := e.has(order.Rotate) || e.has(order.Access)
-	if !rotates && e.Scope.Node == "" {
-		return order.Done, "cut off", nil
-	}
-	prefix, name := splitRecord(t.Record)
-	if tx.View.RevisionOf(t.Record) == 0 || !s.Mounts.Has(tx.View, prefix) {
-		return order.Manual, "the secret was removed: make sure that its value is no longer accepted anywhere", nil
-	}
-	if t.Shown.Status == order.Waiting {
-		status, err := rotation.StatusOf(tx.View, t.Record)
-		switch step, failure := status.Step, status.Failure; {
-		case err != nil || step != "" && (failure == "" || e.age() < day): // the rotation itself never gives up
-			return order.Waiting, failure, err
-		case failure != "":
-			return order.Failed, failure, nil
-		}
-		return order.Done, "rotated", nil
-	}
-	item, err := s.Inventory.FindKey(tx, e.now, t.Record)
-	if item == nil || err != nil {
-		return order.Manual, noRotator, err
-	}
-	value := fmt.Sprintf("%d %x", item.Generation, item.Identity)
-	if t.Before != "" && t.Before != value {
-		return order.Done, "replaced", err
-	}
-	if t.Before = value; !rotates {
-		return order.Manual, "treat it as exposed: replace the value", nil
-	}
-	if tx.View.Index(t.Record).Gone {
-		return order.Manual, "the secret is deleted: make sure that its value is no longer accepted anywhere, or write a new value", nil
-	}
-	begun, err := s.Rotations.Compromise(tx, e.now, s.Mounts.PathOf(tx.View, prefix)+"/"+name)
-	if !begun {
-		return order.Manual, noRotator, err
-	}
-	return order.Waiting, "", err
 }

@@ -34,7 +34,7 @@ type page struct {
 }
 
 func isOpen(t *target) bool {
-	return t.Shown.Status == order.Planned || t.Shown.Status == order.Waiting
+	return t.Shown.Status == order.Planned || t.Shown.Status == order.Waiting || t.Shown.Status == order.Residual
 }
 
 func loadPage(tx *state.Tx, path string) (page, error) {

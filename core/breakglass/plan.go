@@ -44,15 +44,19 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 	if err := checkActions(cutoff.NewScope(scope), actions); err != nil {
 		return nil, err
 	}
-	f, err := s.search(ctx, root, scope, actions)
+	limit := int(cmp.Or(in.Limit, usualListed))
+	q, err := engine.Ask(ctx, call, "readers", func(ctx context.Context) (inquiry, error) { return s.inquire(ctx, scope, actions, limit), nil })
 	if err != nil {
 		return nil, err
 	}
-	limit := int(cmp.Or(in.Limit, usualListed))
-	out := &conclavev1.Plan{Leases: map[string]uint32{}, Warnings: f.cautions()}
+	f, err := s.search(ctx, root, q)
+	if err != nil {
+		return nil, err
+	}
+	out := &conclavev1.Plan{Leases: map[string]uint32{}, Warnings: f.cautions(), Exclusions: f.exclusions()}
 	listed := map[string]int{}
 	for _, t := range f.targets {
-		if t.Shown.Detail == noRotator {
+		if isSecret(t) && t.Shown.Detail != "" {
 			t.Shown.Status = order.Manual
 		}
 		if listed[t.Shown.Kind]++; listed[t.Shown.Kind] <= limit {
@@ -63,7 +67,7 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 		}
 	}
 	out.Counts = countsOf(f.targets)
-	if err := cmp.Or(f.listPolicies(out), f.listReaders(out)); err != nil {
+	if err := cmp.Or(f.listPolicies(out), f.listReaders(out), f.listRecipients(out)); err != nil {
 		return nil, err
 	}
 	out.Consequences, out.Readers = f.consequences(out), out.Readers[:min(len(out.Readers), limit)]
@@ -78,13 +82,13 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 
 // cautions are what responders may wrongly expect of the order.
 func (f *search) cautions() []string {
-	all := slices.Clone(f.warnings)
+	all := f.surprises()
 	caution := func(holds bool, text string) {
 		if holds {
 			all = append(all, text)
 		}
 	}
-	logsIn := f.scope.Whole() || f.scope.NamesCallers() && f.scope.Token == "" && f.scope.Certificate == ""
+	logsIn := f.scope.Whole() || f.hasLogins || f.scope.NamesCallers() && f.scope.Token == "" && f.scope.Certificate == ""
 	caution(len(f.targets) == 0 && !f.has(order.Lock, order.ReadOnly, order.Seal), "Nothing matches now. Check the selector and the actions.")
 	caution(logsIn && !f.has(order.Disable, order.Quarantine, order.Lock) && f.has(order.Revoke, order.Rotate),
 		"Callers that still have a password or a platform token can log in again and read new values. Add the disable action to prevent this.")
@@ -98,9 +102,8 @@ func (f *search) cautions() []string {
 
 // listPolicies names the policies that allow reading any of the secrets.
 func (f *search) listPolicies(out *conclavev1.Plan) error {
-	acls, names, spaces := map[*policy.ACL]*space{}, map[*policy.ACL]string{}, map[string]*space{}
+	acls, names := map[*policy.ACL]*space{}, map[*policy.ACL]string{}
 	for _, in := range f.spaces {
-		spaces[in.Namespace()] = in
 		for name := range in.Begin(false).Below(access.PoliciesPrefix).Scan("", "") {
 			acl, err := f.Policies.ACL(in.View, &access.Caller{Policies: []string{name}}, nil)
 			if err != nil && !fault.Is(err, fault.Denied) {
@@ -116,7 +119,7 @@ func (f *search) listPolicies(out *conclavev1.Plan) error {
 		if !isSecret(t) {
 			continue
 		}
-		in := spaces[t.Namespace]
+		in := f.spaceOf(t.Namespace)
 		if reaches[in] == nil {
 			reaches[in] = newReach(acls, in, f.now)
 		}
@@ -143,7 +146,11 @@ func (f *search) listReaders(out *conclavev1.Plan) error {
 		}
 		for _, r := range all {
 			if byID[r.ID] == nil {
-				byID[r.ID] = &conclavev1.Plan_Reader{Kind: r.Kind, Id: r.ID, Name: r.Name, Selected: f.ids[callerOf(r)]}
+				selected, err := f.isReader(r)
+				if err != nil {
+					return err
+				}
+				byID[r.ID] = &conclavev1.Plan_Reader{Kind: r.Kind, Id: r.ID, Name: r.Name, Selected: selected && f.scope.NamesCallers() || f.ids[r.Caller()] || f.taken[r.Who.GetEntityId()]}
 			}
 			byID[r.ID].Secrets++
 		}
@@ -170,9 +177,14 @@ func (f *search) consequences(p *conclavev1.Plan) (all []string) {
 	callers, manual := f.scope.NamesCallers() || f.scope.Whole(), order.Count(p.Counts, order.Manual)
 	say(callers && f.has(order.Revoke), "The tokens and certificates are permanently revoked. This includes batch tokens, which cannot be listed.")
 	say(f.has(order.Disable, order.Quarantine), "Requests and logins that match the selector are denied until the order is undone.")
+	say(f.scope.NamesTokens() && slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindEntity }),
+		"The entities of the selected tokens are disabled too, with all their other tokens. Their passwords and SecretIDs work again after the undo.")
+	say(len(f.outlets) > 0, "Webhooks and rotation policies that the selected callers wrote are suspended, and stay so after an undo: %d.", len(f.outlets))
+	say(f.has(order.Rotate) && slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindStatic }),
+		"The passwords of the static credentials change, and their sessions are closed.")
 	say(len(p.Leases) > 0, "The leased accounts are dropped and their sessions are closed.")
 	say(others > 0 && f.has(order.Rotate), "Unselected readers that must read the new values: %d.", others)
-	say(manual > 0, "Secrets without a rotator that must be replaced manually: %d.", manual)
+	say(manual > 0, "Secrets without a usable rotator that must be replaced manually: %d.", manual)
 	say(f.has(order.Lock), "Only approvers have access there until the order is undone.")
 	say(f.has(order.ReadOnly), "Only approvers can write there until the order is undone.")
 	say(f.has(order.Seal), "The cluster is sealed and serves no requests until the key holders unseal it.")
@@ -196,11 +208,11 @@ func (f *search) required(ctx context.Context) (uint32, error) {
 			n = rule.Threshold
 			continue
 		}
-		if f.scope.Whole() && f.root.Encloses(f.scope.Namespace, scope.Namespace) {
+		if f.scope.Whole() && slices.ContainsFunc(cutoff.NewScope(scope).Namespaces(), func(id string) bool { return f.scope.Encloses(f.root, id) }) {
 			n = rule.Threshold
 			continue
 		}
-		guarded, err := f.search(ctx, f.root, scope, usualActions)
+		guarded, err := f.search(ctx, f.root, inquiry{scope: scope, actions: usualActions})
 		if err != nil {
 			return 0, err
 		}

@@ -39,13 +39,14 @@ func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.O
 	if err := cmp.Or(checkStatement(in, call.Now), checkRoom(tx.View, personOf(by))); err != nil {
 		return nil, err
 	}
-	if table.Settings == nil && !in.Drill {
+	if table.Settings == nil && needsApprovers(in) {
 		return nil, errNoApprovers
 	}
 	said := proto.CloneOf(in)
 	said.Id, said.Cluster, said.Proposer = state.NewID(), state.Cluster(s.Host.State()), fmt.Sprintf("%s (%s %s)", by.Name, by.Kind, by.ID)
 	said.Actions = access.Sorted(said.Actions)
-	e := &entry{&peerv1.OrderRecord{Order: &conclavev1.Order{Statement: said, State: order.Pending}, Step: stepApprove, Proposer: personOf(by), Proposed: tx.View.Position()}, said, tx, call.Now}
+	record := &peerv1.OrderRecord{Order: &conclavev1.Order{Statement: said, State: order.Pending}, Step: stepApprove, Proposer: personOf(by), Proposed: tx.View.Position()}
+	e := &entry{OrderRecord: record, said: said, tx: tx, now: call.Now}
 	switch {
 	case e.has(order.Access):
 		said.Policies, err = policiesOf(tx, said)
@@ -64,7 +65,7 @@ func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.O
 	}
 	if found != nil {
 		said.Bound = cmp.Or(said.Bound, uint32(2*len(found.targets)+headroom))
-		e.Order.Counts, e.Order.Warnings = countsOf(found.targets), found.cautions()
+		e.Order.Counts, e.Order.Warnings, e.Order.Exclusions = countsOf(found.targets), found.cautions(), found.exclusions()
 		if err := e.checkScope(table, found); err != nil {
 			return nil, err
 		}
@@ -72,6 +73,9 @@ func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.O
 	e.event("proposed", "by %s: %s; %s", said.Proposer, order.Summary(said), said.Reason)
 	return e.Order, s.hand(e)
 }
+
+// needsApprovers is false for the orders of a drill that any operator can sign.
+func needsApprovers(s *conclavev1.OrderStatement) bool { return !s.Drill || s.RehearseApproval }
 
 // personOf is the same for all tokens of an entity.
 func personOf(c *access.Caller) string {
@@ -95,6 +99,8 @@ func checkStatement(in *conclavev1.OrderStatement, now time.Time) error {
 		return invalid("access, undo and configure cannot be combined with a selector, a bound or other actions")
 	case has(order.Undo) != (in.Undoes != ""), has(order.Configure) != (in.Settings != nil), has(order.Access) != (in.Role != "" || in.TtlSeconds != 0):
 		return invalid("undo requires undoes, configure requires settings, and access requires role and ttl; other actions accept none of these")
+	case in.RehearseApproval && (!in.Drill || !has(order.Undo)):
+		return invalid("rehearse_approval applies only to the undo order of a drill")
 	case in.Emergency && (has(order.Undo) || has(order.Configure) || in.Drill):
 		return invalid("a single operator cannot undo an order, change the approvers or run a drill as an emergency")
 	}
@@ -142,7 +148,7 @@ func (s *Store) assess(ctx context.Context, call *engine.Call, e *entry, table *
 		if err != nil {
 			return nil, err
 		}
-		if e.Order.Required = min(max(undone.Order.Required, table.Settings.GetThreshold()), table.Highest()); undone.said.Drill {
+		if e.Order.Required = min(max(undone.Order.Required, table.Settings.GetThreshold()), table.Highest()); !needsApprovers(e.said) {
 			e.Order.Required = 1
 		}
 		return nil, nil
@@ -154,8 +160,9 @@ func (s *Store) assess(ctx context.Context, call *engine.Call, e *entry, table *
 		return nil, nil
 	}
 	a, err := engine.Ask(ctx, call, "assess", func(ctx context.Context) (a assessment, err error) {
+		q := s.inquire(ctx, e.Scope, e.said.Actions, usualListed)
 		err = domain.Read(s.Host, func(root *state.View) (err error) {
-			if a.search, err = s.search(ctx, root, e.Scope, e.said.Actions); err == nil && !e.said.Drill {
+			if a.search, err = s.search(ctx, root, q); err == nil && !e.said.Drill {
 				a.approvals, err = a.required(ctx)
 			}
 			return err

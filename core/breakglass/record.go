@@ -12,6 +12,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/inventory"
+	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -34,6 +36,10 @@ type entry struct {
 	said *conclavev1.OrderStatement
 	tx   *state.Tx
 	now  time.Time
+	// suspending says that outlets were open when the transaction began. Rotators are what it has
+	// loaded, by namespace.
+	suspending bool
+	rotators   map[string]func(*inventory.Item) rotation.Rotator
 }
 
 var errNoOrder = fault.New(fault.NotFound, "there is no such order; see 'conclave breakglass list'")
@@ -46,7 +52,7 @@ func load(tx *state.Tx, now time.Time, id string) (*entry, error) {
 	if r.Activated != 0 {
 		r.Activated -= tx.Older(ordersPrefix + id)
 	}
-	return &entry{r, r.Order.Statement, tx, now}, nil
+	return &entry{OrderRecord: r, said: r.Order.Statement, tx: tx, now: now}, nil
 }
 
 // named is the order in the path of a call.
@@ -67,7 +73,7 @@ func (e *entry) inForce() bool {
 	return e.Activated != 0 && !e.Lifted && (slices.ContainsFunc(e.said.Actions, lasts) || e.has(order.Access))
 }
 
-// event adds to the timeline. The job writes it to the audit log.
+// event adds to the timeline. The job writes it to the audit log, and raises it for webhooks.
 func (e *entry) event(name, format string, args ...any) {
 	e.Order.Timeline = append(e.Order.Timeline, &conclavev1.OrderEvent{Time: timestamppb.New(e.now), Event: name, Detail: fmt.Sprintf(format, args...)})
 }

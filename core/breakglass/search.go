@@ -3,7 +3,6 @@ package breakglass
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -15,10 +14,8 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/cutoff"
-	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
-	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -30,6 +27,8 @@ const (
 	kindKeyTerm     = "key-term"
 	kindAuthority   = "authority"
 	kindRootKey     = "root-key"
+	kindWebhook     = "webhook"
+	kindPolicy      = "rotation-policy"
 	kindLease       = "lease"
 	kindWrapped     = "wrapped-answer"
 	kindSecretID    = "secret-id"
@@ -45,7 +44,7 @@ const (
 // kinds are in the order in which an order gets to them. Accounts outside come early: the cut-off
 // does not reach them.
 var kinds = []string{
-	kindNode, kindKeyTerm, kindAuthority, kindRootKey,
+	kindNode, kindKeyTerm, kindAuthority, kindRootKey, kindWebhook, kindPolicy,
 	kindLease, kindWrapped, kindSecretID, kindToken, kindCertificate, kindEntity, kindRole, kindMount, kindStatic, kindSecret,
 }
 
@@ -71,9 +70,13 @@ type search struct {
 	scope   *cutoff.Scope
 	actions []string
 	spaces  []*space
+	// byID has the spaces by the IDs of their namespaces.
+	byID map[string]*space
+	// listed is how many items each exclusion names.
+	listed int
 
 	targets  []*target
-	warnings []string
+	excluded map[string]*excluded
 	// selected says of the tokens and certificates that were looked at whether they are.
 	selected map[state.Key]bool
 	// ids are those by which the records of readers and wrapped answers know the selected callers.
@@ -81,27 +84,74 @@ type search struct {
 	// rights are the ACLs of the selected callers, with the namespace that each speaks of.
 	rights   map[*policy.ACL]*space
 	entities map[string]*access.Entity
+	// receivers are the selected callers with whom a secret can be shared.
+	receivers []*access.Caller
+	// read has the secrets that selected callers have read, and doubts says of others why that is
+	// not certain. Gaps are those in the record of readers that are listed.
+	read   map[state.Key]bool
+	doubts map[state.Key]string
+	gaps   map[string]bool
+	// taken has the IDs of the tokens that takeLogin has seen, and of the entities that it has
+	// added.
+	taken map[string]bool
+	// hasLogins says that a selected token came from a login.
+	hasLogins bool
+	// outlets are the targets to suspend, and recipients counts the secrets that each other webhook
+	// would get.
+	outlets    map[state.Key]bool
+	recipients map[state.Key]uint32
+}
+
+// inquiry is what a search is for.
+type inquiry struct {
+	scope   *peerv1.Scope
+	actions []string
+	listed  int
+	// behind are the nodes that have not reported their latest readers.
+	behind []string
+}
+
+// inquire prepares a search. It waits for other nodes, so the caller must not hold the keys.
+func (s *Store) inquire(ctx context.Context, scope *peerv1.Scope, actions []string, listed int) inquiry {
+	q := inquiry{scope: scope, actions: actions, listed: listed}
+	if needsReads(cutoff.NewScope(scope), actions) {
+		q.behind = s.Readers.Flush(ctx)
+	}
+	return q
 }
 
 // usualActions hit all that a selector matches.
 var usualActions = []string{order.Revoke, order.Disable, order.Rotate}
 
-func (s *Store) search(ctx context.Context, root *state.View, scope *peerv1.Scope, actions []string) (*search, error) {
-	f := &search{
-		Store: s, root: root, now: s.Host.Node().Now(), scope: cutoff.NewScope(proto.CloneOf(scope)), actions: actions,
-		selected: map[state.Key]bool{}, ids: map[string]bool{}, rights: map[*policy.ACL]*space{}, entities: map[string]*access.Entity{},
+// newSearch returns a search that knows the namespaces, and the readers that the scope selects.
+func (s *Store) newSearch(root *state.View, q inquiry) (f *search, err error) {
+	f = &search{
+		Store: s, root: root, now: s.Host.Node().Now(), scope: cutoff.NewScope(proto.CloneOf(q.scope)), actions: q.actions, listed: q.listed,
+		byID: map[string]*space{}, excluded: map[string]*excluded{}, selected: map[state.Key]bool{}, ids: map[string]bool{},
+		rights: map[*policy.ACL]*space{}, entities: map[string]*access.Entity{}, read: map[state.Key]bool{}, doubts: map[state.Key]string{},
+		gaps: map[string]bool{}, taken: map[string]bool{}, outlets: map[state.Key]bool{}, recipients: map[state.Key]uint32{},
 	}
-	var err error
 	if f.table, err = cutoff.Load(root.Begin(false)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(f.enter(root, ""), f.findReaders()); err != nil {
+	return f, cmp.Or(f.enter(root, ""), f.findReaders())
+}
+
+func (s *Store) search(ctx context.Context, root *state.View, q inquiry) (*search, error) {
+	f, err := s.newSearch(root, q)
+	if err != nil {
 		return nil, err
 	}
-	steps := []func(*space) error{f.findCredentials, f.findEntities, f.findRoles, f.findLeases, f.findWrapped, f.findSecrets}
-	if scope.Node != "" {
+	for _, node := range q.behind {
+		f.omit(whyReaders, f.spaces[0], kindNode, node, "the node has not reported its latest reads")
+	}
+	if state.FormatOf(root) < outletFormat {
+		f.omit(whyOlderNodes, f.spaces[0], kindNode, "", "see 'conclave operator members'")
+	}
+	steps := []func(*space) error{f.findCredentials, f.findEntities, f.findRoles, f.findReads, f.findOutlets, f.findLeases, f.findWrapped, f.findSecrets, f.findRest}
+	if q.scope.Node != "" {
 		f.addNode()
-		steps = []func(*space) error{f.findSecrets}
+		steps = []func(*space) error{f.findLeases, f.findSecrets, f.findRest}
 	}
 	for _, step := range steps {
 		for _, in := range f.spaces {
@@ -120,8 +170,13 @@ func (f *search) has(actions ...string) bool {
 	return slices.ContainsFunc(actions, func(a string) bool { return slices.Contains(f.actions, a) })
 }
 
-func (f *search) warn(format string, args ...any) {
-	f.warnings = append(f.warnings, fmt.Sprintf(format, args...))
+// spaceOf returns nil unless the namespace is open.
+func (f *search) spaceOf(id string) *space { return f.byID[id] }
+
+// pathOf is how users write a record of a mount.
+func (f *search) pathOf(in *space, record string) string {
+	prefix, name := splitRecord(record)
+	return f.Mounts.PathOf(in.View, prefix) + "/" + name
 }
 
 // enter adds a namespace and those in it.
@@ -130,7 +185,8 @@ func (f *search) enter(v *state.View, at string) error {
 	if err != nil {
 		return err
 	}
-	f.spaces = append(f.spaces, &space{v, at, table.ByPath})
+	in := &space{v, at, table.ByPath}
+	f.spaces, f.byID[v.Namespace()] = append(f.spaces, in), in
 	for record := range v.Scan(state.NamespacesPrefix, "") {
 		r, err := state.Read(v.Begin(false), record, new(peerv1.NamespaceRecord))
 		if err != nil {
@@ -141,8 +197,8 @@ func (f *search) enter(v *state.View, at string) error {
 			if err := f.enter(inner, name); err != nil {
 				return err
 			}
-		} else if v.Inside(f.scope.Namespace) || r.Id == f.scope.Namespace {
-			f.warn("The namespace %s is sealed, so nothing in it is revoked or rotated. Propose the order again after it is unsealed.", name)
+		} else if f.scope.Covers(v) || slices.Contains(f.scope.Namespaces(), r.Id) {
+			f.omit(whySealed, f.spaces[0], "namespace", name, "")
 		}
 	}
 	return nil
@@ -157,96 +213,10 @@ func (f *search) add(in *space, kind, record, id, name string) *target {
 	return t
 }
 
-// findReaders adds to the scope who has read its secret.
-func (f *search) findReaders() error {
-	in, open := f.root.In(f.scope.Namespace)
-	if f.scope.Read == "" || !open {
-		return nil
-	}
-	all, err := f.Readers.Of(in, "", f.scope.Read)
-	for i, r := range all {
-		if r.Last.Add(readers.Again).Unix() < f.scope.Since {
-			break
-		}
-		if f.scope.Readers = append(f.scope.Readers, callerOf(r)); i == readers.Most-1 {
-			f.warn("Only the last %d readers of the secret are known, and there may be more. The audit logs list all readers.", readers.Most)
-		}
-	}
-	f.scope.Readers = access.Sorted(f.scope.Readers)
-	return err
-}
-
-// callerOf is the id of a reader without the address of an instance.
-func callerOf(r readers.Reader) string {
-	id, _, _ := strings.Cut(r.ID, "@")
-	return id
-}
-
-func (f *search) findLeases(in *space) error {
-	if !f.has(order.Revoke) {
-		return nil
-	}
-	selects := func(prefix, inside string, x *engine.Index) (bool, error) {
-		hit, err := f.hasHolder(x)
-		return hit || !f.scope.NamesCallers() && f.scope.HasSecret(in.View, prefix, inside, nil), err
-	}
-	tx := in.Begin(false)
-	for record, x := range in.Scan(mount.Leases, "") {
-		prefix, inside := splitRecord(record[len(mount.Leases):])
-		hit, err := selects(prefix, inside, x)
-		if err != nil {
-			return err
-		}
-		if !hit {
-			continue
-		}
-		r, err := state.Read(tx, record, new(peerv1.LeaseRecord))
-		if err != nil {
-			return err
-		}
-		f.add(in, kindLease, record, f.Mounts.PathOf(in.View, prefix)+"/"+inside, r.End.GetSubject())
-	}
-	for e, err := range intent.Endings(in.View, "") { // their credentials may still work
-		if err != nil {
-			return err
-		}
-		prefix, _ := splitRecord(e.Intent[len(mount.Intents):])
-		hit, err := selects(prefix, e.Lease, &engine.Index{Owner: e.Holder, Environment: e.Origin})
-		if err != nil {
-			return err
-		}
-		if !hit {
-			continue
-		}
-		r, err := state.Read(tx, e.Intent, new(peerv1.IntentRecord))
-		if err != nil {
-			return err
-		}
-		f.add(in, kindLease, mount.Leases+prefix+e.Lease, f.Mounts.PathOf(in.View, prefix)+"/"+e.Lease, r.Intent.GetSubject())
-	}
-	return nil
-}
-
 // splitRecord returns the prefix of a record's mount, and its path there.
 func splitRecord(record string) (prefix, inside string) {
 	i := strings.IndexByte(record, '/') + 1
 	return record[:i], record[i:]
-}
-
-// hasHolder reports whether the holder of a lease is selected.
-func (f *search) hasHolder(lease *engine.Index) (bool, error) {
-	at, mark := state.RecordOf(lease.Owner)
-	if f.selected[at] || mark == state.HolderSelf && at.Path != "" {
-		return f.selected[at], nil
-	}
-	who := cutoff.Who{Namespace: at.Namespace, Origin: lease.Environment}
-	if home, open := f.root.In(at.Namespace); open && mark == state.HolderEntity && f.scope.NamesIdentities() {
-		var err error
-		if who.Entity, err = f.entity(home, path.Base(at.Path), nil); err != nil {
-			return false, err
-		}
-	}
-	return f.scope.HasCaller(f.root, &who) && (mark != state.HolderParent || !f.scope.Whole()), nil
 }
 
 func (f *search) findWrapped(in *space) error {

@@ -1,74 +1,172 @@
 package breakglass
 
 import (
+	"cmp"
 	"iter"
+	"maps"
 	"path"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/core/cutoff"
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
-	"github.com/conclave-secrets/conclave/core/readers"
+	"github.com/conclave-secrets/conclave/core/rotation"
+	"github.com/conclave-secrets/conclave/core/sharing"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
-func kindOfSecrets(m *mount.Mount) string {
-	if m.Engine.Effects != nil {
+// kindOf is the kind of target that a credential of the inventory is.
+func kindOf(item *inventory.Item) string {
+	if item.Can&engine.Rotate != 0 || item.Kind == engine.KindConnection {
 		return kindStatic
 	}
 	return kindSecret
 }
 
-const noRotator = "no rotation policy has a suitable rotator: replace the value manually"
+// secretSearch is the search for secrets in one namespace.
+type secretSearch struct {
+	*search
+	in *space
+	// acts says that the order does something to the secrets that it selects.
+	acts      bool
+	may       *reach
+	shared    map[string]bool
+	rotatorOf func(*inventory.Item) rotation.Rotator
+}
 
-// findSecrets finds those that the terms about secrets hold for. If there are terms about callers,
-// one of these has to be allowed to read them, or has to have done so.
-func (f *search) findSecrets(in *space) error {
-	closes := f.has(order.Quarantine) && f.scope.NamesSecrets() || f.has(order.Quarantine, order.Disable) && !f.scope.NamesCallers()
-	if !in.Inside(f.scope.Namespace) || !closes && !f.has(order.Rotate) && f.scope.Node == "" {
+// findSecrets makes each stored credential of the inventory a target or an exclusion. A target
+// matches the terms about secrets. If there are terms about callers, one of these has to be allowed
+// to read it, or has to have done so.
+func (f *search) findSecrets(in *space) (err error) {
+	if !f.scope.Covers(in.View) {
 		return nil
 	}
-	rotators, err := f.Rotations.Rotators(in.View)
-	if err != nil {
+	closes := f.has(order.Quarantine) && f.scope.NamesSecrets() || f.has(order.Quarantine, order.Disable) && !f.scope.NamesCallers()
+	s := &secretSearch{search: f, in: in, acts: closes || f.has(order.Rotate) || f.scope.Node != "", may: newReach(f.rights, in, f.now), shared: map[string]bool{}}
+	if s.rotatorOf, err = f.Rotations.Rotators(in.View); err != nil {
 		return err
 	}
-	may := newReach(f.rights, in, f.now)
-	for item, err := range f.Inventory.List(in.View, f.now, inventory.Query{NoLeases: true, NoDomains: true}) {
-		if err != nil {
-			return err
+	for _, c := range f.receivers {
+		for _, path := range sharing.SharedWith(in.View, c, f.now) {
+			s.shared[path] = true
 		}
-		m, at := item.Mount, strings.TrimSuffix(item.Path, "/"+item.Name)
-		hit := f.scope.HasSecret(in.View, m.Prefix, item.Name, cutoff.IndexOf(item.Labels))
-		if hit && f.scope.NamesCallers() && !may.allows(at, m, item.Name, cutoff.IndexOf(item.Exact)) {
-			if hit, err = f.wasRead(in, item.Key); err != nil {
-				return err
-			}
-		}
-		if !hit {
+	}
+	for _, at := range slices.Sorted(maps.Keys(in.mounts)) {
+		m := in.mounts[at]
+		if !m.Secrets() || m.Engine.Credentials == nil || m.Engine.Credentials.Scan == nil {
 			continue
 		}
-		t := f.add(in, kindOfSecrets(m), item.Key, item.Path, item.Owner)
-		if f.has(order.Rotate) && rotators(item).Name == "" {
-			t.Shown.Detail = noRotator
+		for name := range m.Engine.Credentials.Scan(in.Begin(false).Below(m.Prefix), "") {
+			if err := s.sort(at, m, name); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
-func (f *search) wasRead(in *space, record string) (bool, error) {
-	if in.RevisionOf(readers.Prefix+record) == 0 {
-		return false, nil
+// sort opens the record only of a target, or of an exclusion that is listed.
+func (s *secretSearch) sort(at string, m *mount.Mount, name string) error {
+	path, key := at+"/"+name, s.in.Key(m.Prefix+name)
+	reason, detail := s.mismatch(s.in, m, name)
+	switch {
+	case reason == whyNotSelected:
+	case !s.acts:
+		reason, detail = whyNoAction, ""
+	case !s.scope.NamesCallers() || s.read[key] || s.shared[path] || s.may.allows(at, m, name, cmp.Or(s.in.Index(key.Path), new(engine.Index))):
+	case s.doubts[key] != "":
+		reason, detail = whyReaders, s.doubts[key]
+	default:
+		reason, detail = whyNoAccess, ""
 	}
-	all, err := f.Readers.Of(in.View, "", record)
-	return slices.ContainsFunc(all, func(r readers.Reader) bool {
-		// A certificate may have been revoked since.
-		return f.ids[callerOf(r)] || f.scope.Certificate != "" && serialForm.MatchString(r.ID) && (r.Kind == readers.Certificate || r.Kind == readers.Person) &&
-			f.scope.HasCaller(f.root, &cutoff.Who{ID: r.ID, Serial: r.ID, Certificate: r.Name})
-	}), err
+	find := func() (*inventory.Item, error) { return s.Inventory.Find(s.in.Begin(false), s.now, path) }
+	if reason != "" {
+		s.exclude(reason, s.read[key], func() *conclavev1.OrderTarget {
+			t := &conclavev1.OrderTarget{Kind: kindSecret, Namespace: s.in.path, Id: path, Detail: detail}
+			if item, _ := find(); item != nil {
+				t.Kind, t.Name = kindOf(item), item.Owner
+			}
+			if s.read[key] {
+				t.Detail = strings.TrimPrefix(detail+"; "+wasReadDetail, "; ")
+			}
+			return t
+		})
+		return nil
+	}
+	switch item, err := find(); {
+	case err != nil:
+		s.omit(whyUnreadable, s.in, kindSecret, path, fault.From(err).Msg)
+	case item != nil:
+		return s.addSecret(item)
+	}
+	return nil
+}
+
+// mismatch returns why the terms about secrets do not hold for a name in a mount, "" if they do.
+func (f *search) mismatch(in *space, m *mount.Mount, name string) (reason, detail string) {
+	if !f.scope.HasPlace(in.View, m.Prefix, name) {
+		return whyNotSelected, ""
+	}
+	if !f.scope.NamesLabels() {
+		return "", ""
+	}
+	labels, err := inventory.LabelsOf(in.View, m, name)
+	if err != nil {
+		return whyUnreadable, fault.From(err).Msg
+	}
+	switch has, missing := f.scope.HasLabels(labels); {
+	case has:
+		return "", ""
+	case missing != nil:
+		return whyNoLabel, "no " + strings.Join(missing, ", no ")
+	}
+	return whyNotSelected, ""
+}
+
+// addSecret adds a target. Its detail says why it will be left to people.
+func (s *secretSearch) addSecret(item *inventory.Item) (err error) {
+	t := s.add(s.in, kindOf(item), item.Key, item.Path, item.Owner)
+	if !s.has(order.Rotate) {
+		return nil
+	}
+	switch r := s.rotatorOf(item); {
+	case item.Deleted:
+		t.Shown.Detail = deletedSecret
+	case s.suspends(s.in, r):
+		t.Shown.Detail = suspendedRotator
+	default:
+		if t.Shown.Detail, err = obstacleOf(s.in.View, r); t.Shown.Detail == "" && r.Webhook != "" {
+			s.recipients[s.in.Key(r.Webhook)]++
+		}
+	}
+	return err
+}
+
+// findRest accounts for the mounts that the inventory does not cover, and for its entries outside
+// of mounts, such as client certificates.
+func (f *search) findRest(in *space) error {
+	if !f.scope.Covers(in.View) {
+		return nil
+	}
+	for _, sentence := range f.Inventory.NotCovered(in.View) {
+		f.omit(whyNotCovered, in, kindMount, "", sentence)
+	}
+	for item, err := range f.Inventory.List(in.View, f.now, inventory.Query{Path: "sys"}) {
+		switch {
+		case err != nil:
+			f.omit(whyUnreadable, in, item.Kind, item.Path, fault.From(err).Msg)
+		case !f.selected[in.Key(item.Key)]:
+			f.omit(whyNotSelected, in, item.Kind, item.Path, "")
+		case !f.has(order.Revoke, order.Disable, order.Quarantine):
+			f.omit(whyNoAction, in, item.Kind, item.Path, "")
+		}
+	}
+	return nil
 }
 
 // right is an ACL with the way from the namespace that it speaks of to the one that is searched.

@@ -1,6 +1,7 @@
 package breakglass
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -34,11 +35,21 @@ var (
 
 func invalid(format string, args ...any) error { return fault.New(fault.Invalid, format, args...) }
 
-// termsOf splits a selector. Its errors name keys alone: a value may be a token, pasted by mistake.
-func termsOf(selector []string) (map[string]string, error) {
-	terms := map[string]string{}
+// maxTerms bounds the work of judging a request by an order.
+const maxTerms = 256
+
+// severalFormat is the format in which all nodes know the further values of a term.
+const severalFormat = 3
+
+// termsOf splits a selector into the values of each key. Its errors name keys alone: a value may be
+// a token, pasted by mistake.
+func termsOf(selector []string) (map[string][]string, error) {
+	terms := map[string][]string{}
 	if slices.Equal(selector, []string{everything}) {
 		return terms, nil
+	}
+	if len(selector) > maxTerms {
+		return nil, invalid("a selector can have at most %d terms; select a directory or a label instead", maxTerms)
 	}
 	for _, term := range selector {
 		key, value, _ := strings.Cut(term, "=")
@@ -49,25 +60,41 @@ func termsOf(selector []string) (map[string]string, error) {
 			return nil, invalid("a selector must be %q alone, or KEY=VALUE terms with the keys %s", everything, strings.Join(keys, ", "))
 		case strings.Trim(value, "/* ") == "":
 			return nil, invalid("the term %s has no value", key)
-		case terms[key] != "":
-			return nil, invalid("the term %s is given twice; all terms must match, so propose one order for each value", key)
 		case key != "certificate" && strings.Contains(folderOf(value), "*"):
 			return nil, invalid("the term %s does not accept patterns; a path includes everything below it", key)
 		}
 		if err := engine.CheckLine("the term "+key, value, engine.MaxPath); err != nil {
 			return nil, err
 		}
-		terms[key] = value
+		if !slices.Contains(terms[key], value) {
+			terms[key] = append(terms[key], value)
+		}
 	}
+	return terms, checkTerms(terms)
+}
+
+// checkTerms rejects combinations that have no clear meaning.
+func checkTerms(terms map[string][]string) error {
+	has := func(key string) bool { return len(terms[key]) > 0 }
 	switch {
 	case len(terms) == 0:
-		return nil, invalid("specify a selector, such as group=ci or environment=prod; %q selects the whole cluster", everything)
-	case terms["node"] != "" && len(terms) > 1:
-		return nil, invalid("the term node cannot be combined with other terms")
-	case (terms["read"] == "") != (terms["since"] == ""):
-		return nil, invalid("the terms read and since must be used together: read=secret/app/db since=2027-01-31T08:00:00Z")
+		return invalid("specify a selector, such as group=ci or environment=prod; %q selects the whole cluster", everything)
+	case has("node") && (len(terms) > 1 || len(terms["node"]) > 1):
+		return invalid("the term node cannot be repeated or combined with other terms")
+	case has("read") != has("since"):
+		return invalid("the terms read and since must be used together: read=secret/app/db since=2027-01-31T08:00:00Z")
+	case len(terms["since"]) > 1:
+		return invalid("the term since is given twice; it applies to all values of read")
+	case len(terms["namespace"]) > 1 && slices.ContainsFunc([]string{"mount", "path", "entity", "group", "role", "read"}, has):
+		return invalid("the terms mount, path, entity, group, role and read name something in one namespace; propose one order for each namespace")
 	}
-	return terms, nil
+	isMethod := func(path string) bool { return strings.HasPrefix(folderOf(path), mount.Auth) }
+	for _, key := range []string{"mount", "path"} {
+		if slices.ContainsFunc(terms[key], func(path string) bool { return isMethod(path) != isMethod(terms[key][0]) }) {
+			return invalid("the term %s mixes auth methods and secrets; use the term role for the auth methods", key)
+		}
+	}
+	return nil
 }
 
 func folderOf(path string) string { return strings.Trim(strings.TrimSuffix(path, "/*"), "/") }
@@ -85,23 +112,50 @@ func (s *Store) resolve(root *state.View, selector []string) (*peerv1.Scope, err
 	if err != nil {
 		return nil, err
 	}
-	r := &resolver{s, root, &peerv1.Scope{Owner: terms["owner"], Environment: terms["environment"], Sensitivity: terms["sensitivity"], Alias: terms["alias"]}}
-	steps := map[string]func(string) error{
-		"namespace": r.namespace, "mount": r.path, "path": r.path, "role": r.role, "class": r.class, "entity": r.entity, "group": r.group,
-		"spiffe": r.spiffe, "certificate": r.certificate, "token": r.token, "network": r.network, "read": r.read, "since": r.since, "node": r.node,
-	}
+	// The nth value of each term goes into the nth scope. Names are resolved in the namespace, of
+	// which there is then only one.
+	var scopes []*peerv1.Scope
+	home := root
 	for _, key := range keys {
-		if step := steps[key]; step != nil && terms[key] != "" {
-			if err := step(terms[key]); err != nil {
+		for i, value := range terms[key] {
+			if i == len(scopes) {
+				scopes = append(scopes, new(peerv1.Scope))
+			}
+			r := &resolver{s, home, scopes[i]}
+			if err := r.step(key)(value); err != nil {
+				if len(terms[key]) > 1 {
+					key += fmt.Sprintf(" (value %d)", i+1)
+				}
 				return nil, fault.Wrap(err, fault.KindOf(err), "the term %s: %s", key, fault.From(err).Msg)
 			}
+			home = r.v
 		}
 	}
-	return r.scope, nil
+	switch {
+	case len(scopes) == 0:
+		return new(peerv1.Scope), nil
+	case len(scopes) > 1 && state.FormatOf(root) < severalFormat:
+		return nil, fault.New(fault.Precondition, "some nodes run an older version that would enforce only the first value of a term; propose one order for each value")
+	}
+	scopes[0].More = scopes[1:]
+	return scopes[0], nil
+}
+
+// step returns what resolves one value of a term.
+func (r *resolver) step(key string) func(string) error {
+	text := func(field *string) func(string) error {
+		return func(value string) error { *field = value; return nil }
+	}
+	return map[string]func(string) error{
+		"namespace": r.namespace, "mount": r.path, "path": r.path, "role": r.role, "class": r.class, "entity": r.entity, "group": r.group,
+		"spiffe": r.spiffe, "certificate": r.certificate, "token": r.token, "network": r.network, "read": r.read, "since": r.since, "node": r.node,
+		"owner": text(&r.scope.Owner), "environment": text(&r.scope.Environment), "sensitivity": text(&r.scope.Sensitivity), "alias": text(&r.scope.Alias),
+	}[key]
 }
 
 func (r *resolver) namespace(path string) error {
-	at, err := state.Within(r.v, folderOf(path))
+	root, _ := r.v.In("")
+	at, err := state.Within(root, folderOf(path))
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,8 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/inventory"
+	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
@@ -24,20 +26,22 @@ import (
 //	access   emergency access lasts
 //	collect  what has come to match since the plan is added, which the cut-off has stopped by now
 //	work     each target is revoked or rotated, and watched until that is done
+//	residual it waits until the residual targets expire, or an approver accepts them
 //	resume   targets that have failed, or were left to people, are planned again
 //	review   the alarm for an approver who has acted alone lasts
 const (
-	stepStage   = "stage"
-	stepApprove = "approve"
-	stepAccess  = "access"
-	stepCollect = "collect"
-	stepWork    = "work"
-	stepResume  = "resume"
-	stepReview  = "review"
+	stepStage    = "stage"
+	stepApprove  = "approve"
+	stepAccess   = "access"
+	stepCollect  = "collect"
+	stepWork     = "work"
+	stepResidual = "residual"
+	stepResume   = "resume"
+	stepReview   = "review"
 )
 
 const (
-	// lastReads is how long it takes until all nodes have reported their readers.
+	// lastReads is how long it takes until nodes that were not asked have reported their readers.
 	lastReads = 12 * time.Second
 	// sealAfter is how long targets outside can put off the action seal.
 	sealAfter = time.Minute
@@ -80,6 +84,8 @@ func (e *entry) heedTime() error {
 		e.event("expired", "with %d of %d approvals", len(e.Order.Approvals), e.Order.Required)
 	case e.Step == stepAccess && (e.accessLeft() <= 0 || e.Token != "" && e.tx.View.RevisionOf(token.Prefix+e.Token) == 0):
 		e.endAccess()
+	case e.Step == stepResidual && e.Order.ResidualUntil != nil && !e.now.Before(e.Order.ResidualUntil.AsTime()):
+		e.Step, e.Order.ResidualUntil = stepWork, nil
 	case e.Step == stepReview && e.age() >= day:
 		table, err := cutoff.Load(e.tx)
 		if err == nil && !e.unreviewed(table) {
@@ -119,6 +125,7 @@ func (s *Store) workOn(e *entry, path string) error {
 		return err
 	}
 	changed := false
+	e.suspending, e.rotators = e.hasOpenOutlets(), map[string]func(*inventory.Item) rotation.Rotator{}
 	for _, t := range p.Targets {
 		if !isOpen(t) || e.tx.Touched() > maxTouched {
 			continue
@@ -152,7 +159,17 @@ func (e *entry) conclude() error {
 		e.Sealed = true
 		e.event("sealed", "targets waiting for unseal: %d", planned+waiting)
 		return e.tx.OrderSeal(e.now)
+	case planned+waiting == 0 && order.Count(counts, order.Residual) > 0:
+		if e.AcceptedBy != "" { // the next pass updates the rest
+			return nil
+		}
+		if e.Order.State != order.Residual {
+			e.event("residual", "targets that may still work outside the cluster: %d", order.Count(counts, order.Residual))
+		}
+		e.Order.State, e.Step = order.Residual, stepResidual
+		return e.changeCutoff(e.noteLeftovers)
 	case planned+waiting == 0:
+		e.AcceptedBy, e.Order.ResidualUntil = "", nil
 		if e.Order.State, e.Step = order.Done, ""; e.said.Emergency {
 			e.Step = stepReview
 		}
@@ -188,7 +205,7 @@ func (s *Store) resume(ctx context.Context, call *engine.Call, _ *conclavev1.Not
 	}
 	e.tx.After(func(context.Context) error { s.Intents.Retry(); return nil })
 	if order.Count(e.Order.Counts, order.Failed, order.Manual) > 0 {
-		e.Order.State, e.Step = order.Running, stepResume
+		e.Order.State, e.Step, e.AcceptedBy = order.Running, stepResume, ""
 		e.event("resumed", "by %s", access.CallerOf(ctx).Name)
 	}
 	return e.Order, s.hand(e)

@@ -93,6 +93,7 @@ var NoEgress = map[string][]string{
 		"read sys/rotation/report", "read sys/rotation/why/*", "read sys/rotation/impact/*", "write sys/rotation/pause/*",
 		"write sys/rotation/approve/*", "write sys/rotation/exceptions/*", "delete sys/rotation/exceptions/*",
 		"read sys/inventory", "write sys/inventory/dismiss/*", "write sys/rotation/cancel/*", "write sys/rotation/policies/+/preview", "read sys/breakglass/plan",
+		"write sys/breakglass/orders", "write sys/breakglass/orders/+/approve", "read sys/breakglass/drills",
 		"job deletions", "job rotation-policies", "job breakglass",
 	},
 	"uses only names, indexes and settings": {

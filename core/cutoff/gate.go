@@ -80,6 +80,8 @@ type Call struct {
 	Verb   engine.Verb
 	// Target is empty if nothing answers the path.
 	Target mount.Target
+	// Changed says that a read-only route has turned out to change something.
+	Changed bool
 }
 
 var errNoChild = fault.New(fault.Denied, "permission denied: an emergency access token cannot create tokens")
@@ -131,10 +133,16 @@ func (c *Call) changes() bool {
 		return c.Verb.Changes()
 	case t.Route.Anonymous:
 		return c.isSelfService()
+	case t.Route.ReadOnly:
+		return t.Route.Issues || c.Changed
 	default:
-		return !t.Mount.BuiltIn || !strings.Contains(t.Route.Pattern, "renew") && !strings.Contains(t.Route.Pattern, "revoke")
+		return !t.Mount.BuiltIn || !slices.ContainsFunc(unlocked, func(word string) bool { return strings.Contains(t.Route.Pattern, word) })
 	}
 }
+
+// unlocked are parts of the patterns of built-in writes that a read-only lock allows. The last
+// three only answer questions.
+var unlocked = []string{"renew", "revoke", "lookup", "capabilities", "audit-hash"}
 
 // user is whose account a call of self-service changes.
 func (g *Gate) user(c *Call) (*access.Caller, error) {
@@ -196,10 +204,12 @@ func refusal(c *peerv1.Cutoff) error {
 	return fault.Wrap(reason(c), fault.Denied, "permission denied by the break-glass order %s; contact the operators handling the incident", c.Order)
 }
 
-func (j *judgement) selected(c *peerv1.Cutoff, s *Scope, chain []Who) bool {
+// selected reports whether the scope has any of the callers. With marked, the entities that the
+// order has found count too.
+func (j *judgement) selected(c *peerv1.Cutoff, s *Scope, chain []Who, marked bool) bool {
 	return slices.ContainsFunc(chain, func(w Who) bool {
 		return j.table.Selects(j.root, s, &w) ||
-			w.Entity != nil && s.NamesIdentities() && j.root.RevisionOf(Mark(c.Order, identity.EntitiesPrefix+w.Entity.ID)) != 0
+			w.Entity != nil && marked && j.root.RevisionOf(Mark(c.Order, identity.EntitiesPrefix+w.Entity.ID)) != 0
 	})
 }
 
@@ -209,24 +219,24 @@ func (j *judgement) isRevoked(c *peerv1.Cutoff, s *Scope) bool {
 	}
 	chain := slices.Clone(j.chain)
 	chain[0].From = netip.Addr{}
-	return j.predates(c) && j.selected(c, s, chain)
+	return j.predates(c) && j.selected(c, s, chain, s.NamesIdentities() && !s.NamesTokens())
 }
 
 func (j *judgement) refuses(c *peerv1.Cutoff, s *Scope) bool {
 	has := func(action string) bool { return slices.Contains(c.Actions, action) }
 	switch {
-	case s.NamesCallers() && j.selected(c, s, j.chain) && (refusesAll(s, c.Actions) || has(order.Quarantine) && s.HasTarget(j.View, j.Target)):
+	case s.NamesCallers() && j.selected(c, s, j.chain, s.NamesIdentities() || s.NamesTokens()) && (refusesAll(s, c.Actions) || has(order.Quarantine) && s.HasTarget(j.View, j.Target)):
 		return true
 	case j.table.IsApprover(j.chain[0].Serial) || accessOf(j.Caller) != "": // they respond
 		return false
-	case j.View.Inside(s.Namespace) && (has(order.Lock) || has(order.ReadOnly) && j.changes()):
+	case s.Covers(j.View) && (has(order.Lock) || has(order.ReadOnly) && j.changes()):
 		return true
 	case s.NamesCallers():
 		return false
 	case s.NamesSecrets():
 		return (has(order.Quarantine) || has(order.Disable)) && s.HasTarget(j.View, j.Target)
 	}
-	return refusesAll(s, c.Actions) && j.selected(c, s, j.chain) || j.View.Inside(s.Namespace) && (has(order.Quarantine) || has(order.Disable))
+	return refusesAll(s, c.Actions) && j.selected(c, s, j.chain, false) || s.Covers(j.View) && (has(order.Quarantine) || has(order.Disable))
 }
 
 // rescues reports whether the key holders have let somebody operate the cluster since the order.

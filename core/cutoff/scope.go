@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/inventory"
@@ -15,15 +16,60 @@ import (
 )
 
 // Scope tells what a selector matches. Plans and the gate both ask it, so they cannot disagree.
+// The embedded message has the first value of each term, which tells whether the term is there.
 type Scope struct {
 	*peerv1.Scope
-	network netip.Prefix
+	// Tokens, Certificates and Reads are all values of their terms.
+	Tokens, Certificates, Reads []string
+
+	namespaces, entities, groups, aliases, spiffes, origins values
+	// labels are in the order of engine.LabelNames.
+	labels [len(engine.LabelNames)]values
+	// places has the mounts and paths, as the prefix of a mount and a name in it.
+	places   map[string]bool
+	prefixes []netip.Prefix
+}
+
+// values are those of one term. There are none if the selector lacks the term.
+type values []string
+
+func (v *values) add(value string) {
+	if value != "" {
+		*v = append(*v, value)
+	}
+}
+
+// allow reports whether the term is absent, or one of its values matches.
+func (v values) allow(matches func(value string) bool) bool {
+	return len(v) == 0 || slices.ContainsFunc(v, matches)
 }
 
 // NewScope prepares a stored scope.
-func NewScope(s *peerv1.Scope) *Scope {
-	network, _ := netip.ParsePrefix(s.Network) // none without the term
-	return &Scope{s, network}
+func NewScope(stored *peerv1.Scope) *Scope {
+	s := &Scope{Scope: stored, namespaces: values{stored.Namespace}, places: map[string]bool{}}
+	for _, x := range stored.More {
+		s.namespaces.add(x.Namespace)
+	}
+	for _, x := range append([]*peerv1.Scope{stored}, stored.More...) {
+		(*values)(&s.Tokens).add(x.Token)
+		(*values)(&s.Certificates).add(x.Certificate)
+		(*values)(&s.Reads).add(x.Read)
+		s.entities.add(x.Entity)
+		s.groups.add(x.Group)
+		s.aliases.add(x.Alias)
+		s.spiffes.add(x.Spiffe)
+		s.origins.add(x.Origin)
+		for i, label := range (engine.Labels{Class: conclavev1.Class(x.Class), Owner: x.Owner, Environment: x.Environment, Sensitivity: x.Sensitivity}).Values() {
+			s.labels[i].add(label)
+		}
+		if x.Mount != "" {
+			s.places[x.Mount+x.Path] = true
+		}
+		if network, err := netip.ParsePrefix(x.Network); err == nil {
+			s.prefixes = append(s.prefixes, network)
+		}
+	}
+	return s
 }
 
 // NamesIdentities reports whether there are terms about entities.
@@ -31,8 +77,12 @@ func (s *Scope) NamesIdentities() bool {
 	return s.Entity != "" || s.Group != "" || s.Alias != "" || s.Spiffe != ""
 }
 
+// NamesTokens reports whether there are terms that select tokens one by one. A new login escapes
+// them, so an order that lasts also takes the entities of the tokens.
+func (s *Scope) NamesTokens() bool { return s.Token != "" || s.Read != "" }
+
 // namesCredentials reports whether there are terms that name callers wherever they belong.
-func (s *Scope) namesCredentials() bool { return s.Certificate != "" || s.Token != "" || s.Read != "" }
+func (s *Scope) namesCredentials() bool { return s.Certificate != "" || s.NamesTokens() }
 
 // NamesCallers reports whether there are terms about callers.
 func (s *Scope) NamesCallers() bool {
@@ -49,6 +99,17 @@ func (s *Scope) NamesSecrets() bool { return s.Mount != "" || s.NamesLabels() }
 
 // Whole reports whether everything in a namespace is meant.
 func (s *Scope) Whole() bool { return !s.NamesCallers() && !s.NamesSecrets() && s.Node == "" }
+
+// Namespaces returns the IDs of the selected namespaces, which include those in them.
+func (s *Scope) Namespaces() []string { return s.namespaces }
+
+// Covers reports whether a view is of a selected namespace.
+func (s *Scope) Covers(v *state.View) bool { return s.Encloses(v, v.Namespace()) }
+
+// Encloses is Covers for an open namespace by its ID. The view is any of the state.
+func (s *Scope) Encloses(v *state.View, namespace string) bool {
+	return s.namespaces.allow(func(id string) bool { return v.Encloses(id, namespace) })
+}
 
 // Who is what selectors ask of a caller. Of an entity or a role by itself most fields are empty.
 type Who struct {
@@ -82,38 +143,60 @@ func (s *Scope) HasCaller(v *state.View, w *Who) bool {
 	case s.Canary != "" && w.Certificate == s.Canary:
 		return true
 	case !s.NamesCallers() && !s.Whole(),
-		!s.namesCredentials() && !v.Encloses(s.Namespace, w.Namespace),
-		s.Token != "" && s.Token != w.ID,
+		!s.namesCredentials() && !s.Encloses(v, w.Namespace),
+		s.Token != "" && !slices.Contains(s.Tokens, w.ID),
 		s.Read != "" && !slices.Contains(s.Readers, w.ID),
-		s.Certificate != "" && (w.Serial == "" || s.Certificate != w.Serial && !engine.Glob(s.Certificate, w.Certificate)),
-		s.Network != "" && !s.network.Contains(w.Created) && !s.network.Contains(w.From),
-		s.Origin != "" && (w.Namespace != s.Namespace || !Under(w.Origin, s.Origin)):
+		!values(s.Certificates).allow(func(c string) bool { return w.Serial != "" && (c == w.Serial || engine.Glob(c, w.Certificate)) }),
+		s.Network != "" && !slices.ContainsFunc(s.prefixes, func(p netip.Prefix) bool { return p.Contains(w.Created) || p.Contains(w.From) }),
+		!s.origins.allow(func(origin string) bool { return w.Namespace == s.Namespace && Under(w.Origin, origin) }):
 		return false
 	}
 	return !s.NamesIdentities() || w.Entity != nil && s.hasEntity(w.Entity)
 }
 
 func (s *Scope) hasEntity(e *access.Entity) bool {
-	return (s.Entity == "" || s.Entity == e.ID || slices.Contains(e.Merged, s.Entity)) &&
-		(s.Group == "" || slices.ContainsFunc(e.Subject.Groups, func(g policy.Named) bool { return g.ID == s.Group })) &&
-		(s.Alias == "" || slices.ContainsFunc(e.Subject.Aliases, func(a policy.Alias) bool { return strings.EqualFold(a.Name, s.Alias) })) &&
-		(s.Spiffe == "" || slices.ContainsFunc(e.Subject.Aliases, func(a policy.Alias) bool { return Under(a.Name, s.Spiffe) }))
+	return s.entities.allow(func(id string) bool { return id == e.ID || slices.Contains(e.Merged, id) }) &&
+		s.groups.allow(func(id string) bool {
+			return slices.ContainsFunc(e.Subject.Groups, func(g policy.Named) bool { return g.ID == id })
+		}) &&
+		s.aliases.allow(func(name string) bool {
+			return slices.ContainsFunc(e.Subject.Aliases, func(a policy.Alias) bool { return strings.EqualFold(a.Name, name) })
+		}) &&
+		s.spiffes.allow(func(prefix string) bool {
+			return slices.ContainsFunc(e.Subject.Aliases, func(a policy.Alias) bool { return Under(a.Name, prefix) })
+		})
 }
 
-// HasSecret reports whether the terms about secrets hold for a name in a mount. Without an index it
-// has no labels.
-func (s *Scope) HasSecret(v *state.View, mountPrefix, name string, x *engine.Index) bool {
-	if !v.Inside(s.Namespace) || s.Mount != "" && (s.Mount != mountPrefix || !Under(name, s.Path)) {
+// HasPlace reports whether the terms namespace, mount and path hold for a name in a mount.
+func (s *Scope) HasPlace(v *state.View, mountPrefix, name string) bool {
+	if !s.Covers(v) {
 		return false
 	}
-	if x == nil {
-		return !s.NamesLabels()
+	for s.Mount != "" && !s.places[mountPrefix+name] {
+		if name == "" {
+			return false
+		}
+		name = name[:max(strings.LastIndexByte(name, '/'), 0)]
 	}
-	return (s.Class == 0 || s.Class == x.Class) && (s.Owner == "" || s.Owner == x.Owner) &&
-		(s.Environment == "" || s.Environment == x.Environment) && (s.Sensitivity == "" || s.Sensitivity == x.Sensitivity)
+	return true
 }
 
-// HasTarget is HasSecret for what a call is about.
+// HasLabels reports whether the terms about labels hold. If they fail only because labels are not
+// set, it names those.
+func (s *Scope) HasLabels(labels engine.Labels) (has bool, missing []string) {
+	for i, have := range labels.Values() {
+		switch {
+		case s.labels[i].allow(func(want string) bool { return engine.SameLabel(want, have) }):
+		case have != "":
+			return false, nil
+		default:
+			missing = append(missing, engine.LabelNames[i])
+		}
+	}
+	return missing == nil, missing
+}
+
+// HasTarget reports whether the terms about secrets hold for what a call is about.
 func (s *Scope) HasTarget(v *state.View, t mount.Target) bool {
 	if t.Mount == nil || !t.Mount.Secrets() {
 		return false
@@ -129,19 +212,12 @@ func (s *Scope) HasTarget(v *state.View, t mount.Target) bool {
 			name = route.Reveals.Record + t.Rest
 		}
 	}
-	var x *engine.Index
-	if s.NamesLabels() {
-		labels, err := inventory.LabelsOf(v, t.Mount, name)
-		if x = IndexOf(labels); err != nil {
-			return true // nobody can tell that it is another
-		}
+	if has := s.HasPlace(v, t.Mount.Prefix, name); !has || !s.NamesLabels() {
+		return has
 	}
-	return s.HasSecret(v, t.Mount.Prefix, name, x)
-}
-
-// IndexOf returns labels in the form that HasSecret takes.
-func IndexOf(l engine.Labels) *engine.Index {
-	return &engine.Index{Class: int32(l.Class), Owner: l.Owner, Environment: l.Environment, Sensitivity: l.Sensitivity}
+	labels, err := inventory.LabelsOf(v, t.Mount, name)
+	has, _ := s.HasLabels(labels)
+	return has || err != nil // with an error, nobody can tell that it is another
 }
 
 // Under reports whether a path is a folder or lies in it. The empty folder has everything.

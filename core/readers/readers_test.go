@@ -81,8 +81,8 @@ func TestNewsAreHandedOverOnce(t *testing.T) {
 	want(0, start.Add(time.Minute), "the same version, and an older one")
 	read(s, start.Add(time.Minute), "1", "a", 3)
 	want(1, start.Add(time.Minute), "a new version")
-	read(s, start.Add(time.Minute+Again), "1", "a", 3)
-	want(1, start.Add(time.Minute+Again), "the same after a while")
+	read(s, start.Add(time.Minute+again), "1", "a", 3)
+	want(1, start.Add(time.Minute+again), "the same after a while")
 
 	// What was read while the leader got the news is news again.
 	read(s, start, "2", "a", 1)
@@ -95,15 +95,21 @@ func TestNewsAreHandedOverOnce(t *testing.T) {
 func TestMemoryIsBounded(t *testing.T) {
 	t.Parallel()
 	s, read := new(Store), reads(t)
-	for i := range 2 * shards * room {
+	for i := range 2*shards*room + spare/2 {
 		read(s, start, fmt.Sprint(i), "a", 1)
 	}
 	all := s.seen.news(start)
-	if len(all) > shards*room || len(all) < shards*room*9/10 {
+	if len(all) > shards*room+spare || len(all) < spare {
 		t.Errorf("the node holds %d readers", len(all))
+	}
+	if lost := s.seen.lost.take(); len(lost) != 1 || int(lost[0].Reads)+len(all) != 2*shards*room+spare/2 {
+		t.Errorf("it holds %d, and has lost %v", len(all), lost)
 	}
 	for i := range all {
 		s.seen.told(&all[i])
+	}
+	if n := s.seen.spent.Load(); n != 0 {
+		t.Errorf("%d of the spare room stay in use", n)
 	}
 	for i := range 100 { // there is room for others once the leader knows them
 		read(s, start, fmt.Sprint("new", i), "a", 1)
@@ -123,19 +129,20 @@ func TestRecordsAreBounded(t *testing.T) {
 	t.Parallel()
 	r := new(peerv1.ReadersRecord)
 	for i := range Most + 20 {
-		if !add(r, &peerv1.Reader{Id: fmt.Sprint(i), Last: start.Unix() + int64(i), Version: 1}) {
+		if !add(r, &peerv1.Reader{Kind: Person, Id: fmt.Sprint(i), Last: start.Unix() + int64(i), Version: 1}) {
 			t.Fatal("a new reader is not worth a write")
 		}
 	}
-	tidy(r, 1, start)
-	if len(r.Readers) != Most || r.Forgotten != 20 || r.Readers[0].Id != fmt.Sprint(Most+19) {
+	expire(r, 1, start)
+	trim(nil, r, start)
+	if len(r.Readers) != Most || r.Forgotten != 20 || r.ForgottenLast != start.Unix()+19 || r.Readers[0].Id != fmt.Sprint(Most+19) {
 		t.Errorf("%d readers are kept and %d counted; the last is %s", len(r.Readers), r.Forgotten, r.Readers[0].Id)
 	}
-	tidy(r, 1, start.Add(silent+50*time.Second))
+	expire(r, 1, time.Unix(start.Unix()+silent+50, 0))
 	if len(r.Readers) != Most-31 {
 		t.Errorf("%d readers have read within the time, not %d", len(r.Readers), Most-31)
 	}
-	if tidy(r, 0, start); len(r.Readers) > 0 {
+	if expire(r, 0, start); len(r.Readers) > 0 {
 		t.Errorf("%d readers have read a version that the secret never had", len(r.Readers))
 	}
 }

@@ -1,11 +1,16 @@
 package readers
 
 import (
+	"cmp"
 	"net/netip"
+	"slices"
 	"strconv"
+	"time"
 
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
@@ -15,34 +20,55 @@ import (
 // hands over what it has seen every few seconds, so that only the last ones can be missing.
 const recalled = 16 << 20
 
+// busy is a number of records that may fill recalled. If they span less than two handovers, earlier
+// reads may be missing.
+const busy = 10_000
+
+// request is what the request record of a read adds to its response record.
+type request struct {
+	version uint32
+	entity  string
+	wrapped bool
+}
+
 // recall completes from the audit log what the node had seen and not handed over when it crashed or
 // was sealed. The leader writes nothing for what it knows.
 func (s *Store) recall() {
-	asked := map[string]uint32{} // versions, by the ids of their requests
+	asked := map[string]request{} // by request ID
+	var first, lastRead time.Time
+	records := 0
 	err := s.log.Recent(recalled, func(r *audit.Record) {
+		if records++; first.IsZero() {
+			first = r.Time
+		}
 		if r.Verb != string(engine.Read) || r.Decision != "allowed" || r.Error != "" {
 			return
 		}
-		for _, f := range r.Fields {
-			if f.Name == "token" { // the answer was wrapped
-				return
-			}
-			if n, err := strconv.ParseUint(f.Value, 10, 32); f.Name == "version" && err == nil {
-				asked[r.ID] = uint32(n)
-			}
+		q := asked[r.ID]
+		q.entity = cmp.Or(q.entity, r.Field("entity"))
+		q.wrapped = q.wrapped || slices.ContainsFunc(r.Fields, func(f audit.Field) bool { return f.Name == "token" })
+		if n, err := strconv.ParseUint(r.Field("version"), 10, 32); err == nil {
+			q.version = uint32(n)
 		}
-		if r.Kind == audit.Response {
-			s.recollect(r, asked[r.ID])
+		if asked[r.ID] = q; r.Kind == audit.Response {
+			lastRead = r.Time
+			s.recollect(r, q)
 			delete(asked, r.ID)
 		}
 	})
-	if err != nil {
+	now := s.host.Node().Now().Unix()
+	switch {
+	case err != nil:
 		s.host.Logger().Warn("cannot recover earlier readers of secrets from the audit log", "cause", err)
+		s.seen.lost.add(&peerv1.ReadersGap{Everywhere: true, Until: now})
+	case records >= busy && !lastRead.IsZero() && lastRead.Sub(first) < 2*pause:
+		until := min(first.Unix(), now)
+		s.seen.lost.add(&peerv1.ReadersGap{Everywhere: true, From: until - int64(2*pause/time.Second), Until: until})
 	}
 }
 
 // recollect notes the reader of whom a record tells.
-func (s *Store) recollect(r *audit.Record, version uint32) {
+func (s *Store) recollect(r *audit.Record, q request) {
 	done, err := s.host.Use()
 	if err != nil {
 		return
@@ -68,7 +94,7 @@ func (s *Store) recollect(r *audit.Record, version uint32) {
 	}
 	// The log does not tell which version is the newest one. If the secret has changed since, the
 	// reader counts as one that has an older version.
-	var made uint64
+	version, made := q.version, uint64(0)
 	if seen, err := strconv.ParseUint(r.Revision, 10, 64); err == nil && seen >= changed {
 		if t.Route.Reveals.Version == nil {
 			made = v.PositionOf(secret)
@@ -76,41 +102,54 @@ func (s *Store) recollect(r *audit.Record, version uint32) {
 			version = x.Version
 		}
 	}
-	if isPending(v, secret, version) {
-		version = 0
+	if q.wrapped || isPending(v, secret, version) {
+		version, made = 0, 0
 	}
-	kind, address := s.kindNamed(at, r)
+	from, _ := netip.ParseAddrPort(r.Remote)
+	kind, who := s.named(at, r, q.entity, from.Addr())
+	var address netip.Addr
+	if kind == Instance {
+		address = from.Addr().Unmap()
+	}
 	// The log has the time of the machine, which may be ahead of the cluster's.
 	when := min(r.Time.Unix(), s.host.Node().Now().Unix())
 	k := key{t.Namespace, t.Mount.Prefix, t.Rest, r.Identity.ID, address}
 	s.seen.of(k.id).recall(&k, &sighting{
-		secret: secret, kind: kind, name: r.Identity.Name, version: version, made: made, first: when, last: when, fresh: true, recalled: true,
+		secret: secret, kind: kind, name: r.Identity.Name, who: who, wrapped: q.wrapped,
+		version: version, made: made, first: when, last: when, fresh: true, recalled: true,
 	})
 }
 
-// kindNamed is kindOf for who stands in an audit record. Of a token that has ended nobody knows
-// whether it was a person's.
-func (s *Store) kindNamed(at *state.Chain, r *audit.Record) (kind string, address netip.Addr) {
+// named is kindOf and describe for the caller in an audit record. Of a token that has ended, only
+// the entity and the address are known, and not whether it was a person's.
+func (s *Store) named(at *state.Chain, r *audit.Record, entity string, from netip.Addr) (kind string, who *peerv1.Author) {
+	who = &peerv1.Author{Namespace: at.View().Namespace(), EntityId: entity, From: from.Unmap().AsSlice()}
+	for _, v := range at.Views {
+		if entity != "" && identity.Exists(v, entity) {
+			who.Namespace = v.Namespace()
+		}
+	}
 	switch r.Identity.Kind {
 	case "token":
 		for _, v := range at.Views {
-			if who, err := s.tokens.Caller(v, token.Prefix+r.Identity.ID); err == nil && who != nil {
-				return s.kindOf(v, who), address
+			if c, err := s.tokens.Caller(v, token.Prefix+r.Identity.ID); err == nil && c != nil {
+				return s.kindOf(v, c), describe(v, c, from)
 			}
 		}
-		return Token, address
+		return Token, who
 	case "batch token":
-		return Token, address
+		return Token, who
 	case "certificate":
-		for record := range at.Views[0].Scan(access.CertificatesPrefix+r.Identity.ID, "") {
-			if who, err := s.tokens.Caller(at.Views[0], record); err == nil && who != nil {
-				return s.kindOf(at.Views[0], who), address
+		root := at.Views[0]
+		for record := range root.Scan(access.CertificatesPrefix+r.Identity.ID, "") {
+			if c, err := s.tokens.Caller(root, record); err == nil && c != nil {
+				return s.kindOf(root, c), describe(root, c, from)
 			}
 		}
-		return Certificate, address
+		who.Namespace, who.Certificate, who.Serial = "", r.Identity.Name, r.Identity.ID
+		return Certificate, who
 	}
-	from, _ := netip.ParseAddrPort(r.Remote)
-	return Instance, from.Addr().Unmap()
+	return Instance, who
 }
 
 // recall notes a sighting of the past, unless the reader has come again since.

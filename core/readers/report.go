@@ -3,13 +3,16 @@ package readers
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -20,13 +23,21 @@ const (
 	pause = 10 * time.Second
 	// patience is how long the leader may take for a piece.
 	patience = 10 * time.Second
+	// flushTime is how long a plan waits for the members.
+	flushTime = 3 * time.Second
 	// pieceBytes bounds a transaction besides state.Piece.
 	pieceBytes = 1 << 20
 )
 
 // Run hands the leader what this node has seen, until ctx ends.
 func (s *Store) Run(ctx context.Context) {
-	for sleep.For(ctx, pause) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.seen.crowded:
+		case <-time.After(sleep.Rounded(pause)):
+		}
 		s.HandOver(ctx)
 	}
 }
@@ -44,8 +55,16 @@ func (s *Store) isOpen() bool {
 
 // HandOver has the leader write what is new. What it does not take stays for the next time. Of a
 // hundred thousand readers none holds up other people's writes.
-func (s *Store) HandOver(ctx context.Context) {
-	if s.isOpen() && !s.seen.whole.Swap(true) {
+// It reports whether the leader has everything that this node had seen.
+func (s *Store) HandOver(ctx context.Context) (complete bool) {
+	select {
+	case s.handing <- struct{}{}:
+		defer func() { <-s.handing }()
+	case <-ctx.Done():
+		return false
+	}
+	open := s.isOpen()
+	if open && !s.seen.whole.Swap(true) {
 		s.recall()
 	}
 	all := s.seen.news(s.host.Node().Now())
@@ -60,15 +79,44 @@ func (s *Store) HandOver(ctx context.Context) {
 			})
 		}
 		if !s.report(ctx, report) {
-			return
+			return false
 		}
 		for i := range piece {
 			s.seen.told(&piece[i])
 		}
 		if !sleep.For(ctx, time.Since(began)) {
-			return
+			return false
 		}
 	}
+	return open && s.handOverGaps(ctx)
+}
+
+// Flush has all members hand over now, and returns the IDs of the nodes that did not finish in
+// time. The caller must not hold the keys.
+func (s *Store) Flush(ctx context.Context) (behind []string) {
+	ctx, cancel := context.WithTimeout(ctx, flushTime)
+	defer cancel()
+	servers := slices.Sorted(maps.Keys(member.All(s.host.State())))
+	behind = make([]string, len(servers))
+	var asking sync.WaitGroup
+	for i, server := range servers {
+		asking.Go(func() {
+			if !s.flushed(ctx, server) {
+				behind[i] = member.NodeID(server)
+			}
+		})
+	}
+	asking.Wait()
+	return slices.DeleteFunc(behind, func(node string) bool { return node == "" })
+}
+
+func (s *Store) flushed(ctx context.Context, server string) bool {
+	if server == s.peers.Self {
+		return s.HandOver(ctx)
+	}
+	answer, _ := s.peers.Ask(ctx, server, new(peerv1.ReadersFlush))
+	receipt, _ := answer.(*peerv1.ReadersReceipt)
+	return receipt.GetStored()
 }
 
 func (s *Store) report(ctx context.Context, report *peerv1.ReadersReport) (stored bool) {
@@ -76,15 +124,18 @@ func (s *Store) report(ctx context.Context, report *peerv1.ReadersReport) (store
 	defer cancel()
 	answer := s.answer
 	if !s.host.Node().IsLeader() {
-		answer = s.ask
+		answer = s.peers.Report
 	}
 	receipt, _ := answer(ctx, report).(*peerv1.ReadersReceipt)
 	return receipt.GetStored()
 }
 
-// answer is the leader's to the report of a member, or to its own: nil for reports of something
-// else.
+// answer responds to a request to flush, or as the leader to a report. It returns nil for other
+// messages.
 func (s *Store) answer(ctx context.Context, message proto.Message) proto.Message {
+	if _, ok := message.(*peerv1.ReadersFlush); ok {
+		return &peerv1.ReadersReceipt{Stored: s.HandOver(ctx)}
+	}
 	report, ok := message.(*peerv1.ReadersReport)
 	if !ok {
 		return nil
@@ -99,7 +150,7 @@ func (s *Store) answer(ctx context.Context, message proto.Message) proto.Message
 		}
 		rest = rest[n:]
 	}
-	return &peerv1.ReadersReceipt{Stored: true}
+	return &peerv1.ReadersReceipt{Stored: s.writeGaps(ctx, report.Gaps) == nil}
 }
 
 var errFull = fault.New(fault.Unavailable, "the disks are full")

@@ -3,6 +3,7 @@ package readers
 import (
 	"context"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -22,7 +23,7 @@ func (s *Store) routes() []engine.Route {
 	all := []engine.Route{
 		engine.Handle(engine.Read, "readers/*", "list the readers of a secret; requires read access to its metadata", s.list),
 		engine.Handle(engine.Write, "readers/*", "confirm which version of a secret the caller uses", s.confirm),
-		engine.Handle(engine.Delete, "readers/*", "remove the caller from the readers of a secret", s.signOff),
+		engine.Handle(engine.Delete, "readers/*", "report that the caller no longer uses a secret", s.signOff),
 	}
 	for i := range all {
 		all[i].Open = true
@@ -41,13 +42,16 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Read
 		return nil, err
 	}
 	out := &conclavev1.Readers{Forgotten: r.Forgotten}
+	if out.Gaps, err = Gaps(tx.View, call.Now, time.Time{}); err != nil {
+		return nil, err
+	}
 	if t.Route.Reveals.Version != nil {
 		out.CurrentVersion = uint32(versionOf(tx.View, secret))
 	}
-	for _, x := range r.Readers {
+	for _, x := range current(tx.View, r.Readers, call.Now) {
 		out.Readers = append(out.Readers, &conclavev1.Readers_Reader{
 			Kind: x.Kind, Id: x.Id, Name: x.Name, First: &timestamppb.Timestamp{Seconds: x.First}, Last: &timestamppb.Timestamp{Seconds: x.Last},
-			Version: x.Version, Confirms: x.Confirms,
+			Version: x.Version, Confirms: x.Confirms, EntityId: x.Who.GetEntityId(), Wrapped: x.Wrapped,
 		})
 	}
 	out.Readers, out.NextAfter = engine.Page(out.Readers, in.After, in.Limit, func(r *conclavev1.Readers_Reader) string {
@@ -61,10 +65,8 @@ func (s *Store) confirm(ctx context.Context, call *engine.Call, in *conclavev1.C
 	if err != nil {
 		return nil, err
 	}
-	tx, who := state.Whole(call.Tx), access.CallerOf(ctx)
-	seen := &peerv1.Reader{
-		Kind: s.kindOf(tx.View, who), Id: callerID(who, call), Name: who.Name, First: call.Now.Unix(), Last: call.Now.Unix(), Version: in.Version, Confirms: true,
-	}
+	tx, seen := state.Whole(call.Tx), s.caller(ctx, call)
+	seen.Version, seen.Confirms = in.Version, true
 	newest := versionOf(tx.View, secret)
 	switch {
 	case t.Route.Reveals.Version == nil && in.Version != 0:
@@ -81,12 +83,17 @@ func (s *Store) confirm(ctx context.Context, call *engine.Call, in *conclavev1.C
 	return new(conclavev1.ConfirmVersionResponse), err
 }
 
-// callerID is the ID under which the caller is listed.
-func callerID(who *access.Caller, call *engine.Call) string {
-	if isInstance(who) {
-		return idOf(who.ID, call.Remote)
+// caller is the caller of a route as a reader.
+func (s *Store) caller(ctx context.Context, call *engine.Call) *peerv1.Reader {
+	v, who := state.Whole(call.Tx).View, access.CallerOf(ctx)
+	x := &peerv1.Reader{
+		Kind: s.kindOf(v, who), Id: who.ID, Name: who.Name, First: call.Now.Unix(), Last: call.Now.Unix(),
+		Who: describe(v, who, call.Remote), Expires: batchExpiry(who),
 	}
-	return who.ID
+	if isInstance(who) {
+		x.Id = idOf(who.ID, call.Remote)
+	}
+	return x
 }
 
 // secretOf returns the path of the record of the secret that the call names by the path at which it

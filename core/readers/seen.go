@@ -15,13 +15,15 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
-	"github.com/conclave-secrets/conclave/engine"
 )
 
 const (
 	shards = 32
 	// room is how many sightings a shard holds: 130,000 in all, some 40 MB.
 	room = 4096
+	// spare is how many more the shards hold together until the leader has them. All reads of one
+	// caller go to the same shard.
+	spare = shards * room
 )
 
 // memory is what a node has seen. What it has handed over stays there, so that nobody looks at it
@@ -32,9 +34,15 @@ type memory struct {
 	shards [shards]shard
 	// whole is set once what was seen before the node was unsealed is in it, see recall.go.
 	whole atomic.Bool
+	// spent is how much of the spare room is in use.
+	spent atomic.Int64
+	// crowded asks for an early handover. It may be nil.
+	crowded chan struct{}
+	lost    losses
 }
 
 type shard struct {
+	of   *memory
 	mu   sync.Mutex
 	seen map[key]*sighting
 	// fresh is how many of them the leader does not know.
@@ -52,6 +60,9 @@ type key struct {
 type sighting struct {
 	secret     string // the path of its record in the namespace
 	kind, name string
+	who        *peerv1.Author
+	expires    int64
+	wrapped    bool
 	version    uint32
 	made       uint64
 	// first and last are Unix seconds. The leader gets both while fresh is set.
@@ -59,6 +70,8 @@ type sighting struct {
 	fresh       bool
 	// recalled says that it is from the audit log.
 	recalled bool
+	// extra says that it takes spare room.
+	extra bool
 }
 
 // Saw notes who was given an answer, if that is a credential whose readers count. Core calls it for
@@ -67,19 +80,19 @@ func (s *Store) Saw(tx *state.Tx, now time.Time, who *access.Caller, remote stri
 	if answer == nil || who == nil || t.Route == nil || t.Route.Reveals == nil {
 		return
 	}
-	if _, wrapped := answer.(*conclavev1.WrapInfo); wrapped { // who unwraps it is not known yet
-		return
-	}
+	_, wrapped := answer.(*conclavev1.WrapInfo) // the caller can unwrap it, or pass it on
 	k := key{t.Namespace, t.Mount.Prefix, t.Rest, who.ID, addressOf(who, remote)}
 	var version uint32
 	var made uint64
-	if versionIn := t.Route.Reveals.Version; versionIn != nil {
+	switch versionIn := t.Route.Reveals.Version; {
+	case wrapped:
+	case versionIn != nil:
 		version, made = versionIn(answer)
-	} else {
+	default:
 		made = tx.View.PositionOf(t.Mount.Prefix + t.Route.Reveals.Record + t.Rest)
 	}
 	at := s.seen.of(k.id)
-	if at.knows(&k, version, made, now.Unix()) {
+	if at.knows(&k, version, made, wrapped, now.Unix()) {
 		return
 	}
 	secret := k.mount + t.Route.Reveals.Record + k.path
@@ -87,8 +100,9 @@ func (s *Store) Saw(tx *state.Tx, now time.Time, who *access.Caller, remote stri
 		version, made = 0, 0
 	}
 	k.path = strings.Clone(k.path) // or it would keep the whole request
+	from, _ := netip.ParseAddrPort(remote)
 	at.note(&k, &sighting{
-		secret: secret, kind: s.kindOf(tx.View, who), name: who.Name,
+		secret: secret, kind: s.kindOf(tx.View, who), name: who.Name, who: describe(tx.View, who, from.Addr()), expires: batchExpiry(who), wrapped: wrapped,
 		version: version, made: made, first: now.Unix(), last: now.Unix(), fresh: true,
 	})
 }
@@ -101,20 +115,24 @@ func isPending(v *state.View, secret string, version uint32) bool {
 }
 
 func (m *memory) of(id string) *shard {
-	m.once.Do(func() { m.seed = maphash.MakeSeed() })
+	m.once.Do(func() {
+		m.seed = maphash.MakeSeed()
+		for i := range m.shards {
+			m.shards[i].of = m
+		}
+	})
 	return &m.shards[maphash.String(m.seed, id)%shards]
 }
 
 // knows reports whether a read says nothing new.
-func (s *shard) knows(k *key, version uint32, made uint64, now int64) bool {
+func (s *shard) knows(k *key, version uint32, made uint64, wrapped bool, now int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := s.seen[*k]
-	return x != nil && !newer(version, made, x.version, x.made) && now-x.last < int64(Again/time.Second)
+	return x != nil && !newer(version, made, x.version, x.made) && (wrapped || !x.wrapped) && now-x.last < int64(again/time.Second)
 }
 
-// note takes a sighting. If there is no room for it, the next read of the same reader brings it
-// again.
+// note takes a sighting, or counts it as lost if there is no room.
 func (s *shard) note(k *key, x *sighting) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,25 +140,35 @@ func (s *shard) note(k *key, x *sighting) {
 		if !newer(x.version, x.made, known.version, known.made) {
 			x.version, x.made = known.version, known.made
 		}
-		x.first = known.first
+		x.first, x.wrapped = known.first, x.wrapped && known.wrapped
 		s.forget(k, known)
 	}
 	if len(s.seen) >= room && len(s.seen)-s.fresh >= room/8 {
 		s.makeRoom()
 	}
-	if len(s.seen) >= room {
+	if x.extra = len(s.seen) >= room; x.extra && s.of.spent.Add(1) > spare {
+		s.of.spent.Add(-1)
+		s.of.lost.add(&peerv1.ReadersGap{Namespace: k.namespace, From: x.first, Until: x.last, Reads: 1})
 		return
 	}
 	if s.seen == nil {
 		s.seen = map[key]*sighting{}
 	}
 	s.seen[*k] = x
-	s.fresh++
+	if s.fresh++; s.fresh == room/2 {
+		select {
+		case s.of.crowded <- struct{}{}:
+		default:
+		}
+	}
 }
 
 func (s *shard) forget(k *key, x *sighting) {
 	if delete(s.seen, *k); x.fresh {
 		s.fresh--
+	}
+	if x.extra {
+		s.of.spent.Add(-1)
 	}
 }
 
@@ -156,9 +184,11 @@ func (s *shard) makeRoom() {
 	}
 }
 
-// keep forgets what was read in namespaces that are not open.
+// keep forgets what was read in namespaces that are not open. If the whole node is sealed, it
+// recalls that from its audit log later.
 func (m *memory) keep(open func(namespace string) bool) {
-	if !open("") {
+	sealed := !open("")
+	if sealed {
 		m.whole.Store(false)
 	}
 	known := map[string]bool{}
@@ -169,8 +199,11 @@ func (m *memory) keep(open func(namespace string) bool) {
 			if _, asked := known[k.namespace]; !asked {
 				known[k.namespace] = open(k.namespace)
 			}
-			if !known[k.namespace] {
-				s.forget(&k, x)
+			if known[k.namespace] {
+				continue
+			}
+			if s.forget(&k, x); x.fresh && !sealed {
+				m.lost.add(&peerv1.ReadersGap{Namespace: k.namespace, From: x.first, Until: x.last, Reads: 1})
 			}
 		}
 		s.mu.Unlock()
@@ -185,7 +218,7 @@ func (m *memory) news(now time.Time) (found []news) {
 		for k, x := range s.seen {
 			if x.fresh {
 				found = append(found, news{k, *x})
-			} else if now.Unix()-x.last >= int64(Again/time.Second) {
+			} else if now.Unix()-x.last >= int64(again/time.Second) {
 				delete(s.seen, k)
 			}
 		}
@@ -201,7 +234,10 @@ type news struct {
 }
 
 func (n *news) reader() *peerv1.Reader {
-	return &peerv1.Reader{Kind: n.kind, Id: idOf(n.id, n.address), Name: n.name, First: n.first, Last: n.last, Version: n.version, Made: n.made}
+	return &peerv1.Reader{
+		Kind: n.kind, Id: idOf(n.id, n.address), Name: n.name, First: n.first, Last: n.last, Version: n.version, Made: n.made,
+		Who: n.who, Expires: n.expires, Wrapped: n.wrapped,
+	}
 }
 
 // told notes that the leader knows a sighting, unless there is a newer one.
@@ -209,45 +245,12 @@ func (m *memory) told(n *news) {
 	s := m.of(n.id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x := s.seen[n.key]; x != nil && *x == n.sighting {
+	switch x := s.seen[n.key]; {
+	case x == nil || *x != n.sighting:
+	case x.extra:
+		s.forget(&n.key, x)
+	default:
 		x.fresh = false
 		s.fresh--
 	}
-}
-
-// isInstance reports whether a caller proves with each call who it is, and has nothing of its own.
-func isInstance(who *access.Caller) bool { return who.Record == "" && who.Token == nil }
-
-func addressOf(who *access.Caller, remote string) netip.Addr {
-	if !isInstance(who) {
-		return netip.Addr{}
-	}
-	at, _ := netip.ParseAddrPort(remote)
-	return at.Addr().Unmap()
-}
-
-func idOf(id string, address netip.Addr) string {
-	if !address.IsValid() {
-		return id
-	}
-	return id + "@" + address.String()
-}
-
-// kindOf tells people from programs. The view is any of the state.
-func (s *Store) kindOf(v *state.View, who *access.Caller) string {
-	switch {
-	case isInstance(who):
-		return Instance
-	case who.IsRoot():
-		return Person
-	case access.IsCertificate(who.Record):
-		return Certificate
-	}
-	if home, ok := v.In(who.Namespace); ok {
-		all := func(*engine.Route) bool { return true }
-		if t, found := s.mounts.Resolve(home, engine.Write, who.Token.GetPath(), all); found && t.Route.People {
-			return Person
-		}
-	}
-	return Token
 }

@@ -3,11 +3,9 @@ package readers
 import (
 	"context"
 	"slices"
-	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -17,34 +15,21 @@ func (s *Store) signOff(ctx context.Context, call *engine.Call, _ *conclavev1.Si
 	if err != nil {
 		return nil, err
 	}
-	tx, who := state.Whole(call.Tx), access.CallerOf(ctx)
+	tx := state.Whole(call.Tx)
 	r, err := load(tx, secret, call.Now)
 	if err != nil {
 		return nil, err
 	}
-	depart(r, callerID(who, call), call.Now)
+	depart(r, s.caller(ctx, call))
 	return new(conclavev1.SignOffResponse), store(tx, secret, r, call.Now)
 }
 
-// depart removes a reader, and remembers when. Nodes report reads seconds later, and again from
-// their audit logs after a restart, which would otherwise list the reader again.
-func depart(r *peerv1.ReadersRecord, id string, now time.Time) {
-	same := func(x *peerv1.Reader) bool { return x.Id == id }
-	r.Readers = slices.DeleteFunc(r.Readers, same)
-	r.Departed = slices.Insert(slices.DeleteFunc(r.Departed, same), 0, &peerv1.Reader{Id: id, Last: now.Unix()})
-	r.Departed = r.Departed[:min(len(r.Departed), Most)]
-}
-
-// rejoins reports whether a read or confirmation lists a reader that is not listed now. A read from
-// before the reader signed off does not.
-func rejoins(r *peerv1.ReadersRecord, seen *peerv1.Reader) bool {
-	i := slices.IndexFunc(r.Departed, func(x *peerv1.Reader) bool { return x.Id == seen.Id })
+// depart notes that a reader signed off. The reader stays in the record: an order must still find
+// it, and a read that its node reports later must not make it current again.
+func depart(r *peerv1.ReadersRecord, caller *peerv1.Reader) {
+	i := slices.IndexFunc(r.Readers, func(x *peerv1.Reader) bool { return x.Id == caller.Id })
 	if i < 0 {
-		return true
+		i, r.Readers = len(r.Readers), append(r.Readers, caller)
 	}
-	if !seen.Confirms && seen.Last <= r.Departed[i].Last {
-		return false
-	}
-	r.Departed = slices.Delete(r.Departed, i, i+1)
-	return true
+	r.Readers[i].SignedOff, r.Readers[i].Confirms = caller.Last, false
 }

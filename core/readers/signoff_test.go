@@ -1,9 +1,7 @@
 package readers
 
 import (
-	"fmt"
 	"testing"
-	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 )
@@ -22,20 +20,9 @@ func TestEarlierReadDoesNotUndoSignOff(t *testing.T) {
 		"another reader":            {&peerv1.Reader{Id: "other", Last: start.Unix() - 5}, true},
 	} {
 		r := &peerv1.ReadersRecord{Readers: []*peerv1.Reader{{Id: "job", Confirms: true}}}
-		depart(r, "job", start)
-		if add(r, c.seen); (len(r.Readers) > 0) != c.listed {
+		depart(r, &peerv1.Reader{Id: "job", Last: start.Unix()})
+		if add(r, c.seen); (len(current(nil, r.Readers, start)) > 0) != c.listed {
 			t.Errorf("after %s, the readers are %v", name, r.Readers)
 		}
-	}
-}
-
-func TestDeparturesAreBounded(t *testing.T) {
-	t.Parallel()
-	r := new(peerv1.ReadersRecord)
-	for i := range 2 * Most {
-		depart(r, fmt.Sprint(i), start.Add(time.Duration(i)*time.Second))
-	}
-	if len(r.Departed) != Most || r.Departed[0].Id != fmt.Sprint(2*Most-1) {
-		t.Errorf("%d departures are kept, and the last is %s", len(r.Departed), r.Departed[0].Id)
 	}
 }

@@ -32,7 +32,7 @@ func (t *turn) behind() (all []readers.Reader, complete bool, err error) {
 	}
 	known, err := t.readers.Of(t.tx.View, t.Mount.Prefix, t.Name)
 	for _, r := range known {
-		if r.Kind == readers.Person || r.Version < oldest && !r.Confirms {
+		if !r.Consumes() || r.Version < oldest && !r.Confirms {
 			continue
 		}
 		complete = len(known) < readers.Most

@@ -213,9 +213,9 @@ func (s *Store) describe(x *secret) (*conclavev1.RotationState, error) {
 	if x.r.AcceptedUntil > x.now.Unix() {
 		out.AcceptedUntil = stamp(time.Unix(x.r.AcceptedUntil, 0))
 	}
-	all, err := s.readers.Of(x.tx.View, x.Mount.Prefix, x.Name)
-	if err == nil && len(all) > 0 {
-		out.LastRead = stamp(all[0].Last)
+	h, err := s.readers.History(x.tx.View, x.Key)
+	if err == nil && len(h.Readers) > 0 {
+		out.LastRead = stamp(h.Readers[0].Last)
 	}
 	return out, err
 }

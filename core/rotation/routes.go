@@ -124,7 +124,7 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	known, err := s.readers.Of(x.tx.View, x.Mount.Prefix, x.Name)
 	programs := 0
 	for _, r := range known {
-		if r.Kind != readers.Person {
+		if r.Consumes() {
 			programs++
 		}
 		out.Readers = append(out.Readers, &conclavev1.Readers_Reader{

@@ -119,3 +119,15 @@ func mayRead(v *state.View, giver *access.Caller, from string, t mount.Target, q
 	}
 	return giver.ACL.Decide(&q).Allowed, nil
 }
+
+// SharedWith returns the paths of the secrets in a namespace that a caller has received.
+func SharedWith(v *state.View, c *access.Caller, now time.Time) (secrets []string) {
+	for _, receiver := range receiverIDs(v, c) {
+		for record, x := range v.Scan(prefix+receiver+"/", "") {
+			if _, secret := split(record); access.Lives(x, now) {
+				secrets = append(secrets, secret)
+			}
+		}
+	}
+	return secrets
+}

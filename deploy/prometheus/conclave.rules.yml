@@ -44,6 +44,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} alarms"
           description: "`conclave operator status` shows them, with what to do."
+      - alert: ConclaveBreakGlass
+        expr: sum by (job, event) (increase(conclave_breakglass_events_total{drill="false", event=~"proposed|emergency|activated|claimed"}[10m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Break-glass order: {{ $labels.event }}"
+          description: "`conclave breakglass list` shows the order, and `conclave breakglass timeline` who acted."
       - alert: ConclaveDatabaseFails
         expr: conclave_failing_targets > 0
         for: 5m

@@ -133,3 +133,12 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="ConclaveSlow"}', value: 1}]
+  - name: emergency access alerts immediately, and a drill does not
+    interval: 1m
+    input_series:
+      - {series: 'conclave_breakglass_events_total{job="conclave",instance="n1",event="claimed",drill="false"}', values: '0x9 1x20'}
+      - {series: 'conclave_breakglass_events_total{job="conclave",instance="n1",event="activated",drill="true"}', values: '0x9 1x20'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="ConclaveBreakGlass"}', value: 1}]

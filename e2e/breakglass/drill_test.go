@@ -30,7 +30,7 @@ func (s *site) drill() (output string, files []string, err error) {
 
 func TestDrill(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, harness.Options{Build: faults}).withDatabase()
+	s := newSite(t, harness.Options{Build: faults}).withDatabase().withApprovers()
 	output, passed, err := s.drill()
 	if err != nil || !regexp.MustCompile(`Database accounts +pass`).MatchString(output) {
 		t.Errorf("%v\n%s", err, output)

@@ -39,13 +39,20 @@ func (s *site) holder(folder string) (as client.Config) {
 func TestProcedure(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, harness.Options{})
-	t.Log(s.shell(testguide.Scripts(document(t, "docs/govern/break-glass.md"))...))
+	output := s.shell(testguide.Scripts(document(t, "docs/govern/break-glass.md"))...)
+	if t.Log(output); !strings.Contains(output, "exit code 2") {
+		t.Error("status --wait succeeds although a secret is left to replace")
+	}
 	s.refuses(s.holder("runner"))
-	s.hasVersion("ci/deploy", 3) // by the order, and after the emergency access
+	s.hasVersion("ci/deploy", 4) // by two orders, and after the emergency access
 }
 
 // incidents bring about what a runbook is for, have it typed, and check the outcome.
 var incidents = map[string]func(s *site, follow func()){
+	"A secret has leaked": func(s *site, follow func()) {
+		follow()
+		s.hasVersion("ci/0", 2)
+	},
 	"An operator's key is lost": func(s *site, follow func()) {
 		follow()
 		s.refuses(s.holder("carol"))

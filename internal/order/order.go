@@ -43,19 +43,33 @@ const (
 const (
 	Pending   = "pending"
 	Running   = "running"
+	Residual  = "residual"
 	Done      = "done"
 	Expired   = "expired"
 	Withdrawn = "withdrawn"
 )
 
-// The status of a target, besides Done.
+// The status of a target, besides Done and Residual.
 const (
-	Planned = "planned"
-	Waiting = "waiting"
-	Manual  = "manual"
-	Failed  = "failed"
-	Skipped = "skipped"
+	Planned  = "planned"
+	Waiting  = "waiting"
+	Manual   = "manual"
+	Failed   = "failed"
+	Skipped  = "skipped"
+	Accepted = "accepted"
 )
+
+// The reasons for an exclusion that follow from the selector and the actions.
+const (
+	NoAction    = "no-action"
+	NoAccess    = "no-access"
+	NotSelected = "not-selected"
+)
+
+// IsExpected reports whether an exclusion is what the operator asked for. The others are warnings.
+func IsExpected(reason string) bool {
+	return reason == NoAction || reason == NoAccess || reason == NotSelected
+}
 
 // DrillPrefix begins the names of the namespaces of drills.
 const DrillPrefix = "drill-"

@@ -170,7 +170,7 @@ type OrderStatement struct {
 	Incident string `protobuf:"bytes,3,opt,name=incident,proto3" json:"incident,omitempty"`
 	// The reason for the order.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Terms such as "group=ci", all of which a target must match.
+	// Terms such as "group=ci". A target must match each key, by any of its values if the key is repeated.
 	Selector []string `protobuf:"bytes,5,rep,name=selector,proto3" json:"selector,omitempty"`
 	// Any of revoke, disable, rotate, quarantine, lock, read-only and seal; or one of access, undo and configure.
 	Actions []string `protobuf:"bytes,6,rep,name=actions,proto3" json:"actions,omitempty"`
@@ -193,9 +193,11 @@ type OrderStatement struct {
 	// For access, the policies that the role allows. The cluster sets them.
 	Policies []string `protobuf:"bytes,15,rep,name=policies,proto3" json:"policies,omitempty"`
 	// The caller who proposed the order and receives any access. The cluster sets it.
-	Proposer      string `protobuf:"bytes,16,opt,name=proposer,proto3" json:"proposer,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Proposer string `protobuf:"bytes,16,opt,name=proposer,proto3" json:"proposer,omitempty"`
+	// For the undo order of a drill, requires the approvers and the threshold of a real order.
+	RehearseApproval bool `protobuf:"varint,17,opt,name=rehearse_approval,json=rehearseApproval,proto3" json:"rehearse_approval,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *OrderStatement) Reset() {
@@ -340,6 +342,13 @@ func (x *OrderStatement) GetProposer() string {
 	return ""
 }
 
+func (x *OrderStatement) GetRehearseApproval() bool {
+	if x != nil {
+		return x.RehearseApproval
+	}
+	return false
+}
+
 type OrderApproval struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The signature of the statement text: ECDSA (ASN.1) or RSA (PKCS #1 v1.5) over its SHA-256 hash, or Ed25519 over the
@@ -425,8 +434,8 @@ func (x *OrderApproval) GetTime() *timestamppb.Timestamp {
 // OrderTarget is an object that an order affects.
 type OrderTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The kind of target: lease, wrapped-answer, secret-id, token, certificate, entity, role, mount, static-credential,
-	// secret, node, key-term, authority or root-key.
+	// The kind of target: webhook, rotation-policy, lease, wrapped-answer, secret-id, token, certificate, entity, role,
+	// mount, static-credential, secret, node, key-term, authority or root-key.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The namespace of the target.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -434,12 +443,15 @@ type OrderTarget struct {
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	// The display name of the target.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
-	// The status: planned, waiting, done, manual (requires an operator), failed or skipped.
+	// The status: planned, waiting, done, manual (requires an operator), failed, skipped, residual (the previous value may
+	// still work outside the cluster) or accepted (an approver accepted a residual target).
 	Status string `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
 	// An explanation of the status.
 	Detail string `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
 	// Whether the target was found after planning.
-	Late          bool `protobuf:"varint,7,opt,name=late,proto3" json:"late,omitempty"`
+	Late bool `protobuf:"varint,7,opt,name=late,proto3" json:"late,omitempty"`
+	// For a residual target, when the previous value stops working. Absent if that is unknown.
+	ResidualUntil *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=residual_until,json=residualUntil,proto3" json:"residual_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -523,6 +535,132 @@ func (x *OrderTarget) GetLate() bool {
 	return false
 }
 
+func (x *OrderTarget) GetResidualUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ResidualUntil
+	}
+	return nil
+}
+
+// OrderExclusion is a group of things that an order leaves out for the same reason.
+type OrderExclusion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The reason: missing-label, not-selected, no-access, no-action, unreadable, sealed-namespace, not-covered, no-entity,
+	// unknown-author, incomplete-readers, older-nodes or still-sending.
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// An explanation of the reason.
+	Detail string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	// The number of things left out.
+	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// The things left out, up to the limit of the plan, or 20 in an order. Secrets that a selected caller read come first.
+	Items         []*OrderTarget `protobuf:"bytes,4,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OrderExclusion) Reset() {
+	*x = OrderExclusion{}
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OrderExclusion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OrderExclusion) ProtoMessage() {}
+
+func (x *OrderExclusion) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OrderExclusion.ProtoReflect.Descriptor instead.
+func (*OrderExclusion) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *OrderExclusion) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *OrderExclusion) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *OrderExclusion) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *OrderExclusion) GetItems() []*OrderTarget {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+type AcceptResidualRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the remaining risk is acceptable.
+	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptResidualRequest) Reset() {
+	*x = AcceptResidualRequest{}
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptResidualRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptResidualRequest) ProtoMessage() {}
+
+func (x *AcceptResidualRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptResidualRequest.ProtoReflect.Descriptor instead.
+func (*AcceptResidualRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *AcceptResidualRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type OrderCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind of target.
@@ -537,7 +675,7 @@ type OrderCount struct {
 
 func (x *OrderCount) Reset() {
 	*x = OrderCount{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[5]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -549,7 +687,7 @@ func (x *OrderCount) String() string {
 func (*OrderCount) ProtoMessage() {}
 
 func (x *OrderCount) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[5]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -562,7 +700,7 @@ func (x *OrderCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderCount.ProtoReflect.Descriptor instead.
 func (*OrderCount) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *OrderCount) GetKind() string {
@@ -600,7 +738,7 @@ type OrderEvent struct {
 
 func (x *OrderEvent) Reset() {
 	*x = OrderEvent{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[6]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +750,7 @@ func (x *OrderEvent) String() string {
 func (*OrderEvent) ProtoMessage() {}
 
 func (x *OrderEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[6]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +763,7 @@ func (x *OrderEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderEvent.ProtoReflect.Descriptor instead.
 func (*OrderEvent) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OrderEvent) GetTime() *timestamppb.Timestamp {
@@ -653,7 +791,7 @@ type Order struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The statement that approvers sign.
 	Statement *OrderStatement `protobuf:"bytes,1,opt,name=statement,proto3" json:"statement,omitempty"`
-	// The state: pending, running, done, expired or withdrawn.
+	// The state: pending, running, residual (only residual targets are left), done, expired or withdrawn.
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	// The number of approvals required.
 	Required uint32 `protobuf:"varint,3,opt,name=required,proto3" json:"required,omitempty"`
@@ -668,14 +806,18 @@ type Order struct {
 	// The events of the order.
 	Timeline []*OrderEvent `protobuf:"bytes,8,rep,name=timeline,proto3" json:"timeline,omitempty"`
 	// Warnings about the order.
-	Warnings      []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// What the order leaves out, and why.
+	Exclusions []*OrderExclusion `protobuf:"bytes,10,rep,name=exclusions,proto3" json:"exclusions,omitempty"`
+	// The latest residual_until of the residual targets.
+	ResidualUntil *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=residual_until,json=residualUntil,proto3" json:"residual_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[7]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -687,7 +829,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[7]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -700,7 +842,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Order) GetStatement() *OrderStatement {
@@ -766,6 +908,20 @@ func (x *Order) GetWarnings() []string {
 	return nil
 }
 
+func (x *Order) GetExclusions() []*OrderExclusion {
+	if x != nil {
+		return x.Exclusions
+	}
+	return nil
+}
+
+func (x *Order) GetResidualUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ResidualUntil
+	}
+	return nil
+}
+
 type Orders struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The orders, newest first.
@@ -778,7 +934,7 @@ type Orders struct {
 
 func (x *Orders) Reset() {
 	*x = Orders{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[8]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +946,7 @@ func (x *Orders) String() string {
 func (*Orders) ProtoMessage() {}
 
 func (x *Orders) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[8]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +959,7 @@ func (x *Orders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orders.ProtoReflect.Descriptor instead.
 func (*Orders) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Orders) GetOrders() []*Order {
@@ -832,7 +988,7 @@ type OrderTargetsRequest struct {
 
 func (x *OrderTargetsRequest) Reset() {
 	*x = OrderTargetsRequest{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[9]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +1000,7 @@ func (x *OrderTargetsRequest) String() string {
 func (*OrderTargetsRequest) ProtoMessage() {}
 
 func (x *OrderTargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[9]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +1013,7 @@ func (x *OrderTargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderTargetsRequest.ProtoReflect.Descriptor instead.
 func (*OrderTargetsRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *OrderTargetsRequest) GetAfter() string {
@@ -886,7 +1042,7 @@ type OrderTargets struct {
 
 func (x *OrderTargets) Reset() {
 	*x = OrderTargets{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[10]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1054,7 @@ func (x *OrderTargets) String() string {
 func (*OrderTargets) ProtoMessage() {}
 
 func (x *OrderTargets) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[10]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1067,7 @@ func (x *OrderTargets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderTargets.ProtoReflect.Descriptor instead.
 func (*OrderTargets) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{10}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *OrderTargets) GetTargets() []*OrderTarget {
@@ -930,11 +1086,11 @@ func (x *OrderTargets) GetNextAfter() string {
 
 type PlanRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Terms such as "group=ci", all of which a target must match.
+	// Terms such as "group=ci". A target must match each key, by any of its values if the key is repeated.
 	Selector []string `protobuf:"bytes,1,rep,name=selector,proto3" json:"selector,omitempty"`
 	// The actions to plan. Empty means revoke, disable and rotate.
 	Actions []string `protobuf:"bytes,2,rep,name=actions,proto3" json:"actions,omitempty"`
-	// The maximum number of targets to list for each kind.
+	// The maximum number of entries to list for each kind of target and each exclusion.
 	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -942,7 +1098,7 @@ type PlanRequest struct {
 
 func (x *PlanRequest) Reset() {
 	*x = PlanRequest{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[11]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1110,7 @@ func (x *PlanRequest) String() string {
 func (*PlanRequest) ProtoMessage() {}
 
 func (x *PlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[11]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1123,7 @@ func (x *PlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRequest.ProtoReflect.Descriptor instead.
 func (*PlanRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{11}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PlanRequest) GetSelector() []string {
@@ -1011,14 +1167,18 @@ type Plan struct {
 	// The number of approvals that the order would require.
 	Required uint32 `protobuf:"varint,8,opt,name=required,proto3" json:"required,omitempty"`
 	// Why the order would be rejected. Empty if it would be accepted.
-	Obstacle      string `protobuf:"bytes,9,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	Obstacle string `protobuf:"bytes,9,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// What the order would leave out, and why.
+	Exclusions []*OrderExclusion `protobuf:"bytes,10,rep,name=exclusions,proto3" json:"exclusions,omitempty"`
+	// The webhooks that would receive values.
+	Recipients    []*Plan_Recipient `protobuf:"bytes,11,rep,name=recipients,proto3" json:"recipients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[12]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1190,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[12]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1203,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{12}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Plan) GetCounts() []*OrderCount {
@@ -1109,6 +1269,75 @@ func (x *Plan) GetObstacle() string {
 	return ""
 }
 
+func (x *Plan) GetExclusions() []*OrderExclusion {
+	if x != nil {
+		return x.Exclusions
+	}
+	return nil
+}
+
+func (x *Plan) GetRecipients() []*Plan_Recipient {
+	if x != nil {
+		return x.Recipients
+	}
+	return nil
+}
+
+// DrillSteps lists the kinds of credentials that the cluster has, and how a drill exercises each.
+type DrillSteps struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The steps, by engine and kind.
+	Steps []*DrillSteps_Step `protobuf:"bytes,1,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The mounts and namespaces whose credentials are unknown.
+	NotCovered    []string `protobuf:"bytes,2,rep,name=not_covered,json=notCovered,proto3" json:"not_covered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrillSteps) Reset() {
+	*x = DrillSteps{}
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrillSteps) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrillSteps) ProtoMessage() {}
+
+func (x *DrillSteps) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrillSteps.ProtoReflect.Descriptor instead.
+func (*DrillSteps) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DrillSteps) GetSteps() []*DrillSteps_Step {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *DrillSteps) GetNotCovered() []string {
+	if x != nil {
+		return x.NotCovered
+	}
+	return nil
+}
+
 // OrderAudit summarizes the records of an order in the last 32 MiB of one node's audit log.
 type OrderAudit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1124,7 +1353,7 @@ type OrderAudit struct {
 
 func (x *OrderAudit) Reset() {
 	*x = OrderAudit{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[13]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1365,7 @@ func (x *OrderAudit) String() string {
 func (*OrderAudit) ProtoMessage() {}
 
 func (x *OrderAudit) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[13]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1378,7 @@ func (x *OrderAudit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderAudit.ProtoReflect.Descriptor instead.
 func (*OrderAudit) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{13}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OrderAudit) GetEvents() []uint32 {
@@ -1201,7 +1430,7 @@ type DrillReport struct {
 
 func (x *DrillReport) Reset() {
 	*x = DrillReport{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[14]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1213,7 +1442,7 @@ func (x *DrillReport) String() string {
 func (*DrillReport) ProtoMessage() {}
 
 func (x *DrillReport) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[14]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1226,7 +1455,7 @@ func (x *DrillReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillReport.ProtoReflect.Descriptor instead.
 func (*DrillReport) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{14}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DrillReport) GetChecks() []*DrillReport_Check {
@@ -1316,7 +1545,7 @@ type SignedDrillReport struct {
 
 func (x *SignedDrillReport) Reset() {
 	*x = SignedDrillReport{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[15]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1328,7 +1557,7 @@ func (x *SignedDrillReport) String() string {
 func (*SignedDrillReport) ProtoMessage() {}
 
 func (x *SignedDrillReport) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[15]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1341,7 +1570,7 @@ func (x *SignedDrillReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedDrillReport.ProtoReflect.Descriptor instead.
 func (*SignedDrillReport) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{15}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SignedDrillReport) GetReport() *DrillReport {
@@ -1385,7 +1614,7 @@ type BreakGlassSettings_Approver struct {
 
 func (x *BreakGlassSettings_Approver) Reset() {
 	*x = BreakGlassSettings_Approver{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[16]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1626,7 @@ func (x *BreakGlassSettings_Approver) String() string {
 func (*BreakGlassSettings_Approver) ProtoMessage() {}
 
 func (x *BreakGlassSettings_Approver) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[16]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1440,7 +1669,7 @@ type BreakGlassSettings_Rule struct {
 
 func (x *BreakGlassSettings_Rule) Reset() {
 	*x = BreakGlassSettings_Rule{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[17]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1452,7 +1681,7 @@ func (x *BreakGlassSettings_Rule) String() string {
 func (*BreakGlassSettings_Rule) ProtoMessage() {}
 
 func (x *BreakGlassSettings_Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[17]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +1729,7 @@ type Plan_Reader struct {
 
 func (x *Plan_Reader) Reset() {
 	*x = Plan_Reader{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[18]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1741,7 @@ func (x *Plan_Reader) String() string {
 func (*Plan_Reader) ProtoMessage() {}
 
 func (x *Plan_Reader) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[18]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1754,7 @@ func (x *Plan_Reader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Reader.ProtoReflect.Descriptor instead.
 func (*Plan_Reader) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{12, 0}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{14, 0}
 }
 
 func (x *Plan_Reader) GetKind() string {
@@ -1563,6 +1792,187 @@ func (x *Plan_Reader) GetSelected() bool {
 	return false
 }
 
+// Recipient is a webhook that would receive current and new values.
+type Plan_Recipient struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace of the webhook.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The name of the webhook.
+	Webhook string `protobuf:"bytes,2,opt,name=webhook,proto3" json:"webhook,omitempty"`
+	// The scheme, host and port of its URL.
+	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	// The caller who last wrote the webhook. Empty if that is unknown.
+	WrittenBy string `protobuf:"bytes,4,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
+	// The number of secrets that it would rotate.
+	Secrets       uint32 `protobuf:"varint,5,opt,name=secrets,proto3" json:"secrets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Plan_Recipient) Reset() {
+	*x = Plan_Recipient{}
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Plan_Recipient) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Plan_Recipient) ProtoMessage() {}
+
+func (x *Plan_Recipient) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Plan_Recipient.ProtoReflect.Descriptor instead.
+func (*Plan_Recipient) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{14, 1}
+}
+
+func (x *Plan_Recipient) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Plan_Recipient) GetWebhook() string {
+	if x != nil {
+		return x.Webhook
+	}
+	return ""
+}
+
+func (x *Plan_Recipient) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *Plan_Recipient) GetWrittenBy() string {
+	if x != nil {
+		return x.WrittenBy
+	}
+	return ""
+}
+
+func (x *Plan_Recipient) GetSecrets() uint32 {
+	if x != nil {
+		return x.Secrets
+	}
+	return 0
+}
+
+type DrillSteps_Step struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of credential, as in the inventory.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The type of the secrets engine. Empty for credentials that belong to no mount.
+	Engine string `protobuf:"bytes,2,opt,name=engine,proto3" json:"engine,omitempty"`
+	// The number of such credentials in all unsealed namespaces.
+	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// Why the engine has no drill step. Empty if it has one.
+	None string `protobuf:"bytes,4,opt,name=none,proto3" json:"none,omitempty"`
+	// The path in a temporary mount at which the drill creates a credential.
+	Write string `protobuf:"bytes,5,opt,name=write,proto3" json:"write,omitempty"`
+	// The JSON body of that request. The drill replaces {{secret}} with random base32 text.
+	Body string `protobuf:"bytes,6,opt,name=body,proto3" json:"body,omitempty"`
+	// The path in the mount that returns the credential.
+	Read          string `protobuf:"bytes,7,opt,name=read,proto3" json:"read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrillSteps_Step) Reset() {
+	*x = DrillSteps_Step{}
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrillSteps_Step) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrillSteps_Step) ProtoMessage() {}
+
+func (x *DrillSteps_Step) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrillSteps_Step.ProtoReflect.Descriptor instead.
+func (*DrillSteps_Step) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{15, 0}
+}
+
+func (x *DrillSteps_Step) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *DrillSteps_Step) GetEngine() string {
+	if x != nil {
+		return x.Engine
+	}
+	return ""
+}
+
+func (x *DrillSteps_Step) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *DrillSteps_Step) GetNone() string {
+	if x != nil {
+		return x.None
+	}
+	return ""
+}
+
+func (x *DrillSteps_Step) GetWrite() string {
+	if x != nil {
+		return x.Write
+	}
+	return ""
+}
+
+func (x *DrillSteps_Step) GetBody() string {
+	if x != nil {
+		return x.Body
+	}
+	return ""
+}
+
+func (x *DrillSteps_Step) GetRead() string {
+	if x != nil {
+		return x.Read
+	}
+	return ""
+}
+
 type DrillReport_Check struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the check.
@@ -1579,7 +1989,7 @@ type DrillReport_Check struct {
 
 func (x *DrillReport_Check) Reset() {
 	*x = DrillReport_Check{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[20]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +2001,7 @@ func (x *DrillReport_Check) String() string {
 func (*DrillReport_Check) ProtoMessage() {}
 
 func (x *DrillReport_Check) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[20]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +2014,7 @@ func (x *DrillReport_Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillReport_Check.ProtoReflect.Descriptor instead.
 func (*DrillReport_Check) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{14, 0}
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{17, 0}
 }
 
 func (x *DrillReport_Check) GetName() string {
@@ -1655,7 +2065,7 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\bsettings\x18\x01 \x01(\v2\x1f.conclave.v1.BreakGlassSettingsR\bsettings\x12\x1c\n" +
 	"\x06unable\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x06unable\x129\n" +
 	"\n" +
-	"last_drill\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tlastDrill\"\xa2\x04\n" +
+	"last_drill\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tlastDrill\"\xcf\x04\n" +
 	"\x0eOrderStatement\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1e\n" +
 	"\acluster\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\acluster\x12 \n" +
@@ -1674,13 +2084,14 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\vttl_seconds\x18\x0e \x01(\x04R\n" +
 	"ttlSeconds\x12 \n" +
 	"\bpolicies\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12 \n" +
-	"\bproposer\x18\x10 \x01(\tB\x04\xa8\xb2\x19\x01R\bproposer\"\xc5\x01\n" +
+	"\bproposer\x18\x10 \x01(\tB\x04\xa8\xb2\x19\x01R\bproposer\x12+\n" +
+	"\x11rehearse_approval\x18\x11 \x01(\bR\x10rehearseApproval\"\xc5\x01\n" +
 	"\rOrderApproval\x12\"\n" +
 	"\tsignature\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\tsignature\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12&\n" +
 	"\vcertificate\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x1e\n" +
 	"\aaddress\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\aaddress\x12.\n" +
-	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xcb\x01\n" +
+	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x8e\x02\n" +
 	"\vOrderTarget\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\"\n" +
 	"\tnamespace\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x14\n" +
@@ -1688,7 +2099,15 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\x04name\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1c\n" +
 	"\x06status\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x06status\x12\x1c\n" +
 	"\x06detail\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x12\x12\n" +
-	"\x04late\x18\a \x01(\bR\x04late\"Z\n" +
+	"\x04late\x18\a \x01(\bR\x04late\x12A\n" +
+	"\x0eresidual_until\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\rresidualUntil\"\x92\x01\n" +
+	"\x0eOrderExclusion\x12\x1c\n" +
+	"\x06reason\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x12\x1c\n" +
+	"\x06detail\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\x12.\n" +
+	"\x05items\x18\x04 \x03(\v2\x18.conclave.v1.OrderTargetR\x05items\"9\n" +
+	"\x15AcceptResidualRequest\x12 \n" +
+	"\x06reason\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06reason\"Z\n" +
 	"\n" +
 	"OrderCount\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x1c\n" +
@@ -1698,7 +2117,7 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"OrderEvent\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1a\n" +
 	"\x05event\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05event\x12\x1c\n" +
-	"\x06detail\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\"\xeb\x02\n" +
+	"\x06detail\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\"\xeb\x03\n" +
 	"\x05Order\x129\n" +
 	"\tstatement\x18\x01 \x01(\v2\x1b.conclave.v1.OrderStatementR\tstatement\x12\x1a\n" +
 	"\x05state\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05state\x12\x1a\n" +
@@ -1708,7 +2127,12 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\x06counts\x18\x06 \x03(\v2\x17.conclave.v1.OrderCountR\x06counts\x12\x12\n" +
 	"\x04late\x18\a \x01(\rR\x04late\x123\n" +
 	"\btimeline\x18\b \x03(\v2\x17.conclave.v1.OrderEventR\btimeline\x12 \n" +
-	"\bwarnings\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\bwarnings\"m\n" +
+	"\bwarnings\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\bwarnings\x12;\n" +
+	"\n" +
+	"exclusions\x18\n" +
+	" \x03(\v2\x1b.conclave.v1.OrderExclusionR\n" +
+	"exclusions\x12A\n" +
+	"\x0eresidual_until\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\rresidualUntil\"m\n" +
 	"\x06Orders\x12*\n" +
 	"\x06orders\x18\x01 \x03(\v2\x12.conclave.v1.OrderR\x06orders\x12(\n" +
 	"\n" +
@@ -1725,7 +2149,7 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\vPlanRequest\x12$\n" +
 	"\bselector\x18\x01 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\bselector\x12\x1e\n" +
 	"\aactions\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\aactions\x12\x1c\n" +
-	"\x05limit\x18\x03 \x01(\rB\x06\xba\xb2\x19\x0220R\x05limit\"\xce\x04\n" +
+	"\x05limit\x18\x03 \x01(\rB\x06\xba\xb2\x19\x0220R\x05limit\"\xf3\x06\n" +
 	"\x04Plan\x12/\n" +
 	"\x06counts\x18\x01 \x03(\v2\x17.conclave.v1.OrderCountR\x06counts\x122\n" +
 	"\atargets\x18\x02 \x03(\v2\x18.conclave.v1.OrderTargetR\atargets\x12 \n" +
@@ -1735,16 +2159,43 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\fconsequences\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\fconsequences\x12 \n" +
 	"\bwarnings\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\bwarnings\x12\x1a\n" +
 	"\brequired\x18\b \x01(\rR\brequired\x12 \n" +
-	"\bobstacle\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\bobstacle\x1a\x88\x01\n" +
+	"\bobstacle\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\bobstacle\x12;\n" +
+	"\n" +
+	"exclusions\x18\n" +
+	" \x03(\v2\x1b.conclave.v1.OrderExclusionR\n" +
+	"exclusions\x12;\n" +
+	"\n" +
+	"recipients\x18\v \x03(\v2\x1b.conclave.v1.Plan.RecipientR\n" +
+	"recipients\x1a\x88\x01\n" +
 	"\x06Reader\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x14\n" +
 	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
 	"\x04name\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x18\n" +
 	"\asecrets\x18\x04 \x01(\rR\asecrets\x12\x1a\n" +
-	"\bselected\x18\x05 \x01(\bR\bselected\x1a9\n" +
+	"\bselected\x18\x05 \x01(\bR\bselected\x1a\xa8\x01\n" +
+	"\tRecipient\x12\"\n" +
+	"\tnamespace\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x1e\n" +
+	"\awebhook\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\awebhook\x12\x18\n" +
+	"\x04host\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12#\n" +
+	"\n" +
+	"written_by\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\twrittenBy\x12\x18\n" +
+	"\asecrets\x18\x05 \x01(\rR\asecrets\x1a9\n" +
 	"\vLeasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"T\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xa8\x02\n" +
+	"\n" +
+	"DrillSteps\x122\n" +
+	"\x05steps\x18\x01 \x03(\v2\x1c.conclave.v1.DrillSteps.StepR\x05steps\x12%\n" +
+	"\vnot_covered\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
+	"notCovered\x1a\xbe\x01\n" +
+	"\x04Step\x12\x18\n" +
+	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x1c\n" +
+	"\x06engine\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06engine\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\x12\x18\n" +
+	"\x04none\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x04none\x12\x1a\n" +
+	"\x05write\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x05write\x12\x18\n" +
+	"\x04body\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x04body\x12\x18\n" +
+	"\x04read\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x04read\"T\n" +
 	"\n" +
 	"OrderAudit\x12\x16\n" +
 	"\x06events\x18\x01 \x03(\rR\x06events\x12\x18\n" +
@@ -1785,60 +2236,72 @@ func file_conclave_v1_breakglass_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_breakglass_proto_rawDescData
 }
 
-var file_conclave_v1_breakglass_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_conclave_v1_breakglass_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_conclave_v1_breakglass_proto_goTypes = []any{
 	(*BreakGlassSettings)(nil),          // 0: conclave.v1.BreakGlassSettings
 	(*BreakGlassReadiness)(nil),         // 1: conclave.v1.BreakGlassReadiness
 	(*OrderStatement)(nil),              // 2: conclave.v1.OrderStatement
 	(*OrderApproval)(nil),               // 3: conclave.v1.OrderApproval
 	(*OrderTarget)(nil),                 // 4: conclave.v1.OrderTarget
-	(*OrderCount)(nil),                  // 5: conclave.v1.OrderCount
-	(*OrderEvent)(nil),                  // 6: conclave.v1.OrderEvent
-	(*Order)(nil),                       // 7: conclave.v1.Order
-	(*Orders)(nil),                      // 8: conclave.v1.Orders
-	(*OrderTargetsRequest)(nil),         // 9: conclave.v1.OrderTargetsRequest
-	(*OrderTargets)(nil),                // 10: conclave.v1.OrderTargets
-	(*PlanRequest)(nil),                 // 11: conclave.v1.PlanRequest
-	(*Plan)(nil),                        // 12: conclave.v1.Plan
-	(*OrderAudit)(nil),                  // 13: conclave.v1.OrderAudit
-	(*DrillReport)(nil),                 // 14: conclave.v1.DrillReport
-	(*SignedDrillReport)(nil),           // 15: conclave.v1.SignedDrillReport
-	(*BreakGlassSettings_Approver)(nil), // 16: conclave.v1.BreakGlassSettings.Approver
-	(*BreakGlassSettings_Rule)(nil),     // 17: conclave.v1.BreakGlassSettings.Rule
-	(*Plan_Reader)(nil),                 // 18: conclave.v1.Plan.Reader
-	nil,                                 // 19: conclave.v1.Plan.LeasesEntry
-	(*DrillReport_Check)(nil),           // 20: conclave.v1.DrillReport.Check
-	(*timestamppb.Timestamp)(nil),       // 21: google.protobuf.Timestamp
+	(*OrderExclusion)(nil),              // 5: conclave.v1.OrderExclusion
+	(*AcceptResidualRequest)(nil),       // 6: conclave.v1.AcceptResidualRequest
+	(*OrderCount)(nil),                  // 7: conclave.v1.OrderCount
+	(*OrderEvent)(nil),                  // 8: conclave.v1.OrderEvent
+	(*Order)(nil),                       // 9: conclave.v1.Order
+	(*Orders)(nil),                      // 10: conclave.v1.Orders
+	(*OrderTargetsRequest)(nil),         // 11: conclave.v1.OrderTargetsRequest
+	(*OrderTargets)(nil),                // 12: conclave.v1.OrderTargets
+	(*PlanRequest)(nil),                 // 13: conclave.v1.PlanRequest
+	(*Plan)(nil),                        // 14: conclave.v1.Plan
+	(*DrillSteps)(nil),                  // 15: conclave.v1.DrillSteps
+	(*OrderAudit)(nil),                  // 16: conclave.v1.OrderAudit
+	(*DrillReport)(nil),                 // 17: conclave.v1.DrillReport
+	(*SignedDrillReport)(nil),           // 18: conclave.v1.SignedDrillReport
+	(*BreakGlassSettings_Approver)(nil), // 19: conclave.v1.BreakGlassSettings.Approver
+	(*BreakGlassSettings_Rule)(nil),     // 20: conclave.v1.BreakGlassSettings.Rule
+	(*Plan_Reader)(nil),                 // 21: conclave.v1.Plan.Reader
+	(*Plan_Recipient)(nil),              // 22: conclave.v1.Plan.Recipient
+	nil,                                 // 23: conclave.v1.Plan.LeasesEntry
+	(*DrillSteps_Step)(nil),             // 24: conclave.v1.DrillSteps.Step
+	(*DrillReport_Check)(nil),           // 25: conclave.v1.DrillReport.Check
+	(*timestamppb.Timestamp)(nil),       // 26: google.protobuf.Timestamp
 }
 var file_conclave_v1_breakglass_proto_depIdxs = []int32{
-	16, // 0: conclave.v1.BreakGlassSettings.approvers:type_name -> conclave.v1.BreakGlassSettings.Approver
-	17, // 1: conclave.v1.BreakGlassSettings.rules:type_name -> conclave.v1.BreakGlassSettings.Rule
+	19, // 0: conclave.v1.BreakGlassSettings.approvers:type_name -> conclave.v1.BreakGlassSettings.Approver
+	20, // 1: conclave.v1.BreakGlassSettings.rules:type_name -> conclave.v1.BreakGlassSettings.Rule
 	0,  // 2: conclave.v1.BreakGlassReadiness.settings:type_name -> conclave.v1.BreakGlassSettings
-	21, // 3: conclave.v1.BreakGlassReadiness.last_drill:type_name -> google.protobuf.Timestamp
-	21, // 4: conclave.v1.OrderStatement.expires:type_name -> google.protobuf.Timestamp
+	26, // 3: conclave.v1.BreakGlassReadiness.last_drill:type_name -> google.protobuf.Timestamp
+	26, // 4: conclave.v1.OrderStatement.expires:type_name -> google.protobuf.Timestamp
 	0,  // 5: conclave.v1.OrderStatement.settings:type_name -> conclave.v1.BreakGlassSettings
-	21, // 6: conclave.v1.OrderApproval.time:type_name -> google.protobuf.Timestamp
-	21, // 7: conclave.v1.OrderEvent.time:type_name -> google.protobuf.Timestamp
-	2,  // 8: conclave.v1.Order.statement:type_name -> conclave.v1.OrderStatement
-	3,  // 9: conclave.v1.Order.approvals:type_name -> conclave.v1.OrderApproval
-	5,  // 10: conclave.v1.Order.counts:type_name -> conclave.v1.OrderCount
-	6,  // 11: conclave.v1.Order.timeline:type_name -> conclave.v1.OrderEvent
-	7,  // 12: conclave.v1.Orders.orders:type_name -> conclave.v1.Order
-	4,  // 13: conclave.v1.OrderTargets.targets:type_name -> conclave.v1.OrderTarget
-	5,  // 14: conclave.v1.Plan.counts:type_name -> conclave.v1.OrderCount
-	4,  // 15: conclave.v1.Plan.targets:type_name -> conclave.v1.OrderTarget
-	18, // 16: conclave.v1.Plan.readers:type_name -> conclave.v1.Plan.Reader
-	19, // 17: conclave.v1.Plan.leases:type_name -> conclave.v1.Plan.LeasesEntry
-	20, // 18: conclave.v1.DrillReport.checks:type_name -> conclave.v1.DrillReport.Check
-	5,  // 19: conclave.v1.DrillReport.counts:type_name -> conclave.v1.OrderCount
-	21, // 20: conclave.v1.DrillReport.time:type_name -> google.protobuf.Timestamp
-	6,  // 21: conclave.v1.DrillReport.timeline:type_name -> conclave.v1.OrderEvent
-	14, // 22: conclave.v1.SignedDrillReport.report:type_name -> conclave.v1.DrillReport
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	26, // 6: conclave.v1.OrderApproval.time:type_name -> google.protobuf.Timestamp
+	26, // 7: conclave.v1.OrderTarget.residual_until:type_name -> google.protobuf.Timestamp
+	4,  // 8: conclave.v1.OrderExclusion.items:type_name -> conclave.v1.OrderTarget
+	26, // 9: conclave.v1.OrderEvent.time:type_name -> google.protobuf.Timestamp
+	2,  // 10: conclave.v1.Order.statement:type_name -> conclave.v1.OrderStatement
+	3,  // 11: conclave.v1.Order.approvals:type_name -> conclave.v1.OrderApproval
+	7,  // 12: conclave.v1.Order.counts:type_name -> conclave.v1.OrderCount
+	8,  // 13: conclave.v1.Order.timeline:type_name -> conclave.v1.OrderEvent
+	5,  // 14: conclave.v1.Order.exclusions:type_name -> conclave.v1.OrderExclusion
+	26, // 15: conclave.v1.Order.residual_until:type_name -> google.protobuf.Timestamp
+	9,  // 16: conclave.v1.Orders.orders:type_name -> conclave.v1.Order
+	4,  // 17: conclave.v1.OrderTargets.targets:type_name -> conclave.v1.OrderTarget
+	7,  // 18: conclave.v1.Plan.counts:type_name -> conclave.v1.OrderCount
+	4,  // 19: conclave.v1.Plan.targets:type_name -> conclave.v1.OrderTarget
+	21, // 20: conclave.v1.Plan.readers:type_name -> conclave.v1.Plan.Reader
+	23, // 21: conclave.v1.Plan.leases:type_name -> conclave.v1.Plan.LeasesEntry
+	5,  // 22: conclave.v1.Plan.exclusions:type_name -> conclave.v1.OrderExclusion
+	22, // 23: conclave.v1.Plan.recipients:type_name -> conclave.v1.Plan.Recipient
+	24, // 24: conclave.v1.DrillSteps.steps:type_name -> conclave.v1.DrillSteps.Step
+	25, // 25: conclave.v1.DrillReport.checks:type_name -> conclave.v1.DrillReport.Check
+	7,  // 26: conclave.v1.DrillReport.counts:type_name -> conclave.v1.OrderCount
+	26, // 27: conclave.v1.DrillReport.time:type_name -> google.protobuf.Timestamp
+	8,  // 28: conclave.v1.DrillReport.timeline:type_name -> conclave.v1.OrderEvent
+	17, // 29: conclave.v1.SignedDrillReport.report:type_name -> conclave.v1.DrillReport
+	30, // [30:30] is the sub-list for method output_type
+	30, // [30:30] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_breakglass_proto_init() }
@@ -1847,8 +2310,8 @@ func file_conclave_v1_breakglass_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
-	file_conclave_v1_breakglass_proto_msgTypes[8].OneofWrappers = []any{}
 	file_conclave_v1_breakglass_proto_msgTypes[10].OneofWrappers = []any{}
+	file_conclave_v1_breakglass_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -1856,7 +2319,7 @@ func file_conclave_v1_breakglass_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_breakglass_proto_rawDesc), len(file_conclave_v1_breakglass_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -86,7 +86,9 @@ type Readers struct {
 	// The latest version of the secret. 0 if it is not versioned.
 	CurrentVersion uint32 `protobuf:"varint,3,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
 	// The value of after for the next page. Empty or absent on the last page.
-	NextAfter     *string `protobuf:"bytes,4,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
+	NextAfter *string `protobuf:"bytes,4,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
+	// The periods of the last 90 days in which reads in this namespace may not have been recorded.
+	Gaps          []string `protobuf:"bytes,5,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -147,6 +149,13 @@ func (x *Readers) GetNextAfter() string {
 		return *x.NextAfter
 	}
 	return ""
+}
+
+func (x *Readers) GetGaps() []string {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
 }
 
 // ConfirmVersionRequest reports which version of a secret the caller now uses.
@@ -318,7 +327,11 @@ type Readers_Reader struct {
 	// The latest version that the client read or confirmed. 0 if the secret is not versioned.
 	Version uint32 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
 	// Whether the client confirms versions. If so, reads do not update version.
-	Confirms      bool `protobuf:"varint,7,opt,name=confirms,proto3" json:"confirms,omitempty"`
+	Confirms bool `protobuf:"varint,7,opt,name=confirms,proto3" json:"confirms,omitempty"`
+	// The ID of the client's entity, if it has one.
+	EntityId string `protobuf:"bytes,8,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
+	// Whether all reads of the client were response-wrapped. Rotations do not wait for such a client.
+	Wrapped       bool `protobuf:"varint,9,opt,name=wrapped,proto3" json:"wrapped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +415,20 @@ func (x *Readers_Reader) GetConfirms() bool {
 	return false
 }
 
+func (x *Readers_Reader) GetEntityId() string {
+	if x != nil {
+		return x.EntityId
+	}
+	return ""
+}
+
+func (x *Readers_Reader) GetWrapped() bool {
+	if x != nil {
+		return x.Wrapped
+	}
+	return false
+}
+
 var File_conclave_v1_readers_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_readers_proto_rawDesc = "" +
@@ -409,13 +436,14 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\x19conclave/v1/readers.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"B\n" +
 	"\x0eReadersRequest\x12\x1a\n" +
 	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xad\x03\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x84\x04\n" +
 	"\aReaders\x125\n" +
 	"\areaders\x18\x01 \x03(\v2\x1b.conclave.v1.Readers.ReaderR\areaders\x12\x1c\n" +
 	"\tforgotten\x18\x02 \x01(\x04R\tforgotten\x12'\n" +
 	"\x0fcurrent_version\x18\x03 \x01(\rR\x0ecurrentVersion\x12(\n" +
 	"\n" +
-	"next_after\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x1a\xea\x01\n" +
+	"next_after\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x12\x18\n" +
+	"\x04gaps\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\x04gaps\x1a\xa7\x02\n" +
 	"\x06Reader\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x14\n" +
 	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
@@ -423,7 +451,9 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\x05first\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
 	"\x04last\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x12\x1a\n" +
-	"\bconfirms\x18\a \x01(\bR\bconfirmsB\r\n" +
+	"\bconfirms\x18\a \x01(\bR\bconfirms\x12!\n" +
+	"\tentity_id\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12\x18\n" +
+	"\awrapped\x18\t \x01(\bR\awrappedB\r\n" +
 	"\v_next_after\"1\n" +
 	"\x15ConfirmVersionRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\"\x18\n" +

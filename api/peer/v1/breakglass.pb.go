@@ -49,7 +49,9 @@ type Scope struct {
 	Readers []string `protobuf:"bytes,20,rep,name=readers,proto3" json:"readers,omitempty"`
 	Node    string   `protobuf:"bytes,30,opt,name=node,proto3" json:"node,omitempty"`
 	// The name of the certificate that belongs to the namespace of a drill.
-	Canary        string `protobuf:"bytes,31,opt,name=canary,proto3" json:"canary,omitempty"`
+	Canary string `protobuf:"bytes,31,opt,name=canary,proto3" json:"canary,omitempty"`
+	// The further values of repeated terms: the first element has the second value of each term, and so on. Format 3.
+	More          []*Scope `protobuf:"bytes,32,rep,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -222,6 +224,13 @@ func (x *Scope) GetCanary() string {
 		return x.Canary
 	}
 	return ""
+}
+
+func (x *Scope) GetMore() []*Scope {
+	if x != nil {
+		return x.More
+	}
+	return nil
 }
 
 // Cutoff is an order by which calls are judged.
@@ -445,7 +454,9 @@ type OrderRecord struct {
 	// The parameters of the key shares when a node was removed. They change with the root key.
 	Shares []byte `protobuf:"bytes,11,opt,name=shares,proto3" json:"shares,omitempty"`
 	// The revision of the state that it was proposed on.
-	Proposed      uint64 `protobuf:"varint,12,opt,name=proposed,proto3" json:"proposed,omitempty"`
+	Proposed uint64 `protobuf:"varint,12,opt,name=proposed,proto3" json:"proposed,omitempty"`
+	// The approver who accepted the residual targets, until the job has updated them.
+	AcceptedBy    string `protobuf:"bytes,13,opt,name=accepted_by,json=acceptedBy,proto3" json:"accepted_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -564,6 +575,13 @@ func (x *OrderRecord) GetProposed() uint64 {
 	return 0
 }
 
+func (x *OrderRecord) GetAcceptedBy() string {
+	if x != nil {
+		return x.AcceptedBy
+	}
+	return ""
+}
+
 // TargetPage has some targets of an order.
 type TargetPage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -615,8 +633,12 @@ type TargetPage_Target struct {
 	// The id of its namespace, and its record there.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	Record    string `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`
-	// Stands for the value of a secret that is to be replaced, to see when that is done.
-	Before        string `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
+	// Releases up to 0.2.0 set this when they reached a secret, instead of marking it.
+	Before string `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
+	// The order has marked the credential as compromised, so it is replaced once the mark is gone.
+	Marked bool `protobuf:"varint,5,opt,name=marked,proto3" json:"marked,omitempty"`
+	// The order has begun a rotation.
+	Begun         bool `protobuf:"varint,6,opt,name=begun,proto3" json:"begun,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -679,11 +701,25 @@ func (x *TargetPage_Target) GetBefore() string {
 	return ""
 }
 
+func (x *TargetPage_Target) GetMarked() bool {
+	if x != nil {
+		return x.Marked
+	}
+	return false
+}
+
+func (x *TargetPage_Target) GetBegun() bool {
+	if x != nil {
+		return x.Begun
+	}
+	return false
+}
+
 var File_peer_v1_breakglass_proto protoreflect.FileDescriptor
 
 const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"\n" +
-	"\x18peer/v1/breakglass.proto\x12\apeer.v1\x1a\x1cconclave/v1/breakglass.proto\"\xf5\x03\n" +
+	"\x18peer/v1/breakglass.proto\x12\apeer.v1\x1a\x1cconclave/v1/breakglass.proto\"\x99\x04\n" +
 	"\x05Scope\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05mount\x18\x02 \x01(\tR\x05mount\x12\x12\n" +
@@ -705,7 +741,8 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"\x05since\x18\x13 \x01(\x03R\x05since\x12\x18\n" +
 	"\areaders\x18\x14 \x03(\tR\areaders\x12\x12\n" +
 	"\x04node\x18\x1e \x01(\tR\x04node\x12\x16\n" +
-	"\x06canary\x18\x1f \x01(\tR\x06canary\"\x9d\x02\n" +
+	"\x06canary\x18\x1f \x01(\tR\x06canary\x12\"\n" +
+	"\x04more\x18  \x03(\v2\x0e.peer.v1.ScopeR\x04more\"\x9d\x02\n" +
 	"\x06Cutoff\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\tR\x05order\x12$\n" +
 	"\x05scope\x18\x02 \x01(\v2\x0e.peer.v1.ScopeR\x05scope\x12\x18\n" +
@@ -727,7 +764,7 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"configured\x12\x16\n" +
 	"\x06forced\x18\x04 \x01(\x03R\x06forced\x12\x1d\n" +
 	"\n" +
-	"least_term\x18\x05 \x01(\rR\tleastTerm\"\xdb\x02\n" +
+	"least_term\x18\x05 \x01(\rR\tleastTerm\"\xfc\x02\n" +
 	"\vOrderRecord\x12(\n" +
 	"\x05order\x18\x01 \x01(\v2\x12.conclave.v1.OrderR\x05order\x12$\n" +
 	"\x05scope\x18\x02 \x01(\v2\x0e.peer.v1.ScopeR\x05scope\x12\x12\n" +
@@ -741,15 +778,19 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"\x05token\x18\n" +
 	" \x01(\tR\x05token\x12\x16\n" +
 	"\x06shares\x18\v \x01(\fR\x06shares\x12\x1a\n" +
-	"\bproposed\x18\f \x01(\x04R\bproposed\"\xcb\x01\n" +
+	"\bproposed\x18\f \x01(\x04R\bproposed\x12\x1f\n" +
+	"\vaccepted_by\x18\r \x01(\tR\n" +
+	"acceptedBy\"\xf9\x01\n" +
 	"\n" +
 	"TargetPage\x124\n" +
-	"\atargets\x18\x01 \x03(\v2\x1a.peer.v1.TargetPage.TargetR\atargets\x1a\x86\x01\n" +
+	"\atargets\x18\x01 \x03(\v2\x1a.peer.v1.TargetPage.TargetR\atargets\x1a\xb4\x01\n" +
 	"\x06Target\x12.\n" +
 	"\x05shown\x18\x01 \x01(\v2\x18.conclave.v1.OrderTargetR\x05shown\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06record\x18\x03 \x01(\tR\x06record\x12\x16\n" +
-	"\x06before\x18\x04 \x01(\tR\x06beforeB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x06before\x18\x04 \x01(\tR\x06before\x12\x16\n" +
+	"\x06marked\x18\x05 \x01(\bR\x06marked\x12\x14\n" +
+	"\x05begun\x18\x06 \x01(\bR\x05begunB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_breakglass_proto_rawDescOnce sync.Once
@@ -776,18 +817,19 @@ var file_peer_v1_breakglass_proto_goTypes = []any{
 	(*v1.OrderTarget)(nil),        // 8: conclave.v1.OrderTarget
 }
 var file_peer_v1_breakglass_proto_depIdxs = []int32{
-	0, // 0: peer.v1.Cutoff.scope:type_name -> peer.v1.Scope
-	1, // 1: peer.v1.CutoffTable.cutoffs:type_name -> peer.v1.Cutoff
-	6, // 2: peer.v1.CutoffTable.settings:type_name -> conclave.v1.BreakGlassSettings
-	7, // 3: peer.v1.OrderRecord.order:type_name -> conclave.v1.Order
-	0, // 4: peer.v1.OrderRecord.scope:type_name -> peer.v1.Scope
-	5, // 5: peer.v1.TargetPage.targets:type_name -> peer.v1.TargetPage.Target
-	8, // 6: peer.v1.TargetPage.Target.shown:type_name -> conclave.v1.OrderTarget
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	0, // 0: peer.v1.Scope.more:type_name -> peer.v1.Scope
+	0, // 1: peer.v1.Cutoff.scope:type_name -> peer.v1.Scope
+	1, // 2: peer.v1.CutoffTable.cutoffs:type_name -> peer.v1.Cutoff
+	6, // 3: peer.v1.CutoffTable.settings:type_name -> conclave.v1.BreakGlassSettings
+	7, // 4: peer.v1.OrderRecord.order:type_name -> conclave.v1.Order
+	0, // 5: peer.v1.OrderRecord.scope:type_name -> peer.v1.Scope
+	5, // 6: peer.v1.TargetPage.targets:type_name -> peer.v1.TargetPage.Target
+	8, // 7: peer.v1.TargetPage.Target.shown:type_name -> conclave.v1.OrderTarget
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_breakglass_proto_init() }

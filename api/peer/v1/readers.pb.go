@@ -35,8 +35,16 @@ type Reader struct {
 	Last    int64  `protobuf:"varint,5,opt,name=last,proto3" json:"last,omitempty"`
 	Version uint32 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
 	// When the version was made, in Unix nanoseconds. Of a secret without versions it is the revision of its record.
-	Made          uint64 `protobuf:"varint,7,opt,name=made,proto3" json:"made,omitempty"`
-	Confirms      bool   `protobuf:"varint,8,opt,name=confirms,proto3" json:"confirms,omitempty"`
+	Made     uint64 `protobuf:"varint,7,opt,name=made,proto3" json:"made,omitempty"`
+	Confirms bool   `protobuf:"varint,8,opt,name=confirms,proto3" json:"confirms,omitempty"`
+	// What the selectors of orders ask about the reader, without id and name. Releases up to 0.2.0 did not record it.
+	Who *Author `protobuf:"bytes,9,opt,name=who,proto3" json:"who,omitempty"`
+	// When a batch token expires.
+	Expires int64 `protobuf:"varint,10,opt,name=expires,proto3" json:"expires,omitempty"`
+	// All of its reads were response-wrapped.
+	Wrapped bool `protobuf:"varint,11,opt,name=wrapped,proto3" json:"wrapped,omitempty"`
+	// When it signed off. 0 if it has read or confirmed since.
+	SignedOff     int64 `protobuf:"varint,12,opt,name=signed_off,json=signedOff,proto3" json:"signed_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -127,14 +135,42 @@ func (x *Reader) GetConfirms() bool {
 	return false
 }
 
+func (x *Reader) GetWho() *Author {
+	if x != nil {
+		return x.Who
+	}
+	return nil
+}
+
+func (x *Reader) GetExpires() int64 {
+	if x != nil {
+		return x.Expires
+	}
+	return 0
+}
+
+func (x *Reader) GetWrapped() bool {
+	if x != nil {
+		return x.Wrapped
+	}
+	return false
+}
+
+func (x *Reader) GetSignedOff() int64 {
+	if x != nil {
+		return x.SignedOff
+	}
+	return 0
+}
+
 // ReadersRecord lies below core/readers/, at the path of the record of the secret.
 type ReadersRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The last reader first.
 	Readers   []*Reader `protobuf:"bytes,1,rep,name=readers,proto3" json:"readers,omitempty"`
 	Forgotten uint64    `protobuf:"varint,2,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
-	// The readers that signed off, the last one first. Each has only id and last, the time at which it did.
-	Departed      []*Reader `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
+	// The last read of any forgotten reader. Releases up to 0.2.0 did not record it.
+	ForgottenLast int64 `protobuf:"varint,4,opt,name=forgotten_last,json=forgottenLast,proto3" json:"forgotten_last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -183,24 +219,195 @@ func (x *ReadersRecord) GetForgotten() uint64 {
 	return 0
 }
 
-func (x *ReadersRecord) GetDeparted() []*Reader {
+func (x *ReadersRecord) GetForgottenLast() int64 {
 	if x != nil {
-		return x.Departed
+		return x.ForgottenLast
+	}
+	return 0
+}
+
+// ReadersGap is a period in which reads were not recorded. Times are in Unix seconds.
+type ReadersGap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the namespace, unless the gap affects all.
+	Namespace  string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Everywhere bool   `protobuf:"varint,2,opt,name=everywhere,proto3" json:"everywhere,omitempty"`
+	// From is 0 if the period has no known start, and reads if their number is unknown.
+	From          int64  `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
+	Until         int64  `protobuf:"varint,4,opt,name=until,proto3" json:"until,omitempty"`
+	Reads         uint64 `protobuf:"varint,5,opt,name=reads,proto3" json:"reads,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadersGap) Reset() {
+	*x = ReadersGap{}
+	mi := &file_peer_v1_readers_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadersGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadersGap) ProtoMessage() {}
+
+func (x *ReadersGap) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_readers_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadersGap.ProtoReflect.Descriptor instead.
+func (*ReadersGap) Descriptor() ([]byte, []int) {
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReadersGap) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ReadersGap) GetEverywhere() bool {
+	if x != nil {
+		return x.Everywhere
+	}
+	return false
+}
+
+func (x *ReadersGap) GetFrom() int64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *ReadersGap) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *ReadersGap) GetReads() uint64 {
+	if x != nil {
+		return x.Reads
+	}
+	return 0
+}
+
+// ReadersGaps has the gaps of a namespace, the oldest first.
+type ReadersGaps struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Gaps  []*ReadersGap          `protobuf:"bytes,1,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	// In the root namespace, the epoch that the gaps account for. 0 means the first.
+	Epoch         uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadersGaps) Reset() {
+	*x = ReadersGaps{}
+	mi := &file_peer_v1_readers_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadersGaps) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadersGaps) ProtoMessage() {}
+
+func (x *ReadersGaps) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_readers_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadersGaps.ProtoReflect.Descriptor instead.
+func (*ReadersGaps) Descriptor() ([]byte, []int) {
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReadersGaps) GetGaps() []*ReadersGap {
+	if x != nil {
+		return x.Gaps
 	}
 	return nil
+}
+
+func (x *ReadersGaps) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+// ReadersFlush asks a member to report now. It responds with a ReadersReceipt.
+type ReadersFlush struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadersFlush) Reset() {
+	*x = ReadersFlush{}
+	mi := &file_peer_v1_readers_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadersFlush) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadersFlush) ProtoMessage() {}
+
+func (x *ReadersFlush) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_readers_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadersFlush.ProtoReflect.Descriptor instead.
+func (*ReadersFlush) Descriptor() ([]byte, []int) {
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{4}
 }
 
 // ReadersReport tells the leader who has read what on its sender.
 type ReadersReport struct {
 	state         protoimpl.MessageState    `protogen:"open.v1"`
 	Sightings     []*ReadersReport_Sighting `protobuf:"bytes,1,rep,name=sightings,proto3" json:"sightings,omitempty"`
+	Gaps          []*ReadersGap             `protobuf:"bytes,2,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadersReport) Reset() {
 	*x = ReadersReport{}
-	mi := &file_peer_v1_readers_proto_msgTypes[2]
+	mi := &file_peer_v1_readers_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -212,7 +419,7 @@ func (x *ReadersReport) String() string {
 func (*ReadersReport) ProtoMessage() {}
 
 func (x *ReadersReport) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[2]
+	mi := &file_peer_v1_readers_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -225,12 +432,19 @@ func (x *ReadersReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadersReport.ProtoReflect.Descriptor instead.
 func (*ReadersReport) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{2}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReadersReport) GetSightings() []*ReadersReport_Sighting {
 	if x != nil {
 		return x.Sightings
+	}
+	return nil
+}
+
+func (x *ReadersReport) GetGaps() []*ReadersGap {
+	if x != nil {
+		return x.Gaps
 	}
 	return nil
 }
@@ -245,7 +459,7 @@ type ReadersReceipt struct {
 
 func (x *ReadersReceipt) Reset() {
 	*x = ReadersReceipt{}
-	mi := &file_peer_v1_readers_proto_msgTypes[3]
+	mi := &file_peer_v1_readers_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -257,7 +471,7 @@ func (x *ReadersReceipt) String() string {
 func (*ReadersReceipt) ProtoMessage() {}
 
 func (x *ReadersReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[3]
+	mi := &file_peer_v1_readers_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -270,7 +484,7 @@ func (x *ReadersReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadersReceipt.ProtoReflect.Descriptor instead.
 func (*ReadersReceipt) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{3}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReadersReceipt) GetStored() bool {
@@ -292,7 +506,7 @@ type ReadersReport_Sighting struct {
 
 func (x *ReadersReport_Sighting) Reset() {
 	*x = ReadersReport_Sighting{}
-	mi := &file_peer_v1_readers_proto_msgTypes[4]
+	mi := &file_peer_v1_readers_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -304,7 +518,7 @@ func (x *ReadersReport_Sighting) String() string {
 func (*ReadersReport_Sighting) ProtoMessage() {}
 
 func (x *ReadersReport_Sighting) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_readers_proto_msgTypes[4]
+	mi := &file_peer_v1_readers_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -317,7 +531,7 @@ func (x *ReadersReport_Sighting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadersReport_Sighting.ProtoReflect.Descriptor instead.
 func (*ReadersReport_Sighting) Descriptor() ([]byte, []int) {
-	return file_peer_v1_readers_proto_rawDescGZIP(), []int{2, 0}
+	return file_peer_v1_readers_proto_rawDescGZIP(), []int{5, 0}
 }
 
 func (x *ReadersReport_Sighting) GetNamespace() string {
@@ -345,7 +559,7 @@ var File_peer_v1_readers_proto protoreflect.FileDescriptor
 
 const file_peer_v1_readers_proto_rawDesc = "" +
 	"\n" +
-	"\x15peer/v1/readers.proto\x12\apeer.v1\"\xb4\x01\n" +
+	"\x15peer/v1/readers.proto\x12\apeer.v1\x1a\x14peer/v1/author.proto\"\xaa\x02\n" +
 	"\x06Reader\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -354,13 +568,33 @@ const file_peer_v1_readers_proto_rawDesc = "" +
 	"\x04last\x18\x05 \x01(\x03R\x04last\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x12\x12\n" +
 	"\x04made\x18\a \x01(\x04R\x04made\x12\x1a\n" +
-	"\bconfirms\x18\b \x01(\bR\bconfirms\"\x85\x01\n" +
+	"\bconfirms\x18\b \x01(\bR\bconfirms\x12!\n" +
+	"\x03who\x18\t \x01(\v2\x0f.peer.v1.AuthorR\x03who\x12\x18\n" +
+	"\aexpires\x18\n" +
+	" \x01(\x03R\aexpires\x12\x18\n" +
+	"\awrapped\x18\v \x01(\bR\awrapped\x12\x1d\n" +
+	"\n" +
+	"signed_off\x18\f \x01(\x03R\tsignedOff\"\x7f\n" +
 	"\rReadersRecord\x12)\n" +
 	"\areaders\x18\x01 \x03(\v2\x0f.peer.v1.ReaderR\areaders\x12\x1c\n" +
-	"\tforgotten\x18\x02 \x01(\x04R\tforgotten\x12+\n" +
-	"\bdeparted\x18\x03 \x03(\v2\x0f.peer.v1.ReaderR\bdeparted\"\xb9\x01\n" +
+	"\tforgotten\x18\x02 \x01(\x04R\tforgotten\x12%\n" +
+	"\x0eforgotten_last\x18\x04 \x01(\x03R\rforgottenLast\"\x8a\x01\n" +
+	"\n" +
+	"ReadersGap\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1e\n" +
+	"\n" +
+	"everywhere\x18\x02 \x01(\bR\n" +
+	"everywhere\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\x03R\x04from\x12\x14\n" +
+	"\x05until\x18\x04 \x01(\x03R\x05until\x12\x14\n" +
+	"\x05reads\x18\x05 \x01(\x04R\x05reads\"L\n" +
+	"\vReadersGaps\x12'\n" +
+	"\x04gaps\x18\x01 \x03(\v2\x13.peer.v1.ReadersGapR\x04gaps\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\x0e\n" +
+	"\fReadersFlush\"\xe2\x01\n" +
 	"\rReadersReport\x12=\n" +
-	"\tsightings\x18\x01 \x03(\v2\x1f.peer.v1.ReadersReport.SightingR\tsightings\x1ai\n" +
+	"\tsightings\x18\x01 \x03(\v2\x1f.peer.v1.ReadersReport.SightingR\tsightings\x12'\n" +
+	"\x04gaps\x18\x02 \x03(\v2\x13.peer.v1.ReadersGapR\x04gaps\x1ai\n" +
 	"\bSighting\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06record\x18\x02 \x01(\tR\x06record\x12'\n" +
@@ -380,24 +614,30 @@ func file_peer_v1_readers_proto_rawDescGZIP() []byte {
 	return file_peer_v1_readers_proto_rawDescData
 }
 
-var file_peer_v1_readers_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_peer_v1_readers_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_peer_v1_readers_proto_goTypes = []any{
 	(*Reader)(nil),                 // 0: peer.v1.Reader
 	(*ReadersRecord)(nil),          // 1: peer.v1.ReadersRecord
-	(*ReadersReport)(nil),          // 2: peer.v1.ReadersReport
-	(*ReadersReceipt)(nil),         // 3: peer.v1.ReadersReceipt
-	(*ReadersReport_Sighting)(nil), // 4: peer.v1.ReadersReport.Sighting
+	(*ReadersGap)(nil),             // 2: peer.v1.ReadersGap
+	(*ReadersGaps)(nil),            // 3: peer.v1.ReadersGaps
+	(*ReadersFlush)(nil),           // 4: peer.v1.ReadersFlush
+	(*ReadersReport)(nil),          // 5: peer.v1.ReadersReport
+	(*ReadersReceipt)(nil),         // 6: peer.v1.ReadersReceipt
+	(*ReadersReport_Sighting)(nil), // 7: peer.v1.ReadersReport.Sighting
+	(*Author)(nil),                 // 8: peer.v1.Author
 }
 var file_peer_v1_readers_proto_depIdxs = []int32{
-	0, // 0: peer.v1.ReadersRecord.readers:type_name -> peer.v1.Reader
-	0, // 1: peer.v1.ReadersRecord.departed:type_name -> peer.v1.Reader
-	4, // 2: peer.v1.ReadersReport.sightings:type_name -> peer.v1.ReadersReport.Sighting
-	0, // 3: peer.v1.ReadersReport.Sighting.reader:type_name -> peer.v1.Reader
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	8, // 0: peer.v1.Reader.who:type_name -> peer.v1.Author
+	0, // 1: peer.v1.ReadersRecord.readers:type_name -> peer.v1.Reader
+	2, // 2: peer.v1.ReadersGaps.gaps:type_name -> peer.v1.ReadersGap
+	7, // 3: peer.v1.ReadersReport.sightings:type_name -> peer.v1.ReadersReport.Sighting
+	2, // 4: peer.v1.ReadersReport.gaps:type_name -> peer.v1.ReadersGap
+	0, // 5: peer.v1.ReadersReport.Sighting.reader:type_name -> peer.v1.Reader
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_readers_proto_init() }
@@ -405,13 +645,14 @@ func file_peer_v1_readers_proto_init() {
 	if File_peer_v1_readers_proto != nil {
 		return
 	}
+	file_peer_v1_author_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_readers_proto_rawDesc), len(file_peer_v1_readers_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

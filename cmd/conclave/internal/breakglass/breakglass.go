@@ -25,6 +25,8 @@ const selectorHelp = `A selector is "all", or a list of terms that must all matc
             sensitivity=
   node      node=ID
 
+Repeat a term to match any of its values: path=secret/a path=secret/b.
+
 Selecting a caller also selects its child tokens, its leases, and the secrets
 that it can read or has read. Secret terms filter the secrets, not the callers.`
 
@@ -32,7 +34,7 @@ that it can read or has read. Secret terms filter the secrets, not the callers.`
 func Command() *cobra.Command {
 	c := cli.Group("breakglass", "Run emergency revocations and drills",
 		breakGlassSetup(), breakGlassPlan(), breakGlassOrder(), breakGlassApprove(), breakGlassWithdraw(), breakGlassUndo(), breakGlassAccess(), breakGlassClaim(),
-		breakGlassList(), breakGlassStatus(), breakGlassResume(), breakGlassTargets(), breakGlassTimeline(), breakGlassDrill(), breakGlassVerify())
+		breakGlassList(), breakGlassStatus(), breakGlassResume(), breakGlassAccept(), breakGlassTargets(), breakGlassTimeline(), breakGlassDrill(), breakGlassVerify())
 	c.Aliases = []string{"break-glass"}
 	c.Example = `  conclave breakglass setup --approvers alice,bob,carol --threshold 2
   conclave breakglass plan group=ci environment=prod
@@ -88,7 +90,8 @@ func breakGlassPlan() *cobra.Command {
 	request := new(conclavev1.PlanRequest)
 	c := &cobra.Command{
 		Use: "plan SELECTOR...", Short: "Preview the targets and impact of an order", Args: cli.Positional("SELECTOR..."),
-		Long: `Preview the targets and impact of an order. Nothing is changed.
+		Long: `Preview the targets and impact of an order. Nothing is changed. The plan also
+lists what the order would leave out, and why.
 
 ` + selectorHelp,
 		Example: "  conclave breakglass plan group=ci environment=prod\n  conclave breakglass plan read=secret/app/db since=7d --do revoke --limit 500",
@@ -102,7 +105,7 @@ func breakGlassPlan() *cobra.Command {
 		}),
 	}
 	c.Flags().StringSliceVar(&request.Actions, "do", nil, "`actions` to plan: revoke, disable, rotate, quarantine, lock, read-only, seal (default revoke,disable,rotate)")
-	c.Flags().Uint32Var(&request.Limit, "limit", 20, "maximum `number` of targets to list per kind")
+	c.Flags().Uint32Var(&request.Limit, "limit", 20, "maximum `number` of entries to list per kind of target and per exclusion")
 	return c
 }
 

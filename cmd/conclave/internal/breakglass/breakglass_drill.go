@@ -7,16 +7,19 @@ import (
 	"os/signal"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client/drill"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 func breakGlassDrill() *cobra.Command {
-	var databases []string
+	var options drill.Options
+	var approvalTime cli.Duration
 	var dry bool
 	var folder string
 	c := &cobra.Command{
@@ -26,15 +29,22 @@ and HTML.
 
 The drill creates two temporary namespaces, revokes access in one of them while
 test clients read from every node, and then deletes both. It exits with code 2
-if an objective is missed.
+if an objective is missed, or if no approvers are configured.
+
+With --approvers-within, the drill also waits for the real approvers to sign one
+of its orders.
 
 With --dry-run, the command plans an order for a real selector and changes
 nothing.`,
 		Example: "  conclave breakglass drill --database database/creds/ro\n  conclave breakglass drill --dry-run environment=prod",
 		RunE: responding(func(r responder, args []string) error {
-			if dry != (len(args) > 0) || dry && len(databases) > 0 {
-				return cli.Usagef("a drill creates its own scope; a selector and --dry-run require each other, and cannot be combined with --database")
+			if dry != (len(args) > 0) || dry && (len(options.Databases) > 0 || approvalTime != 0) {
+				return cli.Usagef("a drill creates its own scope; a selector and --dry-run require each other, and cannot be combined with --database or --approvers-within")
 			}
+			if options.ApprovalTime = time.Duration(approvalTime); options.ApprovalTime > drill.MaxApprovalTime {
+				return cli.Usagef("--approvers-within must be at most %s", span.String(drill.MaxApprovalTime))
+			}
+			options.AskApprovers = func(id string) { r.PrintErrln("Waiting for the approvers to run: conclave breakglass approve " + id) }
 			config, err := cli.Config(r.Command)
 			if err = cmp.Or(err, os.MkdirAll(folder, 0o700)); err != nil {
 				return err
@@ -46,7 +56,7 @@ nothing.`,
 			if dry {
 				signed, err = drill.DryRun(ctx, r.cluster, selectorOf(args))
 			} else {
-				signed, err = drill.Run(ctx, config, databases...)
+				signed, err = drill.RunWith(ctx, config, options)
 			}
 			if signed == nil {
 				return err
@@ -58,7 +68,8 @@ nothing.`,
 			return err
 		}),
 	}
-	c.Flags().StringSliceVar(&databases, "database", nil, "include dynamic credentials from these `paths`, such as database/creds/ro")
+	c.Flags().StringSliceVar(&options.Databases, "database", nil, "include dynamic credentials from these `paths`, such as database/creds/ro")
+	c.Flags().Var(&approvalTime, "approvers-within", "also require the real approvers to sign within this time, at most 45m")
 	c.Flags().BoolVar(&dry, "dry-run", false, "only check that an order with the selector could run")
 	c.Flags().StringVar(&folder, "out", ".", "output `directory` for the report")
 	return c

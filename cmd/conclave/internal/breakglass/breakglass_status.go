@@ -16,8 +16,10 @@ import (
 
 func isUnfinished(o *conclavev1.Order) bool { return isPending(o) || o.State == order.Running }
 
+func isResidual(o *conclavev1.Order) bool { return o.State == order.Residual }
+
 func hasTargets(o *conclavev1.Order) bool {
-	return len(o.Counts) > 0 && (isUnfinished(o) || o.State == order.Done)
+	return len(o.Counts) > 0 && (isUnfinished(o) || isResidual(o) || o.State == order.Done)
 }
 
 func breakGlassList() *cobra.Command {
@@ -38,14 +40,14 @@ func breakGlassStatus() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status ORDER|INCIDENT", Short: "Show the progress of an order", Args: oneOrder,
 		Example: "  conclave breakglass status INC-42 --wait",
-		RunE: withOrder(isUnfinished, func(r responder, o *conclavev1.Order) error {
+		RunE: withOrder(func(o *conclavev1.Order) bool { return isUnfinished(o) || isResidual(o) }, func(r responder, o *conclavev1.Order) error {
 			if wait {
 				return r.await(o)
 			}
 			return r.show(o)
 		}),
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "wait for the order to finish; exit with code 2 if it does not run or a target fails")
+	c.Flags().BoolVar(&wait, "wait", false, "wait for the order to finish; exit with code 2 if it does not run, or a target is failed, manual or residual")
 	return c
 }
 
@@ -73,7 +75,7 @@ func (r responder) await(o *conclavev1.Order) error {
 			return err
 		}
 	}
-	if err := r.show(o); err != nil || o.State == order.Done && order.Count(o.Counts, order.Failed) == 0 {
+	if err := r.show(o); err != nil || o.State == order.Done && order.Count(o.Counts, order.Failed, order.Manual) == 0 {
 		return err
 	}
 	return cli.ErrReported
@@ -98,6 +100,39 @@ replaced manually.`,
 	}
 }
 
+func breakGlassAccept() *cobra.Command {
+	var reason string
+	c := &cobra.Command{
+		Use: "accept ORDER|INCIDENT --reason TEXT", Short: "Accept the residual targets of an order", Args: oneOrder,
+		Long: `Accept the residual targets of an order, so that it can finish.
+
+The previous value of a residual target may still work outside the cluster. Only
+an approver can accept that risk. The timeline records who did, and why.`,
+		Example: "  conclave breakglass accept INC-42 --reason 'the vendor confirmed the revocation'",
+		RunE: withOrder(isResidual, func(r responder, o *conclavev1.Order) error {
+			if reason == "" {
+				return cli.Usagef("--reason is required")
+			}
+			all, err := r.Targets(r.Context(), o.Statement.Id)
+			if err != nil {
+				return err
+			}
+			all = slices.DeleteFunc(all, func(t *conclavev1.OrderTarget) bool { return t.Status != order.Residual })
+			if isResidual(o) { // or else the cluster says why not
+				if err := cli.Confirm(r.Command, "%s\nThis accepts that these previous values may still work.", targetsText(all)); err != nil {
+					return err
+				}
+			}
+			if o, err = r.Accept(r.Context(), o.Statement.Id, reason); err != nil {
+				return err
+			}
+			return r.show(o)
+		}),
+	}
+	c.Flags().StringVar(&reason, "reason", "", "why the remaining risk is acceptable")
+	return cli.WithYes(c)
+}
+
 func breakGlassTargets() *cobra.Command {
 	var open bool
 	c := &cobra.Command{
@@ -109,7 +144,7 @@ func breakGlassTargets() *cobra.Command {
 				return err
 			}
 			all = slices.DeleteFunc(all, func(t *conclavev1.OrderTarget) bool {
-				return open && (t.Status == order.Done || t.Status == order.Skipped)
+				return open && (t.Status == order.Done || t.Status == order.Skipped || t.Status == order.Accepted)
 			})
 			return cli.ShowMessage(r.Command, &conclavev1.OrderTargets{Targets: all}, targetsText(all))
 		}),

@@ -46,6 +46,40 @@ func targetsText(all []*conclavev1.OrderTarget) fmt.Stringer {
 	return t.Or(cli.Line("No matching targets."))
 }
 
+// exclusionsText counts what is left out for each reason.
+func exclusionsText(all []*conclavev1.OrderExclusion) fmt.Stringer {
+	t := cli.NewTable("LEFT OUT", "COUNT", "WHY")
+	for _, x := range all {
+		why := "See the warning below."
+		if order.IsExpected(x.Reason) {
+			why = x.Detail
+		}
+		t.Add(x.Reason, cli.FormatNonZero(x.Count), why)
+	}
+	return t.Or(cli.Facts{})
+}
+
+// excludedText names what is left out unexpectedly. The JSON output also has the rest.
+func excludedText(all []*conclavev1.OrderExclusion) fmt.Stringer {
+	t := cli.NewTable("LEFT OUT", "KIND", "NAMESPACE", "ID", "DETAIL")
+	for _, x := range all {
+		for _, item := range x.Items {
+			if !order.IsExpected(x.Reason) {
+				t.Add(x.Reason, item.Kind, item.Namespace, item.Id, item.Detail)
+			}
+		}
+	}
+	return t.Or(cli.Facts{})
+}
+
+func recipientsText(all []*conclavev1.Plan_Recipient) fmt.Stringer {
+	t := cli.NewTable("NEW VALUES GO TO", "NAMESPACE", "WEBHOOK", "WRITTEN BY", "SECRETS")
+	for _, r := range all {
+		t.Add(r.Host, r.Namespace, r.Webhook, cmp.Or(r.WrittenBy, "(unknown)"), cli.FormatNonZero(r.Secrets))
+	}
+	return t.Or(cli.Facts{})
+}
+
 func planText(p *conclavev1.Plan) fmt.Stringer {
 	text := cli.Sections{targetsText(p.Targets)}
 	if more := order.Count(p.Counts) - len(p.Targets); more > 0 {
@@ -58,9 +92,10 @@ func planText(p *conclavev1.Plan) fmt.Stringer {
 	for _, path := range slices.Sorted(maps.Keys(p.Leases)) {
 		leases.Add(path, cli.FormatNonZero(p.Leases[path]))
 	}
-	return append(text, countsText(p.Counts), leases.Or(cli.Facts{}), readers.Or(cli.Facts{}), slices.Concat(
-		labelled("Policies with read access", strings.Join(p.Policies, ", ")), labelled("Consequence", p.Consequences...),
-		labelled("Approvals needed", cli.FormatNonZero(p.Required)), labelled("WARNING", p.Warnings...), labelled("WOULD BE REJECTED", p.Obstacle)))
+	return append(text, countsText(p.Counts), leases.Or(cli.Facts{}), readers.Or(cli.Facts{}), recipientsText(p.Recipients),
+		exclusionsText(p.Exclusions), excludedText(p.Exclusions), slices.Concat(
+			labelled("Policies with read access", strings.Join(p.Policies, ", ")), labelled("Consequence", p.Consequences...),
+			labelled("Approvals needed", cli.FormatNonZero(p.Required)), labelled("WARNING", p.Warnings...), labelled("WOULD BE REJECTED", p.Obstacle)))
 }
 
 func settingsFacts(s *conclavev1.BreakGlassSettings) cli.Facts {
@@ -93,7 +128,7 @@ func orderState(o *conclavev1.Order) string {
 	if o.InForce {
 		text += ", in force"
 	}
-	for _, status := range []string{order.Failed, order.Manual} {
+	for _, status := range []string{order.Failed, order.Manual, order.Residual, order.Accepted} {
 		if n := order.Count(o.Counts, status); n > 0 {
 			text += fmt.Sprintf(", %d %s", n, status)
 		}
@@ -122,10 +157,16 @@ func orderText(o *conclavev1.Order) cli.Sections {
 	if isPending(o) {
 		f = append(f, [2]string{"Expires", cli.FormatTime(s.Expires.AsTime())})
 	}
+	if o.ResidualUntil != nil {
+		f = append(f, [2]string{"Residual until", cli.FormatTime(o.ResidualUntil.AsTime())})
+	}
+	if s.RehearseApproval {
+		f = append(f, [2]string{"Drill", "this order only tests that the approvers can sign"})
+	}
 	if s.Emergency {
 		f = append(f, [2]string{"EMERGENCY", "takes effect with one approval, and raises an alarm"})
 	}
-	return cli.Sections{f, settingsFacts(s.Settings), countsText(o.Counts), labelled("WARNING", o.Warnings...)}
+	return cli.Sections{f, settingsFacts(s.Settings), countsText(o.Counts), exclusionsText(o.Exclusions), excludedText(o.Exclusions), labelled("WARNING", o.Warnings...)}
 }
 
 func nextSteps(o *conclavev1.Order) (all cli.Facts) {
@@ -137,7 +178,8 @@ func nextSteps(o *conclavev1.Order) (all cli.Facts) {
 	add(isPending(o), "To approve", "approve")
 	add(o.Statement.Role != "" && (isPending(o) || o.InForce), "To claim the token", "claim")
 	add(o.State == order.Running, "To follow progress", "status --wait")
-	add(order.Count(o.Counts, order.Waiting, order.Manual, order.Failed) > 0, "To list open targets", "targets --open")
+	add(order.Count(o.Counts, order.Waiting, order.Manual, order.Failed, order.Residual) > 0, "To list open targets", "targets --open")
+	add(isResidual(o), "To accept the risk", "accept --reason TEXT")
 	return all
 }
 

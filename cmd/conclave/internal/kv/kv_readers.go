@@ -29,13 +29,16 @@ versions, as "conclave run" does, only the acknowledged version is shown.`,
 			if err != nil {
 				return err
 			}
-			t := cli.NewTable("READER", "KIND", "VERSION", "CONFIRMED", "FIRST READ", "LAST READ", "ID")
+			t := cli.NewTable("READER", "KIND", "VERSION", "CONFIRMED", "FIRST READ", "LAST READ", "ID", "ENTITY", "WRAPPED")
 			for _, r := range all.Readers {
-				t.Add(r.Name, r.Kind, cli.FormatNonZero(r.Version), map[bool]string{true: "yes"}[r.Confirms], cli.FormatTime(r.First), cli.FormatTime(r.Last), r.ID)
+				t.Add(r.Name, r.Kind, cli.FormatNonZero(r.Version), map[bool]string{true: "yes"}[r.Confirms], cli.FormatTime(r.First), cli.FormatTime(r.Last), r.ID, r.Entity, map[bool]string{true: "yes"}[r.Wrapped])
 			}
 			about := cli.Facts{{"Current version", cli.FormatNonZero(all.Current)}}
 			if all.Forgotten > 0 {
 				about = append(about, [2]string{"Older readers not shown", fmt.Sprint(all.Forgotten)})
+			}
+			for _, gap := range all.Gaps {
+				about = append(about, [2]string{"INCOMPLETE", gap})
 			}
 			return cli.Show(c, all, cli.Sections{about, t.Or(cli.Line("No readers found. A read appears here within 10 seconds."))})
 		},

@@ -1,0 +1,109 @@
+package drill_test
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/client/drill"
+	"github.com/conclave-secrets/conclave/crypto/ca"
+)
+
+func must[T any](t *testing.T) func(T, error) T {
+	return func(v T, err error) T {
+		if t.Helper(); err != nil {
+			t.Fatal(err)
+		}
+		return v
+	}
+}
+
+// verdicts leaves the checks of times to the end-to-end test.
+func verdicts(r *conclavev1.DrillReport) string {
+	var all []string
+	for _, c := range r.Checks {
+		if strings.HasPrefix(c.Name, "Approv") || strings.HasPrefix(c.Name, "Engine") {
+			all = append(all, fmt.Sprint(c.Name, " ", c.Passed))
+		}
+	}
+	return strings.Join(all, ", ")
+}
+
+func operator(t *testing.T, config client.Config, name string) *client.Client {
+	key, err := ca.NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	request := &conclavev1.IssueCertificateRequest{Name: name, Role: conclavev1.Role_ROLE_OPERATOR, CertificateRequest: must[[]byte](t)(ca.Request(key))}
+	issued := must[*conclavev1.IssueCertificateResponse](t)(clienttest.Connect(t, config).Sys().IssueCertificate(t.Context(), request))
+	text, err := ca.EncodeKey(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.Certificate, config.Key = ca.EncodeCertificates(issued.Certificate), bytes.Clone(text.Expose())
+	return clienttest.Connect(t, config)
+}
+
+// The drill passed, and counted as the last one, although no real order was possible.
+func TestDrillNeedsApprovers(t *testing.T) {
+	t.Parallel()
+	config := clienttest.Start(t, 1).Config
+	r := must[*conclavev1.SignedDrillReport](t)(drill.Run(t.Context(), config)).Report
+	ready := must[*conclavev1.BreakGlassReadiness](t)(clienttest.Connect(t, config).BreakGlass().Readiness(t.Context()))
+	if r.Passed || ready.LastDrill != nil || verdicts(r) != "Approvers false" {
+		t.Errorf("passed: %t, last drill: %v, checks: %s", r.Passed, ready.LastDrill, verdicts(r))
+	}
+}
+
+func TestDrillExercisesEnginesAndApprovers(t *testing.T) {
+	t.Parallel()
+	for _, signs := range []bool{true, false} {
+		t.Run(fmt.Sprint("the second approver signs: ", signs), func(t *testing.T) {
+			t.Parallel()
+			config := clienttest.Start(t, 1).Config
+			c, ann, ben := clienttest.Connect(t, config), operator(t, config, "ann"), operator(t, config, "ben")
+			unused := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+			defer unused.Close()
+			for _, call := range []struct {
+				path  string
+				input map[string]any
+			}{
+				{"sys/breakglass/settings", map[string]any{"approvers": []map[string]string{{"name": "ann"}, {"name": "ben"}}, "threshold": 2}},
+				{"sys/mounts/totp", map[string]any{"type": "totp"}},
+				{"sys/mounts/old", map[string]any{"type": "kv-v1"}},
+				{"sys/mounts/db", map[string]any{"type": "database"}},
+				{"secret/data/a", map[string]any{"data": map[string]any{"a": "b"}}},
+				{"old/a", map[string]any{"a": "b"}},
+				{"totp/keys/a", map[string]any{"generate": true, "issuer": "i", "account_name": "a"}},
+				{"db/config/pg", map[string]any{
+					"plugin_name": "postgresql", "verify_connection": false, "username": "admin", "password": rand.Text(),
+					"connection_url": "postgresql://{{username}}:{{password}}@" + unused.Addr().String() + "/postgres",
+				}},
+			} {
+				if _, err := c.Call(t.Context(), "write", call.path, call.input); err != nil {
+					t.Fatalf("%s: %v", call.path, err)
+				}
+			}
+			o := drill.Options{ApprovalTime: time.Nanosecond, AskApprovers: func(id string) {
+				for _, approver := range map[bool][]*client.Client{true: {ann, ben}, false: {ann}}[signs] {
+					said := must[*conclavev1.Order](t)(approver.BreakGlass().Order(t.Context(), id)).Statement
+					must[*conclavev1.Order](t)(approver.BreakGlass().Approve(t.Context(), said))
+				}
+			}}
+			r := must[*conclavev1.SignedDrillReport](t)(drill.RunWith(t.Context(), config, o)).Report
+			if want := fmt.Sprintf("Approvers true, Approval %t, Engine kv true, Engine kv-v1 true, Engine totp true", signs); verdicts(r) != want {
+				t.Errorf("the checks are %v", r.Checks)
+			}
+			if omitted := strings.Join(r.Omitted, "\n"); strings.Count(omitted, "The kind ") != 1 || !strings.Contains(omitted, "The kind connection (1 in use) was not exercised") {
+				t.Errorf("not covered: %s", omitted)
+			}
+		})
+	}
+}
