@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/checkpoint"
 	"github.com/conclave-secrets/conclave/core/cubbyhole"
 	"github.com/conclave-secrets/conclave/core/cutoff"
+	"github.com/conclave-secrets/conclave/core/detect"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/enrollment"
 	"github.com/conclave-secrets/conclave/core/health"
@@ -44,6 +45,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/profile"
 	"github.com/conclave-secrets/conclave/core/quota"
 	"github.com/conclave-secrets/conclave/core/readers"
+	"github.com/conclave-secrets/conclave/core/replay"
 	"github.com/conclave-secrets/conclave/core/replication"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/rotation"
@@ -137,6 +139,7 @@ type Core struct {
 
 	unsealer    *unseal.Unsealer
 	checkpoints *checkpoint.Store
+	detections  *detect.Store
 
 	inlines   state.Cache[credential, struct{}, *inline]
 	parsed    state.Parsed
@@ -197,12 +200,15 @@ func New(cfg Config) *Core {
 		Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
 		Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Webhooks: webhooks, Members: c.members, Authority: c.authority, Terms: terms,
 	})
+	c.detections = &detect.Store{Host: c.host, Mounts: c.mounts, Webhooks: webhooks, Log: cfg.Audit, Node: cfg.ID, Report: c.report}
+	replays := &replay.Store{Host: c.host, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens, Log: cfg.Audit, Self: c.self(), Ask: c.ask}
 	c.domains = []domain.Domain{
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
 		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), ceremony.ShareDomain(c.ceremonies.Shown), lockout.Domain(),
 		c.intents.Domain(), c.leases.Domain(), c.inventory.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts, backup.Resume),
 		orders.Domain(), c.sharing.Domain(), c.Replication.Domain(), searches.Domain(), c.checkpoints.Domain(),
 		enrollments.Domain(), app.New(c.mounts, &c.access, c.tokens, enrollments).Domain(), c.profile.Domain(),
+		c.detections.Domain(), replays.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		c.sinks.Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),

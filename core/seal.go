@@ -39,6 +39,7 @@ func (c *Core) Run(ctx context.Context) error {
 	others.Go(func() { c.backups.Run(ctx) })
 	others.Go(func() { c.checkpoints.Run(ctx) })
 	others.Go(func() { c.sinks.Run(ctx) })
+	others.Go(func() { c.detections.Run(ctx) })
 	defer others.Wait()
 	retry, tell := time.NewTimer(sleep.Rounded(250*time.Millisecond)), time.NewTicker(trail.TellEvery)
 	defer tell.Stop()

@@ -94,9 +94,9 @@ func (s *Policies) policy(v *state.View, name string) (*policy.Policy, error) {
 	return p, nil
 }
 
-// parsed returns the policies of some names. One that does not exist permits nothing, and forbids
+// Parsed returns the policies of some names. One that does not exist permits nothing, and forbids
 // nothing.
-func (s *Policies) parsed(v *state.View, names []string) (all []*policy.Policy, err error) {
+func (s *Policies) Parsed(v *state.View, names []string) (all []*policy.Policy, err error) {
 	for _, name := range names {
 		p, err := s.policy(v, name)
 		if err != nil {
@@ -148,7 +148,7 @@ func (s *Policies) ACL(v *state.View, id *Caller, own *policy.Policy) (*policy.A
 	if acl, ok := s.acls.Get(shared, at); ok && own == nil {
 		return acl, nil
 	}
-	all, err := s.parsed(v, names)
+	all, err := s.Parsed(v, names)
 	if err != nil {
 		return nil, err
 	}

@@ -38,6 +38,7 @@ contents:
   - {src: "api/conclave/v1/*.proto", dst: /usr/share/doc/conclave/api/conclave/v1/, file_info: {mode: 0644}}
   - {src: deploy/package/conclave.hcl, dst: /usr/share/doc/conclave/deploy/package/conclave.hcl, file_info: {mode: 0644}}
   - {src: "deploy/three-sites/*.hcl", dst: /usr/share/doc/conclave/deploy/three-sites/, file_info: {mode: 0644}}
+  - {src: "deploy/sigma/*.yml", dst: /usr/share/doc/conclave/deploy/sigma/, file_info: {mode: 0644}}
   - {src: "deploy/prometheus/*.yml", dst: /usr/share/doc/conclave/deploy/prometheus/, file_info: {mode: 0644}}
   - {src: examples/python/client.py, dst: /usr/share/doc/conclave/examples/python/client.py, file_info: {mode: 0644}}
   - {src: examples/node/client.mjs, dst: /usr/share/doc/conclave/examples/node/client.mjs, file_info: {mode: 0644}}

@@ -28,7 +28,7 @@ type Field struct {
 const Undocumented = "an event does not match the catalog in internal/events"
 
 // All lists every type.
-var All = slices.Concat(rotation, breakglass, system)
+var All = slices.Concat(rotation, breakglass, detection, system)
 
 // Find returns a type. An unknown type has only its name.
 func Find(name string) Type {

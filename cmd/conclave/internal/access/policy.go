@@ -14,7 +14,7 @@ import (
 
 // PolicyCommand returns "conclave policy".
 func PolicyCommand() *cobra.Command {
-	c := cli.Group("policy", "Manage ACL policies", policyWrite(), policyRead(), policyList(), policyDelete(), policyWhy(), policyPaths())
+	c := cli.Group("policy", "Manage ACL policies", policyWrite(), policyRead(), policyList(), policyDelete(), policyWhy(), policyPaths(), policyWhatIf(), policyUnused())
 	c.Long = `Manage ACL policies.
 
 Policies use Vault's policy language, in HCL or JSON. Every request is denied
@@ -83,17 +83,21 @@ func policyList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var names []string
-			for request := new(conclavev1.ListPoliciesRequest); ; {
-				r, err := cluster.Auth().ListPolicies(c.Context(), request)
-				if err != nil {
-					return err
-				}
-				if names, request.After = append(names, r.GetNames()...), r.GetNextAfter(); request.After == "" {
-					return cli.Show(c, names, cli.Line(strings.Join(names, "\n")))
-				}
+			names, err := policyNames(c, cluster)
+			if err != nil {
+				return err
 			}
+			return cli.Show(c, names, cli.Line(strings.Join(names, "\n")))
 		},
+	}
+}
+
+func policyNames(c *cobra.Command, cluster *client.Client) (names []string, err error) {
+	for request := new(conclavev1.ListPoliciesRequest); ; {
+		r, err := cluster.Auth().ListPolicies(c.Context(), request)
+		if names, request.After = append(names, r.GetNames()...), r.GetNextAfter(); request.After == "" {
+			return names, err
+		}
 	}
 }
 
