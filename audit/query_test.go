@@ -1,7 +1,9 @@
 package audit
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -121,5 +123,19 @@ func TestTailYieldsEachCompletedCallOnce(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func TestRequestsContinueWhereTheyStopped(t *testing.T) {
+	t.Parallel()
+	l, start := searchable(t, 1200, 300_000)
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	r, seen, passes := Range{Since: start.Add(100 * time.Second), Until: start.Add(time.Hour), Wanted: func([]byte) bool { return true }}, map[string]int{}, 0
+	for ; passes == 0 || r.Before > 0; passes++ {
+		r.Before = must(l.Requests(over, r, func(r *Record) error { seen[r.ID]++; return nil }))(t).Rest
+	}
+	if passes < 5 || len(seen) != 1100 || slices.Max(slices.Collect(maps.Values(seen))) != 1 {
+		t.Errorf("%d requests in %d passes", len(seen), passes)
 	}
 }

@@ -127,8 +127,6 @@ type Range struct {
 
 // Pass is how far Requests has come.
 type Pass struct {
-	// Requests counts those that were in the range, wanted or not.
-	Requests uint64
 	// Rest is the Range.Before that continues the pass, or 0 if it is complete.
 	Rest Position
 	// Begins is set if the log begins after Range.Since because its first files are gone.
@@ -157,7 +155,7 @@ func (l *Log) Requests(ctx context.Context, r Range, each func(*Record) error) (
 			if stamp := line[len(opening):end]; bytes.Compare(stamp, since) < 0 || bytes.Compare(stamp, until) >= 0 {
 				continue
 			}
-			if pass.Requests++; r.Wanted(line) {
+			if r.Wanted(line) {
 				if record, damaged := Parse(line); damaged == nil {
 					err = each(record)
 				}

@@ -6,6 +6,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -95,4 +96,19 @@ func TestNoCheckpointsBesideOlderNodes(t *testing.T) {
 	if _, err := s.as("", engine.Write, "sys/audit-checkpoint", ""); !fault.Is(err, fault.Precondition) {
 		t.Errorf("got %v", err)
 	}
+}
+
+// A follower cluster can write only its own records.
+func TestFollowerClusterSignsCheckpoints(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		s.commitDirectly(func(tx *state.Tx) error { tx.PutOpen(state.OpenPassive, []byte("it follows")); return nil })
+		s.Run()
+		defer s.RunJobs("audit-checkpoints")()
+		<-time.After(70 * time.Second)
+		if a := s.anchor(s.auditKeys()); a.Sequence != 1 {
+			t.Errorf("the newest checkpoint is %+v", a)
+		}
+	})
 }

@@ -215,7 +215,7 @@ func New(cfg Config) *Core {
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, c.sinks, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, c.sinks, c.checkpoints, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
 
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()

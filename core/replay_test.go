@@ -49,10 +49,6 @@ path "secret/data/other/*" {
   capabilities     = ["read"]
   min_wrapping_ttl = "1m"
 }
-path "secret/data/env/*" {
-  capabilities = ["read"]
-  environment  = "dev"
-}
 path "secret/metadata/app"                             { capabilities = ["list"] }
 path "team/secret/data/0"                              { capabilities = ["read"] }
 path "sys/policies/acl/base"                           { capabilities = ["read"] }
@@ -72,6 +68,7 @@ func TestWhatIfAgreesWithApplyingThePolicy(t *testing.T) {
 		s.tenant("team")
 		s.policy("app", text)
 		s.policy("base", `path "secret/data/shared/*" { capabilities = ["read"] }`)
+		s.policy("dev", `environment = "dev"`+"\n"+`path "secret/data/env/*" { capabilities = ["read"] }`)
 		s.op(engine.Write, "sys/auth/staff", `{"type": "staff"}`)
 		// What is written exists in both clusters, or is new in both.
 		for _, folder := range []string{"app", "shared", "other", "env", "home/red", "home/blue"} {
@@ -83,7 +80,7 @@ func TestWhatIfAgreesWithApplyingThePolicy(t *testing.T) {
 		s.op(engine.Write, "secret/metadata/env/1", `{"environment": "prod"}`)
 		names, tokens := []string{}, []string{}
 		for i := range 30 {
-			policies := [][]string{{"app"}, {"app", "base"}, {"base"}}[i%3]
+			policies := [][]string{{"app"}, {"app", "base", "dev"}, {"base"}}[i%3]
 			name := fmt.Sprint("caller", i)
 			if names = append(names, name); i%2 == 0 {
 				tokens = append(tokens, s.token(&conclavev1.CreateTokenRequest{Policies: policies, DisplayName: name}).Token)

@@ -118,14 +118,14 @@ func TestDetectionsReachWebhooksAcrossAFailover(t *testing.T) {
 	testwait.Eventually(t, func() error { return matchSigmaRules(filepath.Join(c.Dir, fmt.Sprint("n", survivor+1), "audit")) })
 }
 
-// matchSigmaRules fails unless each rule matches as many records of a log as it should. It knows
-// the part of Sigma that the rules use: one selection, with the modifier startswith.
+// matchSigmaRules fails unless each rule matches the records of a log that it should. It knows the
+// part of Sigma that the rules use: one selection, with the modifier startswith.
 func matchSigmaRules(dir string) error {
 	log, err := os.ReadFile(filepath.Join(dir, "0000000000000000.jsonl"))
 	if err != nil {
 		return err
 	}
-	got := map[string]int{}
+	got := map[string]bool{}
 	files, _ := filepath.Glob("../deploy/sigma/*.yml")
 	for _, file := range files {
 		var rule struct {
@@ -134,17 +134,18 @@ func matchSigmaRules(dir string) error {
 		if text, _ := os.ReadFile(file); yaml.Unmarshal(text, &rule) != nil || len(rule.Detection.Selection) == 0 {
 			return fmt.Errorf("%s has no selection", file)
 		}
-		got[filepath.Base(file)] = 0
 		for line := range strings.Lines(string(log)) {
 			var record map[string]any
 			if json.Unmarshal([]byte(line), &record) == nil && selects(rule.Detection.Selection, record) {
-				got[filepath.Base(file)]++
+				got[fmt.Sprint(filepath.Base(file), " ", record["path"])] = true
 			}
 		}
 	}
-	want := map[string]int{"root-token.yml": 1, "denials.yml": 1, "first-read.yml": 1, "decoy-paths.yml": 1, "audit-integrity.yml": 0}
-	if !maps.Equal(got, want) {
-		return fmt.Errorf("the rules match %v", got)
+	if matches := slices.Sorted(maps.Keys(got)); !slices.Equal(matches, []string{
+		"decoy-paths.yml secret/data/decoy/aws-root", "denials.yml sys/detections/denials",
+		"first-read.yml sys/detections/first_read", "root-token.yml sys/detections/root_token",
+	}) {
+		return fmt.Errorf("the rules match %q", matches)
 	}
 	return nil
 }
