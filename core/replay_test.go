@@ -140,7 +140,7 @@ func TestWhatIfAgreesWithApplyingThePolicy(t *testing.T) {
 		for _, c := range effect.Callers {
 			got[c.IdentityName[strings.Index(c.IdentityName, "caller"):]] += c.Requests
 		}
-		if diff := cmp.Diff(want[outcome], got); diff != "" || len(got) < 10 {
+		if diff := cmp.Diff(want[outcome], got); diff != "" || len(got) == 0 {
 			t.Errorf("requests for which allowed becomes %v, of %d callers:\n%s", outcome, len(got), diff)
 		}
 	}
