@@ -25,7 +25,7 @@ const (
 	// queryTimeout is how long a node waits for the status of another, and testTimeout for a
 	// receiver.
 	queryTimeout = 3 * time.Second
-	testTimeout  = 6 * time.Second
+	testTimeout  = 10 * time.Second
 )
 
 // inUse returns this node's deliveries to the sinks in use, by name.

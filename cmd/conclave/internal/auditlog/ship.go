@@ -102,12 +102,9 @@ func runShipper(ctx context.Context, shipper *sink.Shipper, patience time.Durati
 			return err
 		case <-check:
 		}
-		if p := shipper.Progress(); !p.Waiting.IsZero() && time.Since(p.Waiting) > patience {
-			cause := "the receiver does not respond"
-			if p.Failure != nil {
-				cause = p.Failure.Error()
-			}
-			return fmt.Errorf("gave up after %s: %s; continue with --first %d", span.String(patience), cause, p.Safe)
+		// An attempt that is under way ends with its own timeout, which names the cause.
+		if p := shipper.Progress(); p.Failure != nil && time.Since(p.Waiting) > patience {
+			return fmt.Errorf("gave up after %s: %v; continue with --first %d", span.String(patience), p.Failure, p.Safe)
 		}
 	}
 }
