@@ -107,7 +107,7 @@ func TestZipBombIsIncomplete(t *testing.T) {
 		bomb = zipOf(t, 16, bytes.NewReader(bomb))
 	}
 	write(t, filepath.Join(dir, "bomb.zip"), string(bomb))
-	o := expect(t, 2, dir, conclave, "scan")
+	o := measure(t, 2, dir, conclave, "scan")
 	if !strings.Contains(o.stderr, "bomb.zip: the archive expands to more than") || o.peakMiB >= 256 {
 		t.Fatalf("peak memory is %d MiB\n%s", o.peakMiB, o.stderr)
 	}

@@ -26,11 +26,11 @@ func median(runs []outcome, by func(outcome) time.Duration) outcome {
 	return runs[len(runs)/2]
 }
 
-// measure is expect with the true peak memory.
+// measure is expect with the true peak memory, if GNU time is installed.
 func measure(t *testing.T, code int, dir string, command ...string) outcome {
 	t.Helper()
 	if _, err := exec.LookPath("time"); err != nil {
-		t.Skip("needs GNU time (Debian package time)")
+		return expect(t, code, dir, command...)
 	}
 	o := expect(t, code, dir, append([]string{"time", "-f", "%M"}, command...)...)
 	words := strings.Fields(o.stderr)
