@@ -18,7 +18,7 @@ import (
 // keeps are the fields of core that hold something on a sealed node as well: what it is made of,
 // and what is counted for quotas and for unauthenticated callers. The window of changes for a
 // follower cluster has only what the disk has too.
-var keeps = []string{"cfg", "domains", "metrics", "mounts.Kinds", "mounts.Engines", "mounts.Methods", "mounts.BuiltIn", "mounts.readOnly", "shapes", "quotas.meter", "quotas.pool", "anonymous", "Replication.changes"}
+var keeps = []string{"cfg", "domains", "inventory.domains", "metrics", "mounts.Kinds", "mounts.Engines", "mounts.Methods", "mounts.BuiltIn", "mounts.readOnly", "shapes", "quotas.meter", "quotas.pool", "anonymous", "Replication.changes"}
 
 type part struct {
 	at uintptr

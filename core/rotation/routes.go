@@ -26,7 +26,7 @@ func (s *Store) routes() []engine.Route {
 	preview := engine.Handle(engine.Write, "rotation/policies/+/preview", "show what writing a rotation policy would change", s.preview).AsReadOnly()
 	write.Sudo, remove.Sudo, approve.Sudo, preview.Sudo = true, true, true, true
 	return []engine.Route{
-		write, remove, approve, preview,
+		preview, write, remove, approve,
 		engine.Handle(engine.Read, "rotation/policies/+", "read a rotation policy", readPolicy),
 		engine.Handle(engine.List, "rotation/policies", "list rotation policies", listPolicies),
 		engine.Handle(engine.Read, "rotation/report", "report the age and next rotation of secrets", s.report),
