@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -48,4 +49,19 @@ func TestGenerationFollowsTheSecretPart(t *testing.T) {
 			}
 		}
 	}
+}
+
+// FuzzOrigins decodes anything without a panic, and encodes again what it has understood.
+func FuzzOrigins(f *testing.F) {
+	f.Add(encodeOrigins([]version{{origin: origin{generation: 4, made: -5, by: rotated, print: 9}}, {origin: origin{generation: 5}}}, 5))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		first, second := make([]version, 2), make([]version, 2)
+		if decodeOrigins(b, first, 5) != nil {
+			return
+		}
+		again := encodeOrigins(first, 5)
+		if again != nil && (decodeOrigins(again, second, 5) != nil || !slices.Equal(first, second)) {
+			t.Errorf("%v became %v", first, second)
+		}
+	})
 }
