@@ -120,7 +120,11 @@ func IsClusterCheckpoint(text []byte) bool { return strings.HasPrefix(string(tex
 
 // ParseClusterCheckpoint reads what Text has written. It does not verify the signatures.
 func ParseClusterCheckpoint(text []byte) (*ClusterCheckpoint, error) {
-	whole := strings.TrimSpace(strings.ReplaceAll(string(text), "\r\n", "\n")) + "\n"
+	var lines strings.Builder // the text may have been copied from a SIEM
+	for line := range strings.Lines(strings.TrimSpace(string(text))) {
+		lines.WriteString(strings.TrimSpace(line) + "\n")
+	}
+	whole := lines.String()
 	c, in := new(ClusterCheckpoint), strings.NewReader(whole)
 	var stamp, classical, postQuantum string
 	_, err := fmt.Fscanf(in, openingFormat, &c.Cluster, &c.Sequence, &stamp, &c.Revision, &c.Key)

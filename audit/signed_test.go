@@ -192,7 +192,7 @@ func TestSignaturesAreRequired(t *testing.T) {
 		"ML-DSA-65": func(c *ClusterCheckpoint) { c.postQuantum[0] ^= 1 },
 		"head":      func(c *ClusterCheckpoint) { c.Heads[0].Size-- },
 	} {
-		c := must(ParseClusterCheckpoint([]byte(strings.ReplaceAll(s.checkpoints[0].Text(), "\n", "\r\n"))))(t)
+		c := must(ParseClusterCheckpoint([]byte(strings.ReplaceAll(s.checkpoints[0].Text(), "\n", " \r\n"))))(t)
 		must(c.Verify(s.keys))(t)
 		damage(c)
 		if _, err := c.Verify(s.keys); err == nil {
