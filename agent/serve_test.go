@@ -209,7 +209,7 @@ func TestUnusableVersionIsHeldBack(t *testing.T) {
 	s.awaitState(true, "")
 }
 
-// Each spelling had its own watch, so one file had a new version before the other.
+// With a watch for each spelling, one would deliver a new version before the other.
 func TestSpellingsOfASecretShareItsVersion(t *testing.T) {
 	t.Parallel()
 	cluster := faketest.New(t)
@@ -251,7 +251,8 @@ func TestRestartRunsOnlyOutstandingActions(t *testing.T) {
 	s.start().awaitCalls(2)
 }
 
-// A template that prints the time changed with every event, including the end of its own command.
+// A template that prints the time would change with every event, including the end of its own
+// command.
 func TestTemplateRunsOnlyWhenItsSecretsChange(t *testing.T) {
 	t.Parallel()
 	cluster := faketest.New(t)

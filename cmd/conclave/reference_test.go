@@ -84,6 +84,7 @@ var variables = []struct {
 	{"Other variables", "Conclave also honors these standard variables.", cli.Facts{
 		{"XDG_CONFIG_HOME", "Contexts are saved in its `conclave` subdirectory. The default is `~/.config`."},
 		{"XDG_RUNTIME_DIR", "In-memory directory for the files of `conclave run` and `conclave kv edit`. The fallback is `/dev/shm`."},
+		{"NOTIFY_SOCKET", "Socket at which `conclave agent` tells systemd that its files exist."},
 		{"VISUAL", "Editor for `conclave kv edit`."},
 		{"EDITOR", "Editor if `VISUAL` is not set. The default is `vi`."},
 		{"BROWSER", "Browser for `conclave login --method oidc`."},
@@ -121,6 +122,7 @@ These commands print their normal output and then exit with code %[2]d:
 | 'status', 'operator status' | The cluster is sealed or has no leader. |
 | 'operator upgrade-check' | The cluster is not ready for an upgrade. |
 | 'operator unseal', 'operator dr promote share', 'operator dr consent share' | The input ended, and more key shares are needed. |
+| 'agent ready' | The agent is not running, has not written its files, or is denied a secret. |
 | 'database health' | A connection is unhealthy. |
 | 'policy why' | The request would be denied. |
 | 'audit verify' | The log was modified. |

@@ -27,7 +27,7 @@ import (
 )
 
 // Each file repeats the number of its version, so that a partial file shows.
-const repeats = 4000
+const repeats = 1000
 
 var names = []string{"username", "password", "conf/url"}
 

@@ -189,6 +189,9 @@ func (r *configReader) text(b templateBlock) string {
 	if textfile.IsUnmarked(text) {
 		text, err = nil, fmt.Errorf("%s: %w", b.Source, textfile.ErrUnmarked)
 	}
+	if err == nil && len(text) == 0 {
+		err = fmt.Errorf("%s is empty", b.Source)
+	}
 	if err != nil {
 		r.problem("%s: %w", b.Name, err)
 	}

@@ -18,7 +18,7 @@ import (
 // saved writes a configuration with a directory, and the template app.tpl beside it.
 func saved(t *testing.T, text string) (file string) {
 	dir := t.TempDir()
-	for name, content := range map[string]string{"agent.hcl": "directory = " + strconv.Quote(dir) + "\r\n" + text, "app.tpl": "\ufeffa\r\n"} {
+	for name, content := range map[string]string{"agent.hcl": "directory = " + strconv.Quote(dir) + "\r\n" + text, "app.tpl": "\ufeffa\r\n", "empty.tpl": ""} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -77,10 +77,11 @@ func TestAllProblemsAreListed(t *testing.T) {
 			mode = "0666"
 		}
 		template "b" { source = "none.tpl" }
+		template "e" { source = "empty.tpl" }
 		template "c" { mode = "rw" }
 		template "d" { contents = "{{ plugin }}" }`: {
 			"invalid on_denial", "key_file", "invalid timeout", "either a command or a signal", "invalid file name", "contains #", "path is empty",
-			"both a file and the directory", "nobody else write", "used twice", "none.tpl", "either source or contents", "invalid mode", "cannot run programs",
+			"both a file and the directory", "nobody else write", "used twice", "none.tpl", "empty.tpl is empty", "either source or contents", "invalid mode", "cannot run programs",
 		},
 	} {
 		_, _, err := readConfig(saved(t, text))
