@@ -89,7 +89,7 @@ func serve(ctx context.Context, c *cobra.Command, file string, once bool, log lo
 
 // notifySystemd tells systemd that a service of Type=notify has started.
 func notifySystemd(log logger) {
-	socket := os.Getenv(notifySocket)
+	socket := os.Getenv("NOTIFY_SOCKET")
 	if socket == "" {
 		return
 	}
@@ -102,8 +102,6 @@ func notifySystemd(log logger) {
 		log("failed to notify systemd: %v", err)
 	}
 }
-
-const notifySocket = "NOTIFY_SOCKET"
 
 func readyCommand() *cobra.Command {
 	return &cobra.Command{

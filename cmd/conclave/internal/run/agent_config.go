@@ -139,7 +139,7 @@ func (r *configReader) convert(f *configFile) agent.Config {
 	config := agent.Config{
 		Directory: f.Directory, AllowDisk: f.AllowDisk, SharedDirectory: f.SharedDirectory, RemoveOnDenial: f.OnDenial == "remove", ProgramRereads: f.ProgramRereads,
 		// A command that notified systemd would speak for the agent.
-		Environment: slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, notifySocket+"=") }),
+		Environment: slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "NOTIFY_SOCKET=") }),
 	}
 	if !slices.Contains([]string{"", "keep", "remove"}, f.OnDenial) {
 		r.problem("invalid on_denial %q: use keep or remove", f.OnDenial)
