@@ -31,6 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/detect"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/enrollment"
+	"github.com/conclave-secrets/conclave/core/findings"
 	"github.com/conclave-secrets/conclave/core/health"
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/identity"
@@ -196,6 +197,9 @@ func New(cfg Config) *Core {
 	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed, webhooks.Raise)
 	rotations := rotation.New(c.host, c.mounts, c.inventory, c.intents, webhooks, c.readers)
 	c.profile = profile.New(c.host, c.mounts, c.Replication)
+	found := findings.New(findings.Parts{
+		Host: c.host, Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Inventory: c.inventory, Rotations: rotations, Webhooks: webhooks, LeastTerm: c.cutoffs.LeastTerm,
+	})
 	orders := breakglass.New(breakglass.Parts{
 		Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
 		Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Webhooks: webhooks, Members: c.members, Authority: c.authority, Terms: terms,
@@ -211,11 +215,12 @@ func New(cfg Config) *Core {
 		c.detections.Domain(), replays.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		c.sinks.Domain(),
+		found.Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, c.sinks, c.checkpoints, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, found, c.sinks, c.checkpoints, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
 
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()

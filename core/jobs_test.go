@@ -102,6 +102,10 @@ func jobCases(t *testing.T) map[string]jobCase {
 			r.op(engine.Write, "sys/profile", `{"name": "production"}`)
 			r.op(engine.Write, "sys/namespaces/team", "")
 		}},
+		"findings": {2, func(r *response) {
+			r.source("repo", "web")
+			r.report("repo", files(found("a", "first")))
+		}},
 		"format": {1, func(r *response) { r.setFormat(1) }},
 		"intents": {2, func(r *response) {
 			lease(r.stage)

@@ -38,6 +38,7 @@ var whole = map[string]string{
 	"sys/policies/unused/*":          "the rules of one policy",
 	"sys/breakglass/orders/+":        "one order",
 	"sys/breakglass/plan":            "a summary with a limit; the targets of an order have pages",
+	"sys/findings/id/+":              "one finding",
 	"sys/ha-status":                  "Vault's form of sys/members",
 	"sys/internal/ui/mounts":         "Vault's form of sys/mounts and sys/auth",
 	"sys/internal/ui/resultant-acl":  "Vault's form of sys/policies/paths-self",
@@ -109,6 +110,10 @@ func fillLists(r *response) map[string]string {
 		}
 		said = r.propose(statement("path=secret/*", "rotate"))
 	}
+	r.source("a", "web")
+	r.source("b", "web")
+	r.report("a", files(found("x", "one"), found("y", "two")))
+	r.settleFindings()
 	r.core.HandOverReaders(r.Context())
 	directory := r.TempDir()
 	r.schedule(directory, 5)

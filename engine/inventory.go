@@ -37,8 +37,19 @@ type Credentials struct {
 	Steps *Steps
 	// Values let the rotator of a policy replace values that the engine only stores.
 	Values *Values
+	// Held returns the stored values of the credential in Call.Path, the current one first, so that
+	// core can compare findings with them. It returns none for a name that is not a credential.
+	Held func(call *Call) ([]Held, error)
 	// Drill is required.
 	Drill Drill
+}
+
+// Held is a stored value: a JSON object, or bytes.
+type Held struct {
+	Data []byte
+	// Version is 0 without versions. Current is false for a value that was replaced.
+	Version uint32
+	Current bool
 }
 
 // NoCredentials declares that an engine neither stores nor issues anything that grants access.

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/breakglass"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/engines"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/findings"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/generic"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/kv"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/namespace"
@@ -31,7 +32,7 @@ func rootCommand() *cobra.Command {
 	root := cli.Group("conclave", "Manage secrets", versionCommand())
 	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), run.AgentCommand(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
-	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), engines.WebhookCommand(), scan.Command())
+	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), engines.WebhookCommand(), scan.Command(), findings.Command())
 	cli.AddGroup(root, "Access control", app.Command(), access.AuthCommand(), access.PolicyCommand(), access.TokenCommand(), namespace.Command())
 	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(), auditlog.Command(), breakglass.Command())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.

@@ -53,6 +53,10 @@ var Egresses = []Egress{
 		Note: "No capability on the secrets is needed. If the policy selects by labels, a caller who can change labels below its path decides which secrets match.", Via: []string{"job rotation-steps", "write sys/rotation/rotate/*"},
 	},
 	{What: "Sets the URL that receives the values for a rotator webhook", Route: "write sys/webhooks/+", Needs: "update sudo", Note: "No capability on the secrets is needed."},
+	{
+		What: "Compares the digests of reported findings with stored values and tokens", Route: "write sys/findings/report/+", Needs: "update",
+		Note: "The reporter gets no result. A match is shown only to callers who may read that secret or have `sudo` on `sys/findings`, and to their webhooks.", Via: []string{"job findings"},
+	},
 	{What: "Returns an encrypted snapshot", Route: "read sys/snapshot/save", Needs: "read sudo", Note: "As in Vault, `read` on `sys/storage/raft/snapshot` also suffices, without `sudo`. Decrypting a snapshot elsewhere requires key shares."},
 	{What: "Writes encrypted snapshots to a directory, or to a bucket with requests that the stored access key signs", Route: "write sys/snapshots/schedule", Needs: "update sudo", Via: []string{"job backup"}},
 	{What: "Returns a download URL for a snapshot in the bucket", Route: "read sys/snapshot/fetch", Needs: "read sudo"},

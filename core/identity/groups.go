@@ -221,6 +221,14 @@ func (t *Table) spelled(name string) *group {
 	return nil
 }
 
+// IDOf returns the ID of the group with a name, or "" if there is none.
+func (t *Table) IDOf(name string) string {
+	if g := t.byName[nameKey(name)]; g != nil {
+		return g.id
+	}
+	return ""
+}
+
 // above adds the groups that the given ones are in, however deep.
 func (t *Table) above(groups []*group) []*group {
 	for i := 0; i < len(groups); i++ {

@@ -165,7 +165,7 @@ func (s *Store) recheckCertificate(ctx context.Context, call *engine.Call, tx *s
 	if m == nil || m.Engine.Recognise == nil {
 		return fault.New(fault.Precondition, "cannot renew the token: the auth method that bound it to a certificate was disabled; log in again")
 	}
-	if len(call.Certificates) == 0 || !bytes.Equal(id.Certificate, fingerprint(call.Certificates[0])) {
+	if len(call.Certificates) == 0 || !bytes.Equal(id.Certificate, sha256Of(call.Certificates[0])) {
 		return fault.New(fault.Denied, "renewing the token requires a connection with its client certificate, so that revocation can be checked")
 	}
 	_, role, _ := strings.Cut(record, "/")
@@ -175,7 +175,7 @@ func (s *Store) recheckCertificate(ctx context.Context, call *engine.Call, tx *s
 	return err
 }
 
-func fingerprint(c *x509.Certificate) []byte {
+func sha256Of(c *x509.Certificate) []byte {
 	sum := sha256.Sum256(c.Raw)
 	return sum[:]
 }

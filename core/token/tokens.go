@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/fingerprint"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -284,7 +285,8 @@ func (s *Store) Issue(tx *state.Tx, now time.Time, record *peerv1.TokenRecord, m
 		record.TtlSeconds = uint64(expires - now.Unix())
 	}
 	token := Generate()
-	path := s.path(token)
+	path, digest := s.path(token), fingerprint.Digest([]byte(token))
+	record.Digest = digest[:]
 	if err := put(tx, path, record, expires, record.Parent, record.Origin); err != nil {
 		return nil, err
 	}

@@ -1,14 +1,18 @@
 package webhook
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -32,6 +36,12 @@ type Info struct {
 
 // Subscribes reports whether the webhook receives an event.
 func (i *Info) Subscribes(event string) bool { return subscribes(i.Events, event) }
+
+// SeesFindings reports whether the caller has sudo on findings. Only such a caller may learn which
+// findings are live, and so only their webhooks receive those events.
+func SeesFindings(ctx context.Context, now time.Time) bool {
+	return access.CallerOf(ctx).May(policy.Sudo, access.CalledBy(ctx).From+"sys/findings", now)
+}
 
 func hostOf(address string) string {
 	u, err := url.Parse(address)

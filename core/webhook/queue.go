@@ -64,7 +64,7 @@ func (s *Store) Raise(tx *state.Tx, now time.Time, event string, data map[string
 		if err != nil {
 			return err
 		}
-		if !subscribes(r.Webhook.GetEvents(), event) {
+		if !subscribes(r.Webhook.GetEvents(), event) || kind.Restricted && !r.SeesFindings {
 			continue
 		}
 		if e == nil {

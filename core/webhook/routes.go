@@ -5,6 +5,7 @@ import (
 	"context"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -108,6 +109,10 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Web
 	}
 	if len(r.SuspendedBy) > 0 {
 		call.Warn("the webhook is still suspended by a break-glass order; run 'conclave webhook resume %s'", call.Path)
+	}
+	r.SeesFindings = SeesFindings(ctx, call.Now)
+	if !r.SeesFindings && slices.ContainsFunc(in.Events, func(pattern string) bool { return strings.HasPrefix(pattern, "finding.") }) {
+		return nil, fault.New(fault.Denied, `permission denied: subscribing to the events of findings requires the sudo capability on "sys/findings"`)
 	}
 	r.Webhook, r.Lossy, r.Gone, r.Author = in, false, false, cutoff.AuthorOf(ctx, call)
 	s.startAnew(tx, call.Path)

@@ -12,7 +12,7 @@ import (
 
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
-		Scan: engine.NamesBelow(""), Get: inventoryEntry, Labels: labelsOf,
+		Scan: engine.NamesBelow(""), Get: inventoryEntry, Held: held, Labels: labelsOf,
 		Describes: func(name string) engine.Permission {
 			return engine.Permission{Verb: engine.Read, Path: "metadata/" + name}
 		},

@@ -19,6 +19,13 @@ func credentials() *engine.Credentials {
 			}
 			return &engine.Entry{Kind: engine.KindSecret, Identity: object.Digest(r.Value)}, nil
 		},
+		Held: func(call *engine.Call) ([]engine.Held, error) {
+			r, ok, err := call.Tx.Get(call.Path)
+			if err != nil || !ok {
+				return nil, err
+			}
+			return []engine.Held{{Data: r.Value, Current: true}}, nil
+		},
 		Describes: func(name string) engine.Permission {
 			directory, _ := path.Split(name)
 			return engine.Permission{Verb: engine.List, Path: strings.TrimSuffix(directory, "/")}

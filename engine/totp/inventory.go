@@ -23,6 +23,14 @@ func credentials() *engine.Credentials {
 			digest := sha256.Sum256([]byte(k.Key))
 			return &engine.Entry{Kind: engine.KindTOTPKey, Identity: digest[:], Holder: k.AccountName}, nil
 		},
+		Held: func(call *engine.Call) ([]engine.Held, error) {
+			name, isKey := strings.CutPrefix(call.Path, keyPrefix)
+			k, ok, err := keys.Find(call.Tx, name)
+			if err != nil || !ok || !isKey {
+				return nil, err
+			}
+			return []engine.Held{{Data: []byte(k.Key), Current: true}}, nil
+		},
 		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
 		Changes:   func(name string) string { return name },
 		Drill:     engine.Drill{Write: keyPrefix + "canary", Body: `{"key": "` + engine.DrillSecret + `"}`, Read: "code/canary"},

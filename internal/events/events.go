@@ -16,6 +16,8 @@ type Type struct {
 	Fields []Field
 	// Urgent events overtake a backlog. Routine events are dropped first if a webhook is down.
 	Urgent, Routine bool
+	// Restricted events reveal whether a reported value is stored. See webhook.SeesFindings.
+	Restricted bool
 }
 
 // Field describes one string in the data of an event.
@@ -28,7 +30,7 @@ type Field struct {
 const Undocumented = "an event does not match the catalog in internal/events"
 
 // All lists every type.
-var All = slices.Concat(rotation, breakglass, detection, system)
+var All = slices.Concat(rotation, breakglass, findings, detection, system)
 
 // Find returns a type. An unknown type has only its name.
 func Find(name string) Type {

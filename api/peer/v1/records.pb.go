@@ -382,7 +382,9 @@ type TokenRecord struct {
 	// The address that asked for it, 4 or 16 bytes.
 	Address []byte `protobuf:"bytes,24,opt,name=address,proto3" json:"address,omitempty"`
 	// That of its token role when it was made.
-	PathSuffix    string `protobuf:"bytes,25,opt,name=path_suffix,json=pathSuffix,proto3" json:"path_suffix,omitempty"`
+	PathSuffix string `protobuf:"bytes,25,opt,name=path_suffix,json=pathSuffix,proto3" json:"path_suffix,omitempty"`
+	// fingerprint.Digest of the token, by which a finding matches it. A token is too random to be guessed from it.
+	Digest        []byte `protobuf:"bytes,26,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -590,6 +592,13 @@ func (x *TokenRecord) GetPathSuffix() string {
 		return x.PathSuffix
 	}
 	return ""
+}
+
+func (x *TokenRecord) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
 }
 
 // LockoutRecord counts failed logins for some of a method's names.
@@ -1848,7 +1857,7 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x05mount\x18\x02 \x01(\v2\x12.conclave.v1.MountR\x05mount\x125\n" +
 	"\x06config\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\"*\n" +
 	"\x0fJoinTokenRecord\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xd4\x06\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xec\x06\n" +
 	"\vTokenRecord\x12!\n" +
 	"\fdisplay_name\x18\x01 \x01(\tR\vdisplayName\x12\x1a\n" +
 	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12\x18\n" +
@@ -1878,7 +1887,8 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\fcertified_by\x18\x17 \x01(\tR\vcertifiedBy\x12\x18\n" +
 	"\aaddress\x18\x18 \x01(\fR\aaddress\x12\x1f\n" +
 	"\vpath_suffix\x18\x19 \x01(\tR\n" +
-	"pathSuffix\x1a;\n" +
+	"pathSuffix\x12\x16\n" +
+	"\x06digest\x18\x1a \x01(\fR\x06digest\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +

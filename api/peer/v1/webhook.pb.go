@@ -38,7 +38,9 @@ type WebhookRecord struct {
 	// The IDs of the orders that suspended the webhook.
 	SuspendedBy []string `protobuf:"bytes,8,rep,name=suspended_by,json=suspendedBy,proto3" json:"suspended_by,omitempty"`
 	// The receiver responded with 410.
-	Gone          bool `protobuf:"varint,9,opt,name=gone,proto3" json:"gone,omitempty"`
+	Gone bool `protobuf:"varint,9,opt,name=gone,proto3" json:"gone,omitempty"`
+	// The caller who wrote the settings had sudo on sys/findings.
+	SeesFindings  bool `protobuf:"varint,10,opt,name=sees_findings,json=seesFindings,proto3" json:"sees_findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -132,6 +134,13 @@ func (x *WebhookRecord) GetSuspendedBy() []string {
 func (x *WebhookRecord) GetGone() bool {
 	if x != nil {
 		return x.Gone
+	}
+	return false
+}
+
+func (x *WebhookRecord) GetSeesFindings() bool {
+	if x != nil {
+		return x.SeesFindings
 	}
 	return false
 }
@@ -371,7 +380,7 @@ var File_peer_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_peer_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x15peer/v1/webhook.proto\x12\apeer.v1\x1a\x19conclave/v1/webhook.proto\x1a\x14peer/v1/author.proto\"\xd9\x02\n" +
+	"\x15peer/v1/webhook.proto\x12\apeer.v1\x1a\x19conclave/v1/webhook.proto\x1a\x14peer/v1/author.proto\"\xfe\x02\n" +
 	"\rWebhookRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\awebhook\x18\x02 \x01(\v2\x14.conclave.v1.WebhookR\awebhook\x12.\n" +
@@ -381,7 +390,9 @@ const file_peer_v1_webhook_proto_rawDesc = "" +
 	"\x05lossy\x18\x06 \x01(\bR\x05lossy\x12'\n" +
 	"\x06author\x18\a \x01(\v2\x0f.peer.v1.AuthorR\x06author\x12!\n" +
 	"\fsuspended_by\x18\b \x03(\tR\vsuspendedBy\x12\x12\n" +
-	"\x04gone\x18\t \x01(\bR\x04gone\x1a-\n" +
+	"\x04gone\x18\t \x01(\bR\x04gone\x12#\n" +
+	"\rsees_findings\x18\n" +
+	" \x01(\bR\fseesFindings\x1a-\n" +
 	"\x03Key\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x03R\x05until\"z\n" +

@@ -59,8 +59,8 @@ Exit codes: 0 no secrets, 3 secrets found, 2 the scan is incomplete.`,
 	flags.Uint("archive-depth", scan.DefaultArchiveDepth, "`layers` of archives and compression to open")
 	flags.Uint("rate", 0, "read at most this many `MiB` per second")
 
-	var extensions []extension
-	c.AddCommand(installHookCommand())
+	extensions := []extension{withKnown(c), withReport(c)}
+	c.AddCommand(installHookCommand(), importCommand(), adoptCommand())
 	c.RunE = func(c *cobra.Command, paths []string) error { return runWith(c, paths, extensions) }
 	return c
 }

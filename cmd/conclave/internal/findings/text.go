@@ -1,0 +1,151 @@
+package findings
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+func timeOf(t *timestamppb.Timestamp) string {
+	if t == nil {
+		return ""
+	}
+	return cli.FormatTime(t.AsTime())
+}
+
+// fileOf returns PATH:LINE.
+func fileOf(p *conclavev1.FindingPlace) string {
+	if p.GetLine() == 0 {
+		return p.GetPath()
+	}
+	return fmt.Sprintf("%s:%d", p.Path, p.Line)
+}
+
+func placeOf(f *conclavev1.Finding) string {
+	switch place := fileOf(f.Place); {
+	case f.Place.GetCommit() != "":
+		return fmt.Sprintf("%s@%.12s", place, f.Place.Commit)
+	case f.Target != "" && f.Kind != "import":
+		return f.Target + ":" + place
+	default:
+		return place
+	}
+}
+
+func nameOf(m *conclavev1.FindingMatch) string {
+	if m.TokenAccessor != "" {
+		return "token " + m.TokenAccessor
+	}
+	return cmp.Or(m.Path, "(a removed mount)")
+}
+
+func listText(all *conclavev1.Findings) fmt.Stringer {
+	t := cli.NewTable("ID", "STATE", "CLASS", "OWNER", "SOURCE", "PLACE", "MATCHES")
+	for _, f := range all.Findings {
+		matches := ""
+		if len(f.Matches) > 0 {
+			matches = nameOf(f.Matches[0])
+		}
+		if len(f.Matches) > 1 {
+			matches += " and others"
+		}
+		t.Add(f.Id, f.State, f.Class, f.Owner, f.Source, placeOf(f), matches)
+	}
+	text := cli.Sections{t.Or(cli.Line("No findings."))}
+	if len(all.NotCovered) > 0 {
+		text = append(text, cli.Line(strings.Join(all.NotCovered, "\n")))
+	}
+	return text
+}
+
+func findingText(c *cobra.Command, f *conclavev1.Finding) fmt.Stringer {
+	facts := cli.Facts{
+		{"Finding", f.Id},
+		{"State", f.State},
+		{"Class", f.Class},
+		{"Owner", f.Owner},
+		{"Source", f.Source},
+		{"Place", placeOf(f)},
+		{"Layer", f.Place.GetLayer()},
+		{"Rule", f.Place.GetRule()},
+		{"First seen", timeOf(f.FirstSeen)},
+		{"Last seen", timeOf(f.LastSeen)},
+		{"Removed", timeOf(f.Removed)},
+	}
+	if f.Place.GetWorldReadable() {
+		facts = append(facts, [2]string{"Access", "readable by every user of the host"})
+	}
+	if a := f.Acceptance; a != nil {
+		facts = append(facts, [2]string{"Acceptance", a.Reason}, [2]string{"Until", timeOf(a.Expires)},
+			[2]string{"Requested by", a.RequestedBy}, [2]string{"Approved by", cmp.Or(a.ApprovedBy, "nobody yet")})
+	}
+	text := cli.Sections{slices.DeleteFunc(facts, func(fact [2]string) bool { return fact[1] == "" })}
+	if len(f.Matches) > 0 {
+		t := cli.NewTable("MATCH", "FIELD", "VERSION", "STATE")
+		for _, m := range f.Matches {
+			state := "outdated"
+			if m.Live {
+				state = "live"
+			}
+			t.Add(nameOf(m), m.Field, cli.FormatNonZero(m.Version), state)
+		}
+		text = append(text, t)
+	}
+	if lines := advice(c, f); len(lines) > 0 {
+		text = append(text, cli.Line(strings.Join(lines, "\n")))
+	}
+	return text
+}
+
+// advice returns the next step for a finding.
+func advice(c *cobra.Command, f *conclavev1.Finding) (lines []string) {
+	command := func(text string) { lines = append(lines, "  "+cli.CommandLine(c, text)) }
+	switch f.State {
+	case "live":
+		lines = append(lines, "The value is in use. Removing the copy does not close the leak. Replace the value:")
+		for _, m := range f.Matches {
+			switch {
+			case !m.Live:
+			case m.TokenAccessor != "":
+				command("token revoke " + m.TokenAccessor)
+			default:
+				command("rotation now " + quote(m.Path) + " --compromised")
+			}
+		}
+		if f.MoreMatches {
+			lines = append(lines, "More credentials have the value. They are listed after these are replaced.")
+		}
+	case "outdated":
+		lines = append(lines, "The value was replaced in Conclave. If you replaced it manually, check that its issuer has revoked it. Then remove the copy.")
+	case "unmanaged":
+		lines = append(lines, "No credential in this namespace has the value.")
+		if f.Kind == "files" || f.Kind == "host" {
+			lines[0] += " To store it, run this where the file is:"
+			command("scan adopt " + quote(fileOf(f.Place)) + " MOUNT/PATH --owner " + quote(f.Owner))
+		}
+	case "open":
+		lines = append(lines, "The value was not compared yet, the report had no value, or you may not know the result.")
+	}
+	return lines
+}
+
+var plainWord = regexp.MustCompile(`^[\w/][\w@%+=:,./-]*$`)
+
+// quote makes a reporter's text one argument for a shell.
+func quote(text string) string {
+	if plainWord.MatchString(strings.TrimPrefix(text, ".")) {
+		return text
+	}
+	if strings.HasPrefix(text, "-") {
+		text = "./" + text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

@@ -1,0 +1,69 @@
+// Package fingerprint defines when a value that a scanner found equals a stored one. Reporters and
+// the server must agree on it, so it cannot change without a new label.
+//
+// A digest is not keyed, so a password can be guessed from it. It is sent to the cluster and never
+// stored or logged, unless the value is random.
+package fingerprint
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"regexp"
+
+	"golang.org/x/crypto/ssh"
+)
+
+const label = "conclave finding v1\x00"
+
+// Size is the length of a digest in bytes.
+const Size = sha256.Size
+
+// maxKey is the size of the largest private key that is parsed, which takes cubic time.
+const maxKey = 10 << 10
+
+// Digest returns the SHA-256 of the label and the value. Surrounding whitespace does not count, and
+// neither does the format of a private key.
+func Digest(value []byte) [Size]byte {
+	value = bytes.TrimSpace(value)
+	if bytes.HasPrefix(value, []byte(pemStart)) {
+		if m := privateKey.FindSubmatch(value); m != nil && len(m[0]) == len(value) {
+			value = keyBytes(string(m[1]), m[2])
+		}
+	}
+	var buffer [128]byte
+	input := append(append(buffer[:0], label...), value...)
+	defer clear(input)
+	return sha256.Sum256(input)
+}
+
+const pemStart = "-----BEGIN "
+
+var (
+	privateKey = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]*PRIVATE KEY)-----(.*?)-----END [A-Z0-9 ]*PRIVATE KEY-----`)
+	// lineBreaks also matches the escapes of a key that was copied out of a string literal.
+	lineBreaks = regexp.MustCompile(`\s+|\\[rn]`)
+)
+
+// keyBytes returns the PKCS #8 encoding of a key, or its body if it is encrypted or unknown.
+func keyBytes(kind string, body []byte) []byte {
+	body = lineBreaks.ReplaceAll(body, nil)
+	der, err := base64.StdEncoding.AppendDecode(nil, body)
+	if err != nil || len(der) > maxKey {
+		return body
+	}
+	key, err := ssh.ParseRawPrivateKey(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+	if err != nil {
+		return der
+	}
+	if pointer, ok := key.(*ed25519.PrivateKey); ok {
+		key = *pointer
+	}
+	if pkcs8, err := x509.MarshalPKCS8PrivateKey(key); err == nil {
+		return pkcs8
+	}
+	return der
+}
