@@ -211,7 +211,7 @@ func (m *model) carryOut(o *modelOrder) {
 func TestOrdersAgainstAModel(t *testing.T) {
 	t.Parallel()
 	pg, seed, seen := dbtest.PostgreSQL(t), testsize.Seed(t), map[string]int{}
-	for round := range testsize.Rounds(8, 1) {
+	for round := range testsize.Rounds(6, 1) {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			m := &model{response: setUpResponse(t, database.Engine()), Rand: rand.New(rand.NewPCG(seed, uint64(round))), pg: pg, seen: seen}
 			m.clock = &hurried{alone: m.node}

@@ -25,11 +25,13 @@ func must[T any](t *testing.T) func(T, error) T {
 	}
 }
 
-// verdicts leaves the checks of times to the end-to-end test.
+const basics = "Order true, Logins true, Outside the scope true"
+
+// verdicts leaves the checks with tight time limits to the end-to-end test.
 func verdicts(r *conclavev1.DrillReport) string {
 	var all []string
 	for _, c := range r.Checks {
-		if strings.HasPrefix(c.Name, "Approv") || strings.HasPrefix(c.Name, "Engine") {
+		if c.Name != "Plan" && c.Name != "Audit" && !strings.HasPrefix(c.Name, "Cut-off") {
 			all = append(all, fmt.Sprint(c.Name, " ", c.Passed))
 		}
 	}
@@ -57,7 +59,7 @@ func TestDrillNeedsApprovers(t *testing.T) {
 	config := clienttest.Start(t, 1).Config
 	r := must[*conclavev1.SignedDrillReport](t)(drill.Run(t.Context(), config)).Report
 	ready := must[*conclavev1.BreakGlassReadiness](t)(clienttest.Connect(t, config).BreakGlass().Readiness(t.Context()))
-	if r.Passed || ready.LastDrill != nil || verdicts(r) != "Approvers false" {
+	if r.Passed || ready.LastDrill != nil || verdicts(r) != "Approvers false, "+basics+", Recovery true" {
 		t.Errorf("passed: %t, last drill: %v, checks: %s", r.Passed, ready.LastDrill, verdicts(r))
 	}
 }
@@ -98,7 +100,7 @@ func TestDrillExercisesEnginesAndApprovers(t *testing.T) {
 				}
 			}}
 			r := must[*conclavev1.SignedDrillReport](t)(drill.RunWith(t.Context(), config, o)).Report
-			if want := fmt.Sprintf("Approvers true, Approval %t, Engine kv true, Engine kv-v1 true, Engine totp true", signs); verdicts(r) != want {
+			if want := fmt.Sprintf("Approvers true, %s, Approval %t, Recovery true, Engine kv true, Engine kv-v1 true, Engine totp true", basics, signs); verdicts(r) != want {
 				t.Errorf("the checks are %v", r.Checks)
 			}
 			if omitted := strings.Join(r.Omitted, "\n"); strings.Count(omitted, "The kind ") != 1 || !strings.Contains(omitted, "The kind connection (1 in use) was not exercised") {

@@ -95,7 +95,7 @@ const (
 
 // again are the commands whose answers are there the next time as well, or that only say what they
 // did. The end of TestOnce has 'operator ca rotate', and TestInitOnce has 'operator init'.
-const again = `auth disable, auth enable, auth list, breakglass access, breakglass approve, breakglass drill, breakglass list, breakglass order,
+const again = `auth disable, auth enable, auth list, breakglass accept, breakglass access, breakglass approve, breakglass drill, breakglass list, breakglass order,
 	breakglass plan, breakglass resume, breakglass setup, breakglass status, breakglass targets, breakglass timeline, breakglass undo,
 	breakglass verify, breakglass withdraw, completion bash, completion fish, completion powershell, completion zsh, database config,
 	database creds, database health, database reset, database role, database rotate, database rotate-root, database static-role, dev, help,
