@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/ceremony"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/findings"
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/inventory"
@@ -51,6 +52,7 @@ type Parts struct {
 	Members    *member.Store
 	Authority  *authority.Store
 	Terms      *ceremony.Terms
+	Findings   *findings.Store
 }
 
 // Store plans orders and carries them out. Make it with New.

@@ -31,7 +31,11 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 	if in.Limit > maxListed {
 		return nil, invalid("a plan lists at most %d targets of each kind; propose the order to see all", maxListed)
 	}
-	scope, err := s.resolve(root, in.Selector)
+	selector, err := s.Findings.ExpandSelector(ctx, root, call.Now, in.Selector)
+	if err != nil {
+		return nil, err
+	}
+	scope, err := s.resolve(root, selector)
 	if err != nil {
 		return nil, err
 	}

@@ -45,6 +45,9 @@ func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.O
 	said := proto.CloneOf(in)
 	said.Id, said.Cluster, said.Proposer = state.NewID(), state.Cluster(s.Host.State()), fmt.Sprintf("%s (%s %s)", by.Name, by.Kind, by.ID)
 	said.Actions = access.Sorted(said.Actions)
+	if said.Selector, err = s.Findings.ExpandSelector(ctx, tx.View, call.Now, said.Selector); err != nil {
+		return nil, err
+	}
 	record := &peerv1.OrderRecord{Order: &conclavev1.Order{Statement: said, State: order.Pending}, Step: stepApprove, Proposer: personOf(by), Proposed: tx.View.Position()}
 	e := &entry{OrderRecord: record, said: said, tx: tx, now: call.Now}
 	switch {

@@ -22,7 +22,7 @@ const selectorHelp = `A selector is "all", or a list of terms that must all matc
             certificate=SERIAL|NAME|PATTERN, token=ACCESSOR, network=CIDR,
             role=auth/approle/role/ci, read=PATH since=TIME|AGE
   secrets   path=secret/app, mount=PATH, class=, owner=, environment=,
-            sensitivity=
+            sensitivity=, finding=ID
   node      node=ID
 
 Repeat a term to match any of its values: path=secret/a path=secret/b.
