@@ -271,3 +271,15 @@ func TestContinues(t *testing.T) {
 		}
 	}
 }
+
+// A flipped bit in the format of a header was taken for the file of a newer version.
+func TestFlippedFormatIsAFinding(t *testing.T) {
+	t.Parallel()
+	s := newSigning(t, 3)
+	file := must(segments(s.logs[0].dir))(t)[1]
+	writeLines(t, file, []string{strings.Replace(string(must(os.ReadFile(file))(t)), `{"format":1`, `{"format":9`, 1)})
+	first, _ := segmentFirst(file)
+	if bad := firstFinding(t, Trust{Keys: s.keys}, s.logs[0].dir); bad == nil || bad.Record != first {
+		t.Errorf("got %v", bad)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -165,6 +166,9 @@ func (v *verifier) file(path string, last bool) error {
 		if v.chain != nil {
 			bad.Record = v.chain.tree.size
 		}
+	case fault.Is(err, fault.Precondition) && len(v.signed) > 0 && hasDamagedHeader(path): // not a newer format
+		bad = &Finding{Line: 1, Reason: "altered or damaged: checksum mismatch"}
+		bad.Record, _ = segmentFirst(strings.TrimSuffix(path, compressedSuffix))
 	case err == errTorn && last && v.chain != nil:
 		v.Unfinished = true
 		return nil
@@ -279,4 +283,15 @@ func isRepair(line []byte) bool {
 	}
 	r, err := Parse(line)
 	return err == nil && r.Verb == "repair"
+}
+
+func hasDamagedHeader(path string) bool {
+	in, err := openSegment(path)
+	if err != nil {
+		return false
+	}
+	defer in.Close()
+	line := firstLine(in)
+	_, ours := parsePlace(line)
+	return ours && !isIntact(line)
 }
