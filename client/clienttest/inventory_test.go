@@ -139,7 +139,7 @@ func BenchmarkIdleUnderPolicies(b *testing.B) {
 		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 	}
 	idle := func() float64 {
-		sleep.For(b.Context(), window/5) // for the job's first look
+		sleep.For(b.Context(), 40*time.Second) // the job reads every secret once, within 20 seconds of a new policy
 		debug.FreeOSMemory()
 		before := used()
 		sleep.For(b.Context(), window)
