@@ -87,12 +87,13 @@ func TestRPM(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	s := boot(t, dir)
-	s.run("rpm --install --nodeps --force-debian /mnt/conclave-*.rpm")
+	const rpm = `rpm --force-debian --define "_install_script_path $PATH" ` // which has the stand-in for systemctl
+	s.run(rpm + "--install --nodeps /mnt/conclave-*.rpm")
 	s.run("stat -c %U:%a /var/lib/conclave", "conclave:700")
 	s.run("systemctl restart conclave")
 	s.await("test -S /var/lib/conclave/setup.sock")
 	s.run("conclave operator init --out /tmp/shares")
-	s.run("rpm --erase --force-debian conclave")
+	s.run(rpm + "--erase conclave")
 	s.await("! { : </dev/tcp/localhost/8210; }")
 	s.run("test ! -e /usr/bin/conclave && test -d /var/lib/conclave/raft")
 }
