@@ -53,7 +53,7 @@ lint: contract generated ## check format, modules, generated code and common mis
 lint-other: ## check the example clients, the release scripts and the workflows
 	cd examples/python && ./generate && ruff check && ruff format --check && mypy
 	cd examples/node && npm ci --ignore-scripts --no-audit --no-fund && npm run -s lint
-	cd deploy/package && shellcheck -x build release postinst prerm postrm ../../examples/python/generate
+	cd deploy/package && shellcheck -x build release postinst prerm postrm ../../examples/python/generate ../../.ci/portable-tests
 	actionlint
 
 fmt: ## format the code and wrap its comments

@@ -21,6 +21,8 @@ contents:
   - {src: deploy/systemd/conclave-agent@.service, dst: /lib/systemd/system/conclave-agent@.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/conclave-drill.service, dst: /lib/systemd/system/conclave-drill.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/conclave-drill.timer, dst: /lib/systemd/system/conclave-drill.timer, file_info: {mode: 0644}}
+  - {src: deploy/systemd/conclave-scan.service, dst: /lib/systemd/system/conclave-scan.service, file_info: {mode: 0644}}
+  - {src: deploy/systemd/conclave-scan.timer, dst: /lib/systemd/system/conclave-scan.timer, file_info: {mode: 0644}}
   - {src: deploy/package/conclave.hcl, dst: /etc/conclave/conclave.hcl, type: config|noreplace, file_info: {mode: 0644}}
   - {src: "${STAGE}/completion.bash", dst: /usr/share/bash-completion/completions/conclave, expand: true, file_info: {mode: 0644}}
   # The manual keeps the folders of the repository, so that its links work.

@@ -1016,7 +1016,8 @@ const file_conclave_v1_app_proto_rawDesc = "" +
 	"\x06status\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06status\x12\x1c\n" +
 	"\x06detail\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\"G\n" +
 	"\x10CheckAppResponse\x123\n" +
-	"\bfindings\x18\x01 \x03(\v2\x17.conclave.v1.AppFindingR\bfindingsBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\bfindings\x18\x01 \x03(\v2\x17.conclave.v1.AppFindingR\bfindingsBy\n" +
+	"\x1cio.github.conclavesecrets.v1B\bAppProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_app_proto_rawDescOnce sync.Once

@@ -703,7 +703,9 @@ const file_conclave_v1_audit_proto_rawDesc = "" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x18\n" +
 	"\acurrent\x18\x03 \x01(\bR\acurrent\"%\n" +
 	"\tAuditKeys\x12\x18\n" +
-	"\x04keys\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04keysBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x04keys\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04keysB{\n" +
+	"\x1cio.github.conclavesecrets.v1B\n" +
+	"AuditProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_audit_proto_rawDescOnce sync.Once

@@ -674,7 +674,8 @@ const file_conclave_v1_audit_sink_proto_rawDesc = "" +
 	"\x05local\x18\x04 \x01(\bR\x05local\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01BAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x7f\n" +
+	"\x1cio.github.conclavesecrets.v1B\x0eAuditSinkProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_audit_sink_proto_rawDescOnce sync.Once

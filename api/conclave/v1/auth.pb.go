@@ -2210,7 +2210,8 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\x03Why\x12\x17.conclave.v1.WhyRequest\x1a\x18.conclave.v1.WhyResponse\x12B\n" +
 	"\tListPaths\x12\x19.conclave.v1.PathsRequest\x1a\x1a.conclave.v1.PathsResponse2F\n" +
 	"\aGeneric\x12;\n" +
-	"\x04Call\x12\x18.conclave.v1.CallRequest\x1a\x19.conclave.v1.CallResponseBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x04Call\x12\x18.conclave.v1.CallRequest\x1a\x19.conclave.v1.CallResponseBz\n" +
+	"\x1cio.github.conclavesecrets.v1B\tAuthProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_auth_proto_rawDescOnce sync.Once

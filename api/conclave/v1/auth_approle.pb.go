@@ -803,7 +803,8 @@ const file_conclave_v1_auth_approle_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"[\n" +
 	"\x13AppRoleLoginRequest\x12!\n" +
 	"\arole_id\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x06roleId\x12!\n" +
-	"\tsecret_id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bsecretIdBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\tsecret_id\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\bsecretIdB\x81\x01\n" +
+	"\x1cio.github.conclavesecrets.v1B\x10AuthApproleProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_auth_approle_proto_rawDescOnce sync.Once

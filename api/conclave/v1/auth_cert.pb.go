@@ -730,7 +730,8 @@ const file_conclave_v1_auth_cert_proto_rawDesc = "" +
 	"nextUpdate\x12\x1e\n" +
 	"\aserials\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\aserials\x12\x14\n" +
 	"\x05count\x18\x05 \x01(\x04R\x05count\x12\x16\n" +
-	"\x03url\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x03urlBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x03url\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x03urlB~\n" +
+	"\x1cio.github.conclavesecrets.v1B\rAuthCertProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_auth_cert_proto_rawDescOnce sync.Once

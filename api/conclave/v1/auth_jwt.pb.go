@@ -883,7 +883,8 @@ const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\x13OIDCCallbackRequest\x12\x1e\n" +
 	"\x05state\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x05state\x12\x1c\n" +
 	"\x04code\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x04code\x12'\n" +
-	"\fclient_nonce\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vclientNonceBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\fclient_nonce\x18\x03 \x01(\tB\x04\x88\xb2\x19\x01R\vclientNonceB}\n" +
+	"\x1cio.github.conclavesecrets.v1B\fAuthJwtProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_auth_jwt_proto_rawDescOnce sync.Once

@@ -519,7 +519,8 @@ const file_conclave_v1_auth_kubernetes_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\"R\n" +
 	"\x16KubernetesLoginRequest\x12\x1c\n" +
 	"\x04role\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04role\x12\x1a\n" +
-	"\x03jwt\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x03jwtBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x03jwt\x18\x02 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x03jwtB\x84\x01\n" +
+	"\x1cio.github.conclavesecrets.v1B\x13AuthKubernetesProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_auth_kubernetes_proto_rawDescOnce sync.Once

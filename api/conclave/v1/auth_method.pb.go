@@ -754,7 +754,8 @@ const file_conclave_v1_auth_method_proto_rawDesc = "" +
 	"\x0emount_accessor\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\rmountAccessor\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12/\n" +
 	"\x10alias_identifier\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x0faliasIdentifier\x120\n" +
-	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05untilBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05untilB\x80\x01\n" +
+	"\x1cio.github.conclavesecrets.v1B\x0fAuthMethodProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_auth_method_proto_rawDescOnce sync.Once

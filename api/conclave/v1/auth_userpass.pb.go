@@ -767,7 +767,8 @@ const file_conclave_v1_auth_userpass_proto_rawDesc = "" +
 	"\x03url\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03url\x12\x1c\n" +
 	"\x06secret\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x06secret\x12+\n" +
 	"\x0erecovery_codes\x18\x03 \x03(\tB\x04\x88\xb2\x19\x01R\rrecoveryCodes\x12\x18\n" +
-	"\aenabled\x18\x04 \x01(\bR\aenabledBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\aenabled\x18\x04 \x01(\bR\aenabledB\x82\x01\n" +
+	"\x1cio.github.conclavesecrets.v1B\x11AuthUserpassProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_auth_userpass_proto_rawDescOnce sync.Once

@@ -669,7 +669,8 @@ const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\x15FetchSnapshotResponse\x12\x16\n" +
 	"\x03url\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x03url\x12\x14\n" +
 	"\x02ca\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
-	"\x0eallow_loopback\x18\x03 \x01(\bR\rallowLoopbackBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x0eallow_loopback\x18\x03 \x01(\bR\rallowLoopbackB|\n" +
+	"\x1cio.github.conclavesecrets.v1B\vBackupProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_backup_proto_rawDescOnce sync.Once

@@ -2222,7 +2222,8 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\x06report\x18\x01 \x01(\v2\x18.conclave.v1.DrillReportR\x06report\x12\"\n" +
 	"\tsignature\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\tsignature\x12\"\n" +
 	"\tauthority\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\tauthority\x12\x1c\n" +
-	"\x06proofs\x18\x04 \x03(\fB\x04\xa8\xb2\x19\x01R\x06proofsBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x06proofs\x18\x04 \x03(\fB\x04\xa8\xb2\x19\x01R\x06proofsB\x80\x01\n" +
+	"\x1cio.github.conclavesecrets.v1B\x0fBreakglassProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_breakglass_proto_rawDescOnce sync.Once

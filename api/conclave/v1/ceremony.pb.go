@@ -694,7 +694,8 @@ const file_conclave_v1_ceremony_proto_rawDesc = "" +
 	"\n" +
 	"\b_enabledB\v\n" +
 	"\t_intervalB\x11\n" +
-	"\x0f_max_operationsBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x0f_max_operationsB~\n" +
+	"\x1cio.github.conclavesecrets.v1B\rCeremonyProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_ceremony_proto_rawDescOnce sync.Once

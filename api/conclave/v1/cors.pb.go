@@ -97,7 +97,8 @@ const file_conclave_v1_cors_proto_rawDesc = "" +
 	"\aenabled\x18\x03 \x01(\bB\n" +
 	"\x92\xb2\x19\x06enableH\x00R\aenabled\x88\x01\x01B\n" +
 	"\n" +
-	"\b_enabledBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\b_enabledBz\n" +
+	"\x1cio.github.conclavesecrets.v1B\tCorsProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_cors_proto_rawDescOnce sync.Once

@@ -1298,7 +1298,8 @@ const file_conclave_v1_database_proto_rawDesc = "" +
 	"\baccounts\x18\x04 \x01(\x04R\baccounts\x12/\n" +
 	"\x10unknown_accounts\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\x0funknownAccounts\"\x11\n" +
 	"\x0fDatabaseRequest\"\x0f\n" +
-	"\rDatabaseEmptyBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\rDatabaseEmptyB~\n" +
+	"\x1cio.github.conclavesecrets.v1B\rDatabaseProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_database_proto_rawDescOnce sync.Once

@@ -809,7 +809,8 @@ const file_conclave_v1_enrollment_proto_rawDesc = "" +
 	"\x06serial\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x12&\n" +
 	"\vfingerprint\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\vfingerprint\x122\n" +
 	"\x06issued\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06issued\x124\n" +
-	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpiresBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpiresB\x80\x01\n" +
+	"\x1cio.github.conclavesecrets.v1B\x0fEnrollmentProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_enrollment_proto_rawDescOnce sync.Once

@@ -1046,7 +1046,8 @@ const file_conclave_v1_findings_proto_rawDesc = "" +
 	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x12%\n" +
 	"\vnot_covered\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"notCoveredB\r\n" +
-	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\v_next_afterB~\n" +
+	"\x1cio.github.conclavesecrets.v1B\rFindingsProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_findings_proto_rawDescOnce sync.Once

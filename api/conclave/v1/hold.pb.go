@@ -165,7 +165,8 @@ const file_conclave_v1_hold_proto_rawDesc = "" +
 	"\x06tokens\x18\b \x01(\x04R\x06tokens\x12\x16\n" +
 	"\x06leases\x18\t \x01(\x04R\x06leases\x12'\n" +
 	"\x0fchanges_outside\x18\n" +
-	" \x01(\x04R\x0echangesOutsideBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	" \x01(\x04R\x0echangesOutsideBz\n" +
+	"\x1cio.github.conclavesecrets.v1B\tHoldProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_hold_proto_rawDescOnce sync.Once

@@ -1894,7 +1894,8 @@ const file_conclave_v1_identity_proto_rawDesc = "" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12(\n" +
 	"\fcapabilities\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\fcapabilities\x12(\n" +
 	"\fenvironments\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\fenvironmentsB\r\n" +
-	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\v_next_afterB~\n" +
+	"\x1cio.github.conclavesecrets.v1B\rIdentityProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_identity_proto_rawDescOnce sync.Once

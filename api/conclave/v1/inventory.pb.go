@@ -693,7 +693,8 @@ const file_conclave_v1_inventory_proto_rawDesc = "" +
 	"\x0eallowed_owners\x18\x05 \x03(\tB\x04\xa8\xb2\x19\x01R\rallowedOwners\x127\n" +
 	"\x14allowed_environments\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\x13allowedEnvironments\x129\n" +
 	"\x15allowed_sensitivities\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\x14allowedSensitivities\x12\x1a\n" +
-	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05givenBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05givenB\x7f\n" +
+	"\x1cio.github.conclavesecrets.v1B\x0eInventoryProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_inventory_proto_rawDescOnce sync.Once

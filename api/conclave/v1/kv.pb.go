@@ -2575,7 +2575,8 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\bBatchGet\x12\x1c.conclave.v1.BatchGetRequest\x1a\x1d.conclave.v1.BatchGetResponse\x12M\n" +
 	"\n" +
 	"BatchWrite\x12\x1e.conclave.v1.BatchWriteRequest\x1a\x1f.conclave.v1.BatchWriteResponse\x12=\n" +
-	"\x05Watch\x12\x19.conclave.v1.WatchRequest\x1a\x17.conclave.v1.WatchEvent0\x01BAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x05Watch\x12\x19.conclave.v1.WatchRequest\x1a\x17.conclave.v1.WatchEvent0\x01Bx\n" +
+	"\x1cio.github.conclavesecrets.v1B\aKvProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_kv_proto_rawDescOnce sync.Once

@@ -159,7 +159,8 @@ const file_conclave_v1_kv1_proto_rawDesc = "" +
 	"\x06object\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x06object\x12%\n" +
 	"\x0elease_duration\x18\x02 \x01(\x04R\rleaseDuration\"\n" +
 	"\n" +
-	"\bKv1EmptyBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\bKv1EmptyBy\n" +
+	"\x1cio.github.conclavesecrets.v1B\bKv1ProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_kv1_proto_rawDescOnce sync.Once

@@ -827,7 +827,9 @@ const file_conclave_v1_lease_proto_rawDesc = "" +
 	"\x05state\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x05state\x88\x01\x01B\b\n" +
 	"\x06_stateB\a\n" +
 	"\x05_moreB\r\n" +
-	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\v_next_afterB{\n" +
+	"\x1cio.github.conclavesecrets.v1B\n" +
+	"LeaseProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_lease_proto_rawDescOnce sync.Once

@@ -399,7 +399,9 @@ const file_conclave_v1_local_proto_rawDesc = "" +
 	"\x05Local\x12Y\n" +
 	"\x0eRequestRestart\x12\".conclave.v1.RequestRestartRequest\x1a#.conclave.v1.RequestRestartResponse\x12K\n" +
 	"\fPlanRecovery\x12 .conclave.v1.PlanRecoveryRequest\x1a\x19.conclave.v1.RecoveryPlan\x12D\n" +
-	"\aRecover\x12\x1b.conclave.v1.RecoverRequest\x1a\x1c.conclave.v1.RecoverResponseBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\aRecover\x12\x1b.conclave.v1.RecoverRequest\x1a\x1c.conclave.v1.RecoverResponseB{\n" +
+	"\x1cio.github.conclavesecrets.v1B\n" +
+	"LocalProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_local_proto_rawDescOnce sync.Once

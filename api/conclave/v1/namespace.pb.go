@@ -997,7 +997,8 @@ const file_conclave_v1_namespace_proto_rawDesc = "" +
 	"\tdestroyed\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tdestroyed\x12\x1c\n" +
 	"\x06covers\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x06covers\x12*\n" +
 	"\x0edoes_not_cover\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\fdoesNotCover\x126\n" +
-	"\barchives\x18\a \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchivesBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\barchives\x18\a \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchivesB\x7f\n" +
+	"\x1cio.github.conclavesecrets.v1B\x0eNamespaceProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_namespace_proto_rawDescOnce sync.Once

@@ -323,7 +323,8 @@ const file_conclave_v1_options_proto_rawDesc = "" +
 	"outputOnly:>\n" +
 	"\n" +
 	"input_only\x12\x1d.google.protobuf.FieldOptions\x18\xaa\x96\x03 \x01(\bR\tinputOnly:?\n" +
-	"\tignorable\x12\x1f.google.protobuf.MessageOptions\x18\xa3\x96\x03 \x03(\tR\tignorableBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\tignorable\x12\x1f.google.protobuf.MessageOptions\x18\xa3\x96\x03 \x03(\tR\tignorableB}\n" +
+	"\x1cio.github.conclavesecrets.v1B\fOptionsProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_options_proto_rawDescOnce sync.Once

@@ -727,7 +727,8 @@ const file_conclave_v1_policy_replay_proto_rawDesc = "" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1c\n" +
 	"\x06unused\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\x06unused\x12\x18\n" +
-	"\x04used\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x04usedBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x04used\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x04usedB\x82\x01\n" +
+	"\x1cio.github.conclavesecrets.v1B\x11PolicyReplayProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_policy_replay_proto_rawDescOnce sync.Once

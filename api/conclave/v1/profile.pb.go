@@ -256,7 +256,8 @@ const file_conclave_v1_profile_proto_rawDesc = "" +
 	"\rProfileChange\x12\"\n" +
 	"\tnamespace\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x1c\n" +
 	"\x06target\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06target\x12\x1c\n" +
-	"\x06detail\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detailBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x06detail\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detailB}\n" +
+	"\x1cio.github.conclavesecrets.v1B\fProfileProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_profile_proto_rawDescOnce sync.Once

@@ -526,7 +526,9 @@ const file_conclave_v1_quota_proto_rawDesc = "" +
 	"\x04name\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x14\n" +
 	"\x02id\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1a\n" +
 	"\brequests\x18\x05 \x01(\x04R\brequests\x12\x18\n" +
-	"\arefused\x18\x06 \x01(\x04R\arefusedBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\arefused\x18\x06 \x01(\x04R\arefusedB{\n" +
+	"\x1cio.github.conclavesecrets.v1B\n" +
+	"QuotaProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_quota_proto_rawDescOnce sync.Once

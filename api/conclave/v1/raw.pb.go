@@ -250,7 +250,8 @@ const file_conclave_v1_raw_proto_rawDesc = "" +
 	"\aheaders\x18\x04 \x03(\v2\x16.conclave.v1.RawHeaderR\aheaders\"A\n" +
 	"\tRawHeader\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1a\n" +
-	"\x05value\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x05valueBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x05value\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x05valueBy\n" +
+	"\x1cio.github.conclavesecrets.v1B\bRawProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_raw_proto_rawDescOnce sync.Once

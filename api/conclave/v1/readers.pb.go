@@ -459,7 +459,8 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\"\x18\n" +
 	"\x16ConfirmVersionResponse\"\x10\n" +
 	"\x0eSignOffRequest\"\x11\n" +
-	"\x0fSignOffResponseBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x0fSignOffResponseB}\n" +
+	"\x1cio.github.conclavesecrets.v1B\fReadersProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_readers_proto_rawDescOnce sync.Once

@@ -996,7 +996,8 @@ const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\x06Change\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\adeleted\x18\x02 \x01(\bR\adeletedB\r\n" +
-	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\v_next_afterB\x81\x01\n" +
+	"\x1cio.github.conclavesecrets.v1B\x10ReplicationProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_replication_proto_rawDescOnce sync.Once

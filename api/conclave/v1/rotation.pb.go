@@ -1537,7 +1537,8 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x1a\\\n" +
 	"\x05Group\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12=\n" +
-	"\asecrets\x18\x02 \x03(\v2#.conclave.v1.RotationPreview.SecretR\asecretsBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\asecrets\x18\x02 \x03(\v2#.conclave.v1.RotationPreview.SecretR\asecretsB~\n" +
+	"\x1cio.github.conclavesecrets.v1B\rRotationProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_rotation_proto_rawDescOnce sync.Once

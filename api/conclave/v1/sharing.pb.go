@@ -334,7 +334,8 @@ const file_conclave_v1_sharing_proto_rawDesc = "" +
 	"\rSharedSecrets\x121\n" +
 	"\x06shares\x18\x01 \x03(\v2\x19.conclave.v1.SharedSecretR\x06shares\x12#\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnextAfterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnextAfterB}\n" +
+	"\x1cio.github.conclavesecrets.v1B\fSharingProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_sharing_proto_rawDescOnce sync.Once

@@ -219,7 +219,8 @@ const file_conclave_v1_snapshot_proto_rawDesc = "" +
 	"\x0eSnapshotSecret\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1c\n" +
 	"\x06action\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06action\x12\x1c\n" +
-	"\x06reason\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reasonBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x06reason\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reasonB~\n" +
+	"\x1cio.github.conclavesecrets.v1B\rSnapshotProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_snapshot_proto_rawDescOnce sync.Once

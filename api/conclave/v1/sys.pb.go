@@ -4553,7 +4553,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x05Setup\x12;\n" +
 	"\x04Init\x12\x18.conclave.v1.InitRequest\x1a\x19.conclave.v1.InitResponse\x12P\n" +
 	"\vConfirmInit\x12\x1f.conclave.v1.ConfirmInitRequest\x1a .conclave.v1.ConfirmInitResponse\x12S\n" +
-	"\fUseJoinToken\x12 .conclave.v1.UseJoinTokenRequest\x1a!.conclave.v1.UseJoinTokenResponseBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\fUseJoinToken\x12 .conclave.v1.UseJoinTokenRequest\x1a!.conclave.v1.UseJoinTokenResponseBy\n" +
+	"\x1cio.github.conclavesecrets.v1B\bSysProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_sys_proto_rawDescOnce sync.Once

@@ -577,7 +577,9 @@ const file_conclave_v1_tools_proto_rawDesc = "" +
 	"\x0eMetricsRequest\x12\x1c\n" +
 	"\x06format\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06format\"2\n" +
 	"\x10AuditHashRequest\x12\x1e\n" +
-	"\x05input\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x05inputBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x05input\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x05inputB{\n" +
+	"\x1cio.github.conclavesecrets.v1B\n" +
+	"ToolsProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_tools_proto_rawDescOnce sync.Once

@@ -436,7 +436,8 @@ const file_conclave_v1_totp_proto_rawDesc = "" +
 	"\bTOTPCode\x12\x1c\n" +
 	"\x04code\x18\x01 \x01(\tB\b\x88\xb2\x19\x01\xb0\xb2\x19\x01R\x04code\"&\n" +
 	"\x0eTOTPValidation\x12\x14\n" +
-	"\x05valid\x18\x01 \x01(\bR\x05validBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x05valid\x18\x01 \x01(\bR\x05validBz\n" +
+	"\x1cio.github.conclavesecrets.v1B\tTotpProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_totp_proto_rawDescOnce sync.Once

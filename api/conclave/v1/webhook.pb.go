@@ -415,7 +415,8 @@ const file_conclave_v1_webhook_proto_rawDesc = "" +
 	"\fsuspended_by\x18\x0e \x03(\tB\x04\xa8\xb2\x19\x01R\vsuspendedBy\x12\x1a\n" +
 	"\bdisabled\x18\x0f \x01(\bR\bdisabled\"%\n" +
 	"\vWebhookTest\x12\x16\n" +
-	"\x06status\x18\x01 \x01(\rR\x06statusBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\x06status\x18\x01 \x01(\rR\x06statusB}\n" +
+	"\x1cio.github.conclavesecrets.v1B\fWebhookProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_webhook_proto_rawDescOnce sync.Once

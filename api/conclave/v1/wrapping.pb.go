@@ -336,7 +336,8 @@ const file_conclave_v1_wrapping_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\x12(\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_afterBAZ?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1b\x06proto3"
+	"\v_next_afterB~\n" +
+	"\x1cio.github.conclavesecrets.v1B\rWrappingProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
 	file_conclave_v1_wrapping_proto_rawDescOnce sync.Once
