@@ -194,11 +194,28 @@ func TestFilesOutlastAnOutage(t *testing.T) {
 	s := newServed(t, clienttest.Connect(t, config), Output{Name: "key", Path: "secret/app", Field: "key"})
 	s.RemoveOnDenial = true
 	s.start().awaitState(true, "")
-	nodes.StopNode(0)
+	if _, err := operator.Sys().Seal(t.Context(), new(conclavev1.SealRequest)); err != nil && !errors.Is(err, client.ErrSealed) {
+		t.Fatal(err)
+	}
+	s.awaitState(true, "secret/app") // which has only a watch
+	s.await("key", "1")
+	testwait.Eventually(t, func() error {
+		for _, share := range nodes.Shares {
+			if r, err := operator.Sys().Unseal(t.Context(), &conclavev1.UnsealRequest{Share: share}); err != nil || !r.Sealed {
+				return err
+			}
+		}
+		return errors.New("the cluster is sealed")
+	})
 	s.awaitState(true, "")
+	put(t, operator, "app", "key", "2")
+	s.await("key", "2")
+
+	nodes.StopNode(0)
+	s.awaitState(true, "secret/app")
 	s.stop()
 	s.start().awaitState(false, "secret/app")
-	s.await("key", "1")
+	s.await("key", "2")
 }
 
 // agentAccount checks that all files have one account, which is replaced with the token and ends

@@ -216,10 +216,13 @@ func TestSpellingsOfASecretShareItsVersion(t *testing.T) {
 	put(t, cluster, "db", "n", "0")
 	s := newServed(t, cluster, templated("n", `{{ $a := (secret "secret/db").Data.data.n }}
 		{{- if ne $a (secret "secret/data/db").Data.data.n }}mixed{{ else }}{{ $a }}{{ end }}`))
-	writes := 0
+	writes, warnings := 0, 0
 	s.Config.Log = func(format string, _ ...any) {
 		if strings.HasPrefix(format, "wrote") {
 			writes++
+		}
+		if strings.Contains(format, "nothing tells the program") {
+			warnings++
 		}
 	}
 	s.start().await("n", "0")
@@ -227,8 +230,8 @@ func TestSpellingsOfASecretShareItsVersion(t *testing.T) {
 		put(t, cluster, "db", "n", n)
 		s.await("n", n)
 	}
-	if s.stop(); writes != 9 {
-		t.Errorf("9 versions were written in %d steps", writes)
+	if s.stop(); writes != 9 || warnings != 1 {
+		t.Errorf("9 versions were written in %d steps, with %d warnings about the missing action", writes, warnings)
 	}
 }
 

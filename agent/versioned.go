@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -32,10 +33,32 @@ func (f *follower) followVersioned(ctx context.Context, mount string) error {
 	return f.poll(ctx)
 }
 
+// events is a watch that begins with a listing. It reports an outage, and goes on without a pause.
+// The listing that follows the outage clears the error.
+func (f *follower) events(ctx context.Context, kv *client.KV, path string, o client.WatchOptions) iter.Seq2[client.Event, error] {
+	o.Existing, o.FailOnOutage = true, true
+	return func(yield func(client.Event, error) bool) {
+		for outage := true; outage; {
+			outage = false
+			for event, err := range kv.Watch(ctx, path, o) {
+				if outage = ctx.Err() == nil && isOutage(err); outage {
+					f.fail(ctx, err)
+				} else if !yield(event, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func isOutage(err error) bool {
+	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrSealed) || errors.Is(err, client.ErrUnknown)
+}
+
 // watch reports each new version of a secret.
 func (f *follower) watch(ctx context.Context, kv *client.KV, path string) error {
 	exists := false
-	for event, err := range kv.Watch(ctx, path, client.WatchOptions{Existing: true, Values: true}) {
+	for event, err := range f.events(ctx, kv, path, client.WatchOptions{Values: true}) {
 		switch {
 		case errors.Is(err, client.ErrExhausted): // the identity has all the watches that it may have
 			secret, err := kv.Get(ctx, path)
@@ -70,7 +93,7 @@ func (f *follower) watch(ctx context.Context, kv *client.KV, path string) error 
 
 // requestOnChange repeats the request for a list or for metadata whenever that may have changed.
 func (f *follower) requestOnChange(ctx context.Context, kv *client.KV, path string) error {
-	for event, err := range kv.Watch(ctx, path, client.WatchOptions{Folder: f.Verb == "list", Existing: true}) {
+	for event, err := range f.events(ctx, kv, path, client.WatchOptions{Folder: f.Verb == "list"}) {
 		if err != nil { // a watch needs more permissions than the request, which tells the real error
 			return f.poll(ctx)
 		}

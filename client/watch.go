@@ -7,6 +7,7 @@ import (
 	"io"
 	"iter"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -65,6 +66,9 @@ type WatchOptions struct {
 	Values bool
 	// After continues after an earlier event, even one that another process has seen.
 	After Revision
+	// FailOnOutage ends the watch with the last error when no node has accepted it for
+	// Config.Timeout. Otherwise the watch reconnects indefinitely.
+	FailOnOutage bool
 }
 
 // Watch yields the changes of a secret or folder until ctx ends, at the latest 100 ms after their
@@ -115,14 +119,14 @@ type seen struct {
 
 // run never returns nil: a watch has no end of its own.
 func (w *watch) run(ctx context.Context) error {
-	for failures := 0; ; {
+	for failures, connected := 0, time.Now(); ; {
 		step := w.follow
 		if w.list {
 			step = w.existing
 		}
 		progress, err := step(ctx)
 		if progress {
-			failures = 0
+			failures, connected = 0, time.Now()
 		}
 		e := FromError(err)
 		switch {
@@ -136,7 +140,7 @@ func (w *watch) run(ctx context.Context) error {
 			w.list, w.after = true, Revision{}
 		case e.Reason == ErrExhausted && progress: // dropped for reading too slowly
 		case e.Reason == ErrUnauthenticated && (progress || e.renewed) && failures < maxRenewals: // there may be a new identity
-		case !e.passing():
+		case !e.passing(), w.options.FailOnOutage && failures > 0 && time.Since(connected) > w.kv.cluster.nodes.config.timeout():
 			return err
 		}
 		if !pause(ctx, failures) {

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"text/template"
 	"text/template/parse"
 )
 
@@ -94,12 +96,38 @@ func checkPrinting(tree *parse.Tree, list *parse.ListNode) {
 	}
 }
 
-// formattedNil is what printf makes of a missing value.
-var formattedNil = regexp.MustCompile(`%![a-z]\(<nil>\)`)
+const errMissing = safe("the key is missing or null; the fields of a versioned secret are in .Data.data")
 
 func printable(where string, value any) (any, error) {
-	if text, _ := value.(string); value == nil || formattedNil.MatchString(text) {
-		return nil, safe(where + ": the key is missing or null; the fields of a versioned secret are in .Data.data")
+	if value == nil {
+		return nil, safe(where+": ") + errMissing
 	}
 	return value, nil
+}
+
+// checkedFormatters replaces the functions that would turn a missing key into text, such as
+// "<nil>", before printable sees it.
+func checkedFormatters(helpers template.FuncMap) template.FuncMap {
+	check := func(format func(...any) string) func(...any) (string, error) {
+		return func(values ...any) (string, error) {
+			if slices.Contains(values, nil) {
+				return "", errMissing
+			}
+			return format(values...), nil
+		}
+	}
+	all := template.FuncMap{
+		"print": check(fmt.Sprint), "println": check(fmt.Sprintln),
+		"urlquery": check(template.URLQueryEscaper), "html": check(template.HTMLEscaper), "js": check(template.JSEscaper),
+		"printf": func(format string, values ...any) (string, error) {
+			return check(func(values ...any) string { return fmt.Sprintf(format, values...) })(values...)
+		},
+		"sprig_toString": func(value any) (string, error) {
+			return check(func(...any) string { return helpers["sprig_toString"].(func(any) string)(value) })(value)
+		},
+	}
+	for _, name := range []string{"sprig_quote", "sprig_squote", "sprig_cat"} {
+		all[name] = check(helpers[name].(func(...any) string))
+	}
+	return all
 }

@@ -41,13 +41,15 @@ func Parse(name, text string, o Options) (*Template, error) {
 	if o.ErrorOnMissingKey != nil && *o.ErrorOnMissingKey {
 		missing = "missingkey=error"
 	}
+	functions := helpers()
 	var err error
 	t.parsed, err = template.New(name).Delims(o.LeftDelimiter, o.RightDelimiter).Option(missing).
-		Funcs(helpers()).Funcs(t.environment.functions()).Funcs(new(execution).functions()).Parse(text)
+		Funcs(functions).Funcs(t.environment.functions()).Funcs(new(execution).functions()).Parse(text)
 	if err != nil {
 		return nil, explainSyntax(err)
 	}
 	if o.ErrorOnMissingKey == nil {
+		t.parsed.Funcs(checkedFormatters(functions))
 		for _, defined := range t.parsed.Templates() {
 			checkPrinting(defined.Tree, defined.Root)
 		}

@@ -185,6 +185,11 @@ func (v *Volume) Publish(files map[string]File) error {
 	}
 	v.generation = next
 	if err := after(files); err != nil {
+		// Retries must not fill the disk. The oldest generations stay, because they tell the next
+		// process which copies are ours.
+		if last := len(v.retired) - 1; last >= maxRetired && v.root.RemoveAll(v.retired[last]) == nil {
+			v.retired = v.retired[:last]
+		}
 		return err
 	}
 	v.published = true

@@ -145,6 +145,27 @@ func TestFileThatChangesAloneIsNeverMissing(t *testing.T) {
 	})
 }
 
+// On Windows, a program that keeps a file open makes every attempt fail. Here a directory does.
+func TestFailedAttemptsDoNotAccumulate(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "files")
+	v, user := open(t, dir, true), filepath.Join(dir, "user")
+	if err := errors.Join(v.Publish(filesOf("1", "user")), os.Remove(user), os.MkdirAll(filepath.Join(user, "obstacle"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	for range maxRetired + 3 {
+		if v.Publish(filesOf("2", "user")) == nil {
+			t.Fatal("a directory was replaced")
+		}
+	}
+	if generations, _ := fs.Glob(os.DirFS(dir), generation+"*"); len(generations) != maxRetired+1 {
+		t.Errorf("%d generations are kept", len(generations))
+	}
+	if err := errors.Join(os.RemoveAll(user), v.Publish(filesOf("2", "user"))); err != nil || visible(dir)["user"].Content != "2" {
+		t.Errorf("after the obstacle is gone, the files are %v: %v", visible(dir), err)
+	}
+}
+
 func TestFilesOfOthersStay(t *testing.T) {
 	layouts(t, func(t *testing.T, dir string, copies bool) {
 		v := open(t, dir, copies)
