@@ -43,6 +43,7 @@ contents:
   - {src: "deploy/sigma/*.yml", dst: /usr/share/doc/conclave/deploy/sigma/, file_info: {mode: 0644}}
   - {src: "deploy/prometheus/*.yml", dst: /usr/share/doc/conclave/deploy/prometheus/, file_info: {mode: 0644}}
   - {src: examples/python/client.py, dst: /usr/share/doc/conclave/examples/python/client.py, file_info: {mode: 0644}}
+  - {src: "examples/oauth-rotator/*.go", dst: /usr/share/doc/conclave/examples/oauth-rotator/, file_info: {mode: 0644}}
   - {src: examples/node/client.mjs, dst: /usr/share/doc/conclave/examples/node/client.mjs, file_info: {mode: 0644}}
   - {src: deploy/grafana/conclave.json, dst: /usr/share/doc/conclave/deploy/grafana/conclave.json, file_info: {mode: 0644}}
   - {src: "${STAGE}/THIRD-PARTY-NOTICES", dst: /usr/share/doc/conclave/THIRD-PARTY-NOTICES, expand: true, file_info: {mode: 0644}}
