@@ -17,6 +17,11 @@ const (
 	Pairing = "pairing"
 	// Rekey reports that the new key shares of a rekey are not verified.
 	Rekey = "rekey"
+
+	// AuditSink begins the IDs of the alarms about audit sinks.
+	AuditSink = "audit-sink"
+	// OfMember, followed by a Raft server ID, is the leader's hint that the member has alarms.
+	OfMember = "alarms/"
 )
 
 // InStatus returns the alarms of a status. Servers before 0.3.0 send no IDs, so their alarms are

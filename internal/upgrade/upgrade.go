@@ -5,6 +5,7 @@ package upgrade
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
@@ -34,14 +35,23 @@ func Node(m *conclavev1.Member) *conclavev1.NodeStatus {
 	return n
 }
 
+// blocks reports whether an alarm blocks an upgrade. A pairing is only announced, and the records
+// of a sink wait in the log across a restart.
+func blocks(alarm *conclavev1.Alarm, nodes []*conclavev1.NodeStatus) bool {
+	if server, ok := strings.CutPrefix(alarm.Id, alarmid.OfMember); ok { // The member's own alarms decide, if they are known.
+		id, _, _ := strings.Cut(server, ".")
+		return !slices.ContainsFunc(nodes, func(n *conclavev1.NodeStatus) bool { return n.Id == id && len(n.Alarms) > 0 })
+	}
+	return alarm.Id != alarmid.Pairing && !strings.HasPrefix(alarm.Id, alarmid.AuditSink)
+}
+
 // Evaluate adds the problems of the nodes to those that the check already has, and sets Ready.
 func Evaluate(check *conclavev1.UpgradeCheck) {
 	var newest uint64
 	for _, n := range check.Nodes {
 		newest = max(newest, n.Revision)
 		for _, alarm := range n.Alarms {
-			// A pairing is reported as an alarm for an hour, and does not block an upgrade.
-			if alarm.Id != alarmid.Pairing && !slices.Contains(check.Problems, alarm.Message) {
+			if blocks(alarm, check.Nodes) && !slices.Contains(check.Problems, alarm.Message) {
 				check.Problems = append(check.Problems, alarm.Message)
 			}
 		}

@@ -34,3 +34,28 @@ func TestEvaluate(t *testing.T) {
 		}
 	}
 }
+
+// Every node raises the alarms of a sink, so the leader also reports that the others have alarms.
+func TestAlarmsOfSinksBlockNoUpgrade(t *testing.T) {
+	t.Parallel()
+	for own, want := range map[string]string{
+		"audit-sink-changed/a":          "",
+		"audit-sink/a audit-sink-gap/a": "",
+		"audit-sink/a disk":             "disk",
+		"audit-log":                     "audit-log",
+		"":                              "n2 has alarms",
+	} {
+		leader := &conclavev1.NodeStatus{Id: "n1", State: "serving", Alarms: []*conclavev1.Alarm{
+			{Id: "audit-sink-changed/a", Message: "removed"}, {Id: "alarms/n2.7f3a", Message: "n2 has alarms"},
+		}}
+		other := &conclavev1.NodeStatus{Id: "n2", State: "serving"}
+		for id := range strings.FieldsSeq(own) {
+			other.Alarms = append(other.Alarms, &conclavev1.Alarm{Id: id, Message: id})
+		}
+		check := &conclavev1.UpgradeCheck{Nodes: []*conclavev1.NodeStatus{leader, other}}
+		Evaluate(check)
+		if got := strings.Join(check.Problems, "\n"); got != want || check.Ready != (want == "") {
+			t.Errorf("%q: ready is %v with the problems %q, want %q", own, check.Ready, got, want)
+		}
+	}
+}
