@@ -103,6 +103,9 @@ func (c *Config) checkSinks() (sinks auditsink.Config, problems []error) {
 		if !filepath.IsAbs(sinks.Directory) || isWithin(c.DataDir, sinks.Directory) || isWithin(sinks.Directory, c.DataDir) {
 			problems = append(problems, errors.New("audit_sink_dir must be an absolute path that is neither inside data_dir nor contains it"))
 		}
+		if c.Audit != nil && isWithin(sinks.Directory, c.Audit.CheckpointFile) {
+			problems = append(problems, errors.New("audit.checkpoint_file must be outside audit_sink_dir, where a sink of the API could write to it"))
+		}
 	}
 	sinks.Sinks = map[string]*sink.Settings{}
 	for _, b := range c.AuditSinks {

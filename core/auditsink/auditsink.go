@@ -127,8 +127,9 @@ func (v version) save(tx *state.Tx) error {
 }
 
 // harmless are the settings whose change neither redirects nor withholds anything. If the change
-// breaks the delivery, that raises an alarm of its own.
-var harmless = []string{"description", "token", "username", "token_header", "ca", "client_certificate", "client_key", "backfill"}
+// breaks the delivery, that raises an alarm of its own. Credentials are not among them: at the same
+// address, they can select another tenant or index.
+var harmless = []string{"description", "ca", "backfill"}
 
 // weakened reports whether the receiver of a retired version may get less than before.
 func (v version) weakened() bool {

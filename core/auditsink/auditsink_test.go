@@ -168,6 +168,15 @@ func TestOneRequestCannotBlindTheSIEM(t *testing.T) {
 	})
 }
 
+func TestSinksShareNoFile(t *testing.T) {
+	inStage(t, func(s *stage) {
+		s.add("a", `"address": "a"`)
+		s.fails(engine.Write, "sys/audit-sinks/b", `{"type": "file", "address": "./own"}`, "sink own already writes")
+		s.fails(engine.Write, "sys/audit/b", `{"type": "file", "options": {"file_path": "`+s.dir+`/a"}}`, "sink a already writes")
+		s.add("a", `"address": "a", "format": "ecs"`)
+	})
+}
+
 // The node sees the sink only after its removal, as one that was down does.
 func TestRemovedSinkGetsItsRecordsFromALateNode(t *testing.T) {
 	inStage(t, func(s *stage) {

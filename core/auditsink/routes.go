@@ -3,6 +3,7 @@ package auditsink
 import (
 	"context"
 	"maps"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"time"
@@ -84,6 +85,9 @@ func (s *Store) put(call *engine.Call, name string, settings *sink.Settings, dev
 	if err := sink.Check(settings, s.scope()); err != nil {
 		return err
 	}
+	if other := s.writerOf(s.fileOf(settings), name, inUse); other != "" {
+		return fault.New(fault.Invalid, "the audit sink %s already writes to that file; choose another file", other)
+	}
 	// Records have the time of the nodes' wall clocks.
 	next := version{state.NewID(), &peerv1.AuditSinkRecord{Name: name, Sink: settings, Device: device, CreatedBy: call.Caller, Since: time.Now().UnixNano()}}
 	if replaces {
@@ -97,6 +101,36 @@ func (s *Store) put(call *engine.Call, name string, settings *sink.Settings, dev
 		return err
 	}
 	return touch(tx, func(map[string]int64) {})
+}
+
+// fileOf returns the absolute path that a sink writes to, or "" if it is not a file.
+func (s *Store) fileOf(settings *sink.Settings) string {
+	switch {
+	case settings.Type != "file":
+		return ""
+	case filepath.IsAbs(settings.Address):
+		return filepath.Clean(settings.Address)
+	}
+	return filepath.Join(s.Directory, settings.Address)
+}
+
+// writerOf returns the name of another sink that writes to a file, or "". A second one would mix
+// its events into that sink's.
+func (s *Store) writerOf(file, except string, inUse []version) string {
+	if file == "" {
+		return ""
+	}
+	for name, settings := range s.Sinks {
+		if s.fileOf(settings) == file {
+			return name
+		}
+	}
+	for _, v := range inUse {
+		if v.Name != except && s.fileOf(v.Sink) == file {
+			return v.Name
+		}
+	}
+	return ""
 }
 
 // touch writes the fence.

@@ -325,8 +325,11 @@ func (v *supervisor) watch() {
 		if r.Removed {
 			what = "removed"
 		}
-		alarms["audit-sink-changed/"+r.Name] = fmt.Sprintf("the audit sink %s was %s by %q at %s; if that was intended, run 'conclave audit sink acknowledge %[1]s'",
-			r.Name, what, r.RetiredBy, span.Date(time.Unix(r.Retired, 0)))
+		if r.RetiredBy != "" { // A token need not have a name.
+			what += fmt.Sprintf(" by %q", r.RetiredBy)
+		}
+		alarms["audit-sink-changed/"+r.Name] = fmt.Sprintf("the audit sink %s was %s at %s; if that was intended, run 'conclave audit sink acknowledge %[1]s'",
+			r.Name, what, span.Date(time.Unix(r.Retired, 0)))
 	}
 	for key := range v.raised {
 		if alarms[key] == "" {

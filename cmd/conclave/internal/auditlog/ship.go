@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -50,6 +51,9 @@ missing or rejected.` + sinkTypesHelp,
 			if err != nil {
 				return err
 			}
+			if settings.Type == "file" && isIn(args[0], settings.Address) {
+				return cli.Usagef("the file must be outside %s, because writing there could damage the log", args[0])
+			}
 			if !c.Flags().Changed("first") {
 				first = uint64(origin.First)
 			}
@@ -85,6 +89,13 @@ missing or rejected.` + sinkTypesHelp,
 	c.Flags().Uint64Var(&last, "last", 0, "sequence `number` of the last record (default: the newest in DIR)")
 	c.Flags().Var(&patience, "retry-for", "give up when the receiver has accepted nothing for this `duration`")
 	return c
+}
+
+// isIn reports whether a file is directly in a directory, however both are spelled.
+func isIn(dir, file string) bool {
+	want, err := os.Stat(dir)
+	parent, missing := os.Stat(filepath.Dir(file))
+	return file != "" && err == nil && missing == nil && os.SameFile(want, parent)
 }
 
 // runShipper runs a shipper until it is done or makes no progress.
