@@ -126,6 +126,9 @@ func (m *model) checkPlan(o *modelOrder) (targets []*modelCredential) {
 	found := map[string][]string{}
 	for _, t := range plan.Targets {
 		found[t.Namespace+":"+t.Id] = append(found[t.Namespace+":"+t.Id], "target")
+		if t.Id == "db/config/pg" && (t.Status != order.Manual || !strings.Contains(t.Detail, "snapshot")) {
+			m.Errorf("there is no snapshot schedule, and the plan has %v", t)
+		}
 	}
 	for _, x := range plan.Exclusions {
 		for _, t := range x.Items {
@@ -184,7 +187,7 @@ func (m *model) carryOut(o *modelOrder) {
 				}
 				m.seen[t.Kind+" done"]++
 				continue
-			case state == order.Done && (t.Status == order.Manual || strings.Contains(t.Detail, "without_backup")):
+			case state == order.Done && t.Status == order.Manual:
 				targets[i].replace()
 			}
 			m.seen[t.Status]++

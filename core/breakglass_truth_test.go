@@ -17,6 +17,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
@@ -389,6 +390,49 @@ func TestOrdersRaiseEvents(t *testing.T) {
 	}
 	if counted != len(want) {
 		t.Errorf("the counter has %d events, want %d", counted, len(want))
+	}
+}
+
+// A mistyped value went unnoticed, because the other values of its term had targets.
+func TestPlanWarnsOfValuesThatMatchNothing(t *testing.T) {
+	t.Parallel()
+	r := setUpResponse(t, database.Engine())
+	r.op(engine.Write, "sys/mounts/db", `{"type": "database"}`)
+	x, y, unknown := r.named("x", "ci"), r.named("y", "web"), strings.Repeat("0", 32)
+	for selector, want := range map[string]string{
+		"path=secret/ci path=secret/web/prod":          "",
+		"path=secret/ci path=db/static-creds/ap":       "path=db/static-roles/ap",
+		"environment=PROD environment=dev owner=ci":    "",
+		"environment=prd environment=dev":              "environment=prd",
+		"token=" + x.Accessor + " token=" + y.Accessor: "",
+		"token=" + x.Accessor + " token=" + unknown:    "token=" + unknown,
+		"certificate=car* certificate=runer":           "certificate=runer",
+	} {
+		var got []string
+		for _, warning := range r.planOf(selector).Warnings {
+			if strings.Contains(warning, "matches nothing") {
+				got = append(got, strings.Fields(warning)[2])
+			}
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: the plan warns of %q, want %q", selector, got, want)
+		}
+	}
+}
+
+// A plan and a dry run counted a connection as rotatable, and the order then failed to rotate it.
+func TestPlanPredictsThatAConnectionNeedsSnapshots(t *testing.T) {
+	t.Parallel()
+	r := setUpResponse(t, database.Engine())
+	r.op(engine.Write, "sys/mounts/db", `{"type": "database"}`)
+	r.op(engine.Write, "db/config/pg", `{"plugin_name": "postgresql", "username": "admin", "password": "first", "verify_connection": false,
+		"connection_url": "postgresql://{{username}}:{{password}}@`+receive(t, nil).Listener.Addr().String()+`/postgres"}`)
+	if got := r.planOf("mount=db", order.Rotate).Targets[0]; got.Status != order.Manual || !strings.Contains(got.Detail, "snapshot schedule set") {
+		t.Errorf("without a schedule, the target is %v", got)
+	}
+	r.op(engine.Write, "sys/snapshots/schedule", fmt.Sprintf(`{"interval_seconds": 3600, "keep": 2, "directory": %q}`, t.TempDir()))
+	if got := r.planOf("mount=db", order.Rotate).Targets[0]; got.Status != order.Planned {
+		t.Errorf("with a schedule, the target is %v", got)
 	}
 }
 

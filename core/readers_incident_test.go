@@ -182,6 +182,27 @@ func TestRotationWaitsForLongRunningReader(t *testing.T) {
 	})
 }
 
+// Runs that had their number in the display name each stayed a reader.
+func TestNumberedRunsAreOneProgram(t *testing.T) {
+	t.Parallel()
+	r := setUpResponse(t)
+	for _, name := range []string{"app1", "worker-1", "job-9", "job-10", "job-11", "app2", "worker-2"} {
+		r.later(time.Minute)
+		token := r.named(name, "ci").Token
+		r.served(token, "ci/prod")
+		if r.core.HandOverReaders(t.Context()); !strings.HasPrefix(name, "worker") {
+			r.by(token).op(engine.Write, "auth/token/revoke-self", "")
+		}
+	}
+	var names []string
+	for _, x := range r.op(engine.Read, "sys/readers/secret/data/ci/prod", "")["readers"].([]any) {
+		names = append(names, x.(map[string]any)["name"].(string))
+	}
+	if slices.Sort(names); strings.Join(names, " ") != "app1 app2 job-11 worker-1 worker-2" {
+		t.Errorf("the readers are %q", names)
+	}
+}
+
 // Each run of a job counted as a reader of its own, so the record was full, the rotation took the
 // whole grace period, and its event named 99 stragglers.
 func TestEndedRunsAreNotStragglers(t *testing.T) {

@@ -146,3 +146,58 @@ func TestWebhookURLIsNotLogged(t *testing.T) {
 		t.Error("the audit log does not name the host")
 	}
 }
+
+type withLateAlarm struct {
+	*alone
+	text atomic.Pointer[string]
+}
+
+func (n *withLateAlarm) Alarm(key, text string) {
+	if key == "webhooks-late" {
+		n.text.Store(&text)
+	}
+}
+
+// A receiver that rejected every event raised no alarm for three days, and a slow one never did.
+func TestLateEventsRaiseAnAlarm(t *testing.T) {
+	t.Parallel()
+	for name, events := range map[string][2]string{
+		"urgent": {"alarm.raised", "rotation.finished"}, "behind a new urgent event": {"rotation.finished", "alarm.raised"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := setUp(t).unseal()
+			n := &withLateAlarm{alone: s.node}
+			s.core.Join(n)
+			var up atomic.Bool
+			r := receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) {
+				if !up.Load() {
+					w.WriteHeader(http.StatusNotFound)
+				}
+			})
+			awaitAlarm := func(want bool) {
+				t.Helper()
+				n.text.Store(nil)
+				testwait.Eventually(t, func() error {
+					if text := n.text.Load(); text == nil || strings.Contains(*text, "(ops)") != want {
+						return fmt.Errorf("the alarm is not raised=%t", want)
+					}
+					return nil
+				})
+			}
+			s.hook("ops", r.URL, "*")
+			s.lead().raise(events[0])
+			s.later(59 * time.Minute)
+			s.lead().raise(events[1])
+			stop := s.RunJobs("webhooks")
+			awaitAlarm(false)
+			stop()
+			s.later(time.Minute)
+			defer s.RunJobs("webhooks")()
+			awaitAlarm(true)
+			up.Store(true)
+			s.op(engine.Write, "sys/webhooks/ops/test", "")
+			awaitAlarm(false)
+		})
+	}
+}

@@ -53,6 +53,7 @@ type Parts struct {
 	Authority  *authority.Store
 	Terms      *ceremony.Terms
 	Findings   *findings.Store
+	Backups    intent.Archives
 }
 
 // Store plans orders and carries them out. Make it with New.

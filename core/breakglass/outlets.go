@@ -11,7 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/webhook"
-	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
@@ -85,23 +84,6 @@ func suspend(e *entry, tx *state.Tx, t *target) (status, detail string, err erro
 // hasOpenOutlets reports whether rotations must wait for suspensions to be committed.
 func (e *entry) hasOpenOutlets() bool {
 	return slices.ContainsFunc(e.Order.Counts, func(c *conclavev1.OrderCount) bool { return isOutlet(c.Kind) && c.Status == order.Planned })
-}
-
-const suspendedRotator = "its webhook or rotation policy is suspended: review it, or replace the value manually"
-
-// obstacleOf says why a rotator cannot be used now, and is empty if it can.
-func obstacleOf(v *state.View, r rotation.Rotator) (string, error) {
-	if r.Webhook == "" {
-		return r.Obstacle, nil
-	}
-	w, err := webhook.Lookup(v.Begin(false), r.Webhook)
-	switch {
-	case fault.Is(err, fault.NotFound):
-		return "the webhook " + r.Webhook + " of its rotation policy does not exist: create it, or replace the value manually", nil
-	case err != nil || len(w.SuspendedBy) == 0:
-		return "", err
-	}
-	return suspendedRotator, nil
 }
 
 // listRecipients names the webhooks that would receive values.

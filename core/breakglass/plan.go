@@ -86,7 +86,7 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 
 // cautions are what responders may wrongly expect of the order.
 func (f *search) cautions() []string {
-	all := f.surprises()
+	all := append(f.surprises(), f.unmatched()...)
 	caution := func(holds bool, text string) {
 		if holds {
 			all = append(all, text)

@@ -9,14 +9,17 @@ import (
 	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
 const (
-	deletedSecret = "the secret is deleted: make sure that its value is no longer accepted anywhere, or write a new value"
-	closing       = "replaced manually; its sessions are being closed"
+	deletedSecret    = "the secret is deleted: make sure that its value is no longer accepted anywhere, or write a new value"
+	suspendedRotator = "its webhook or rotation policy is suspended: review it, or replace the value manually"
+	noSnapshots      = "no snapshot would contain its new password: run 'conclave operator snapshot schedule set', or rotate it with 'conclave database rotate-root --without-backup'"
+	closing          = "replaced manually; its sessions are being closed"
 )
 
 // rotate is hit for a secret. The compromised mark decides whether its value was replaced: the mark
@@ -73,13 +76,35 @@ func (s *Store) beginRotation(e *entry, tx *state.Tx, t *target, item *inventory
 			return "", "", err
 		}
 	}
-	if obstacle, err := obstacleOf(tx.View, e.rotators[t.Namespace](item)); obstacle != "" || err != nil {
+	if obstacle, err := s.obstacleOf(tx.View, item, e.rotators[t.Namespace](item)); obstacle != "" || err != nil {
 		return order.Manual, obstacle, err
 	}
 	if t.Begun, err = s.Rotations.Compromise(tx, e.now, item.Path); !t.Begun {
 		return order.Manual, "it has no rotator: replace the value manually", err
 	}
 	return order.Waiting, "", err
+}
+
+// obstacleOf says why the rotator of a credential cannot be used now, and is empty if it can.
+func (s *Store) obstacleOf(v *state.View, item *inventory.Item, r rotation.Rotator) (string, error) {
+	if r.Name != "" && item.Kind == engine.KindConnection { // only the cluster would know its password
+		err := s.Backups.Ready(v.Begin(false))
+		if fault.Is(err, fault.Precondition) {
+			return noSnapshots, nil
+		}
+		return "", err
+	}
+	if r.Webhook == "" {
+		return r.Obstacle, nil
+	}
+	w, err := webhook.Lookup(v.Begin(false), r.Webhook)
+	switch {
+	case fault.Is(err, fault.NotFound):
+		return "the webhook " + r.Webhook + " of its rotation policy does not exist: create it, or replace the value manually", nil
+	case err != nil || len(w.SuspendedBy) == 0:
+		return "", err
+	}
+	return suspendedRotator, nil
 }
 
 // finishManual handles a value that somebody else has replaced, which leaves its sessions open.

@@ -94,6 +94,8 @@ type search struct {
 	// taken has the IDs of the tokens that takeLogin has seen, and of the entities that it has
 	// added.
 	taken map[string]bool
+	// labels are those of the credentials that match the terms about secrets.
+	labels map[engine.Labels]bool
 	// hasLogins says that a selected token came from a login.
 	hasLogins bool
 	// outlets are the targets to suspend, and recipients counts the secrets that each other webhook
@@ -130,6 +132,7 @@ func (s *Store) newSearch(root *state.View, q inquiry) (f *search, err error) {
 		byID: map[string]*space{}, excluded: map[string]*excluded{}, selected: map[state.Key]bool{}, ids: map[string]bool{},
 		rights: map[*policy.ACL]*space{}, entities: map[string]*access.Entity{}, read: map[state.Key]bool{}, doubts: map[state.Key]string{},
 		gaps: map[string]bool{}, taken: map[string]bool{}, outlets: map[state.Key]bool{}, recipients: map[state.Key]uint32{},
+		labels: map[engine.Labels]bool{},
 	}
 	if f.table, err = cutoff.Load(root.Begin(false)); err != nil {
 		return nil, err

@@ -121,6 +121,7 @@ func (f *search) mismatch(in *space, m *mount.Mount, name string) (reason, detai
 	}
 	switch has, missing := f.scope.HasLabels(labels); {
 	case has:
+		f.labels[labels] = true
 		return "", ""
 	case missing != nil:
 		return whyNoLabel, "no " + strings.Join(missing, ", no ")
@@ -140,7 +141,7 @@ func (s *secretSearch) addSecret(item *inventory.Item) (err error) {
 	case s.suspends(s.in, r):
 		t.Shown.Detail = suspendedRotator
 	default:
-		if t.Shown.Detail, err = obstacleOf(s.in.View, r); t.Shown.Detail == "" && r.Webhook != "" {
+		if t.Shown.Detail, err = s.obstacleOf(s.in.View, item, r); t.Shown.Detail == "" && r.Webhook != "" {
 			s.recipients[s.in.Key(r.Webhook)]++
 		}
 	}

@@ -153,7 +153,7 @@ func (e *entry) conclude() error {
 	switch {
 	case e.has(order.Revoke) && e.Scope.Node == "" && !e.Revoked && planned == 0:
 		e.Revoked = true
-		e.event("revoked", "the stored credentials are removed, and logins are no longer blocked")
+		e.event("revoked", "revocation is complete, and only the other actions of the order can still block logins")
 		return e.changeCutoff(e.release)
 	case e.has(order.Seal) && !e.Sealed && (planned+waiting == 0 || e.age() >= sealAfter):
 		e.Sealed = true

@@ -2,6 +2,7 @@ package readers
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -108,8 +109,11 @@ func trim(v *state.View, r *peerv1.ReadersRecord, now time.Time) {
 // program is what the successive tokens of one program on one machine have in common.
 type program struct{ entity, name, origin, parents, address string }
 
+// runNumber ends the display names of the runs of a job, as in deploy-1042.
+var runNumber = regexp.MustCompile(`[-_.#/ ][0-9]+$`)
+
 func programOf(x *peerv1.Reader) program {
-	p := program{entity: x.Who.EntityId, name: x.Name, address: string(x.Who.From)}
+	p := program{entity: x.Who.EntityId, name: runNumber.ReplaceAllString(x.Name, ""), address: string(x.Who.From)}
 	if p.entity == "" {
 		p.origin, p.parents = x.Who.Origin, strings.Join(x.Who.Parents, " ")
 	}

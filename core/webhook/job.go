@@ -30,6 +30,7 @@ const (
 func (s *Store) run(ctx context.Context, _ uint64) error {
 	s.begin()
 	defer s.host.Node().Alarm(alarm, "")
+	defer s.host.Node().Alarm(lateAlarm, "")
 	ctx, end := context.WithCancel(ctx)
 	var workers sync.WaitGroup
 	defer func() {

@@ -194,7 +194,8 @@ func (s *Store) report(to state.Key, lost []string, what, detail string) {
 	_ = s.host.Note("jobs/webhooks", fields...) // a log that fails stops the node
 }
 
-// watch forgets webhooks that were deleted, and raises an alarm for those that have lost events.
+// watch forgets webhooks that were deleted, and raises alarms for those that have lost events or
+// are late.
 func (s *Store) watch() {
 	s.open(func(root *state.View) {
 		s.mu.Lock()
@@ -212,5 +213,6 @@ func (s *Store) watch() {
 			text = fmt.Sprintf("%d webhooks have lost events or were disabled by their receiver: run 'conclave webhook list' in each namespace for the cause; a successful 'conclave webhook test' clears the alarm", lossy)
 		}
 		s.host.Node().Alarm(alarm, text)
+		s.host.Node().Alarm(lateAlarm, s.lateText(root))
 	})
 }
