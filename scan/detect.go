@@ -81,7 +81,6 @@ func (p position) after(text []byte) position {
 	return p
 }
 
-// fromRule reduces the secret of a rule to the value that a store would hold.
 func (j *job) fromRule(src *source, m rules.Match) *candidate {
 	c := &candidate{Match: m, rank: rankRule, value: string(m.Secret)}
 	if m.Rule.Own {
@@ -91,19 +90,26 @@ func (j *job) fromRule(src *source, m rules.Match) *candidate {
 		}
 		return c
 	}
-	c.Class = ClassOf(m.Rule.ID)
-	switch id := m.Rule.ID; {
-	case id == "private-key":
-		c.value, c.Class = credfile.PrivateKey(src.Path, c.value)
-	case id == "curl-auth-user":
-		_, password, _ := strings.Cut(c.value, ":")
-		c.value = strings.Trim(cmp.Or(password, c.value), `"'`)
-	case id == "hashicorp-tf-password":
-		c.value = strings.Trim(c.value, `"`)
-	case id == "kubernetes-secret-yaml" || strings.Contains(strings.ToLower(id), "generic"):
+	c.value, c.Class = ValueOf(m.Rule.ID, src.Path, c.value)
+	if id := m.Rule.ID; id == "kubernetes-secret-yaml" || strings.Contains(strings.ToLower(id), "generic") {
 		c.rank = rankGeneric
 	}
 	return c
+}
+
+// ValueOf reduces the secret that a rule of gitleaks or another scanner found in a file to the
+// value that a store would hold, and returns its class.
+func ValueOf(rule, path, secret string) (value, class string) {
+	switch rule {
+	case "private-key":
+		return credfile.PrivateKey(path, secret)
+	case "curl-auth-user":
+		_, password, _ := strings.Cut(secret, ":")
+		secret = strings.Trim(cmp.Or(password, secret), `"'`)
+	case "hashicorp-tf-password":
+		secret = strings.Trim(secret, `"`)
+	}
+	return secret, ClassOf(rule)
 }
 
 // best drops the candidates that a better one repeats.

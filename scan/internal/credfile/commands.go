@@ -2,6 +2,7 @@ package credfile
 
 import (
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -41,6 +42,7 @@ func parseUnit(d *document) {
 
 func (d *document) commands(start, end int) {
 	var command []word
+	var piped word // what an echo or a PowerShell literal passes to the command
 	d.lines(start, end, func(line field) {
 		// MySQL's history escapes spaces.
 		if strings.Contains(line.value, `\040`) {
@@ -49,7 +51,11 @@ func (d *document) commands(start, end int) {
 		for at := 0; at < len(line.value); {
 			switch c := line.value[at]; {
 			case c == ';' || c == '|' || c == '&':
-				d.command(command)
+				d.command(command, piped)
+				if piped = (word{}); c == '|' && (len(command) == 1 && command[0].quoted || len(command) > 1 && command[len(command)-1].quoted && command[len(command)-2].value == "=" ||
+					len(command) > 1 && among(command[0].value, "echo printf")) {
+					piped = command[len(command)-1]
+				}
 				command, at = command[:0], at+1
 			case c == ' ' || c == '\t' || line.value[at:] == `\`:
 				at++
@@ -60,11 +66,11 @@ func (d *document) commands(start, end int) {
 			}
 		}
 		if !strings.HasSuffix(line.value, `\`) {
-			d.command(command)
-			command = command[:0]
+			d.command(command, piped)
+			command, piped = command[:0], word{}
 		}
 	})
-	d.command(command)
+	d.command(command, piped)
 }
 
 func readWord(text string) (w word, n int) {
@@ -93,19 +99,41 @@ func (w word) tail(value string) field {
 	return field{value, max(w.start, w.end-len(value)-1), w.end}
 }
 
-func (d *document) command(all []word) {
-	program := ""
+func (d *document) command(all []word, piped word) {
+	program, substituted := "", false
 	for i, w := range all {
-		if name := strings.TrimSuffix(strings.ToLower(path.Base(w.value)), ".exe"); passwordFlag(name) != "" {
-			program = name
+		if name := programOf(w.value); passwordFlag(name) != "" || among(name, "curl smbclient sqlplus expdp impdp") {
+			program, substituted = name, strings.Contains(w.value, "$(")
 		}
-		if w.quoted && len(w.value) < len(d.text[w.start:w.end])-1 && containsAny(strings.ToLower(w.value), " password '", " identified by '") {
-			d.quotedSQL(w)
+		if substituted && i == len(all)-1 && d.text[w.end-1] == ')' {
+			w.value = strings.TrimSuffix(w.value, ")")
+		}
+		if w.quoted {
+			d.quotedCommand(w)
+		}
+		if piped.value != "" && !piped.expands {
+			d.input(w.value, piped.field)
 		}
 		d.argument(program, w)
 		if i+1 < len(all) && !all[i+1].expands && !strings.HasPrefix(all[i+1].value, "-") {
 			d.pair(program, all[:i+1], all[i+1], all[i+2:])
 		}
+	}
+}
+
+// programOf also recognizes the program in NAME=$(program.
+func programOf(word string) string {
+	return strings.TrimSuffix(strings.ToLower(path.Base(word[strings.LastIndexAny(word, "(`")+1:])), ".exe")
+}
+
+// input examines what a command reads from a pipe, if one of its words says that it is a password.
+func (d *document) input(word string, f field) {
+	switch strings.ToLower(word) {
+	case "chpasswd":
+		_, f.value, _ = strings.Cut(f.value, ":")
+		d.add(Password, f)
+	case "--password-stdin", "-asplaintext":
+		d.add(Password, f)
 	}
 }
 
@@ -133,8 +161,17 @@ func classOfProgram(program string) string {
 
 // argument examines NAME=value, --password=value, /password:value and -pvalue.
 func (d *document) argument(program string, w word) {
-	if w.expands {
-		return
+	if name, _, ok := fallback(w.field); ok { // : ${NAME:=value}
+		d.setting(program, name, w.field)
+	}
+	if _, value, _ := strings.Cut(w.value, "="); w.expands {
+		if _, _, ok := fallback(field{value: value}); !ok {
+			return
+		}
+	}
+	if login, _, ok := strings.Cut(w.value, "@"); ok && among(program, "sqlplus expdp impdp") {
+		_, password, _ := strings.Cut(login, "/")
+		d.add(DBCredential, field{password, w.start, w.end})
 	}
 	if value, ok := strings.CutPrefix(w.value, "-p"); ok && passwordFlag(program) == "-p" && program != "login" {
 		d.add(classOfProgram(program), w.tail(value))
@@ -166,6 +203,14 @@ func (d *document) pair(program string, before []word, value word, after []word)
 		if !containsAny(program, "mysql", "maria") { // their -p prompts, and the next word is a database
 			d.add(classOfProgram(program), value.field)
 		}
+	case program == "curl" && among(previous, "-u --user"):
+		_, value.value, _ = strings.Cut(value.value, ":")
+		d.add(Password, value.field)
+	case program == "smbclient" && previous == "-U":
+		_, value.value, _ = strings.Cut(value.value, "%")
+		d.add(Password, value.field)
+	case among(previous, "-pass -passin -passout -password") && strings.HasPrefix(value.value, "pass:"): // OpenSSL
+		d.add(Password, value.tail(value.value[len("pass:"):]))
 	case strings.HasPrefix(previous, "-") && isName(previous) && back(1) != "-string":
 		if !containsAny(program, "mysql", "maria") && !strings.HasPrefix(value.value, "(") {
 			d.setting(program, previous, value.field)
@@ -176,7 +221,7 @@ func (d *document) pair(program string, before []word, value word, after []word)
 			name = back(2)
 		}
 		d.setting(program, name, value.field)
-	case value.quoted && (back(1) == "by" && back(2) == "identified" || back(1) == "password" && isSQL(before[0].value)):
+	case value.quoted && (back(1) == "by" && (back(2) == "identified" || back(4) == "identified") || back(1) == "password" && isSQL(before[0].value)):
 		d.add(DBCredential, value.field)
 	case back(1) == "auth" && len(before) == 1 && strings.Contains(d.path, "redis") && len(after) == 0:
 		d.add(DBCredential, value.field)
@@ -193,9 +238,20 @@ func (d *document) pair(program string, before []word, value word, after []word)
 
 func isSQL(first string) bool { return among(strings.ToLower(first), "create alter") }
 
-// quotedSQL reads a statement that is an argument, as in psql -c "ALTER USER app PASSWORD '...'".
-func (d *document) quotedSQL(w word) {
-	if d.text[w.start] == '"' && d.text[w.end-1] == '"' && !strings.Contains(d.text[w.start+1:w.end-1], `"`) && !w.expands {
-		d.commands(w.start+1, w.end-1)
+// quotedCommand reads a statement, a command or Java options in quotes, as in
+// psql -c "ALTER USER app PASSWORD '...'" and alias db='mysql -p...'.
+func (d *document) quotedCommand(w word) {
+	raw := d.text[w.start:w.end]
+	i := strings.IndexAny(raw, `"'`)
+	if i < 0 || i == len(raw)-1 || i+1+strings.IndexByte(raw[i+1:], raw[i]) != len(raw)-1 {
+		return
+	}
+	start, end := w.start+i+1, w.end-1
+	isClient := func(word string) bool { return word != "login" && passwordFlag(programOf(word)) != "" }
+	switch inner := d.text[start:end]; {
+	case !w.expands && containsAny(strings.ToLower(inner), " password '", " by '"), slices.ContainsFunc(strings.Fields(inner), isClient):
+		d.commands(start, end)
+	case strings.HasPrefix(inner, "-D") || strings.Contains(inner, " -D"):
+		d.embedded(start, end)
 	}
 }

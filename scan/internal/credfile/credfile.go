@@ -61,17 +61,28 @@ func Parse(filePath string, text []byte) []Credential {
 	return d.found
 }
 
-// plainPath removes the suffixes of backups and templates.
+// plainPath removes the suffixes of backups, templates and environments.
 func plainPath(p string) string {
+	const (
+		backups  = "bak bk bkp backup old orig save tmp new copy disabled off"
+		suffixes = backups + " gz bz zst dist example sample template tpl j erb dpkg-old dpkg-dist rpmsave rpmnew prod production staging dev"
+	)
 	p = "/" + strings.ToLower(strings.ReplaceAll(p, "!", "/"))
 	for {
 		p = strings.TrimRight(p, "~")
 		ext := path.Ext(p)
-		const suffixes = ".bak .backup .old .orig .save .tmp .gz .bz2 .zst .dist .example .sample .template .tpl .j2 .erb .dpkg-old .dpkg-dist .rpmsave .rpmnew"
-		if ext == "" || ext == path.Base(p) || !among(ext, suffixes) && strings.Trim(ext, ".0123456789-") != "" {
+		if ext == "" || ext == path.Base(p) {
 			return p
 		}
-		p = strings.TrimSuffix(p, ext)
+		word := strings.Trim(ext, ".0123456789-_")
+		switch i := strings.LastIndexAny(word, "_-"); {
+		case word == "" || among(word, suffixes) || strings.HasSuffix(p, ".conf.ext"):
+			p = strings.TrimSuffix(p, ext)
+		case i > 0 && among(word[i+1:], backups): // app.yml_old
+			p = strings.TrimSuffix(p, ext) + "." + word[:i]
+		default:
+			return p
+		}
 	}
 }
 
@@ -79,7 +90,8 @@ func plainPath(p string) string {
 func formatOf(p string, text []byte) (rule string, parse func(*document)) {
 	name, ext := path.Base(p), path.Ext(p)
 	switch {
-	case containsAny(p, "/locale/", "/locales/", "/i18n/", "/l10n/", "/lang/", "/translations/"):
+	case among(ext, ".json .yaml .yml .properties .xml .php .js .ini .toml .txt") &&
+		containsAny(p, "/locale/", "/locales/", "/i18n/", "/l10n/", "/lang/", "/translations/"):
 		return "", nil
 	case strings.Contains(name, "pgpass"):
 		return "pgpass", parsePgpass
@@ -96,7 +108,7 @@ func formatOf(p string, text []byte) (rule string, parse func(*document)) {
 	case name == "crontab" || containsAny(p, "/cron.d/", "/spool/cron/"):
 		return "crontab", parseScript
 	case among(ext, ".sh .bash .zsh .ksh .fish .ps1 .psm1 .bat .cmd .sql .dockerfile") ||
-		among(name, ".bashrc .bash_profile .profile .zshrc .zshenv .zprofile .envrc dockerfile containerfile fstab"):
+		among(name, ".bashrc .bash_aliases .bash_profile .profile .zshrc .zshenv .zprofile .envrc dockerfile containerfile fstab"):
 		return "script", parseScript
 	case ext == ".tfstate":
 		return "terraform-state", parseJSON
@@ -104,13 +116,15 @@ func formatOf(p string, text []byte) (rule string, parse func(*document)) {
 		return "json-file", parseJSON
 	case among(ext, ".yaml .yml .kubeconfig"):
 		return "yaml-file", parseYAML
-	case among(ext, ".xml .pubxml .publishsettings .cscfg .udl") && startsWith(text, "<"):
+	case among(ext, ".xml .pubxml .publishsettings .cscfg .udl .config") && startsWith(text, "<"):
 		return "xml-file", parseXML
-	case among(ext, ".php .py .rb .js") && (containsAny(name, "config", "settings", "database", "secrets", "credentials") || among(name, "env.php db.php")):
+	case among(ext, ".php .inc .py .rb .js") && (containsAny(name, "config", "settings", "database", "secrets", "credentials") ||
+		among(name, "env.php db.php connect.php connection.php gitlab.rb") || path.Base(path.Dir(p)) == "settings"):
 		return "source-config", parseSource
-	case ext == ".env" || name == "environment" || strings.HasPrefix(name, ".env.") || containsAny(p, "/etc/default/", "/etc/sysconfig/"):
+	case ext == ".env" || among(name, "environment env env.list env.txt") || strings.HasPrefix(name, ".env.") || containsAny(p, "/etc/default/", "/etc/sysconfig/"):
 		return "env-file", parseEnv
 	case among(ext, ".ini .cnf .cfg .conf .config .cf .properties .toml .tfvars .hcl .nmconnection .repo .xml .local") ||
+		among(ext, ".secret .secrets .cred .creds .credentials .acl .reg") ||
 		ext == "" || ext == name || ext == ".txt" && containsAny(name, "pass", "secret", "cred"):
 		return formatByContent(text)
 	}
@@ -190,6 +204,9 @@ func (d *document) add(class string, f field) {
 // setting records a value if its name says that it is a credential. The context has the names of
 // the enclosing sections.
 func (d *document) setting(context, name string, f field) {
+	if _, value, ok := fallback(f); ok {
+		f = value
+	}
 	if len(f.value) < minPassword {
 		return
 	}

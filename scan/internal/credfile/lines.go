@@ -24,7 +24,12 @@ func (d *document) assignments(section string, start, end int) {
 		}
 		rest := strings.TrimLeft(line.value, "#;- \t")
 		commented := strings.ContainsAny(line.value[:len(line.value)-len(rest)], "#;")
-		rest = strings.TrimLeft(strings.TrimPrefix(rest, "export "), " ")
+		if i := strings.IndexAny(rest, " \t"); i > 0 && among(rest[:i], "export set SetEnv setenv fastcgi_param uwsgi_param") {
+			rest = strings.TrimLeft(rest[i:], " \t")
+			if strings.Contains(line.value, "_param") && strings.HasSuffix(rest, ";") { // nginx
+				rest, line.end = rest[:len(rest)-1], line.end-1
+			}
+		}
 		if i := strings.Index(rest, ":_"); i >= 0 && strings.HasPrefix(rest, "//") { // .npmrc
 			rest = rest[i+1:]
 		}
@@ -34,11 +39,17 @@ func (d *document) assignments(section string, start, end int) {
 		}
 		name := strings.Trim(rest[:i], `"'`)
 		if name != "_auth" && classOfName(name) == "" {
+			if !commented {
+				d.directive(name, line)
+				d.embedded(line.end-len(rest)+i, line.end)
+			}
 			return
 		}
 		raw := d.trimmed(line.end-len(rest)+i, line.end)
 		separator := byte(' ')
-		if raw.value != "" && (raw.value[0] == '=' || raw.value[0] == ':') {
+		if strings.HasPrefix(raw.value, ":= ") || strings.HasPrefix(raw.value, "?= ") || strings.HasPrefix(raw.value, "=> ") { // make, Logstash
+			separator, raw = '=', d.trimmed(raw.start+2, raw.end)
+		} else if raw.value != "" && (raw.value[0] == '=' || raw.value[0] == ':') {
 			separator, raw = raw.value[0], d.trimmed(raw.start+1, raw.end)
 		}
 		f, quoted := d.valueAt(raw)
@@ -59,6 +70,11 @@ func (d *document) assignments(section string, start, end int) {
 
 // valueAt removes quotes, or else a trailing comment.
 func (d *document) valueAt(raw field) (f field, quoted bool) {
+	if rest, ok := strings.CutPrefix(raw.value, `"""`); ok { // TOML, Grafana
+		if value, _, closed := strings.Cut(rest, `"""`); closed {
+			return field{value, raw.start + 3, raw.start + 3 + len(value)}, true
+		}
+	}
 	if raw.value != "" && (raw.value[0] == '"' || raw.value[0] == '\'') {
 		if value, n := unquote(raw.value); n > 0 {
 			return field{value, raw.start + 1, raw.start + n - 1}, true
@@ -108,7 +124,7 @@ func parseSource(d *document) {
 				if value, n = unquote(line.value[i:]); n == 0 {
 					return
 				}
-				if among(operator, "= => :") || operator == "," && strings.HasPrefix(line.value, "define") {
+				if among(operator, "= => :") || operator == "," && strings.Contains(line.value[:min(i, 200)], "define") {
 					d.setting(line.value[:min(i, 200)], name, field{value, line.start + i + 1, line.start + i + n - 1})
 				}
 				name, operator = value, ""

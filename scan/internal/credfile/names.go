@@ -32,7 +32,7 @@ func classOfName(name string) string {
 		return ""
 	}
 	all := words(name)
-	for len(all) > 1 && among(all[len(all)-1], "prod production staging stage dev live old new ro rw wo value plain plaintext") {
+	for len(all) > 1 && among(all[len(all)-1], "prod production staging stage dev live primary secondary replica db old new ro rw wo value plain plaintext") {
 		all = all[:len(all)-1]
 	}
 	if len(all) == 0 || among(all[0], "is has use no ask show hide require enable allow invalid forgot wrong missing enter confirm change reset") {
@@ -46,7 +46,8 @@ func classOfName(name string) string {
 	case ends("proxypass", "fastcgipass", "uwsgipass", "grpcpass", "hashedpassword", "encryptedpassword", "existingsecret", "pullsecret",
 		"publickey", "publickeytoken", "pagetoken", "nexttoken", "continuationtoken", "csrftoken", "clienttoken", "idempotencytoken"):
 		return ""
-	case ends("password", "passwd", "passphrase") || among(last, "pass pwd pw psk rootpw bindpw dbpass dbpwd requirepass masterauth sshpass storepass keypass keystorepass truststorepass"):
+	case ends("password", "passwd", "passphrase", "passwort", "authtok", "adminpass", "rootpass", "smtppass", "mailpass", "ftppass", "sqlpass", "bindpass") ||
+		among(last, "dnpass pass pwd pw psk rootpw bindpw dbpass dbpwd requirepass masterauth sshpass storepass keypass keystorepass truststorepass"):
 		return Password
 	case ends("clientsecret", "consumersecret", "oauthsecret"):
 		return OAuthClient

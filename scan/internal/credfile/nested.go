@@ -116,6 +116,9 @@ func (y yamlTree) walk(name string, n *yaml.Node) {
 	for i, child := range n.Content {
 		if n.Kind != yaml.MappingNode {
 			y.walk("", child)
+			if i > 0 && strings.HasPrefix(n.Content[i-1].Value, "--") && isName(n.Content[i-1].Value) && child.Kind == yaml.ScalarNode && !strings.HasPrefix(child.Value, "-") {
+				y.scalar(n.Content[i-1].Value, child) // ["--password", "..."]
+			}
 		} else if i%2 == 1 {
 			y.walk(n.Content[i-1].Value, child)
 		}
@@ -188,12 +191,16 @@ func (t *tree) xmlToken(token xml.Token, start, end int) {
 		f := t.trimmed(start, end)
 		f.value = strings.TrimSpace(string(token))
 		t.value(elementText, f)
+	case xml.Comment: // an old password is often still valid
+		t.embedded(start, end)
 	case xml.EndElement:
 		// <Password><Value>...</Value></Password>, as in Windows answer files
 		o := t.open[len(t.open)-1]
 		t.end()
 		if strings.EqualFold(o.name, "value") {
 			t.value("value", o.get(elementText))
+		} else if o.name == "name" && t.open[len(t.open)-1].name == "property" { // Hadoop
+			t.value("name", o.get(elementText))
 		}
 	}
 }

@@ -40,7 +40,9 @@ func isReference(v string) bool {
 		}
 	}
 	switch {
-	case containsAny(v, "${", "$(", "{{", "#{", "%{", "<%", "{%", "%(", "://") || strings.HasPrefix(v, "__") && strings.HasSuffix(v, "__"):
+	case hasTemplate(v) || strings.Contains(v, "://") || strings.HasPrefix(v, "__") && strings.HasSuffix(v, "__"):
+		return true
+	case first == '%' && strings.IndexByte("sqvb", v[1]) >= 0 && strings.IndexByte("\\ ", v[2]) >= 0: // printf
 		return true
 	case first == '$':
 		return isName(strings.TrimPrefix(v[1:], "env:")) && !looksRandom(v)
@@ -49,6 +51,16 @@ func isReference(v string) bool {
 	}
 	prefix, _, found := strings.Cut(v, ":")
 	return found && among(strings.ToLower(prefix), "env file vault conclave arn secretref ssm keyring exec classpath")
+}
+
+// hasTemplate does not count an opening mark that a generated password has by chance.
+func hasTemplate(v string) bool {
+	for _, marks := range [][2]string{{"${", "}"}, {"$(", ")"}, {"{{", "}}"}, {"#{", "}"}, {"%{", "}"}, {"<%", "%>"}, {"{%", "%}"}, {"%(", ")"}} {
+		if before, after, ok := strings.Cut(v, marks[0]); ok && (before == "" || !looksRandom(v) || strings.Contains(after, marks[1])) {
+			return true
+		}
+	}
+	return false
 }
 
 // isProtected recognizes hashes and ciphertext.

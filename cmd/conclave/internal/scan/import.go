@@ -146,6 +146,7 @@ func imported(rule, path string, line int, commit, value string) scan.Finding {
 	f := scan.Finding{Rule: rule, Class: scan.ClassOf(rule), Path: cmp.Or(path, "(no file)"), Line: line, Commit: commit}
 	// gitleaks --redact writes REDACTED, and --redact=N the start of the value and three dots.
 	if value != "REDACTED" && !strings.HasSuffix(value, "...") {
+		value, f.Class = scan.ValueOf(rule, path, value)
 		f.Value = scan.NewValue([]byte(value))
 		if password := fingerprint.Password([]byte(value)); password != nil {
 			f.Value = scan.NewValue(password)

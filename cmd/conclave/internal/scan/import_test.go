@@ -12,6 +12,8 @@ var reports = map[string]string{
 	``:   "",
 	`[{"RuleID": "stripe-access-token", "File": "a.py", "StartLine": 3, "Commit": "abc", "Secret": "VALUE", "Tags": []}]`: "a.py:3@abc=VALUE",
 	`[{"RuleID": "jwt", "File": "a", "Secret": "REDACTED"}, {"RuleID": "jwt", "File": "b", "Secret": "eyJ..."}]`:          "a:0@= b:0@=",
+	// gitleaks 8.30.1 reports more than the password for these rules.
+	`[{"RuleID": "curl-auth-user", "File": "a", "Secret": "ops:VALUE"}, {"RuleID": "hashicorp-tf-password", "File": "b", "Secret": "\"VALUE\""}]`: "a:0@=VALUE b:0@=VALUE",
 	`{"level": "info-0", "logger": "trufflehog", "msg": "running source"}
 {"DetectorName": "AWS", "Raw": "ID", "RawV2": "ID:VALUE", "SourceMetadata": {"Data": {"Git": {"commit": "abc", "file": "a", "line": 2}}}}
 {"DetectorName": "Postgres", "Raw": "postgresql://app:VALUE@db:5432", "SourceMetadata": {"Data": {"Filesystem": {"file": "b", "line": 1}}}}

@@ -34,7 +34,7 @@ func show(c *cobra.Command, r *scan.Result) (err error) {
 	}
 	c.PrintErrln(summary(r))
 	if len(r.Findings) > 0 && r.Scope.Kind == scan.KindStaged && text(c, "format") == "" {
-		c.PrintErrln("Remove each secret and stage the file again. To accept a false alarm, run:\n  conclave scan --staged --format ignore >> .conclaveignore")
+		c.PrintErrln("Remove each secret and stage the file again. To accept a false positive, run:\n  conclave scan --staged --format ignore >> .conclaveignore")
 	}
 	return err
 }
