@@ -133,7 +133,7 @@ func TestFindingsFollowTheStore(t *testing.T) {
 				events = append(events, e.Type+" "+e.Data["state"])
 			}
 		}
-		if got := strings.Join(events, ", "); got != "finding.created unmanaged, finding.changed live, finding.changed unmanaged" {
+		if got := strings.Join(events, ", "); got != "finding.created unmanaged, finding.changed live, finding.changed live, finding.changed live, finding.changed unmanaged" {
 			t.Errorf("the events are %s", got)
 		}
 		entries := s.must(engine.Read, "sys/inventory", &conclavev1.InventoryRequest{Kind: "finding"}).(*conclavev1.Inventory).Credentials

@@ -120,8 +120,9 @@ func update(id string, edit func(*finding)) step {
 		if f == nil {
 			return err
 		}
+		removed := f.Removed != 0
 		edit(f)
-		return c.save(f)
+		return c.saveMoved(f, removed != (f.Removed != 0))
 	}
 }
 

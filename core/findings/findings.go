@@ -203,8 +203,13 @@ type change struct {
 
 // save buffers a finding, and an event if its state changed. The first event waits for the
 // comparison.
-func (c *change) save(f *finding) error {
-	if now := f.state(c.now); f.Compared && now != f.Announced {
+func (c *change) save(f *finding) error { return c.saveMoved(f, false) }
+
+// saveMoved also raises an event if the copy was removed or has returned, even if the finding stays
+// live. Otherwise the number of events and audit records, which metrics show, would tell a reporter
+// how many guesses were right.
+func (c *change) saveMoved(f *finding, moved bool) error {
+	if now := f.state(c.now); f.Compared && (moved || now != f.Announced) {
 		event := "finding.changed"
 		if f.Announced == "" {
 			event = "finding.created"

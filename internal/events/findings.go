@@ -10,5 +10,5 @@ const onlyWithSudo = " Sent only to a webhook whose author had `sudo` on `sys/fi
 
 var findings = []Type{
 	{Name: "finding.created", Meaning: "A scan found a new secret." + onlyWithSudo, Fields: findingFields, Restricted: true},
-	{Name: "finding.changed", Meaning: "The state of a finding changed." + onlyWithSudo, Fields: findingFields, Restricted: true},
+	{Name: "finding.changed", Meaning: "The state of a finding changed, or the copy of a live value was removed or found again." + onlyWithSudo, Fields: findingFields, Restricted: true},
 }

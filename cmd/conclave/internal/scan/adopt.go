@@ -52,7 +52,7 @@ needs client_id, and tls-cert needs certificate.`,
 	}
 	c.Flags().StringVar(&a.owner, "owner", "", "the `owner` of the secret")
 	c.Flags().StringVar(&a.class, "class", "", "the `class` of the secret, instead of the detected one")
-	c.Flags().StringVar(&a.environment, "environment", "", "the `environment` of the secret, such as prod")
+	c.Flags().StringVar(&a.environment, "env", "", "the `environment` of the secret, such as prod")
 	c.Flags().Var(&a.within, "rotate-within", "the time until the secret is due for rotation")
 	c.Flags().String("mount", "", "the `path` of the mount, if it has several segments; PATH is then relative to it")
 	cli.Must(c.MarkFlagRequired("owner"))
@@ -107,6 +107,8 @@ func (a *adoption) run(c *cobra.Command, args []string) error {
 	switch _, err := cluster.KV(mount).Put(c.Context(), path, value, options...); {
 	case errors.Is(err, client.ErrCheckAndSet):
 		return fmt.Errorf("%s already exists; choose another path", cli.Printable(name))
+	case errors.Is(err, client.ErrInvalid) && a.environment == "" && strings.Contains(err.Error(), "environment"):
+		return fmt.Errorf("%w; specify it with --env", err)
 	case errors.Is(err, client.ErrInvalid):
 		return fmt.Errorf("cannot store the secret with the class %s: %w; add the missing fields, or choose another --class", class, err)
 	case err != nil:
