@@ -21,7 +21,7 @@ func fuzz(f *testing.F, path string, parse func(*document), seeds ...string) {
 func FuzzEnv(f *testing.F) { fuzz(f, "/.env", parseEnv, "export A_PASSWORD=\"a\\\"b c\" # d\n#PASS='") }
 
 func FuzzConfig(f *testing.F) {
-	fuzz(f, "/a.properties", parseConfig, "[db]\npassword : a\\:b7\n//r/:_auth=YTpiYzEyMw==\nrequirepass a1b2")
+	fuzz(f, "/a.properties", parseConfig, "[db]\npassword : a\\:b7\n//r/:_auth=YTpiYzEyMw==\nrequirepass a1b2", "h a=b,pass=c1d2 pass='e3f4'\nstats auth a:b1c2\nuwsgi_param PASS ${A:-b1c2};")
 }
 
 func FuzzSource(f *testing.F) {
@@ -39,7 +39,7 @@ func FuzzTable(f *testing.F) {
 func FuzzSecretFile(f *testing.F) { fuzz(f, "/db_password", parseSecretFile, " a1b2\n", "") }
 
 func FuzzScript(f *testing.F) {
-	fuzz(f, "/a.sh", parseScript, "A_PASS=a1b2 mysql -p'c3 d' \\\n -e \"ALTER USER a IDENTIFIED BY 'e4f5'\"; net user a b1c2", `x,password=a\040b`)
+	fuzz(f, "/a.sh", parseScript, "A_PASS=a1b2 mysql -p'c3 d' \\\n -e \"ALTER USER a IDENTIFIED BY 'e4f5'\"; net user a b1c2", `x,password=a\040b`, `echo a:b1c2 | chpasswd; ssh a "N=$(mysql -pc3d4)"`)
 }
 
 func FuzzUnit(f *testing.F) {
