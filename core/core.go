@@ -212,7 +212,7 @@ func New(cfg Config) *Core {
 		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), ceremony.ShareDomain(c.ceremonies.Shown), lockout.Domain(),
 		c.intents.Domain(), c.leases.Domain(), c.inventory.Domain(), rotations.Domain(), webhooks.Domain(), c.snapshots.Domain(), c.backups.Domain(), terms.Domain(), c.ceremonies.Domain(), hold.Domain(c.mounts, backup.Resume),
 		orders.Domain(), c.sharing.Domain(), c.Replication.Domain(), searches.Domain(), c.checkpoints.Domain(),
-		enrollments.Domain(), app.New(c.mounts, &c.access, c.tokens, enrollments).Domain(), c.profile.Domain(),
+		enrollments.Domain(), app.New(c.mounts, &c.access, c.tokens, enrollments, c.cutoffs).Domain(), c.profile.Domain(),
 		c.detections.Domain(), replays.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		c.sinks.Domain(),
@@ -221,7 +221,7 @@ func New(cfg Config) *Core {
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, found, c.sinks, c.checkpoints, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, enrollments, found, c.sinks, c.checkpoints, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
 
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()

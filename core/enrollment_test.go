@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -249,12 +251,14 @@ func TestOnlyAServerThatStopsRenewingRaisesEvents(t *testing.T) {
 		s := setUp(t).unseal()
 		healthy, stopped, revoked := s.enrolled("healthy"), s.enrolled("stopped"), s.enrolled("revoked")
 		names := map[string]*stage{"healthy": healthy, "stopped": stopped, "revoked": revoked}
+		var metrics []float64
 		after := func(d time.Duration, want string) {
 			t.Helper()
 			before := len(s.journal())
 			s.later(d)
 			stop := s.RunJobs("certificate-expiry", "tidy")
 			<-time.After(5 * time.Minute)
+			metrics = s.enrollmentMetrics()
 			stop()
 			var got []string
 			for line := range strings.Lines(s.journal()[before:]) {
@@ -273,8 +277,102 @@ func TestOnlyAServerThatStopsRenewingRaisesEvents(t *testing.T) {
 		after(renewalAge, "")
 		healthy.renewedAfter(0)
 		after(8*24*time.Hour, "revoked expiring, stopped expiring")
+		if !slices.Equal(metrics, []float64{3, 1, 2}) {
+			t.Errorf("enrollments, renewals and overdue renewals: %v", metrics)
+		}
 		revoked.must(engine.Write, "sys/enrollment/revoke-self", new(conclavev1.EnrollmentEmpty))
 		after(5*24*time.Hour+time.Hour, "stopped expiring")
 		after(24*time.Hour, "stopped expired")
 	})
+}
+
+func TestRevokeOrderCoversUnusedEnrollmentTokens(t *testing.T) {
+	t.Parallel()
+	r := setUpResponse(t)
+	r.enrolled("web-1")
+	for _, selector := range []string{"certificate=web-*", "all"} {
+		named, other := r.enrollmentToken("web-2").Token, r.enrollmentToken("mail-1").Token
+		if targets := r.finish(r.give(statement(selector, order.Revoke))); !strings.Contains(targets, "enrollment-token") {
+			t.Errorf("the targets of %s: %s", selector, targets)
+		}
+		if _, err := r.tryEnroll(named); !fault.Is(err, fault.Unauthenticated) {
+			t.Errorf("a token that %s selects: %v", selector, err)
+		}
+		if _, err := r.tryEnroll(other); (err != nil) != (selector == "all") {
+			t.Errorf("a token for another name after %s: %v", selector, err)
+		}
+	}
+}
+
+func TestAppsDoNotEscapeOrders(t *testing.T) {
+	t.Parallel()
+	r := setUpResponse(t)
+	const app = "sys/apps/web/api/prod"
+	r.policy("team", `path "secret/*" { capabilities = ["read", "list"] }
+		path "sys/apps/web/*" { capabilities = ["create", "update"] }`)
+	r.op(engine.Write, app, `{"identity": "cert"}`)
+	delegates := func(token string) bool {
+		t.Helper()
+		_, credential := r.as(token, engine.Write, app+"/credential", "")
+		_, write := r.as(token, engine.Write, app, `{"identity": "cert"}`)
+		if credential != nil && !fault.Is(credential, fault.Denied) || (credential == nil) != (write == nil) {
+			t.Errorf("credential: %v; write: %v", credential, write)
+		}
+		return credential == nil
+	}
+	member, colleague := r.token(&conclavev1.CreateTokenRequest{Policies: []string{"team"}}), r.token(&conclavev1.CreateTokenRequest{Policies: []string{"team"}})
+	r.give(statement("token="+member.Accessor+" environment=prod", order.Quarantine))
+	if delegates(member.Token) || !delegates(colleague.Token) {
+		t.Error("exactly the quarantined member must be refused")
+	}
+
+	r.op(engine.Write, "auth/token/roles/emergency", `{"allowed_policies": ["team"]}`)
+	said := r.give(&conclavev1.OrderStatement{Actions: []string{order.Access}, Role: "emergency", TtlSeconds: 600})
+	if delegates(r.alice.op(engine.Write, "sys/breakglass/access/"+said.Id, "").text("token")) {
+		t.Error("an emergency access token got a credential that outlasts it")
+	}
+}
+
+func TestAuditLeadsFromACertificateToItsApp(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	const app = "sys/apps/web/api/prod"
+	s.op(engine.Write, app, `{"identity": "cert", "dry_run": true}`)
+	s.op(engine.Write, app, `{"identity": "cert"}`)
+	token := s.op(engine.Write, app+"/credential", "")
+	server, err := s.tryEnroll(token.text("credential"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	renewed := server.renewedAfter(0)
+	s.op(engine.Delete, app, "")
+	for text, want := range map[string]int{
+		`"policy_change":"create app.web.api.prod`: 1, `"policy_change":"delete app.web.api.prod`: 1,
+		`"app_policies":"app.web.api.prod"`:                    2,
+		`"enrollment_token_id":"` + token.text("id"):           2,
+		`"certificate_serial":"` + ca.Serial(server.Operator):  1,
+		`"certificate_serial":"` + ca.Serial(renewed.Operator): 1,
+	} {
+		if got := strings.Count(s.journal(), text); got != want {
+			t.Errorf("the audit log has %s %d times, want %d", text, got, want)
+		}
+	}
+}
+
+// enrollmentMetrics returns the numbers of enrollments, renewals and overdue renewals.
+func (s *stage) enrollmentMetrics() (values []float64) {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(s.core)
+	families, err := registry.Gather()
+	if err != nil {
+		s.Fatal(err)
+	}
+	for _, f := range families {
+		if strings.HasPrefix(f.GetName(), "conclave_enrollment_") {
+			for _, m := range f.Metric {
+				values = append(values, m.GetCounter().GetValue()+m.GetGauge().GetValue())
+			}
+		}
+	}
+	return values
 }

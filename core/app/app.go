@@ -15,6 +15,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/enrollment"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -29,17 +30,22 @@ import (
 // Index.Description names the workload that can log in.
 const prefix = "core/apps/"
 
+// fencePath changes whenever an app gets a workload. A scan is not guarded, so concurrent requests
+// could otherwise claim the same one.
+const fencePath = "core/apps-fence"
+
 // Store manages apps. Make it with New.
 type Store struct {
 	mounts      *mount.Router
 	policies    *access.Policies
 	tokens      *token.Store
 	enrollments *enrollment.Store
+	orders      *cutoff.Gate
 }
 
 // New returns a store.
-func New(mounts *mount.Router, policies *access.Policies, tokens *token.Store, enrollments *enrollment.Store) *Store {
-	return &Store{mounts, policies, tokens, enrollments}
+func New(mounts *mount.Router, policies *access.Policies, tokens *token.Store, enrollments *enrollment.Store, orders *cutoff.Gate) *Store {
+	return &Store{mounts, policies, tokens, enrollments, orders}
 }
 
 // Domain returns the routes and records of apps.
@@ -53,7 +59,7 @@ func (s *Store) Domain() domain.Domain {
 		return ok, err
 	}
 	return domain.Domain{
-		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*"),
+		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*", fencePath),
 		Sys: []engine.Route{
 			all, write,
 			engine.Handle(engine.Read, one, "read an app and the configuration for its service", s.read),
@@ -112,6 +118,16 @@ func (s *Store) find(ctx context.Context, call *engine.Call, dryRun bool) (*requ
 
 func (r *request) note(action, kind, name, detail string) {
 	r.changes = append(r.changes, &conclavev1.AppChange{Action: action, Kind: kind, Name: name, Detail: detail})
+}
+
+// auditChanges names the changed policy and role, because invoke leaves no audit records.
+func (r *request) auditChanges(a *conclavev1.App) {
+	r.call.Audit("app_policies", strings.Join(policiesOf(a), ","))
+	for _, x := range r.changes {
+		if x.Action != keep && (x.Kind == "policy" || x.Kind == "role") {
+			r.call.Audit(x.Kind+"_change", x.Action+" "+x.Name)
+		}
+	}
 }
 
 // invoke runs the route for a role or policy in the request's transaction, so that its owner

@@ -1,10 +1,12 @@
 package app_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,8 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/auth/cert"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testca"
 )
@@ -197,9 +202,11 @@ func TestTeamCannotGrantMoreThanItHas(t *testing.T) {
 		member := operator.team(name, rules)
 		member.rejects(engine.Write, "sys/apps/payments/api/prod", byAppRole, "more access than you")
 		member.rejects(engine.Write, "sys/apps/payments/api/prod/credential", "", "more access than you")
+		member.rejects(engine.Delete, "sys/apps/payments/api/prod", "", "more access than you")
 		if name == "developers" { // the directory's label is the one that their policy requires
 			member.write("payments/api/dev", byAppRole)
 			member.JSON(engine.Write, "secret/data/payments/api/dev/db", value)
+			member.JSON(engine.Delete, "sys/apps/payments/api/dev", "")
 		}
 	}
 	operator.write("payments/api/prod", `{"identity": "approle", "policies": ["admin"]}`)
@@ -243,7 +250,11 @@ func TestTeamCannotChooseTheCA(t *testing.T) {
 		text, _ := json.Marshal(map[string]string{"identity": "spiffe", "subject": "spiffe://prod.example/" + path, "trust_bundle": bundle})
 		return string(text)
 	}
+	// This CA is trusted for a part of the domain only, by a role that no app wrote.
+	operator.Must(engine.Write, "auth/cert/certs/app.partner", &conclavev1.CertRole{Certificate: own, AllowedUriSans: []string{"spiffe://prod.example/partner/*"}})
 	team.rejects(engine.Write, "sys/apps/payments/a/prod", input("a", ""), "operator must specify the trust bundle")
+	operator.write("hr/first/prod", input("first", trusted))
+	team.rejects(engine.Write, "sys/apps/payments/a/prod", input("partner/x", ""), "already accepts")
 	operator.Must(engine.Write, "auth/cert/certs/hr", &conclavev1.CertRole{Certificate: trusted, AllowedUriSans: []string{"spiffe://prod.example/hr/*"}})
 	team.rejects(engine.Write, "sys/apps/payments/a/prod", input("a", own), "only an operator can add them")
 	team.rejects(engine.Write, "sys/apps/payments/a/prod", input("hr/payroll", ""), "already accepts")
@@ -255,6 +266,8 @@ func TestTeamCannotChooseTheCA(t *testing.T) {
 	if got := operator.write("payments/a/prod", input("a", trusted+own)); got != "keep keep update" {
 		t.Errorf("a new bundle: %s", got)
 	}
+	operator.Must(engine.Write, "auth/cert/certs/web", &conclavev1.CertRole{Certificate: trusted, AllowedDnsSans: []string{"web.example"}})
+	team.rejects(engine.Write, "sys/apps/payments/b/prod", input("web", trusted), "already accepts")
 }
 
 func TestFewerPoliciesTakeEffectImmediately(t *testing.T) {
@@ -270,5 +283,49 @@ func TestFewerPoliciesTakeEffectImmediately(t *testing.T) {
 	c.write("payments/api/prod", byAppRole)
 	if before.canRead("shared") || c.service("payments/api/prod").canRead("shared") {
 		t.Error("the removed policy still applies")
+	}
+}
+
+func TestAppRoleTokenOutlastsALongOutage(t *testing.T) {
+	t.Parallel()
+	c := setUp(t)
+	c.write("payments/api/prod", byAppRole)
+	c.JSON(engine.Write, "secret/data/payments/api/prod/db", value)
+	service := c.service("payments/api/prod")
+	for range 3 { // it is renewed after two thirds of its TTL, and the outage starts just before
+		c.Node.Clock = c.Node.Clock.Add((20 + 9) * 24 * time.Hour)
+		service.JSON(engine.Write, "auth/token/renew-self", "")
+	}
+	if !service.canRead("payments/api/prod/db") {
+		t.Error("the token has expired")
+	}
+}
+
+// racing runs a function once, between the computation of a write and its commit.
+type racing struct {
+	*coretest.Node
+	before func()
+}
+
+func (n *racing) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error) {
+	if before := n.before; before != nil {
+		n.before = nil
+		before()
+	}
+	return n.Node.Propose(ctx, txn)
+}
+
+func TestConcurrentAppsCannotShareASubject(t *testing.T) {
+	t.Parallel()
+	node := new(racing)
+	c := caller{coretest.New(t, coretest.Options{
+		Methods: []engine.Engine{kubernetes.Engine()},
+		Wrap:    func(n *coretest.Node) (domain.Node, core.Peers) { node.Node = n; return node, nil },
+	}).Unseal()}
+	c.JSON(engine.Write, "sys/auth/kubernetes", `{"type": "kubernetes"}`)
+	const input = `{"identity": "k8s", "subject": "payments/billing"}`
+	node.before = func() { c.write("payments/billing/dev", input) }
+	if _, err := c.try(engine.Write, "sys/apps/payments/billing/prod", input); !fault.Is(err, fault.AlreadyExists) {
+		t.Errorf("the second app with the subject: %v", err)
 	}
 }

@@ -28,7 +28,10 @@ const (
 	failed  = "failed"
 )
 
-const maxCredential = 64 << 10
+const (
+	maxCredential = 64 << 10
+	timeFormat    = time.DateTime + " MST"
+)
 
 // findings collects the results of checks.
 type findings []*conclavev1.AppFinding
@@ -138,9 +141,9 @@ func (r *request) checkServers(f *findings, a *conclavev1.App) error {
 	for _, c := range enrolled.Certificates {
 		expires := c.Expires.AsTime()
 		if expires.Sub(r.call.Now) < time.Duration(c.RenewalTtlSeconds)*time.Second/3 {
-			f.add("server", warning, "%s (%s) has stopped renewing, and its certificate expires on %s; check that the service runs and can write its context", c.Host, c.Serial, expires.Format(time.RFC3339))
+			f.add("server", warning, "%s (%s) has stopped renewing, and its certificate expires on %s; check that the service runs and can write its context", c.Host, c.Serial, expires.Format(timeFormat))
 		} else {
-			f.add("server", ok, "%s (%s) is valid until %s", c.Host, c.Serial, expires.Format(time.RFC3339))
+			f.add("server", ok, "%s (%s) is valid until %s", c.Host, c.Serial, expires.Format(timeFormat))
 		}
 	}
 	return nil
@@ -171,7 +174,7 @@ func checkClaims(f *findings, a *conclavev1.App, jwt string, now time.Time) {
 		}
 	}
 	if exp, set := claims["exp"].(float64); set && exp < float64(now.Unix()) {
-		f.add("token", failed, "it expired on %s", time.Unix(int64(exp), 0).UTC().Format(time.RFC3339))
+		f.add("token", failed, "it expired on %s", time.Unix(int64(exp), 0).UTC().Format(timeFormat))
 	}
 	if len(*f) == before {
 		f.add("token", ok, "its claims match; the issuer is %s", shown(claims["iss"]))
@@ -204,6 +207,6 @@ func (r *request) checkSVID(f *findings, a *conclavev1.App, text string) {
 	} else if _, err := chain[0].Verify(options); err != nil {
 		f.add("certificate", failed, "the role's trust bundle does not verify it: %v", err)
 	} else {
-		f.add("certificate", ok, "it is valid until %s", chain[0].NotAfter.Format(time.RFC3339))
+		f.add("certificate", ok, "it is valid until %s", chain[0].NotAfter.Format(timeFormat))
 	}
 }

@@ -2,12 +2,12 @@ package app
 
 import (
 	"bytes"
-	"slices"
+	"net/netip"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -54,29 +54,36 @@ func (r *request) edited() (policyEdited, roleEdited bool, err error) {
 	return text != nil && !bytes.Equal(text, r.stored.PolicyDigest), role != nil && !bytes.Equal(role, r.stored.RoleDigest), err
 }
 
-// permitEdited keeps a team away from an app that may now grant anything.
-func (r *request) permitEdited(a *conclavev1.App) error {
+// permitDirectory verifies that the caller can read all that the app's own policy grants. A policy
+// for one environment still matches the routes of every app, which have no labels.
+func (r *request) permitDirectory(a *conclavev1.App) error {
 	policyEdited, roleEdited, err := r.edited()
-	if err == nil && (policyEdited || roleEdited) && !r.isAdministrator(a) {
+	switch {
+	case err != nil || r.isAdministrator(a):
+		return err
+	case policyEdited || roleEdited: // it may now grant anything
 		return denied("the app's policy or role was edited directly, so only a caller who can write both can manage the app; 'conclave app create --overwrite' restores them")
 	}
-	return err
+	own, err := policy.Parse(a.Role, []byte(policyText(a, access.CalledBy(r.ctx).From)))
+	if err != nil {
+		return err
+	}
+	if covers, _ := access.CallerOf(r.ctx).ACL.Covers(own, r.call.Now); !covers {
+		return denied("you cannot manage an app that has more access than you; you need read on %[1]s/data/%[2]s/*, and read and list on %[1]s/metadata/%[2]s and below, for the environment %[3]s",
+			a.Mount, idOf(a), a.Environment)
+	}
+	return nil
 }
 
 // permit verifies that the caller holds everything that the app grants. A caller who chooses the
 // workload, or gets its credential, can act as the app.
 func (r *request) permit(a *conclavev1.App) error {
-	if err := r.permitEdited(a); err != nil || r.isAdministrator(a) {
+	if err := r.permitDirectory(a); err != nil || r.isAdministrator(a) {
 		return err
 	}
-	by := access.CallerOf(r.ctx)
-	own, err := policy.Parse(a.Role, []byte(policyText(a, access.CalledBy(r.ctx).From)))
-	if err != nil {
+	by, remote := access.CallerOf(r.ctx), netip.AddrPortFrom(r.call.Remote, 0).String()
+	if err := r.orders.AdmitDelegation(cutoff.Call{View: r.tx.View, Now: r.call.Now, Caller: by, Remote: remote}); err != nil {
 		return err
-	}
-	if covers, _ := by.ACL.Covers(own, r.call.Now); !covers {
-		return denied("an app cannot have more access than you; you need read on %[1]s/data/%[2]s/*, and read and list on %[1]s/metadata/%[2]s and below, for the environment %[3]s",
-			a.Mount, idOf(a), a.Environment)
 	}
 	for _, name := range a.Policies {
 		if holds, err := r.policies.Holds(by, r.tx.View, name, r.call.Now); err != nil || !holds {
@@ -91,6 +98,8 @@ func (r *request) checkWorkload(a *conclavev1.App) error {
 	if workload(a) == "" || r.stored.App != nil && workload(r.stored.App) == workload(a) {
 		return nil
 	}
+	r.tx.Guard(fencePath)
+	r.tx.Put(fencePath, new(engine.Record))
 	for path, x := range r.tx.View.Scan(prefix, "") {
 		if x.Description != workload(a) {
 			continue
@@ -104,45 +113,4 @@ func (r *request) checkWorkload(a *conclavev1.App) error {
 		}
 	}
 	return nil
-}
-
-// trustBundle returns the CAs for the role of a SPIFFE app. A team cannot choose them: with a CA of
-// its own, it could log in under any SPIFFE ID, and get the policies of that entity.
-func (r *request) trustBundle(a *conclavev1.App, m *mount.Mount, given string) (string, error) {
-	domain := a.Subject[:len("spiffe://")+strings.IndexByte(a.Subject[len("spiffe://"):], '/')+1]
-	var trusted []string
-	tx := r.tx.Below(m.Prefix)
-	for path := range tx.Scan(m.Engine.Roles.Prefix, "") {
-		role, _, err := engine.Load(tx, path, new(conclavev1.CertRole))
-		if err != nil {
-			return "", err
-		}
-		name := path[len(m.Engine.Roles.Prefix):]
-		if name == a.Role && slices.Equal(role.AllowedUriSans, []string{a.Subject}) {
-			if given == "" || strings.TrimSpace(given) == strings.TrimSpace(role.Certificate) {
-				return role.Certificate, nil
-			}
-		} else if name != a.Role && !strings.HasPrefix(name, "app.") && !r.isAdministrator(a) &&
-			slices.ContainsFunc(role.AllowedUriSans, func(pattern string) bool { return engine.Glob(pattern, a.Subject) }) {
-			// A client that names no role gets the first that matches, which would be the new one.
-			return "", denied("a role of auth/%s already accepts %s; ask an operator", a.AuthPath, a.Subject)
-		}
-		if slices.ContainsFunc(role.AllowedUriSans, func(pattern string) bool { return strings.HasPrefix(pattern, domain) }) {
-			trusted = append(trusted, role.Certificate)
-		}
-	}
-	same := func(a, b string) bool { return strings.TrimSpace(a) == strings.TrimSpace(b) }
-	slices.Sort(trusted)
-	trusted = slices.CompactFunc(trusted, same)
-	switch {
-	case given != "" && (r.isAdministrator(a) || slices.ContainsFunc(trusted, func(t string) bool { return same(t, given) })):
-		return given, nil
-	case given != "":
-		return "", denied("no role of auth/%s trusts these CA certificates for %s, and only an operator can add them", a.AuthPath, domain)
-	case len(trusted) == 0:
-		return "", fault.New(fault.Precondition, "no role of auth/%s trusts a CA for %s yet; an operator must specify the trust bundle", a.AuthPath, domain)
-	case len(trusted) > 1:
-		return "", fault.New(fault.Precondition, "the roles of auth/%s trust different CAs for %s; specify the trust bundle", a.AuthPath, domain)
-	}
-	return trusted[0], nil
 }

@@ -20,8 +20,9 @@ const (
 	// audience is what workload tokens must be issued for.
 	audience = "conclave"
 	// appRolePeriod is the TTL of an AppRole token, which is renewed without limit. A service logs
-	// in only when it starts, so the token must outlast an outage.
-	appRolePeriod = 24 * time.Hour
+	// in only when it starts, so the token must outlast an outage. It is as long as the validity of
+	// an enrolled certificate, and the unit revokes the token when the service stops.
+	appRolePeriod = 30 * 24 * time.Hour
 )
 
 func rolePath(a *conclavev1.App) string {
@@ -117,6 +118,7 @@ func (r *request) secretID(a *conclavev1.App, ttl uint64) (*conclavev1.AppCreden
 		return nil, err
 	}
 	id := issued.(*conclavev1.AppRoleSecretIDResponse)
+	r.call.Audit("secret_id_accessor", id.SecretIdAccessor)
 	out := &conclavev1.AppCredential{Credential: id.SecretId, Id: id.SecretIdAccessor}
 	if id.SecretIdTtl != 0 {
 		out.Expires = &timestamppb.Timestamp{Seconds: r.call.Now.Unix() + int64(id.SecretIdTtl)}

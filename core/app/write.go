@@ -71,6 +71,9 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Wri
 			return nil, err
 		}
 	}
+	if !in.DryRun {
+		r.auditChanges(a)
+	}
 	out, err := r.details(a)
 	if err == nil && in.DryRun { // a RoleID from a dry run would be wrong
 		out.Snippet, out.RoleId = "", ""
@@ -288,7 +291,7 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 		return nil, err
 	}
 	a := r.stored.App
-	if err := r.permitEdited(a); err != nil {
+	if err := r.permitDirectory(a); err != nil {
 		return nil, err
 	}
 	if err := r.removeIdentity(a); err != nil {
@@ -302,6 +305,9 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 		r.note(keep, "directory", a.Directory+"/", fmt.Sprintf("secrets: %d", secrets))
 	}
 	r.tx.Delete(prefix + call.Path)
+	if !in.DryRun {
+		r.auditChanges(a)
+	}
 	return &conclavev1.AppDetails{App: a, Changes: r.changes}, nil
 }
 

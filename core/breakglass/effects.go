@@ -37,7 +37,7 @@ func (s *Store) hit(e *entry, t *target) (status, detail string, err error) {
 			err = m.Engine.Roles.EndProof(tx.Below(prefix), record)
 		}
 		return order.Done, "revoked", err
-	case kindToken, kindCertificate, kindWrapped:
+	case kindToken, kindCertificate, kindWrapped, kindEnrollment:
 		if e.has(order.Revoke) {
 			tx.Delete(t.Record)
 			return order.Done, "revoked", nil

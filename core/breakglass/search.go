@@ -32,6 +32,7 @@ const (
 	kindLease       = "lease"
 	kindWrapped     = "wrapped-answer"
 	kindSecretID    = "secret-id"
+	kindEnrollment  = "enrollment-token"
 	kindToken       = "token"
 	kindCertificate = "certificate"
 	kindEntity      = "entity"
@@ -45,7 +46,7 @@ const (
 // does not reach them.
 var kinds = []string{
 	kindNode, kindKeyTerm, kindAuthority, kindRootKey, kindWebhook, kindPolicy,
-	kindLease, kindWrapped, kindSecretID, kindToken, kindCertificate, kindEntity, kindRole, kindMount, kindStatic, kindSecret,
+	kindLease, kindWrapped, kindSecretID, kindEnrollment, kindToken, kindCertificate, kindEntity, kindRole, kindMount, kindStatic, kindSecret,
 }
 
 type target = peerv1.TargetPage_Target
@@ -151,7 +152,7 @@ func (s *Store) search(ctx context.Context, root *state.View, q inquiry) (*searc
 	if state.FormatOf(root) < outletFormat {
 		f.omit(whyOlderNodes, f.spaces[0], kindNode, "", "see 'conclave operator members'")
 	}
-	steps := []func(*space) error{f.findCredentials, f.findEntities, f.findRoles, f.findReads, f.findOutlets, f.findLeases, f.findWrapped, f.findSecrets, f.findRest}
+	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findReads, f.findOutlets, f.findLeases, f.findWrapped, f.findSecrets, f.findRest}
 	if q.scope.Node != "" {
 		f.addNode()
 		steps = []func(*space) error{f.findLeases, f.findSecrets, f.findRest}

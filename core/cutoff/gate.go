@@ -165,7 +165,7 @@ type judgement struct {
 	chain []Who
 }
 
-func (g *Gate) judge(t *Table, c Call) error {
+func (g *Gate) judgementOf(t *Table, c Call) (*judgement, error) {
 	root, _ := c.View.In("")
 	j := &judgement{Call: c, table: t, root: root, chain: []Who{WhoIs(root, c.Caller)}}
 	// Nobody knows where approvers will call from, so an order for a network could lock out all.
@@ -178,12 +178,20 @@ func (g *Gate) judge(t *Table, c Call) error {
 		for _, record := range c.Caller.Parents {
 			parent, err := g.tokens.Caller(access.Parent(home, record))
 			if err != nil {
-				return err
+				return nil, err
 			}
 			if parent != nil {
 				j.chain = append(j.chain, WhoIs(root, parent))
 			}
 		}
+	}
+	return j, nil
+}
+
+func (g *Gate) judge(t *Table, c Call) error {
+	j, err := g.judgementOf(t, c)
+	if err != nil {
+		return err
 	}
 	for i, cut := range t.Cutoffs {
 		if j.isRevoked(cut, t.scopes[i]) {
@@ -213,6 +221,11 @@ func (j *judgement) selected(c *peerv1.Cutoff, s *Scope, chain []Who, marked boo
 	})
 }
 
+// names reports whether the caller terms of an order select the caller.
+func (j *judgement) names(c *peerv1.Cutoff, s *Scope) bool {
+	return s.NamesCallers() && j.selected(c, s, j.chain, s.NamesIdentities() || s.NamesTokens())
+}
+
 func (j *judgement) isRevoked(c *peerv1.Cutoff, s *Scope) bool {
 	if c.BatchUntil == 0 || j.Caller == nil || j.Caller.Token == nil || j.Caller.Term == 0 && !c.Leftovers {
 		return false
@@ -225,7 +238,7 @@ func (j *judgement) isRevoked(c *peerv1.Cutoff, s *Scope) bool {
 func (j *judgement) refuses(c *peerv1.Cutoff, s *Scope) bool {
 	has := func(action string) bool { return slices.Contains(c.Actions, action) }
 	switch {
-	case s.NamesCallers() && j.selected(c, s, j.chain, s.NamesIdentities() || s.NamesTokens()) && (refusesAll(s, c.Actions) || has(order.Quarantine) && s.HasTarget(j.View, j.Target)):
+	case j.names(c, s) && (refusesAll(s, c.Actions) || has(order.Quarantine) && s.HasTarget(j.View, j.Target)):
 		return true
 	case j.table.IsApprover(j.chain[0].Serial) || accessOf(j.Caller) != "": // they respond
 		return false

@@ -34,7 +34,7 @@ type Enrolled struct {
 func Of(tx *state.Tx, now time.Time, app string) (*Enrolled, error) {
 	e, unguarded := &Enrolled{app: app}, tx.View.Begin(false)
 	tx.Guard(fencesPrefix + app)
-	for path, x := range tx.View.Scan(tokensPrefix, "") {
+	for path, x := range tx.View.Scan(TokensPrefix, "") {
 		if x.Description != app || !access.Lives(x, now) {
 			continue
 		}
@@ -70,7 +70,7 @@ func (e *Enrolled) Revoke(tx *state.Tx) error {
 		return err
 	}
 	for _, t := range e.Tokens {
-		tx.Delete(tokensPrefix + t.Id)
+		tx.Delete(TokensPrefix + t.Id)
 	}
 	for _, path := range e.records {
 		tx.Delete(path)
@@ -86,7 +86,7 @@ func (e *Enrolled) SetPolicies(tx *state.Tx, policies []string) error {
 	}
 	for _, t := range e.Tokens {
 		t.Policies = withDefault(policies)
-		if err := state.WriteIndexed(tx, tokensPrefix+t.Id, t, *tx.View.Index(tokensPrefix + t.Id)); err != nil {
+		if err := state.WriteIndexed(tx, TokensPrefix+t.Id, t, *tx.View.Index(TokensPrefix + t.Id)); err != nil {
 			return err
 		}
 	}

@@ -23,6 +23,7 @@ type Store struct {
 	authority *authority.Store
 	orders    *cutoff.Gate
 	raise     Raise
+	metrics
 }
 
 // Raise buffers an event for webhooks.
@@ -30,7 +31,7 @@ type Raise func(tx *state.Tx, now time.Time, event string, data map[string]any) 
 
 // New returns a store.
 func New(host domain.Host, a *authority.Store, orders *cutoff.Gate, raise Raise) *Store {
-	return &Store{host, a, orders, raise}
+	return &Store{host, a, orders, raise, newMetrics()}
 }
 
 // Domain returns the routes, records and job of enrollment.
@@ -48,7 +49,7 @@ func (s *Store) Domain() domain.Domain {
 		own[i].Open, own[i].RootNamespace = true, true
 	}
 	return domain.Domain{
-		Records: engine.Declare(engine.RestoreNever, tokensPrefix+"*", access.RenewalsPrefix+"*", fencesPrefix+"*", noticesPrefix+"*"),
+		Records: engine.Declare(engine.RestoreNever, TokensPrefix+"*", access.RenewalsPrefix+"*", fencesPrefix+"*", noticesPrefix+"*"),
 		Jobs:    []cluster.Job{{Name: "certificate-expiry", Run: s.announceExpiry}},
 		Sys: append(append(own, enroll), domain.ForOperators(
 			engine.Handle(engine.Write, "enrollment/tokens", "create a one-time enrollment token", s.createToken).Issuing(),

@@ -50,6 +50,7 @@ type announcer struct {
 
 // announceExpiry raises expiry events for all client and operator certificates, enrolled or not.
 func (s *Store) announceExpiry(ctx context.Context, _ uint64) error {
+	defer s.overdue.Set(0)
 	for pause := time.Second; sleep.About(ctx, pause); {
 		var a *announcer
 		revision, err := domain.Try(ctx, s.host, func(tx *state.Tx) error {
@@ -105,7 +106,7 @@ func (a *announcer) settle() error {
 }
 
 func (a *announcer) warn() error {
-	unguarded := a.tx.View.Begin(false)
+	unguarded, overdue := a.tx.View.Begin(false), 0
 	for record, x := range a.tx.View.Scan(access.CertificatesPrefix, "") {
 		if a.full() || !access.Lives(x, a.now) || x.Expires > a.now.Add(alertTimes[0]).Unix() {
 			continue
@@ -116,6 +117,9 @@ func (a *announcer) warn() error {
 		}
 		path := noticesPrefix + record[len(access.CertificatesPrefix):]
 		notice := engine.Index{Owner: c.Owner, Environment: c.Environment, Description: strconv.FormatInt(x.Expires, 10), Version: alertsReached(c, a.now)}
+		if notice.Version > 0 && c.RenewalTtlSeconds != 0 {
+			overdue++
+		}
 		if old := a.tx.View.Index(path); notice.Version == 0 || old != nil && old.Description == notice.Description && old.Version >= notice.Version {
 			continue
 		}
@@ -123,6 +127,9 @@ func (a *announcer) warn() error {
 		if err := a.announce("expiring", record, &notice, x.Expires); err != nil {
 			return err
 		}
+	}
+	if !a.full() {
+		a.overdue.Set(float64(overdue))
 	}
 	return nil
 }

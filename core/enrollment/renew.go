@@ -87,6 +87,7 @@ func (s *Store) renew(ctx context.Context, call *engine.Call, in *conclavev1.Ren
 	if err := state.WriteIndexed(tx, path, cert, engine.Index{Expires: cert.Expires.Seconds, Version: tx.View.Index(path).Version + 1}); err != nil {
 		return nil, err
 	}
+	s.noteIssued(call, "renew", next)
 	return describe(tx, call.Now, cert, der)
 }
 

@@ -25,7 +25,8 @@ import (
 )
 
 const (
-	tokensPrefix = "core/enrollment-tokens/"
+	// TokensPrefix begins the records of unused tokens. Index.Description is the app.
+	TokensPrefix = "core/enrollment-tokens/"
 	day          = 24 * time.Hour
 	maxAddresses = 16
 )
@@ -97,10 +98,11 @@ func (s *Store) CreateToken(ctx context.Context, call *engine.Call, in *conclave
 			call.Warn("The policy %s does not exist", name)
 		}
 	}
-	if err := state.WriteIndexed(tx, tokensPrefix+t.Id, t, engine.Index{Expires: t.Expires.Seconds, Description: app}); err != nil {
+	if err := state.WriteIndexed(tx, TokensPrefix+t.Id, t, engine.Index{Expires: t.Expires.Seconds, Description: app}); err != nil {
 		return nil, err
 	}
 	touchApp(tx, app)
+	call.Audit("enrollment_token_id", t.Id)
 	t.Token, err = enrolltoken.Encode(invitation)
 	return t, err
 }
@@ -126,7 +128,7 @@ func checkToken(in *conclavev1.CreateEnrollmentTokenRequest) error {
 
 func listTokens(_ context.Context, call *engine.Call, in *conclavev1.ListEnrollmentTokensRequest) (*conclavev1.ListEnrollmentTokensResponse, error) {
 	tx, out := state.Whole(call.Tx), new(conclavev1.ListEnrollmentTokensResponse)
-	for path, x := range tx.View.Scan(tokensPrefix, "") {
+	for path, x := range tx.View.Scan(TokensPrefix, "") {
 		if !access.Lives(x, call.Now) {
 			continue
 		}
@@ -142,10 +144,10 @@ func listTokens(_ context.Context, call *engine.Call, in *conclavev1.ListEnrollm
 
 func revokeToken(_ context.Context, call *engine.Call, _ *conclavev1.EnrollmentEmpty) (*conclavev1.EnrollmentEmpty, error) {
 	tx := state.Whole(call.Tx)
-	if _, ok, err := tx.Get(tokensPrefix + call.Path); err != nil || !ok {
+	if _, ok, err := tx.Get(TokensPrefix + call.Path); err != nil || !ok {
 		return nil, fault.Wrap(err, fault.NotFound, "there is no unused enrollment token with this ID; if it was used, revoke the certificate with 'conclave operator cert revoke'")
 	}
-	tx.Delete(tokensPrefix + call.Path)
+	tx.Delete(TokensPrefix + call.Path)
 	return new(conclavev1.EnrollmentEmpty), nil
 }
 
@@ -159,8 +161,8 @@ func (s *Store) enroll(_ context.Context, call *engine.Call, in *conclavev1.Enro
 	if err := engine.CheckLine("the host name", in.Host, 255); err != nil {
 		return nil, err
 	}
-	tx, path := state.Whole(call.Tx), tokensPrefix+enrolltoken.ID(invitation)
-	call.Audit("enrollment_token_id", strings.TrimPrefix(path, tokensPrefix))
+	tx, path := state.Whole(call.Tx), TokensPrefix+enrolltoken.ID(invitation)
+	call.Audit("enrollment_token_id", strings.TrimPrefix(path, TokensPrefix))
 	t, err := state.Read(tx, path, new(conclavev1.EnrollmentToken))
 	if err != nil {
 		return nil, err
@@ -185,5 +187,6 @@ func (s *Store) enroll(_ context.Context, call *engine.Call, in *conclavev1.Enro
 	if err := state.Write(tx, record, cert, cert.Expires.Seconds); err != nil {
 		return nil, err
 	}
+	s.noteIssued(call, "enroll", cert)
 	return describe(tx, call.Now, cert, der)
 }

@@ -35,7 +35,7 @@ func UnitScript(t testing.TB, unit, root string) string {
 			script += words(value) + "\n"
 		case "ExecStart":
 			script += "exec " + words(value) + "\n"
-		case "", "[Unit]", "[Service]", "[Install]", "Description", "Wants", "After", "WantedBy", "Restart", "RestartSec",
+		case "", "[Unit]", "[Service]", "[Install]", "Description", "Wants", "After", "WantedBy", "Restart", "RestartSec", "ExecStopPost",
 			"User", "DynamicUser", "StateDirectoryMode", "RuntimeDirectoryMode":
 		default:
 			if !strings.HasPrefix(key, "#") {

@@ -50,7 +50,7 @@ Identities and their subjects:
 	f.StringVar(&x.in.Branch, "branch", "", "`branch` whose CI jobs can log in; * matches any text (default main)")
 	f.StringVar(&x.in.AuthPath, "auth-path", "", "`path` of the auth method (default kubernetes, github, gitlab, cert or approle)")
 	f.StringVar(&x.in.Mount, "mount", "", "KV `mount` of the directory (default secret)")
-	f.StringVar(&x.bundle, "trust-bundle", "", "`file` with the CAs of the SPIFFE trust domain (default: those of its other roles)")
+	f.StringVar(&x.bundle, "trust-bundle", "", "`file` with the CAs of the SPIFFE trust domain (default: those of its other apps)")
 	f.StringSliceVar(&x.in.Policies, "policy", nil, "additional `policies`, such as one for database credentials")
 	f.StringSliceVar(&x.in.Addresses, "addr", nil, "where the service reaches the cluster, as `host:port` (default: all nodes)")
 	f.StringVar(&x.out, "out", "", "also write a new enrollment token or SecretID to this `file`")

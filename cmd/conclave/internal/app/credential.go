@@ -71,7 +71,7 @@ func save(file string, issue func() (*conclavev1.AppCredential, error)) (*concla
 
 func saved(r *conclavev1.AppCredential, file string) cli.Line {
 	if r.Expires == nil {
-		return cli.Linef("Wrote the credential %s to %s.", r.Id, file)
+		return cli.Linef("Wrote the credential (ID %s) to %s.", r.Id, file)
 	}
-	return cli.Linef("Wrote the credential %s to %s. Use it before %s.", r.Id, file, cli.FormatTime(r.Expires.AsTime()))
+	return cli.Linef("Wrote the credential (ID %s) to %s. Use it before %s.", r.Id, file, cli.FormatTime(r.Expires.AsTime()))
 }
