@@ -324,6 +324,11 @@ func TestConcurrentAppsCannotShareASubject(t *testing.T) {
 	}).Unseal()}
 	c.JSON(engine.Write, "sys/auth/kubernetes", `{"type": "kubernetes"}`)
 	const input = `{"identity": "k8s", "subject": "payments/billing"}`
+	// Other writes conflict anyway, because they create a policy or revoke tokens.
+	for _, environment := range []string{"dev", "prod"} {
+		c.write("payments/billing/"+environment, `{"identity": "k8s"}`)
+		c.JSON(engine.Delete, "auth/kubernetes/role/app.payments.billing."+environment, "")
+	}
 	node.before = func() { c.write("payments/billing/dev", input) }
 	if _, err := c.try(engine.Write, "sys/apps/payments/billing/prod", input); !fault.Is(err, fault.AlreadyExists) {
 		t.Errorf("the second app with the subject: %v", err)
