@@ -299,11 +299,10 @@ func TestPreviousIsTheReplacedValue(t *testing.T) {
 func TestAHangingServiceDelaysNoOtherRotation(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()
-	var abandoned atomic.Bool
-	service := receive(t, func(_ http.ResponseWriter, r *http.Request, _ int) { <-r.Context().Done(); abandoned.Store(true) })
+	service := receive(t, func(_ http.ResponseWriter, r *http.Request, _ int) { <-r.Context().Done() })
 	s.hook("keys", service.URL)
 	s.op(engine.Write, "sys/rotation/policies/keys", `{"path": "secret/*", "max_age": "30d", "rotator": "webhook", "webhook": "keys"}`)
-	for i := range 40 {
+	for i := range 200 { // enough to occupy 32 shared workers for longer than the test waits, at 30 seconds each
 		s.must(engine.Write, fmt.Sprint("secret/data/", i), classed("first", conclavev1.Class_CLASS_PASSWORD))
 		s.op(engine.Write, fmt.Sprint("sys/rotation/rotate/secret/", i), "")
 	}
@@ -324,9 +323,6 @@ func TestAHangingServiceDelaysNoOtherRotation(t *testing.T) {
 		}
 		return nil
 	})
-	if abandoned.Load() {
-		t.Error("the rotation had to wait until a request to the other service timed out")
-	}
 }
 
 // A compromised secret waited behind all rotations that had begun before.

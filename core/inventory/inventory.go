@@ -51,7 +51,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, state.CompromisedPrefix+"*"),
 		Sys:     s.routes(),
-		Tidy:    []domain.Search{{Job: "tidy", Every: time.Minute, Find: orphans}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.Orphans(state.CompromisedPrefix)}},
 	}
 }
 

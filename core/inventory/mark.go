@@ -71,13 +71,3 @@ func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by strin
 // IsMarked reports whether a credential has a mark, which may be for a former value. It opens no
 // record.
 func IsMarked(v *state.View, key string) bool { return v.RevisionOf(state.CompromisedPrefix+key) != 0 }
-
-// orphans are the marks of credentials that are gone.
-func orphans(v *state.View, _ time.Time) (found []string) {
-	for path := range v.Scan(state.CompromisedPrefix, "") {
-		if v.RevisionOf(path[len(state.CompromisedPrefix):]) == 0 {
-			found = append(found, path)
-		}
-	}
-	return found
-}

@@ -123,6 +123,7 @@ func (f *follower) look(ctx context.Context, root *state.View) (wanted []place) 
 			for _, name := range slices.Sorted(maps.Keys(sh.wanted)) {
 				if len(wanted) < limit {
 					wanted = append(wanted, place{in.Namespace(), m.Prefix, name})
+					sh.findings[name], sh.next = finding{0, sh.findings[name].notes}, 0 // nothing changes if its window has closed
 				}
 			}
 		}
@@ -235,8 +236,8 @@ func (e *examiner) examine(sh *shelf, name string) error {
 			return err
 		}
 		found := finding{x.quietUntil(), x.notes()}
-		if x.begins() || len(x.warnings()) > 0 { // its window may close
-			sh.wanted[name], found.until = true, 0
+		if x.begins() || len(x.warnings()) > 0 {
+			sh.wanted[name] = true
 		}
 		for _, note := range found.notes {
 			sh.counts[note]++

@@ -16,7 +16,13 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-func (s *Store) checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
+// sendsEverything reports whether a policy has the webhook rotator and the path "*". Releases up to
+// 0.2.0 accepted that, so such a policy can still be updated, paused and bound to a new address.
+func sendsEverything(p *conclavev1.RotationPolicy) bool {
+	return p.Rotator == byWebhook && p.Path == "*"
+}
+
+func (s *Store) checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy, sentEverything bool) error {
 	if err := engine.CheckName("the name of a rotation policy", p.Name); err != nil {
 		return err
 	}
@@ -58,7 +64,7 @@ func (s *Store) checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 		return fault.New(fault.Precondition, "strict requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
 	case (p.Rotator == byWebhook) != (p.Webhook != ""):
 		return fault.New(fault.Invalid, "the webhook field is required for the webhook rotator and not allowed for others; see 'conclave webhook list'")
-	case p.Rotator == byWebhook && (p.Path == "" || p.Path == "*"):
+	case p.Rotator == byWebhook && p.Path == "", sendsEverything(p) && !sentEverything:
 		return fault.New(fault.Invalid, "the webhook rotator requires a path, such as secret/team/*: the service receives secret values, and anyone who can change labels below that path controls which ones")
 	case p.MaxAgeSeconds != 0 && p.GraceSeconds > p.MaxAgeSeconds:
 		return fault.New(fault.Invalid, "grace cannot exceed max_age: the previous value expires when the next rotation starts")
@@ -117,9 +123,10 @@ func (s *Store) updated(call *engine.Call, in *conclavev1.RotationPolicy) (p *co
 	if p.Name == "" && tx.View.Count(policiesPrefix) >= maxPolicies {
 		return nil, "", fault.New(fault.Exhausted, "a namespace can have at most %d rotation policies", maxPolicies)
 	}
+	sentEverything := sendsEverything(p)
 	engine.Update(p, in)
 	p.Name, p.WrittenBy, p.Suspended = call.Path, nil, nil
-	if err := s.checkPolicy(tx, p); err != nil || p.Webhook == "" {
+	if err := s.checkPolicy(tx, p, sentEverything); err != nil || p.Webhook == "" {
 		return p, "", err
 	}
 	if err := webhook.Check(tx, p.Webhook); err != nil && in.Webhook != "" {

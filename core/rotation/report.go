@@ -80,7 +80,12 @@ func (s *Store) preview(ctx context.Context, call *engine.Call, in *conclavev1.R
 	type group = conclavev1.RotationPreview_Group
 	out := &conclavev1.RotationPreview{Applies: new(group), Rotates: new(group), Takes: new(group), Skips: new(group), Weakens: new(group)}
 	for item, err := range s.inventory.List(tx.View, call.Now, stored) {
-		if err != nil || item.Deleted || !proposed.selects(item) { // a damaged secret is not rotated
+		if err != nil || item.Deleted { // a damaged secret is not rotated
+			continue
+		}
+		former := before.of(item)
+		had := former != nil && former.Name == p.Name
+		if !had && !proposed.selects(item) {
 			continue
 		}
 		x, err := newSecret(tx, call.Now, item, after)
@@ -97,10 +102,13 @@ func (s *Store) preview(ctx context.Context, call *engine.Call, in *conclavev1.R
 			add(out.Weakens, how)
 		}
 		if x.rule != proposed {
+			if had && x.rotatesSoon() {
+				add(out.Rotates, "by "+x.rule.Rotator+", because it passes to the policy "+x.rule.Name)
+			}
 			continue
 		}
 		add(out.Applies, "")
-		if former := before.of(item); former != nil && former.Name != p.Name {
+		if former != nil && !had {
 			add(out.Takes, "from the policy "+former.Name)
 		}
 		if how := after.weakening(item, proposed); how != "" {
@@ -109,9 +117,15 @@ func (s *Store) preview(ctx context.Context, call *engine.Call, in *conclavev1.R
 		if why := x.obstacle(); why != "" {
 			add(out.Skips, why)
 		}
-		if due := x.due(); x.isDue() || x.isAutomatic() && !x.isPaused() && !x.isExempt() && !due.IsZero() && !due.After(call.Now) {
+		if x.rotatesSoon() {
 			add(out.Rotates, "by "+p.Rotator)
 		}
 	}
 	return out, nil
+}
+
+// rotatesSoon reports whether the policy rotates the secret as soon as its schedule allows.
+func (x *secret) rotatesSoon() bool {
+	due := x.due()
+	return x.isDue() || x.isAutomatic() && !x.isPaused() && !x.isExempt() && !due.IsZero() && !due.After(x.now)
 }

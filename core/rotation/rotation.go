@@ -53,7 +53,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: recordKinds,
 		Sys:     s.routes(),
-		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: orphans}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.inventory.Orphans(statesPrefix)}},
 		Jobs: []cluster.Job{
 			{Name: "rotations", Run: s.run},
 			{Name: "rotation-policies", Run: s.follow},
@@ -65,15 +65,4 @@ func (s *Store) Domain() domain.Domain {
 			}
 		},
 	}
-}
-
-// orphans are what is known of secrets that are gone. One that is written at the same path later
-// has no exception.
-func orphans(v *state.View, _ time.Time) (found []string) {
-	for path := range v.Scan(statesPrefix, "") {
-		if v.RevisionOf(path[len(statesPrefix):]) == 0 {
-			found = append(found, path)
-		}
-	}
-	return found
 }

@@ -318,10 +318,11 @@ func (t *turn) supersede() error {
 }
 
 func (t *turn) propose(value *conclavev1.Value) error {
-	if t.values() == nil {
+	values := t.values()
+	if values == nil {
 		return nil
 	}
-	return t.values().Propose(t.call(), value, engine.Rotation{Compromised: t.r.Compromised})
+	return values.Propose(t.call(), value, engine.Rotation{Compromised: t.r.Compromised})
 }
 
 // take goes on after a step of the generate or webhook rotator has succeeded.

@@ -14,7 +14,9 @@ package main
 
 import (
 	"encoding/base64"
-	"log"
+	"errors"
+	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"strings"
@@ -22,30 +24,33 @@ import (
 )
 
 func main() {
-	key, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(required("WEBHOOK_KEY"), "whsec_"))
+	logger := slog.New(slog.NewTextHandler(os.Stderr, nil))
+	logger.Error("the service has stopped", "cause", serve(logger))
+	os.Exit(1)
+}
+
+func serve(logger *slog.Logger) error {
+	for _, name := range []string{"WEBHOOK_KEY", "ENTRA_TENANT", "ENTRA_CLIENT_ID", "ENTRA_CLIENT_SECRET", "ROTATED", "LISTEN", "TLS_CERT", "TLS_KEY"} {
+		if os.Getenv(name) == "" {
+			return fmt.Errorf("set %s", name)
+		}
+	}
+	key, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(os.Getenv("WEBHOOK_KEY"), "whsec_"))
 	if err != nil {
-		log.Fatal("WEBHOOK_KEY is not a signing key")
+		return errors.New("WEBHOOK_KEY is not a signing key")
 	}
 	clients := map[string]string{}
-	for pair := range strings.SplitSeq(required("ROTATED"), ",") {
+	for pair := range strings.SplitSeq(os.Getenv("ROTATED"), ",") {
 		path, id, ok := strings.Cut(pair, "=")
 		if !ok {
-			log.Fatal("ROTATED must be a list of PATH=CLIENT_ID")
+			return errors.New("ROTATED must be a list of PATH=CLIENT_ID")
 		}
 		clients[path] = id
 	}
 	provider := &entra{
-		tokenURL: "https://login.microsoftonline.com/" + required("ENTRA_TENANT") + "/oauth2/v2.0/token", graphURL: "https://graph.microsoft.com",
-		id: required("ENTRA_CLIENT_ID"), secret: required("ENTRA_CLIENT_SECRET"),
+		tokenURL: "https://login.microsoftonline.com/" + os.Getenv("ENTRA_TENANT") + "/oauth2/v2.0/token", graphURL: "https://graph.microsoft.com",
+		id: os.Getenv("ENTRA_CLIENT_ID"), secret: os.Getenv("ENTRA_CLIENT_SECRET"),
 	}
-	server := &http.Server{Addr: required("LISTEN"), Handler: newRotator(key, clients, provider), ReadTimeout: 10 * time.Second}
-	log.Fatal(server.ListenAndServeTLS(required("TLS_CERT"), required("TLS_KEY")))
-}
-
-func required(name string) string {
-	value := os.Getenv(name)
-	if value == "" {
-		log.Fatalf("set %s", name)
-	}
-	return value
+	server := &http.Server{Addr: os.Getenv("LISTEN"), Handler: newRotator(key, clients, provider, logger), ReadTimeout: 10 * time.Second}
+	return server.ListenAndServeTLS(os.Getenv("TLS_CERT"), os.Getenv("TLS_KEY"))
 }

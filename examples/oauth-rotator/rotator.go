@@ -9,7 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
+	"log/slog"
 	"net/http"
 	"path"
 	"slices"
@@ -53,6 +53,7 @@ type rotator struct {
 	// write a secret could obtain a credential for any application that the service owns.
 	clients  map[string]string
 	provider *entra
+	logger   *slog.Logger
 
 	mu   sync.Mutex
 	last map[string]progress // by path
@@ -65,8 +66,8 @@ type progress struct {
 	done     *response
 }
 
-func newRotator(key []byte, clients map[string]string, provider *entra) *rotator {
-	return &rotator{key: key, clients: clients, provider: provider, last: map[string]progress{}}
+func newRotator(key []byte, clients map[string]string, provider *entra, logger *slog.Logger) *rotator {
+	return &rotator{key: key, clients: clients, provider: provider, logger: logger, last: map[string]progress{}}
 }
 
 func (r *rotator) ServeHTTP(w http.ResponseWriter, request *http.Request) {
@@ -85,7 +86,7 @@ func (r *rotator) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	}
 	out, err := r.once(request.Context(), &s)
 	if err != nil {
-		log.Printf("step %q of %q: %v", s.Step, s.Path, err)
+		r.logger.Warn("a step failed", "step", s.Step, "path", s.Path, "cause", err)
 		status := http.StatusServiceUnavailable
 		if errors.Is(err, errRejected) {
 			status = http.StatusUnprocessableEntity

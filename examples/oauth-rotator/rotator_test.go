@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -91,7 +92,7 @@ func TestRotatesAClientSecretWithOverlap(t *testing.T) {
 		t.Fatal(err)
 	}
 	key, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(hook.Key, "whsec_"))
-	service.Config.Handler = newRotator(key, map[string]string{"secret/oauth/shop": "shop"}, provider)
+	service.Config.Handler = newRotator(key, map[string]string{"secret/oauth/shop": "shop"}, provider, slog.New(slog.DiscardHandler))
 	service.Start()
 	_, put := c.KV("secret").Put(ctx, "oauth/shop", client.Object(map[string]string{"client_id": "shop", "client_secret": first}), client.SetClass("oauth-client"))
 	policy := &conclavev1.RotationPolicy{Name: "oauth", Path: "secret/oauth/*", MaxAgeSeconds: 90 * 86400, Rotator: "webhook", Webhook: "entra", Strict: true}

@@ -249,7 +249,7 @@ func TestDomainsCommitThroughPackageDomain(t *testing.T) {
 		}
 		ast.Inspect(file, func(n ast.Node) bool {
 			if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "Propose" {
-				if of, ok := s.X.(*ast.Ident); !ok || of.Name != "stages" { // engine.Stages has a Propose too
+				if of, ok := s.X.(*ast.Ident); !ok || of.Name != "values" { // engine.Values has a Propose too, which commits nothing
 					t.Errorf("%s calls Propose: use domain.Change or domain.Try", set.Position(s.Pos()))
 				}
 			}

@@ -42,7 +42,7 @@ func NotGenerable(c conclavev1.Class, v Value) string {
 		}
 		return "the secret is only a public key, so its owner must create the new key pair"
 	case conclavev1.Class_CLASS_UNSPECIFIED:
-		return "cannot identify the password in a secret without a class: set a class, or rotate it with a webhook"
+		return "the secret has no class: set one, as with 'conclave kv metadata put PATH --class password', or rotate it with a webhook"
 	}
 	return "a new " + engine.ClassName(c) + " must come from its issuer: rotate it with a webhook"
 }

@@ -2,6 +2,7 @@ package engines
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,6 +12,9 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/rotationreport"
 )
+
+// inventoryKinds explain an empty list. A newer server can have more.
+var inventoryKinds = []string{"secret", "static-account", "dynamic-account", "connection", "totp-key", "client-certificate", "finding"}
 
 // InventoryCommand returns "conclave inventory".
 func InventoryCommand() *cobra.Command {
@@ -23,7 +27,7 @@ credentials that you have permission to see. Filters ignore case, and match the
 labels that a credential inherits from its role or mount.
 
 Kinds: secret, static-account, dynamic-account, connection, totp-key,
-client-certificate.`,
+client-certificate, finding.`,
 		Example: `  conclave inventory --env prod
   conclave inventory --path database --kind static-account
   conclave inventory --compromised --recursive
@@ -42,6 +46,9 @@ client-certificate.`,
 			all, err := cluster.Inventory(c.Context(), &filter)
 			if err != nil {
 				return err
+			}
+			if len(all.Credentials) == 0 && filter.Kind != "" && !slices.Contains(inventoryKinds, filter.Kind) {
+				return cli.Usagef("--kind must be one of %s", strings.Join(inventoryKinds, ", "))
 			}
 			defer showNotCovered(c, all.NotCovered)
 			if format == "table" {

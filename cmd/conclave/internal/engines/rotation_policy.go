@@ -67,7 +67,7 @@ New values:
 			case remove && len(args) > 1:
 				return cli.Usagef("--delete accepts only a policy name")
 			case remove:
-				if err := cli.Confirm(c, "This deletes the rotation policy %s. It will no longer rotate its secrets.", cli.Printable(args[0])); err != nil {
+				if err := cli.Confirm(c, "This deletes the rotation policy %s. Its secrets pass to any other policy that matches them, which rotates those that are due.", cli.Printable(args[0])); err != nil {
 					return err
 				}
 				if _, err := cluster.Call(c.Context(), "delete", path, nil); err != nil {
@@ -125,6 +125,9 @@ func writeRotationPolicy(c *cobra.Command, cluster *client.Client, name string, 
 	if applies := preview.GetApplies(); applies != nil {
 		if text += fmt.Sprintf(" It applies to %s.", cli.Plural(applies.Count, "secret")); applies.Count == 0 && input.Values["path"] != nil {
 			text += " To match a directory, use a path such as secret/app/*, without data/."
+		}
+		if skipped := preview.GetSkips().GetCount(); skipped > 0 {
+			text += fmt.Sprintf(" Its rotator cannot rotate %d of them.", skipped)
 		}
 	}
 	return cli.Show(c, map[string]string{"written": name}, cli.Line(text))

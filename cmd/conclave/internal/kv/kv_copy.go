@@ -37,6 +37,10 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			entry := inventoryEntry(c, args[0])
+			if entry.GetCompromised() != nil {
+				return fmt.Errorf("%s is marked as compromised, and a copy would lose the mark; replace the value first, or remove the mark with `conclave inventory dismiss`", cli.Printable(args[0]))
+			}
 			there := &chosen{kv: target, name: args[1], path: to}
 			known, err := source.Describe(c.Context(), from)
 			if errors.Is(err, client.ErrUnversioned) {
@@ -55,7 +59,7 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 			var written client.Version
 			switch {
 			case !target.Unversioned():
-				written, err = writeCopy(c.Context(), target, to, known.Metadata, values, ageOf(c, args[0]))
+				written, err = writeCopy(c.Context(), target, to, known.Metadata, values, ageOf(c, entry))
 			case history:
 				return cli.Usagef("the mount of %s is not versioned; omit --all-versions", cli.Printable(args[1]))
 			default:
@@ -106,22 +110,13 @@ func versionsOf(ctx context.Context, kv *client.KV, known *client.Description, h
 	return values, readable, nil
 }
 
-// ageOf returns when the value of a secret last changed, so that a copy does not look rotated. It
-// warns of what the copy loses.
-func ageOf(c *cobra.Command, path string) client.ChangedAt {
-	var found *conclavev1.Inventory
-	cluster, err := cli.Connect(c)
-	if err == nil {
-		found, err = cluster.Inventory(c.Context(), &conclavev1.InventoryRequest{Path: path, Limit: 1})
-	}
-	if err != nil || len(found.Credentials) == 0 {
+// ageOf returns when the value of a secret last changed, so that a copy does not look rotated.
+func ageOf(c *cobra.Command, entry *conclavev1.InventoryEntry) client.ChangedAt {
+	if entry == nil {
 		cli.Warn(c, "the copy counts as a new value for rotation, because you cannot read the age of the source at sys/inventory")
 		return client.ChangedAt{}
 	}
-	if found.Credentials[0].Compromised != nil {
-		cli.Warn(c, "the source is marked as compromised, and the copy is not; mark it with `conclave rotation now --compromised`")
-	}
-	return client.ChangedAt(found.Credentials[0].Changed.AsTime())
+	return client.ChangedAt(entry.Changed.AsTime())
 }
 
 func writeCopy(ctx context.Context, kv *client.KV, path string, m client.Metadata, values []client.Value, changed client.ChangedAt) (written client.Version, err error) {

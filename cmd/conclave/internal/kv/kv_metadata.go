@@ -133,6 +133,7 @@ func metadataPurge() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			warnOfMark(c, args[0])
 			owner := ""
 			if d.Owner != "" {
 				owner = ", owned by " + cli.Printable(d.Owner)

@@ -14,6 +14,7 @@ import (
 // and nothing brings back what was deleted.
 
 func deleteUnversioned(c *cobra.Command, on *chosen) error {
+	warnOfMark(c, on.name)
 	if err := cli.Confirm(c, "This permanently deletes %s, because its mount is not versioned.", cli.Printable(on.name)); err != nil {
 		return err
 	}
