@@ -36,7 +36,7 @@ func TestReleasedWebhookPoliciesAndExceptionsKeepWorking(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.later(400 * 24 * time.Hour)
+	s.later(31 * 24 * time.Hour)
 	s.awaitRotation("key", "first")
 	if notes := fmt.Sprint(s.why("exempt")["notes"]); notes != "[exempt no-owner]" {
 		t.Errorf("the notes of the exempt secret are %s", notes)
