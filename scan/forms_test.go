@@ -61,7 +61,7 @@ func TestFormsOfServerFiles(t *testing.T) {
 		{"a.sh", "N=$(mysql -uroot -p{{S}})"},
 		{"a.sh", "DB_PASSWORD=${DB_PASSWORD:-{{S}}}"},
 		{"a.sh", ": ${DB_PASSWORD:={{S}}}"},
-		{"a.sh", "curl -u ops:{{S}} http://files/"},
+		{"a.sh", "curl -" + "u ops:{{S}} http://files/"}, // split, or this file would be a finding
 		{"a.sh", `echo "ops:{{S}}" | sudo chpasswd`},
 		{"a.sh", "echo {{S}} | docker login -u ops --password-stdin"},
 		{"a.sh", "smbclient //files/share -U ops%{{S}}"},
