@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"crypto/sha256"
@@ -259,9 +258,11 @@ func byName(a, b string) int {
 	return strings.Compare(strings.TrimSuffix(filepath.Base(a), compressedSuffix), strings.TrimSuffix(filepath.Base(b), compressedSuffix))
 }
 
+// complements reports whether the files of l belong before, after or between those of other.
 func (l *fileSet) complements(other *fileSet) bool {
-	return l.node == other.node && l.cluster == other.cluster &&
-		(byName(l.files[len(l.files)-1], other.files[0]) < 0 || byName(other.files[len(other.files)-1], l.files[0]) < 0)
+	from, hasFirst := slices.BinarySearchFunc(other.files, l.files[0], byName)
+	to, hasLast := slices.BinarySearchFunc(other.files, l.files[len(l.files)-1], byName)
+	return l.node == other.node && l.cluster == other.cluster && from == to && !hasFirst && !hasLast
 }
 
 func (e *evidence) collect(s *source, file string) {
@@ -309,7 +310,9 @@ func linesOf(path string) iter.Seq2[[]byte, error] {
 			return
 		}
 		defer f.Close()
-		for in := bufio.NewReaderSize(f, maxLine); ; {
+		in, release := buffered(f)
+		defer release()
+		for {
 			line, _, err := in.ReadLine()
 			if errors.Is(err, io.EOF) || !yield(line, err) || err != nil {
 				return

@@ -117,7 +117,7 @@ func describe(lines []byte, offset int64, first uint64) block {
 	terms, waiting := make(map[term]struct{}, 512), map[term]struct{}{}
 	var o outline
 	for line := range bytes.Lines(lines) {
-		if o.read(line); o.kind == 0 {
+		if o.skim(line); o.kind == 0 {
 			continue
 		}
 		if at, ok := micros(o.time); ok {

@@ -40,6 +40,9 @@ func TestIndexedSearchAgreesWithReadingEverything(t *testing.T) {
 		}
 		c, response := Call{Request: r}, *r
 		response.Kind, response.Error = Response, pick("", "", "", "denied")
+		// Metadata, which a token's creator chooses, must not change the result.
+		response.Decision, response.Duration = "allowed", time.Duration(random.IntN(4))*time.Millisecond
+		response.Metadata = map[string]string{"decision": "allowed", pick("duration_us", "error", "team"): "1"}
 		switch random.IntN(20) {
 		case 0:
 			r.Kind, r.Identity, r.Namespace, r.Path = Event, Identity{}, "", "sys/rotation/failed"

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -17,6 +18,19 @@ var (
 func errNewer(version int) error {
 	return fault.New(fault.Precondition,
 		"the audit log has format %d, written by a newer version of Conclave; this version supports format %d: use the newer version", version, format)
+}
+
+var lineBuffers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, maxLine) }}
+
+// buffered returns a reader that can hold the longest line, until release. Allocating one takes
+// longer than verifying a small file.
+func buffered(in io.Reader) (r *bufio.Reader, release func()) {
+	r = lineBuffers.Get().(*bufio.Reader)
+	r.Reset(in)
+	return r, func() {
+		r.Reset(nil)
+		lineBuffers.Put(r)
+	}
 }
 
 // reader follows the lines of one segment.

@@ -73,7 +73,7 @@ func (s *search) visit(at spot) error {
 	var o outline
 	waiting := map[string]*pair{}
 	for line := range bytes.Lines(lines) {
-		if o.read(line); o.kind == Response {
+		if o.skim(line); o.kind == Response {
 			answer(waiting, &o, line)
 		} else if s.opens(&o) && s.inPeriod(o.time) {
 			p := &pair{kind: o.kind, id: string(o.id), request: line}
@@ -87,7 +87,7 @@ func (s *search) visit(at spot) error {
 	}
 	for _, p := range slices.Backward(pairs) {
 		if s.Result != "" && p.response != nil {
-			if o.read(p.response); !o.has(termOf(byResult, s.Result)) {
+			if o.skim(p.response); !o.has(termOf(byResult, s.Result)) {
 				continue
 			}
 		}
@@ -139,7 +139,7 @@ func answerFrom(s *indexed, first int, waiting map[string]*pair) error {
 			return err
 		}
 		for line := range bytes.Lines(lines) {
-			if o.read(line); o.kind == Response {
+			if o.skim(line); o.kind == Response {
 				answer(waiting, &o, line)
 			}
 			if len(waiting) == 0 {

@@ -164,20 +164,32 @@ func (l *Log) SyncedHead(ctx context.Context) (Head, error) {
 	return h, l.Synced(ctx, Position(h.Size))
 }
 
-// Continues reports whether the log is an extension of an earlier head. It reads the files from
-// that head on. A head from before the first file cannot be compared, and passes.
+// Continues reports whether the log is an extension of an earlier head. It reads only the file
+// with that head. A head whose file was moved or deleted cannot be compared, and passes.
 func (l *Log) Continues(h *Head) (bool, error) {
 	files, err := l.settled()
 	if err != nil || len(files) == 0 {
 		return false, errors.Join(err, errors.New("cannot list the audit log files"))
 	}
 	for len(files) > 1 {
-		if next, _ := segmentFirst(files[1]); next >= h.Size {
+		if next, _ := segmentFirst(files[1]); next > h.Size {
 			break
 		}
 		files = files[1:]
 	}
 	v := &verifier{against: []*Checkpoint{{Node: h.Node, Size: h.Size, Root: h.Root}}}
-	report, err := v.run(files)
-	return report.Bad == nil, err
+	v.each = func([]byte) error {
+		if len(v.against) == 0 {
+			return errReached
+		}
+		return nil
+	}
+	report, err := v.run(files[:1])
+	if err == errReached {
+		return true, nil
+	}
+	moved := len(files) > 1 && report.Bad != nil && report.Bad.File == "" // the file is intact, and ends before the head
+	return moved, err
 }
+
+var errReached = errors.New("the head was reached")

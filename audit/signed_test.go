@@ -283,3 +283,58 @@ func TestFlippedFormatIsAFinding(t *testing.T) {
 		t.Errorf("got %v", bad)
 	}
 }
+
+// The manual allows moving any file but the newest. A gap made the node report its log as
+// rewritten, and an archive that belongs between two other arguments was taken for a log of its
+// own.
+func TestArchivedFilesAreNotFlagged(t *testing.T) {
+	t.Parallel()
+	s := newSigning(t, 5)
+	l, archives := s.logs[0], []string{}
+	files := must(segments(l.dir))(t)
+	if len(files) < 4 {
+		t.Fatalf("only %d files", len(files))
+	}
+	for _, file := range slices.Backward(files[:len(files)-1]) {
+		archives = slices.Insert(archives, 0, t.TempDir())
+		if err := os.Rename(file, filepath.Join(archives[0], filepath.Base(file))); err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range s.checkpoints {
+			if !must(l.Continues(&c.Heads[0]))(t) {
+				t.Errorf("without %s, the log does not continue checkpoint %d", filepath.Base(file), c.Sequence)
+			}
+		}
+	}
+	if bad := firstFinding(t, Trust{Keys: s.keys}, append([]string{l.dir, s.logs[1].dir}, archives...)...); bad != nil {
+		t.Errorf("with all archives: %v", bad)
+	}
+	if firstFinding(t, Trust{Keys: s.keys}, append([]string{l.dir, archives[0]}, archives[2:]...)...) == nil {
+		t.Error("a missing archive is not detected")
+	}
+}
+
+func TestPowerFailureIsNotFlagged(t *testing.T) {
+	t.Parallel()
+	s := newSigning(t, 3)
+	l, head := s.logs[0], &s.checkpoints[2].Heads[0]
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	// The record after the head, which holds the checkpoint, is torn.
+	files := must(segments(l.dir))(t)
+	newest := files[len(files)-1]
+	if err := os.Truncate(newest, storedSize(newest)-100); err != nil {
+		t.Fatal(err)
+	}
+	s.logs[0] = open(t, Options{Dir: l.dir, Node: "n1", Cluster: "c1", SegmentBytes: 8000})
+	beyond := *head
+	beyond.Size += 10
+	if !must(s.logs[0].Continues(head))(t) || must(s.logs[0].Continues(&beyond))(t) {
+		t.Error("the log must continue its head, and none beyond its end")
+	}
+	s.round()
+	if bad := firstFinding(t, Trust{Keys: s.keys}, l.dir, s.logs[1].dir); bad != nil {
+		t.Error(bad)
+	}
+}

@@ -75,7 +75,7 @@ type outline struct {
 // read makes o the outline of a line. A detail with the name of a member only adds a term.
 func (o *outline) read(line []byte) {
 	*o = outline{terms: o.terms[:0]}
-	position, result := 0, []byte("ok")
+	position := 0
 	for name, value := range stringMembers(line) {
 		switch position++; {
 		case position == 1 && string(name) == "time":
@@ -94,12 +94,34 @@ func (o *outline) read(line []byte) {
 		case "incident", "order":
 			o.terms = append(o.terms, termOf(byIncident, value))
 		case "error":
-			o.terms, result = append(o.terms, termOf(byResult, value)), []byte(ResultFailed)
+			o.terms = append(o.terms, termOf(byResult, value), failedTerm)
 		}
 	}
-	if o.kind == Response {
-		o.terms = append(o.terms, termOf(byResult, result))
+	if o.kind == Response { // an "error" may be a token's metadata or a parameter
+		o.terms = append(o.terms, okTerm)
 	}
+}
+
+var okTerm, failedTerm = termOf(byResult, "ok"), termOf(byResult, ResultFailed)
+
+// skim is read, except that a successful response has only the terms of its ID and its result. Its
+// request has the others.
+func (o *outline) skim(line []byte) {
+	const from, to = len(`{"time":"`), len(`{"time":"2026-12-17T05:55:01.250000Z`)
+	rest, isResponse := bytes.CutPrefix(line[min(to, len(line)):], []byte(`","kind":"response","id":`))
+	if !isResponse || !succeeded(rest) {
+		o.read(line)
+		return
+	}
+	id, _ := cutString(rest)
+	*o = outline{kind: Response, time: line[from:to], id: id, terms: append(o.terms[:0], idTerm(id), okTerm)}
+}
+
+// succeeded is true only for a response without an error, which would precede the duration. No
+// detail can pose as the duration, because details are strings.
+func succeeded(response []byte) bool {
+	before, after, _ := bytes.Cut(response, []byte(`_us":`)) // a rare first byte is found fastest
+	return len(after) > 0 && after[0] != '"' && bytes.HasSuffix(before, []byte(`,"decision":"allowed","duration`))
 }
 
 // addPath adds a path and all directories above it.

@@ -157,7 +157,9 @@ func (v *verifier) file(path string, last bool) error {
 	}
 	defer f.Close()
 	v.Files++
-	err = v.lines(f)
+	in, release := buffered(f)
+	defer release()
+	err = v.lines(in)
 	var bad *Finding
 	switch {
 	case errors.As(err, &bad):

@@ -50,6 +50,8 @@ type rules struct {
 	quiet   map[string]time.Time
 	denied  map[string][]time.Time
 	latest  time.Time
+	// rootUse is the second and the caller of the last line that maybeNewRootUse has passed.
+	rootUse []byte
 
 	// These are set between begin and end. Secrets are by namespace and request path, and nil for
 	// what is not sensitive.
@@ -86,7 +88,7 @@ func (s *rules) take(line []byte) {
 	has := func(text string) bool { return bytes.Contains(line, []byte(text)) }
 	switch kind := line[min(afterTime, len(line)):]; {
 	case bytes.HasPrefix(kind, []byte(`"kind":"response"`)):
-		if !has(`"decision":"denied"`) && !has(`"root"`) && !s.maybeSensitive(line) {
+		if !has(`"decision":"denied"`) && !s.maybeNewRootUse(line) && !s.maybeSensitive(line) {
 			return
 		}
 	case !bytes.HasPrefix(kind, []byte(`"kind":"event"`)) || !has(eventsPath):
@@ -111,6 +113,21 @@ func (s *rules) take(line []byte) {
 	case r.Verb == string(engine.Read) && r.Error == "" && r.Identity.Kind != "":
 		s.checkReader(r)
 	}
+}
+
+// maybeNewRootUse passes one line a second of a root token that makes many requests.
+func (s *rules) maybeNewRootUse(line []byte) bool {
+	if !bytes.Contains(line, []byte(`"root"`)) {
+		return false
+	}
+	_, rest, isToken := bytes.Cut(line, []byte(`_kind":"token"`))
+	caller, _, _ := bytes.Cut(rest, []byte(`,"mount":`))
+	second := line[:len(`{"time":"2026-12-17T05:55:01`)]
+	if known, sameSecond := bytes.CutPrefix(s.rootUse, second); !isToken || sameSecond && bytes.Equal(known, caller) {
+		return false
+	}
+	s.rootUse = append(append(s.rootUse[:0], second...), caller...)
+	return true
 }
 
 // maybeSensitive is false for most reads, without parsing them.
