@@ -25,7 +25,7 @@ import (
 // Why a request cannot be evaluated.
 const (
 	unknownVersion    = "an older version logged it without the caller's policies"
-	unknownShare      = "it was authorized by a share, which depends on the policies of whoever shared the secret"
+	unknownShare      = "it was authorized by a share, which depends on the policies of the user who shared the secret"
 	unknownEntity     = "a policy has templates, and the caller's entity no longer exists"
 	unknownNamespace  = "its namespace was deleted or is sealed"
 	unknownParameters = "a rule restricts parameters, which the log does not have in full"

@@ -68,6 +68,12 @@ denied, or if a node did not respond.`,
 		if err != nil {
 			return err
 		}
+		// A file that is not named after its policy must not pass as harmless.
+		if len(args) == 1 && out.Coverage.GetReplayed() == 0 {
+			if _, err := cluster.Auth().ReadPolicy(c.Context(), &conclavev1.ReadPolicyRequest{Name: name}); err != nil {
+				return cli.Usagef("no caller used a policy named %q, and it does not exist or you cannot read it; specify the NAME of the policy before FILE", name)
+			}
+		}
 		sections := slices.Concat(effectOf(out.Denied, "denied"), effectOf(out.Allowed, "newly allowed"), cli.Sections{coverageOf(name, out.Coverage)})
 		if err := cli.ShowMessage(c, out, sections); err != nil {
 			return err
