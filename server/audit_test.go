@@ -106,6 +106,11 @@ func (c *restartable) findings() string {
 	return found
 }
 
+func (c *restartable) expectSigma(node string, want ...string) {
+	c.Helper()
+	testwait.Eventually(c.T, func() error { return matchSigmaRules(filepath.Join(c.Dir, node, "audit"), "audit-integrity", want...) })
+}
+
 func TestRollbackOfAllDisksIsNoticed(t *testing.T) {
 	t.Parallel()
 	c, backup, all := newRestartable(t), t.TempDir(), []string{"n1", "n2", "n3"}
@@ -141,6 +146,8 @@ func TestRollbackOfAllDisksIsNoticed(t *testing.T) {
 	if found := c.findings(); found != "n3 " {
 		t.Errorf("after n3 was rolled back, these logs are flagged: %s", found)
 	}
+	c.expectSigma("n1")
+	c.expectSigma("n3", "audit-integrity.yml sys/audit/mismatch")
 	c.stop()
 
 	c.copy(backup, c.Dir, all...)
@@ -157,6 +164,7 @@ func TestRollbackOfAllDisksIsNoticed(t *testing.T) {
 	if kept, _ := filepath.Glob(filepath.Join(c.outside, "*.lost-*")); len(kept) != 3 {
 		t.Errorf("the lost checkpoints are kept in %v", kept)
 	}
+	c.expectSigma("n1", "audit-integrity.yml sys/audit/rollback")
 	_, err = c.operator.Call(t.Context(), "write", "sys/hold/confirm", nil)
 	c.check(err)
 	c.check(read(1))

@@ -115,18 +115,22 @@ func TestDetectionsReachWebhooksAcrossAFailover(t *testing.T) {
 		}
 		return nil
 	})
-	testwait.Eventually(t, func() error { return matchSigmaRules(filepath.Join(c.Dir, fmt.Sprint("n", survivor+1), "audit")) })
+	testwait.Eventually(t, func() error {
+		return matchSigmaRules(filepath.Join(c.Dir, fmt.Sprint("n", survivor+1), "audit"), "*",
+			"decoy-paths.yml secret/data/decoy/aws-root", "denials.yml sys/detections/denials",
+			"first-read.yml sys/detections/first_read", "root-token.yml sys/detections/root_token")
+	})
 }
 
-// matchSigmaRules fails unless each rule matches the records of a log that it should. It knows the
-// part of Sigma that the rules use: one selection, with the modifier startswith.
-func matchSigmaRules(dir string) error {
+// matchSigmaRules fails unless some rules match the wanted paths in a log, and no others. It knows
+// the part of Sigma that the rules use: one selection, with the modifier startswith.
+func matchSigmaRules(dir, rules string, want ...string) error {
 	log, err := os.ReadFile(filepath.Join(dir, "0000000000000000.jsonl"))
 	if err != nil {
 		return err
 	}
 	got := map[string]bool{}
-	files, _ := filepath.Glob("../deploy/sigma/*.yml")
+	files, _ := filepath.Glob("../deploy/sigma/" + rules + ".yml")
 	for _, file := range files {
 		var rule struct {
 			Detection struct{ Selection map[string]any }
@@ -141,10 +145,7 @@ func matchSigmaRules(dir string) error {
 			}
 		}
 	}
-	if matches := slices.Sorted(maps.Keys(got)); !slices.Equal(matches, []string{
-		"decoy-paths.yml secret/data/decoy/aws-root", "denials.yml sys/detections/denials",
-		"first-read.yml sys/detections/first_read", "root-token.yml sys/detections/root_token",
-	}) {
+	if matches := slices.Sorted(maps.Keys(got)); !slices.Equal(matches, want) {
 		return fmt.Errorf("the rules match %q", matches)
 	}
 	return nil
