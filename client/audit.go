@@ -22,7 +22,8 @@ type AuditQuery struct {
 	Incident string
 	// Result is "ok", "failed", "unknown", or an error reason such as "denied".
 	Result string
-	// Kind is "request" or "event". Empty means both.
+	// Kind is "request" or "event". Empty means requests, or both with RequestID, Incident or
+	// Follow.
 	Kind string
 	// AllNamespaces adds the child namespaces in which the caller may search.
 	AllNamespaces bool

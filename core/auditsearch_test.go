@@ -156,7 +156,8 @@ func TestAuditSearchFindsIncidentsAndEvents(t *testing.T) {
 		{"", `{"request_id": "` + r.ID + `"}`, []string{read}},
 		{"", `{"result": "failed"}`, []string{read}},
 		{"", `{"follow": "` + start.NextFollow + `"}`, []string{read}},
-		{"secret/app", `{}`, []string{"event sys/rotation/failed"}},
+		{"secret/app", `{"kind": "event"}`, []string{"event sys/rotation/failed"}},
+		{"secret/app", `{}`, nil}, // as in version 0.2.0
 		{"secret/app", `{"kind": "request"}`, nil},
 	} {
 		if got, _ := s.entries(x.path, x.input); !slices.Equal(got, x.want) {

@@ -101,7 +101,7 @@ func (s *Store) read(ctx context.Context, q *peerv1.AuditQuery) *peerv1.AuditFou
 	}
 	query := audit.Query{
 		Namespace: q.Namespace, Below: q.Below, NamespacePaths: q.NamespacePaths, Paths: q.Paths, By: q.By, Entity: q.EntityId,
-		ID: q.RequestId, Incidents: q.Incidents, Result: q.Result, Events: q.Kind != kindRequest, NoRequests: q.Kind == kindEvent,
+		ID: q.RequestId, Incidents: q.Incidents, Result: q.Result, Events: wantsEvents(q), NoRequests: q.Kind == kindEvent,
 		Since: q.Since.AsTime(), Until: q.Until.AsTime(), Limit: int(min(max(q.Limit, 1), maxLimit)),
 	}
 	var found audit.Found
@@ -121,6 +121,11 @@ func (s *Store) read(ctx context.Context, q *peerv1.AuditQuery) *peerv1.AuditFou
 		out.Entries = append(out.Entries, entryOf(c, query.NamespaceOf(c.Request)))
 	}
 	return out
+}
+
+// wantsEvents is false for every query that version 0.2.0 can make, whose callers expect requests.
+func wantsEvents(q *peerv1.AuditQuery) bool {
+	return q.Kind == kindEvent || q.Kind == "" && (q.RequestId != "" || len(q.Incidents) > 0 || q.From != nil)
 }
 
 func optional(t time.Time) *timestamppb.Timestamp {

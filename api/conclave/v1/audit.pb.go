@@ -42,7 +42,7 @@ type AuditSearchRequest struct {
 	// Returns only the requests with this result: "ok", "failed" for any other, "unknown", or an error reason such as
 	// "denied".
 	Result string `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
-	// Returns only requests or only events. The default is both.
+	// Returns only requests or only events. The default is requests, or both with request_id, incident or follow.
 	Kind string `protobuf:"bytes,8,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Also searches the child namespaces in which the caller may search.
 	AllNamespaces bool `protobuf:"varint,9,opt,name=all_namespaces,json=allNamespaces,proto3" json:"all_namespaces,omitempty"`

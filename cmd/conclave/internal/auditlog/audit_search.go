@@ -22,7 +22,8 @@ func auditSearch() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "search [PATH]",
 		Short: "Search the audit logs of all nodes",
-		Long: `Search the audit logs of all nodes. Requests and events are listed oldest first.
+		Long: `Search the audit logs of all nodes. Requests are listed oldest first. To list
+events instead, set --kind event. --request-id and --incident find both.
 
 PATH is a secret or directory, as for "conclave kv", or any API path. The search
 covers the current namespace, unless --all-namespaces is set. It requires the
