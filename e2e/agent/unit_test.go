@@ -44,7 +44,7 @@ func TestUnit(t *testing.T) {
 	token := s.cluster.Run("", "enroll", "token", "create", "billing", "--policy", "billing")
 	s.cluster.Run(token, "enroll", "--context", s.path("state", "identity.json"))
 
-	program := exec.Command("sh", "-c", `trap 'cat "$0"; exit' HUP; echo started; while :; do sleep 0.1; done`, s.path("files", "key"))
+	program := exec.Command("sh", "-c", `trap 'cat "$0"; exit' USR1; echo started; while :; do sleep 0.1; done`, s.path("files", "key"))
 	program.Dir, program.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: programUser, Gid: programUser}}
 	output, err := os.Create(s.path("output"))
 	s.must(err)
@@ -59,7 +59,7 @@ owner = %d
 cluster { context = "state/identity.json" }
 fields "." { path = "secret/billing" }
 on_change {
-  signal   = "HUP"
+  signal   = "USR1"
   pid_file = "billing.pid"
 }`, s.path("files"), programUser))
 	capabilities := regexp.MustCompile(`(?m)^CapabilityBoundingSet=(.*)`).FindSubmatch(unit)[1]
