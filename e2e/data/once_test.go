@@ -73,6 +73,8 @@ var once = []struct {
 	},
 	{command: "webhook create", args: "$N https://hooks.example/", shows: `whsec_\S+`},
 	{command: "webhook rotate", args: "$N", shows: `whsec_\S+`, before: "conclave webhook create $N https://hooks.example/"},
+	{command: "enroll token create", args: "$N --policy default", shows: `\S{40,}`},
+	{command: "app credential", args: "$N --env dev", shows: `\S{40,}`, before: "conclave app create $N --owner team --env dev --identity cert"},
 	{command: "operator join-token", args: "$N", shows: `^\S{40,}\n$`},
 	{
 		command: "audit verify", args: "$AUDIT --save $N", files: true, shows: "intact",
@@ -116,7 +118,12 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	operator dr follow, operator dr limit, operator dr promote cancel, operator dr promote share, operator dr promote start,
 	operator dr promote status, operator dr status, operator dr token, operator dr unpair, operator dr unreplicated,
 	audit search, import env, kv generate, kv history, share, whoami,
-	path-help, secrets disable, secrets enable, secrets list, secrets tune, version`
+	path-help, secrets disable, secrets enable, secrets list, secrets tune, version,
+	agent ready, app check, app create, app list, app remove, app show, audit checkpoint, audit key, audit ship, audit sink acknowledge,
+	audit sink add, audit sink list, audit sink remove, audit sink template, audit sink test, audit tail, enroll token list, enroll token revoke,
+	findings accept, findings approve, findings list, findings show, findings source create, findings source delete, findings source list,
+	inventory dismiss, mount labels, operator profile adopt, operator profile show, policy unused, policy what-if, rotation cancel,
+	scan adopt, scan import, scan install-hook, webhook resume`
 
 // desk is where an operator works.
 type desk struct {
