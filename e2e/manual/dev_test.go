@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"runtime"
 	"strings"
 	"sync"
@@ -23,9 +24,25 @@ import (
 func newDevShell(t *testing.T) *shell {
 	t.Helper()
 	s := newShell(t)
-	runtime.LockOSThread() // never unlocked, so the thread exits with the test
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		t.Logf("using the network of the machine: %v", err)
+	runtime.LockOSThread()
+	machine, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		t.Fatal(err)
+	}
+	unshared := unix.Unshare(unix.CLONE_NEWNET)
+	// A thread that stays locked exits with the test, and Pdeathsig then kills the processes that
+	// other tests have started from it.
+	t.Cleanup(func() {
+		defer machine.Close()
+		if unshared == nil {
+			if err := unix.Setns(int(machine.Fd()), unix.CLONE_NEWNET); err != nil {
+				t.Fatal(err)
+			}
+		}
+		runtime.UnlockOSThread()
+	})
+	if unshared != nil {
+		t.Logf("using the network of the machine: %v", unshared)
 		return s
 	}
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)

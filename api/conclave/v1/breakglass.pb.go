@@ -434,8 +434,8 @@ func (x *OrderApproval) GetTime() *timestamppb.Timestamp {
 // OrderTarget is an object that an order affects.
 type OrderTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The kind of target: webhook, rotation-policy, lease, wrapped-answer, secret-id, token, certificate, entity, role,
-	// mount, static-credential, secret, node, key-term, authority or root-key.
+	// The kind of target: webhook, rotation-policy, lease, wrapped-answer, secret-id, enrollment-token, token, certificate,
+	// entity, role, mount, static-credential, secret, node, key-term, authority or root-key.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The namespace of the target.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
