@@ -164,7 +164,7 @@ var (
 func variablesInSource(t *testing.T) map[string]string {
 	read, root := map[string]string{}, os.DirFS("../..")
 	err := fs.WalkDir(root, ".", func(file string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && file != "." && d.Name()[0] == '.' {
+		if err == nil && d.IsDir() && file != "." && (d.Name()[0] == '.' || file == "examples") {
 			return fs.SkipDir
 		}
 		if err != nil || filepath.Ext(file) != ".go" || testSupport.MatchString(file) {
