@@ -72,7 +72,7 @@ func files(t *testing.T, f func(path string, file *ast.File, set *token.FileSet)
 			return err
 		}
 		if d.IsDir() {
-			if name := d.Name(); path != dir && (strings.HasPrefix(name, ".") || name == "testdata" || name == "bin" || name == "dist") {
+			if name := d.Name(); path != dir && (strings.HasPrefix(name, ".") || name == "testdata" || name == "bin" || name == "dist" || name == "node_modules") {
 				return filepath.SkipDir
 			}
 			return nil
