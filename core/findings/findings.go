@@ -175,7 +175,7 @@ func (f *finding) state(now time.Time) string {
 }
 
 // stateWith returns the state for someone who knows only some matches. A live value stays live even
-// if it was removed from its place, because whoever saw it there still has it.
+// if it was removed from its place, because any earlier reader still has it.
 func (f *finding) stateWith(known []*match, now time.Time) string {
 	live := slices.ContainsFunc(known, isLive)
 	switch {

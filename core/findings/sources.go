@@ -44,7 +44,7 @@ func ownerLabel(r *peerv1.FindingSourceRecord) string {
 }
 
 // resolveOwner returns the ID of the group or entity, or "" for a mere label. The name is looked up
-// once, so whoever takes it later does not become the owner.
+// once, so its next holder does not become the owner.
 func (s *Store) resolveOwner(tx *state.Tx, owner string) (string, error) {
 	kind, name := splitOwner(owner)
 	groups, err := s.Identities.Groups(tx.View)

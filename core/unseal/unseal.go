@@ -172,7 +172,7 @@ func (u *Unsealer) observe(path string, value []byte) {
 // removedAlarm is raised by a node that is no member any more.
 const removedAlarm = "removed"
 
-// dismiss forgets the keys for good, because the cluster has removed this node.
+// dismiss forgets the keys permanently, because the cluster has removed this node.
 func (u *Unsealer) dismiss() {
 	if !u.dismissed.Swap(true) {
 		u.host.Node().Alarm(removedAlarm, "this node was removed from the cluster: stop it and empty its data directory except for the audit directory")
