@@ -395,6 +395,8 @@ type Options struct {
 	RequiredMetadata []string
 	// Labels are the other label settings, nil if there are none. See Inherited and CheckLabels.
 	Labels *conclavev1.MountLabels
+	// RevocationHold is for Call.RevocationHold, and may be nil.
+	RevocationHold func(tx Tx) error
 	// Directory returns the labels that a new secret gets from its directory, and may be nil. See
 	// DirectoryLabels.
 	Directory func(tx Tx, path string) Labels
