@@ -12,7 +12,7 @@ CHECKS := $(GO) run ./internal/checks
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 
-.PHONY: help build test accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated lint-other package release demo-datacenters
+.PHONY: help build test accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated lint-other package image release demo-datacenters
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -53,7 +53,7 @@ lint: contract generated ## check format, modules, generated code and common mis
 lint-other: ## check the example clients, the release scripts and the workflows
 	cd examples/python && ./generate && ruff check && ruff format --check && mypy
 	cd examples/node && npm ci --ignore-scripts --no-audit --no-fund && npm run -s lint
-	cd deploy/package && shellcheck -x build release postinst prerm postrm ../../examples/python/generate ../../.ci/portable-tests
+	cd deploy/package && shellcheck -x build image release postinst prerm postrm ../../e2e/harness/kube/node.sh ../../examples/python/generate ../../.ci/portable-tests
 	actionlint
 
 fmt: ## format the code and wrap its comments
@@ -98,5 +98,8 @@ cover: ## show how much of the code the tests reach
 package: ## build the Debian package in dist/
 	deploy/package/build
 
-release: ## build the archives, packages, SBOMs and checksums of a release in dist/VERSION [VERSION=1.2.3]
+image: ## build the OCI image in dist/
+	deploy/package/image
+
+release: ## build the archives, packages, image, Helm chart, SBOMs and checksums of a release in dist/VERSION [VERSION=1.2.3]
 	deploy/package/release

@@ -38,3 +38,14 @@ package() {
   [[ -e $STAGE/completion.bash ]] || "${conclave[@]}" completion bash >"$STAGE/completion.bash"
   ARCH=$1 go tool -modfile=internal/tools/go.mod nfpm package --config deploy/package/nfpm.yaml --packager "$2" --target "$3/"
 }
+
+# add_to_image ARCH sets the Linux binary in STAGE aside for the image.
+add_to_image() {
+  mkdir -p "$STAGE/image/$1"
+  cp "$STAGE/conclave" "$STAGE/THIRD-PARTY-NOTICES" "$STAGE/image/$1"
+}
+
+# image DIRECTORY writes the OCI image of those binaries, and prints its name and digest.
+image() {
+  go run ./internal/image/build "$1/conclave_${VERSION}_image.tar" "$VERSION" "$SOURCE_DATE_EPOCH" "$STAGE"/image/*
+}

@@ -37,7 +37,7 @@ func TestRelease(t *testing.T) {
 	s := newDevShell(t).with("FIRST="+first, "SECOND="+second)
 	s.run(`diff "$FIRST/SHA256SUMS" "$SECOND/SHA256SUMS" >&2; cd "$FIRST"; sha256sum --check SHA256SUMS`)
 	sums := s.run(`cat "$FIRST/SHA256SUMS"`)
-	for suffix, want := range map[string]int{".tar.gz": 4, ".zip": 3, ".deb": 2, ".rpm": 2, ".cdx.json": 6} {
+	for suffix, want := range map[string]int{".tar.gz": 4, ".zip": 3, ".deb": 2, ".rpm": 2, ".cdx.json": 6, "_image.tar": 1, "_image.digest": 1, ".tgz": 1} {
 		if got := strings.Count(sums, suffix+"\n"); got != want {
 			t.Errorf("the release has %d %s files, want %d", got, suffix, want)
 		}

@@ -1,0 +1,109 @@
+# Replaces the name of the StatefulSet and the services, which is derived from the release.
+fullnameOverride: ""
+
+image:
+  # Conclave publishes no image. Build one with `make image` and push it to your registry.
+  repository: localhost/conclave
+  # Defaults to the chart's appVersion.
+  tag: ""
+  # Takes precedence over the tag, such as sha256:...
+  digest: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Leaves the user and group IDs to OpenShift, as its restricted-v2 profile requires.
+openshift: false
+# The IDs of all pods, unless openshift is true.
+user: 65532
+group: 65532
+
+replicas: 3
+# The join rule that `conclave operator init` writes admits this many pods. To raise the number
+# later, the key holders must consent to a new rule.
+maxReplicas: 5
+
+clusterDomain: cluster.local
+# More hostnames and IP addresses for the node certificates, such as that of a load balancer.
+names: []
+# The datacenter label of the nodes.
+datacenter: ""
+# Appended to the configuration file of each node.
+extraConfig: ""
+
+storage:
+  size: 10Gi
+  # Defaults to the cluster's default storage class.
+  className: ""
+
+# Auto-unseal. Pass the seal's name to `conclave operator init --seal`.
+seal:
+  # The name of a Secret whose entry "key" has 32 random bytes. It configures the seal "file".
+  keySecret: ""
+  # The seal blocks of other types, such as transit, awskms or azurekeyvault.
+  config: ""
+
+# Scheduled snapshots on a volume. `conclave operator init` writes this schedule once. Use
+# `conclave operator snapshot schedule set` to change it, or to save to a bucket.
+backup:
+  enabled: false
+  every: 6h
+  keep: 28
+  # All nodes mount this claim, so it must be ReadWriteMany. Without one, the chart creates a claim,
+  # which `helm uninstall` keeps.
+  existingClaim: ""
+  size: 20Gi
+  className: ""
+
+service:
+  type: ClusterIP
+  annotations: {}
+# An OpenShift Route that passes TLS through to the HTTP API.
+route:
+  enabled: false
+  host: ""
+# Restricts the peer and gossip ports to the nodes.
+networkPolicy:
+  enabled: true
+  # More peers, such as the nodes of a follower cluster.
+  peers: []
+  # The clients of the API and telemetry ports. An empty list allows all.
+  clients: []
+
+# Resources of the Prometheus Operator, and a dashboard for Grafana's sidecar.
+monitoring:
+  podMonitor: false
+  interval: 30s
+  labels: {}
+  # --set-file monitoring.rules=deploy/prometheus/conclave.rules.yml
+  rules: ""
+  # --set-file monitoring.dashboard=deploy/grafana/conclave.json
+  dashboard: ""
+
+resources:
+  requests: {cpu: 250m, memory: 512Mi}
+# A stopping node waits for its turn for up to this time, minus 20 seconds.
+terminationGracePeriodSeconds: 120
+# DoNotSchedule keeps a pod pending instead of placing it in a zone or on a machine that has more pods.
+spread:
+  zones: ScheduleAnyway
+  machines: ScheduleAnyway
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+serviceAccountAnnotations: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# More namespaces in which the nodes publish their CA certificate, as the ConfigMap NAME-ca.
+caNamespaces: []
+
+# Workload integration
+
+# The namespace of the injector and the sync controller. Defaults to NAME-system.
+systemNamespace:
+  name: ""
+  create: true
