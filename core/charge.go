@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/quota"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -36,6 +37,26 @@ func (a *attempt) Path(operation int) string {
 		}
 	}
 	return op.Path
+}
+
+// Cost implements quota.Request. An input is decoded only for a caller who may send it.
+func (a *attempt) Cost(operation int) int {
+	c, op := a.call, &a.call.request.Ops[operation]
+	if c.identity == nil || op.Verb != engine.Write {
+		return 1
+	}
+	t, found := c.core.mounts.Resolve(a.tx.View, op.Verb, op.Path, op.fits)
+	if !found || t.Route.Cost == nil {
+		return 1
+	}
+	if path := a.from + op.Path; !c.identity.May(policy.Update, path, a.now) && !c.identity.May(policy.Create, path, a.now) {
+		return 1
+	}
+	input, err := op.decode(t.Route)
+	if err != nil {
+		return 1
+	}
+	return max(t.Route.Cost(input), 1)
 }
 
 // Mends implements quota.Request.

@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/ceremony"
 	"github.com/conclave-secrets/conclave/core/checkpoint"
 	"github.com/conclave-secrets/conclave/core/cubbyhole"
+	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/detect"
 	"github.com/conclave-secrets/conclave/core/domain"
@@ -57,6 +58,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/core/unseal"
+	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/core/wrapping"
 	"github.com/conclave-secrets/conclave/crypto/secret"
@@ -121,6 +123,7 @@ type Core struct {
 	members    *member.Store
 	quotas     *quota.Store
 	readers    *readers.Store
+	usage      *usage.Store
 	namespaces *namespace.Store
 	wrapped    *wrapping.Store
 	intents    *intent.Store
@@ -169,6 +172,7 @@ func New(cfg Config) *Core {
 	c.Restarts = member.NewRestarts(c.host, member.RestartConfig{Self: c.self(), Sealed: c.Sealed, Peers: cfg.Peers})
 	c.quotas = quota.New(c.host, c.tokens, cfg.ID, c.report)
 	c.readers = readers.New(c.host, c.mounts, c.tokens, cfg.Audit, readers.Cluster{Self: c.self(), Report: c.report, Ask: c.ask}, cfg.Full)
+	c.usage = usage.New(c.host, c.mounts, usage.Cluster{Self: c.self(), Report: c.report, Ask: c.ask})
 	c.backups = backup.New(c.host, cfg.ID, c.saveArchive)
 	hash := func(value []byte) []byte { return c.unsealer.Keys().Hash(value) }
 	c.cutoffs = cutoff.NewGate(c.tokens)
@@ -190,6 +194,8 @@ func New(cfg Config) *Core {
 	c.ceremonies = ceremony.New(c.host, terms, c.namespaces, c.tokens, func(ctx context.Context, root *secret.Bytes) error { return c.unsealer.Offer(ctx, root) })
 	c.Replication = replication.New(c.host, c.mounts, c.ceremonies, func() replication.Keys { return c.unsealer.Keys() }, c.snapshots.Holds)
 	c.unsealer = c.newUnsealer()
+	keys := &custody.Store{Host: c.host, Mounts: c.mounts, Backups: c.backups, Replication: c.Replication, Authority: c.authority}
+	c.mounts.Attest = keys.Attester
 	c.sinks = auditsink.New(auditsink.Parts{Config: cfg.Sinks, Host: c.host, Log: cfg.Audit, Self: c.self(), Version: cfg.Version, Ask: c.ask})
 	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash, DRMode: c.Replication.Mode}
 	webhooks := webhook.New(c.host)
@@ -217,6 +223,7 @@ func New(cfg Config) *Core {
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		c.sinks.Domain(),
 		found.Domain(),
+		keys.Domain(), c.usage.Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}

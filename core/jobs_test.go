@@ -92,6 +92,10 @@ func jobCases(t *testing.T) map[string]jobCase {
 				return table.Save(tx)
 			})
 		}},
+		"unsaved-keys": {1, func(r *response) {
+			lease(r.stage)
+			r.op(engine.Write, "bank/await", "")
+		}},
 		"certificate-expiry": {1, func(r *response) { r.later(295 * 24 * time.Hour) }},
 		"clear": {1, func(r *response) {
 			r.tenant("team")
@@ -171,6 +175,12 @@ func planningBank() engine.Engine {
 		engine.Plan(call.Tx, call.Now.Add(-time.Second), "task")
 		return in, nil
 	}))
+	e.Routes = append(e.Routes, engine.Handle(engine.Write, "await", "wait for a backup", func(_ context.Context, call *engine.Call, in *conclavev1.Nothing) (*conclavev1.Nothing, error) {
+		engine.AwaitBackup(call.Tx, "key", false)
+		return in, nil
+	}))
+	e.Records = append(e.Records, engine.Declare(engine.RestoreWithMount, engine.AwaitPattern)...)
+	e.BackedUp = func(*engine.Call) error { return nil }
 	e.Due = func(context.Context, *engine.Call) error { return nil }
 	return e
 }

@@ -70,9 +70,9 @@ func (c *call) authorise(a *attempt, op *Op) (t mount.Target, found bool, err er
 }
 
 func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, error) {
-	op.decoded, op.warnings, op.facts, op.Mount, op.target = nil, nil, nil, "", mount.Target{}
+	op.decoded, op.warnings, op.facts, op.uses, op.Mount, op.target = nil, nil, nil, nil, "", mount.Target{}
 	target, found, err := c.authorise(a, op)
-	if err = c.stale.Admit(err, found && (target.Route.Leader || target.Route.Issues)); err != nil {
+	if err = c.stale.Admit(err, found && (target.Route.Leader || target.Route.Issues || target.Route.Fresh)); err != nil {
 		return nil, err
 	}
 	if !found {
@@ -112,7 +112,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 	}
 	call := c.engineCall(a, target)
 	call.Answers = &op.answers
-	defer func() { op.warnings, op.facts = append(op.warnings, call.Warnings...), call.Facts }()
+	defer func() { op.warnings, op.facts, op.uses = append(op.warnings, call.Warnings...), call.Facts, call.Uses }()
 	call.Tx = c.veiled(a, target, op, call.Tx)
 	out, err := c.handle(ctx, a, target, call, input)
 	if err == engine.ErrNoSecret {
@@ -184,6 +184,9 @@ func (c *call) engineCall(a *attempt, t mount.Target) *engine.Call {
 	call := &engine.Call{Path: t.Rest, Route: t.Route, Now: a.now, Options: t.Mount.Options, Tx: a.tx.Below(t.Mount.Prefix), Answers: &c.answers}
 	call.Caller, call.Passwords, call.Options.Tenant = c.identity.Display(), password.In(a.tx), a.tx.View.Namespace() != ""
 	call.VaultAPI, call.Cache = c.request.overVaultAPI(), &c.core.parsed
+	if t.Mount.Engine.Used != nil {
+		call.Meter = c.core.usage.Meter(t.Namespace, t.Mount.Prefix)
+	}
 	if t.Route.Anonymous || t.Mount.BuiltIn {
 		call.Certificates = c.request.certificates()
 		if at, err := netip.ParseAddrPort(c.request.Remote); err == nil {

@@ -69,6 +69,7 @@ type Op struct {
 	decoded  proto.Message
 	warnings []string
 	facts    []engine.Fact
+	uses     []engine.Use
 	answers  engine.Answers
 	target   mount.Target
 	// about is what audit records say of the operation, also if it is denied.

@@ -34,6 +34,7 @@ func (c *Core) Run(ctx context.Context) error {
 	var others sync.WaitGroup
 	others.Go(func() { c.quotas.Run(ctx) })
 	others.Go(func() { c.readers.Run(ctx) })
+	others.Go(func() { c.usage.Run(ctx) })
 	others.Go(func() { tidy.Shred(ctx, c.host) })
 	others.Go(func() { c.openNamespaces(ctx) })
 	others.Go(func() { c.backups.Run(ctx) })

@@ -99,6 +99,14 @@ type Engine struct {
 	// Due does what Plan has put off until now, named by Call.Path, and plans the next time. It
 	// reads and changes as a route does, and may set Call.Intent.
 	Due func(ctx context.Context, call *Call) error
+	// BackedUp is called for what AwaitBackup has named, in Call.Path. An engine that uses
+	// AwaitBackup must set it.
+	BackedUp func(call *Call) error
+	// Used stores the sums of Call.Count for one version of a subject, which may be gone by now.
+	Used func(call *Call, uses []Use) error
+	// Reapply repeats the restriction in Call.Path after a restore, see Call.Restrict. It returns a
+	// note for the operator who confirms the restore, or "" if there was nothing to do.
+	Reapply func(ctx context.Context, call *Call) (note string, err error)
 	// Credentials supplies the inventory. Every secrets engine sets it, if only to NoCredentials.
 	Credentials *Credentials
 	// Failing counts the targets, such as databases, that this node could not use at its last try.
@@ -135,6 +143,10 @@ type Route struct {
 	// Issues marks a route whose response is a new credential, such as a certificate or a passcode.
 	// It is never served from a stale state, and its audit records are synced before the response.
 	Issues bool
+	// Fresh marks a route that is never served from a stale state, such as a decryption.
+	Fresh bool
+	// Cost returns how many requests an input counts as for rate limits. Nil means one.
+	Cost func(input proto.Message) int
 	// Nondeterministic marks a route whose results differ even with the same Call.Rand, as Go's
 	// ECDSA signatures do. enginetest then does not compare two runs.
 	Nondeterministic bool
@@ -342,6 +354,9 @@ type Call struct {
 	Warnings []string
 	// Facts are added by Audit.
 	Facts []Fact
+	// Uses are added by Count. Meter is set in the routes of engines with Engine.Used.
+	Uses  []Use
+	Meter Meter
 }
 
 // Warn adds a warning. It names no value that may be secret.
@@ -400,6 +415,10 @@ type Options struct {
 	// Directory returns the labels that a new secret gets from its directory, and may be nil. See
 	// DirectoryLabels.
 	Directory func(tx Tx, path string) Labels
+	// Restored is when the mount was last restored from a snapshot, in Unix nanoseconds, or 0.
+	Restored int64
+	// Attest signs destruction receipts.
+	Attest Attester
 	// Tenant says that the mount is in a namespace below the root one: who looks after it does not
 	// operate the nodes.
 	Tenant bool

@@ -29,6 +29,13 @@ type Credentials struct {
 	// Changes returns the path in the mount that gives a credential a new value. A caller who may
 	// write there may also rotate the credential, or declare it compromised.
 	Changes func(name string) string
+	// Subject returns the credential that a request uses, or "" for none. Rest is Call.Path.
+	// Engines without a route that Reveals set it, so that a break-glass order can block single
+	// credentials.
+	Subject func(route *Route, rest string) string
+	// Exports returns the paths in the mount whose read can expose a credential, for the same
+	// engines.
+	Exports func(name string) []string
 	// Act buffers an action of Entry.Can, other than Rotate, for the credential in Call.Path. It
 	// may set Call.Intent. The effect of that intent must not use Reject: it is retried until it
 	// succeeds.
@@ -61,6 +68,7 @@ const (
 	KindStaticAccount     = "static-account"
 	KindDynamicAccount    = "dynamic-account"
 	KindConnection        = "connection"
+	KindTransitKey        = "transit-key"
 	KindTOTPKey           = "totp-key"
 	KindClientCertificate = "client-certificate"
 )

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
@@ -30,7 +31,13 @@ type Step func(ctx context.Context, call *Call, r Rotation) error
 type Rotation struct {
 	// Compromised says that the former value has leaked.
 	Compromised bool
+	// Requested says that a caller has asked for the rotation, and not a policy.
+	Requested bool
 }
+
+// ErrNotYet is returned by a step that waits for something and has changed nothing. The step runs
+// again shortly, and the rotation does not count as failing.
+var ErrNotYet = errors.New("the rotation step is waiting")
 
 // Values replace the value of the secret that Call.Path names. Its readers find the new value as
 // the pending one until it is promoted, and the one before as the previous one.

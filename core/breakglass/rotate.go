@@ -141,6 +141,8 @@ func (s *Store) follow(e *entry, tx *state.Tx, t *target, item *inventory.Item, 
 			e.Order.ResidualUntil = t.Shown.ResidualUntil
 		}
 		return order.Residual, "rotated; its target accepts the previous value until " + r.AcceptedUntil.UTC().Format(time.RFC3339), nil
+	case item.Kind == engine.KindTransitKey:
+		return order.Done, "rotated; earlier versions still decrypt and verify until you raise min_decryption_version", nil
 	}
 	return order.Done, "rotated", nil
 }

@@ -209,17 +209,28 @@ func (r *reach) in(folder string) []right {
 // allowing yields the ACLs that allow reading a secret of the mount at a path.
 func (r *reach) allowing(at string, m *mount.Mount, name string, index *engine.Index) iter.Seq[*policy.ACL] {
 	return func(yield func(*policy.ACL) bool) {
-		route := m.Engine.Revealing()
-		if route == nil || !strings.HasPrefix(name, route.Reveals.Record) {
-			return // such as the password of a connection
-		}
-		whole := at + "/" + strings.TrimRight(route.Pattern, "*+") + name[len(route.Reveals.Record):]
-		for _, x := range r.in(path.Dir(whole)) {
-			if x.acl.Capabilities(x.from+whole, r.now, index.Environment)&policy.Read != 0 && !yield(x.acl) {
-				return
+		for _, inside := range revealingPaths(m.Engine, name) {
+			whole := at + "/" + inside
+			for _, x := range r.in(path.Dir(whole)) {
+				if x.acl.Capabilities(x.from+whole, r.now, index.Environment)&policy.Read != 0 && !yield(x.acl) {
+					return
+				}
 			}
 		}
 	}
+}
+
+// revealingPaths returns where a credential can be read. Some have no such path, such as the
+// password of a connection.
+func revealingPaths(e *engine.Engine, name string) []string {
+	if e.Credentials != nil && e.Credentials.Exports != nil {
+		return e.Credentials.Exports(name)
+	}
+	route := e.Revealing()
+	if route == nil || !strings.HasPrefix(name, route.Reveals.Record) {
+		return nil
+	}
+	return []string{strings.TrimRight(route.Pattern, "*+") + name[len(route.Reveals.Record):]}
 }
 
 func (r *reach) allows(at string, m *mount.Mount, name string, index *engine.Index) bool {

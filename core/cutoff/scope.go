@@ -202,7 +202,9 @@ func (s *Scope) HasTarget(v *state.View, t mount.Target) bool {
 		return false
 	}
 	name := t.Rest
-	switch {
+	switch c := t.Mount.Engine.Credentials; {
+	case c != nil && c.Subject != nil:
+		name = c.Subject(t.Route, t.Rest)
 	case t.Route.Reveals != nil:
 		name = t.Route.Reveals.Record + t.Rest
 	case t.Mount.Engine.Effects != nil: // people know leases and settings by their whole path

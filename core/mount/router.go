@@ -19,6 +19,8 @@ import (
 type Router struct {
 	// DirectoryLabels returns the labels of a new secret at a path in a mount.
 	DirectoryLabels func(v *state.View, mount, path string) engine.Labels
+	// Attest returns the signer of destruction receipts for the mount at a path.
+	Attest func(mount string) engine.Attester
 	// Kinds are the engines and auth methods that mounts may be of, in the order in which people
 	// read of them.
 	Kinds            struct{ Engines, Methods []engine.Engine }
@@ -304,12 +306,16 @@ func (s *Router) mounted(v *state.View, e *peerv1.MountTable_Entry) *Mount {
 			return s.DirectoryLabels(state.Whole(tx).View, e.Mount.Path, path)
 		}
 	}
-	return &Mount{
+	m := &Mount{
 		UsualTTL: time.Duration(e.Mount.Config.GetDefaultLeaseTtl()) * time.Second,
 		MaxTTL:   time.Duration(e.Mount.Config.GetMaxLeaseTtl()) * time.Second,
 		Engine:   eng, Prefix: e.Id + "/", Method: method, Accessor: AccessorOf(e), Config: e.Config,
 		Options: engine.Options{RequiredMetadata: e.Mount.RequiredMetadata, Labels: e.Mount.Labels, Tenant: v.Namespace() != "", Directory: directory},
 	}
+	if m.Options.Restored = e.Restored; s.Attest != nil {
+		m.Options.Attest = s.Attest(e.Mount.Path)
+	}
+	return m
 }
 
 // ByAccessor finds an auth method by its accessor, nil when there is none.

@@ -25,6 +25,8 @@ type Bill struct {
 type Request interface {
 	// Path is that of an operation.
 	Path(operation int) string
+	// Cost is how many requests an operation counts as.
+	Cost(operation int) int
 	// Mends reports whether the quotas of the namespace itself must not keep the request out.
 	Mends() bool
 }
@@ -57,7 +59,7 @@ func (s *Store) take(b *Bill, now time.Time) error {
 		}
 		costs, from := map[*rule]float64{}, b.At.From(i)
 		for o := range b.Operations {
-			costs[rules.of(from, b.Request.Path(o))]++
+			costs[rules.of(from, b.Request.Path(o))] += float64(b.Request.Cost(o))
 		}
 		delete(costs, nil)
 		for rule, n := range costs {

@@ -171,6 +171,7 @@ func (s *Store) standing(v *state.View, r *peerv1.PairRecord) *peerv1.PairStandi
 	out := &peerv1.PairStanding{
 		Cluster: state.Cluster(v.State()), Role: r.Role, Promoted: r.Promoted, Epoch: v.Revision().Epoch, Format: state.FormatOf(v),
 		Position: r.Position, Switches: r.Switches, Planned: r.Planned, ExposedTerm: ceremony.Exposed(v),
+		UnbrokenSince: state.UnbrokenSince(v),
 	}
 	for _, m := range member.All(v.State()) {
 		out.Addresses, out.Api = append(out.Addresses, m.PeerAddress), append(out.Api, m.ApiAddress)

@@ -41,6 +41,7 @@ func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.
 		}
 		r.PartnerAddresses, r.PartnerApi = theirs.Addresses, theirs.Api
 		r.PartnerEpoch = max(r.PartnerEpoch, theirs.Epoch)
+		r.PartnerUnbrokenSince = theirs.UnbrokenSince
 		served := serves(r.Role)
 		react(r, theirs, now)
 		if served && !serves(r.Role) && (r.Role == switching || hasCopied(theirs, tx.View)) {
@@ -126,6 +127,9 @@ func (s *Store) promote(ctx context.Context) error {
 			r.NextKeys, r.KeysSum = nil, nil
 		}
 		tx.Promote(epoch)
+		if r.Planned && r.PartnerUnbrokenSince != 0 {
+			tx.ContinueHistory(epoch, r.PartnerUnbrokenSince)
+		}
 		return nil
 	})
 }

@@ -70,6 +70,19 @@ func (s *Store) describe(v *state.View, r *peerv1.PairRecord, now time.Time) *co
 	return out
 }
 
+// Follower returns the ID of the paired cluster, or "" if there is none. On the leader of a primary
+// it also returns the position up to which the follower has committed all writes, 0 if unknown.
+func (s *Store) Follower(tx *state.Tx) (cluster string, position uint64, err error) {
+	r, err := load(tx.In(tx.Root()))
+	if err != nil || len(r.PartnerKey) == 0 {
+		return "", 0, err
+	}
+	if link := s.update(nil); r.Role == primary && link.asOf != 0 && !link.setBack && link.position <= tx.View.Position() {
+		position = link.position
+	}
+	return r.Partner, position, nil
+}
+
 func (s *Store) look() (out *conclavev1.ReplicationStatus, err error) {
 	err = s.read(func(v *state.View, r *peerv1.PairRecord) error {
 		out = s.describe(v, r, s.host.Node().Now())

@@ -56,7 +56,11 @@ func (t *turn) perform(ctx context.Context, answers *engine.Answers) error {
 	}
 	call := t.call()
 	call.Answers = answers
-	if err := t.stepOf()(ctx, call, engine.Rotation{Compromised: t.r.Compromised}); err != nil {
+	switch err := t.stepOf()(ctx, call, engine.Rotation{Compromised: t.r.Compromised, Requested: t.r.Requested}); {
+	case err == engine.ErrNotYet:
+		t.r.Attempts++
+		return t.plan(t.now.Add(backoff.Pauses{First: time.Second, Max: glances}.After(int(t.r.Attempts))))
+	case err != nil:
 		return err
 	}
 	if call.Intent == nil {

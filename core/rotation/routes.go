@@ -137,6 +137,8 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 		say("No policy specifies a rotator, so this secret must be rotated manually. See 'conclave rotation policy --help' to set a rotator.")
 	case x.rotator().Name == "":
 		say("This secret cannot be rotated: " + x.rotator().Obstacle + ".")
+	case x.Kind == engine.KindTransitKey:
+		say("The key gets a new version. Earlier versions still decrypt and verify until you raise min_decryption_version.")
 	case x.Alternates && compromised:
 		say("Both accounts of the pair get new passwords in sequence, so the previous passwords stop working within seconds.")
 	case x.Alternates:
@@ -183,6 +185,7 @@ func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 	case rotator.Name == "":
 		return nil, fault.New(fault.Precondition, "%s", rotator.Obstacle)
 	case !in.DryRun:
+		t.r.Requested = true
 		if err := t.begin(in.Compromised); err != nil {
 			return nil, err
 		}

@@ -121,6 +121,7 @@ func (m *merger) planMounts(tx *state.Tx, n *namespace, saved []*peerv1.MountTab
 		case taken(tx, table, e.Mount.Path):
 			why = "another mount or namespace is there now; move it and restore again, or restore single secrets with 'conclave kv restore'"
 		default:
+			m.markRestored(e)
 			added[e.Id], table.Entries = true, append(table.Entries, e)
 			tx.Put(remountMark(t.prefix), new(engine.Record))
 		}

@@ -156,6 +156,7 @@ func (r *rebuilder) enter(ctx context.Context, n *namespace) error {
 	table := new(peerv1.MountTable)
 	for _, e := range entries {
 		if known := r.engineOf(n, e); known != nil {
+			r.markRestored(e)
 			table.Entries = append(table.Entries, e)
 			n.mounts[e.Id] = &target{engine: known, path: n.path + e.Mount.Path + "/", savedPrefix: e.Id + "/"}
 		}

@@ -167,6 +167,11 @@ func (b *restoration) engineOf(n *namespace, e *peerv1.MountTable_Entry) *engine
 	return engines[e.Mount.Type]
 }
 
+// markRestored gives a mount a new timeline, see engine.Call.Timeline.
+func (b *restoration) markRestored(e *peerv1.MountTable_Entry) {
+	e.Restored = max(b.Host.Node().Now().UnixNano(), e.Restored+1)
+}
+
 const unknownKind = "this version does not support some of its records; restore with the version that saved the snapshot"
 
 // ruleFor returns what is declared for a record of a mount. It reports a record without a kind.

@@ -45,6 +45,8 @@ func (b *restoration) since(ctx context.Context) error {
 func (b *restoration) undo(ctx context.Context, c *conclavev1.SnapshotChange) (note string, err error) {
 	kind, rest, _ := strings.Cut(c.Path, "/")
 	switch {
+	case c.Restriction != "":
+		return b.reapply(ctx, c)
 	case kind == "identity" && strings.HasPrefix(rest, "entity"):
 		return b.disable(ctx, c, strings.Split(rest, "/"))
 	case kind == "identity" && strings.HasPrefix(rest, "group"):

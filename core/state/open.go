@@ -50,6 +50,9 @@ func FormatOf(v *View) uint32 {
 // Format is FormatOf for engines, which have no view.
 func (p *part) Format() uint32 { return FormatOf(p.tx.View) }
 
+// Shred implements engine.Shred.
+func (p *part) Shred() { p.tx.PutOpen(OpenShred, []byte("key")) }
+
 // FormatIn reads the record of the format.
 func FormatIn(b []byte) uint32 {
 	if len(b) != 8 {

@@ -102,3 +102,25 @@ func (v *View) Copy(r fsm.Record) (value []byte, position uint64) {
 
 // PositionIn returns the position of a value that Copy has returned.
 func PositionIn(copied []byte) uint64 { return binary.BigEndian.Uint64(copied[1:]) }
+
+// openUnbroken has the epoch of the last planned promotion, and UnbrokenSince of the former
+// primary. Each has 8 bytes, big endian.
+const openUnbroken = "unbroken"
+
+// ContinueHistory says that the promotion to an epoch loses no write of the former primary.
+func (t *Tx) ContinueHistory(epoch, unbrokenSince uint64) {
+	t.PutOpen(openUnbroken, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, epoch), unbrokenSince))
+}
+
+// UnbrokenSince returns the epoch since which no acknowledged write was lost. That is the present
+// epoch, unless a planned promotion began it.
+func UnbrokenSince(v *View) uint64 {
+	epoch := v.state.Epoch()
+	if b, _ := v.Open(openUnbroken); len(b) == 16 && binary.BigEndian.Uint64(b) == epoch {
+		return binary.BigEndian.Uint64(b[8:])
+	}
+	return epoch
+}
+
+// UnbrokenSince is for engines, which have no view.
+func (p *part) UnbrokenSince() uint64 { return UnbrokenSince(p.tx.View) }

@@ -33,6 +33,7 @@ type Mount struct {
 	attempts atomic.Uint64
 	seeds    atomic.Uint64
 	cache    cache
+	meter    meter
 }
 
 // New mounts an engine over an empty state, at the time 2030-01-01.
@@ -65,6 +66,7 @@ func (m *Mount) call(verb engine.Verb, path string, input proto.Message) (*Trace
 			return r, r.Err
 		}
 		if m.State.Commit(r.Tx) {
+			m.meter.add(r.Uses, m.From.Caller, m.Now())
 			if r.Intent != nil {
 				var expires time.Time
 				if r.Lease != nil {
@@ -96,8 +98,10 @@ type Trace struct {
 	Intent *engine.Intent
 	Lease  *engine.Lease
 	// Facts are what it has added to its audit record.
-	Facts []engine.Fact
-	Err   error
+	Facts    []engine.Fact
+	Uses     []engine.Use
+	Warnings []string
+	Err      error
 	// Asked counts what it wanted to know from outside, or to have computed there.
 	Asked int
 }
@@ -121,8 +125,10 @@ func (m *Mount) run(route *engine.Route, rest string, input proto.Message, answe
 		var key [32]byte
 		binary.BigEndian.PutUint64(key[:], seed)
 		call.Route, call.Cache, call.TestRand = route, &m.cache, rand.NewChaCha8(key)
+		call.Meter, call.Options.Attest = (*mountMeter)(m), unsigned
 		r.Out, r.Err = route.Handle(context.Background(), &call, input)
 		r.Login, r.Intent, r.Lease, r.Facts = call.Login, call.Intent, call.Lease, call.Facts
+		r.Uses, r.Warnings = call.Uses, call.Warnings
 		pending, ok := r.Err.(*engine.Pending)
 		if !ok {
 			return r

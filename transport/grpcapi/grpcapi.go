@@ -65,6 +65,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	status.Register(g, conclavev1.Sys_ServiceDesc, &sys{s})
 	status.Register(g, conclavev1.Auth_ServiceDesc, &auth{s})
 	status.Register(g, conclavev1.Generic_ServiceDesc, &generic{s})
+	status.Register(g, conclavev1.Transit_ServiceDesc, &transit{s})
 	h := health.NewServer()
 	healthv1.RegisterHealthServer(g, quorumHealth{h, s.Confirm})
 

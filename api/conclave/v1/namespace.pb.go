@@ -675,7 +675,107 @@ func (x *NamespaceList) GetNextAfter() string {
 	return ""
 }
 
-// DestructionReceipt proves that the keys of a namespace were destroyed.
+// DestroyedKey names the versions of a transit key that were destroyed.
+type DestroyedKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the namespace. Empty for the root namespace.
+	NamespaceId string `protobuf:"bytes,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	// The path of the mount.
+	Mount string `protobuf:"bytes,2,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The name of the key.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The ID that distinguishes the key from others with the same name.
+	Id string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	// The newest destroyed version. All earlier versions are destroyed too.
+	ThroughVersion uint32 `protobuf:"varint,5,opt,name=through_version,json=throughVersion,proto3" json:"through_version,omitempty"`
+	// The whole key was destroyed, not only its older versions.
+	Whole bool `protobuf:"varint,6,opt,name=whole,proto3" json:"whole,omitempty"`
+	// The key allowed exports or plaintext backups, or came from outside, so other copies can exist.
+	CopiesPossible bool `protobuf:"varint,7,opt,name=copies_possible,json=copiesPossible,proto3" json:"copies_possible,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *DestroyedKey) Reset() {
+	*x = DestroyedKey{}
+	mi := &file_conclave_v1_namespace_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DestroyedKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DestroyedKey) ProtoMessage() {}
+
+func (x *DestroyedKey) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_namespace_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DestroyedKey.ProtoReflect.Descriptor instead.
+func (*DestroyedKey) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_namespace_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *DestroyedKey) GetNamespaceId() string {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return ""
+}
+
+func (x *DestroyedKey) GetMount() string {
+	if x != nil {
+		return x.Mount
+	}
+	return ""
+}
+
+func (x *DestroyedKey) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DestroyedKey) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *DestroyedKey) GetThroughVersion() uint32 {
+	if x != nil {
+		return x.ThroughVersion
+	}
+	return 0
+}
+
+func (x *DestroyedKey) GetWhole() bool {
+	if x != nil {
+		return x.Whole
+	}
+	return false
+}
+
+func (x *DestroyedKey) GetCopiesPossible() bool {
+	if x != nil {
+		return x.CopiesPossible
+	}
+	return false
+}
+
+// DestructionReceipt proves that the keys of a namespace, or a transit key, were destroyed.
 type DestructionReceipt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A serialized DestructionReceipt.Statement.
@@ -695,7 +795,7 @@ type DestructionReceipt struct {
 
 func (x *DestructionReceipt) Reset() {
 	*x = DestructionReceipt{}
-	mi := &file_conclave_v1_namespace_proto_msgTypes[10]
+	mi := &file_conclave_v1_namespace_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +807,7 @@ func (x *DestructionReceipt) String() string {
 func (*DestructionReceipt) ProtoMessage() {}
 
 func (x *DestructionReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_namespace_proto_msgTypes[10]
+	mi := &file_conclave_v1_namespace_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +820,7 @@ func (x *DestructionReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestructionReceipt.ProtoReflect.Descriptor instead.
 func (*DestructionReceipt) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_namespace_proto_rawDescGZIP(), []int{10}
+	return file_conclave_v1_namespace_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DestructionReceipt) GetStatement() []byte {
@@ -772,7 +872,7 @@ type NamespaceEnd_Account struct {
 
 func (x *NamespaceEnd_Account) Reset() {
 	*x = NamespaceEnd_Account{}
-	mi := &file_conclave_v1_namespace_proto_msgTypes[12]
+	mi := &file_conclave_v1_namespace_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -784,7 +884,7 @@ func (x *NamespaceEnd_Account) String() string {
 func (*NamespaceEnd_Account) ProtoMessage() {}
 
 func (x *NamespaceEnd_Account) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_namespace_proto_msgTypes[12]
+	mi := &file_conclave_v1_namespace_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -836,14 +936,18 @@ type DestructionReceipt_Statement struct {
 	// What the destruction does not cover.
 	DoesNotCover string `protobuf:"bytes,6,opt,name=does_not_cover,json=doesNotCover,proto3" json:"does_not_cover,omitempty"`
 	// The earlier scheduled snapshots that still contain the keys.
-	Archives      []*BackupArchive `protobuf:"bytes,7,rep,name=archives,proto3" json:"archives,omitempty"`
+	Archives []*BackupArchive `protobuf:"bytes,7,rep,name=archives,proto3" json:"archives,omitempty"`
+	// The destroyed transit key. Absent if a namespace was destroyed.
+	Key *DestroyedKey `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
+	// The IDs of the follower clusters that hold the key until they replicate its destruction.
+	Followers     []string `protobuf:"bytes,9,rep,name=followers,proto3" json:"followers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DestructionReceipt_Statement) Reset() {
 	*x = DestructionReceipt_Statement{}
-	mi := &file_conclave_v1_namespace_proto_msgTypes[14]
+	mi := &file_conclave_v1_namespace_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -855,7 +959,7 @@ func (x *DestructionReceipt_Statement) String() string {
 func (*DestructionReceipt_Statement) ProtoMessage() {}
 
 func (x *DestructionReceipt_Statement) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_namespace_proto_msgTypes[14]
+	mi := &file_conclave_v1_namespace_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -868,7 +972,7 @@ func (x *DestructionReceipt_Statement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestructionReceipt_Statement.ProtoReflect.Descriptor instead.
 func (*DestructionReceipt_Statement) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_namespace_proto_rawDescGZIP(), []int{10, 0}
+	return file_conclave_v1_namespace_proto_rawDescGZIP(), []int{11, 0}
 }
 
 func (x *DestructionReceipt_Statement) GetCluster() string {
@@ -916,6 +1020,20 @@ func (x *DestructionReceipt_Statement) GetDoesNotCover() string {
 func (x *DestructionReceipt_Statement) GetArchives() []*BackupArchive {
 	if x != nil {
 		return x.Archives
+	}
+	return nil
+}
+
+func (x *DestructionReceipt_Statement) GetKey() *DestroyedKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *DestructionReceipt_Statement) GetFollowers() []string {
+	if x != nil {
+		return x.Followers
 	}
 	return nil
 }
@@ -983,13 +1101,21 @@ const file_conclave_v1_namespace_proto_rawDesc = "" +
 	"namespaces\x12(\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\x88\x04\n" +
+	"\v_next_after\"\xeb\x01\n" +
+	"\fDestroyedKey\x12'\n" +
+	"\fnamespace_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\vnamespaceId\x12\x1a\n" +
+	"\x05mount\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x18\n" +
+	"\x04name\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x14\n" +
+	"\x02id\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12'\n" +
+	"\x0fthrough_version\x18\x05 \x01(\rR\x0ethroughVersion\x12\x14\n" +
+	"\x05whole\x18\x06 \x01(\bR\x05whole\x12'\n" +
+	"\x0fcopies_possible\x18\a \x01(\bR\x0ecopiesPossible\"\xd9\x04\n" +
 	"\x12DestructionReceipt\x12\"\n" +
 	"\tstatement\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\tstatement\x12\"\n" +
 	"\tsignature\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\tsignature\x12\"\n" +
 	"\tauthority\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\tauthority\x12\x1c\n" +
 	"\x06proofs\x18\x04 \x03(\fB\x04\xa8\xb2\x19\x01R\x06proofs\x121\n" +
-	"\x06ending\x18\x05 \x01(\v2\x19.conclave.v1.NamespaceEndR\x06ending\x1a\xb4\x02\n" +
+	"\x06ending\x18\x05 \x01(\v2\x19.conclave.v1.NamespaceEndR\x06ending\x1a\x85\x03\n" +
 	"\tStatement\x12\x1e\n" +
 	"\acluster\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\acluster\x12\"\n" +
 	"\tnamespace\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12'\n" +
@@ -997,7 +1123,9 @@ const file_conclave_v1_namespace_proto_rawDesc = "" +
 	"\tdestroyed\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tdestroyed\x12\x1c\n" +
 	"\x06covers\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x06covers\x12*\n" +
 	"\x0edoes_not_cover\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\fdoesNotCover\x126\n" +
-	"\barchives\x18\a \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchivesB\x7f\n" +
+	"\barchives\x18\a \x03(\v2\x1a.conclave.v1.BackupArchiveR\barchives\x12+\n" +
+	"\x03key\x18\b \x01(\v2\x19.conclave.v1.DestroyedKeyR\x03key\x12\"\n" +
+	"\tfollowers\x18\t \x03(\tB\x04\xa8\xb2\x19\x01R\tfollowersB\x7f\n" +
 	"\x1cio.github.conclavesecrets.v1B\x0eNamespaceProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -1012,7 +1140,7 @@ func file_conclave_v1_namespace_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_namespace_proto_rawDescData
 }
 
-var file_conclave_v1_namespace_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_conclave_v1_namespace_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_conclave_v1_namespace_proto_goTypes = []any{
 	(*Namespace)(nil),                    // 0: conclave.v1.Namespace
 	(*NamespaceEnd)(nil),                 // 1: conclave.v1.NamespaceEnd
@@ -1024,29 +1152,31 @@ var file_conclave_v1_namespace_proto_goTypes = []any{
 	(*UnsealNamespaceRequest)(nil),       // 7: conclave.v1.UnsealNamespaceRequest
 	(*UnsealNamespaceResponse)(nil),      // 8: conclave.v1.UnsealNamespaceResponse
 	(*NamespaceList)(nil),                // 9: conclave.v1.NamespaceList
-	(*DestructionReceipt)(nil),           // 10: conclave.v1.DestructionReceipt
-	nil,                                  // 11: conclave.v1.Namespace.CustomMetadataEntry
-	(*NamespaceEnd_Account)(nil),         // 12: conclave.v1.NamespaceEnd.Account
-	nil,                                  // 13: conclave.v1.CreateNamespaceRequest.CustomMetadataEntry
-	(*DestructionReceipt_Statement)(nil), // 14: conclave.v1.DestructionReceipt.Statement
-	(*timestamppb.Timestamp)(nil),        // 15: google.protobuf.Timestamp
-	(*BackupArchive)(nil),                // 16: conclave.v1.BackupArchive
+	(*DestroyedKey)(nil),                 // 10: conclave.v1.DestroyedKey
+	(*DestructionReceipt)(nil),           // 11: conclave.v1.DestructionReceipt
+	nil,                                  // 12: conclave.v1.Namespace.CustomMetadataEntry
+	(*NamespaceEnd_Account)(nil),         // 13: conclave.v1.NamespaceEnd.Account
+	nil,                                  // 14: conclave.v1.CreateNamespaceRequest.CustomMetadataEntry
+	(*DestructionReceipt_Statement)(nil), // 15: conclave.v1.DestructionReceipt.Statement
+	(*timestamppb.Timestamp)(nil),        // 16: google.protobuf.Timestamp
+	(*BackupArchive)(nil),                // 17: conclave.v1.BackupArchive
 }
 var file_conclave_v1_namespace_proto_depIdxs = []int32{
-	15, // 0: conclave.v1.Namespace.created:type_name -> google.protobuf.Timestamp
-	11, // 1: conclave.v1.Namespace.custom_metadata:type_name -> conclave.v1.Namespace.CustomMetadataEntry
+	16, // 0: conclave.v1.Namespace.created:type_name -> google.protobuf.Timestamp
+	12, // 1: conclave.v1.Namespace.custom_metadata:type_name -> conclave.v1.Namespace.CustomMetadataEntry
 	1,  // 2: conclave.v1.Namespace.ending:type_name -> conclave.v1.NamespaceEnd
-	12, // 3: conclave.v1.NamespaceEnd.accounts:type_name -> conclave.v1.NamespaceEnd.Account
-	13, // 4: conclave.v1.CreateNamespaceRequest.custom_metadata:type_name -> conclave.v1.CreateNamespaceRequest.CustomMetadataEntry
+	13, // 3: conclave.v1.NamespaceEnd.accounts:type_name -> conclave.v1.NamespaceEnd.Account
+	14, // 4: conclave.v1.CreateNamespaceRequest.custom_metadata:type_name -> conclave.v1.CreateNamespaceRequest.CustomMetadataEntry
 	0,  // 5: conclave.v1.NamespaceList.namespaces:type_name -> conclave.v1.Namespace
 	1,  // 6: conclave.v1.DestructionReceipt.ending:type_name -> conclave.v1.NamespaceEnd
-	15, // 7: conclave.v1.DestructionReceipt.Statement.destroyed:type_name -> google.protobuf.Timestamp
-	16, // 8: conclave.v1.DestructionReceipt.Statement.archives:type_name -> conclave.v1.BackupArchive
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	16, // 7: conclave.v1.DestructionReceipt.Statement.destroyed:type_name -> google.protobuf.Timestamp
+	17, // 8: conclave.v1.DestructionReceipt.Statement.archives:type_name -> conclave.v1.BackupArchive
+	10, // 9: conclave.v1.DestructionReceipt.Statement.key:type_name -> conclave.v1.DestroyedKey
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_namespace_proto_init() }
@@ -1064,7 +1194,7 @@ func file_conclave_v1_namespace_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_namespace_proto_rawDesc), len(file_conclave_v1_namespace_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

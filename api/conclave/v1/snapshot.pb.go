@@ -31,7 +31,9 @@ type SnapshotChange struct {
 	// The path of the request.
 	Path string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
 	// The names and IDs in the input of the request.
-	Named         []string `protobuf:"bytes,4,rep,name=named,proto3" json:"named,omitempty"`
+	Named []string `protobuf:"bytes,4,rep,name=named,proto3" json:"named,omitempty"`
+	// What the request took away in a secrets engine, from the fact "restriction" of its audit record.
+	Restriction   string `protobuf:"bytes,20,opt,name=restriction,proto3" json:"restriction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -92,6 +94,13 @@ func (x *SnapshotChange) GetNamed() []string {
 		return x.Named
 	}
 	return nil
+}
+
+func (x *SnapshotChange) GetRestriction() string {
+	if x != nil {
+		return x.Restriction
+	}
+	return ""
 }
 
 // SnapshotPermit identifies the caller who is authorized to save or restore a snapshot.
@@ -208,12 +217,13 @@ var File_conclave_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/snapshot.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x84\x01\n" +
+	"\x1aconclave/v1/snapshot.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xac\x01\n" +
 	"\x0eSnapshotChange\x12\"\n" +
 	"\tnamespace\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x18\n" +
 	"\x04verb\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04verb\x12\x18\n" +
 	"\x04path\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
-	"\x05named\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x05named\"*\n" +
+	"\x05named\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x05named\x12&\n" +
+	"\vrestriction\x18\x14 \x01(\tB\x04\xa8\xb2\x19\x01R\vrestriction\"*\n" +
 	"\x0eSnapshotPermit\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"f\n" +
 	"\x0eSnapshotSecret\x12\x18\n" +

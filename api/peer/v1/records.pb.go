@@ -1643,7 +1643,9 @@ type MountTable_Entry struct {
 	Id    string    `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Mount *v1.Mount `protobuf:"bytes,2,opt,name=mount,proto3" json:"mount,omitempty"`
 	// Of auth methods.
-	Config        *v1.AuthMethodConfig `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
+	Config *v1.AuthMethodConfig `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
+	// When the mount was last restored from a snapshot, in Unix nanoseconds.
+	Restored      int64 `protobuf:"varint,20,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1697,6 +1699,13 @@ func (x *MountTable_Entry) GetConfig() *v1.AuthMethodConfig {
 		return x.Config
 	}
 	return nil
+}
+
+func (x *MountTable_Entry) GetRestored() int64 {
+	if x != nil {
+		return x.Restored
+	}
+	return 0
 }
 
 type LockoutRecord_Name struct {
@@ -1847,15 +1856,16 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x11FormerAuthorities\x12>\n" +
 	"\vauthorities\x18\x01 \x03(\v2\x1c.conclave.v1.FormerAuthorityR\vauthorities\"1\n" +
 	"\rRemovedRecord\x12 \n" +
-	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\"\xf0\x01\n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\"\x8d\x02\n" +
 	"\n" +
 	"MountTable\x123\n" +
 	"\aentries\x18\x01 \x03(\v2\x19.peer.v1.MountTable.EntryR\aentries\x123\n" +
-	"\aremoved\x18\x02 \x03(\v2\x19.peer.v1.MountTable.EntryR\aremoved\x1ax\n" +
+	"\aremoved\x18\x02 \x03(\v2\x19.peer.v1.MountTable.EntryR\aremoved\x1a\x94\x01\n" +
 	"\x05Entry\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12(\n" +
 	"\x05mount\x18\x02 \x01(\v2\x12.conclave.v1.MountR\x05mount\x125\n" +
-	"\x06config\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\"*\n" +
+	"\x06config\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\x12\x1a\n" +
+	"\brestored\x18\x14 \x01(\x03R\brestored\"*\n" +
 	"\x0fJoinTokenRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xec\x06\n" +
 	"\vTokenRecord\x12!\n" +

@@ -145,9 +145,11 @@ type PairRecord struct {
 	// Who created the pairing token.
 	TokenCreator string `protobuf:"bytes,34,opt,name=token_creator,json=tokenCreator,proto3" json:"token_creator,omitempty"`
 	// The followers that were paired recently, oldest first. They stay after an unpairing.
-	Pairings      []*Pairing `protobuf:"bytes,35,rep,name=pairings,proto3" json:"pairings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Pairings []*Pairing `protobuf:"bytes,35,rep,name=pairings,proto3" json:"pairings,omitempty"`
+	// PairStanding.unbroken_since of the partner.
+	PartnerUnbrokenSince uint64 `protobuf:"varint,36,opt,name=partner_unbroken_since,json=partnerUnbrokenSince,proto3" json:"partner_unbroken_since,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *PairRecord) Reset() {
@@ -425,6 +427,13 @@ func (x *PairRecord) GetPairings() []*Pairing {
 	return nil
 }
 
+func (x *PairRecord) GetPartnerUnbrokenSince() uint64 {
+	if x != nil {
+		return x.PartnerUnbrokenSince
+	}
+	return 0
+}
+
 // Pairing says that a cluster became the follower of this one.
 type Pairing struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -655,7 +664,9 @@ type PairStanding struct {
 	// Of a follower with a complete copy.
 	LagMs *uint64 `protobuf:"varint,11,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
 	// The newest key term that replaced key shares of this cluster can open. The primary retires it.
-	ExposedTerm   uint32 `protobuf:"varint,20,opt,name=exposed_term,json=exposedTerm,proto3" json:"exposed_term,omitempty"`
+	ExposedTerm uint32 `protobuf:"varint,20,opt,name=exposed_term,json=exposedTerm,proto3" json:"exposed_term,omitempty"`
+	// The epoch since which the cluster has lost no acknowledged write.
+	UnbrokenSince uint64 `protobuf:"varint,21,opt,name=unbroken_since,json=unbrokenSince,proto3" json:"unbroken_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -770,6 +781,13 @@ func (x *PairStanding) GetLagMs() uint64 {
 func (x *PairStanding) GetExposedTerm() uint32 {
 	if x != nil {
 		return x.ExposedTerm
+	}
+	return 0
+}
+
+func (x *PairStanding) GetUnbrokenSince() uint64 {
+	if x != nil {
+		return x.UnbrokenSince
 	}
 	return 0
 }
@@ -1457,7 +1475,7 @@ var File_peer_v1_replication_proto protoreflect.FileDescriptor
 
 const file_peer_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x19peer/v1/replication.proto\x12\apeer.v1\"\x88\t\n" +
+	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xbe\t\n" +
 	"\n" +
 	"PairRecord\x12%\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1498,7 +1516,8 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\rtoken_consent\x18  \x01(\tR\ftokenConsent\x12'\n" +
 	"\x0fdisable_consent\x18! \x01(\tR\x0edisableConsent\x12#\n" +
 	"\rtoken_creator\x18\" \x01(\tR\ftokenCreator\x12,\n" +
-	"\bpairings\x18# \x03(\v2\x10.peer.v1.PairingR\bpairings\"\\\n" +
+	"\bpairings\x18# \x03(\v2\x10.peer.v1.PairingR\bpairings\x124\n" +
+	"\x16partner_unbroken_since\x18$ \x01(\x04R\x14partnerUnbrokenSince\"\\\n" +
 	"\aPairing\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x18\n" +
 	"\apartner\x18\x02 \x01(\tR\apartner\x12#\n" +
@@ -1515,7 +1534,7 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\x05shred\x18\x02 \x01(\x04R\x05shred\x12\x1f\n" +
 	"\vstopped_for\x18\x03 \x01(\x04R\n" +
 	"stoppedFor\x12\x13\n" +
-	"\x05as_of\x18\x04 \x01(\x03R\x04asOf\"\xe5\x02\n" +
+	"\x05as_of\x18\x04 \x01(\x03R\x04asOf\"\x8c\x03\n" +
 	"\fPairStanding\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12%\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1529,7 +1548,8 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\aplanned\x18\n" +
 	" \x01(\bR\aplanned\x12\x1a\n" +
 	"\x06lag_ms\x18\v \x01(\x04H\x00R\x05lagMs\x88\x01\x01\x12!\n" +
-	"\fexposed_term\x18\x14 \x01(\rR\vexposedTermB\t\n" +
+	"\fexposed_term\x18\x14 \x01(\rR\vexposedTerm\x12%\n" +
+	"\x0eunbroken_since\x18\x15 \x01(\x04R\runbrokenSinceB\t\n" +
 	"\a_lag_ms\"\xd1\x01\n" +
 	"\vLinkRequest\x121\n" +
 	"\bstanding\x18\x01 \x01(\v2\x15.peer.v1.PairStandingR\bstanding\x12\x16\n" +

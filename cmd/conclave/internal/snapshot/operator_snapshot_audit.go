@@ -26,6 +26,7 @@ var naming = []string{"id", "name", "canonical_id", "entity_id", "to_entity_id"}
 func readChanges(c *cobra.Command, logs []string, since time.Time) ([]*conclavev1.SnapshotChange, error) {
 	changes, order := map[string]*conclavev1.SnapshotChange{}, []string{}
 	var newest time.Time
+	var restrictions []*conclavev1.SnapshotChange
 	for _, path := range logs {
 		cli.Spinner.Start("Reading " + path)
 		report, err := audit.Read(path, func(r *audit.Record) error {
@@ -37,6 +38,9 @@ func readChanges(c *cobra.Command, logs []string, since time.Time) ([]*conclavev
 			}
 			if change := changeOf(r); change != nil && !r.Time.Before(since) {
 				changes[r.ID], order = change, append(order, r.ID)
+			}
+			if r.Kind == audit.Response && (r.Error == "" || r.Error == "unknown") && !r.Time.Before(since) {
+				restrictions = append(restrictions, restrictionsOf(r)...)
 			}
 			return nil
 		})
@@ -61,7 +65,18 @@ func readChanges(c *cobra.Command, logs []string, since time.Time) ([]*conclavev
 			seen[key], all = true, append(all, change)
 		}
 	}
-	return all, nil
+	return append(all, restrictions...), nil
+}
+
+// restrictionsOf returns what a request has taken away in a secrets engine, see
+// engine.Call.Restrict. A restriction only tightens, so their order does not matter.
+func restrictionsOf(r *audit.Record) (found []*conclavev1.SnapshotChange) {
+	for _, f := range r.Fields {
+		if f.Name == "restriction" && f.Value != "" {
+			found = append(found, &conclavev1.SnapshotChange{Namespace: r.Namespace, Verb: r.Verb, Path: r.Path, Restriction: f.Value})
+		}
+	}
+	return found
 }
 
 // changeOf is what a record tells of a change of rights, nil if it tells of none.
