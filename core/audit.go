@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/lease"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -31,12 +32,26 @@ type recorded struct {
 	givers map[*Op]string
 	// idle says that the call got an answer that anybody gets, and changed nothing.
 	idle bool
+	// fetched says that this response was a success, and named that an anonymous route has
+	// authenticated the caller.
+	fetched, named bool
 	// counted says that a refusal is on record as one of many, see trail.Anonymous.
 	counted bool
 	// done says that the call has taken effect, or may have, whatever becomes of its records.
 	done    bool
 	records [2]audit.Record
 	end     audit.Position
+}
+
+// noteAnonymous notes the outcome of a route for a caller without an identity.
+func (r *recorded) noteAnonymous(call *engine.Call, out proto.Message, err error, changed bool) {
+	if r.named = call.Client != nil; r.named {
+		r.caller = audit.Identity(*call.Client)
+	}
+	raw, _ := out.(*conclavev1.RawResponse)
+	rejected := raw.GetStatus() >= 400
+	r.idle = err == nil && !r.named && call.Login == nil && !changed && (rejected || !call.Route.Issues)
+	r.fetched = r.idle && !rejected
 }
 
 var (
@@ -173,7 +188,7 @@ func (c *call) decision(err error) string {
 		return "denied"
 	case fault.Is(err, fault.Exhausted):
 		return "limited"
-	case err != nil && c.identity == nil, c.recorded.idle:
+	case err != nil && c.identity == nil && !c.recorded.named, c.recorded.idle:
 		return ""
 	}
 	return "allowed"
@@ -238,7 +253,11 @@ func (c *call) append(records ...*audit.Record) (audit.Position, error) {
 	}
 	if c.identity == nil && records[0].Decision != "allowed" {
 		announced := c.recorded.requested && records[0].Kind == audit.Response // then its request is on record
-		if !announced && !c.recorded.counted && !c.core.anonymous.Admit(c.request.Remote, time.Now()) {
+		limit := &c.core.anonymous
+		if c.recorded.fetched && records[len(records)-1].Error == "" {
+			limit = &c.core.fetches
+		}
+		if !announced && !c.recorded.counted && !limit.Admit(c.request.Remote, time.Now()) {
 			c.recorded.counted = true
 		}
 		if c.recorded.counted {
@@ -266,4 +285,11 @@ func (c *Core) Describe(out chan<- *prometheus.Desc) {
 	for _, m := range c.metrics {
 		m.Describe(out)
 	}
+}
+
+// tellCounts writes how many anonymous requests were counted instead of logged. Successful ones
+// have a limit of their own, so that clients polling a CRL do not hide rejected requests.
+func (c *Core) tellCounts() {
+	c.anonymous.Tell(c.cfg.Audit, "sys/refusals")
+	c.fetches.Tell(c.cfg.Audit, "sys/fetches")
 }

@@ -145,13 +145,13 @@ type Core struct {
 	checkpoints *checkpoint.Store
 	detections  *detect.Store
 
-	inlines   state.Cache[credential, struct{}, *inline]
-	parsed    state.Parsed
-	turns     *turnLines
-	durations trail.Durations
-	metrics   []prometheus.Collector
-	waiting   member.Waiting
-	anonymous trail.Anonymous
+	inlines            state.Cache[credential, struct{}, *inline]
+	parsed             state.Parsed
+	turns              *turnLines
+	durations          trail.Durations
+	metrics            []prometheus.Collector
+	waiting            member.Waiting
+	anonymous, fetches trail.Anonymous
 
 	// Replication is the cluster's side of a pair for disaster recovery.
 	Replication *replication.Store

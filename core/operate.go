@@ -111,7 +111,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		return new(conclavev1.Nothing), c.request.instead(a.tx)
 	}
 	call := c.engineCall(a, target)
-	call.Answers = &op.answers
+	call.Answers, call.Identity = &op.answers, a
 	defer func() { op.warnings, op.facts, op.uses = append(op.warnings, call.Warnings...), call.Facts, call.Uses }()
 	call.Tx = c.veiled(a, target, op, call.Tx)
 	out, err := c.handle(ctx, a, target, call, input)
@@ -119,7 +119,12 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		_, rest := c.core.mounts.Of(a.tx.View, op.Path)
 		err = fault.Wrap(err, fault.NotFound, "there is no secret at %s", strings.TrimSuffix(op.Path, rest)+target.Rest)
 	}
-	c.recorded.idle = err == nil && c.identity == nil && call.Login == nil && !a.tx.Changed() && !target.Route.Issues
+	if c.identity == nil {
+		c.recorded.noteAnonymous(call, out, err, a.tx.Changed())
+	}
+	if target.Route.Public && a.tx.Changed() {
+		return nil, fault.New(fault.Internal, "a public endpoint must not change anything")
+	}
 	if err == nil && target.Route.ReadOnly && (a.tx.Changed() || call.Login != nil || call.Lease != nil || call.Intent != nil) {
 		judged := c.judged(a, target, op)
 		judged.Changed = true

@@ -44,7 +44,7 @@ func (c *Core) Run(ctx context.Context) error {
 	defer others.Wait()
 	retry, tell := time.NewTimer(sleep.Rounded(250*time.Millisecond)), time.NewTicker(trail.TellEvery)
 	defer tell.Stop()
-	defer c.anonymous.Tell(c.cfg.Audit)
+	defer c.tellCounts()
 	closed := uint64(0)
 	for {
 		select {
@@ -54,7 +54,7 @@ func (c *Core) Run(ctx context.Context) error {
 			c.unsealer.Seal()
 			debug.FreeOSMemory() // it returns most of what was used
 		case <-tell.C:
-			c.anonymous.Tell(c.cfg.Audit)
+			c.tellCounts()
 			c.forgetClosed() // what calls that were under way have kept since
 		case <-retry.C:
 			retry.Reset(sleep.Rounded(250 * time.Millisecond))

@@ -98,7 +98,7 @@ func TestAnswersForEverybodyCannotFillTheLog(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if size := s.logSize() - before; size > 100<<10 {
+	if size := s.logSize() - before; size > 200<<10 { // successes and rejections have a limit each
 		t.Errorf("%d calls took %d bytes of the log", 2*calls, size)
 	}
 	s.mustPair()

@@ -7,6 +7,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"fmt"
@@ -154,6 +155,9 @@ type Route struct {
 	Raw *Raw
 	// Anonymous routes need no identity: the input itself proves what it must.
 	Anonymous bool
+	// Public routes are anonymous, change nothing and return nothing secret, such as a CRL. The
+	// plain HTTP port serves them too.
+	Public bool
 	// Open routes of core answer every caller, also one without an identity, and judge themselves
 	// what each may see.
 	Open bool
@@ -285,6 +289,12 @@ func (r Route) AsReadOnly() Route {
 	return r
 }
 
+// AsPublic returns the route as a public one. A write is then read-only.
+func (r Route) AsPublic() Route {
+	r.Public, r.Anonymous, r.ReadOnly = true, true, r.Verb == Write
+	return r
+}
+
 // Issuing returns the route as one that issues a credential.
 func (r Route) Issuing() Route {
 	r.Issues = true
@@ -335,6 +345,9 @@ type Call struct {
 	TestRand io.Reader
 	// Caller is what people call who calls, "" without an identity.
 	Caller string
+	// Identity is for Holder and Render, and nil in hooks. Client is set by Identify.
+	Identity Identity
+	Client   *Client
 	// Passwords returns a password policy of the namespace, for PasswordRules.
 	Passwords func(policy string) (*password.Rules, error)
 	// Expires is for effects: when the lease ends on what they create or renew.
@@ -422,55 +435,16 @@ type Options struct {
 	// Tenant says that the mount is in a namespace below the root one: who looks after it does not
 	// operate the nodes.
 	Tenant bool
+	// DefaultTTL and MaxTTL are the mount's default_lease_ttl and max_lease_ttl, 0 if not set. See
+	// TTLs.
+	DefaultTTL, MaxTTL time.Duration
 }
 
-// Private begins the paths of records that are the engine's own affair. Every other record stands
-// at the path that callers know it by, so that core can watch any engine by its records alone.
-const Private = "\x00"
+// SystemTTL applies to a mount without its own TTLs.
+const SystemTTL = 32 * 24 * time.Hour
 
-// Tx reads one state of the mount and buffers changes to it. Get sees the changes buffered before
-// it. Paths are the engine's own and need not be those of its routes.
-type Tx interface {
-	// Get returns a record, or false when there is none. The record must not be altered, but
-	// answers may share its memory.
-	Get(path string) (*Record, bool, error)
-	// Scan yields the paths that begin with prefix and come after the given path, in order, without
-	// reading any value. It does not see buffered changes, and what it has seen is not guarded.
-	Scan(prefix, after string) iter.Seq2[string, *Index]
-	// Put buffers a record. Its fields must not be altered afterwards.
-	Put(path string, record *Record)
-	Delete(path string)
-	// Revision is the state that Tx reads.
-	Revision() Revision
-	// Older is by how many seconds the times in a record's value count as earlier, since the time
-	// of the cluster was set back after them.
-	Older(path string) int64
-}
-
-// Revision names a state of the cluster. A restore starts a new epoch.
-type Revision struct{ Epoch, Index uint64 }
-
-// Record is a sealed value and what indexes know of it.
-type Record struct {
-	Index Index
-	// Value is secret. It is sealed before it leaves the process.
-	Value []byte
-}
-
-// Index is the part of a record that unsealed nodes keep in memory for lists and searches. It holds
-// no secret.
-type Index struct {
-	Class       int32
-	Owner       string
-	Environment string
-	Sensitivity string
-	Description string
-	// Expires is when the secret itself stops to work, in Unix seconds; 0 means never.
-	Expires int64
-	// Version is the newest version, and Gone says that it is deleted or destroyed.
-	Version uint32
-	Gone    bool
-	// GoneAt is when the newest version will be deleted, in Unix seconds; 0 means never. Core sets
-	// Gone soon after that time.
-	GoneAt int64
+// TTLs returns the default and the maximum TTL that apply to the mount.
+func (o *Options) TTLs() (ttl, maxTTL time.Duration) {
+	maxTTL = cmp.Or(o.MaxTTL, SystemTTL)
+	return min(cmp.Or(o.DefaultTTL, SystemTTL), maxTTL), maxTTL
 }

@@ -47,6 +47,8 @@ type Credentials struct {
 	// Held returns the stored values of the credential in Call.Path, the current one first, so that
 	// core can compare findings with them. It returns none for a name that is not a credential.
 	Held func(call *Call) ([]Held, error)
+	// Issued is set by engines that issue certificates.
+	Issued *Issuance
 	// Drill is required.
 	Drill Drill
 }
@@ -71,6 +73,9 @@ const (
 	KindTransitKey        = "transit-key"
 	KindTOTPKey           = "totp-key"
 	KindClientCertificate = "client-certificate"
+	KindCertificate       = "certificate"
+	KindSSHCertificate    = "ssh-certificate"
+	KindIssuer            = "issuer"
 )
 
 // Entry describes a credential without its value.

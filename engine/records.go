@@ -24,11 +24,16 @@ func Store(tx Tx, path string, m proto.Message) error { return StoreUntil(tx, pa
 
 // StoreUntil is Store with Index.Expires, in Unix seconds.
 func StoreUntil(tx Tx, path string, m proto.Message, expires int64) error {
+	return StoreIndexed(tx, path, m, Index{Expires: expires})
+}
+
+// StoreIndexed is Store with an index.
+func StoreIndexed(tx Tx, path string, m proto.Message, index Index) error {
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
 		return fault.Wrap(err, fault.Invalid, "a string field is not valid UTF-8")
 	}
-	tx.Put(path, &Record{Index: Index{Expires: expires}, Value: b})
+	tx.Put(path, &Record{Index: index, Value: b})
 	return nil
 }
 

@@ -96,6 +96,9 @@ type Listen struct {
 	// Telemetry is the address of `/metrics`, `/healthz` and `/readyz`, which use plain HTTP
 	// without authentication. Default: `"127.0.0.1:8213"`.
 	Telemetry string `hcl:"telemetry,optional"`
+	// Public is the address of a plain HTTP port that serves only CA certificates, revocation lists
+	// and OCSP responses, such as `":8280"`. Default: none.
+	Public string `hcl:"public,optional"`
 
 	Proxy *Proxy `hcl:"proxy,block"`
 }
@@ -103,7 +106,7 @@ type Listen struct {
 // Proxy names the proxies that a node trusts to report the addresses of clients.
 type Proxy struct {
 	// ForwardedForAddrs are the IP addresses or CIDR blocks of the proxies whose `X-Forwarded-For`
-	// header is trusted on the HTTP port. See [Proxies](../operate/proxies.md). Default: none.
+	// header is trusted on the HTTP ports. See [Proxies](../operate/proxies.md). Default: none.
 	ForwardedForAddrs []string `hcl:"x_forwarded_for_authorized_addrs,optional"`
 	// ForwardedForHopSkips is the number of addresses to skip at the end of `X-Forwarded-For`: one
 	// for each proxy in a chain after the first. Default: `0`.
@@ -113,7 +116,7 @@ type Proxy struct {
 	// Default: none.
 	ProtocolAddrs []string `hcl:"proxy_protocol_authorized_addrs,optional"`
 	// ProtocolPorts are the ports on which those proxies use the PROXY protocol: `"http"`, `"api"`
-	// or both. Default: both.
+	// or both. The `public` port follows `"http"`. Default: both.
 	ProtocolPorts []string `hcl:"proxy_protocol_ports,optional"`
 }
 
@@ -228,6 +231,11 @@ func (c *Config) Check() error {
 		_, port, err := net.SplitHostPort(*l.value)
 		if n, wrong := strconv.ParseUint(port, 10, 16); err != nil || wrong != nil || n == 0 {
 			add("listen.%s must be an address with a port, such as %q", l.name, l.usual)
+		}
+	}
+	if _, port, _ := net.SplitHostPort(c.Listen.Public); c.Listen.Public != "" {
+		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+			add(`listen.public must be an address with a port, such as ":8280"`)
 		}
 	}
 	var wrong []error

@@ -63,6 +63,9 @@ var methods = []engine.Engine{
 
 // node is a member of a cluster with all its parts.
 type node struct {
+	// public is the plain HTTP port, or nil.
+	public net.Listener
+
 	cfg      *Config
 	logger   *slog.Logger
 	identity *identity
@@ -255,6 +258,12 @@ func (n *node) serve(ctx context.Context, api, web net.Listener) error {
 			ForwardedFor: n.cfg.proxies.forwardedFor,
 		}).Run(ctx, n.cfg.proxies.listen("http", web, n.logger))
 	})
+	if n.public != nil {
+		edges.Go(func() error {
+			s := &vaulthttp.Server{Core: n.core, Ready: n.ready, Logger: n.logger, ForwardedFor: n.cfg.proxies.forwardedFor}
+			return s.RunPublic(ctx, n.cfg.proxies.listen("http", n.public, n.logger))
+		})
+	}
 	return edges.Wait()
 }
 

@@ -60,6 +60,11 @@ func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 	if err != nil {
 		return b.fail(err)
 	}
+	if cfg.Listen.Public != "" {
+		if n.public, err = openPort(cfg.Listen.Public); err != nil {
+			return b.fail(err)
+		}
+	}
 	stopLocal, err := n.serveLocal()
 	if err != nil {
 		return b.fail(err)

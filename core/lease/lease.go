@@ -28,7 +28,7 @@ import (
 )
 
 // usualTTL holds when nothing else is said, also as the most.
-const usualTTL = 32 * 24 * time.Hour
+const usualTTL = engine.SystemTTL
 
 // Store grants, renews and ends leases. Make it with New.
 type Store struct {

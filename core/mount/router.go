@@ -310,7 +310,10 @@ func (s *Router) mounted(v *state.View, e *peerv1.MountTable_Entry) *Mount {
 		UsualTTL: time.Duration(e.Mount.Config.GetDefaultLeaseTtl()) * time.Second,
 		MaxTTL:   time.Duration(e.Mount.Config.GetMaxLeaseTtl()) * time.Second,
 		Engine:   eng, Prefix: e.Id + "/", Method: method, Accessor: AccessorOf(e), Config: e.Config,
-		Options: engine.Options{RequiredMetadata: e.Mount.RequiredMetadata, Labels: e.Mount.Labels, Tenant: v.Namespace() != "", Directory: directory},
+		Options: engine.Options{
+			RequiredMetadata: e.Mount.RequiredMetadata, Labels: e.Mount.Labels, Tenant: v.Namespace() != "", Directory: directory,
+			DefaultTTL: time.Duration(e.Mount.Config.GetDefaultLeaseTtl()) * time.Second, MaxTTL: time.Duration(e.Mount.Config.GetMaxLeaseTtl()) * time.Second,
+		},
 	}
 	if m.Options.Restored = e.Restored; s.Attest != nil {
 		m.Options.Attest = s.Attest(e.Mount.Path)

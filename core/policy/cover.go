@@ -13,7 +13,7 @@ import (
 func (r *Rule) Templates() (all []string) {
 	for _, part := range r.template.parts {
 		if part.ref != nil {
-			all = append(all, part.ref.text)
+			all = append(all, part.ref.Text)
 		}
 	}
 	return all

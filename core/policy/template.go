@@ -2,8 +2,9 @@ package policy
 
 import (
 	"errors"
-	"fmt"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // Subject is whom the templates in paths speak of, such as {{identity.entity.name}}.
@@ -37,7 +38,7 @@ type template struct {
 // part is plain text or a reference.
 type part struct {
 	text string
-	ref  *reference
+	ref  *engine.Reference
 }
 
 // pattern is a path that stands for others.
@@ -47,16 +48,6 @@ type pattern struct {
 	open bool
 	// wild are the places of the segments that are a +.
 	wild []int
-}
-
-// reference is a template such as identity.entity.aliases.MOUNT.metadata.KEY.
-type reference struct {
-	text string
-	// of is "entity", "aliases", "ids" or "names", the latter two of groups, and which the mount or
-	// the group.
-	of, which string
-	// field is "id", "name", "metadata" or "custom_metadata", and key the name of the metadata.
-	field, key string
 }
 
 func compile(path string) (template, error) {
@@ -78,7 +69,7 @@ func compile(path string) (template, error) {
 		if !closed {
 			return t, errors.New("has {{ without }}")
 		}
-		ref, err := refer(strings.TrimSpace(name))
+		ref, err := engine.ParseReference(strings.TrimSpace(name))
 		if err != nil {
 			return t, err
 		}
@@ -92,47 +83,24 @@ func compile(path string) (template, error) {
 	return t, nil
 }
 
-func refer(text string) (*reference, error) {
-	unknown := fmt.Errorf("has the unknown template {{%s}}; valid templates include identity.entity.id, .name, .metadata.KEY and .aliases.MOUNT.name", text)
-	r := &reference{text: text}
-	words := strings.SplitN(text, ".", 4)
-	if len(words) < 3 || words[0] != "identity" {
-		return nil, unknown
-	}
-	field := strings.Join(words[2:], ".")
-	switch r.of = words[1]; {
-	case r.of == "groups" && (words[2] == "ids" || words[2] == "names"), r.of == "entity" && words[2] == "aliases":
-		r.of = words[2]
-		r.which, field, _ = strings.Cut(strings.Join(words[3:], ""), ".")
-	case r.of != "entity":
-		return nil, unknown
-	}
-	r.field, r.key, _ = strings.Cut(field, ".")
-	metadata := r.field == "metadata" || r.field == "custom_metadata" && r.of == "aliases"
-	if metadata != (r.key != "") || !metadata && r.field != "id" && r.field != "name" {
-		return nil, unknown
-	}
-	return r, nil
-}
-
-// value returns "" when the subject has none.
-func (r *reference) value(s *Subject) string {
+// Value returns what a template refers to, or "" if the subject has no such value.
+func (s *Subject) Value(r *engine.Reference) string {
 	if s == nil {
 		return ""
 	}
 	var found []*Alias
-	switch r.of {
+	switch r.Of {
 	case "entity":
 		found = append(found, &Alias{Named: s.Entity})
 	case "aliases":
 		for i := range s.Aliases {
-			if s.Aliases[i].Mount == r.which {
+			if s.Aliases[i].Mount == r.Which {
 				found = append(found, &s.Aliases[i])
 			}
 		}
 	default:
 		for _, g := range s.Groups {
-			if r.of == "ids" && g.ID == r.which || r.of == "names" && g.Name == r.which {
+			if r.Of == "ids" && g.ID == r.Which || r.Of == "names" && g.Name == r.Which {
 				found = append(found, &Alias{Named: g})
 			}
 		}
@@ -140,15 +108,15 @@ func (r *reference) value(s *Subject) string {
 	if len(found) != 1 { // of two aliases of one mount none counts: it would be chance which
 		return ""
 	}
-	switch r.field {
+	switch r.Field {
 	case "id":
 		return found[0].ID
 	case "name":
 		return found[0].Name
 	case "metadata":
-		return found[0].Metadata[r.key]
+		return found[0].Metadata[r.Key]
 	}
-	return found[0].CustomMetadata[r.key]
+	return found[0].CustomMetadata[r.Key]
 }
 
 // unfit is why a rule does not say what it was written for.
@@ -166,12 +134,12 @@ func (t *template) render(s *Subject) (pattern, *unfit) {
 	var b strings.Builder
 	for i, part := range t.parts {
 		if part.ref != nil {
-			v := part.ref.value(s)
+			v := s.Value(part.ref)
 			if v == "" {
-				return p, &unfit{part.ref.text, true}
+				return p, &unfit{part.ref.Text, true}
 			}
 			if strings.ContainsAny(v, "*+/,") {
-				bad = &unfit{part.ref.text, false}
+				bad = &unfit{part.ref.Text, false}
 			}
 			b.WriteString(v)
 			continue

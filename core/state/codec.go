@@ -14,6 +14,9 @@ import (
 // with strings as length and bytes, numbers as varints, and the value as everything that is left.
 const format = 1
 
+// The bits of the byte "gone".
+const flagGone, flagPurge = 1, 2
+
 var errRecord = errors.New("cannot decode an encrypted record: it was written by a newer version or is damaged")
 
 func encode(path string, r *engine.Record) []byte {
@@ -29,7 +32,10 @@ func encode(path string, r *engine.Record) []byte {
 	b = binary.AppendUvarint(b, uint64(x.Version))
 	gone := byte(0)
 	if x.Gone {
-		gone = 1
+		gone = flagGone
+	}
+	if x.Purge {
+		gone |= flagPurge
 	}
 	b = append(b, gone)
 	b = binary.AppendVarint(b, x.GoneAt)
@@ -50,7 +56,8 @@ func decode(b []byte) (path string, r engine.Record, err error) {
 	x.Owner, x.Environment, x.Sensitivity, x.Description = d.text(), d.text(), d.text(), d.text()
 	x.Expires = d.varint()
 	x.Version = uint32(d.uvarint())
-	x.Gone = d.byte() == 1
+	flags := d.byte()
+	x.Gone, x.Purge = flags&flagGone != 0, flags&flagPurge != 0
 	x.GoneAt = d.varint()
 	if d.bad {
 		return "", engine.Record{}, errRecord

@@ -71,7 +71,7 @@ func (d *Deriver) expires(h *home, whole string, before, now *item, revision uin
 		if before != nil && before.index.GoneAt != 0 {
 			d.expiry.going.Delete(expiring{whole, len(h.prefix), before.index.GoneAt})
 		}
-		if now != nil && now.index.GoneAt != 0 && !now.index.Gone {
+		if now != nil && now.index.GoneAt != 0 && (!now.index.Gone || now.index.Purge) {
 			d.expiry.going.Set(expiring{whole, len(h.prefix), now.index.GoneAt})
 		}
 		return
@@ -166,11 +166,21 @@ func (v *View) Expired(prefix string, now time.Time) iter.Seq[string] {
 
 // Going yields the records of mounts whose newest version is deleted by now, although their index
 // does not say so yet.
-func (v *View) Going(now time.Time) iter.Seq[string] {
+func (v *View) Going(now time.Time) iter.Seq[string] { return v.going(now, false) }
+
+// Purgeable yields the records of mounts that are to be deleted by now, see engine.Index.DeletedAt.
+func (v *View) Purgeable(now time.Time) iter.Seq[string] { return v.going(now, true) }
+
+func (v *View) going(now time.Time, purge bool) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		prefix := v.home.prefix
 		v.expiry.going.Ascend(expiring{prefix, len(prefix), math.MinInt64}, func(x expiring) bool {
-			return x.path[:x.group] == prefix && x.at <= now.Unix() && yield(x.path[len(prefix):])
+			if x.path[:x.group] != prefix || x.at > now.Unix() {
+				return false
+			}
+			path := x.path[len(prefix):]
+			index := v.Index(path)
+			return index == nil || index.Purge != purge || yield(path)
 		})
 	}
 }

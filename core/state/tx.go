@@ -238,6 +238,7 @@ func (p *part) Get(path string) (*engine.Record, bool, error) { return p.tx.Get(
 func (p *part) Put(path string, r *engine.Record)             { p.tx.Put(p.prefix+path, r) }
 func (p *part) Delete(path string)                            { p.tx.Delete(p.prefix + path) }
 func (p *part) Revision() engine.Revision                     { return p.tx.View.Revision() }
+func (p *part) Term() uint64                                  { return p.tx.View.state.SameTerm().Revision }
 func (p *part) Older(path string) int64                       { return p.tx.Older(p.prefix + path) }
 
 func (p *part) Scan(prefix, after string) iter.Seq2[string, *engine.Index] {

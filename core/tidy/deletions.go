@@ -42,7 +42,7 @@ func noteDeletions(ctx context.Context, host domain.Host, full func() bool) erro
 func deletedByTime(v *state.View, now time.Time) []string { return slices.Collect(v.Going(now)) }
 
 func isDue(x *engine.Index, now time.Time) bool {
-	return x.GoneAt != 0 && x.GoneAt <= now.Unix() && !x.Gone
+	return x.GoneAt != 0 && x.GoneAt <= now.Unix() && !x.Gone && !x.Purge
 }
 
 // noteDeleted notes as many of the deletions as fit, and returns their number. What changes

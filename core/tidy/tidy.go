@@ -180,12 +180,13 @@ func unreadable(ctx context.Context, host domain.Host) error {
 }
 
 // expired finds core's own records whose time is over, but for marks of ended tokens and leases:
-// what these cover has to end with them, and their packages remove them.
+// what these cover has to end with them, and their packages remove them. It also finds
+// the records of mounts that have a deletion time.
 func expired(v *state.View, now time.Time) (found []string) {
 	for path := range v.Expired("core/", now) {
 		if !strings.HasPrefix(path, token.EndedPrefix) {
 			found = append(found, path)
 		}
 	}
-	return found
+	return slices.AppendSeq(found, v.Purgeable(now))
 }

@@ -95,7 +95,7 @@ func (a *Anonymous) find(origin string) *client {
 
 // count returns records of what was refused since the last count, the most first, and forgets
 // addresses that have been quiet.
-func (a *Anonymous) count(now time.Time) (records []*audit.Record) {
+func (a *Anonymous) count(now time.Time, event string) (records []*audit.Record) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	rest := a.others.uncounted
@@ -104,7 +104,7 @@ func (a *Anonymous) count(now time.Time) (records []*audit.Record) {
 	for _, origin := range most {
 		who := a.from[origin]
 		if n := who.uncounted; len(records) < maxTold && n > 0 {
-			records = append(records, refusals(now, origin, n))
+			records = append(records, counted(now, event, origin, n))
 		} else {
 			rest += n
 		}
@@ -113,21 +113,21 @@ func (a *Anonymous) count(now time.Time) (records []*audit.Record) {
 		}
 	}
 	if rest > 0 {
-		records = append(records, refusals(now, "", rest))
+		records = append(records, counted(now, event, "", rest))
 	}
 	return records
 }
 
-func refusals(now time.Time, origin string, n int) *audit.Record {
+func counted(now time.Time, event, origin string, n int) *audit.Record {
 	return &audit.Record{
-		Kind: audit.Event, Time: now, ID: state.NewID(), Remote: origin, Path: "sys/refusals",
+		Kind: audit.Event, Time: now, ID: state.NewID(), Remote: origin, Path: event,
 		Fields: []audit.Field{{Name: "count", Value: strconv.Itoa(n)}},
 	}
 }
 
-// Tell puts the counts on record.
-func (a *Anonymous) Tell(log *audit.Log) {
-	if records := a.count(time.Now()); len(records) > 0 {
+// Tell writes the counts to the log, as events with the given path.
+func (a *Anonymous) Tell(log *audit.Log, event string) {
+	if records := a.count(time.Now(), event); len(records) > 0 {
 		_, _ = log.Append(records...) // a log that fails ends the node
 	}
 }

@@ -32,6 +32,8 @@ type Example struct {
 //   - routes are well-formed, and no call fits two of them;
 //   - every record that is written has a kind, which says what a restore and a promotion do with it;
 //   - a secrets engine supplies the inventory, with entries that hold no secret, or declares that it has no credentials;
+//   - valid certificates are in the inventory, and can be revoked;
+//   - public routes change nothing, and no record is deleted before it expires;
 //   - no handler panics, whatever the input and however damaged its records;
 //   - reads change nothing but for a lease, and neither does a call that fails;
 //   - parameters have distinct names, only writes are read-only, and raw routes keep their declarations;
@@ -58,6 +60,7 @@ func Run(t *testing.T, e engine.Engine, examples ...Example) {
 			}
 		}
 		s.checkEntries(t)
+		s.checkIssued(t)
 	})
 	t.Run("random calls", func(t *testing.T) { s.random(t, 3000); s.checkEntries(t) })
 	t.Run("damaged records", func(t *testing.T) {
@@ -125,6 +128,12 @@ func (s *suite) call(t testing.TB, r *engine.Route, rest string, input proto.Mes
 	if !s.m.cache.intact(tx) {
 		t.Errorf("%s modifies a value from engine.Parsed, or parses it with more than the record", name)
 	}
+	if r.Public && len(tx.Changes) > 0 {
+		t.Errorf("%s is public and changes records", name)
+	}
+	if c := first.Client; c != nil && (!r.Anonymous || c.Kind == "" || c.ID == "" || leaks(fmt.Sprint(*c))) {
+		t.Errorf("%s identifies its caller, which needs an anonymous route, a kind, an ID and no secret", name)
+	}
 	if r.ReadOnly && first.Login != nil {
 		t.Errorf("%s is read-only and logs a caller in", name)
 	}
@@ -141,6 +150,9 @@ func (s *suite) call(t testing.TB, r *engine.Route, rest string, input proto.Mes
 		}
 		if leaks(path) || leaks(fmt.Sprint(record.Index)) {
 			t.Errorf("%s puts a secret into a path or an index", name)
+		}
+		if x := record.Index; x.Purge && x.GoneAt < x.Expires && !s.damaged {
+			t.Errorf("%s has the record %q deleted before it expires", name, path)
 		}
 		s.prints[record] = fingerprint(record)
 	}

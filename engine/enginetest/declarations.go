@@ -23,6 +23,9 @@ func checkDeclarations(t testing.TB, r *engine.Route) {
 	if r.ReadOnly && (r.Verb != engine.Write || r.Account != nil) {
 		fail("cannot be read-only: only a write that counts no failed logins can")
 	}
+	if r.Public && (!r.Anonymous || r.Issues || r.Reveals != nil || r.Verb.Changes() && !r.ReadOnly) {
+		fail("cannot be public: only an anonymous read or read-only write that returns no credential can")
+	}
 	if r.Raw == nil {
 		return
 	}

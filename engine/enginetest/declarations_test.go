@@ -55,7 +55,15 @@ func TestRunChecksTheRouteContract(t *testing.T) {
 		"fact of core":           {[]engine.Route{route("a", func(c *engine.Call, _ *conclavev1.RawRequest) []byte { c.Audit("reason", "x"); return nil })}, "belongs to core"},
 		"declared header":        {[]engine.Route{raw("a/*", engine.Raw{ResponseHeaders: []string{"Link"}, Tail: true}, link)}, ""},
 		"undeclared header":      {[]engine.Route{raw("a", engine.Raw{}, link)}, "blames the server"},
-		"tail without a star":    {[]engine.Route{raw("a", engine.Raw{Tail: true}, new(conclavev1.RawResponse))}, "final star"},
+		"public read":            {[]engine.Route{raw("a", engine.Raw{}, new(conclavev1.RawResponse)).AsPublic()}, ""},
+		"public change":          {[]engine.Route{route("a", cached(false)).AsPublic()}, "is public and changes"},
+		"public credential":      {[]engine.Route{route("a", nothing).AsPublic().Issuing()}, "cannot be public"},
+		"second identity":        {[]engine.Route{route("a", func(c *engine.Call, _ *conclavev1.RawRequest) []byte { c.Identify("k", "n", "i"); return nil })}, "identifies its caller"},
+		"early deletion": {[]engine.Route{route("a", func(c *engine.Call, _ *conclavev1.RawRequest) []byte {
+			c.Tx.Put("x", &engine.Record{Index: engine.Index{Expires: c.Now.Unix() + 1}.DeletedAt(c.Now)})
+			return nil
+		})}, "deleted before it expires"},
+		"tail without a star": {[]engine.Route{raw("a", engine.Raw{Tail: true}, new(conclavev1.RawResponse))}, "final star"},
 	} {
 		r, e := &recorder{TB: t}, engine.Engine{Type: "x", Summary: "x", Records: engine.Declare(engine.RestoreWithMount, "x"), Routes: c.routes}
 		checkRoutes(r, &e)

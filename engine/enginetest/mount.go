@@ -27,7 +27,7 @@ type Mount struct {
 	Options engine.Options
 	// Now tells the time of a call.
 	Now func() time.Time
-	// From is where calls come from: their address and certificates.
+	// From is where calls come from: their address, certificates and identity.
 	From engine.Call
 	// attempts counts those at changes outside of the cluster.
 	attempts atomic.Uint64
@@ -101,7 +101,9 @@ type Trace struct {
 	Facts    []engine.Fact
 	Uses     []engine.Use
 	Warnings []string
-	Err      error
+	// Client is the caller that it has identified.
+	Client *engine.Client
+	Err    error
 	// Asked counts what it wanted to know from outside, or to have computed there.
 	Asked int
 }
@@ -128,7 +130,7 @@ func (m *Mount) run(route *engine.Route, rest string, input proto.Message, answe
 		call.Meter, call.Options.Attest = (*mountMeter)(m), unsigned
 		r.Out, r.Err = route.Handle(context.Background(), &call, input)
 		r.Login, r.Intent, r.Lease, r.Facts = call.Login, call.Intent, call.Lease, call.Facts
-		r.Uses, r.Warnings = call.Uses, call.Warnings
+		r.Uses, r.Warnings, r.Client = call.Uses, call.Warnings, call.Client
 		pending, ok := r.Err.(*engine.Pending)
 		if !ok {
 			return r

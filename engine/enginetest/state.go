@@ -4,6 +4,7 @@ import (
 	"iter"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tidwall/btree"
 
@@ -12,6 +13,9 @@ import (
 
 // State is a mount's records. The zero value is empty and ready; it is safe for many goroutines.
 type State struct {
+	// Term is raised by a test to simulate a new leader.
+	Term atomic.Uint64
+
 	mu       sync.Mutex
 	records  btree.Map[string, stored]
 	revision uint64
@@ -38,7 +42,7 @@ func (s *State) Records() map[string]*engine.Record {
 func (s *State) Begin() *Tx {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return &Tx{records: s.records.Copy(), revision: s.revision, Guards: map[string]uint64{}, Changes: map[string]*engine.Record{}}
+	return &Tx{records: s.records.Copy(), revision: s.revision, term: s.Term.Load(), Guards: map[string]uint64{}, Changes: map[string]*engine.Record{}}
 }
 
 // Commit applies a transaction, or returns false when a record that it has read was changed
@@ -66,8 +70,8 @@ func (s *State) Commit(tx *Tx) bool {
 
 // Tx implements engine.Tx for one goroutine.
 type Tx struct {
-	records  *btree.Map[string, stored]
-	revision uint64
+	records        *btree.Map[string, stored]
+	revision, term uint64
 	// Guards are the revisions of the records that were read, 0 for absent ones.
 	Guards map[string]uint64
 	// Changes are the records that were put; nil stands for a deletion.
@@ -106,6 +110,9 @@ func (t *Tx) Delete(path string) {
 	t.Changes[path] = nil
 	t.records.Delete(path)
 }
+
+// Term is State.Term.
+func (t *Tx) Term() uint64 { return t.term }
 
 // Older is 0: nobody has set the time back.
 func (t *Tx) Older(string) int64 { return 0 }

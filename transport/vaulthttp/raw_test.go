@@ -64,6 +64,7 @@ func responder() engine.Engine {
 	batch := engine.Handle(engine.Write, "batch", "x", func(_ context.Context, _ *engine.Call, in *conclavev1.Json) (*conclavev1.Json, error) { return in, nil })
 	return engine.Engine{Type: "responder", Routes: []engine.Route{
 		engine.HandleRaw(engine.Read, "ocsp/*", "x", raw, echo), engine.HandleRaw(engine.Write, "ocsp/*", "x", raw, echo),
+		engine.HandleRaw(engine.Read, "public/*", "x", raw, echo).AsPublic(), engine.HandleRaw(engine.Write, "public/*", "x", raw, echo).AsPublic(),
 		batch.InVault(engine.Vault{Status: func(proto.Message) int { return http.StatusBadRequest }}),
 	}}
 }

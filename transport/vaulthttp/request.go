@@ -37,18 +37,23 @@ func (x *exchange) request(ctx context.Context) (*core.Request, error) {
 	}
 	r.Ops = []core.Op{{Verb: verb, Path: path}}
 	x.endpoint = x.Core.Route(ctx, r)
+	return r, x.readInput(r)
+}
+
+// readInput gives a request the input for its endpoint.
+func (x *exchange) readInput(r *core.Request) error {
 	if raw := x.raw(); raw != nil {
-		return r, x.rawInput(&r.Ops[0], raw)
+		return x.rawInput(&r.Ops[0], raw)
 	}
 	if x.r.Method == http.MethodHead {
-		return nil, errMethod
+		return errMethod
 	}
 	input, err := x.input()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	r.Ops[0].Input = &conclavev1.CallRequest{Input: input, IgnoreUnknown: true}
-	return r, x.wrapping(r)
+	return x.wrapping(r)
 }
 
 // below is the path below /v1/. The library has decoded it, once; %2F has become a slash like any

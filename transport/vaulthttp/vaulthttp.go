@@ -52,6 +52,8 @@ type Server struct {
 	// ForwardedFor names the proxies whose X-Forwarded-For header is read.
 	ForwardedFor proxy.ForwardedFor
 
+	// public is set by RunPublic.
+	public bool
 	// forwarded counts the requests in progress of clients behind those proxies.
 	forwarded limit.Places
 	transit   transit
@@ -61,13 +63,19 @@ type Server struct {
 
 // Run serves until ctx ends. Requests in progress get a moment to finish.
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
-	s.forwarded.Each, s.forwarded.All = maxFromOne, maxConnections*maxStreams
 	settings := s.Identity.API
 	if s.Certified {
 		settings = s.Identity.Certified
 	}
+	return s.run(ctx, mtls.WithTLS12(settings("h2", "http/1.1")), func(h *http.Server) error {
+		return h.ServeTLS(limit.Listen(l, maxFromOne, maxConnections, s.ForwardedFor.Trusted.Has), "", "")
+	})
+}
+
+func (s *Server) run(ctx context.Context, config *tls.Config, serve func(*http.Server) error) error {
+	s.forwarded.Each, s.forwarded.All = maxFromOne, maxConnections*maxStreams
 	h := &http.Server{
-		Handler: s, TLSConfig: mtls.WithTLS12(settings("h2", "http/1.1")),
+		Handler: s, TLSConfig: config,
 		MaxHeaderBytes: maxHeader, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: maxTime, WriteTimeout: 2 * maxTime, IdleTimeout: 2 * time.Minute,
 		HTTP2:    &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: maxUnread},
 		ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelDebug), // strangers' broken handshakes
@@ -75,9 +83,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	open := connections{unused: map[net.Conn]bool{}}
 	h.ConnState = open.note
 	served := make(chan error, 1)
-	go func() {
-		served <- h.ServeTLS(limit.Listen(l, maxFromOne, maxConnections, s.ForwardedFor.Trusted.Has), "", "")
-	}()
+	go func() { served <- serve(h) }()
 	select {
 	case err := <-served:
 		return err
@@ -129,6 +135,10 @@ type exchange struct {
 }
 
 func (x *exchange) answer(ctx context.Context) {
+	if x.public {
+		x.perform(ctx, x.publicRequest)
+		return
+	}
 	if x.crossOrigin() {
 		return
 	}
@@ -145,7 +155,12 @@ func (x *exchange) answer(ctx context.Context) {
 		x.archive(ctx, path, gives)
 		return
 	}
-	request, err := x.request(ctx)
+	x.perform(ctx, x.request)
+}
+
+// perform reads a request and sends core's response to it.
+func (x *exchange) perform(ctx context.Context, read func(context.Context) (*core.Request, error)) {
+	request, err := read(ctx)
 	if err != nil {
 		x.fail(err)
 		return

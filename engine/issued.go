@@ -1,0 +1,57 @@
+package engine
+
+import (
+	"iter"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Issuance lets break-glass orders find and revoke the certificates that an engine has issued.
+type Issuance struct {
+	// Valid yields the stored certificates that are neither expired nor revoked at Call.Now.
+	Valid func(call *Call) iter.Seq2[*Issued, error]
+	// Revoke buffers a revocation for key compromise, and is idempotent. A certificate without a
+	// Name is not stored: its Serial, Issuer and Expires come from the audit log. Many revocations
+	// can share one transaction.
+	Revoke func(call *Call, c *Issued) error
+	// Revoked reports whether the revocation list of the certificate's issuer contains its serial.
+	Revoked func(call *Call, c *Issued) (bool, error)
+	// Unstored returns the roles that issue or have issued certificates without storing them, and
+	// the longest TTL of such a certificate.
+	Unstored func(call *Call) (roles []string, maxTTL time.Duration, err error)
+}
+
+// Issued describes a TLS or SSH certificate.
+type Issued struct {
+	// Name is its name in the inventory, or "" if it is not stored.
+	Name string
+	// Issuer is the ID of the issuer, and IssuerName its name if it has one.
+	Serial, Role, Issuer, IssuerName string
+	// Names are the common name and the alternative names, or the principals.
+	Names   []string
+	Holder  Holder
+	Expires time.Time
+}
+
+// AuditIssued adds a new certificate to the audit record, where an order can find it even if it is
+// not stored.
+func (c *Call) AuditIssued(cert *Issued) {
+	c.Audit("serial_number", cert.Serial)
+	c.Audit("issuer_id", cert.Issuer)
+	c.Audit("role", cert.Role)
+	c.Audit("not_after", cert.Expires.UTC().Format(time.RFC3339))
+	c.Audit("stored", strconv.FormatBool(cert.Name != ""))
+	c.Audit("names", strings.Join(cert.Names, ","))
+}
+
+// IssuedFrom reverses AuditIssued. The result has no Name and no Holder, and a long list of names
+// is truncated.
+func IssuedFrom(fact func(name string) string) (*Issued, bool) {
+	expires, err := time.Parse(time.RFC3339, fact("not_after"))
+	if err != nil || fact("serial_number") == "" || fact("stored") == "" {
+		return nil, false
+	}
+	names := strings.FieldsFunc(fact("names"), func(r rune) bool { return r == ',' })
+	return &Issued{Serial: fact("serial_number"), Issuer: fact("issuer_id"), Role: fact("role"), Names: names, Expires: expires}, true
+}

@@ -1,0 +1,76 @@
+package engine
+
+import (
+	"iter"
+	"time"
+)
+
+// Private begins the paths of records that are the engine's own affair. Every other record stands
+// at the path that callers know it by, so that core can watch any engine by its records alone.
+const Private = "\x00"
+
+// Tx reads one state of the mount and buffers changes to it. Get sees the changes buffered before
+// it. Paths are the engine's own and need not be those of its routes.
+type Tx interface {
+	// Get returns a record, or false when there is none. The record must not be altered, but
+	// answers may share its memory.
+	Get(path string) (*Record, bool, error)
+	// Scan yields the paths that begin with prefix and come after the given path, in order, without
+	// reading any value. It does not see buffered changes, and what it has seen is not guarded.
+	Scan(prefix, after string) iter.Seq2[string, *Index]
+	// Put buffers a record. Its fields must not be altered afterwards.
+	Put(path string, record *Record)
+	Delete(path string)
+	// Revision is the state that Tx reads.
+	Revision() Revision
+	// term.
+	// Older is by how many seconds the times in a record's value count as earlier, since the time
+	// of the cluster was set back after them.
+	Older(path string) int64
+}
+
+// Term returns a number that differs for each leader of an epoch. What a leader keeps in memory is
+// valid for one term. It is 0 outside of a cluster.
+func Term(tx Tx) uint64 {
+	if led, ok := tx.(interface{ Term() uint64 }); ok {
+		return led.Term()
+	}
+	return 0
+}
+
+// Revision names a state of the cluster. A restore starts a new epoch.
+type Revision struct{ Epoch, Index uint64 }
+
+// Record is a sealed value and what indexes know of it.
+type Record struct {
+	Index Index
+	// Value is secret. It is sealed before it leaves the process.
+	Value []byte
+}
+
+// Index is the part of a record that unsealed nodes keep in memory for lists and searches. It holds
+// no secret.
+type Index struct {
+	Class       int32
+	Owner       string
+	Environment string
+	Sensitivity string
+	Description string
+	// Expires is when the secret itself stops to work, in Unix seconds; 0 means never.
+	Expires int64
+	// Version is the newest version, and Gone says that it is deleted or destroyed.
+	Version uint32
+	Gone    bool
+	// Purge says that core deletes the whole record at GoneAt. See DeletedAt.
+	Purge bool
+	// GoneAt is when the newest version will be deleted, in Unix seconds; 0 means never. Core sets
+	// Gone soon after that time.
+	GoneAt int64
+}
+
+// DeletedAt returns the index of a record that core deletes soon after a time. Nothing may depend
+// on how soon. Only engines that storage format 3 or later introduced can use it.
+func (x Index) DeletedAt(at time.Time) Index {
+	x.Purge, x.GoneAt = true, max(at.Unix(), 1)
+	return x
+}
