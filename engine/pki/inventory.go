@@ -1,0 +1,166 @@
+package pki
+
+import (
+	"iter"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func credentials() *engine.Credentials {
+	return &engine.Credentials{
+		Scan:   engine.NamesBelow(certPrefix, issuerPrefix),
+		Get:    inventoryEntry,
+		Shared: []string{rolePrefix},
+		Describes: func(name string) engine.Permission {
+			if strings.HasPrefix(name, certPrefix) { // anyone can read a certificate whose serial they know
+				return engine.Permission{Verb: engine.List, Path: "certs"}
+			}
+			return engine.Permission{Verb: engine.Read, Path: name}
+		},
+		Act: func(call *engine.Call, _ engine.Action) error {
+			if serial, ok := strings.CutPrefix(call.Path, certPrefix); ok {
+				_, err := RevokeSerial(call, serial, reasonKeyCompromise)
+				return err
+			}
+			i, err := LoadIssuer(call, strings.TrimPrefix(call.Path, issuerPrefix))
+			if err != nil {
+				return err
+			}
+			return RevokeIssuer(call, i, reasonCACompromise)
+		},
+		Issued: &engine.Issuance{Valid: validCertificates, Revoke: revokeIssued, Revoked: isIssuedRevoked, Unstored: unstoredRoles},
+		Drill:  engine.Drill{None: "a certificate needs an issuer and a role"},
+	}
+}
+
+func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
+	if strings.HasPrefix(call.Path, issuerPrefix) {
+		return issuerEntry(call)
+	}
+	serial, ok := strings.CutPrefix(call.Path, certPrefix)
+	if !ok {
+		return nil, nil
+	}
+	c, ok, err := liveCertificate(call, serial)
+	if err != nil || !ok {
+		return nil, err
+	}
+	e := &engine.Entry{
+		Kind: engine.KindCertificate, SelfRenewing: true, Made: c.cert.NotBefore, Starts: c.cert.NotBefore, Expires: c.cert.NotAfter,
+		Identity: []byte(serial), Parent: issuerPrefix + c.IssuerId, Holder: engine.DecodeHolder(c.Holder).Name, Can: engine.Revoke,
+	}
+	if c.Role != "" {
+		role, _, err := roles.Find(call.Tx, c.Role)
+		e.Parent, e.Inherited = rolePrefix+c.Role, roleLabels(role)
+		return e, err
+	}
+	return e, nil
+}
+
+// liveCertificate returns a stored certificate, unless it is revoked or is listed as an issuer.
+func liveCertificate(call *engine.Call, serial string) (storedCertificate, bool, error) {
+	c, err := findCertificate(call.Tx, serial)
+	if fault.Is(err, fault.NotFound) || fault.Is(err, fault.Invalid) || err == nil && c.serial != serial {
+		return c, false, nil
+	}
+	if err != nil {
+		return c, false, err
+	}
+	if c.cert.IsCA {
+		if issuer, err := issuerWithSerial(call, c.CaId, serial); err != nil || issuer != nil {
+			return c, false, err
+		}
+	}
+	_, revoked, err := LookupRevocation(call.Tx, c.CaId, serial)
+	return c, !revoked, err
+}
+
+// issuerEntry also describes issuers without a key, because their expiration breaks chains.
+func issuerEntry(call *engine.Call) (*engine.Entry, error) {
+	i, ok, err := engine.Parsed(call, call.Path, parseIssuer)
+	if err != nil || !ok || i.RevokedAt != 0 {
+		return nil, err
+	}
+	return &engine.Entry{
+		Kind: engine.KindIssuer, SelfRenewing: true, Made: i.Cert.NotBefore, Starts: i.Cert.NotBefore, Expires: i.Cert.NotAfter,
+		Identity: []byte(Serial(i.Cert.SerialNumber)), Can: engine.Revoke,
+	}, nil
+}
+
+func validCertificates(call *engine.Call) iter.Seq2[*engine.Issued, error] {
+	return func(yield func(*engine.Issued, error) bool) {
+		issuers, err := readCatalog(call)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		for path, x := range call.Tx.Scan(certPrefix, "") {
+			if x.Expires < call.Now.Unix() {
+				continue
+			}
+			c, ok, err := liveCertificate(call, path[len(certPrefix):])
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if !ok {
+				continue
+			}
+			issuer, _ := issuers.issuer(c.IssuerId) // it can be deleted
+			if !yield(&engine.Issued{
+				Name: path, Serial: c.serial, Role: c.Role, Issuer: c.IssuerId, IssuerName: issuer.GetName(),
+				Names: listNames(c.cert), Holder: engine.DecodeHolder(c.Holder), Expires: c.cert.NotAfter,
+			}, nil) {
+				return
+			}
+		}
+	}
+}
+
+// revocationFor also works for a certificate that only the audit log knows.
+func revocationFor(call *engine.Call, c *engine.Issued) (r Revocation, err error) {
+	r = Revocation{NotAfter: c.Expires, Reason: reasonKeyCompromise}
+	if r.Serial, err = ParseSerial(c.Serial); err != nil {
+		return r, err
+	}
+	stored, ok, err := LoadCertificate(call.Tx, r.Serial)
+	if r.CA = stored.CaId; err != nil || ok {
+		return r, err
+	}
+	issuer, err := LoadIssuer(call, c.Issuer)
+	if err == nil {
+		r.CA = issuer.CA
+	}
+	return r, err
+}
+
+func revokeIssued(call *engine.Call, c *engine.Issued) error {
+	r, err := revocationFor(call, c)
+	if err == nil {
+		_, err = Revoke(call, r)
+	}
+	return err
+}
+
+func isIssuedRevoked(call *engine.Call, c *engine.Issued) (bool, error) {
+	r, err := revocationFor(call, c)
+	if err != nil {
+		return false, err
+	}
+	_, revoked, err := LookupRevocation(call.Tx, r.CA, r.Serial)
+	return revoked, err
+}
+
+func unstoredRoles(call *engine.Call) ([]string, time.Duration, error) {
+	c, err := readCatalog(call)
+	longest := seconds(c.UnstoredMaxTtlSeconds)
+	for _, r := range allRoles(call) {
+		if r.NoStore { // the mount's maximum can have grown since the role was written
+			longest = max(longest, r.maxTTL(call))
+		}
+	}
+	return c.UnstoredRoles, longest, err
+}
