@@ -14,7 +14,8 @@ import (
 // MaxRawBody limits the request body of a raw route. Most raw routes are anonymous.
 const MaxRawBody = 64 << 10
 
-// maxRawResponse is what a node can relay from the leader.
+// maxRawResponse is what a node can relay from the leader. Reads are not relayed, and have no
+// limit.
 const maxRawResponse = 4 << 20
 
 // ErrRawTooLarge rejects a body beyond MaxRawBody.
@@ -58,14 +59,14 @@ func HandleRaw(verb Verb, pattern, summary string, raw Raw,
 			return nil, err
 		}
 		call.Audit("status", strconv.Itoa(int(cmp.Or(out.Status, 200))))
-		return out, raw.check(out)
+		return out, raw.check(verb, out)
 	})
 	r.Raw = &raw
 	return r
 }
 
-func (raw *Raw) check(out *conclavev1.RawResponse) error {
-	if out.Status != 0 && (out.Status < 200 || out.Status > 599) || len(out.Body) > maxRawResponse {
+func (raw *Raw) check(verb Verb, out *conclavev1.RawResponse) error {
+	if out.Status != 0 && (out.Status < 200 || out.Status > 599) || verb != Read && len(out.Body) > maxRawResponse {
 		return fault.New(fault.Internal, "the response has an invalid status or is too large")
 	}
 	for _, h := range out.Headers {

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"reflect"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -61,3 +62,29 @@ func Parsed[T any](call *Call, path string, parse func(*Record) (T, error)) (val
 	value, _ = found.(T)
 	return value, ok, err
 }
+
+// Derived is Parsed for a value that is built from many records, such as a CRL. Every change that
+// affects the value must also write the record at head. Concurrent requests wait for one build, and
+// an error is not cached.
+func Derived[T any](call *Call, head string, build func() (T, error)) (T, error) {
+	d, ok, err := Parsed(call, head, func(*Record) (*derived[T], error) { return new(derived[T]), nil })
+	if err != nil || !ok {
+		return build()
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.built {
+		d.value, err = build()
+		d.built = err == nil
+	}
+	return d.value, err
+}
+
+type derived[T any] struct {
+	mu    sync.Mutex
+	built bool
+	value T
+}
+
+// BuiltLater tells enginetest that the cached value changes after it is parsed.
+func (*derived[T]) BuiltLater() {}

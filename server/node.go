@@ -32,6 +32,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
+	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -48,6 +49,7 @@ var engines = []engine.Engine{
 	kv.Engine(),
 	kv1.Engine(),
 	database.Engine(),
+	pki.Engine(),
 	totp.Engine(),
 }
 

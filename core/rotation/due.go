@@ -48,8 +48,13 @@ func (t *task) key() string { return t.mount.Prefix + t.what }
 
 func (s *Store) run(ctx context.Context, _ uint64) error {
 	defer s.disconnect()
-	failed := map[string]time.Time{}
+	defer s.host.Node().Alarm(mountsAlarm, "")
+	failed, alarm := map[string]time.Time{}, ""
 	for sleep.About(ctx, time.Second) {
+		if text := s.mountAlarms(); text != alarm {
+			alarm = text
+			s.host.Node().Alarm(mountsAlarm, text)
+		}
 		maps.DeleteFunc(failed, func(_ string, until time.Time) bool { return !time.Now().Before(until) })
 		done := 0
 		for _, t := range s.due(failed) {

@@ -63,6 +63,9 @@ func (c *cache) intact(tx *Tx) bool {
 }
 
 func equal(a, b any) bool {
+	if _, ok := a.(interface{ BuiltLater() }); ok {
+		return true
+	}
 	if m, ok := a.(proto.Message); ok {
 		return proto.Equal(m, b.(proto.Message))
 	}

@@ -39,7 +39,8 @@ func editCatalog(call *engine.Call) (catalog, error) {
 	return catalog{c}, err
 }
 
-// save stores the catalog after a change of issuers or keys, and updates all that derives from them.
+// save stores the catalog after a change of issuers or keys, and updates all that derives from
+// them.
 func (c catalog) save(call *engine.Call) error {
 	if err := c.link(call); err != nil {
 		return err

@@ -12,7 +12,8 @@ import (
 // maxChain limits a chain, which cross-signing can make as long as the list of issuers.
 const maxChain = 16
 
-// link gives each issuer its name, key, parent and chain, and marks it if its parent has revoked it.
+// link gives each issuer its name, key, parent and chain, and marks it if its parent has revoked
+// it.
 func (c catalog) link(call *engine.Call) error {
 	all, err := c.load(call)
 	if err != nil {

@@ -51,7 +51,8 @@ func permits[C, N any](permitted, excluded []C, name N, matches func(C, N) bool)
 	return (len(permitted) == 0 || slices.ContainsFunc(permitted, match)) && !slices.ContainsFunc(excluded, match)
 }
 
-// isHostOrBelow is the rule for URIs and email domains: one host, or with a leading dot, subdomains.
+// isHostOrBelow is the rule for URIs and email domains: one host, or with a leading dot,
+// subdomains.
 func isHostOrBelow(constraint, host string) bool {
 	constraint, host = lower(constraint), lower(host)
 	return constraint == "" || host == constraint || constraint[0] == '.' && strings.HasSuffix(host, constraint)

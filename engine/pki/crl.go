@@ -44,8 +44,11 @@ func loadPeriod(tx engine.Tx) (*conclavev1.PKICRLPeriod, error) {
 // RenewCRLs starts a new period. Its number follows the clock, so it also exceeds those of a
 // history that a restore has lost.
 func RenewCRLs(call *engine.Call) error {
-	planMaintenance(call)
-	return startPeriod(call)
+	err := startPeriod(call)
+	if err == nil {
+		planMaintenance(call)
+	}
+	return err
 }
 
 func startPeriod(call *engine.Call) error {
@@ -117,8 +120,8 @@ func listed(tx engine.Tx, ca string, p *conclavev1.PKICRLPeriod) iter.Seq[Revoca
 	}
 }
 
-// buildCRL depends on the state alone, not on the time or the node. A delta CRL repeats all entries,
-// so it is valid for every complete CRL of the period.
+// buildCRL depends on the state alone, not on the time or the node. A delta CRL repeats all
+// entries, so it is valid for every complete CRL of the period.
 func buildCRL(call *engine.Call, of *Issuer, delta bool) (*crl, error) {
 	issuer, err := signerFor(call, of.CA, usageCRL)
 	if err != nil {

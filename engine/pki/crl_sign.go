@@ -25,7 +25,9 @@ type crlRequest = conclavev1.PKISignCRLRequest
 func signCRLRoutes() []engine.Route {
 	route := func(pattern, summary string, fill func(*Issuer, *crlRequest, *x509.RevocationList) error, rejected ...string) engine.Route {
 		return signing(without(engine.Handle(engine.Write, issuerPattern+pattern, summary,
-			func(_ context.Context, call *engine.Call, in *crlRequest) (*conclavev1.PKICRL, error) { return signCRL(call, in, fill) },
+			func(_ context.Context, call *engine.Call, in *crlRequest) (*conclavev1.PKICRL, error) {
+				return signCRL(call, in, fill)
+			},
 		).AsReadOnly().Issuing().InVault(missingIsInvalid), rejected...))
 	}
 	return []engine.Route{

@@ -156,7 +156,8 @@ func (r *Role) applyUsages(t *x509.Certificate) (err error) {
 	return err
 }
 
-// addPolicy writes the PolicyInformation for an OID, or for {"oid": ..., "cps": ..., "notice": ...}.
+// addPolicy writes the PolicyInformation for an OID, or for {"oid": ..., "cps": ..., "notice":
+// ...}.
 func addPolicy(b *cryptobyte.Builder, text string) error {
 	p := struct{ OID, CPS, Notice string }{OID: text}
 	if strings.HasPrefix(text, "{") && (json.Unmarshal([]byte(text), &p) != nil || !isVisibleASCII(p.CPS) || len(p.Notice) > 200) {

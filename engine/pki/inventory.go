@@ -98,7 +98,7 @@ func validCertificates(call *engine.Call) iter.Seq2[*engine.Issued, error] {
 			return
 		}
 		for path, x := range call.Tx.Scan(certPrefix, "") {
-			if x.Expires < call.Now.Unix() {
+			if x.Expires <= call.Now.Unix() {
 				continue
 			}
 			c, ok, err := liveCertificate(call, path[len(certPrefix):])

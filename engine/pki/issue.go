@@ -56,6 +56,8 @@ type draft struct {
 	issuerKey crypto.Signer
 	role      string
 	unstored  bool
+	// named says that a leaf has a common name or a SAN.
+	named bool
 }
 
 // newDraft starts a certificate of an issuer.
@@ -94,7 +96,7 @@ func (r *Role) draft(call *engine.Call, req Request) (*draft, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.role, d.unstored = r.Name, r.NoStore && !req.Store
+	d.role, d.unstored, d.named = r.Name, r.NoStore && !req.Store, n.CommonName != "" || n.sans() > 0
 	if t.NotAfter, err = r.notAfter(call, req); err != nil {
 		return nil, err
 	}
@@ -159,7 +161,7 @@ func (r *Role) sign(call *engine.Call, d *draft, public crypto.PublicKey) (*Issu
 			return nil, invalid("none of the requested key usages is valid for a key of type %s", kind)
 		}
 	}
-	if len(t.RawSubject) <= 2 && t.Subject.CommonName == "" && len(listNames(t))+len(t.ExtraExtensions) == 0 && len(t.Subject.ToRDNSequence()) == 0 {
+	if len(t.RawSubject) <= 2 && !d.named && len(t.Subject.ToRDNSequence()) == 0 {
 		return nil, invalid("a certificate needs a subject or a SAN")
 	}
 	return d.sign(call, public)

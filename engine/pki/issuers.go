@@ -64,7 +64,9 @@ func (i *Issuer) terminatedChain() (chain []string) {
 	return chain
 }
 
-func (i *Issuer) autoRenews() bool { return i.Settings == nil || i.Settings.AutoRenew == nil || *i.Settings.AutoRenew }
+func (i *Issuer) autoRenews() bool {
+	return i.Settings == nil || i.Settings.AutoRenew == nil || *i.Settings.AutoRenew
+}
 
 func describeIssuer(call *engine.Call, ref string) (*conclavev1.PKIIssuer, error) {
 	i, err := LoadIssuer(call, ref)
@@ -201,6 +203,9 @@ func deleteAll(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*co
 	}
 	for _, e := range c.Keys {
 		call.Tx.Delete(keyPrefix + e.Id)
+	}
+	if len(c.Keys) > 0 {
+		engine.Shred(call.Tx)
 	}
 	c.Keys, c.DefaultKey = nil, ""
 	return new(conclavev1.Nothing), c.save(call)

@@ -108,6 +108,7 @@ func deleteKey(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*co
 	}
 	c.Keys = slices.DeleteFunc(c.Keys, func(o *entry) bool { return o == e })
 	call.Tx.Delete(keyPrefix + e.Id)
+	engine.Shred(call.Tx)
 	return new(conclavev1.Nothing), c.save(call)
 }
 

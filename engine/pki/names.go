@@ -32,7 +32,9 @@ type Names struct {
 	Other        []OtherName
 }
 
-func (n *Names) sans() int { return len(n.DNS) + len(n.Emails) + len(n.IPs) + len(n.URIs) + len(n.Other) }
+func (n *Names) sans() int {
+	return len(n.DNS) + len(n.Emails) + len(n.IPs) + len(n.URIs) + len(n.Other)
+}
 
 // CheckNames rejects names that are malformed or that the role does not allow. Every certificate of
 // a role passes this check, whether its names come from a request, a CSR or an ACME order.
@@ -227,7 +229,9 @@ func (r *Role) allowsName(domains []string, name string) bool {
 	if r.AllowAnyName {
 		return true
 	}
-	below := func(domain string) bool { return r.AllowSubdomains && len(host) > len(domain)+1 && strings.HasSuffix(host, "."+domain) }
+	below := func(domain string) bool {
+		return r.AllowSubdomains && len(host) > len(domain)+1 && strings.HasSuffix(host, "."+domain)
+	}
 	if r.GetAllowLocalhost() && (host == "localhost" || host == "localdomain" || below("localhost") || below("localdomain")) {
 		return true
 	}

@@ -36,8 +36,6 @@ const (
 	day = 24 * time.Hour
 	// backdate allows for clients whose clocks are behind.
 	backdate = 30 * time.Second
-	// defaultTTL applies where neither the role nor the mount sets a lifetime.
-	defaultTTL = 32 * day
 )
 
 // Engine returns the engine for mounts of type "pki".

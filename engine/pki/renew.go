@@ -33,7 +33,8 @@ func (m *maintenance) renewIssuers() error {
 		life, end := i.lifetime(), i.Cert.NotAfter
 		why := "replace it"
 		if parent := renewingParent(issuers, i); parent != nil {
-			// Half of the lifetime, or earlier if the longest TTL would not fit, but not continuously.
+			// Half of the lifetime, or earlier if the longest TTL would not fit, but not
+			// continuously.
 			if !m.isDue(end.Add(-min(max(life/2, need+life/10), life*9/10))) {
 				if need < life*9/10 {
 					continue

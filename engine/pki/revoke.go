@@ -106,7 +106,8 @@ func storeRevocation(call *engine.Call, r *Revocation) error {
 	return err
 }
 
-// issuerWithSerial returns the issuer whose certificate a CA has signed with a serial number, or nil.
+// issuerWithSerial returns the issuer whose certificate a CA has signed with a serial number, or
+// nil.
 func issuerWithSerial(call *engine.Call, ca, serial string) (*Issuer, error) {
 	c, err := readCatalog(call)
 	for _, e := range c.Issuers {

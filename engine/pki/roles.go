@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// unstoredTTL limits certificates that only the audit log lists, unless their role sets a limit.
+	// unstoredTTL limits certificates that only the audit log lists, unless their role sets a
+	// limit.
 	unstoredTTL = day
 	maxRoleSize = 256 << 10
 )
@@ -37,7 +38,9 @@ var roles = engine.Collection[*conclavev1.PKIRole]{
 	},
 }
 
-func unknownRole(name string) error { return fault.New(fault.NotFound, "unknown role: %s", shown(name)) }
+func unknownRole(name string) error {
+	return fault.New(fault.NotFound, "unknown role: %s", shown(name))
+}
 
 func roleRoutes() []engine.Route {
 	stored := roles.Routes()
@@ -52,7 +55,8 @@ func roleRoutes() []engine.Route {
 // what Terraform sends.
 func withPolicyObjects(r engine.Route) engine.Route {
 	const field = "policy_identifiers"
-	return r.Shaped(engine.Shape{Input: schema.Unchanged, Example: `{"allowed_domains": ["example.com"], "allow_subdomains": true}`,
+	return r.Shaped(engine.Shape{
+		Input: schema.Unchanged, Example: `{"allowed_domains": ["example.com"], "allow_subdomains": true}`,
 		Decode: func(text []byte) (proto.Message, error) {
 			fields, err := engine.Object(text)
 			if err != nil {
@@ -73,7 +77,8 @@ func withPolicyObjects(r engine.Route) engine.Route {
 				return nil, err
 			}
 			return r.Decode(text)
-		}})
+		},
+	})
 }
 
 // LoadRole returns a role, or an error of kind NotFound.
@@ -176,13 +181,12 @@ func (r *Role) normalize(call *engine.Call) error {
 		}
 		r.KeyBits = spec.bits
 	}
-	switch {
-	case proto.Size(r.PKIRole) > maxRoleSize:
-		return invalid("a role must be at most 256 KiB")
-	case r.KeyType == keyAny && r.KeyBits != 0:
+	if r.KeyType == keyAny && r.KeyBits != 0 {
 		call.Warn("key_bits has no effect with key_type=any")
 	}
 	switch {
+	case proto.Size(r.PKIRole) > maxRoleSize:
+		return invalid("a role must be at most 256 KiB")
 	case max(r.Ttl, r.MaxTtl, r.GetNotBeforeDuration()) > engine.Century:
 		return invalid("a duration must be at most 100 years")
 	case r.MaxTtl > 0 && r.Ttl > r.MaxTtl:
@@ -261,7 +265,7 @@ func (r *Role) maxTTL(call *engine.Call) time.Duration {
 	if fixed, _ := parseNotAfter(r.NotAfter); !fixed.IsZero() {
 		return fixed.Sub(call.Now)
 	}
-	limit := cmp.Or(call.Options.MaxTTL, defaultTTL)
+	_, limit := call.Options.TTLs()
 	if r.NoStore {
 		limit = min(limit, max(unstoredTTL, seconds(r.Ttl)))
 	}
@@ -273,5 +277,6 @@ func (r *Role) usualTTL(call *engine.Call) time.Duration {
 	if r.NotAfter != "" {
 		return r.maxTTL(call)
 	}
-	return min(cmp.Or(seconds(r.Ttl), call.Options.DefaultTTL, defaultTTL), r.maxTTL(call))
+	usual, _ := call.Options.TTLs()
+	return min(cmp.Or(seconds(r.Ttl), usual), r.maxTTL(call))
 }

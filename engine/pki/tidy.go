@@ -44,7 +44,9 @@ func tidyRoutes() []engine.Route {
 			"maintain_stored_certificate_counts", "publish_stored_certificate_count_metrics"),
 		engine.Handle(engine.Write, "tidy-cancel", "cancel the running tidy operation", cancelTidy),
 		engine.Handle(engine.Read, "tidy-status", "read the status of the last tidy operation",
-			func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.PKITidyStatus, error) { return tidyStatus(call) }),
+			func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.PKITidyStatus, error) {
+				return tidyStatus(call)
+			}),
 	)
 }
 

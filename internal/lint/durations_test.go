@@ -24,6 +24,8 @@ var otherDurations = map[string]string{
 	"kv1.proto":             "lease_duration",
 	"lease.proto":           "increment ttl",
 	"options.proto":         "retry_after_ms",
+	"pki.proto":             "max_ttl not_before_duration ttl",
+	"pki_issuer.proto":      "interval_duration max_startup_backoff_duration min_startup_backoff_duration",
 	"quota.proto":           "block_interval interval",
 	"sys.proto":             "default_lease_ttl max_lease_ttl round_trip_ms write_ms",
 	"totp.proto":            "period",
