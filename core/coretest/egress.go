@@ -41,6 +41,14 @@ var Egresses = []Egress{
 	{What: "Returns the secret of a TOTP key that the same request generates", Route: "write totp/keys/+", Needs: "update"},
 	{What: "Returns the current code of a TOTP key", Route: "read totp/code/+", Needs: "read"},
 	{What: "Compares a code with those of a TOTP key", Route: "write totp/code/+", Needs: "update", Note: "Wrong codes lock the key."},
+	{What: "Returns the private key of a certificate that the same request generates", Route: "write pki/issue/+", Needs: "update", Via: []string{"write pki/issuer/+/issue/+"}},
+	{
+		What: "Returns the key of a CA that the same request generates, if the path ends in `exported`", Route: "write pki/root/generate/+", Needs: "update",
+		Note: "The same applies to `root/rotate`, `intermediate/generate`, `issuers/generate` and `keys/generate`. A stored key is never returned.", Via: []string{
+			"write pki/root/rotate/+", "write pki/issuers/generate/root/+", "write pki/intermediate/generate/+", "write pki/issuers/generate/intermediate/+",
+			"write pki/keys/generate/+",
+		},
+	},
 	{
 		What: "Sends the passwords of a connection and its accounts to the configured database", Route: "write database/config/+", Needs: "create",
 		Via: []string{
@@ -87,6 +95,25 @@ var Egresses = []Egress{
 // NoEgress lists, by reason, the routes and jobs that may decrypt a record with a value in it, but
 // neither disclose nor compare the value. Every other route of a secrets engine belongs here.
 var NoEgress = map[string][]string{
+	"signs with the key of a CA, or reads its public part": {
+		"write pki/sign/+", "write pki/sign-verbatim", "write pki/sign-verbatim/+", "write pki/issuer/+/sign/+", "write pki/issuer/+/sign-verbatim",
+		"write pki/issuer/+/sign-verbatim/+", "write pki/intermediate/cross-sign", "write pki/root/sign-intermediate", "write pki/root/sign-self-issued",
+		"write pki/issuer/+/sign-intermediate", "write pki/issuer/+/sign-self-issued", "write pki/issuer/+/resign-crls",
+		"write pki/issuer/+/sign-revocation-list", "write pki/ocsp", "write pki/key/+", "read pki/ocsp/*", "read pki/key/+", "read pki/cert/+",
+		"read pki/crl", "read pki/crl/pem", "read pki/crl/delta", "read pki/crl/delta/pem", "read pki/issuer/+/crl", "read pki/issuer/+/crl/der",
+		"read pki/issuer/+/crl/pem", "read pki/issuer/+/crl/delta", "read pki/issuer/+/crl/delta/der", "read pki/issuer/+/crl/delta/pem",
+	},
+	"stores or deletes the key of a CA, or uses only certificates and settings": {
+		"write pki/config/ca", "write pki/issuers/import/bundle", "write pki/issuers/import/cert", "write pki/intermediate/set-signed",
+		"write pki/keys/import", "write pki/roles/+", "write pki/issuer/+", "write pki/issuer/+/revoke", "write pki/root/replace", "write pki/revoke",
+		"write pki/revoke-with-key", "write pki/crl/rotate", "write pki/crl/rotate-delta", "write pki/tidy", "write pki/tidy-cancel",
+		"write pki/config/issuers", "write pki/config/keys", "write pki/config/urls", "write pki/config/cluster", "write pki/config/crl",
+		"write pki/config/auto-tidy", "read pki/roles/+", "read pki/issuer/+", "read pki/issuer/+/der", "read pki/issuer/+/pem", "read pki/issuer/+/json",
+		"read pki/ca", "read pki/ca/pem", "read pki/ca_chain", "read pki/cert/+/raw", "read pki/cert/+/raw/pem", "read pki/tidy-status",
+		"read pki/config/issuers", "read pki/config/keys", "read pki/config/urls", "read pki/config/cluster", "read pki/config/crl",
+		"read pki/config/auto-tidy", "patch pki/roles/+", "patch pki/issuer/+", "delete pki/roles/+", "delete pki/issuer/+", "delete pki/key/+",
+		"delete pki/root", "list pki/roles", "list pki/issuers", "list pki/keys", "list pki/certs", "list pki/certs/revoked",
+	},
 	"replaces or deletes the value": {
 		"write kv/data/*", "patch kv/data/*", "delete kv/data/*", "write kv/delete/*", "write kv/undelete/*", "write kv/destroy/*", "write kv/history/*", "delete kv/metadata/*",
 		"write kv-v1/*", "delete kv-v1/*", "write cubbyhole/*", "delete cubbyhole/*", "delete database/config/+", "delete database/static-roles/+", "delete totp/keys/+",
