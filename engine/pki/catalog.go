@@ -36,6 +36,12 @@ func editCatalog(call *engine.Call) (catalog, error) {
 	if err == nil && engine.FormatBelow(call.Tx, 3) {
 		err = fault.New(fault.Precondition, "the PKI engine requires that all nodes are upgraded; run 'conclave operator members' to list their versions")
 	}
+	if err == nil { // what save needs must be readable before anything changes
+		_, err = catalog{c}.load(call)
+	}
+	if err == nil {
+		_, err = loadPeriod(call.Tx)
+	}
 	return catalog{c}, err
 }
 

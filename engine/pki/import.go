@@ -79,6 +79,11 @@ func importBundle(ctx context.Context, call *engine.Call, field, text string, wi
 	case len(b.keys)+len(b.certs) == 0:
 		return nil, invalid("%s contains neither a certificate nor a private key", field)
 	}
+	for n, cert := range b.certs {
+		if err := checkImported(n+1, cert); err != nil {
+			return nil, err
+		}
+	}
 	c, err := editCatalog(call)
 	if err != nil {
 		return nil, err
@@ -93,9 +98,6 @@ func importBundle(ctx context.Context, call *engine.Call, field, text string, wi
 	}
 	var signers []*entry
 	for n, cert := range b.certs {
-		if err := checkImported(n+1, cert); err != nil {
-			return nil, err
-		}
 		e, existed, err := c.addIssuer(call, cert, newID(call), "")
 		if err != nil {
 			return nil, err
