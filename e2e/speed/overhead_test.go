@@ -43,11 +43,10 @@ func TestOverheadOfGRPC(t *testing.T) {
 	c := startCluster(t, harness.Options{})
 	full, pids := c.Client().KV(""), pidsOf(c)
 	empty, emptyPIDs := startEmpty(t, len(c.Nodes))
-	for worker := range mostClients {
-		if _, err := full.Put(t.Context(), secretOf(worker), value); err != nil {
-			t.Fatal(err)
-		}
-	}
+	forEachSecret(t, func(i int) error {
+		_, err := full.Put(t.Context(), secretOf(i), value)
+		return err
+	})
 	measureOverheads(t, c, "gRPC",
 		overhead{"read", gets(empty, emptyPIDs, mostClients), gets(full, pids, mostClients), 30},
 		overhead{"write", puts(empty, emptyPIDs, mostClients), puts(full, pids, mostClients), 300})

@@ -10,9 +10,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -24,9 +26,13 @@ import (
 
 const (
 	valueSize = 256
-	// mostClients is the most that a measurement has. Each has a secret of its own.
 	mostClients = 64
+	// tokenTTL is short, so that a measurement includes the removal of its tokens.
+	tokenTTL = "3s"
 )
+
+// secrets is the number of secrets from which each request picks one at random.
+var secrets = testsize.Rounds(10_000, mostClients)
 
 // system is a cluster that speaks Vault's HTTP API.
 type system struct {
@@ -40,7 +46,7 @@ type system struct {
 	read, write, login, newToken request
 }
 
-// request is one kind of call. A path that ends with a slash gets the number of the client.
+// request is one kind of call. A path that ends with a slash gets the number of a secret.
 type request struct {
 	method, path string
 	body         []byte
@@ -74,16 +80,34 @@ func (s *system) prepare() {
 	s.must("PUT", "sys/policies/acl/app", `{"policy": %q}`, `path "secret/data/speed/*" { capabilities = ["create", "read", "update"] }
 path "auth/token/create" { capabilities = ["update"] }`)
 	s.must("POST", "sys/auth/approle", `{"type": "approle"}`)
-	s.must("POST", "auth/approle/role/app", `{"token_ttl": "1h", "token_policies": ["app"]}`)
+	s.must("POST", "auth/approle/role/app", `{"token_ttl": %q, "token_policies": ["app"]}`, tokenTTL)
 	role := s.must("GET", "auth/approle/role/app/role-id", "").Data.RoleID
 	id := s.must("POST", "auth/approle/role/app/secret-id", "").Data.SecretID
 	s.read = request{"GET", "secret/data/speed/", nil}
 	s.write = request{"POST", "secret/data/speed/", fmt.Appendf(nil, `{"data":{"value":%q}}`, strings.Repeat("x", valueSize))}
 	s.login = request{"POST", "auth/approle/login", fmt.Appendf(nil, `{"role_id":%q,"secret_id":%q}`, role, id)}
-	s.newToken = request{"POST", "auth/token/create", []byte(`{"ttl":"30m"}`)}
+	s.newToken = request{"POST", "auth/token/create", fmt.Appendf(nil, `{"ttl":%q}`, tokenTTL)}
 	s.token = s.must("POST", "auth/token/create", `{"policies": ["app"], "ttl": "2h"}`).Auth.ClientToken
+	forEachSecret(s.t, func(i int) error {
+		_, err := s.send(s.t.Context(), request{"POST", s.write.path + strconv.Itoa(i), s.write.body}, i)
+		return err
+	})
+}
+
+// forEachSecret calls do concurrently with the number of each secret.
+func forEachSecret(t *testing.T, do func(i int) error) {
+	var group sync.WaitGroup
 	for worker := range mostClients {
-		s.must("POST", s.write.path+strconv.Itoa(worker), "%s", s.write.body)
+		group.Go(func() {
+			for i := worker; i < secrets && !t.Failed(); i += mostClients {
+				if err := do(i); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	if group.Wait(); t.Failed() {
+		t.FailNow()
 	}
 }
 
@@ -114,7 +138,7 @@ func (s *system) must(method, path, body string, args ...any) (a answer) {
 func (s *system) send(ctx context.Context, x request, worker int) ([]byte, error) {
 	url := s.urls[worker%len(s.urls)] + "/v1/" + x.path
 	if strings.HasSuffix(url, "/") {
-		url += strconv.Itoa(worker)
+		url += strconv.Itoa(rand.IntN(secrets))
 	}
 	r, err := http.NewRequestWithContext(ctx, x.method, url, bytes.NewReader(x.body))
 	if err != nil {
@@ -143,12 +167,12 @@ func (s *system) way(x request, clients int) load.Way {
 	}}
 }
 
-func secretOf(worker int) string { return "speed/" + strconv.Itoa(worker) }
+func secretOf(i int) string { return "speed/" + strconv.Itoa(i) }
 
 // gets has so many clients read over gRPC.
 func gets(kv *client.KV, pids []int, clients int) load.Way {
-	return load.Way{PIDs: pids, Workers: clients, Call: func(ctx context.Context, worker int) error {
-		_, err := kv.Get(ctx, secretOf(worker))
+	return load.Way{PIDs: pids, Workers: clients, Call: func(ctx context.Context, _ int) error {
+		_, err := kv.Get(ctx, secretOf(rand.IntN(secrets)))
 		return err
 	}}
 }
@@ -157,8 +181,8 @@ var value = client.Bytes(make([]byte, valueSize))
 
 // puts has so many clients write over gRPC.
 func puts(kv *client.KV, pids []int, clients int) load.Way {
-	return load.Way{PIDs: pids, Workers: clients, Call: func(ctx context.Context, worker int) error {
-		_, err := kv.Put(ctx, secretOf(worker), value)
+	return load.Way{PIDs: pids, Workers: clients, Call: func(ctx context.Context, _ int) error {
+		_, err := kv.Put(ctx, secretOf(rand.IntN(secrets)), value)
 		return err
 	}}
 }

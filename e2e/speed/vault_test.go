@@ -5,6 +5,7 @@ package speed
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,6 +23,21 @@ func startVault(t *testing.T) *system {
 	s.must("PUT", "sys/audit/file", `{"type": "file", "options": {"file_path": %q}}`, filepath.Join(v.Dir, "audit.log"))
 	s.prepare()
 	return s
+}
+
+// changes is a way whose turns include the snapshots and the cleanup that they cause.
+func (s *system) changes(x request, clients int) load.Way {
+	w := s.way(x, clients)
+	w.Rest = 5 * time.Second
+	return w
+}
+
+func snapshotsOf(t *testing.T, n *harness.Node) []string {
+	found, err := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found
 }
 
 // TestAgainstVault sends the same requests to the leaders of both, and prints the table of
@@ -46,15 +62,22 @@ func TestAgainstVault(t *testing.T) {
 		ours, vaults load.Way
 		least        float64
 	}{
-		{"HTTP read", ours.way(ours.read, 64), vault.way(vault.read, 64), 6.5},
-		{"gRPC read", gets(sdk, ours.pids, 64), vault.way(vault.read, 64), 8},
-		{"write", ours.way(ours.write, 64), vault.way(vault.write, 64), 6},
-		{"write", ours.way(ours.write, 16), vault.way(vault.write, 16), 4.5},
-		{"write", ours.way(ours.write, 1), vault.way(vault.write, 1), 4.5},
-		{"login", ours.way(ours.login, 16), vault.way(vault.login, 16), 8},
-		{"new token", ours.way(ours.newToken, 16), vault.way(vault.newToken, 16), 8},
+		{"HTTP read", ours.way(ours.read, 64), vault.way(vault.read, 64), 12},
+		{"gRPC read", gets(sdk, ours.pids, 64), vault.way(vault.read, 64), 12},
+		{"HTTP read", ours.way(ours.read, 1), vault.way(vault.read, 1), 4},
+		{"write", ours.changes(ours.write, 64), vault.changes(vault.write, 64), 7.5},
+		{"write", ours.changes(ours.write, 1), vault.changes(vault.write, 1), 5.5},
+		{"login", ours.changes(ours.login, 16), vault.changes(vault.login, 16), 8},
+		{"new token", ours.changes(ours.newToken, 16), vault.changes(vault.newToken, 16), 8},
 	} {
-		m := inTurns(t, 5, 1500*time.Millisecond, x.ours, x.vaults)
+		turn, before := 3*time.Second, snapshotsOf(t, leader)
+		if x.ours.Rest > 0 {
+			turn = 8 * time.Second
+		}
+		m := inTurns(t, 2, turn, x.ours, x.vaults)
+		if x.ours.Rest > 0 && slices.Equal(before, snapshotsOf(t, leader)) {
+			t.Errorf("the turns of %q with %d clients include no snapshot", x.name, x.ours.Workers)
+		}
 		our, their := m[0], m[1]
 		name, ratio := fmt.Sprintf("%s at %d", x.name, x.ours.Workers), their.CPU/our.CPU
 		t.Logf("%-15s Conclave %v; Vault %v", name, our, their)
@@ -65,6 +88,6 @@ func TestAgainstVault(t *testing.T) {
 			milliseconds(our.P50), milliseconds(their.P50), milliseconds(our.P99), milliseconds(their.P99)))
 	}
 	harness.Table(t, strings.Join(table, "\n"))
-	harness.Figure(t, "the same requests to the leaders of two clusters of three nodes with audit logs; medians of 5 turns of 1.5 s",
+	harness.Figure(t, "the same requests to the leaders of two clusters of three nodes with audit logs and 10,000 secrets; two turns each, of 3 s for reads and of 8 s plus the cleanup for changes",
 		"at least "+strings.Join(targets, ", "), "operations per second of server CPU against Vault, by clients: %s", strings.Join(figures, ", "))
 }

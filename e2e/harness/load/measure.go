@@ -31,6 +31,12 @@ func (m Measurement) String() string {
 // processes of the servers have used, with the work that they do after the last answer.
 func Measure(t testing.TB, pids []int, workers int, duration time.Duration, call func(ctx context.Context, worker int) error) Measurement {
 	t.Helper()
+	return Way{PIDs: pids, Workers: workers, Call: call}.measure(t, duration)
+}
+
+func (way Way) measure(t testing.TB, duration time.Duration) Measurement {
+	t.Helper()
+	pids, workers, call := way.PIDs, way.Workers, way.Call
 	ctx, cancel := context.WithTimeout(t.Context(), duration)
 	defer cancel()
 	took := make([][]time.Duration, workers)
@@ -49,7 +55,9 @@ func Measure(t testing.TB, pids []int, workers int, duration time.Duration, call
 		})
 	}
 	group.Wait()
-	elapsed, spent := time.Since(began), settled(t, pids)-before
+	elapsed := time.Since(began)
+	awaitRest(t, pids, way.Rest)
+	spent := settled(t, pids) - before
 	var all []time.Duration
 	for _, one := range took {
 		all = append(all, one...)
@@ -68,6 +76,9 @@ type Way struct {
 	PIDs    []int
 	Workers int
 	Call    func(ctx context.Context, worker int) error
+	// Rest extends each turn until the servers have been idle for this long, so that it includes
+	// deferred work such as snapshots and the removal of expired records.
+	Rest time.Duration
 }
 
 // InTurns measures ways one after the other, several times, and returns the medians of each. CPU is
@@ -77,12 +88,12 @@ type Way struct {
 func InTurns(t testing.TB, rounds int, duration time.Duration, ways ...Way) []Measurement {
 	t.Helper()
 	for _, w := range ways { // makes connections and fills caches
-		Measure(t, nil, w.Workers, duration/8, w.Call)
+		w.measure(t, duration/8)
 	}
 	all := make([][]Measurement, len(ways))
 	for range rounds {
 		for i, w := range ways {
-			all[i] = append(all[i], Measure(t, w.PIDs, w.Workers, duration, w.Call))
+			all[i] = append(all[i], w.measure(t, duration))
 		}
 	}
 	medians := make([]Measurement, len(ways))
@@ -101,6 +112,28 @@ func InTurns(t testing.TB, rounds int, duration time.Duration, ways ...Way) []Me
 
 // Median returns the value in the middle.
 func Median[T cmp.Ordered](all []T) T { return slices.Sorted(slices.Values(all))[len(all)/2] }
+
+// awaitRest returns once the processes have used less than 15% of a core in each second of a
+// period.
+func awaitRest(t testing.TB, pids []int, period time.Duration) {
+	t.Helper()
+	if period == 0 {
+		return
+	}
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	began, busy := time.Now(), time.Now()
+	for sum := used(t, pids); time.Since(busy) < period; {
+		<-ticker.C
+		before := sum
+		if sum = used(t, pids); sum-before >= 150*time.Millisecond {
+			busy = time.Now()
+		}
+		if time.Since(began) > 3*time.Minute {
+			t.Fatal("the servers are still busy three minutes after the load")
+		}
+	}
+}
 
 // settled is used, once the processes have been nearly idle for a moment, or after a second.
 func settled(t testing.TB, pids []int) time.Duration {
