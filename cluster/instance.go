@@ -49,6 +49,7 @@ type applier struct {
 	*fsm.FSM
 	installed chan struct{} // 1: a snapshot from the leader has replaced the state
 	volume    volume
+	outcomes  *outcomes
 }
 
 // ApplyBatch implements raft.BatchingFSM.
@@ -61,11 +62,14 @@ func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	if seen == len(logs) {
 		return make([]any, seen)
 	}
-	return append(make([]any, seen, len(logs)), a.FSM.ApplyBatch(logs[seen:])...)
+	results := append(make([]any, seen, len(logs)), a.FSM.ApplyBatch(logs[seen:])...)
+	a.outcomes.applied(logs, results, a.State())
+	return results
 }
 
 // Restore implements raft.FSM.
 func (a *applier) Restore(snapshot io.ReadCloser) error {
+	a.outcomes.restored()
 	err := a.FSM.Restore(snapshot)
 	select {
 	case a.installed <- struct{}{}:
@@ -81,6 +85,7 @@ func (n *Node) begin() (*instance, error) {
 		id: raft.ServerID(n.cfg.ID), began: time.Now(), log: n.log,
 		state: &applier{
 			FSM: n.cfg.FSM, installed: make(chan struct{}, 1), volume: volume{step: cmp.Or(n.cfg.logBytes, logBytes) / volumeMarks},
+			outcomes: &n.outcomes,
 		},
 	}
 	logs := sendingLog{keptLog{n.store, n.snapshots}, n, inst}

@@ -29,8 +29,9 @@ type Node struct {
 	instance   atomic.Pointer[instance]   // nil while Raft does not run
 	leadership atomic.Pointer[leadership] // nil unless this node leads and answers as the leader
 
-	queue queue
-	reads reads
+	queue    queue
+	outcomes outcomes
+	reads    reads
 	// confirmed tells how old the state is.
 	confirmed confirmations
 	// recoveries are orders to go on without the other members.

@@ -121,7 +121,7 @@ func (q *queue) take() []*proposal {
 
 // Propose commits a transaction, or tells which of its guards failed. On a node that does not lead
 // it fails with no effect. An error of kind Unknown means that the transaction may or may not
-// commit.
+// commit; see Undecided.
 func (n *Node) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error) {
 	if err := txn.Check(); err != nil {
 		return fsm.Verdict{}, err
@@ -202,39 +202,49 @@ func (n *Node) commit(batch []*proposal) {
 	for i, p := range batch {
 		txns[i] = p.txn
 	}
-	verdicts, err := n.apply(txns)
+	verdicts, undecided, err := n.apply(txns)
 	for i, p := range batch {
-		if err != nil {
+		switch {
+		case undecided != nil:
+			p.err = explain(&Undecided{undecided, i})
+		case err != nil:
 			p.err = err
-		} else {
+		default:
 			p.verdict = verdicts[i]
 		}
 		close(p.done)
 	}
 }
 
-func (n *Node) apply(txns []fsm.Txn) ([]fsm.Verdict, error) {
-	entry, err := fsm.Encode(txns)
+// apply returns the verdicts of a new entry, or the entry itself if the leadership ends first.
+func (n *Node) apply(txns []fsm.Txn) (verdicts []fsm.Verdict, undecided *tracked, err error) {
+	data, err := fsm.Encode(txns)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	inst, done := n.use()
 	if inst == nil {
-		return nil, errNoLeader
+		return nil, nil, errNoLeader
 	}
 	defer done()
 	n.queue.under <- struct{}{}
 	defer func() { <-n.queue.under }()
-	f := inst.Apply(entry, 0)
-	if err := f.Error(); err != nil {
-		return nil, explain(err)
+	entry := n.outcomes.track(data, n.cfg.FSM.State())
+	f := inst.Apply(data, 0)
+	if err = f.Error(); errors.Is(err, raft.ErrLeadershipLost) {
+		n.outcomes.lost(entry, f.Index())
+		return nil, entry, nil
+	}
+	n.outcomes.forget(entry)
+	if err != nil {
+		return nil, nil, explain(err)
 	}
 	verdicts, ok := f.Response().([]fsm.Verdict)
 	if !ok {
 		err, _ := f.Response().(error)
-		return nil, fault.Wrap(err, fault.Unknown, "this node can no longer apply the log; check on another node whether the change was applied")
+		return nil, nil, fault.Wrap(err, fault.Unknown, "this node can no longer apply the log; check on another node whether the change was applied")
 	}
-	return verdicts, nil
+	return verdicts, nil, nil
 }
 
 // explain tells errors of Raft that certainly had no effect from those that may have had one.

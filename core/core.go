@@ -152,6 +152,7 @@ type Core struct {
 	metrics            []prometheus.Collector
 	waiting            member.Waiting
 	anonymous, fetches trail.Anonymous
+	slots              slots
 
 	// Replication is the cluster's side of a pair for disaster recovery.
 	Replication *replication.Store

@@ -53,9 +53,15 @@ func (c *Core) Do(ctx context.Context, r *Request) (results []Result, leader str
 		case settles:
 			call.settle(ctx)
 			return call.results, "", call.err
+		case decides:
+			if call.decide(ctx) {
+				r.charged = call.charged
+				return c.Do(ctx, r)
+			}
+			return call.results, "", call.err
 		default:
 			if call.succeeded(ctx, leading) {
-				r.charged = call.charged
+				r.charged, r.LocalKey = call.charged, false // a step after the commit may have failed, so look for the answer
 				return c.Do(ctx, r)
 			}
 			return call.results, call.leader, call.err
@@ -66,7 +72,7 @@ func (c *Core) Do(ctx context.Context, r *Request) (results []Result, leader str
 // succeeded reports whether a call has had no effect because the leader handed over or was lost,
 // and another one leads now. Then the call is made again: clients need not notice.
 func (c *call) succeeded(ctx context.Context, former string) bool {
-	if !fault.Is(c.err, fault.Unavailable) || c.request.forwarded || c.stale.Refused() {
+	if !fault.Is(c.err, fault.Unavailable) || c.request.forwarded || c.request.unrecorded || c.stale.Refused() {
 		return false
 	}
 	_, _, err := c.core.node.View(ctx)
@@ -88,6 +94,8 @@ const (
 	// settles: what it changes is committed, and changes outside of the cluster follow before the
 	// answer.
 	settles
+	// decides: this node has lost its leadership, and waits for its log to show the outcome.
+	decides
 )
 
 // run computes the request once, with the keys in use.
@@ -149,6 +157,7 @@ type call struct {
 	err     error
 	// committed is what changes outside of the cluster follow.
 	committed *committed
+	undecided *undecided
 }
 
 // attempt is one computation of a request on one state. Reads of a batch fail each for itself,
@@ -178,6 +187,8 @@ type attempt struct {
 	// certain says that a refusal is final: it is stored, the key is taken, or the route is for
 	// everybody, whose refusals are never stored.
 	certain bool
+	// unrecorded says that the answer is kept in memory instead of in the transaction.
+	unrecorded bool
 }
 
 func (c *call) read(ctx context.Context) outcome {
@@ -240,7 +251,14 @@ func (c *call) write(ctx context.Context) outcome {
 			claim.Drop()
 			return c.end(nil, err)
 		}
+		if c.request.alone() && !a.unrecorded {
+			a.tx.Guard(c.answerPath()) // against the answer of a later attempt
+		}
 		verdict, err := c.core.node.Propose(ctx, a.tx.Txn()) // 8
+		c.request.unrecorded = a.unrecorded && (err == nil && verdict.Committed() || fault.Is(err, fault.Unknown))
+		if c.awaitsOutcome(a, err) {
+			return decides
+		}
 		if err == nil && verdict.Committed() && claim != nil {
 			claim.Committed(a.tx, verdict.Revision)
 			c.committed = &committed{a, claim, verdict.Revision}

@@ -61,10 +61,15 @@ func (c *call) settle(ctx context.Context) {
 	warnings, last.err = last.claim.Settle(ctx)
 	last.results[0].Warnings = append(last.results[0].Warnings, warnings...)
 	c.recorded.done = true
+	c.resume(ctx, last.attempt, last.revision)
+}
+
+// resume finishes a call that has waited without the keys. The node may have been sealed since.
+func (c *call) resume(ctx context.Context, a *attempt, revision uint64) {
 	k, done, err := c.core.use()
 	if err == nil {
 		defer done()
 	}
 	c.keys = k
-	c.finish(ctx, last.attempt, last.revision)
+	c.finish(ctx, a, revision)
 }

@@ -28,6 +28,7 @@ func (c *call) forward(ctx context.Context) outcome {
 		return c.end(nil, c.refuse(ctx, domain.ErrMoved))
 	}
 	c.request.charged = c.charged // a read that turns out to be the leader's was computed here
+	defer c.borrowSlot()()
 	w, o, err := c.core.pass(ctx, c.request, c.keys)
 	switch {
 	case o == leads:
@@ -103,7 +104,7 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *unseal.Ke
 		Introduce: r.register,
 		Id:        r.ID, Edge: r.Edge, Remote: r.Remote, Token: r.Token, Namespace: r.Namespace, IdempotencyKey: r.IdempotencyKey,
 		WrapTtlSeconds: uint64(r.WrapTTL / time.Second),
-		Method:         r.Method, Role: r.Role, Charged: r.charged, Overtakes: r.Overtakes,
+		Method:         r.Method, Role: r.Role, Charged: r.charged, Overtakes: r.Overtakes, AnswerSlot: r.slot,
 		Ops: make([]*peerv1.Call_Op, len(r.Ops)),
 	}
 	if r.Certificate != nil {
@@ -227,7 +228,7 @@ func fromPeer(w *peerv1.Call) (*Request, error) {
 	r := &Request{
 		ID: w.Id, Edge: w.Edge, Remote: w.Remote, Token: w.Token, Namespace: w.Namespace, IdempotencyKey: w.IdempotencyKey,
 		WrapTTL: time.Duration(w.WrapTtlSeconds) * time.Second,
-		Method:  w.Method, Role: w.Role, Overtakes: w.Overtakes,
+		Method:  w.Method, Role: w.Role, Overtakes: w.Overtakes, slot: w.AnswerSlot,
 		Ops: make([]Op, len(w.Ops)), forwarded: true, charged: w.Charged,
 	}
 	if len(w.Certificate) > 0 {

@@ -33,24 +33,12 @@ func (c *call) answerPath() string {
 // repeated looks for the answer that an earlier request with the same key was given, and gives it
 // again.
 func (c *call) repeated(a *attempt) bool {
-	if c.request.IdempotencyKey == "" {
+	if c.request.IdempotencyKey == "" || c.request.alone() {
 		return false
 	}
-	r, ok, err := a.tx.Get(c.answerPath())
-	if err != nil {
-		a.err = err
-		return true
-	}
-	if !ok || r.Index.Expires < a.now.Unix() {
-		return false
-	}
-	stored := new(peerv1.AnswerRecord)
-	if a.err = proto.Unmarshal(r.Value, stored); a.err != nil {
-		return true
-	}
-	if !bytes.Equal(stored.Request, c.digest()) {
-		a.err, a.certain = fault.New(fault.Invalid, "the idempotency key belongs to another request; use a new key for each write"), true
-		return true
+	stored, err := c.stored(a)
+	if a.err = err; err != nil || stored == nil {
+		return err != nil
 	}
 	a.repeated = true
 	for i := range c.request.Ops { // a right may have ended since, or the caller is another one whom an auth method knows by the same name
@@ -67,6 +55,34 @@ func (c *call) repeated(a *attempt) bool {
 	return true
 }
 
+// stored returns the answer for the request's key, or nil.
+func (c *call) stored(a *attempt) (*peerv1.AnswerRecord, error) {
+	r, err := readAnswer(a, c.answerPath())
+	if r != nil && !bytes.Equal(r.Request, c.digest()) {
+		a.certain = true
+		return nil, fault.New(fault.Invalid, "the idempotency key belongs to another request; use a new key for each write")
+	}
+	if r != nil || err != nil || c.request.slot == "" {
+		return r, err
+	}
+	if r, err = readAnswer(a, slotPath(c.request.slot)); r != nil && !bytes.Equal(r.Request, c.slotDigest()) {
+		r = nil // the slot's previous request
+	}
+	return r, err
+}
+
+func readAnswer(a *attempt, path string) (*peerv1.AnswerRecord, error) {
+	r, ok, err := a.tx.Get(path)
+	if err != nil || !ok || r.Index.Expires < a.now.Unix() {
+		return nil, err
+	}
+	stored := new(peerv1.AnswerRecord)
+	if err := proto.Unmarshal(r.Value, stored); err != nil {
+		return nil, err
+	}
+	return stored, nil
+}
+
 // overtakes reports whether an earlier attempt at the write may still be under way. That must not
 // take effect after this one is answered, so the answer is stored even if nothing else changes.
 func (c *call) overtakes() bool {
@@ -79,6 +95,9 @@ func (c *call) remember(a *attempt) error {
 	case c.request.IdempotencyKey == "" || a.outcome != answered || a.tx.View.IsNowhere() || a.err == nil && a.tx.Awaits():
 		return nil
 	case a.err == nil && a.tx.Changed() && (c.request.writes() || a.follows):
+		if a.unrecorded = c.request.alone() && a.final(); a.unrecorded {
+			return nil
+		}
 		return c.store(a)
 	case !c.overtakes() || c.identity == nil || a.err == nil && a.tx.HasAfter() || a.err != nil && !fault.KindOf(a.err).Final():
 		return nil
@@ -98,14 +117,18 @@ func (c *call) remember(a *attempt) error {
 }
 
 func (c *call) store(a *attempt) error {
-	record, err := encryptResponse(c.request.IdempotencyKey, c.digest(), a.results)
+	path, digest := c.answerPath(), c.digest
+	if c.request.slot != "" && a.final() {
+		path, digest = slotPath(c.request.slot), c.slotDigest
+	}
+	record, err := encryptResponse(c.request.IdempotencyKey, digest(), a.results)
 	if err != nil {
 		return err
 	}
-	if record.Intents, err = c.core.intents.Answer(a.tx, c.answerPath()); err != nil {
+	if record.Intents, err = c.core.intents.Answer(a.tx, path); err != nil {
 		return err
 	}
-	return state.Write(a.tx, c.answerPath(), record, a.now.Add(responseTTL).Unix())
+	return state.Write(a.tx, path, record, a.now.Add(responseTTL).Unix())
 }
 
 // refusal is the error of a write as its caller gets it. A refusal that is not stored is not final
@@ -128,4 +151,11 @@ func (c *call) digest() []byte {
 		_, _ = h.Write(b)
 	}
 	return h.Sum(nil)
+}
+
+// slotDigest tells the request from others that have used its slot. No client knows a local key, so
+// the key alone identifies the request.
+func (c *call) slotDigest() []byte {
+	sum := sha256.Sum256([]byte("slot " + c.request.IdempotencyKey))
+	return sum[:]
 }

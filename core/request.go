@@ -41,6 +41,13 @@ type Request struct {
 	IdempotencyKey string
 	// Overtakes says that an earlier attempt with this key may still be under way.
 	Overtakes bool
+	// LocalKey says that the edge has made IdempotencyKey, so only this node can repeat the
+	// request. Most such writes need no record of their own for the answer: see once.go.
+	LocalKey bool
+	// slot is where the leader stores the answer of a forwarded write with a local key.
+	slot string
+	// unrecorded says that a write may have been committed without its answer.
+	unrecorded bool
 	// MaxStale is the greatest age that the caller of a read accepts. Do sets Age if the answer is
 	// stale; it is 0 for a linearizable one.
 	MaxStale, Age time.Duration

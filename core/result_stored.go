@@ -22,6 +22,9 @@ func responsePath(caller, idempotencyKey string) string {
 	return responsePrefix + caller + "/" + hex.EncodeToString(sum[:16])
 }
 
+// slotPath is where the answer in a forwarding node's slot lies.
+func slotPath(slot string) string { return responsePrefix + "slots/" + slot }
+
 // responseKey derives a key from the client's. The state holds only hashes of tokens, and this
 // keeps it so for those that stand in answers.
 func responseKey(idempotencyKey string) (*xaes.AEAD, error) {

@@ -25,7 +25,7 @@ import (
 //	   names of roles in lower case; replicas, and the capability stale
 //	3  snapshots and proofs between nodes that are authenticated under a key term
 //	   consent for pairing; followers that retain their former data until a copy is complete
-//	   enrolled certificates and their renewals
+//	   enrolled certificates and their renewals; answers of forwarded writes in reusable slots
 //	   the origins of KV versions; label settings of mounts; strict rotation policies
 const NewestFormat = 3
 

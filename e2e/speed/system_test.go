@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	valueSize = 256
+	valueSize   = 256
 	mostClients = 64
 	// tokenTTL is short, so that a measurement includes the removal of its tokens.
 	tokenTTL = "3s"

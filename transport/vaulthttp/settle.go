@@ -12,13 +12,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-const (
-	// settleWithin is how long a client waits at most until the outcome of its write is known. A
-	// cluster has a new leader sooner, and clients of Vault wait for a minute.
-	settleWithin = 20 * time.Second
-	// The pauses between attempts grow.
-	firstPause, longestPause = 50 * time.Millisecond, time.Second
-)
+// The pauses between attempts grow.
+const firstPause, longestPause = 50 * time.Millisecond, time.Second
 
 var errUnread = fault.New(fault.Unavailable, "the leader was lost during the request; try again")
 
@@ -34,10 +29,10 @@ func unsettled(last error) error {
 // has taken effect, which a read may have asked for as well. Clients of Vault would repeat it, and
 // change twice; so it is asked for again here, under the same idempotency key, until that is known.
 func (x *exchange) do(ctx context.Context, r *core.Request) ([]core.Result, error) {
-	r.IdempotencyKey = rand.Text()
+	r.IdempotencyKey, r.LocalKey = rand.Text(), true
 	asked := r.Ops[0].Path
 	results, _, err := x.Core.Do(ctx, r)
-	if fault.Is(err, fault.Unknown) {
+	if fault.Is(err, fault.Unknown) && r.Repeatable() {
 		results, err = x.settle(ctx, r, err)
 	}
 	if fault.Is(err, fault.Unknown) && r.WrapTTL == 0 && !r.Ops[0].Verb.Changes() {
@@ -56,7 +51,7 @@ func (x *exchange) do(ctx context.Context, r *core.Request) ([]core.Result, erro
 }
 
 func (x *exchange) settle(ctx context.Context, r *core.Request, last error) ([]core.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, settleWithin)
+	ctx, cancel := context.WithTimeout(ctx, core.SettleWithin)
 	defer cancel()
 	r.Overtakes = true
 	pauses := backoff.Pauses{First: firstPause, Max: longestPause}

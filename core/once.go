@@ -1,0 +1,112 @@
+package core
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// A write with a local idempotency key takes effect once, without a new record for its answer (ADR
+// 88). If the leader received the request itself, it keeps the answer in memory and learns the
+// outcome from its own log. A node that forwards the request names a slot, whose record the leader
+// overwrites.
+
+// SettleWithin is the longest that a client waits to learn the outcome of its write. A cluster
+// elects a leader sooner, and Vault's clients wait for a minute.
+const SettleWithin = 20 * time.Second
+
+// Repeatable reports whether the request may be made again after an unknown outcome.
+func (r *Request) Repeatable() bool { return r.IdempotencyKey != "" && !r.unrecorded }
+
+// alone reports whether no other attempt at the request can have been made.
+func (r *Request) alone() bool { return r.LocalKey && r.IdempotencyKey != "" && !r.Overtakes }
+
+// final reports whether the commit completes the request. Otherwise a later step may fail or refer
+// to the stored answer, which then needs a record of its own.
+func (a *attempt) final() bool { return !a.tx.HasAfter() && len(a.tx.Settles()) == 0 }
+
+// undecided is a write without a stored answer whose entry was in the log when this node lost its
+// leadership.
+type undecided struct {
+	*attempt
+	entry *cluster.Undecided
+}
+
+// awaitsOutcome reports whether the outcome of a failed proposal has to come from the log.
+func (c *call) awaitsOutcome(a *attempt, err error) bool {
+	entry, ok := errors.AsType[*cluster.Undecided](err)
+	if !ok || !a.unrecorded {
+		return false
+	}
+	a.err, c.undecided = err, &undecided{a, entry}
+	return true
+}
+
+// decide waits for the outcome of an undecided write, with no keys in use, and answers. It reports
+// whether the write certainly had no effect.
+func (c *call) decide(ctx context.Context) (discarded bool) {
+	wait, cancel := context.WithTimeout(ctx, SettleWithin)
+	defer cancel()
+	a := c.undecided.attempt
+	revision, committed, err := c.undecided.entry.Await(wait)
+	if discarded = err == nil && !committed; discarded {
+		a.err, c.request.unrecorded = domain.ErrMoved, false
+	} else if committed {
+		a.err = nil
+	}
+	c.recorded.done = !discarded
+	c.resume(ctx, a, revision)
+	return discarded && fault.Is(c.err, fault.Unavailable)
+}
+
+// slotFormat is the format from which every leader looks for answers in slots.
+const slotFormat = 3
+
+// slots are the names under which the leader stores the answers of writes that this node forwards.
+// There are as many as there were concurrent requests. Unused records expire like other answers.
+type slots struct {
+	mu   sync.Mutex
+	free []string
+}
+
+func (s *slots) take() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.free) == 0 {
+		return state.NewID()
+	}
+	last := len(s.free) - 1
+	slot := s.free[last]
+	s.free = s.free[:last]
+	return slot
+}
+
+func (s *slots) put(slot string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free = append(s.free, slot)
+}
+
+// borrowSlot gives the first attempt at a request a slot, until the returned function is called.
+// After an unknown outcome the request keeps the slot, which is never reused: the attempt may still
+// reach a leader, and must then find the answer of the next one.
+func (c *call) borrowSlot() (release func()) {
+	r := c.request
+	v, ok := state.From(c.core.cfg.FSM.State())
+	if !r.alone() || !ok || state.FormatOf(v) < slotFormat {
+		return func() {}
+	}
+	r.slot = c.core.slots.take()
+	return func() {
+		if !fault.Is(c.err, fault.Unknown) {
+			c.core.slots.put(r.slot)
+			r.slot = ""
+		}
+	}
+}
