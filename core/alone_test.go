@@ -35,6 +35,8 @@ type alone struct {
 	epoch uint64
 	// view is called when a state is asked for next.
 	view func()
+	// lost is returned for the next commit, which is made nevertheless.
+	lost error
 	// down fails every commit.
 	down    error
 	servers []cluster.Server
@@ -65,6 +67,10 @@ func (n *alone) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error) {
 	if after := n.after; after != nil {
 		n.after = nil
 		after()
+	}
+	if lost := n.lost; lost != nil {
+		n.lost = nil
+		return fsm.Verdict{}, lost
 	}
 	return verdict, err
 }

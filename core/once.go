@@ -35,12 +35,20 @@ func (a *attempt) final() bool { return !a.tx.HasAfter() && len(a.tx.Settles()) 
 // leadership.
 type undecided struct {
 	*attempt
-	entry *cluster.Undecided
+	entry lostEntry
 }
+
+// lostEntry is a *cluster.Undecided.
+type lostEntry interface {
+	error
+	Await(ctx context.Context) (revision uint64, committed bool, err error)
+}
+
+var _ lostEntry = (*cluster.Undecided)(nil)
 
 // awaitsOutcome reports whether the outcome of a failed proposal has to come from the log.
 func (c *call) awaitsOutcome(a *attempt, err error) bool {
-	entry, ok := errors.AsType[*cluster.Undecided](err)
+	entry, ok := errors.AsType[lostEntry](err)
 	if !ok || !a.unrecorded {
 		return false
 	}
