@@ -68,7 +68,7 @@ type Log struct {
 	room    func() bool
 	create  func(path string) (file, error)
 	stalled time.Duration // see the constant
-	lines   sync.Pool     // of *[]byte: records are encoded outside the lock
+	lines   sync.Pool     // of *[][]byte: records are encoded outside the lock
 
 	mu      sync.Mutex
 	chain   chain  // what the next record follows
@@ -105,27 +105,32 @@ type Log struct {
 // disk: the records are in the log for sure once Written or Synced says so. They may be used again
 // at once.
 func (l *Log) Append(records ...*Record) (Position, error) {
-	var p Position
-	line := l.lines.Get().(*[]byte)
-	defer l.lines.Put(line)
-	for _, r := range records {
-		*line = appendRecord(append((*line)[:0], 0), r)
-		if len(*line) > maxLine-512 {
+	if len(records) == 0 {
+		return 0, nil
+	}
+	buffers := l.lines.Get().(*[][]byte)
+	defer l.lines.Put(buffers)
+	for len(*buffers) < len(records) {
+		*buffers = append(*buffers, nil)
+	}
+	lines := (*buffers)[:len(records)]
+	for i, r := range records {
+		if lines[i] = appendRecord(append(lines[i][:0], 0), r); len(lines[i]) > maxLine-512 {
 			return 0, fault.New(fault.Invalid, "the request is too large for the audit log; shorten its paths and metadata")
 		}
-		l.mu.Lock()
-		if err := l.ready(); err != nil {
-			l.mu.Unlock()
-			return 0, err
-		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.ready(); err != nil {
+		return 0, err
+	}
+	for i := range lines {
 		if l.size >= l.limit {
 			l.beginSegment()
 		}
-		*line = l.add(*line)
-		p = Position(l.chain.tree.size)
-		l.mu.Unlock()
+		lines[i] = l.add(lines[i])
 	}
-	return p, nil
+	return Position(l.chain.tree.size), nil
 }
 
 func (l *Log) ready() error {

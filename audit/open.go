@@ -68,7 +68,7 @@ func newLog(o Options) (*Log, error) {
 		chain: chain{node: o.Node, last: linkTo([32]byte{})}, batch: newBatch(), spare: newBatch(),
 		failed: make(chan struct{}), kick: make(chan struct{}, 1), quit: make(chan struct{}), finished: make(chan struct{}),
 	}
-	l.lines.New = func() any { b := make([]byte, 0, 1024); return &b }
+	l.lines.New = func() any { return new([][]byte) }
 	if l.limit == 0 {
 		l.limit = defaultSegmentBytes
 	}

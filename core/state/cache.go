@@ -1,22 +1,30 @@
 package state
 
 import (
+	"hash/maphash"
 	"sync"
-
-	"github.com/hashicorp/golang-lru/v2/simplelru"
+	"sync/atomic"
 )
 
 // Cache keeps what was worked out from records together with their revisions, so that it is right
-// by construction: whoever asks names the revisions that count. What was not asked for the longest
-// goes first. The zero value is ready.
+// by construction: callers name the revisions that count. A hit takes no lock, and usually writes
+// nothing. A full cache evicts by the CLOCK algorithm. The zero value is ready.
 type Cache[K, S comparable, T any] struct {
-	mu      sync.Mutex
-	entries *simplelru.LRU[K, entry[S, T]] // nil while there are none
+	table atomic.Pointer[[buckets]atomic.Pointer[entry[K, S, T]]] // nil until the first Put
+
+	mu   sync.Mutex // for changes
+	size int
+	hand int // the bucket in which eviction continues
 }
 
-type entry[S comparable, T any] struct {
+// entry is a link in the chain of a bucket. A removed entry still leads to the rest of the chain,
+// because a reader may be on it.
+type entry[K, S comparable, T any] struct {
+	key   K
 	at    S
 	value T
+	used  atomic.Bool // since the hand passed it
+	next  atomic.Pointer[entry[K, S, T]]
 }
 
 // Key names a record of a namespace.
@@ -25,28 +33,59 @@ type Key struct{ Namespace, Path string }
 // Key names a record of the view's namespace.
 func (v *View) Key(path string) Key { return Key{v.home.id, path} }
 
-// maxCached bounds the memory of a cache.
-const maxCached = 10_000
+const (
+	// maxCached bounds the memory of a cache.
+	maxCached = 10_000
+	buckets   = 1 << 12
+)
+
+var cacheSeed = maphash.MakeSeed()
 
 // Get returns what was worked out from the records as they are at this stamp.
 func (c *Cache[K, S, T]) Get(key K, at S) (value T, ok bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.entries == nil {
+	table := c.table.Load()
+	if table == nil {
 		return value, false
 	}
-	e, ok := c.entries.Get(key)
-	return e.value, ok && e.at == at
+	for e := table[maphash.Comparable(cacheSeed, key)%buckets].Load(); e != nil; e = e.next.Load() {
+		if e.key == key {
+			if !e.used.Load() {
+				e.used.Store(true)
+			}
+			return e.value, e.at == at
+		}
+	}
+	return value, false
 }
 
 // Put keeps a value until the stamp of its key is another.
 func (c *Cache[K, S, T]) Put(key K, at S, value T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.entries == nil {
-		c.entries, _ = simplelru.NewLRU[K, entry[S, T]](maxCached, nil) // fails for sizes below 1 alone
+	if c.table.Load() == nil {
+		c.table.Store(new([buckets]atomic.Pointer[entry[K, S, T]]))
 	}
-	c.entries.Add(key, entry[S, T]{at, value})
+	table, added := c.table.Load(), &entry[K, S, T]{key: key, at: at, value: value}
+	bucket := &table[maphash.Comparable(cacheSeed, key)%buckets]
+	added.next.Store(bucket.Load())
+	bucket.Store(added)
+	c.size++
+	c.unlink(&added.next, func(e *entry[K, S, T]) bool { return e.key == key })
+	for ; c.size > maxCached; c.hand = (c.hand + 1) % buckets {
+		c.unlink(&table[c.hand], func(e *entry[K, S, T]) bool { return c.size > maxCached && e != added && !e.used.Swap(false) })
+	}
+}
+
+// unlink removes entries from a chain. It is called with mu held.
+func (c *Cache[K, S, T]) unlink(link *atomic.Pointer[entry[K, S, T]], remove func(*entry[K, S, T]) bool) {
+	for e := link.Load(); e != nil; e = e.next.Load() {
+		if remove(e) {
+			link.Store(e.next.Load())
+			c.size--
+		} else {
+			link = &e.next
+		}
+	}
 }
 
 // Keep forgets what belongs to namespaces that are not open.
@@ -57,13 +96,12 @@ func (c *Cache[K, S, T]) Keep(open func(namespace string) bool) {
 func (c *Cache[K, S, T]) drop(obsolete func(K, S) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.entries == nil {
+	if c.size == 0 {
 		return
 	}
-	for _, key := range c.entries.Keys() {
-		if e, _ := c.entries.Peek(key); obsolete(key, e.at) {
-			c.entries.Remove(key)
-		}
+	table, remove := c.table.Load(), func(e *entry[K, S, T]) bool { return obsolete(e.key, e.at) }
+	for i := range table {
+		c.unlink(&table[i], remove)
 	}
 }
 

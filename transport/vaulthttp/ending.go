@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -15,44 +16,42 @@ import (
 // HTTP/1.1 when an idle connection is closed cannot know whether it has arrived.
 const linger, finish = 300 * time.Millisecond, 3 * time.Second
 
-// connections are those of the server, with whether they have not been used yet.
+// connections are those of the server. Requests on a known connection take no lock.
 type connections struct {
-	mu     sync.Mutex
-	unused map[net.Conn]bool
+	unused sync.Map // by net.Conn: whether it has not been used yet
+	open   atomic.Int64
 }
 
 func (c *connections) note(conn net.Conn, to http.ConnState) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if to == http.StateClosed || to == http.StateHijacked {
-		delete(c.unused, conn)
-		return
+	switch to {
+	case http.StateNew:
+		c.unused.Store(conn, true)
+		c.open.Add(1)
+	case http.StateClosed, http.StateHijacked:
+		if _, known := c.unused.LoadAndDelete(conn); known {
+			c.open.Add(-1)
+		}
+	default:
+		if unused, _ := c.unused.Load(conn); unused == true {
+			c.unused.CompareAndSwap(conn, true, false)
+		}
 	}
-	c.unused[conn] = to == http.StateNew
 }
 
 // end ends the server. It would wait for connections without any request, which clients open ahead
 // of time, for 5 s.
 func (c *connections) end(h *http.Server) {
-	for end := time.Now().Add(linger); c.count() > 0 && time.Now().Before(end); {
+	for end := time.Now().Add(linger); c.open.Load() > 0 && time.Now().Before(end); {
 		sleep.For(context.Background(), 5*time.Millisecond)
 	}
-	c.mu.Lock()
-	for conn, unused := range c.unused {
-		if unused {
-			_ = conn.Close()
+	for conn, unused := range c.unused.Range {
+		if unused == true {
+			_ = conn.(net.Conn).Close()
 		}
 	}
-	c.mu.Unlock()
 	soon, cancel := context.WithTimeout(context.Background(), finish)
 	defer cancel()
 	if h.Shutdown(soon) != nil {
 		_ = h.Close()
 	}
-}
-
-func (c *connections) count() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.unused)
 }

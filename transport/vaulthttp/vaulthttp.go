@@ -80,7 +80,7 @@ func (s *Server) run(ctx context.Context, config *tls.Config, serve func(*http.S
 		HTTP2:    &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: maxUnread},
 		ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelDebug), // strangers' broken handshakes
 	}
-	open := connections{unused: map[net.Conn]bool{}}
+	var open connections
 	h.ConnState = open.note
 	served := make(chan error, 1)
 	go func() { served <- serve(h) }()
