@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -22,17 +23,21 @@ func (t *leadership) confirm(ctx context.Context) (uint64, error) {
 	round := t.round.Add(1)
 	servers := t.instance.servers()
 	peers := *t.peers.Load()
-	for _, s := range servers {
-		if p := peers[s.ID]; p != nil && s.Suffrage == raft.Voter {
-			p.wakeUp()
-		}
+	few := t.node.distance() == 0 && askFew(servers, peers, round)
+	if few {
+		t.deadline.Reset(othersAfter)
+	} else {
+		t.askAll(servers, peers)
 	}
-	t.deadline.Reset(answerWithin)
 	for !t.majority(servers, peers, round) {
 		select {
 		case <-t.heard:
 		case <-t.deadline.C:
-			return 0, errNoLeader
+			if !few {
+				return 0, errNoLeader
+			}
+			few = false
+			t.askAll(servers, peers)
 		case <-t.ctx.Done():
 			return 0, errNoLeader
 		case <-ctx.Done():
@@ -40,6 +45,38 @@ func (t *leadership) confirm(ctx context.Context) (uint64, error) {
 		}
 	}
 	return t.committed()
+}
+
+// othersAfter is how long the voters that were asked first may take before all are asked.
+const othersAfter = 2 * time.Millisecond
+
+// askFew asks as many voters as a majority needs, among those that answered the previous round. It
+// reports whether there were enough. Distant voters are always all asked, because the fastest ones
+// decide the latency.
+func askFew(servers []raft.Server, peers map[raft.ServerID]*peer, round uint64) bool {
+	missing := 0
+	for _, s := range servers {
+		if s.Suffrage == raft.Voter {
+			missing++
+		}
+	}
+	missing /= 2
+	for _, s := range servers {
+		if p := peers[s.ID]; missing > 0 && p != nil && s.Suffrage == raft.Voter && p.agreed.Load()+1 >= round {
+			p.wakeUp()
+			missing--
+		}
+	}
+	return missing == 0
+}
+
+func (t *leadership) askAll(servers []raft.Server, peers map[raft.ServerID]*peer) {
+	for _, s := range servers {
+		if p := peers[s.ID]; p != nil && s.Suffrage == raft.Voter {
+			p.wakeUp()
+		}
+	}
+	t.deadline.Reset(answerWithin)
 }
 
 // majority reports whether a majority of the voters was in our term when asked in the round or
