@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -141,9 +142,10 @@ func (d *decoded) decode(entry []byte) error {
 	if !whole {
 		return fault.New(fault.Internal, "a log entry is damaged: its checksum is wrong")
 	}
-	r := newReader(body)
+	r := &reader{rest: body, names: new(strings.Builder)}
 	format := r.number(1)
 	count := r.count(MaxTxns)
+	r.names.Grow(min(len(body), count*usualNames))
 	for range count {
 		d.txn(r)
 	}
@@ -180,13 +182,13 @@ func (d *decoded) txn(r *reader) {
 // reader takes bytes apart. Once something was wrong it is bad and returns nothing but zeros.
 type reader struct {
 	rest []byte
-	// text, if set, is a copy of all the bytes: the names are cut from it instead of being copied
-	// one by one.
-	text string
-	bad  bool
+	// names, if set, collects the names, which then share one allocation.
+	names *strings.Builder
+	bad   bool
 }
 
-func newReader(b []byte) *reader { return &reader{rest: b, text: string(b)} }
+// usualNames is room for the names in a transaction that writes one secret.
+const usualNames = 256
 
 func (r *reader) bytes(n int) []byte {
 	if r.bad || n > len(r.rest) {
@@ -220,17 +222,16 @@ func (r *reader) count(most int) int {
 
 // name reads a name that must come after another one.
 func (r *reader) name(after Name) Name {
-	length := int(r.number(1))
-	start := len(r.text) - len(r.rest)
-	b := r.bytes(length)
+	b := r.bytes(int(r.number(1)))
 	if r.bad {
 		return ""
 	}
 	var n Name
-	if r.text == "" {
+	if r.names == nil {
 		n = Name(b)
 	} else {
-		n = Name(r.text[start : start+length])
+		r.names.Write(b)
+		n = Name(r.names.String()[r.names.Len()-len(b):])
 	}
 	if !n.valid() || n <= after {
 		r.bad = true

@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -197,29 +196,7 @@ func (d *Deriver) put(name fsm.Name, value []byte, revision uint64) (at place, x
 	if err == nil {
 		at, err = d.take(whole, it)
 	}
-	return at, &it.index, err
-}
-
-// opener reads what the views need of records. Their plaintexts pass through one buffer, which is
-// wiped after each.
-type opener struct{ room []byte }
-
-// describe gives an item its index, and returns its whole path.
-func (o *opener) describe(it *item) (whole string, err error) {
-	if o.room == nil {
-		o.room = make([]byte, 0, 16<<10)
-	}
-	plain, err := it.home.appendOpen(o.room, it.name, it.sealed)
-	if err != nil {
-		return "", fmt.Errorf("decrypt a record at revision %d: %w", it.revision, err)
-	}
-	defer secret.Wipe(plain)
-	path, r, err := decode(plain)
-	if err != nil {
-		return "", fmt.Errorf("decode a record at revision %d: %w", it.revision, err)
-	}
-	it.index = r.Index
-	return it.home.prefix + path, nil
+	return at, it.index, err
 }
 
 // take puts an opened record into the views.
@@ -253,7 +230,7 @@ func (d *Deriver) take(whole string, it *item) (at place, err error) {
 		d.enter(newHome(id, h, d.tenant(id, r.Value)), h)
 		secret.Wipe(r.Value)
 	} else if id, ok := strings.CutPrefix(path, SealsPrefix); ok {
-		d.lost.note(id, &it.index)
+		d.lost.note(id, it.index)
 	}
 	return at, nil
 }

@@ -106,9 +106,9 @@ func (t *Tx) Older(path string) int64 {
 func (v *View) indexOf(path string, it *item) *engine.Index {
 	expires := expiresOf(v.orders, path, it)
 	if expires == it.index.Expires {
-		return &it.index
+		return it.index
 	}
-	x := it.index
+	x := *it.index
 	x.Expires = expires
 	return &x
 }

@@ -73,7 +73,7 @@ type item struct {
 	position uint64
 	sealed   []byte
 	home     *home
-	index    engine.Index
+	index    *engine.Index // may be shared, see opener.share
 }
 
 // From returns the view of the root namespace that belongs to a state, or false when the node was
