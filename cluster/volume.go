@@ -20,6 +20,14 @@ import (
 // keptLog, too. Raft itself counts entries only, and an entry may have 4 MiB.
 const logBytes = 64 << 20
 
+// A node replays its log far more slowly than it loads a snapshot. So after quietFor without a
+// write, it takes a snapshot if the log has grown by an eighth of the last one, and by at least
+// logBytes/quietShare.
+const (
+	quietFor   = 3 * time.Second
+	quietShare = 64
+)
+
 // volume knows how much the newest entries take. Its marks say how much had been seen up to an
 // index.
 type volume struct {
@@ -80,15 +88,22 @@ func (v *volume) tail(most, size uint64) uint64 {
 // stays behind it.
 func (n *Node) boundLog(ctx context.Context) {
 	limit, index, size := cmp.Or(n.cfg.logBytes, logBytes), uint64(0), uint64(0)
+	applied, changed := uint64(0), time.Now()
 	for pause := beat; ctx.Err() == nil; sleep.About(ctx, pause) {
 		inst := n.instance.Load()
 		if inst == nil || inject.Off("log-bytes") {
 			continue
 		}
 		n.boundTail(inst, limit/2)
+		due := max(limit, size)
+		if now := n.cfg.FSM.State().Index(); now != applied {
+			applied, changed = now, time.Now()
+		} else if time.Since(changed) > quietFor {
+			due = max(limit/quietShare, size/8)
+		}
 		if n.snapshots.hurt() {
 			n.log.Error("replacing a damaged snapshot; check the disk for failures", "dir", n.cfg.Dir)
-		} else if inst.state.volume.since(index) < max(limit, size) {
+		} else if inst.state.volume.since(index) < due {
 			continue
 		}
 		if newest, its := n.lastSnapshot(); newest != index {

@@ -8,8 +8,11 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // limitMemory has Go collect before the process takes more than nine tenths of what its container
@@ -75,4 +78,30 @@ func collectAt(live uint64) int {
 		percent *= 2
 	}
 	return percent
+}
+
+// returnMemory releases what a burst of work has left behind, once the node is quiet. Go itself
+// keeps all the memory that the heap may grow to.
+func returnMemory(ctx context.Context) {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/allocs:bytes"},
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+	}
+	for before := uint64(0); sleep.About(ctx, quietWindow); before = samples[0].Value.Uint64() {
+		metrics.Read(samples)
+		allocated, live := samples[0].Value.Uint64()-before, samples[1].Value.Uint64()
+		if worthReturning(allocated, live, samples[2].Value.Uint64()+samples[3].Value.Uint64()) {
+			debug.FreeOSMemory()
+		}
+	}
+}
+
+const quietWindow = 5 * time.Second
+
+// worthReturning reports whether a node allocated little in the last window, and holds enough spare
+// memory to justify a full collection.
+func worthReturning(allocated, live, held uint64) bool {
+	return allocated < garbage/16 && held > live+max(live/8, garbage/4)
 }

@@ -68,6 +68,7 @@ standard error, one JSON object per line.`,
 				slog.Warn("cannot determine the container's memory limit; if it has one, set GOMEMLIMIT to 90% of it", "reason", err)
 			}
 			beside.Go(func() { paceCollector(ctx) })
+			beside.Go(func() { returnMemory(ctx) })
 			return server.Run(ctx, cfg, slog.New(slog.NewJSONHandler(os.Stderr, nil)))
 		},
 	}
