@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
@@ -37,4 +39,28 @@ func TestLogIsBoundedByBytes(t *testing.T) {
 	c.Kill(n)
 	c.Start(n)
 	expect(t, n, "x", value)
+}
+
+func TestQuietNodeTakesASnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 1)
+		n, value := c.Leader(), strings.Repeat("x", 128<<10)
+		var last uint64
+		for range 20 {
+			last = c.Write(put("x", value)).Revision
+			time.Sleep(time.Second)
+		}
+		if n.SnapshotSince(1) == nil {
+			t.Fatal("a busy node took a snapshot of a short log")
+		}
+		time.Sleep(10 * time.Second)
+		if err := n.SnapshotSince(last); err != nil {
+			t.Fatal(err)
+		}
+		last = c.Write(put("x", "small")).Revision
+		if time.Sleep(time.Minute); n.SnapshotSince(last) == nil {
+			t.Error("one small write caused another snapshot")
+		}
+	})
 }

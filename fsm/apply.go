@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -69,6 +70,7 @@ func (f *FSM) applyOne(log *raft.Log) ([]Verdict, error) {
 		}
 		defer f.entry.reset()
 		f.draft.advance(log.Index)
+		f.ahead.stopped = f.ahead.stopped || slices.ContainsFunc(f.entry.changes, func(c Change) bool { return c.Name[0] != 's' })
 		verdicts := make([]Verdict, len(f.entry.txns))
 		for i := range f.entry.txns {
 			verdicts[i] = f.judge(&f.entry.txns[i])
@@ -114,6 +116,7 @@ func (f *FSM) change(c Change) {
 	}
 	if f.views.wanted() {
 		f.changes = append(f.changes, a)
+		f.ahead.offer(f.views.deriver, f.changes)
 	}
 }
 
@@ -121,6 +124,7 @@ func (f *FSM) change(c Change) {
 func (f *FSM) publish() error {
 	next, changes := f.draft.freeze(), f.changes
 	f.changes = nil
+	f.ahead.finish()
 	if err := f.views.follow(f.State(), next, changes); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 
 // allowed lists what looks undetermined in this package and is not, with the reason.
 var allowed = map[string]string{
+	`ahead.go: go statement`:                    "the deriver gets the same changes in the same order, and finishes before the state is published",
 	`digest.go: import "math/rand/v2"`:          "a generator specified to the bit, seeded by the record alone",
 	`snapshot.go: range over something unknown`: "State.Scan, in the order of the names",
 	`wait.go: select`:                           "readers wait, Apply does not",

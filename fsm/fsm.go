@@ -50,6 +50,7 @@ type FSM struct {
 	draft   *draft
 	entry   decoded
 	changes []Applied
+	ahead   ahead
 	views   views
 	// restored is a state from a snapshot that still lacks its views.
 	restored *State

@@ -20,6 +20,9 @@ type Applied struct {
 type Deriver interface {
 	// Derive starts from nothing: at first, and whenever a snapshot has replaced the records.
 	Derive(s *State) (any, error)
+	// Begin starts early on the next changes of a batch, none of which is in the open area. Update
+	// always follows with the whole batch, and reports any error.
+	Begin(changes []Applied)
 	// Update returns what the changes that lead to s, in their order, make of derived. It must not
 	// alter derived, which readers still use, nor the changes. An error stops the node. It may put
 	// off a part of the work for later calls: Continue makes some that have no changes.

@@ -23,6 +23,9 @@ type mirror struct {
 	failDerive  error
 	failUpdate  error
 	seenInOrder uint64
+	// begun is what Begin has got of the current batch, and early the count over all batches.
+	begun []Applied
+	early int
 }
 
 type revisions map[Name]uint64
@@ -39,7 +42,13 @@ func (m *mirror) Derive(s *State) (any, error) {
 	return r, m.failDerive
 }
 
+func (m *mirror) Begin(changes []Applied) { m.begun = append(m.begun, changes...) }
+
 func (m *mirror) Update(derived any, s *State, changes []Applied) (any, error) {
+	if len(m.begun) > 0 && !cmp.Equal(m.begun, changes[:len(m.begun)]) {
+		return nil, errors.New("the batch does not start with the changes that came early")
+	}
+	m.begun, m.early = nil, m.early+len(m.begun)
 	r := maps.Clone(derived.(revisions))
 	for _, c := range changes {
 		if c.Revision < m.seenInOrder || c.Revision > s.Index() {
@@ -211,5 +220,30 @@ func TestDeriverFails(t *testing.T) {
 	}
 	if f.State() != before {
 		t.Error("a batch without its views was published")
+	}
+}
+
+func TestLargeBatchesAreDerivedEarly(t *testing.T) {
+	t.Parallel()
+	var large Txn
+	for i := range 4 * aheadFrom {
+		large.Changes = append(large.Changes, Change{Name: Sealed([32]byte{byte(i), byte(i >> 8)}), Value: []byte{1}})
+	}
+	for name, c := range map[string]struct {
+		entry []Txn
+		early int
+	}{
+		"sealed records":         {[]Txn{large}, len(large.Changes)},
+		"few records":            {[]Txn{{Changes: large.Changes[:aheadFrom-1]}}, 0},
+		"an open record follows": {[]Txn{large, BeginTerm(1)}, 0},
+	} {
+		f, m := New(Options{}), new(mirror)
+		if err := f.SetDeriver(m); err != nil {
+			t.Fatal(err)
+		}
+		f.Apply(command(t, 1, c.entry...))
+		if checkMirror(t, f.State()); m.early != c.early {
+			t.Errorf("%s: %d changes came early, not %d", name, m.early, c.early)
+		}
 	}
 }

@@ -46,14 +46,20 @@ func BenchmarkDerive(b *testing.B) {
 	runtime.KeepAlive(r)
 }
 
-// What a node does for an entry of 16 writes, each of which stores its answer.
+// What a node does for an entry of several writes, each of which stores its answer.
 func BenchmarkUpdate(b *testing.B) {
 	r := filled(b)
+	for _, writes := range []int{16, 512} {
+		b.Run(fmt.Sprint(writes), func(b *testing.B) { benchmarkUpdate(b, r, writes) })
+	}
+}
+
+func benchmarkUpdate(b *testing.B, r *replicas, writes int) {
 	node, next := r.nodes[0], 0
 	entries := make([][]byte, b.N)
 	for i := range entries {
 		tx := node.view("").Begin(false)
-		for range 16 {
+		for range writes {
 			next = (next + 7919) % benchRecords
 			tx.Put(benchPath(next), &engine.Record{Index: engine.Index{Version: 2}, Value: make([]byte, 290)})
 			tx.Put("core/answers/0123456789abcdef0123456789abcdef/"+NewID(), &engine.Record{Index: engine.Index{Expires: int64(1 + i/100)}, Value: make([]byte, 200)})

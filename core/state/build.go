@@ -48,23 +48,40 @@ func (d *Deriver) takeIn(waiting map[string][]found) error {
 		if err != nil {
 			return err
 		}
-		// In the order of the paths, each record goes to the end of the tree, which is in the
-		// processor's cache.
-		for len(parts) > 0 {
-			first := 0
-			for i := 1; i < len(parts); i++ {
-				if parts[i][0].whole < parts[first][0].whole {
-					first = i
-				}
-			}
-			if _, err := d.take(parts[first][0].whole, parts[first][0].item); err != nil {
-				return err
-			}
-			if parts[first] = parts[first][1:]; len(parts[first]) == 0 {
-				parts = slices.Delete(parts, first, first+1)
-			}
+		if err := d.takeAll(parts); err != nil {
+			return err
 		}
 	}
+}
+
+// takeAll builds the map of paths and the trees at the same time.
+func (d *Deriver) takeAll(opened [][]found) error {
+	var group sync.WaitGroup
+	defer group.Wait()
+	group.Go(func() {
+		for _, part := range opened {
+			for _, r := range part {
+				d.paths[r.name] = r.whole
+			}
+		}
+	})
+	// In the order of the paths, each record goes to the end of the tree, which is in the
+	// processor's cache.
+	for parts := slices.Clone(opened); len(parts) > 0; {
+		first := 0
+		for i := 1; i < len(parts); i++ {
+			if parts[i][0].whole < parts[first][0].whole {
+				first = i
+			}
+		}
+		if _, err := d.take(parts[first][0].whole, parts[first][0].item); err != nil {
+			return err
+		}
+		if parts[first] = parts[first][1:]; len(parts[first]) == 0 {
+			parts = slices.Delete(parts, first, first+1)
+		}
+	}
+	return nil
 }
 
 // openAll opens records in parallel. It returns them in parts, each in the order of its paths.

@@ -40,6 +40,8 @@ type Deriver struct {
 	terms     []int
 	feed      *Feed
 	opener    opener
+	batch     batch
+	inBatch   bool
 	// opened is told of each change in the open area; a nil value is a removal. It must not wait.
 	opened func(path string, value []byte)
 	// Keyring returns what the keyring is now, from its wrapped form, or nil if this node has not
@@ -68,6 +70,7 @@ func NewDeriver(ring *keyring.Keyring, feed *Feed, opened func(path string, valu
 
 // Derive builds the views from nothing.
 func (d *Deriver) Derive(s *fsm.State) (any, error) {
+	d.endBatch()
 	d.items, d.paths, d.terms = btree.NewMap[string, *item](degree), make(map[fsm.Name]string, s.Len()), nil
 	d.homes, d.opening, d.closing, d.unheard = nil, nil, map[string]*home{}, false
 	if wrapped, ok := s.Get(fsm.Open(OpenKeyring)); ok {
@@ -96,68 +99,6 @@ func (d *Deriver) Derive(s *fsm.State) (any, error) {
 		}
 	}
 	d.feed.reset(s.Epoch(), s.Index())
-	return d.publish(), nil
-}
-
-// Update follows a batch of changes. Each time, and without changes too, it also takes in or lets
-// go some of the records of namespaces that were unsealed or sealed: the log never waits for all of
-// them.
-func (d *Deriver) Update(last any, s *fsm.State, changes []fsm.Applied) (any, error) {
-	if d.blind {
-		return nil, nil
-	}
-	d.lost.mu.Lock()
-	defer d.lost.mu.Unlock()
-	d.promoted = promotionsOf(s)
-	events, again, setBack := make([]Event, 0, len(changes)), false, false
-	for _, c := range changes {
-		switch {
-		case isOpen(c.Name):
-			path := strings.TrimPrefix(string(c.Name), string(fsm.Open("")))
-			times := path == openTime || path == OpenCopiedTime
-			if times || path == OpenEpoch {
-				d.marks = newMarks(c.Revision) // nothing that was worked out from times, or of another history, counts any more
-			}
-			again, setBack = again || path == OpenEpoch, setBack || times
-			d.opened(path, c.Value)
-			if path == OpenKeyring {
-				if err := d.turn(c.Value); err != nil || d.blind {
-					return nil, err
-				}
-			}
-		case c.Value == nil:
-			if at, ok := d.remove(c.Name, c.Revision); ok {
-				events = at.tell(events, Event{Revision: c.Revision, Purged: true})
-			} else {
-				d.lost.forget(c.Name)
-				d.unheard = d.unheard || len(d.opening) > 0
-			}
-		default:
-			at, x, err := d.put(c.Name, c.Value, c.Revision)
-			if err != nil {
-				return nil, err
-			}
-			if x != nil && !c.Resealed {
-				events = at.tell(events, Event{Revision: c.Revision, Version: x.Version, Gone: x.Gone})
-			}
-		}
-	}
-	if setBack {
-		d.orders = ordersOf(s)
-		d.reorder()
-	}
-	if again {
-		d.feed.reset(s.Epoch(), s.Index())
-	} else {
-		d.feed.add(s.Index(), events)
-	}
-	done, err := d.proceed(s)
-	if err != nil {
-		return nil, err
-	}
-	if len(changes) == 0 && !done {
-		return last, nil
-	}
 	return d.publish(), nil
 }
 
@@ -194,18 +135,18 @@ func (d *Deriver) put(name fsm.Name, value []byte, revision uint64) (at place, x
 	}
 	whole, err := d.opener.describe(it)
 	if err == nil {
+		d.paths[name] = whole
 		at, err = d.take(whole, it)
 	}
 	return at, it.index, err
 }
 
-// take puts an opened record into the views.
+// take puts an opened record into the views, except for paths.
 func (d *Deriver) take(whole string, it *item) (at place, err error) {
 	h, revision := it.home, it.revision
 	path := whole[len(h.prefix):] // one copy of the path for all
 	at = place{h, path}
 	d.mark(h, path, revision)
-	d.paths[it.name] = whole
 	before, known := d.items.Set(whole, it)
 	d.expires(h, whole, before, it, revision)
 	if known {

@@ -360,3 +360,24 @@ func TestKeyTermWhileANamespaceIsClosed(t *testing.T) {
 		}
 	}
 }
+
+func TestWatchersGetEveryEventOfALargeEntry(t *testing.T) {
+	t.Parallel()
+	r := newReplicas(t, 1)
+	const records = 1000
+	for round := range 2 {
+		r.commit(func(tx *Tx) {
+			for i := range records {
+				if path := fmt.Sprintf("kv/%d", i); round == 0 {
+					tx.Put(path, &engine.Record{Value: []byte(path)})
+				} else {
+					tx.Delete(path)
+				}
+			}
+		})
+	}
+	r.nodes[0].check(t, "", nil)
+	if events := r.nodes[0].feed.events; len(events) != 2*records || events[records-1].Purged || !events[records].Purged {
+		t.Errorf("the feed has %d events", len(events))
+	}
+}

@@ -29,3 +29,21 @@ func TestLargeHeapsGrowNoFasterThanUsual(t *testing.T) {
 		}
 	}
 }
+
+func TestMemoryIsReturnedOnlyWhenQuietAndWorthIt(t *testing.T) {
+	t.Parallel()
+	const mib = 1 << 20
+	for name, c := range map[string]struct {
+		allocated, live, held uint64
+		want                  bool
+	}{
+		"after a load":           {mib, 100 * mib, 190 * mib, true},
+		"during a load":          {50 * mib, 100 * mib, 190 * mib, false},
+		"a small idle node":      {mib, 5 * mib, 15 * mib, false},
+		"little of a large heap": {mib, 1000 * mib, 1100 * mib, false},
+	} {
+		if got := worthReturning(c.allocated, c.live, c.held); got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
