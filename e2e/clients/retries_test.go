@@ -34,7 +34,8 @@ func TestRetries(t *testing.T) {
 	w := start(t, program{name: "writers", steady: goTest(binary, "-test.run=^TestWriters$")},
 		append(environment(t, c), "STOP="+stop, "NODES="+strings.Join(nodes, ",")))
 	var outages []outage
-	kills, hundreds := testsize.Rounds(20, 2), int64(testsize.Rounds(3, 1)) // of writes between what happens
+	const hundreds = 1 // of writes between what happens
+	kills := testsize.Rounds(100, 2)
 	for range kills {
 		await(t, []*worker{w}, hundreds)
 		leader := c.Leader()

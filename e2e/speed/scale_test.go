@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -136,25 +137,65 @@ func memory(t *testing.T, c *harness.Cluster) (most int) {
 	return most
 }
 
+// footprint is what a node needs for a number of secrets.
+type footprint struct {
+	secrets           int
+	peak, quiet, disk int // bytes
+	start, unseal     time.Duration
+}
+
+// measureFootprint is called right after a load.
+func measureFootprint(t *testing.T, c *harness.Cluster, secrets int) footprint {
+	f := footprint{secrets: secrets, peak: memory(t, c)}
+	if !testsize.Short() {
+		<-time.After(time.Minute)
+	}
+	f.quiet, f.disk = memory(t, c), diskUse(t, c.Leader())
+	f.start, f.unseal = restart(t, c, secrets)
+	return f
+}
+
+// diskUse returns the size of a node's Raft log and snapshots.
+func diskUse(t *testing.T, n *harness.Node) (size int) {
+	logs, _ := filepath.Glob(filepath.Join(n.Dir, "raft.*"))
+	snapshots, _ := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*", "*"))
+	for _, path := range append(logs, snapshots...) {
+		if info, err := os.Stat(path); err == nil { // unless a newer snapshot has replaced it
+			size += int(info.Size())
+		}
+	}
+	if size == 0 {
+		t.Fatalf("%s has no Raft log", n.ID)
+	}
+	return size
+}
+
+func (f footprint) String() string {
+	return fmt.Sprintf("| %d | %d MiB | %d MiB | %d | %d MiB | %.1f s | %.1f s |",
+		f.secrets, f.peak>>20, f.quiet>>20, f.quiet/f.secrets, f.disk>>20, f.start.Seconds(), f.unseal.Seconds())
+}
+
 // TestScale fills a cluster with 100,000 secrets by single writes and with 900,000 more by batches,
-// and restarts it after each.
+// and restarts it a minute after each load.
 func TestScale(t *testing.T) {
 	t.Parallel()
 	few, many := testsize.Rounds(100_000, 500), testsize.Rounds(1_000_000, 3000)
 	c := startCluster(t, harness.Options{})
 	loaded := fill(t, c, 0, few, 256, 1)
 	t.Logf("%d secrets are loaded in %.1f s", few, loaded.Seconds())
-	var startFew, unsealFew time.Duration
+	small := footprint{secrets: few}
 	if !testsize.Short() {
-		startFew, unsealFew = restart(t, c, few)
+		small = measureFootprint(t, c, few)
+		t.Log(small)
 	}
 	fill(t, c, few, many, 8, 250)
-	afterLoad := memory(t, c)/many - valueSize
-	startMany, unsealMany := restart(t, c, many)
-	afterRestart := memory(t, c)/many - valueSize
-	harness.Figure(t, "three nodes are filled with values of 256 bytes and restarted; memory is RssAnon of the largest node",
-		"100,000 loaded in 20 s and served 1 s after the unseal; 1,000,000 in 8 s, with 1,200 bytes each",
-		"100,000 secrets: loaded in %.1f s, restarted in %.1f s, all nodes answer %.2f s after the unseal; "+
-			"1,000,000: restarted in %.1f s, %.2f s after the unseal, a secret takes %d bytes beyond its value after the load and %d after the restart",
-		loaded.Seconds(), startFew.Seconds(), unsealFew.Seconds(), startMany.Seconds(), unsealMany.Seconds(), afterLoad, afterRestart)
+	large := measureFootprint(t, c, many)
+	if testsize.Short() {
+		return
+	}
+	harness.Table(t, fmt.Sprintf("| secrets | memory after the load | a minute later | bytes per secret | disk | start | unseal |\n|--:|--:|--:|--:|--:|--:|--:|\n%v\n%v", small, large))
+	harness.Figure(t, "three nodes are filled with values of 256 bytes and restarted a minute later; memory is RssAnon of the largest node",
+		"1,300 bytes; 11 times; 11 times",
+		"100,000 secrets are loaded in %.1f s and take %d bytes each; 1,000,000 take %.1f times the memory and %.1f times the startup time",
+		loaded.Seconds(), small.quiet/few, float64(large.quiet)/float64(small.quiet), float64(large.start+large.unseal)/float64(small.start+small.unseal))
 }
