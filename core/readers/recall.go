@@ -114,7 +114,7 @@ func (s *Store) recollect(r *audit.Record, q request) {
 	// The log has the time of the machine, which may be ahead of the cluster's.
 	when := min(r.Time.Unix(), s.host.Node().Now().Unix())
 	k := key{t.Namespace, t.Mount.Prefix, t.Rest, r.Identity.ID, address}
-	s.seen.of(k.id).recall(&k, &sighting{
+	s.seen.of(&k).recall(&k, &sighting{
 		secret: secret, kind: kind, name: r.Identity.Name, who: who, wrapped: q.wrapped,
 		version: version, made: made, first: when, last: when, fresh: true, recalled: true,
 	})

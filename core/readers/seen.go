@@ -21,9 +21,11 @@ const (
 	shards = 32
 	// room is how many sightings a shard holds: 130,000 in all, some 40 MB.
 	room = 4096
-	// spare is how many more the shards hold together until the leader has them. All reads of one
-	// caller go to the same shard.
+	// spare is how many more the shards hold together until the leader has them.
 	spare = shards * room
+	// spread is over how many shards the reads of one caller go. Many instances can share an
+	// identity, but a caller that reads everything must not fill all shards.
+	spread = 8
 )
 
 // memory is what a node has seen. What it has handed over stays there, so that nobody looks at it
@@ -91,7 +93,7 @@ func (s *Store) Saw(tx *state.Tx, now time.Time, who *access.Caller, remote stri
 	default:
 		made = tx.View.PositionOf(t.Mount.Prefix + t.Route.Reveals.Record + t.Rest)
 	}
-	at := s.seen.of(k.id)
+	at := s.seen.of(&k)
 	if at.knows(&k, version, made, wrapped, now.Unix()) {
 		return
 	}
@@ -114,14 +116,14 @@ func isPending(v *state.View, secret string, version uint32) bool {
 	return x != nil && version > x.Version
 }
 
-func (m *memory) of(id string) *shard {
+func (m *memory) of(k *key) *shard {
 	m.once.Do(func() {
 		m.seed = maphash.MakeSeed()
 		for i := range m.shards {
 			m.shards[i].of = m
 		}
 	})
-	return &m.shards[maphash.String(m.seed, id)%shards]
+	return &m.shards[(maphash.String(m.seed, k.id)+maphash.String(m.seed, k.path)%spread)%shards]
 }
 
 // knows reports whether a read says nothing new.
@@ -242,7 +244,7 @@ func (n *news) reader() *peerv1.Reader {
 
 // told notes that the leader knows a sighting, unless there is a newer one.
 func (m *memory) told(n *news) {
-	s := m.of(n.id)
+	s := m.of(&n.key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch x := s.seen[n.key]; {
