@@ -25,6 +25,8 @@ type Options struct {
 	// Paths are those whose fields all become variables. Those of Mappings need not be among them.
 	Paths    []string
 	Mappings []Mapping
+	// Certificates are requested and replaced before they expire. They require Files.
+	Certificates []Certificate
 	// Prefix is prepended to the names of the fields of Paths.
 	Prefix string
 	// KeepCase exports the fields of Paths only as they are written. Otherwise their names are in
@@ -77,6 +79,9 @@ type agent struct {
 // Run runs the program until it ends, and returns its exit code. The error says why it could not be
 // started.
 func Run(ctx context.Context, cluster *client.Client, o Options) (code int, err error) {
+	if len(o.Certificates) > 0 && o.Files == "" {
+		return 0, errors.New("certificates require a directory for their files")
+	}
 	forbidDumps()
 	a := &agent{
 		Options: o, feed: newFeed(cluster, o.Log), contents: map[string]content{}, leases: map[string]*client.Lease{},
@@ -123,7 +128,16 @@ func (a *agent) begin(ctx context.Context) error {
 		}
 		a.workers.Go(func() { f.run(ctx) })
 	}
-	for len(a.contents) < len(paths) {
+	sources := map[string]bool{}
+	for _, c := range a.Certificates {
+		if sources[c.source()] {
+			return fmt.Errorf("two certificates are named %s: use different names", c.Name)
+		}
+		sources[c.source()] = true
+		f := &follower{feed: &a.feed, Query: c.query(), name: c.source()}
+		a.workers.Go(func() { f.run(ctx) })
+	}
+	for len(a.contents) < len(paths)+len(sources) {
 		select {
 		case r := <-a.reports:
 			if r.err != nil {
@@ -147,7 +161,7 @@ func (a *agent) want(contents map[string]content) error {
 	}
 	a.wanted, a.versions = values, map[string]use{}
 	for path, c := range contents {
-		if a.leases[path] == nil {
+		if a.leases[path] == nil && c.files == nil {
 			a.versions[c.at] = c.use()
 		}
 	}
@@ -166,6 +180,14 @@ func (a *agent) values(contents map[string]content) (map[string]string, error) {
 	values, err := a.variables(contents)
 	if err != nil {
 		return nil, err
+	}
+	for _, c := range a.Certificates {
+		for name, text := range contents[c.source()].certificateFiles(c.Name) {
+			if _, twice := values[name]; twice {
+				return nil, fmt.Errorf("the file %s would be written twice: rename the certificate %s", name, c.Name)
+			}
+			values[name] = text
+		}
 	}
 	for name, value := range values {
 		switch {

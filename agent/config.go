@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,7 +27,10 @@ type Config struct {
 	// ProgramRereads says that the program reads its files at each use, so that a version is in use
 	// as soon as it is written.
 	ProgramRereads bool
-	Outputs        []Output
+	// TrustInterval is the pause between two checks of each path in Output.Trust; 0 means 2
+	// seconds.
+	TrustInterval time.Duration
+	Outputs       []Output
 	// Once makes Serve return when the files are written and the actions have run. It leaves the
 	// leases to expire.
 	Once bool
@@ -39,7 +43,8 @@ type Config struct {
 	Log func(format string, args ...any)
 }
 
-// Output is a file, or a directory with a file for each field of a secret.
+// Output is a file, a directory with a file for each field of a secret, or the files of a
+// certificate.
 type Output struct {
 	// Name is relative to the directory and has slashes. With Fields, "." is the directory itself.
 	Name string
@@ -50,9 +55,15 @@ type Output struct {
 	Path, Field string
 	// Fields writes each field of Path to a file of its name.
 	Fields bool
+	// Certificate requests a certificate at Path, with these parameters if there are any. Name then
+	// begins the names of its files. See Certificate.
+	Certificate bool
+	Parameters  map[string]string
+	// Trust lists the public paths of CAs or revocation lists, which the file has in this order.
+	Trust []string
 	// Owner and Group are names or numeric IDs. Empty means those of this process.
 	Owner, Group string
-	// Mode is 0600 by default, or 0640 with a Group.
+	// Mode is 0600 by default, 0640 with a Group, and 0644 with Trust.
 	Mode fs.FileMode
 	// OnChange is done after the output has changed. An action that several outputs share is done
 	// once for a change of all of them.
@@ -95,12 +106,18 @@ func (c *Config) outputs() (all []*output, err error) {
 		problems = append(problems, errors.New("directory must be an absolute path"))
 	}
 	if len(c.Outputs) == 0 {
-		problems = append(problems, errors.New("no files are configured: add a template, file or fields block"))
+		problems = append(problems, errors.New("no files are configured: add a template, file, fields, certificate or trust block"))
+	}
+	if c.TrustInterval != 0 && c.TrustInterval < time.Second {
+		problems = append(problems, errors.New("trust_interval must be at least 1s"))
 	}
 	names := map[string]volume.File{}
 	for _, o := range c.Outputs {
 		out := &output{Output: o, access: volume.Access{Owner: o.Owner, Group: o.Group, Mode: o.mode()}}
 		found := o.problems()
+		if len(o.Trust) > 0 && c.RemoveOnDenial {
+			found = append(found, errors.New("on_denial = \"remove\" would remove this file, and servers reject every client without it: use another agent"))
+		}
 		if _, twice := names[o.Name]; twice && !o.Fields {
 			found = append(found, errors.New("the name is used twice"))
 		}
@@ -125,6 +142,8 @@ func (o *Output) mode() fs.FileMode {
 	switch {
 	case o.Mode != 0:
 		return o.Mode
+	case len(o.Trust) > 0:
+		return 0o644
 	case o.Group != "":
 		return 0o640
 	}
@@ -140,9 +159,18 @@ func (o *Output) problems() (found []error) {
 	if err := volume.CheckName(o.Name); err != nil && (!o.Fields || o.Name != ".") {
 		found = append(found, err)
 	}
-	if o.Template != nil {
-		require(o.Path == "" && o.Field == "" && !o.Fields, "a template takes no path or field")
-	} else {
+	require(o.Certificate || len(o.Parameters) == 0, "only a certificate takes parameters")
+	switch {
+	case o.Template != nil:
+		require(o.Path == "" && o.Field == "" && !o.Fields && !o.Certificate && o.Trust == nil, "a template takes no path or field")
+	case o.Trust != nil:
+		require(o.Path == "" && o.Field == "" && !o.Fields && !o.Certificate, "a trust file takes only its list of paths")
+		require(len(o.Trust) > 0 && !slices.ContainsFunc(o.Trust, func(path string) bool { return render.Read(path).Path == "" }),
+			"paths is empty or has an empty path: use a path such as ssh/krl")
+	case o.Certificate:
+		require(o.Field == "" && !o.Fields, "a certificate takes no field")
+		require(issuingPath.MatchString(render.Read(o.Path).Path), "path must be one that issues certificates, such as pki/issue/web or ssh/sign/user")
+	default:
 		require(render.Read(o.Path).Path != "", "path is empty: use a path such as secret/app")
 		require(!strings.ContainsAny(o.Path, "#?"), "path contains # or ?: select a field with field, and a version in a template")
 		require(!o.Fields || o.Field == "", "use either one field or all fields")

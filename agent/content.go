@@ -21,6 +21,8 @@ type content struct {
 	account bool
 	// data is the JSON object that templates see.
 	data string
+	// files are those of a certificate, by the suffix of their names.
+	files map[string]string
 }
 
 func (c content) use() use { return use{version: c.version, value: c.all} }

@@ -1,11 +1,13 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
@@ -35,6 +37,10 @@ type follower struct {
 	apiPaths bool
 	// frozen names the program if that cannot get new credentials.
 	frozen string
+	// name stands in reports in place of the path, if it is set.
+	name string
+	// interval is the pause between two reads of a verbFetch.
+	interval time.Duration
 
 	at   string // the path of the request
 	said string // what the last error was about
@@ -81,7 +87,7 @@ func spread(d time.Duration) time.Duration { return d*3/4 + rand.N(d/2) }
 
 // send returns false if ctx has ended, when nobody takes reports any more.
 func (f *follower) send(ctx context.Context, r report) bool {
-	r.from, r.path, r.content.at = f, f.Path, f.at
+	r.from, r.path, r.content.at = f, cmp.Or(f.name, f.Path), f.at
 	select {
 	case f.reports <- r:
 		if r.err == nil {
@@ -115,6 +121,10 @@ func isDenial(err error) bool {
 
 // follow reports until something fails. Without an error it is to be called again.
 func (f *follower) follow(ctx context.Context) error {
+	if f.Verb == verbFetch { // needs no identity
+		f.fetch(ctx)
+		return nil
+	}
 	text, err := f.cluster.Call(ctx, "read", "sys/internal/ui/mounts/"+f.Path, nil)
 	if errors.Is(err, client.ErrDenied) {
 		return errNoAccess
@@ -129,7 +139,10 @@ func (f *follower) follow(ctx context.Context) error {
 	if err := json.Unmarshal(text, &mount); err != nil {
 		return err
 	}
-	if f.at = f.Path; mount.Type == "kv" && mount.Options["version"] == "2" && f.Verb != "write" {
+	switch f.at = f.Path; {
+	case f.Verb == verbIssue, f.Verb == "write" && issuesCertificates(mount.Type, strings.TrimPrefix(f.Path, mount.Path)):
+		return f.issue(ctx, mount.Type, mount.Path)
+	case mount.Type == "kv" && mount.Options["version"] == "2" && f.Verb != "write":
 		return f.followVersioned(ctx, mount.Path)
 	}
 	return f.read(ctx)
@@ -182,6 +195,12 @@ func (f *follower) read(ctx context.Context) error {
 		sleep.For(ctx, pauseAfter(lease.Data))
 		return nil
 	}
+	f.keep(ctx, c, lease)
+	return nil
+}
+
+// keep reports content with a lease, and returns when it is time for another.
+func (f *follower) keep(ctx context.Context, c content, lease *client.Lease) {
 	c.account = true
 	if !f.send(ctx, report{content: c, lease: lease, deadline: f.deadline}) {
 		f.revoke(lease)
@@ -196,7 +215,6 @@ func (f *follower) read(ctx context.Context) error {
 	default:
 		f.log("the lease on %s %s; requesting a new one", f.Path, why)
 	}
-	return nil
 }
 
 // hold waits until another lease is needed. It returns why, and until when this one is certainly

@@ -23,6 +23,8 @@ type output struct {
 	last, published *rendering
 	// unannounced says that the files have changed, and that no action tells the program.
 	unannounced bool
+	// inherited is the file of an earlier process, for Trust.
+	inherited string
 }
 
 // view returns the report to use for a query, or nil if there is none.
@@ -74,12 +76,21 @@ func (o *output) render(v view) *rendering {
 		r.inputs[q] = input
 		return input
 	}
-	if o.template != nil {
+	switch {
+	case o.Trust != nil:
+		r.files, r.err = o.trustFile(lookUp)
+	case o.Certificate:
+		if input := lookUp(Certificate{Path: o.Path, Parameters: o.Parameters}.query()); input != nil {
+			r.files = input.content.certificateFiles(o.Name)
+		}
+	case o.template != nil:
 		var text []byte
 		text, r.err = o.template.Execute(func(q render.Query) *render.Response { return responseOf(lookUp(q)) })
 		r.files = map[string]string{o.Name: string(text)}
-	} else if input := lookUp(render.Read(o.Path)); input != nil {
-		r.files, r.err = o.filesOf(input.content)
+	default:
+		if input := lookUp(render.Read(o.Path)); input != nil {
+			r.files, r.err = o.filesOf(input.content)
+		}
 	}
 	if len(r.missing) > 0 {
 		r.files, r.err = nil, nil
@@ -137,7 +148,7 @@ func newPlan(outputs []*output, v view) *plan {
 		}
 		for _, name := range slices.Sorted(maps.Keys(r.files)) {
 			if _, twice := p.files[name]; twice {
-				p.problems = append(p.problems, fmt.Errorf("two blocks write %s: give each fields block its own directory", name))
+				p.problems = append(p.problems, fmt.Errorf("two blocks write %s: give each fields block its own directory, and each certificate its own name", name))
 			}
 			p.files[name] = volume.File{Content: r.files[name], Access: o.access}
 		}

@@ -77,6 +77,11 @@ func Serve(ctx context.Context, cluster *client.Client, c Config) (err error) {
 	defer d.volume.Close()
 	last, err := volume.LastStatus(c.Directory)
 	d.written, d.inherited = d.volume.Contents(), err != nil || last.Unannounced
+	for _, out := range d.outputs {
+		if out.Trust != nil {
+			out.inherited = d.written[out.Name]
+		}
+	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	if !c.Once {

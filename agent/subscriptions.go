@@ -38,7 +38,7 @@ func (d *daemon) subscribe(ctx context.Context, p *plan) {
 				return
 			}
 			ctx, cancel := context.WithCancel(ctx)
-			f := &follower{feed: &d.feed, Query: q, apiPaths: true}
+			f := &follower{feed: &d.feed, Query: q, apiPaths: true, interval: cmp.Or(d.config.TrustInterval, defaultTrustInterval)}
 			d.subscriptions[q] = &subscription{follower: f, cancel: cancel}
 			d.workers.Go(func() { f.run(ctx) })
 		}

@@ -33,6 +33,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
 	"github.com/conclave-secrets/conclave/engine/pki"
+	"github.com/conclave-secrets/conclave/engine/ssh"
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -50,6 +51,7 @@ var engines = []engine.Engine{
 	kv1.Engine(),
 	database.Engine(),
 	pki.Engine(),
+	ssh.Engine(),
 	totp.Engine(),
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/operator"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/run"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/scan"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/ssh"
 	"github.com/conclave-secrets/conclave/internal/version"
 )
 
@@ -30,7 +31,7 @@ func main() { os.Exit(cli.Run(rootCommand(), os.Args[1:])) }
 
 func rootCommand() *cobra.Command {
 	root := cli.Group("conclave", "Manage secrets", versionCommand())
-	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), run.AgentCommand(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), node.DevCommand())
+	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), run.AgentCommand(), ssh.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
 	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), engines.WebhookCommand(), scan.Command(), findings.Command())
 	cli.AddGroup(root, "Access control", app.Command(), access.AuthCommand(), access.PolicyCommand(), access.TokenCommand(), namespace.Command())

@@ -118,6 +118,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	operator dr follow, operator dr limit, operator dr promote cancel, operator dr promote share, operator dr promote start,
 	operator dr promote status, operator dr status, operator dr token, operator dr unpair, operator dr unreplicated,
 	audit search, import env, kv generate, kv history, share, whoami,
+	ssh setup,
 	path-help, secrets disable, secrets enable, secrets list, secrets tune, version,
 	agent ready, app check, app create, app list, app remove, app show, audit checkpoint, audit key, audit ship, audit sink acknowledge,
 	audit sink add, audit sink list, audit sink remove, audit sink template, audit sink test, audit tail, enroll token list, enroll token revoke,

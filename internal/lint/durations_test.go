@@ -27,6 +27,7 @@ var otherDurations = map[string]string{
 	"pki.proto":             "max_ttl not_before_duration ttl",
 	"pki_issuer.proto":      "interval_duration max_startup_backoff_duration min_startup_backoff_duration",
 	"quota.proto":           "block_interval interval",
+	"ssh.proto":             "max_ttl not_before_duration ttl",
 	"sys.proto":             "default_lease_ttl max_lease_ttl round_trip_ms write_ms",
 	"totp.proto":            "period",
 	"wrapping.proto":        "ttl",

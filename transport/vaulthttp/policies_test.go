@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
+	"github.com/conclave-secrets/conclave/engine/ssh"
 	"github.com/conclave-secrets/conclave/engine/totp"
 )
 
@@ -70,6 +71,7 @@ func builtInProbes(t *testing.T) (all []probe) {
 // mountedProbes mounts every engine and auth method.
 func mountedProbes(root *user) (all []probe) {
 	for path, e := range map[string]engine.Engine{
+		"ssh":    ssh.Engine(),
 		"secret": kv.Engine(), "kv": kv1.Engine(), "database": database.Engine(), "totp": totp.Engine(), "auth/approle": approle.Engine(), "auth/cert": cert.Engine(),
 		"auth/jwt": jwt.Engine(), "auth/kubernetes": kubernetes.Engine(), "auth/userpass": userpass.Engine(),
 	} {

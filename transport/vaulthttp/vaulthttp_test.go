@@ -60,7 +60,7 @@ func (u *user) do(method, path, body string, headers ...string) (int, map[string
 		u.t.Fatal(err)
 	}
 	var parsed map[string]any
-	if len(text) > 0 {
+	if document := a.StatusCode == 200 && !strings.Contains(a.Header.Get("Content-Type"), "json"); len(text) > 0 && !document {
 		if err := json.Unmarshal(text, &parsed); err != nil {
 			u.t.Fatalf("%s %s answers %d and no JSON: %s", method, path, a.StatusCode, text)
 		}

@@ -84,6 +84,7 @@ func (e *execution) functions() template.FuncMap {
 	return template.FuncMap{
 		"secret":          e.secret,
 		"secrets":         e.secrets,
+		"pkiCert":         e.pkiCert,
 		"scratch":         func() *scratch { return &e.scratch },
 		"executeTemplate": e.executeTemplate,
 		checkFunction:     printable,

@@ -14,7 +14,7 @@ import (
 )
 
 // inventoryKinds explain an empty list. A newer server can have more.
-var inventoryKinds = []string{"secret", "static-account", "dynamic-account", "connection", "totp-key", "client-certificate", "finding"}
+var inventoryKinds = []string{"secret", "static-account", "dynamic-account", "connection", "totp-key", "ssh-certificate", "ssh-otp", "client-certificate", "finding"}
 
 // InventoryCommand returns "conclave inventory".
 func InventoryCommand() *cobra.Command {
@@ -27,7 +27,7 @@ credentials that you have permission to see. Filters ignore case, and match the
 labels that a credential inherits from its role or mount.
 
 Kinds: secret, static-account, dynamic-account, connection, totp-key,
-client-certificate, finding.`,
+ssh-certificate, ssh-otp, client-certificate, finding.`,
 		Example: `  conclave inventory --env prod
   conclave inventory --path database --kind static-account
   conclave inventory --compromised --recursive

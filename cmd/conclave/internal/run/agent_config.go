@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,12 +29,15 @@ type configFile struct {
 	SharedDirectory bool   `hcl:"shared_directory,optional"`
 	OnDenial        string `hcl:"on_denial,optional"`
 	ProgramRereads  bool   `hcl:"program_rereads,optional"`
+	TrustInterval   string `hcl:"trust_interval,optional"`
 
-	Cluster   *clusterBlock   `hcl:"cluster,block"`
-	Templates []templateBlock `hcl:"template,block"`
-	Files     []fileBlock     `hcl:"file,block"`
-	Fields    []fieldsBlock   `hcl:"fields,block"`
-	Delivery  delivery        `hcl:",remain"`
+	Cluster      *clusterBlock      `hcl:"cluster,block"`
+	Templates    []templateBlock    `hcl:"template,block"`
+	Files        []fileBlock        `hcl:"file,block"`
+	Fields       []fieldsBlock      `hcl:"fields,block"`
+	Certificates []certificateBlock `hcl:"certificate,block"`
+	Trust        []trustBlock       `hcl:"trust,block"`
+	Delivery     delivery           `hcl:",remain"`
 }
 
 // delivery has the settings that stand at the top for all files, or in a block for its files.
@@ -64,6 +68,20 @@ type fileBlock struct {
 type fieldsBlock struct {
 	Name     string   `hcl:"name,label"`
 	Path     string   `hcl:"path"`
+	Delivery delivery `hcl:",remain"`
+}
+
+type certificateBlock struct {
+	Name          string            `hcl:"name,label"`
+	Path          string            `hcl:"path"`
+	Parameters    map[string]string `hcl:"parameters,optional"`
+	PublicKeyFile string            `hcl:"public_key_file,optional"`
+	Delivery      delivery          `hcl:",remain"`
+}
+
+type trustBlock struct {
+	Name     string   `hcl:"name,label"`
+	Paths    []string `hcl:"paths"`
 	Delivery delivery `hcl:",remain"`
 }
 
@@ -160,7 +178,37 @@ func (r *configReader) convert(f *configFile) agent.Config {
 		o.Path, o.Fields = b.Path, true
 		config.Outputs = append(config.Outputs, o)
 	}
+	for _, b := range f.Certificates {
+		o := r.output(b.Name, b.Delivery)
+		o.Path, o.Certificate, o.Parameters = b.Path, true, r.parameters(b)
+		config.Outputs = append(config.Outputs, o)
+	}
+	for _, b := range f.Trust {
+		o := r.output(b.Name, b.Delivery)
+		o.Trust = append([]string{}, b.Paths...)
+		config.Outputs = append(config.Outputs, o)
+	}
+	config.TrustInterval = r.duration("invalid trust_interval", f.TrustInterval)
 	return config
+}
+
+// parameters adds the key in public_key_file to those of a certificate.
+func (r *configReader) parameters(b certificateBlock) map[string]string {
+	if b.PublicKeyFile == "" {
+		return b.Parameters
+	}
+	key, err := textfile.Read(r.path(b.PublicKeyFile))
+	switch {
+	case err != nil:
+		r.problem("%s: %w", b.Name, err)
+	case strings.Contains(string(key), "PRIVATE KEY"), strings.TrimSpace(string(key)) == "":
+		r.problem("%s: public_key_file must be the .pub file of an SSH key", b.Name)
+	case b.Parameters["public_key"] != "":
+		r.problem("%s: set either public_key_file or the parameter public_key", b.Name)
+	}
+	all := map[string]string{"public_key": string(key)}
+	maps.Copy(all, b.Parameters)
+	return all
 }
 
 func (r *configReader) output(name string, d delivery) agent.Output {
@@ -200,7 +248,7 @@ func (r *configReader) text(b templateBlock) string {
 
 func (r *configReader) actions(blocks []actionBlock) (all []agent.Action) {
 	for _, b := range blocks {
-		a := agent.Action{Command: b.Command, PIDFile: r.path(b.PIDFile), Timeout: r.duration("timeout", b.Timeout), Jitter: r.duration("jitter", b.Jitter)}
+		a := agent.Action{Command: b.Command, PIDFile: r.path(b.PIDFile), Timeout: r.duration("on_change: invalid timeout", b.Timeout), Jitter: r.duration("on_change: invalid jitter", b.Jitter)}
 		if b.Signal != "" {
 			var err error
 			if a.Signal, err = child.SignalOf(b.Signal); err != nil {
@@ -213,10 +261,10 @@ func (r *configReader) actions(blocks []actionBlock) (all []agent.Action) {
 	return all
 }
 
-func (r *configReader) duration(setting, text string) time.Duration {
+func (r *configReader) duration(problem, text string) time.Duration {
 	d, err := time.ParseDuration(cmp.Or(text, "0"))
 	if err != nil {
-		r.problem("on_change: invalid %s %q: use a duration such as 30s", setting, text)
+		r.problem("%s %q: use a duration such as 30s", problem, text)
 	}
 	return d
 }

@@ -20,7 +20,7 @@ import (
 // Command returns "conclave run".
 func Command() *cobra.Command {
 	o := agent.Options{Jitter: 10 * time.Second, Grace: 10 * time.Second}
-	var mappings []string
+	var mappings, certificates []string
 	var onChange, signal string
 	c := &cobra.Command{
 		Use:   "run [--path PATH]... [--map NAME=PATH#FIELD]... -- COMMAND [ARGUMENT]...",
@@ -34,14 +34,19 @@ except CONCLAVE_* and VAULT_*.
 
 By default, the command is restarted when a value changes. For a job that must
 run only once, use --on-change ignore. Leases are renewed while the command
-runs and revoked when it exits. The exit code is that of the command.`,
+runs and revoked when it exits. The exit code is that of the command.
+
+With --certificate, the command gets a TLS or SSH certificate and its key in
+the --files directory. Both are replaced before the certificate expires.`,
 		Example: `  conclave run --path secret/app -- ./server --port 8080
   conclave run --path database/creds/ro --prefix DB_ -- ./server
   conclave run --map API_KEY=secret/app#key --on-change ignore -- ./migrate
-  conclave run --path secret/app --files /dev/shm/app --signal HUP -- ./server`,
+  conclave run --path secret/app --files /dev/shm/app --signal HUP -- ./server
+  conclave run --files /dev/shm/web --signal HUP \
+    --certificate 'tls=pki/issue/web?common_name=web.example' -- ./server`,
 		Args: cli.Positional("COMMAND", "[ARGUMENT]..."),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := cmp.Or(readRun(&o, mappings), readOnChange(&o, onChange, signal)); err != nil {
+			if err := cmp.Or(readCertificates(&o, certificates), readRun(&o, mappings), readOnChange(&o, onChange, signal)); err != nil {
 				return cli.Usagef("%v", err)
 			}
 			o.Program, o.Args, o.Environment = args[0], args[1:], agent.WithoutCredentials(os.Environ())
@@ -53,6 +58,7 @@ runs and revoked when it exits. The exit code is that of the command.`,
 	flags.SetInterspersed(false) // what follows the command is the command's
 	flags.StringArrayVar(&o.Paths, "path", nil, "export all fields of the secret or credentials at this `path`; can be repeated")
 	flags.StringArrayVar(&mappings, "map", nil, "export one field as `NAME=PATH#FIELD`, or the whole value as NAME=PATH; can be repeated")
+	flags.StringArrayVar(&certificates, "certificate", nil, "request a certificate as `NAME=PATH?KEY=VALUE&...`; can be repeated")
 	flags.StringVar(&o.Prefix, "prefix", "", "prepend this `string` to the names of the variables from --path")
 	flags.BoolVar(&o.KeepCase, "keep-case", false, "export names only as written, such as http_proxy, instead of in uppercase")
 	flags.StringVar(&o.Files, "files", "", "write each value to a file in this tmpfs `directory` instead of a variable")
@@ -63,6 +69,20 @@ runs and revoked when it exits. The exit code is that of the command.`,
 	cli.Must(c.RegisterFlagCompletionFunc("on-change", cobra.FixedCompletions([]string{"restart", "signal", "ignore"}, cobra.ShellCompDirectiveNoFileComp)))
 	cli.Must(c.RegisterFlagCompletionFunc("path", cli.CompletePath))
 	return c
+}
+
+func readCertificates(o *agent.Options, certificates []string) error {
+	for _, text := range certificates {
+		c, err := agent.ParseCertificate(text)
+		if err != nil {
+			return err
+		}
+		o.Certificates = append(o.Certificates, c)
+	}
+	if len(certificates) > 0 && o.Files == "" {
+		return errors.New("a certificate is delivered as files: add --files DIRECTORY, such as /dev/shm/web")
+	}
+	return nil
 }
 
 func readRun(o *agent.Options, mappings []string) error {
@@ -78,7 +98,7 @@ func readRun(o *agent.Options, mappings []string) error {
 		}
 		o.Mappings = append(o.Mappings, m)
 	}
-	if len(o.Paths)+len(o.Mappings) == 0 {
+	if len(o.Paths)+len(o.Mappings)+len(o.Certificates) == 0 {
 		return errors.New("no secrets specified: add --path PATH, such as secret/app")
 	}
 	if o.Jitter < 0 || o.Grace < 0 {

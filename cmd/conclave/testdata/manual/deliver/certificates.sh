@@ -1,0 +1,1 @@
+conclave ssh setup

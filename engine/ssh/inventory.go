@@ -1,0 +1,168 @@
+package ssh
+
+import (
+	"encoding/base64"
+	"iter"
+	"strings"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// kindPassword is the kind of a one-time password in the inventory.
+const kindPassword = "ssh-otp"
+
+func credentials() *engine.Credentials {
+	return &engine.Credentials{
+		Scan: engine.NamesBelow(certPrefix, issuerPrefix), Get: entryOf, Leased: passwordEntry, Labels: labelsAt,
+		Shared:    []string{rolePrefix, revokedKeyPrefix},
+		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
+		Act:       revokeEntry,
+		Issued:    &engine.Issuance{Valid: validCertificates, Revoke: revokeIssued, Revoked: isRevoked, Unstored: unstoredRoles},
+		Drill:     engine.Drill{None: "a drill does not issue SSH certificates"},
+	}
+}
+
+func entryOf(call *engine.Call) (*engine.Entry, error) {
+	switch prefix, name, _ := strings.Cut(call.Path, "/"); prefix + "/" {
+	case certPrefix:
+		return certificateEntry(call.Tx, name)
+	case issuerPrefix:
+		return issuerEntry(call.Tx, name)
+	}
+	return nil, nil
+}
+
+func passwordEntry(call *engine.Call) (*engine.Entry, error) {
+	name := strings.TrimPrefix(call.Path, credsPrefix)
+	r, _, err := roles.Find(call.Tx, name)
+	return &engine.Entry{Kind: kindPassword, Inherited: labelsOf(r), Parent: rolePrefix + name}, err
+}
+
+// labelsAt gives the paths that issue credentials the labels of their role.
+func labelsAt(tx engine.Tx, path string) (engine.Labels, error) {
+	if endpoint, name, _ := strings.Cut(path, "/"); endpoint == "sign" || endpoint == "issue" || endpoint+"/" == credsPrefix {
+		r, _, err := roles.Find(tx, name)
+		return labelsOf(r), err
+	}
+	e, err := entryOf(&engine.Call{Path: path, Tx: tx})
+	if e == nil {
+		return engine.Labels{}, err
+	}
+	return e.Or(e.Inherited), err
+}
+
+func certificateEntry(tx engine.Tx, serial string) (*engine.Entry, error) {
+	s, err := loadCertificate(tx, serial)
+	if s == nil || err != nil {
+		return nil, err
+	}
+	r, _, err := roles.Find(tx, s.Role)
+	starts := time.Unix(int64(s.cert.ValidAfter), 0)
+	e := &engine.Entry{
+		Kind: engine.KindSSHCertificate, Labels: engine.Labels{Class: conclavev1.Class_CLASS_SSH_KEY}, Inherited: labelsOf(r), SelfRenewing: true,
+		Made: starts, Starts: starts, Expires: s.Expires, Identity: []byte(serial), Deleted: s.revoked, Parent: rolePrefix + s.Role, Holder: s.Holder.Name,
+	}
+	if !s.revoked {
+		e.Can = engine.Revoke
+	}
+	return e, err
+}
+
+// issuerEntry offers no Revoke. An order that selects by label would otherwise revoke the CA with
+// the certificates, and lock every user out of every host.
+func issuerEntry(tx engine.Tx, id string) (*engine.Entry, error) {
+	r, ok, err := engine.Load(tx, issuerPrefix+id, new(peerv1.SSHIssuerRecord))
+	if err != nil || !ok {
+		return nil, err
+	}
+	_, i, err := findIssuer(tx, id)
+	if err != nil {
+		return nil, err
+	}
+	revoked, err := keyIsRevoked(tx, i.PublicKey)
+	return &engine.Entry{
+		Kind: engine.KindIssuer, Labels: engine.Labels{Class: conclavev1.Class_CLASS_SSH_KEY}, Made: engine.UnixTime(r.Created), Identity: []byte(id), Deleted: revoked,
+	}, err
+}
+
+func revokeEntry(call *engine.Call, action engine.Action) error {
+	serial, ok := strings.CutPrefix(call.Path, certPrefix)
+	if !ok || action != engine.Revoke {
+		return invalid("only certificates can be revoked this way")
+	}
+	return revokeIssued(call, &engine.Issued{Serial: serial})
+}
+
+func validCertificates(call *engine.Call) iter.Seq2[*engine.Issued, error] {
+	return func(yield func(*engine.Issued, error) bool) {
+		c, err := loadCatalog(call.Tx)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		for serial := range unexpired(call, "", "") {
+			s, err := loadCertificate(call.Tx, serial)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			i, _ := c.find(s.Issuer) // it may have been deleted
+			if s.IssuerName = i.GetName(); !s.revoked && !yield(s.Issued, nil) {
+				return
+			}
+		}
+	}
+}
+
+// revokeIssued also replays what revokeKey has written to the audit log.
+func revokeIssued(call *engine.Call, c *engine.Issued) error {
+	if text, isKey := strings.CutPrefix(c.Serial, keyMark); isKey {
+		key, _ := base64.StdEncoding.DecodeString(text) // revokeKey rejects a part of a key
+		return revokeKey(call, c.Issuer, key)
+	}
+	serial, err := parseSerial(c.Serial)
+	if err == nil {
+		_, err = revokeSerial(call, serial, c.Expires)
+	}
+	return err
+}
+
+func isRevoked(call *engine.Call, c *engine.Issued) (bool, error) {
+	if text, isKey := strings.CutPrefix(c.Serial, keyMark); isKey {
+		key, _ := base64.StdEncoding.DecodeString(text) // a part of a key is not listed
+		return keyIsRevoked(call.Tx, key)
+	}
+	serial, err := parseSerial(c.Serial)
+	if err != nil {
+		return false, err
+	}
+	if _, revoked, err := call.Tx.Get(revokedPrefix + formatSerial(serial)); err != nil || revoked || c.Issuer == "" {
+		return revoked, err
+	}
+	_, i, err := findIssuer(call.Tx, c.Issuer)
+	switch {
+	case fault.Is(err, fault.NotFound):
+		return false, nil
+	case err != nil:
+		return false, err
+	}
+	return keyIsRevoked(call.Tx, i.PublicKey)
+}
+
+func unstoredRoles(call *engine.Call) (names []string, longest time.Duration, err error) {
+	for path, x := range call.Tx.Scan(unstoredPrefix, "") {
+		if x.Expires != 0 && x.Expires <= call.Now.Unix() {
+			continue
+		}
+		record, _, err := call.Tx.Get(path)
+		if err != nil {
+			return nil, 0, err
+		}
+		names, longest = append(names, path[len(unstoredPrefix):]), max(longest, longestUnstored(record))
+	}
+	return names, longest, nil
+}
