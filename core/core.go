@@ -51,6 +51,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/replication"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/rotation"
+	"github.com/conclave-secrets/conclave/core/seals"
 	"github.com/conclave-secrets/conclave/core/sharing"
 	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -96,6 +97,8 @@ type Config struct {
 	Scratch snapshot.Scratch
 	// Checkpoints configure the signed checkpoints of the audit logs.
 	Checkpoints checkpoint.Options
+	// Seals are those of the node's configuration.
+	Seals seals.Config
 }
 
 // Peers carries what core says to other members. A call that certainly did not reach the member
@@ -142,6 +145,7 @@ type Core struct {
 	feed       state.Feed
 
 	unsealer    *unseal.Unsealer
+	seals       *seals.Store
 	checkpoints *checkpoint.Store
 	detections  *detect.Store
 
@@ -197,6 +201,9 @@ func New(cfg Config) *Core {
 	c.unsealer = c.newUnsealer()
 	keys := &custody.Store{Host: c.host, Mounts: c.mounts, Backups: c.backups, Replication: c.Replication, Authority: c.authority}
 	c.mounts.Attest = keys.Attester
+	c.seals = seals.New(seals.Parts{
+		Config: cfg.Seals, Host: c.host, Unsealer: c.unsealer, Consent: c.ceremonies.Consent("seal", "a request to add a seal"), Node: cfg.ID, Self: c.self(), Ask: c.ask,
+	})
 	c.sinks = auditsink.New(auditsink.Parts{Config: cfg.Sinks, Host: c.host, Log: cfg.Audit, Self: c.self(), Version: cfg.Version, Ask: c.ask})
 	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash, DRMode: c.Replication.Mode}
 	webhooks := webhook.New(c.host)
@@ -223,13 +230,14 @@ func New(cfg Config) *Core {
 		c.detections.Domain(), replays.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		c.sinks.Domain(),
+		c.seals.Domain(),
 		found.Domain(),
 		keys.Domain(), c.usage.Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, enrollments, found, c.sinks, c.checkpoints, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, enrollments, found, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
 
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/profile"
+	"github.com/conclave-secrets/conclave/core/seals"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
@@ -31,6 +32,8 @@ type InitConfig struct {
 	Member    *peerv1.MemberRecord
 	GossipKey []byte
 	Request   *conclavev1.InitRequest
+	// Seals are those of the request, after seals.Config.TestForInit.
+	Seals []*peerv1.ApprovedSeal
 }
 
 // CheckInit refuses an init that cannot succeed, before anything is made, and sets its defaults.
@@ -49,8 +52,8 @@ func CheckInit(in *conclavev1.InitRequest) error {
 	return nil
 }
 
-// Init writes the first records of a new cluster and leaves it sealed. The answer holds the only
-// copy of the shares.
+// Init writes the first records of a new cluster and leaves it sealed, so that its seals must
+// prove that they work. The answer holds the only copy of the shares.
 func (c *Core) Init(ctx context.Context, f InitConfig) (*conclavev1.InitResponse, error) {
 	in := f.Request
 	cluster := f.Authority.Cluster()
@@ -88,7 +91,13 @@ func (c *Core) Init(ctx context.Context, f InitConfig) (*conclavev1.InitResponse
 		return nil, err
 	}
 	defer c.unsealer.Seal()
-	return out, c.writeFirst(ctx, f, out)
+	if err := c.writeFirst(ctx, f, out); err != nil {
+		return nil, err
+	}
+	for _, s := range f.Seals {
+		out.Seals = append(out.Seals, s.Name)
+	}
+	return out, c.seals.WriteFirst(ctx)
 }
 
 // writeFirst writes the first sealed records: the authority's key, the first operator, the root
@@ -127,6 +136,9 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 	if err := state.Write(tx, mount.TablePath, mounts, 0); err != nil {
 		return err
 	}
+	if err := seals.Init(tx, f.Seals, request.Name, now); err != nil {
+		return err
+	}
 	if err := checkpoint.Init(tx); err != nil {
 		return err
 	}
@@ -139,7 +151,11 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 	if err != nil || !verdict.Committed() {
 		return fault.Wrap(err, fault.Unavailable, "the initial records could not be written; empty the data directory except for the audit directory, and start again")
 	}
-	return c.note("init")
+	var fields []audit.Field
+	for _, s := range f.Seals {
+		fields = append(fields, audit.Field{Name: "seal", Value: s.Name})
+	}
+	return c.note("init", fields...)
 }
 
 // note writes an audit event of the node's own.

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/core/unseal"
+	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -41,6 +42,7 @@ func (c *Core) Run(ctx context.Context) error {
 	others.Go(func() { c.checkpoints.Run(ctx) })
 	others.Go(func() { c.sinks.Run(ctx) })
 	others.Go(func() { c.detections.Run(ctx) })
+	others.Go(func() { c.seals.Run(ctx) })
 	defer others.Wait()
 	retry, tell := time.NewTimer(sleep.Rounded(250*time.Millisecond)), time.NewTicker(trail.TellEvery)
 	defer tell.Stop()
@@ -91,6 +93,7 @@ func (c *Core) newUnsealer() *unseal.Unsealer {
 		ID: c.cfg.ID, Incarnation: c.cfg.Incarnation, FSM: c.cfg.FSM, Feed: &c.feed, Peers: c.cfg.Peers, Members: c.members,
 		LeastTerm: c.cutoffs.LeastTerm, Watching: c.Replication.Watching, AuditPeer: c.auditPeer,
 		SharesConfirmed: c.ceremonies.Unsealed, ForgetShares: c.forgetShares, OnUnseal: c.identities.Prepare,
+		Admit: c.checkpoints.Admit, BeforeRekey: func(ctx context.Context, next *secret.Bytes) { c.seals.BeforeRekey(ctx, next) },
 		OnSeal: func() {
 			c.keep(func(string) bool { return false })
 			c.feed.Forget()
@@ -155,6 +158,7 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 	out.Progress = uint32(progress)
 	k, done, err := c.use()
 	if err != nil {
+		out.Seals = c.seals.WhySealed()
 		return out, nil
 	}
 	defer done()
@@ -184,6 +188,7 @@ func (c *Core) Status(ctx context.Context, r *Request) (*conclavev1.StatusRespon
 			out.Alarms = append(out.Alarms, alarm.Message)
 		}
 		out.AuditSinks = c.sinks.Progress()
+		out.Seals, out.WaitingForFollower = c.seals.Health(), state.InColdWait(s)
 		out.Advice = backup.Advice(v)
 	}
 	if r.stranger() {

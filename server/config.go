@@ -16,6 +16,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/auditsink"
 	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/seals"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
@@ -73,7 +74,10 @@ type Config struct {
 	CatchUpMbps int     `hcl:"catch_up_mbps,optional"`
 	Listen      *Listen `hcl:"listen,block"`
 	Audit       *Audit  `hcl:"audit,block"`
+	Seals       []Seal  `hcl:"seal,block"`
 
+	file                            string // that the configuration was read from
+	seals                           map[string]seals.Configured
 	sinks                           auditsink.Config
 	certificateTTL, electionTimeout time.Duration
 	proxies                         proxies
@@ -148,7 +152,7 @@ func ReadConfig(path string) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := new(Config)
+	c := &Config{file: path}
 	if err := hclsimple.Decode(path, text, nil, c); err != nil {
 		return nil, allProblems(err)
 	}
@@ -248,6 +252,8 @@ func (c *Config) Check() error {
 			add("peers: %q is not a valid hostname or IP address", p)
 		}
 	}
+	c.seals, wrong = c.checkSeals()
+	problems = append(problems, wrong...)
 	c.sinks, wrong = c.checkSinks()
 	return errors.Join(append(problems, wrong...)...)
 }

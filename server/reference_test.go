@@ -61,6 +61,7 @@ func TestConfigurationReference(t *testing.T) {
 	}
 	ast.Inspect(parseGo(t, "config.go"), collect)
 	ast.Inspect(parseGo(t, "audit_sinks.go"), collect)
+	ast.Inspect(parseGo(t, "seals.go"), collect)
 	defaults := &server.Config{NodeID: "n1", DataDir: t.TempDir(), Advertise: "10.0.0.1"}
 	if err := defaults.Check(); err != nil {
 		t.Fatal(err)
@@ -72,7 +73,7 @@ func TestConfigurationReference(t *testing.T) {
 <!-- Generated from server/config.go by: go test ./server -run Reference -rewrite -->
 
 A node reads one HCL file at startup: ` + "`conclave server --config FILE`. Add `--check-config`" + ` to list all problems in the file without starting the node.
-Restart the node to apply a change. The Debian package installs a [commented example](../../deploy/package/conclave.hcl).
+Restart the node to apply a change; only ` + "`seal`" + ` blocks take effect without a restart. The Debian package installs a [commented example](../../deploy/package/conclave.hcl).
 `)
 	describeSettings(t, &page, "", reflect.ValueOf(defaults).Elem(), comments)
 	checkPage(t, "configuration.md", page.String())
@@ -96,7 +97,7 @@ func describeSettings(t *testing.T, page *strings.Builder, path string, block re
 		if kind == "block" {
 			inner := reflect.Zero(field.Type.Elem())
 			if value.Kind() == reflect.Slice {
-				name += ` "NAME"`
+				name += fmt.Sprintf(" %q", strings.ToUpper(field.Type.Elem().Field(0).Name)) // the label
 			} else if !value.IsNil() {
 				inner = value.Elem()
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/version"
 )
 
@@ -176,7 +177,12 @@ func (n *node) found(ctx context.Context, b *birth) error {
 	leaf := n.tls.Certificate().Leaf
 	b.member.PublicKey = leaf.RawSubjectPublicKeyInfo
 	var err error
-	b.response, err = n.core.Init(ctx, core.InitConfig{Authority: b.authority, Member: b.member, GossipKey: b.identity.GossipKey, Request: b.init})
+	b.response, err = n.core.Init(ctx, core.InitConfig{Authority: b.authority, Member: b.member, GossipKey: b.identity.GossipKey, Request: b.init, Seals: b.seals})
 	b.authority = nil // with its private key, which the state has now
+	for err == nil && len(b.seals) > 0 && !n.ready() {
+		if !sleep.For(ctx, 20*time.Millisecond) {
+			return fault.New(fault.Unavailable, "no seal has unsealed the new cluster, so it is discarded; see the node's log, restart the node and initialize it again")
+		}
+	}
 	return err
 }

@@ -54,6 +54,7 @@ type birth struct {
 	init      *conclavev1.InitRequest
 	authority *ca.Authority
 	member    *peerv1.MemberRecord
+	seals     []*peerv1.ApprovedSeal
 	response  *conclavev1.InitResponse
 	// outcome gets nil when the cluster is made or the node that has joined answers requests, else
 	// why not. A node that starts again has none.
@@ -83,7 +84,7 @@ func (s *setup) Init(ctx context.Context, in *conclavev1.InitRequest) (*conclave
 	if err := core.CheckInit(in); err != nil {
 		return nil, err
 	}
-	b, err := s.decide(func() (*birth, error) { return s.found(in) })
+	b, err := s.decide(func() (*birth, error) { return s.found(ctx, in) })
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +129,7 @@ func (s *setup) decide(how func() (*birth, error)) (*birth, error) {
 }
 
 // found makes the identities of a new cluster and of its first node.
-func (s *setup) found(in *conclavev1.InitRequest) (*birth, error) {
+func (s *setup) found(ctx context.Context, in *conclavev1.InitRequest) (*birth, error) {
 	if s.cfg.Replica {
 		return nil, fault.New(fault.Precondition, "the first node of a cluster must be a voter; remove replica from its configuration, or initialize another node")
 	}
@@ -144,6 +145,9 @@ func (s *setup) found(in *conclavev1.InitRequest) (*birth, error) {
 		identity: &identity{
 			Format: member.NewestFormat, Cluster: a.Cluster(), ID: s.cfg.NodeID, Incarnation: 1, GossipKey: member.NewGossipKey(),
 		},
+	}
+	if b.seals, err = s.cfg.sealsConfig().TestForInit(ctx, a.Cluster(), s.cfg.NodeID, in.Seals); err != nil {
+		return nil, err
 	}
 	b.member.Id, b.member.Incarnation = b.identity.ID, b.identity.Incarnation
 	request, err := b.identity.newKey(s.cfg.Names)

@@ -215,7 +215,7 @@ func (s *Store) agree(ctx context.Context, call *engine.Call, r *peerv1.Ceremony
 	}
 	t, err := s.take(ctx, call, r, holders{scope: h.scope, params: h.params}, in)
 	if err == nil && t.agreed {
-		err = s.putUnconfirmed(tx, h, nil)
+		err = cmp.Or(s.putUnconfirmed(tx, h, nil), h.noteShown(tx, h.params.Generation, call.Now))
 	}
 	return t.agreed, t.progress, h, err
 }

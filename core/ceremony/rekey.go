@@ -198,6 +198,11 @@ func (s *Store) replace(ctx context.Context, call *engine.Call, r *peerv1.Ceremo
 	if err := s.putUnconfirmed(tx, h, rekey); err != nil {
 		return err
 	}
+	if rekey == nil {
+		if err := h.noteShown(tx, params.Generation, call.Now); err != nil {
+			return err
+		}
+	}
 	tx.Delete(rekeyPath)
 	tx.After(func(context.Context) error { s.drop(r.Id); return nil })
 	return nil
@@ -226,7 +231,7 @@ func (s *Store) confirmShare(ctx context.Context, call *engine.Call, in *conclav
 		return nil, err
 	}
 	if h.unconfirmed != nil && in.Nonce == h.describeUnconfirmed().Nonce {
-		return s.confirmCurrent(tx, h, in)
+		return s.confirmCurrent(tx, h, in, call.Now)
 	}
 	type outcome struct {
 		confirmed bool

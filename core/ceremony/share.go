@@ -80,3 +80,44 @@ func ShareChecks(v *state.View, p seal.Params) (all []*conclavev1.ShareCheck) {
 	}
 	return all
 }
+
+// verifiedFor is how long a verification of a share shows that it is not lost.
+const verifiedFor = 180 * 24 * time.Hour
+
+// SharesVerified reports whether a threshold of the current shares was shown recently.
+func SharesVerified(v *state.View, now time.Time) bool {
+	stored, _ := v.Open(state.OpenParams)
+	params, err := seal.ParseParams(stored)
+	checks, failed := state.Read(v.Begin(false), shareChecksPath, new(peerv1.ShareChecks))
+	if err != nil || failed != nil || checks.Generation != params.Generation {
+		return false
+	}
+	since, recent := now.Add(-verifiedFor).Unix(), 0
+	for _, checked := range checks.Checked {
+		if checked > since {
+			recent++
+		}
+	}
+	return recent >= params.Threshold || checks.ThresholdShown > since
+}
+
+// NoteThreshold buffers that a threshold of the shares of a generation was shown together.
+func NoteThreshold(tx *state.Tx, generation uint32, now time.Time) error {
+	checks, err := state.Read(tx, shareChecksPath, new(peerv1.ShareChecks))
+	if err != nil || checks.Generation > generation {
+		return err
+	}
+	if checks.Generation != generation {
+		checks = &peerv1.ShareChecks{Generation: generation}
+	}
+	checks.ThresholdShown = now.Unix()
+	return state.Write(tx, shareChecksPath, checks, 0)
+}
+
+// noteShown is NoteThreshold for the holders of a cluster with seals. No other has the alarm.
+func (h holders) noteShown(tx *state.Tx, generation uint32, now time.Time) error {
+	if _, hasSeals := tx.View.Open(state.OpenSeals); !hasSeals || !h.root {
+		return nil
+	}
+	return NoteThreshold(tx, generation, now)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -112,7 +113,7 @@ func (h holders) describeUnconfirmed() *conclavev1.RekeyStatus {
 }
 
 // confirmCurrent takes a share of an unconfirmed rekey.
-func (s *Store) confirmCurrent(tx *state.Tx, h holders, in *conclavev1.CeremonyShare) (*conclavev1.RekeyStatus, error) {
+func (s *Store) confirmCurrent(tx *state.Tx, h holders, in *conclavev1.CeremonyShare, now time.Time) (*conclavev1.RekeyStatus, error) {
 	share := secret.Copy([]byte(in.Key))
 	defer share.Wipe()
 	number, err := seal.Verify(h.scope, h.params, share)
@@ -120,11 +121,23 @@ func (s *Store) confirmCurrent(tx *state.Tx, h holders, in *conclavev1.CeremonyS
 		return nil, err
 	}
 	err = s.show(tx, h, number)
-	return h.describeUnconfirmed(), err
+	out := h.describeUnconfirmed()
+	if err == nil && out.Complete {
+		err = h.noteShown(tx, h.params.Generation, now)
+	}
+	return out, err
 }
 
 // Unsealed confirms a generation of the cluster's shares, because they have unsealed it.
 func (s *Store) Unsealed(ctx context.Context, generation uint32) error {
+	if err := s.confirmGeneration(ctx, generation); err != nil {
+		return err
+	}
+	_, err := domain.Change(ctx, s.host, func(tx *state.Tx) error { return holders{root: true}.noteShown(tx, generation, s.host.Node().Now()) })
+	return err
+}
+
+func (s *Store) confirmGeneration(ctx context.Context, generation uint32) error {
 	for {
 		now := s.host.State()
 		h, err := clusterHolders(openIn(now))

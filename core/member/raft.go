@@ -4,12 +4,16 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -165,4 +169,11 @@ func (s *Store) Domain() domain.Domain {
 		)...),
 		Jobs: []cluster.Job{{Name: "format", Run: s.raiseFormat}, {Name: "recovery", Run: s.endRecovery}},
 	}
+}
+
+// IsRemoved reports whether a state has the removal of an incarnation of a node.
+func IsRemoved(s *fsm.State, id string, incarnation uint64) bool {
+	stored, found := s.Get(fsm.Open(state.OpenRemoved + id))
+	removed := new(peerv1.RemovedRecord)
+	return found && proto.Unmarshal(stored.Value, removed) == nil && removed.Incarnation >= incarnation
 }

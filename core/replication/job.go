@@ -31,6 +31,7 @@ func (s *Store) run(ctx context.Context, _ uint64) error {
 	defer s.update(func(l *linkState) { *l = linkState{} }) // a sealed node keeps no paths
 	defer s.host.Node().Alarm(jobName, "")
 	defer s.host.Node().Alarm(pairingAlarm, "")
+	defer s.host.Node().Alarm(coldWaitAlarm, "")
 	l := &session{store: s}
 	defer l.hangUp()
 	for ctx.Err() == nil {
@@ -96,6 +97,8 @@ func (s *Store) step(ctx context.Context, l *session) (pause time.Duration, err 
 		return sleep.Rounded(unpairedPause), nil
 	case leads(r.Role) && !s.isStamped(s.host.State()):
 		return 0, s.stamp(ctx)
+	case state.InColdWait(s.host.State()):
+		return 0, s.askFollower(ctx, l, r.Partner)
 	case r.Role == follower:
 		return s.pull(ctx, l, r)
 	case r.Role == fenced && !link.compared:

@@ -74,6 +74,12 @@ func (s *Store) record() (r *peerv1.PairRecord, mine *peerv1.PairStanding, err e
 // save buffers the record, and makes the cluster serve or not as its role says.
 func save(tx *state.Tx, r *peerv1.PairRecord) error {
 	told, passive := tx.View.Open(state.OpenPassive)
+	_, waits := tx.Open(state.OpenColdWait)
+	if waits && serves(r.Role) {
+		passive = false // it is not the role that makes it passive, so it stays so
+	} else if waits {
+		tx.PutOpen(state.OpenColdWait, nil)
+	}
 	if serves(r.Role) && passive {
 		tx.PutOpen(state.OpenPassive, nil)
 	} else if text := refusal(r); !serves(r.Role) && text != string(told) {

@@ -98,6 +98,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Read, "dr/promote/attempt", "read the progress of a promotion", s.promotionStatus).ByLeader(),
 			engine.Handle(engine.Delete, "dr/promote/attempt", "cancel a promotion", s.cancelPromotion),
 			agree,
+			engine.Handle(engine.Write, "dr/resume", "let a primary serve after a cold start without waiting for its follower", s.resume),
 			engine.Handle(engine.Read, "dr/unreplicated", "list a fenced cluster's unreplicated changes", s.unreplicated).ByLeader(),
 		),
 		Jobs: []cluster.Job{{Name: jobName, Run: s.run}},

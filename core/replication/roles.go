@@ -47,7 +47,7 @@ func (s *Store) meet(ctx context.Context, key ed25519.PublicKey, theirs *peerv1.
 		if served && !serves(r.Role) && (r.Role == switching || hasCopied(theirs, tx.View)) {
 			tx.PutOpen(state.OpenDemoted, []byte{1})
 		}
-		if r.Role == primary && theirs.LagMs != nil { // only a follower with a copy has this keyring
+		if r.Role == primary && theirs.LagMs != nil && !state.InColdWait(tx.View.State()) { // only a follower with a copy has this keyring
 			ceremony.NoteExposed(tx, theirs.ExposedTerm)
 		}
 		return nil

@@ -96,6 +96,7 @@ func (s *Store) raiseAlarm() {
 		node := s.host.Node()
 		node.Alarm(jobName, alarmOf(s.describe(v, r, node.Now())))
 		node.Alarm(pairingAlarm, alarmOfPairings(r.Pairings, node.Now()))
+		node.Alarm(coldWaitAlarm, alarmOfColdWait(v))
 		return nil
 	})
 }

@@ -21,6 +21,7 @@ const (
 	OpenKeyring   = "seal/keyring" // the keyring, wrapped by the root key
 	OpenRekey     = "seal/rekey"   // peerv1.UnconfirmedRekey
 	OpenSealed    = "seal/order"   // exists while the cluster is sealed by order
+	OpenSeals     = "seal/seals"   // peerv1.SealsRecord with only names and IDs; absent without seals
 	OpenShred     = "forget"       // changed when keys were destroyed: nodes rid their disks of all that is older
 	OpenMembers   = "members/"     // ID: peerv1.MemberRecord
 	OpenRemoved   = "removed/"     // ID: peerv1.RemovedRecord

@@ -34,7 +34,7 @@ var passiveName = fsm.Open(OpenPassive)
 // another.
 var own = [...]string{
 	"core/audit-signer", "core/authority", "core/backup", "core/ceremonies/", "core/gossip", "core/handovers/", "core/joined/", "core/joins/",
-	"core/replication", "core/share-checks",
+	"core/replication", "core/seals", "core/share-checks",
 }
 
 // incidental are replicated, and written besides by the calls that operate a passive cluster.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"sync"
 	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -20,6 +21,7 @@ import (
 func (u *Unsealer) RequestKeys(ctx context.Context) {
 	leader := u.host.Node().Leader()
 	if leader == "" || leader == u.self() || u.cluster() == "" || u.Ordered() || u.dismissed.Load() {
+		u.leaderSealed.Store(nil)
 		return
 	}
 	receiver, err := seal.NewReceiver()
@@ -30,6 +32,11 @@ func (u *Unsealer) RequestKeys(ctx context.Context) {
 	defer cancel()
 	request := &peerv1.HandoverRequest{PublicKey: receiver.PublicKey(), Epoch: u.cfg.FSM.State().Epoch(), Format: member.NewestFormat}
 	answer, err := u.cfg.Peers.Handover(ctx, leader, request)
+	if fault.Is(err, fault.Sealed) {
+		u.leaderSealed.CompareAndSwap(nil, new(time.Now()))
+	} else {
+		u.leaderSealed.Store(nil)
+	}
 	if err != nil {
 		u.host.Logger().Debug("the leader has not provided the keys yet", "reason", fault.Detail(err))
 		return
@@ -53,6 +60,9 @@ func (u *Unsealer) handoverInfo(id string, incarnation uint64, r *peerv1.Handove
 // then somebody has copied its disk.
 func (u *Unsealer) Handover(ctx context.Context, id string, incarnation uint64, r *peerv1.HandoverRequest) (*peerv1.HandoverResponse, error) {
 	k, done, err := u.Use()
+	if err != nil && (!u.host.Node().IsLeader() || u.canHandOver()) { // the member must not take this for a cold start
+		return nil, domain.ErrMoved
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +106,11 @@ func (u *Unsealer) NextKey(server string, in *peerv1.NextKeyRequest) (*peerv1.Ne
 	if err != nil {
 		return nil, err
 	}
-	return k.Take(term, in, u.nextInfo(u.self()))
+	return k.Take(term, in, u.nextInfo(u.self()), func(root *secret.Bytes) {
+		ctx, stop := k.Until(context.Background())
+		defer stop()
+		u.cfg.BeforeRekey(ctx, root)
+	})
 }
 
 func (u *Unsealer) nextInfo(server string) []byte {
@@ -124,6 +138,9 @@ func (u *Unsealer) Offer(ctx context.Context, root *secret.Bytes) error {
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+	var own sync.WaitGroup
+	defer own.Wait()
+	own.Go(func() { u.cfg.BeforeRekey(ctx, root) })
 	return k.Offer(ctx, term, root, open, u.nextInfo, u.cfg.Peers.NextKey)
 }
 

@@ -93,7 +93,8 @@ func (k *Keys) Offer(ctx context.Context, term uint32, root *secret.Bytes, membe
 }
 
 // Take takes the next root key from the leader, which asks first for a public key to seal it to.
-func (k *Keys) Take(term uint32, in *peerv1.NextKeyRequest, info []byte) (*peerv1.NextKeyResponse, error) {
+// Prepare gets the key before the response.
+func (k *Keys) Take(term uint32, in *peerv1.NextKeyRequest, info []byte, prepare func(root *secret.Bytes)) (*peerv1.NextKeyResponse, error) {
 	if len(in.SealedRootKey) == 0 {
 		r, err := seal.NewReceiver()
 		if err != nil {
@@ -115,7 +116,9 @@ func (k *Keys) Take(term uint32, in *peerv1.NextKeyRequest, info []byte) (*peerv
 	if err != nil {
 		return nil, err
 	}
-	k.expect(root)
+	defer root.Wipe()
+	k.expect(secret.Copy(root.Expose())) // first, or a slow seal could let it replace the key of a later attempt
+	prepare(root)
 	return new(peerv1.NextKeyResponse), nil
 }
 

@@ -35,6 +35,10 @@ type Unsealer struct {
 	sealNow  chan struct{}
 	// dismissed says that this node is no member any more.
 	dismissed atomic.Bool
+	// opening is held to unseal with shares or a seal, and to make a primary wait for its follower.
+	opening sync.Mutex
+	// leaderSealed is since when the leader has responded that it has no keys either, or nil.
+	leaderSealed atomic.Pointer[time.Time]
 }
 
 // Config identifies the node and connects the Unsealer to the rest of core.
@@ -53,6 +57,10 @@ type Config struct {
 	AuditPeer func(ctx context.Context, k *Keys, server, path string, in proto.Message, do func() error) error
 	// SharesConfirmed records that the shares of a generation have unsealed the cluster.
 	SharesConfirmed func(ctx context.Context, generation uint32) error
+	// Admit returns an error for a state that is older than the node's checkpoint file.
+	Admit func(*fsm.State) error
+	// BeforeRekey gets the next root key before this node confirms that it has it.
+	BeforeRekey func(ctx context.Context, next *secret.Bytes)
 	// ForgetShares wipes the shares that other ceremonies have collected.
 	ForgetShares func()
 	// OnUnseal runs before the first request is served. OnSeal runs after the last one.
@@ -151,6 +159,7 @@ func (u *Unsealer) Open(root *secret.Bytes, ring *keyring.Keyring) error {
 		u.cfg.OnUnseal(v)
 	}
 	u.keys.Store(k)
+	u.leaderSealed.Store(nil)
 	u.host.Node().Alarm(removedAlarm, "")
 	u.host.Logger().Info("unsealed")
 	return nil
@@ -258,13 +267,8 @@ func (u *Unsealer) AddShare(ctx context.Context, in *conclavev1.UnsealRequest, c
 		root.Wipe()
 		return nil, err
 	}
-	// The order goes first: a node that is open while it stands would take no more shares.
-	if err := u.liftOrder(ctx); err != nil {
-		root.Wipe()
+	if err := u.openByShares(ctx, root); err != nil {
 		return nil, err
-	}
-	if err := u.unlock(root); err != nil {
-		return out, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -272,6 +276,22 @@ func (u *Unsealer) AddShare(ctx context.Context, in *conclavev1.UnsealRequest, c
 		u.host.Logger().Warn("the key shares are not recorded as confirmed; run 'conclave operator share verify'", "reason", fault.Detail(err))
 	}
 	return out, nil
+}
+
+// openByShares unseals the node, and lifts what only the key holders may lift.
+func (u *Unsealer) openByShares(ctx context.Context, root *secret.Bytes) error {
+	u.opening.Lock()
+	defer u.opening.Unlock()
+	// The order goes first: a node that is open while it stands would take no more shares.
+	err := u.liftOrder(ctx)
+	if err == nil {
+		err = u.endColdWait(ctx)
+	}
+	if err != nil {
+		root.Wipe()
+		return err
+	}
+	return u.unlock(root)
 }
 
 // Ordered reports whether an operator has ordered the cluster to be sealed. Shares are then

@@ -180,12 +180,14 @@ func tail(path string, lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-// Init makes the cluster of the first node. It stays sealed.
-func (c *Cluster) Init() {
+// Init makes the cluster of the first node. It stays sealed, unless the additional flags name a
+// seal.
+func (c *Cluster) Init(flags ...string) {
 	c.t.Helper()
 	out := filepath.Join(c.Dir, "shares")
-	c.Run("", "operator", "init", "--data-dir", c.Nodes[0].Dir, "--out", out,
-		"--shares", fmt.Sprint(c.options.Shares), "--threshold", fmt.Sprint(c.options.Threshold))
+	c.Run("", append([]string{
+		"operator", "init", "--data-dir", c.Nodes[0].Dir, "--out", out, "--shares", fmt.Sprint(c.options.Shares), "--threshold", fmt.Sprint(c.options.Threshold),
+	}, flags...)...)
 	for i := range c.options.Shares {
 		c.Shares = append(c.Shares, c.read(filepath.Join(out, fmt.Sprintf("share-%d", i+1))))
 	}

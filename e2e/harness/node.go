@@ -76,6 +76,9 @@ listen {
 `, n.ID, n.Dir, n.Address, n.balancer), 0o600)
 }
 
+// ConfigFile is the path of the configuration file.
+func (n *Node) ConfigFile() string { return n.config }
+
 // Configure adds lines to the configuration file, for the next Start.
 func (n *Node) Configure(lines string) {
 	n.t.Helper()

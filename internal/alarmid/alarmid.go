@@ -17,6 +17,8 @@ const (
 	Pairing = "pairing"
 	// Rekey reports that the new key shares of a rekey are not verified.
 	Rekey = "rekey"
+	// SharesUnverified reports that a cluster with seals has not seen its key shares for too long.
+	SharesUnverified = "shares-unverified"
 
 	// AuditSink begins the IDs of the alarms about audit sinks.
 	AuditSink = "audit-sink"

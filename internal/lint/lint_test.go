@@ -42,13 +42,14 @@ var layers = map[string]string{
 	"client/clienttest":      "client server crypto",
 	"client/faketest":        "client engine transport crypto",
 	// An import asks the engines what they would take, so that it can tell before it writes.
-	"client/vaultimport": "client core engine auth crypto",
-	"agent":              "client",
-	"cmd/conclave":       "client agent scan crypto audit server core/snapshot/snapfile",
-	"e2e":                "client crypto server auth audit cmd fsm cluster core engine seal transport scan",
-	"scan":               "",
-	"deploy":             "",
-	"examples":           "client",
+	"client/vaultimport":  "client core engine auth crypto",
+	"agent":               "client",
+	"cmd/conclave":        "client agent scan crypto audit server core/snapshot/snapfile",
+	"cmd/conclave-pkcs11": "",
+	"e2e":                 "client crypto server auth audit cmd fsm cluster core engine seal transport scan",
+	"scan":                "",
+	"deploy":              "",
+	"examples":            "client",
 }
 
 // serverSide lists the command packages that may import each server-side layer.

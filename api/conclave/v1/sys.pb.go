@@ -147,9 +147,13 @@ type StatusResponse struct {
 	// The active alarms with their IDs, in the order of alarms. Only operators receive them.
 	AlarmDetails []*Alarm `protobuf:"bytes,26,rep,name=alarm_details,json=alarmDetails,proto3" json:"alarm_details,omitempty"`
 	// How far this node has delivered its audit log to each sink. Only operators receive it.
-	AuditSinks    []*AuditSinkProgress `protobuf:"bytes,31,rep,name=audit_sinks,json=auditSinks,proto3" json:"audit_sinks,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AuditSinks []*AuditSinkProgress `protobuf:"bytes,31,rep,name=audit_sinks,json=auditSinks,proto3" json:"audit_sinks,omitempty"`
+	// The state of each seal on this node. An unsealed node tells only operators. A sealed node tells every caller why each seal has not unsealed it, without details.
+	Seals []*SealHealth `protobuf:"bytes,40,rep,name=seals,proto3" json:"seals,omitempty"`
+	// Whether the cluster is a primary that was unsealed by a seal, and serves only operators until its follower responds. Only operators receive it.
+	WaitingForFollower bool `protobuf:"varint,41,opt,name=waiting_for_follower,json=waitingForFollower,proto3" json:"waiting_for_follower,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -306,6 +310,20 @@ func (x *StatusResponse) GetAuditSinks() []*AuditSinkProgress {
 		return x.AuditSinks
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetSeals() []*SealHealth {
+	if x != nil {
+		return x.Seals
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetWaitingForFollower() bool {
+	if x != nil {
+		return x.WaitingForFollower
+	}
+	return false
 }
 
 // Alarm is a condition that needs an operator's attention.
@@ -3845,7 +3863,9 @@ type InitRequest struct {
 	// A PKCS #10 request for the first operator's certificate, in DER format.
 	CertificateRequest []byte `protobuf:"bytes,4,opt,name=certificate_request,json=certificateRequest,proto3" json:"certificate_request,omitempty"`
 	// The set of defaults that the cluster starts with. Empty means none.
-	Profile       string `protobuf:"bytes,5,opt,name=profile,proto3" json:"profile,omitempty"`
+	Profile string `protobuf:"bytes,5,opt,name=profile,proto3" json:"profile,omitempty"`
+	// The names of seals in the node's configuration. They are added to the cluster and unseal it.
+	Seals         []string `protobuf:"bytes,20,rep,name=seals,proto3" json:"seals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3915,6 +3935,13 @@ func (x *InitRequest) GetProfile() string {
 	return ""
 }
 
+func (x *InitRequest) GetSeals() []string {
+	if x != nil {
+		return x.Seals
+	}
+	return nil
+}
+
 type InitResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the cluster.
@@ -3930,7 +3957,9 @@ type InitResponse struct {
 	// The address of the gRPC API, as host:port.
 	ApiAddress string `protobuf:"bytes,6,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
 	// The profile that was applied. Older nodes apply none.
-	Profile       string `protobuf:"bytes,7,opt,name=profile,proto3" json:"profile,omitempty"`
+	Profile string `protobuf:"bytes,7,opt,name=profile,proto3" json:"profile,omitempty"`
+	// The seals that were added. Older nodes add none.
+	Seals         []string `protobuf:"bytes,20,rep,name=seals,proto3" json:"seals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4012,6 +4041,13 @@ func (x *InitResponse) GetProfile() string {
 		return x.Profile
 	}
 	return ""
+}
+
+func (x *InitResponse) GetSeals() []string {
+	if x != nil {
+		return x.Seals
+	}
+	return nil
 }
 
 type ConfirmInitRequest struct {
@@ -4198,8 +4234,8 @@ var File_conclave_v1_sys_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
-	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x1cconclave/v1/audit_sink.proto\x1a\x1cconclave/v1/enrollment.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
-	"\rStatusRequest\"\xb0\x05\n" +
+	"\x15conclave/v1/sys.proto\x12\vconclave.v1\x1a\x1cconclave/v1/audit_sink.proto\x1a\x1cconclave/v1/enrollment.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x17conclave/v1/seals.proto\x1a\x1aconclave/v1/snapshot.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x0f\n" +
+	"\rStatusRequest\"\x91\x06\n" +
 	"\x0eStatusResponse\x12\x1e\n" +
 	"\aversion\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\aversion\x12 \n" +
 	"\vinitialized\x18\x02 \x01(\bR\vinitialized\x12\x16\n" +
@@ -4223,7 +4259,9 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06advice\x18\x19 \x03(\tB\x04\xa8\xb2\x19\x01R\x06advice\x127\n" +
 	"\ralarm_details\x18\x1a \x03(\v2\x12.conclave.v1.AlarmR\falarmDetails\x12?\n" +
 	"\vaudit_sinks\x18\x1f \x03(\v2\x1e.conclave.v1.AuditSinkProgressR\n" +
-	"auditSinks\"=\n" +
+	"auditSinks\x12-\n" +
+	"\x05seals\x18( \x03(\v2\x17.conclave.v1.SealHealthR\x05seals\x120\n" +
+	"\x14waiting_for_follower\x18) \x01(\bR\x12waitingForFollower\"=\n" +
 	"\x05Alarm\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x1e\n" +
 	"\amessage\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\amessage\"7\n" +
@@ -4495,7 +4533,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06mounts\x18\x01 \x03(\v2\x12.conclave.v1.MountR\x06mounts\x12(\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xdc\x01\n" +
+	"\v_next_after\"\xf8\x01\n" +
 	"\vInitRequest\x12\x1d\n" +
 	"\x06shares\x18\x01 \x01(\rB\x05\xba\xb2\x19\x015R\x06shares\x12#\n" +
 	"\tthreshold\x18\x02 \x01(\rB\x05\xba\xb2\x19\x013R\tthreshold\x12$\n" +
@@ -4504,7 +4542,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"recipients\x125\n" +
 	"\x13certificate_request\x18\x04 \x01(\fB\x04\xa8\xb2\x19\x01R\x12certificateRequest\x12,\n" +
 	"\aprofile\x18\x05 \x01(\tB\x12\xa8\xb2\x19\x01²\x19\n" +
-	"productionR\aprofile\"\xfb\x01\n" +
+	"productionR\aprofile\x12\x1a\n" +
+	"\x05seals\x18\x14 \x03(\tB\x04\xa8\xb2\x19\x01R\x05seals\"\x97\x02\n" +
 	"\fInitResponse\x12#\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12\x1c\n" +
@@ -4515,7 +4554,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x02ca\x18\x05 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12%\n" +
 	"\vapi_address\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"apiAddress\x12\x1e\n" +
-	"\aprofile\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\aprofile\"9\n" +
+	"\aprofile\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\aprofile\x12\x1a\n" +
+	"\x05seals\x18\x14 \x03(\tB\x04\xa8\xb2\x19\x01R\x05seals\"9\n" +
 	"\x12ConfirmInitRequest\x12#\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\"\x15\n" +
@@ -4633,87 +4673,89 @@ var file_conclave_v1_sys_proto_goTypes = []any{
 	(*UseJoinTokenResponse)(nil),       // 59: conclave.v1.UseJoinTokenResponse
 	(*Revision)(nil),                   // 60: conclave.v1.Revision
 	(*AuditSinkProgress)(nil),          // 61: conclave.v1.AuditSinkProgress
-	(*timestamppb.Timestamp)(nil),      // 62: google.protobuf.Timestamp
-	(*SnapshotChange)(nil),             // 63: conclave.v1.SnapshotChange
-	(*SnapshotSecret)(nil),             // 64: conclave.v1.SnapshotSecret
-	(*CertificateRenewal)(nil),         // 65: conclave.v1.CertificateRenewal
-	(*MountLabels)(nil),                // 66: conclave.v1.MountLabels
+	(*SealHealth)(nil),                 // 62: conclave.v1.SealHealth
+	(*timestamppb.Timestamp)(nil),      // 63: google.protobuf.Timestamp
+	(*SnapshotChange)(nil),             // 64: conclave.v1.SnapshotChange
+	(*SnapshotSecret)(nil),             // 65: conclave.v1.SnapshotSecret
+	(*CertificateRenewal)(nil),         // 66: conclave.v1.CertificateRenewal
+	(*MountLabels)(nil),                // 67: conclave.v1.MountLabels
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
 	60, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
 	7,  // 1: conclave.v1.StatusResponse.share_checks:type_name -> conclave.v1.ShareCheck
 	3,  // 2: conclave.v1.StatusResponse.alarm_details:type_name -> conclave.v1.Alarm
 	61, // 3: conclave.v1.StatusResponse.audit_sinks:type_name -> conclave.v1.AuditSinkProgress
-	3,  // 4: conclave.v1.AlarmList.alarms:type_name -> conclave.v1.Alarm
-	3,  // 5: conclave.v1.NodeStatus.alarms:type_name -> conclave.v1.Alarm
-	5,  // 6: conclave.v1.UpgradeCheck.nodes:type_name -> conclave.v1.NodeStatus
-	62, // 7: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
-	63, // 8: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
-	62, // 9: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
-	64, // 10: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
-	18, // 11: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
-	19, // 12: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
-	62, // 13: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	18, // 14: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	28, // 15: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
-	62, // 16: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
-	0,  // 17: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
-	34, // 18: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
-	62, // 19: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
-	0,  // 20: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
-	62, // 21: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
-	62, // 22: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	34, // 23: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
-	65, // 24: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
-	37, // 25: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
-	43, // 26: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	66, // 27: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
-	43, // 28: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	42, // 29: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	42, // 30: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
-	1,  // 31: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
-	10, // 32: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
-	12, // 33: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
-	14, // 34: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
-	16, // 35: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
-	21, // 36: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	24, // 37: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	26, // 38: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	30, // 39: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	32, // 40: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	35, // 41: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	38, // 42: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	40, // 43: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	48, // 44: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	50, // 45: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	52, // 46: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	54, // 47: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	56, // 48: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	58, // 49: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
-	2,  // 50: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
-	11, // 51: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
-	13, // 52: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
-	15, // 53: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
-	17, // 54: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
-	22, // 55: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	25, // 56: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	27, // 57: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	31, // 58: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	33, // 59: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	36, // 60: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	39, // 61: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	41, // 62: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	49, // 63: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	51, // 64: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	53, // 65: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	55, // 66: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	57, // 67: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	59, // 68: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
-	50, // [50:69] is the sub-list for method output_type
-	31, // [31:50] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	62, // 4: conclave.v1.StatusResponse.seals:type_name -> conclave.v1.SealHealth
+	3,  // 5: conclave.v1.AlarmList.alarms:type_name -> conclave.v1.Alarm
+	3,  // 6: conclave.v1.NodeStatus.alarms:type_name -> conclave.v1.Alarm
+	5,  // 7: conclave.v1.UpgradeCheck.nodes:type_name -> conclave.v1.NodeStatus
+	63, // 8: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
+	64, // 9: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
+	63, // 10: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
+	65, // 11: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
+	18, // 12: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
+	19, // 13: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
+	63, // 14: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	18, // 15: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
+	28, // 16: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
+	63, // 17: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
+	0,  // 18: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
+	34, // 19: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
+	63, // 20: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
+	0,  // 21: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
+	63, // 22: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
+	63, // 23: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	34, // 24: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
+	66, // 25: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
+	37, // 26: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
+	43, // 27: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
+	67, // 28: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
+	43, // 29: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	42, // 30: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	42, // 31: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	1,  // 32: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
+	10, // 33: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
+	12, // 34: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
+	14, // 35: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
+	16, // 36: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
+	21, // 37: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
+	24, // 38: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	26, // 39: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	30, // 40: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	32, // 41: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	35, // 42: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	38, // 43: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	40, // 44: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	48, // 45: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	50, // 46: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	52, // 47: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	54, // 48: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	56, // 49: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	58, // 50: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	2,  // 51: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
+	11, // 52: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
+	13, // 53: conclave.v1.Sys.Seal:output_type -> conclave.v1.SealResponse
+	15, // 54: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
+	17, // 55: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
+	22, // 56: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
+	25, // 57: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	27, // 58: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	31, // 59: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	33, // 60: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	36, // 61: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	39, // 62: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	41, // 63: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	49, // 64: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	51, // 65: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	53, // 66: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	55, // 67: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	57, // 68: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	59, // 69: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	51, // [51:70] is the sub-list for method output_type
+	32, // [32:51] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_sys_proto_init() }
@@ -4725,6 +4767,7 @@ func file_conclave_v1_sys_proto_init() {
 	file_conclave_v1_enrollment_proto_init()
 	file_conclave_v1_inventory_proto_init()
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_seals_proto_init()
 	file_conclave_v1_snapshot_proto_init()
 	file_conclave_v1_sys_proto_msgTypes[21].OneofWrappers = []any{}
 	file_conclave_v1_sys_proto_msgTypes[38].OneofWrappers = []any{}

@@ -162,7 +162,11 @@ type CeremonyRecord struct {
 	Operator string `protobuf:"bytes,7,opt,name=operator,proto3" json:"operator,omitempty"`
 	Pad      []byte `protobuf:"bytes,8,opt,name=pad,proto3" json:"pad,omitempty"`
 	// Of a promotion: it does not wait for the primary.
-	Force         bool `protobuf:"varint,9,opt,name=force,proto3" json:"force,omitempty"`
+	Force bool `protobuf:"varint,9,opt,name=force,proto3" json:"force,omitempty"`
+	// Of a seal that is to be added.
+	Seal          string `protobuf:"bytes,20,opt,name=seal,proto3" json:"seal,omitempty"`
+	SealType      string `protobuf:"bytes,21,opt,name=seal_type,json=sealType,proto3" json:"seal_type,omitempty"`
+	SealKey       string `protobuf:"bytes,22,opt,name=seal_key,json=sealKey,proto3" json:"seal_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,6 +264,27 @@ func (x *CeremonyRecord) GetForce() bool {
 	return false
 }
 
+func (x *CeremonyRecord) GetSeal() string {
+	if x != nil {
+		return x.Seal
+	}
+	return ""
+}
+
+func (x *CeremonyRecord) GetSealType() string {
+	if x != nil {
+		return x.SealType
+	}
+	return ""
+}
+
+func (x *CeremonyRecord) GetSealKey() string {
+	if x != nil {
+		return x.SealKey
+	}
+	return ""
+}
+
 var File_peer_v1_ceremony_proto protoreflect.FileDescriptor
 
 const file_peer_v1_ceremony_proto_rawDesc = "" +
@@ -272,7 +297,7 @@ const file_peer_v1_ceremony_proto_rawDesc = "" +
 	"\x0fKeyTermSettings\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\bR\x03off\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x04R\aseconds\x12\x16\n" +
-	"\x06writes\x18\x03 \x01(\x04R\x06writes\"\xee\x01\n" +
+	"\x06writes\x18\x03 \x01(\x04R\x06writes\"\xba\x02\n" +
 	"\x0eCeremonyRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\astarter\x18\x02 \x01(\tR\astarter\x12\x16\n" +
@@ -284,7 +309,10 @@ const file_peer_v1_ceremony_proto_rawDesc = "" +
 	"\aconfirm\x18\x06 \x01(\bR\aconfirm\x12\x1a\n" +
 	"\boperator\x18\a \x01(\tR\boperator\x12\x10\n" +
 	"\x03pad\x18\b \x01(\fR\x03pad\x12\x14\n" +
-	"\x05force\x18\t \x01(\bR\x05forceB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x05force\x18\t \x01(\bR\x05force\x12\x12\n" +
+	"\x04seal\x18\x14 \x01(\tR\x04seal\x12\x1b\n" +
+	"\tseal_type\x18\x15 \x01(\tR\bsealType\x12\x19\n" +
+	"\bseal_key\x18\x16 \x01(\tR\asealKeyB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_ceremony_proto_rawDescOnce sync.Once

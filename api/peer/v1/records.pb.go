@@ -693,11 +693,13 @@ func (x *PolicyRecord) GetText() string {
 
 // ShareChecks says when shares of a generation were last found to count, by their numbers, in Unix seconds.
 type ShareChecks struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Generation    uint32                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
-	Checked       map[uint32]int64       `protobuf:"bytes,2,rep,name=checked,proto3" json:"checked,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Generation uint32                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	Checked    map[uint32]int64       `protobuf:"bytes,2,rep,name=checked,proto3" json:"checked,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// When a ceremony or an unseal last collected a threshold of them. Only a cluster with seals keeps it.
+	ThresholdShown int64 `protobuf:"varint,3,opt,name=threshold_shown,json=thresholdShown,proto3" json:"threshold_shown,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ShareChecks) Reset() {
@@ -742,6 +744,13 @@ func (x *ShareChecks) GetChecked() map[uint32]int64 {
 		return x.Checked
 	}
 	return nil
+}
+
+func (x *ShareChecks) GetThresholdShown() int64 {
+	if x != nil {
+		return x.ThresholdShown
+	}
+	return 0
 }
 
 // HandoverRecord notes that a member was given the root key.
@@ -1909,12 +1918,13 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\bfailures\x18\x02 \x01(\rR\bfailures\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\x03R\x04last\"\"\n" +
 	"\fPolicyRecord\x12\x12\n" +
-	"\x04text\x18\x01 \x01(\tR\x04text\"\xa6\x01\n" +
+	"\x04text\x18\x01 \x01(\tR\x04text\"\xcf\x01\n" +
 	"\vShareChecks\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
 	"generation\x12;\n" +
-	"\achecked\x18\x02 \x03(\v2!.peer.v1.ShareChecks.CheckedEntryR\achecked\x1a:\n" +
+	"\achecked\x18\x02 \x03(\v2!.peer.v1.ShareChecks.CheckedEntryR\achecked\x12'\n" +
+	"\x0fthreshold_shown\x18\x03 \x01(\x03R\x0ethresholdShown\x1a:\n" +
 	"\fCheckedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"Q\n" +

@@ -20,7 +20,7 @@ import (
 func Command() *cobra.Command {
 	return cli.Group("operator", "Initialize and operate a cluster",
 		operatorInit(), operatorUnseal(), operatorStatus(), operatorMembers(), operatorJoinToken(), operatorJoin(),
-		operatorRemove(), operatorRole(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorSeal(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshot.Command(), drCommand(), certCommand(), caCommand(), profileCommand())
+		operatorRemove(), operatorRole(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorSeal(), sealsCommand(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshot.Command(), drCommand(), certCommand(), caCommand(), profileCommand())
 }
 
 type memberView struct {
@@ -82,7 +82,7 @@ func operatorSeal() *cobra.Command {
 		Use: "seal", Short: "Seal the cluster", Args: cli.Positional(),
 		Long: `Seal the cluster. Every node discards its encryption keys and stops serving
 requests. No data is lost. Run "conclave operator unseal" with the key shares to
-resume.`,
+resume. Seals do not unseal the cluster until then, not even after a restart.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := cli.Connect(c)
 			if err != nil {
@@ -96,7 +96,7 @@ resume.`,
 				return cli.Show(c, statusOf(status), cli.Line("The cluster is already sealed."))
 			}
 			for _, alarm := range alarmid.InStatus(status) {
-				if alarm.Id == alarmid.Rekey { // every node raises it
+				if alarm.Id == alarmid.Rekey || alarm.Id == alarmid.SharesUnverified { // every node raises them
 					cli.Warn(c, alarm.Message)
 				}
 			}

@@ -18,7 +18,7 @@ import (
 
 func drCommand() *cobra.Command {
 	return cli.Group("dr", "Manage disaster recovery replication and failover",
-		drToken(), drFollow(), drStatus(), drLimit(), drPromoteCommand(), drUnreplicated(), drUnpair(), drConsentCommand())
+		drToken(), drFollow(), drStatus(), drLimit(), drPromoteCommand(), drResume(), drUnreplicated(), drUnpair(), drConsentCommand())
 }
 
 // drView is the role of a cluster in its pair.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -35,16 +36,21 @@ You become the first operator. Your private key is generated locally and saved
 with its certificate in your context.
 
 Use --profile production for a cluster that will store real secrets. See
-"conclave operator profile adopt --help" for its settings.`,
+"conclave operator profile adopt --help" for its settings.
+
+With --seal, a seal from the node's configuration unseals the cluster now and
+after every cold start. Keep the key shares: snapshots require them.`,
 		Example: `  conclave operator init --profile production --data-dir /var/lib/conclave
   conclave operator init --shares 7 --threshold 4
   conclave operator init --out /media/usb
+  conclave operator init --seal awskms --out /media/usb
   conclave operator init --out shares --recipient age1alice... --recipient age1bob... --shares 2 --threshold 2`,
 		Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error { return i.run(c) },
 	}
 	dataDir(c, &i.dataDir)
 	c.Flags().StringVar(&i.profile, "profile", "", "`name` of a set of safe defaults: production")
+	c.Flags().StringArrayVar(&i.seals, "seal", nil, "`name` of a seal in the node's configuration to add; can be repeated")
 	i.Flags(c, "the cluster")
 	return cli.WithYes(c)
 }
@@ -52,6 +58,7 @@ Use --profile production for a cluster that will store real secrets. See
 type initialisation struct {
 	keyshare.Output
 	dataDir, profile string
+	seals            []string
 }
 
 func (i *initialisation) run(c *cobra.Command) error {
@@ -85,13 +92,16 @@ func (i *initialisation) run(c *cobra.Command) error {
 	cli.Spinner.Start("initializing the cluster")
 	node := conclavev1.NewSetupClient(setup)
 	r, err := node.Init(c.Context(), &conclavev1.InitRequest{
-		Shares: i.Shares, Threshold: i.Threshold, Recipients: i.Recipients, CertificateRequest: request, Profile: i.profile,
+		Shares: i.Shares, Threshold: i.Threshold, Recipients: i.Recipients, CertificateRequest: request, Profile: i.profile, Seals: i.seals,
 	})
 	if err != nil {
 		return errors.Join(client.FromStatus(err), files.Discard())
 	}
 	if r.GetProfile() != i.profile {
 		return forgotten(errors.Join(errors.New("the node runs an older version that has no profiles"), files.Discard()))
+	}
+	if len(i.seals) > 0 && len(r.GetSeals()) == 0 {
+		return forgotten(errors.Join(errors.New("the node runs an older version that has no seals"), files.Discard()))
 	}
 	return i.keep(c, node, r, files, key)
 }
@@ -188,10 +198,11 @@ type initView struct {
 	Files     []string `json:"files,omitempty"`
 	Context   string   `json:"context,omitempty"`
 	Profile   string   `json:"profile,omitempty"`
+	Seals     []string `json:"seals,omitempty"`
 }
 
 func (i *initialisation) show(c *cobra.Command, r *conclavev1.InitResponse, files cli.OutputFiles, context string) error {
-	v := initView{Cluster: r.GetClusterId(), Threshold: i.Threshold, Context: context, Profile: r.GetProfile()}
+	v := initView{Cluster: r.GetClusterId(), Threshold: i.Threshold, Context: context, Profile: r.GetProfile(), Seals: r.GetSeals()}
 	text := cli.Sections{cli.Linef("Initialized the cluster %s. Any %d of its %d key shares unseal it.", v.Cluster, i.Threshold, i.Shares)}
 	for _, f := range files {
 		v.Files = append(v.Files, f.Name())
@@ -206,6 +217,10 @@ func (i *initialisation) show(c *cobra.Command, r *conclavev1.InitResponse, file
 	}
 	if context != "" {
 		text = append(text, cli.Linef("Saved your operator certificate to the context %s.", context))
+	}
+	if len(v.Seals) > 0 {
+		return cli.Show(c, v, append(text, cli.Linef("The cluster is unsealed, and unseals itself with: %s.\nSnapshots still require the key shares. Next, %d key holders must run:  %s",
+			strings.Join(v.Seals, ", "), i.Threshold, cli.CommandLine(c, "operator share verify"))))
 	}
 	return cli.Show(c, v, append(text, cli.Linef("Next, unseal the cluster:  %s", cli.CommandLine(c, "operator unseal"))))
 }

@@ -41,6 +41,11 @@ type ceremonyView struct {
 	AsOf  *time.Time `json:"current_as_of,omitempty"`
 	// Of the consent to a pairing.
 	Purpose string `json:"purpose,omitempty"`
+	// Of the consent to a seal.
+	Seal     string   `json:"seal,omitempty"`
+	SealType string   `json:"seal_type,omitempty"`
+	SealKey  string   `json:"seal_key,omitempty"`
+	Untested []string `json:"untested_nodes,omitempty"`
 }
 
 func callCeremony(c *cobra.Command, cluster *client.Client, verb, path string, input any) (v ceremonyView, err error) {

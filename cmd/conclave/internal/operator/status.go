@@ -60,29 +60,39 @@ func operatorStatus() *cobra.Command {
 			addLeaderAlarms(c, cluster, status, layout.Members, err)
 			view := statusOf(status)
 			view.layoutView, view.Role = layout, passiveRole(c, cluster, status)
-			return notServing(status, cli.Show(c, view, cli.Sections{statusFacts(c, status, view.Role), layout.text()}))
+			facts := statusFacts(c, status, view.Role)
+			if len(view.Seals) > 0 && !view.Sealed && !leaderless(status) {
+				if seals, err := callSeals(c, cluster, "read", "sys/seals"); err == nil { // a policy may allow only the status
+					view.ColdStart = seals.coldStart()
+					facts = append(facts, [2]string{"Cold start", view.ColdStart})
+				}
+			}
+			return notServing(status, cli.Show(c, view, cli.Sections{facts, layout.text()}))
 		},
 	}
 }
 
 type statusView struct {
-	Version     string        `json:"version"`
-	Initialized bool          `json:"initialized"`
-	Sealed      bool          `json:"sealed"`
-	Threshold   uint32        `json:"threshold,omitempty"`
-	Progress    uint32        `json:"progress,omitempty"`
-	Shares      uint32        `json:"shares,omitempty"`
-	Checked     []shareView   `json:"share_checks,omitempty"`
-	Cluster     string        `json:"cluster,omitempty"`
-	Node        string        `json:"node,omitempty"`
-	Leader      string        `json:"leader,omitempty"`
-	Revision    string        `json:"revision,omitempty"`
-	Format      uint32        `json:"format,omitempty"`
-	RootToken   string        `json:"first_root_token,omitempty"`
-	Role        string        `json:"dr_role,omitempty"`
-	Alarms      []string      `json:"alarms,omitempty"`
-	Advice      []string      `json:"advice,omitempty"`
-	AuditSinks  []sinkLagView `json:"audit_sinks,omitempty"`
+	Version     string           `json:"version"`
+	Initialized bool             `json:"initialized"`
+	Sealed      bool             `json:"sealed"`
+	Threshold   uint32           `json:"threshold,omitempty"`
+	Progress    uint32           `json:"progress,omitempty"`
+	Shares      uint32           `json:"shares,omitempty"`
+	Checked     []shareView      `json:"share_checks,omitempty"`
+	Cluster     string           `json:"cluster,omitempty"`
+	Node        string           `json:"node,omitempty"`
+	Leader      string           `json:"leader,omitempty"`
+	Revision    string           `json:"revision,omitempty"`
+	Format      uint32           `json:"format,omitempty"`
+	RootToken   string           `json:"first_root_token,omitempty"`
+	Role        string           `json:"dr_role,omitempty"`
+	Alarms      []string         `json:"alarms,omitempty"`
+	Advice      []string         `json:"advice,omitempty"`
+	AuditSinks  []sinkLagView    `json:"audit_sinks,omitempty"`
+	Seals       []sealHealthView `json:"seals,omitempty"`
+	ColdStart   string           `json:"cold_start,omitempty"`
+	Waiting     bool             `json:"waiting_for_follower,omitempty"`
 	layoutView
 }
 
@@ -108,7 +118,10 @@ func statusOf(s *conclavev1.StatusResponse) statusView {
 	v := statusView{
 		Version: s.GetVersion(), Initialized: s.GetInitialized(), Sealed: s.GetSealed(), Threshold: s.GetThreshold(),
 		Progress: s.GetProgress(), Shares: s.GetShares(), Cluster: s.GetClusterId(), Node: s.GetNodeId(), Leader: s.GetLeaderId(),
-		Format: s.GetFormat(), Alarms: s.GetAlarms(), Advice: s.GetAdvice(), RootToken: s.GetFirstRootToken(),
+		Format: s.GetFormat(), Alarms: s.GetAlarms(), Advice: s.GetAdvice(), RootToken: s.GetFirstRootToken(), Waiting: s.GetWaitingForFollower(),
+	}
+	for _, h := range s.GetSeals() {
+		v.Seals = append(v.Seals, sealHealthOf(h))
 	}
 	for _, p := range s.GetAuditSinks() {
 		v.AuditSinks = append(v.AuditSinks, sinkLagView{p.GetSink(), p.GetLagRecords(), p.GetLagSeconds(), p.GetFailure()})
@@ -134,6 +147,8 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 		state = fmt.Sprintf("sealed, %d of %d key shares provided: run `%s`", v.Progress, v.Threshold, cli.CommandLine(c, "operator unseal"))
 	case leaderless(s):
 		state = "no leader: a quorum of nodes must be running and connected; if quorum is permanently lost, see `conclave operator recover`"
+	case v.Waiting:
+		state = fmt.Sprintf("waiting for the follower after a cold start, serves only operators: see `%s`", cli.CommandLine(c, "operator dr resume --help"))
 	case passiveRole != "":
 		state = fmt.Sprintf("%s, serves no requests: see `%s`", passiveRole, cli.CommandLine(c, "operator dr status"))
 	}
@@ -150,6 +165,9 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	}
 	if v.RootToken != "" && passiveRole == "" { // only the primary revokes it
 		f = append(f, [2]string{"Initial root token", "still valid; `conclave operator generate-root` can create a new one. Once every operator can log in, run: conclave token revoke " + v.RootToken})
+	}
+	for _, h := range v.Seals {
+		f = append(f, [2]string{"Seal", h.String()})
 	}
 	for _, lag := range v.AuditSinks {
 		f = append(f, [2]string{"Audit sink", lag.String()})

@@ -1,0 +1,152 @@
+package aws
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"encoding/xml"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/cloud"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/textfile"
+)
+
+// Credentials sign requests. The tags are those of STS and of the metadata services.
+type Credentials struct {
+	AccessKeyID     string `json:"AccessKeyId" xml:"AccessKeyId"`
+	SecretAccessKey string
+	SessionToken    string `json:"Token"`
+}
+
+func (c Credentials) complete() bool { return c.AccessKeyID != "" && c.SecretAccessKey != "" }
+
+// Source returns credentials. The sources of this package keep none between calls.
+type Source func(context.Context) (Credentials, error)
+
+// File reads the profile "default" of a shared credentials file.
+func File(path string) Source {
+	return func(context.Context) (Credentials, error) {
+		text, err := textfile.Read(path)
+		if err != nil {
+			return Credentials{}, fault.New(fault.Denied, "cannot read the AWS credentials: %v", err)
+		}
+		c := parseCredentials(string(text))
+		if !c.complete() {
+			return c, fault.New(fault.Denied, "%s needs aws_access_key_id and aws_secret_access_key in the profile [default]", path)
+		}
+		return c, nil
+	}
+}
+
+func parseCredentials(text string) Credentials {
+	values, inDefault := map[string]string{}, false
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		if section, ok := strings.CutPrefix(line, "["); ok {
+			section, _, _ = strings.Cut(section, "]")
+			inDefault = strings.TrimSpace(section) == "default"
+		} else if name, value, _ := strings.Cut(line, "="); inDefault {
+			if words := strings.Fields(value); len(words) > 0 { // a comment can follow
+				values[strings.ToLower(strings.TrimSpace(name))] = strings.Trim(words[0], `"'`)
+			}
+		}
+	}
+	return Credentials{values["aws_access_key_id"], values["aws_secret_access_key"], values["aws_session_token"]}
+}
+
+// Environment reads the standard variables through getenv.
+func Environment(getenv func(string) string) Source {
+	return func(context.Context) (Credentials, error) {
+		c := Credentials{getenv("AWS_ACCESS_KEY_ID"), getenv("AWS_SECRET_ACCESS_KEY"), getenv("AWS_SESSION_TOKEN")}
+		if !c.complete() {
+			return c, fault.New(fault.Denied, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set")
+		}
+		return c, nil
+	}
+}
+
+// WebIdentity assumes a role at an STS endpoint with the OIDC token in a file.
+func WebIdentity(transport http.RoundTripper, endpoint, role, tokenFile string) Source {
+	return func(ctx context.Context) (Credentials, error) {
+		token, err := cloud.ReadToken(tokenFile)
+		if err != nil {
+			return Credentials{}, err
+		}
+		form := url.Values{
+			"Action": {"AssumeRoleWithWebIdentity"}, "Version": {"2011-06-15"}, "DurationSeconds": {"900"},
+			"RoleArn": {role}, "RoleSessionName": {"conclave"}, "WebIdentityToken": {token},
+		}
+		body, err := fetch(ctx, transport, http.MethodPost, endpoint, form.Encode(), "Content-Type", "application/x-www-form-urlencoded")
+		if err != nil {
+			return Credentials{}, err
+		}
+		var out struct {
+			Credentials Credentials `xml:"AssumeRoleWithWebIdentityResult>Credentials"`
+		}
+		if xml.Unmarshal(body, &out) != nil || !out.Credentials.complete() {
+			return Credentials{}, cloud.Malformed("AWS STS")
+		}
+		return out.Credentials, nil
+	}
+}
+
+// Container asks the credentials endpoint of ECS or EKS Pod Identity. TokenFile is optional.
+func Container(transport http.RoundTripper, address, tokenFile string) Source {
+	return func(ctx context.Context) (c Credentials, err error) {
+		token := ""
+		if tokenFile != "" {
+			if token, err = cloud.ReadToken(tokenFile); err != nil {
+				return c, err
+			}
+		}
+		return decode(fetch(ctx, transport, http.MethodGet, address, "", "Authorization", token))
+	}
+}
+
+// Instance asks the instance metadata service at an address for the role of the machine (IMDSv2).
+func Instance(transport http.RoundTripper, address string) Source {
+	return func(ctx context.Context) (Credentials, error) {
+		token, err := fetch(ctx, transport, http.MethodPut, address+"/latest/api/token", "", "X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "60")
+		if err != nil {
+			return Credentials{}, err
+		}
+		get := func(role string) ([]byte, error) {
+			return fetch(ctx, transport, http.MethodGet, address+"/latest/meta-data/iam/security-credentials/"+url.PathEscape(role), "", "X-Aws-Ec2-Metadata-Token", string(token))
+		}
+		role, err := get("")
+		if err != nil {
+			return Credentials{}, err
+		}
+		return decode(get(strings.TrimSpace(string(role))))
+	}
+}
+
+func decode(body []byte, err error) (c Credentials, _ error) {
+	if err == nil && (json.Unmarshal(body, &c) != nil || !c.complete()) {
+		err = cloud.Malformed("the AWS credentials endpoint")
+	}
+	return c, err
+}
+
+// fetch sends an unsigned request with one optional header.
+func fetch(ctx context.Context, transport http.RoundTripper, method, address, body, header, value string) ([]byte, error) {
+	r, err := http.NewRequestWithContext(ctx, method, address, strings.NewReader(body))
+	if err != nil {
+		return nil, fault.New(fault.Unavailable, "the address of the AWS credentials endpoint is not valid")
+	}
+	if value != "" {
+		r.Header.Set(header, value)
+	}
+	status, response, err := cloud.Send(transport, r)
+	if err == nil && status != http.StatusOK {
+		var e struct {
+			Error struct{ Code, Message string }
+		}
+		_ = xml.Unmarshal(response, &e) // only STS explains
+		err = cloud.Rejection(r.URL.Host, status, e.Error.Code+" "+cmp.Or(e.Error.Message, "cannot get AWS credentials"))
+	}
+	return response, err
+}

@@ -1,0 +1,57 @@
+package cloud
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"net/http"
+
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/textfile"
+)
+
+// TLSFiles are the TLS settings for a service that the node's own configuration names.
+type TLSFiles struct {
+	// CA replaces the system CAs.
+	CA               string
+	Certificate, Key string
+	ServerName       string
+}
+
+// Transport reads the files and returns a transport that keeps no connection. Unlike those of
+// internal/outbound it connects to any address, so never use it for an address from the API.
+func (f TLSFiles) Transport() (*http.Transport, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: f.ServerName}
+	if f.CA != "" {
+		bundle, err := textfile.Read(f.CA)
+		if err != nil {
+			return nil, fault.New(fault.Unavailable, "cannot read the CA certificates: %v", err)
+		}
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(bundle) {
+			return nil, fault.New(fault.Unavailable, "%s contains no PEM certificate", f.CA)
+		}
+	}
+	if f.Certificate != "" {
+		pair, err := f.pair()
+		if err != nil {
+			return nil, fault.New(fault.Denied, "cannot load the client certificate %s: %v", f.Certificate, err)
+		}
+		// Certificates would be withheld from a server that names other CAs.
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+	}
+	return &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, DisableKeepAlives: true}, nil
+}
+
+func (f TLSFiles) pair() (tls.Certificate, error) {
+	certificate, err := textfile.Read(f.Certificate)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := textfile.Read(f.Key)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(certificate, key)
+}
+
+// Direct returns a transport for a machine's metadata service, which no proxy may see.
+func Direct() *http.Transport { return &http.Transport{DisableKeepAlives: true} }

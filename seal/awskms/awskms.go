@@ -1,0 +1,115 @@
+// Package awskms is the seal that encrypts with a symmetric key in AWS KMS.
+package awskms
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/crypto/secret"
+	"github.com/conclave-secrets/conclave/internal/cloud"
+	"github.com/conclave-secrets/conclave/internal/cloud/aws"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/seal"
+)
+
+// Identities are the values of Seal.Identity.
+var Identities = []string{"instance", "web_identity", "container", "environment"}
+
+// The link-local addresses at which AWS serves the credentials of machines and ECS tasks.
+const (
+	instanceMetadata  = "http://169.254.169.254"
+	containerMetadata = "http://169.254.170.2"
+)
+
+// Seal implements seal.Wrapper.
+type Seal struct {
+	// KeyID is the ID, alias or ARN of the key.
+	KeyID, Region string
+	// Endpoint replaces the public endpoint of KMS.
+	Endpoint string
+	TLS      cloud.TLSFiles
+	// Either CredentialsFile or Identity names the one source of credentials.
+	CredentialsFile, Identity string
+	// Getenv reads the variables by which AWS describes an identity.
+	Getenv func(string) string
+}
+
+// message has the fields of the requests and responses of Encrypt and Decrypt.
+type message struct {
+	KeyID             string            `json:"KeyId"`
+	EncryptionContext map[string]string `json:",omitempty"`
+	Plaintext         []byte            `json:",omitempty"`
+	CiphertextBlob    []byte            `json:",omitempty"`
+}
+
+// Wrap implements seal.Wrapper. The result names the ARN, because an alias can be moved.
+func (s Seal) Wrap(ctx context.Context, seed *secret.Bytes, b seal.Binding) (seal.Wrapped, error) {
+	out, err := s.call(ctx, "Encrypt", message{KeyID: s.KeyID, Plaintext: seed.Expose()}, b)
+	if err == nil && (!strings.HasPrefix(out.KeyID, "arn:") || len(out.CiphertextBlob) == 0) {
+		err = cloud.Malformed("AWS KMS")
+	}
+	// KMS keeps all versions of a key's material, so a rotation needs no new file.
+	return seal.Wrapped{Key: out.KeyID, Version: "all", Blob: out.CiphertextBlob}, err
+}
+
+// Unwrap implements seal.Wrapper.
+func (s Seal) Unwrap(ctx context.Context, w seal.Wrapped, b seal.Binding) (*secret.Bytes, error) {
+	out, err := s.call(ctx, "Decrypt", message{KeyID: w.Key, CiphertextBlob: w.Blob}, b)
+	if e, ok := errors.AsType[*aws.Error](err); ok && (e.Code == "InvalidCiphertextException" || e.Code == "IncorrectKeyException") {
+		return nil, seal.ErrWrongKey
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(out.Plaintext) != seal.KeySize {
+		return nil, cloud.Malformed("AWS KMS")
+	}
+	return secret.Own(out.Plaintext), nil
+}
+
+func (s Seal) call(ctx context.Context, action string, in message, b seal.Binding) (out message, err error) {
+	transport, err := s.TLS.Transport()
+	if err != nil {
+		return out, err
+	}
+	source, err := s.source(transport)
+	if err != nil {
+		return out, err
+	}
+	in.EncryptionContext = map[string]string{"conclave-cluster": b.Cluster, "conclave-node": b.Node, "conclave-seal": b.Seal}
+	client := aws.Client{Transport: transport, Credentials: source, Service: "kms", Target: "TrentService", Region: s.Region, Endpoint: s.Endpoint}
+	err = client.Call(ctx, action, in, &out)
+	return out, err
+}
+
+func (s Seal) source(transport http.RoundTripper) (aws.Source, error) {
+	switch s.Identity {
+	case "environment":
+		return aws.Environment(s.Getenv), nil
+	case "instance":
+		return aws.Instance(cloud.Direct(), strings.TrimSuffix(cmp.Or(s.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), instanceMetadata), "/")), nil
+	case "web_identity":
+		role, tokenFile := s.Getenv("AWS_ROLE_ARN"), s.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE")
+		if role == "" || tokenFile == "" {
+			return nil, fault.New(fault.Denied, "AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE are not set")
+		}
+		endpoint := cmp.Or(s.Getenv("AWS_ENDPOINT_URL_STS"), aws.Endpoint("sts", s.Region))
+		if err := cloud.CheckURL(endpoint); err != nil {
+			return nil, fault.New(fault.Denied, "AWS_ENDPOINT_URL_STS %v", err)
+		}
+		return aws.WebIdentity(transport, endpoint, role, tokenFile), nil
+	case "container":
+		address := s.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")
+		if path := s.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"); strings.HasPrefix(path, "/") {
+			address = containerMetadata + path
+		}
+		if address == "" {
+			return nil, fault.New(fault.Denied, "neither AWS_CONTAINER_CREDENTIALS_FULL_URI nor AWS_CONTAINER_CREDENTIALS_RELATIVE_URI is set")
+		}
+		return aws.Container(cloud.Direct(), address, s.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")), nil
+	}
+	return aws.File(s.CredentialsFile), nil
+}
