@@ -37,6 +37,8 @@ func FuzzRender(f *testing.F) {
 	f.Add("a{{identity.entity.name}}b", "c")
 	f.Fuzz(func(t *testing.T, template, value string) {
 		call := engine.Call{Identity: &enginetest.Caller{Values: map[string]string{"identity.entity.name": value}}}
+		_, _ = engine.ParseReference(template)
+		_ = engine.DecodeHolder(template).Encode()
 		got, ok := call.Render(template, nil)
 		if ok && engine.IsTemplate(template) && (engine.CheckTemplate(template) != nil || strings.Count(got, "*") > strings.Count(template, "*")) {
 			t.Errorf("%q with %q gives %q", template, value, got)

@@ -23,7 +23,6 @@ type Tx interface {
 	Delete(path string)
 	// Revision is the state that Tx reads.
 	Revision() Revision
-	// term.
 	// Older is by how many seconds the times in a record's value count as earlier, since the time
 	// of the cluster was set back after them.
 	Older(path string) int64

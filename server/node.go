@@ -33,6 +33,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
 	"github.com/conclave-secrets/conclave/engine/pki"
+	"github.com/conclave-secrets/conclave/engine/pki/acme"
 	"github.com/conclave-secrets/conclave/engine/ssh"
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -50,7 +51,7 @@ var engines = []engine.Engine{
 	kv.Engine(),
 	kv1.Engine(),
 	database.Engine(),
-	pki.Engine(),
+	acme.Extend(pki.Engine()),
 	ssh.Engine(),
 	totp.Engine(),
 }

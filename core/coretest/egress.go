@@ -42,6 +42,14 @@ var Egresses = []Egress{
 	{What: "Returns a new SSH key with its certificate", Route: "write ssh/issue/+", Needs: "update"},
 	{What: "Returns a new one-time password for SSH", Route: "write ssh/creds/+", Needs: "update"},
 	{What: "Compares a one-time password for SSH with those that are unused", Route: "write ssh/verify", Note: "Requires no token."},
+	{
+		What: "Returns an ACME EAB key that the same request generates", Route: "write pki/acme/new-eab", Needs: "update",
+		Via: []string{"write pki/roles/+/acme/new-eab", "write pki/issuer/+/acme/new-eab", "write pki/issuer/+/roles/+/acme/new-eab"},
+	},
+	{
+		What: "Verifies a MAC with an EAB key when an ACME account registers", Route: "write pki/acme/*", Note: "Requires no token.",
+		Via: []string{"write pki/roles/+/acme/*", "write pki/issuer/+/acme/*", "write pki/issuer/+/roles/+/acme/*"},
+	},
 	{What: "Returns the secret of a TOTP key that the same request generates", Route: "write totp/keys/+", Needs: "update"},
 	{What: "Returns the current code of a TOTP key", Route: "read totp/code/+", Needs: "read"},
 	{What: "Compares a code with those of a TOTP key", Route: "write totp/code/+", Needs: "update", Note: "Wrong codes lock the key."},
@@ -99,6 +107,11 @@ var Egresses = []Egress{
 // NoEgress lists, by reason, the routes and jobs that may decrypt a record with a value in it, but
 // neither disclose nor compare the value. Every other route of a secrets engine belongs here.
 var NoEgress = map[string][]string{
+	"uses only the settings, public keys and nonce key of ACME": {
+		"read pki/config/acme", "write pki/config/acme", "list pki/eab", "delete pki/eab/+",
+		"list pki/acme/mgmt/account/keyid", "read pki/acme/mgmt/account/keyid/+", "write pki/acme/mgmt/account/keyid/+",
+		"read pki/acme/*", "read pki/roles/+/acme/*", "read pki/issuer/+/acme/*", "read pki/issuer/+/roles/+/acme/*",
+	},
 	"signs with the key of a CA, or reads its public part": {
 		"write pki/sign/+", "write pki/sign-verbatim", "write pki/sign-verbatim/+", "write pki/issuer/+/sign/+", "write pki/issuer/+/sign-verbatim",
 		"write pki/issuer/+/sign-verbatim/+", "write pki/intermediate/cross-sign", "write pki/root/sign-intermediate", "write pki/root/sign-self-issued",

@@ -26,6 +26,7 @@ var otherDurations = map[string]string{
 	"options.proto":         "retry_after_ms",
 	"pki.proto":             "max_ttl not_before_duration ttl",
 	"pki_issuer.proto":      "interval_duration max_startup_backoff_duration min_startup_backoff_duration",
+	"pki_acme.proto":        "max_ttl",
 	"quota.proto":           "block_interval interval",
 	"ssh.proto":             "max_ttl not_before_duration ttl",
 	"sys.proto":             "default_lease_ttl max_lease_ttl round_trip_ms write_ms",

@@ -26,6 +26,7 @@ var notFuzzed = map[string]string{
 	"engine.decode":               "FuzzDecode reaches it",
 	"engine.parsePattern":         "a constant of the program",
 	"engine.Parsed":               "takes the path of a record",
+	"engine.Identify":             "takes the name of a caller",
 	"engine/enginetest.Parsed":    "takes the path of a record",
 	"core/state.Parsed":           "takes the path of a record",
 	"engine.parse":                "FuzzDecode reaches it",
