@@ -64,15 +64,41 @@ func (c *Client) Lease(ctx context.Context, verb, path string, input any) (*Leas
 		TTL: seconds(r.GetLease().GetTtl()), Renewable: r.GetLease().GetRenewable(),
 		client: c, token: use.token, kept: make(chan struct{}), done: make(chan struct{}),
 	}
+	l.start(began)
+	return l, nil
+}
+
+// ResumeLease renews a lease that an earlier process has requested, as Lease does. The result has
+// no Data, and its TTL is the time that is left. The error is ErrNotFound if the lease has expired
+// or was revoked.
+func (c *Client) ResumeLease(ctx context.Context, id string) (*Lease, error) {
+	began := time.Now()
+	text, err := c.Call(ctx, "write", "sys/leases/lookup", map[string]string{"lease_id": id})
+	if err != nil {
+		return nil, err
+	}
+	var info struct {
+		TTL       uint64
+		Renewable bool
+	}
+	if err := json.Unmarshal(text, &info); err != nil {
+		return nil, err
+	}
+	l := &Lease{ID: id, TTL: seconds(info.TTL), Renewable: info.Renewable, client: c, kept: make(chan struct{}), done: make(chan struct{})}
+	l.start(began)
+	return l, nil
+}
+
+// start begins the renewals of a lease whose TTL counts from a time.
+func (l *Lease) start(from time.Time) {
 	live, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel
-	if l.ID == "" || !c.leases.add(l) {
+	if l.ID == "" || !l.client.leases.add(l) {
 		close(l.kept)
-		return l, nil
+		return
 	}
-	l.setEnd(began.Add(l.TTL))
+	l.setEnd(from.Add(l.TTL))
 	go l.keep(live, l.TTL, l.Renewable)
-	return l, nil
 }
 
 func (l *Lease) keep(ctx context.Context, life time.Duration, renewable bool) {

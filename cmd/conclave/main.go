@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/engines"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/findings"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/generic"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/kubernetes"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/kv"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/namespace"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/node"
@@ -35,7 +36,7 @@ func rootCommand() *cobra.Command {
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
 	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), engines.WebhookCommand(), scan.Command(), findings.Command())
 	cli.AddGroup(root, "Access control", app.Command(), access.AuthCommand(), access.PolicyCommand(), access.TokenCommand(), namespace.Command())
-	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(), auditlog.Command(), breakglass.Command())
+	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(), auditlog.Command(), breakglass.Command(), kubernetes.Command())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.
 
 Get started:

@@ -2,11 +2,16 @@ package readers
 
 import (
 	"net/netip"
+	"regexp"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // describe keeps what selects a caller after its token is gone. The view is any of the state.
@@ -48,6 +53,25 @@ func idOf(id string, address netip.Addr) string {
 		return id
 	}
 	return id + "@" + address.String()
+}
+
+var instanceName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,127}$`)
+
+// rename replaces the address in the ID of an instance with a name, and returns the reader as it
+// was. Without a name, it returns nil.
+func rename(x *peerv1.Reader, name string) (*peerv1.Reader, error) {
+	switch {
+	case name == "":
+		return nil, nil
+	case x.Kind != Instance:
+		return nil, fault.New(fault.Invalid, "instance is only for callers that authenticate without a login; give each instance its own token or certificate")
+	case !instanceName.MatchString(name):
+		return nil, fault.New(fault.Invalid, "invalid instance: use up to 128 letters, digits and the characters . _ / -")
+	}
+	unnamed := proto.CloneOf(x)
+	id, _, _ := strings.Cut(x.Id, "@")
+	x.Id = id + "@name:" + name // no name can stand for an address
+	return unnamed, nil
 }
 
 // kindOf tells people from programs. The view is any of the state.

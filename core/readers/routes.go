@@ -66,6 +66,10 @@ func (s *Store) confirm(ctx context.Context, call *engine.Call, in *conclavev1.C
 		return nil, err
 	}
 	tx, seen := state.Whole(call.Tx), s.caller(ctx, call)
+	unnamed, err := rename(seen, in.Instance)
+	if err != nil {
+		return nil, err
+	}
 	seen.Version, seen.Confirms = in.Version, true
 	newest := versionOf(tx.View, secret)
 	switch {
@@ -77,7 +81,13 @@ func (s *Store) confirm(ctx context.Context, call *engine.Call, in *conclavev1.C
 		return nil, fault.New(fault.Invalid, "version must be between 1 and %d", newest)
 	}
 	r, err := load(tx, secret, call.Now)
-	if err == nil && add(r, seen) {
+	if err != nil {
+		return nil, err
+	}
+	if unnamed != nil { // its reads are listed under its address
+		depart(r, unnamed)
+	}
+	if add(r, seen) || unnamed != nil {
 		err = store(tx, secret, r, call.Now)
 	}
 	return new(conclavev1.ConfirmVersionResponse), err

@@ -10,7 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-func (s *Store) signOff(ctx context.Context, call *engine.Call, _ *conclavev1.SignOffRequest) (*conclavev1.SignOffResponse, error) {
+func (s *Store) signOff(ctx context.Context, call *engine.Call, in *conclavev1.SignOffRequest) (*conclavev1.SignOffResponse, error) {
 	secret, _, err := s.secretOf(ctx, call, false)
 	if err != nil {
 		return nil, err
@@ -20,7 +20,14 @@ func (s *Store) signOff(ctx context.Context, call *engine.Call, _ *conclavev1.Si
 	if err != nil {
 		return nil, err
 	}
-	depart(r, s.caller(ctx, call))
+	caller := s.caller(ctx, call)
+	unnamed, err := rename(caller, in.Instance)
+	if err != nil {
+		return nil, err
+	}
+	if depart(r, caller); unnamed != nil {
+		depart(r, unnamed)
+	}
 	return new(conclavev1.SignOffResponse), store(tx, secret, r, call.Now)
 }
 

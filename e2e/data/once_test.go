@@ -119,6 +119,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	operator dr promote status, operator dr status, operator dr token, operator dr unpair, operator dr unreplicated,
 	operator dr resume, operator seals add, operator seals cancel, operator seals check, operator seals list, operator seals remove,
 	operator seals share, operator seals status,
+	kubernetes controller, kubernetes copy-binary, kubernetes injector,
 	audit search, import env, kv generate, kv history, share, whoami,
 	ssh setup,
 	path-help, secrets disable, secrets enable, secrets list, secrets tune, version,

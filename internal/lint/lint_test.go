@@ -48,6 +48,8 @@ var layers = map[string]string{
 	"cmd/conclave-pkcs11": "",
 	"e2e":                 "client crypto server auth audit cmd fsm cluster core engine seal transport scan",
 	"scan":                "",
+	// The injector and the sync controller are clients, as the agent is.
+	"internal/kubernetes": "client agent",
 	"deploy":              "",
 	"examples":            "client",
 }

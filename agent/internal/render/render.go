@@ -59,14 +59,17 @@ func Parse(name, text string, o Options) (*Template, error) {
 
 // Execute renders the template. If the source lacked a response, the result is meaningless, but the
 // source has seen the queries that are known so far.
-func (t *Template) Execute(source Source) ([]byte, error) {
+func (t *Template) Execute(source Source) ([]byte, error) { return t.ExecuteWith(source, nil) }
+
+// ExecuteWith is Execute with a value for the dot.
+func (t *Template) ExecuteWith(source Source, dot any) ([]byte, error) {
 	clone, err := t.parsed.Clone()
 	if err != nil {
 		return nil, err
 	}
 	e := &execution{template: clone, source: source}
 	var out limited
-	if err := clone.Funcs(e.functions()).Execute(&out, nil); err != nil {
+	if err := clone.Funcs(e.functions()).Execute(&out, dot); err != nil {
 		return nil, withoutValues(err)
 	}
 	return out.text.Bytes(), nil

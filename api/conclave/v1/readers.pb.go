@@ -162,7 +162,9 @@ func (x *Readers) GetGaps() []string {
 type ConfirmVersionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The version that the caller now uses. 0 if the secret is not versioned.
-	Version       uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// A name that replaces the caller's address in the list of readers, so that the reader stays the same when its address changes. Only for callers that authenticate without a login.
+	Instance      string `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -204,6 +206,13 @@ func (x *ConfirmVersionRequest) GetVersion() uint32 {
 	return 0
 }
 
+func (x *ConfirmVersionRequest) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
 type ConfirmVersionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -241,7 +250,9 @@ func (*ConfirmVersionResponse) Descriptor() ([]byte, []int) {
 }
 
 type SignOffRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name under which the caller has confirmed versions, if any.
+	Instance      string `protobuf:"bytes,1,opt,name=instance,proto3" json:"instance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -274,6 +285,13 @@ func (x *SignOffRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SignOffRequest.ProtoReflect.Descriptor instead.
 func (*SignOffRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_readers_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *SignOffRequest) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
 }
 
 type SignOffResponse struct {
@@ -454,11 +472,13 @@ const file_conclave_v1_readers_proto_rawDesc = "" +
 	"\bconfirms\x18\a \x01(\bR\bconfirms\x12!\n" +
 	"\tentity_id\x18\b \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12\x18\n" +
 	"\awrapped\x18\t \x01(\bR\awrappedB\r\n" +
-	"\v_next_after\"1\n" +
+	"\v_next_after\"S\n" +
 	"\x15ConfirmVersionRequest\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\rR\aversion\"\x18\n" +
-	"\x16ConfirmVersionResponse\"\x10\n" +
-	"\x0eSignOffRequest\"\x11\n" +
+	"\aversion\x18\x01 \x01(\rR\aversion\x12 \n" +
+	"\binstance\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\binstance\"\x18\n" +
+	"\x16ConfirmVersionResponse\"2\n" +
+	"\x0eSignOffRequest\x12 \n" +
+	"\binstance\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\binstance\"\x11\n" +
 	"\x0fSignOffResponseB}\n" +
 	"\x1cio.github.conclavesecrets.v1B\fReadersProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 

@@ -107,3 +107,36 @@ caNamespaces: []
 systemNamespace:
   name: ""
   create: true
+
+# The webhook that adds the agent to annotated pods.
+injector:
+  enabled: false
+  replicas: 2
+  # Also serves the pods that have vault.hashicorp.com/agent-inject. Set it to false while Vault's
+  # injector serves them.
+  vaultAnnotations: true
+  # Label expressions that a pod's namespace must match, such as {key: team, operator: Exists}.
+  namespaceExpressions: []
+  tls:
+    # The chart generates a certificate that is valid for 10 years. The first `helm upgrade` after
+    # this many days replaces it.
+    renewAfterDays: 365
+    # A Secret in the system namespace with your own certificate for NAME-injector.NAMESPACE.svc.
+    # It requires either its CA in PEM, or annotations such as cert-manager.io/inject-ca-from.
+    secretName: ""
+    caBundle: ""
+    webhookAnnotations: {}
+  resources:
+    requests: {cpu: 20m, memory: 64Mi}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+# The controller that keeps a Secret current for each SyncedSecret.
+sync:
+  enabled: false
+  resources:
+    requests: {cpu: 20m, memory: 128Mi}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""

@@ -1,0 +1,71 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+// status has no omitted fields, because a merge patch would keep their old values.
+type status struct {
+	ObservedGeneration int64       `json:"observedGeneration"`
+	Version            uint32      `json:"version"`
+	ConfirmedVersion   uint32      `json:"confirmedVersion"`
+	Conditions         []condition `json:"conditions"`
+}
+
+type condition struct {
+	Type               string `json:"type"`
+	Status             string `json:"status"`
+	Reason             string `json:"reason"`
+	Message            string `json:"message"`
+	ObservedGeneration int64  `json:"observedGeneration"`
+	LastTransitionTime string `json:"lastTransitionTime"`
+}
+
+// report updates the status. Problem is why the Secret may be out of date.
+func (w *worker) report(ctx context.Context, problem error) error {
+	ready := condition{Type: "Ready", Status: "True", Reason: "Synced", Message: "the Secret has revision " + w.state.Revision}
+	if problem = cmp.Or(problem, w.unreadable, w.unusable); problem != nil {
+		ready.Status, ready.Reason, ready.Message = "False", "Failed", problem.Error()
+	} else if w.state.Source != w.Spec.source() {
+		ready.Status, ready.Reason, ready.Message = "False", "Waiting", "waiting for "+w.Spec.Path
+	}
+	rolled := condition{Type: "RolledOut", Status: "False", Reason: "InProgress", Message: cmp.Or(w.rollout.waiting, "waiting for the Secret")}
+	switch {
+	case len(w.Spec.Workloads) == 0:
+		rolled.Reason, rolled.Message = "NoWorkloads", "spec.workloads is empty, so new versions are not confirmed"
+	case w.state.Source == w.Spec.source() && w.state.RolledOut == w.state.Revision && w.rollout.waiting == "":
+		rolled.Status, rolled.Reason, rolled.Message = "True", "Complete", "all pods have revision "+w.state.Revision
+	}
+	next := status{ObservedGeneration: w.Metadata.Generation, Version: w.Status.Version, ConfirmedVersion: w.Status.ConfirmedVersion}
+	if w.state.Revision != "" {
+		if next.Version = w.state.Current.Number; w.confirmed == w.state.InUse || w.state.InUse.Number == 0 {
+			next.ConfirmedVersion = w.state.InUse.Number
+		}
+	}
+	for _, c := range []condition{ready, rolled} {
+		c.Message = strings.ToValidUTF8(c.Message[:min(len(c.Message), 2000)], "")
+		c.ObservedGeneration, c.LastTransitionTime = next.ObservedGeneration, time.Now().UTC().Format(time.RFC3339)
+		if i := slices.IndexFunc(w.Status.Conditions, func(old condition) bool { return old.Type == c.Type && old.Status == c.Status }); i >= 0 {
+			c.LastTransitionTime = w.Status.Conditions[i].LastTransitionTime
+		}
+		next.Conditions = append(next.Conditions, c)
+	}
+	if reflect.DeepEqual(next, w.Status) {
+		return nil
+	}
+	if problem != nil && !slices.Contains(w.Status.Conditions, next.Conditions[0]) {
+		w.log.Warn("failed to sync", "error", problem)
+	}
+	ref := w.ref(apiVersion, plural, w.Metadata.Name)
+	ref.Subresource = "status"
+	if err := w.Kubernetes.Merge(ctx, ref, object{"metadata": object{"uid": w.Metadata.UID}, "status": next}, nil); err != nil {
+		return err
+	}
+	w.Status = next
+	return nil
+}

@@ -1,0 +1,189 @@
+// Package kubeapi is a client for the few Kubernetes API requests that the injector and the sync
+// controller make. It knows paths and JSON, and no kinds of objects.
+package kubeapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// Domain is the API group of the custom resource, and the prefix of all annotations.
+const Domain = "conclave-secrets.io"
+
+const (
+	podFiles       = "/var/run/secrets/kubernetes.io/serviceaccount/"
+	requestTimeout = 30 * time.Second
+	// manager names the writer in managedFields.
+	manager = "conclave"
+)
+
+// Client sends requests to an API server.
+type Client struct {
+	URL  string
+	HTTP *http.Client
+	// Token is called for each request, because Kubernetes replaces the token.
+	Token func() (string, error)
+	// Namespace is the one that this process runs in.
+	Namespace string
+}
+
+// InPod returns a client that authenticates as the service account of this pod.
+func InPod() (*Client, error) {
+	host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
+	ca, caErr := os.ReadFile(podFiles + "ca.crt")
+	namespace, err := os.ReadFile(podFiles + "namespace")
+	roots := x509.NewCertPool()
+	if host == "" || caErr != nil || err != nil || !roots.AppendCertsFromPEM(ca) {
+		return nil, errors.New("this command runs in a pod with a service account token; install it with the Helm chart")
+	}
+	return &Client{
+		URL: "https://" + net.JoinHostPort(host, port), Token: client.TokenFile(podFiles + "token"), Namespace: strings.TrimSpace(string(namespace)),
+		HTTP: &http.Client{Transport: &http.Transport{
+			TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, TLSHandshakeTimeout: requestTimeout, IdleConnTimeout: time.Minute,
+			// A watch is silent, so only a ping notices a lost connection.
+			ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: requestTimeout},
+		}},
+	}, nil
+}
+
+// Meta is the metadata of an object.
+type Meta struct {
+	Name              string            `json:"name,omitempty"`
+	Namespace         string            `json:"namespace,omitempty"`
+	UID               string            `json:"uid,omitempty"`
+	ResourceVersion   string            `json:"resourceVersion,omitempty"`
+	Generation        int64             `json:"generation,omitempty"`
+	DeletionTimestamp string            `json:"deletionTimestamp,omitempty"`
+	Annotations       map[string]string `json:"annotations,omitempty"`
+	OwnerReferences   []Owner           `json:"ownerReferences,omitempty"`
+}
+
+// Owner is an owner reference.
+type Owner struct {
+	APIVersion string `json:"apiVersion"`
+	Kind       string `json:"kind"`
+	Name       string `json:"name"`
+	UID        string `json:"uid"`
+	Controller bool   `json:"controller"`
+}
+
+// Object is a JSON object that is built for a request.
+type Object = map[string]any
+
+// Error is a failure that the API server has reported.
+type Error struct {
+	Code    int    `json:"code"`
+	Message string `json:"message"`
+}
+
+func (e *Error) Error() string {
+	return cmp.Or(e.Message, fmt.Sprintf("the Kubernetes API responded with status %d", e.Code))
+}
+
+// HasCode reports whether an error is a response with a status code.
+func HasCode(err error, code int) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Code == code
+}
+
+// Ref names an object. Without a name, it stands for a collection, and without a namespace for all
+// namespaces.
+type Ref struct{ APIVersion, Resource, Namespace, Name, Subresource string }
+
+func (r Ref) path() string {
+	path := "/api/" + r.APIVersion
+	if strings.Contains(r.APIVersion, "/") {
+		path = "/apis/" + r.APIVersion
+	}
+	if r.Namespace != "" {
+		path += "/namespaces/" + url.PathEscape(r.Namespace)
+	}
+	for _, segment := range []string{r.Resource, r.Name, r.Subresource} {
+		if segment != "" {
+			path += "/" + url.PathEscape(segment)
+		}
+	}
+	return path
+}
+
+// Get reads an object into out.
+func (c *Client) Get(ctx context.Context, r Ref, out any) error {
+	return c.do(ctx, http.MethodGet, r.path(), "", nil, out)
+}
+
+// Post creates an object, such as a TokenRequest.
+func (c *Client) Post(ctx context.Context, r Ref, in, out any) error {
+	return c.do(ctx, http.MethodPost, r.path(), "application/json", in, out)
+}
+
+// Apply creates an object with server-side apply. Unlike a POST, RBAC can allow that for one name.
+func (c *Client) Apply(ctx context.Context, r Ref, in, out any) error {
+	return c.do(ctx, http.MethodPatch, r.path()+"?fieldManager="+manager, "application/apply-patch+yaml", in, out)
+}
+
+// Merge sends a JSON merge patch. A resourceVersion in the patch makes it conditional.
+func (c *Client) Merge(ctx context.Context, r Ref, patch, out any) error {
+	return c.do(ctx, http.MethodPatch, r.path()+"?fieldManager="+manager, "application/merge-patch+json", patch, out)
+}
+
+func (c *Client) do(ctx context.Context, method, path, contentType string, in, out any) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	body, err := c.open(ctx, method, path, contentType, in)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	if out == nil {
+		_, err = io.Copy(io.Discard, body)
+		return err
+	}
+	return json.NewDecoder(body).Decode(out)
+}
+
+func (c *Client) open(ctx context.Context, method, path, contentType string, in any) (io.ReadCloser, error) {
+	var text []byte
+	token, err := c.Token()
+	if err == nil && in != nil {
+		text, err = json.Marshal(in)
+	}
+	if err != nil {
+		return nil, err
+	}
+	request, err := http.NewRequestWithContext(ctx, method, c.URL+path, bytes.NewReader(text))
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Authorization", "Bearer "+token)
+	request.Header.Set("Accept", "application/json")
+	if contentType != "" {
+		request.Header.Set("Content-Type", contentType)
+	}
+	response, err := c.HTTP.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	if response.StatusCode/100 == 2 {
+		return response.Body, nil
+	}
+	defer response.Body.Close()
+	failure := new(Error)
+	_ = json.NewDecoder(io.LimitReader(response.Body, 64<<10)).Decode(failure) // a proxy sends no Status
+	failure.Code = response.StatusCode
+	return nil, failure
+}
