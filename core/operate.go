@@ -125,14 +125,14 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 	if target.Route.Public && a.tx.Changed() {
 		return nil, fault.New(fault.Internal, "a public endpoint must not change anything")
 	}
-	if err == nil && target.Route.ReadOnly && (a.tx.Changed() || call.Login != nil || call.Lease != nil || call.Intent != nil) {
+	if err == nil && (target.Route.ReadOnly || target.Route.Initializes) && (a.tx.Changed() || call.Login != nil || call.Lease != nil || call.Intent != nil) {
 		judged := c.judged(a, target, op)
 		judged.Changed = true
 		if err := c.core.cutoffs.Admit(judged); err != nil {
 			return nil, err
 		}
 	}
-	changes := c.request.readOnly && (a.tx.Changed() || call.Login != nil)
+	changes := (c.request.readOnly || target.Route.Initializes) && (a.tx.Changed() || call.Login != nil)
 	if (changes || err == nil && cutoff.NoteRead(a.tx, c.identity, target)) && !a.writes {
 		a.outcome = leaders
 		return nil, nil

@@ -144,6 +144,9 @@ type Route struct {
 	// Issues marks a route whose response is a new credential, such as a certificate or a passcode.
 	// It is never served from a stale state, and its audit records are synced before the response.
 	Issues bool
+	// Initializes marks a read that stores what it returns the first time, such as a generated key.
+	// That request runs again on the leader.
+	Initializes bool
 	// Fresh marks a route that is never served from a stale state, such as a decryption.
 	Fresh bool
 	// Cost returns how many requests an input counts as for rate limits. Nil means one.

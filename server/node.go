@@ -36,6 +36,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/pki/acme"
 	"github.com/conclave-secrets/conclave/engine/ssh"
 	"github.com/conclave-secrets/conclave/engine/totp"
+	"github.com/conclave-secrets/conclave/engine/transit"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fsync"
@@ -54,6 +55,7 @@ var engines = []engine.Engine{
 	acme.Extend(pki.Engine()),
 	ssh.Engine(),
 	totp.Engine(),
+	transit.Engine(),
 }
 
 // methods are the kinds of auth methods. A new one is a folder and a line here.

@@ -50,6 +50,18 @@ var Egresses = []Egress{
 		What: "Verifies a MAC with an EAB key when an ACME account registers", Route: "write pki/acme/*", Note: "Requires no token.",
 		Via: []string{"write pki/roles/+/acme/*", "write pki/issuer/+/acme/*", "write pki/issuer/+/roles/+/acme/*"},
 	},
+	{What: "Returns the plaintext of a transit ciphertext", Route: "write transit/decrypt/+", Needs: "update"},
+	{What: "Returns a new data key", Route: "write transit/datakey/plaintext/+", Needs: "update"},
+	{
+		What: "Returns a transit key", Route: "read transit/export/+/+", Needs: "read", Note: "The key must be exportable, except for its public part.",
+		Via: []string{"read transit/export/+/+/+"},
+	},
+	{
+		What: "Returns a transit key, encrypted to an RSA key of the mount", Route: "read transit/byok-export/+/+", Needs: "read", Note: "The key must be exportable.",
+		Via: []string{"read transit/byok-export/+/+/+"},
+	},
+	{What: "Returns all versions of a transit key", Route: "read transit/backup/+", Needs: "read", Note: "The key must be exportable and allow plaintext backups."},
+	{What: "Compares a backup with the transit key of the same name", Route: "write transit/restore", Needs: "update", Via: []string{"write transit/restore/+"}},
 	{What: "Returns the secret of a TOTP key that the same request generates", Route: "write totp/keys/+", Needs: "update"},
 	{What: "Returns the current code of a TOTP key", Route: "read totp/code/+", Needs: "read"},
 	{What: "Compares a code with those of a TOTP key", Route: "write totp/code/+", Needs: "update", Note: "Wrong codes lock the key."},
@@ -151,7 +163,19 @@ var NoEgress = map[string][]string{
 		"write ssh/roles/+", "read ssh/roles/+", "delete ssh/roles/+", "list ssh/roles",
 		"write ssh/lookup", "write ssh/config/zeroaddress", "read ssh/config/zeroaddress", "delete ssh/config/zeroaddress",
 	},
+	"computes with a transit key, and returns neither the key nor a plaintext": {
+		"write transit/encrypt/+", "write transit/rewrap/+", "write transit/datakey/wrapped/+", "write transit/sign/+", "write transit/sign/+/+", "write transit/verify/+",
+		"write transit/verify/+/+", "write transit/hmac/+", "write transit/hmac/+/+", "write transit/keys/+/csr", "read transit/wrapping_key",
+	},
+	"manages a transit key, and returns at most its public part": {
+		"write transit/keys/+", "read transit/keys/+", "delete transit/keys/+", "write transit/keys/+/config", "write transit/keys/+/rotate", "write transit/keys/+/trim",
+		"write transit/keys/+/undelete", "read transit/keys/+/usage", "write transit/keys/+/set-certificate", "write transit/keys/+/import", "write transit/keys/+/import_version",
+		"job unsaved-keys",
+	},
 	"uses only names, indexes and settings": {
+		"list transit/keys", "list transit/deleted", "read transit/deleted/+", "list transit/receipts", "read transit/receipts/+", "delete transit/receipts/+",
+		"read transit/config/keys", "write transit/config/keys", "read transit/cache-config", "write transit/cache-config",
+		"write transit/hash", "write transit/hash/+", "write transit/random", "write transit/random/+", "write transit/random/+/+",
 		"list kv/metadata/*", "scan kv/metadata/*", "list kv/search/*", "read kv/config", "write kv/config", "list kv-v1/*", "scan kv-v1/*",
 		"list database/config", "list database/roles", "list database/static-roles", "read database/roles/+", "write database/roles/+", "delete database/roles/+", "list totp/keys",
 	},

@@ -14,7 +14,7 @@ import (
 var (
 	missingEngines = []string{
 		"ad", "alicloud", "aws", "azure", "consul", "gcp", "gcpkms", "keymgmt", "kmip", "kubernetes", "ldap", "mongodbatlas", "nomad", "openldap",
-		"pki", "rabbitmq", "ssh", "terraform", "transform", "transit",
+		"pki", "rabbitmq", "ssh", "terraform", "transform",
 	}
 	missingMethods = []string{"alicloud", "aws", "azure", "cf", "gcp", "github", "kerberos", "ldap", "oci", "okta", "radius", "saml", "spiffe"}
 )
@@ -46,6 +46,7 @@ var missingPaths = []missingPath{
 	{paths: "sys/sync", why: "secrets sync"},
 	{paths: "sys/workflows", why: "workflows"},
 
+	{paths: "transit/keys/+/soft-delete transit/keys/+/soft-delete-restore", why: "write disabled to the config of the key", never: true},
 	{paths: "sys/config/auditing", why: "audit records do not contain request headers", never: true},
 	{paths: "sys/config/ui sys/internal/inspect sys/license", why: "it is specific to the Vault server", never: true},
 	{paths: "sys/loggers sys/monitor", why: "read the server log on the node", never: true},

@@ -121,7 +121,7 @@ func (s *suite) call(t testing.TB, r *engine.Route, rest string, input proto.Mes
 	if fmt.Sprint(err) != fmt.Sprint(second.Err) || !r.Nondeterministic && !same(first, second) {
 		t.Errorf("%s does not do the same twice: use Call.Rand for random values and engine.Ask for external ones", name)
 	}
-	if len(tx.Changes) > 0 && (err != nil || !r.Verb.Changes() && first.Lease == nil) {
+	if len(tx.Changes) > 0 && (err != nil || !r.Verb.Changes() && !r.Initializes && first.Lease == nil) {
 		t.Errorf("%s changes records (error: %v)", name, err)
 	}
 	checkFacts(t, name, first.Facts)

@@ -14,6 +14,11 @@ import (
 // LoseWrites begins a new engine.Call.Timeline, as a restore does. No call may be in progress.
 func (m *Mount) LoseWrites() { m.Options.Restored++ }
 
+// Trace is Call, and also returns the warnings and audit facts.
+func (m *Mount) Trace(verb engine.Verb, path string, input proto.Message) (*Trace, error) {
+	return m.call(verb, path, input)
+}
+
 // Hook runs a hook of the engine for a path, and commits its changes.
 func (m *Mount) Hook(path string, hook func(*engine.Call) error) error {
 	route := &engine.Route{Handle: func(_ context.Context, call *engine.Call, _ proto.Message) (proto.Message, error) {

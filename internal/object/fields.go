@@ -79,12 +79,31 @@ func delimits(b byte) bool {
 }
 
 func skipText(doc []byte, pos int) int {
-	for pos++; doc[pos] != '"'; pos++ {
-		if doc[pos] == '\\' {
-			pos++
+	for {
+		pos += 1 + bytes.IndexByte(doc[pos+1:], '"')
+		escapes := 0
+		for doc[pos-1-escapes] == '\\' {
+			escapes++
+		}
+		if escapes%2 == 0 {
+			return pos + 1
 		}
 	}
-	return pos + 1
+}
+
+// Items yields the items of an array in a document that was checked.
+func Items(array []byte) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for pos := skipSpace(array, 1); array[pos] != ']'; {
+			var item []byte
+			if item, pos = next(array, pos); !yield(item) {
+				return
+			}
+			if pos = skipSpace(array, pos); array[pos] == ',' {
+				pos = skipSpace(array, pos+1)
+			}
+		}
+	}
 }
 
 // Get returns the value of the named field of a checked object, or nil when there is none.

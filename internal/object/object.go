@@ -24,12 +24,17 @@ const (
 )
 
 // Check returns an error unless doc is one JSON object within the limits.
-func Check(doc []byte) error {
+func Check(doc []byte) error { return check(doc, MaxFields) }
+
+// CheckBatch is Check without the limit on fields, for documents that are not stored.
+func CheckBatch(doc []byte) error { return check(doc, len(doc)) }
+
+func check(doc []byte, maxFields int) error {
 	if !utf8.Valid(doc) {
 		return fault.New(fault.Invalid, "the JSON is not valid UTF-8; store other data as bytes")
 	}
 	var few [16]span
-	c := checker{doc: doc, names: few[:0]}
+	c := checker{doc: doc, names: few[:0], maxFields: maxFields}
 	c.space()
 	if c.peek() != '{' {
 		return fault.New(fault.Invalid, "expected a JSON object, such as {\"username\": ..., \"password\": ...}")
@@ -49,7 +54,7 @@ type checker struct {
 	pos   int
 	depth int
 	// fields counts those of all objects.
-	fields int
+	fields, maxFields int
 	// names are those of the objects that pos is in, the innermost last.
 	names []span
 	// decoded holds the names that were written with escapes. Their spans count on from the end of
@@ -115,7 +120,7 @@ func (c *checker) object() string {
 		return ""
 	}
 	for {
-		if c.fields++; c.fields > MaxFields {
+		if c.fields++; c.fields > c.maxFields {
 			return "too many fields; the limit is 10000"
 		}
 		if c.peek() != '"' {
@@ -247,7 +252,7 @@ func (c *checker) text() (s span, escaped bool, problem string) {
 	s.from = c.pos
 	for ; c.pos < len(c.doc); c.pos++ {
 		b := c.doc[c.pos]
-		if b > '\\' || b == ' ' {
+		if plain[b] {
 			continue
 		}
 		switch {
@@ -268,6 +273,15 @@ func (c *checker) text() (s span, escaped bool, problem string) {
 	}
 	return s, escaped, "a string is not terminated"
 }
+
+// plain marks the bytes that stand for themselves in a string. Comparisons would be unpredictable
+// branches in base64.
+var plain = func() (table [256]bool) {
+	for b := range table {
+		table[b] = b >= ' ' && b != '"' && b != '\\'
+	}
+	return table
+}()
 
 func (c *checker) decode(s span) span {
 	from := len(c.doc) + len(c.decoded)

@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv1"
 	"github.com/conclave-secrets/conclave/engine/ssh"
 	"github.com/conclave-secrets/conclave/engine/totp"
+	"github.com/conclave-secrets/conclave/engine/transit"
 )
 
 var methodOf = map[engine.Verb]string{engine.Read: "GET", engine.List: "LIST", engine.Scan: "SCAN", engine.Write: "POST", engine.Patch: "PATCH", engine.Delete: "DELETE"}
@@ -71,8 +72,9 @@ func builtInProbes(t *testing.T) (all []probe) {
 // mountedProbes mounts every engine and auth method.
 func mountedProbes(root *user) (all []probe) {
 	for path, e := range map[string]engine.Engine{
-		"ssh":    ssh.Engine(),
-		"secret": kv.Engine(), "kv": kv1.Engine(), "database": database.Engine(), "totp": totp.Engine(), "auth/approle": approle.Engine(), "auth/cert": cert.Engine(),
+		"transit": transit.Engine(),
+		"ssh":     ssh.Engine(),
+		"secret":  kv.Engine(), "kv": kv1.Engine(), "database": database.Engine(), "totp": totp.Engine(), "auth/approle": approle.Engine(), "auth/cert": cert.Engine(),
 		"auth/jwt": jwt.Engine(), "auth/kubernetes": kubernetes.Engine(), "auth/userpass": userpass.Engine(),
 	} {
 		if strings.HasPrefix(path, "auth/") {

@@ -1708,7 +1708,7 @@ func (x *TransitUsage) GetNextAfter() string {
 	return ""
 }
 
-// TransitUndeleteRequest brings back a deleted key, at keys/NAME/undelete.
+// TransitUndeleteRequest undeletes a key, at keys/NAME/undelete.
 type TransitUndeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the deleted key, as listed at deleted/. The default is the key of this name that was deleted last.
@@ -1836,57 +1836,11 @@ func (x *TransitDeletedKey) GetDestructionTime() *timestamppb.Timestamp {
 	return nil
 }
 
-// TransitReceipt proves that versions of a key were destroyed, at receipts/ID.
-type TransitReceipt struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The signed receipt.
-	Receipt       *DestructionReceipt `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TransitReceipt) Reset() {
-	*x = TransitReceipt{}
-	mi := &file_conclave_v1_transit_keys_proto_msgTypes[23]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TransitReceipt) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TransitReceipt) ProtoMessage() {}
-
-func (x *TransitReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_transit_keys_proto_msgTypes[23]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TransitReceipt.ProtoReflect.Descriptor instead.
-func (*TransitReceipt) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_transit_keys_proto_rawDescGZIP(), []int{23}
-}
-
-func (x *TransitReceipt) GetReceipt() *DestructionReceipt {
-	if x != nil {
-		return x.Receipt
-	}
-	return nil
-}
-
 var File_conclave_v1_transit_keys_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_transit_keys_proto_rawDesc = "" +
 	"\n" +
-	"\x1econclave/v1/transit_keys.proto\x12\vconclave.v1\x1a\x1bconclave/v1/namespace.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd4\x05\n" +
+	"\x1econclave/v1/transit_keys.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd4\x05\n" +
 	"\x11TransitKeyRequest\x12\xe7\x01\n" +
 	"\x04type\x18\x01 \x01(\tB\xd2\x01\xa8\xb2\x19\x01\xba\xb2\x19\faes256-gcm96²\x19\xb9\x01aes128-gcm96 aes256-gcm96 chacha20-poly1305 xchacha20-poly1305 ed25519 ecdsa-p256 ecdsa-p384 ecdsa-p521 rsa-2048 rsa-3072 rsa-4096 hmac ml-dsa mldsa-44 mldsa-65 mldsa-87 mlkem768-x25519R\x04type\x125\n" +
 	"\rparameter_set\x18\x02 \x01(\tB\x10\xa8\xb2\x19\x01²\x19\b44 65 87R\fparameterSet\x12\x18\n" +
@@ -2066,9 +2020,7 @@ const file_conclave_v1_transit_keys_proto_rawDesc = "" +
 	"\rdeletion_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fdeletionTime\x12#\n" +
 	"\n" +
 	"deleted_by\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\tdeletedBy\x12E\n" +
-	"\x10destruction_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x0fdestructionTime\"K\n" +
-	"\x0eTransitReceipt\x129\n" +
-	"\areceipt\x18\x01 \x01(\v2\x1f.conclave.v1.DestructionReceiptR\areceiptB\x81\x01\n" +
+	"\x10destruction_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x0fdestructionTimeB\x81\x01\n" +
 	"\x1cio.github.conclavesecrets.v1B\x10TransitKeysProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -2083,7 +2035,7 @@ func file_conclave_v1_transit_keys_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_transit_keys_proto_rawDescData
 }
 
-var file_conclave_v1_transit_keys_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_conclave_v1_transit_keys_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_conclave_v1_transit_keys_proto_goTypes = []any{
 	(*TransitKeyRequest)(nil),           // 0: conclave.v1.TransitKeyRequest
 	(*TransitKeyConfig)(nil),            // 1: conclave.v1.TransitKeyConfig
@@ -2108,27 +2060,24 @@ var file_conclave_v1_transit_keys_proto_goTypes = []any{
 	(*TransitUsage)(nil),                // 20: conclave.v1.TransitUsage
 	(*TransitUndeleteRequest)(nil),      // 21: conclave.v1.TransitUndeleteRequest
 	(*TransitDeletedKey)(nil),           // 22: conclave.v1.TransitDeletedKey
-	(*TransitReceipt)(nil),              // 23: conclave.v1.TransitReceipt
-	nil,                                 // 24: conclave.v1.TransitExport.KeysEntry
-	(*timestamppb.Timestamp)(nil),       // 25: google.protobuf.Timestamp
-	(*DestructionReceipt)(nil),          // 26: conclave.v1.DestructionReceipt
+	nil,                                 // 23: conclave.v1.TransitExport.KeysEntry
+	(*timestamppb.Timestamp)(nil),       // 24: google.protobuf.Timestamp
 }
 var file_conclave_v1_transit_keys_proto_depIdxs = []int32{
-	25, // 0: conclave.v1.TransitKeyVersion.creation_time:type_name -> google.protobuf.Timestamp
+	24, // 0: conclave.v1.TransitKeyVersion.creation_time:type_name -> google.protobuf.Timestamp
 	3,  // 1: conclave.v1.TransitKey.versions:type_name -> conclave.v1.TransitKeyVersion
-	24, // 2: conclave.v1.TransitExport.keys:type_name -> conclave.v1.TransitExport.KeysEntry
-	25, // 3: conclave.v1.TransitUse.last:type_name -> google.protobuf.Timestamp
+	23, // 2: conclave.v1.TransitExport.keys:type_name -> conclave.v1.TransitExport.KeysEntry
+	24, // 3: conclave.v1.TransitUse.last:type_name -> google.protobuf.Timestamp
 	18, // 4: conclave.v1.TransitVersionUsage.totals:type_name -> conclave.v1.TransitUse
 	18, // 5: conclave.v1.TransitVersionUsage.callers:type_name -> conclave.v1.TransitUse
 	19, // 6: conclave.v1.TransitUsage.versions:type_name -> conclave.v1.TransitVersionUsage
-	25, // 7: conclave.v1.TransitDeletedKey.deletion_time:type_name -> google.protobuf.Timestamp
-	25, // 8: conclave.v1.TransitDeletedKey.destruction_time:type_name -> google.protobuf.Timestamp
-	26, // 9: conclave.v1.TransitReceipt.receipt:type_name -> conclave.v1.DestructionReceipt
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	24, // 7: conclave.v1.TransitDeletedKey.deletion_time:type_name -> google.protobuf.Timestamp
+	24, // 8: conclave.v1.TransitDeletedKey.destruction_time:type_name -> google.protobuf.Timestamp
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_transit_keys_proto_init() }
@@ -2136,7 +2085,6 @@ func file_conclave_v1_transit_keys_proto_init() {
 	if File_conclave_v1_transit_keys_proto != nil {
 		return
 	}
-	file_conclave_v1_namespace_proto_init()
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_transit_keys_proto_msgTypes[0].OneofWrappers = []any{}
 	file_conclave_v1_transit_keys_proto_msgTypes[1].OneofWrappers = []any{}
@@ -2150,7 +2098,7 @@ func file_conclave_v1_transit_keys_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_transit_keys_proto_rawDesc), len(file_conclave_v1_transit_keys_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,160 @@
+// Package transit encrypts, signs and authenticates with keys that stay in the cluster. Its API,
+// its ciphertexts and its backups are Vault's.
+//
+// Operations are read-only writes: any node serves them from parsed keys, and counts them in
+// memory. A version that an automatic rotation creates encrypts only once a backup holds it. A
+// deleted key waits before it is destroyed, and its destruction leaves a signed receipt. See ADRs
+// 78 to 80.
+package transit
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// Engine returns the engine for mounts of type "transit".
+func Engine() engine.Engine {
+	routes := slices.Concat(operationRoutes(), keyRoutes(), transferRoutes(), mountRoutes())
+	for i := range routes {
+		if subjectParam(&routes[i]) != "" {
+			routes[i].Environments = environments
+		}
+	}
+	return engine.Engine{
+		Type: "transit", Summary: "encrypts and signs data with keys that stay in the cluster",
+		Records: engine.Declare(engine.RestoreWithMount, keyPrefix+"*", versionPrefix+"*", usagePrefix+"*", deletedPrefix+"*", receiptPrefix+"*",
+			configPath, cachePath, wrappingKeyPath, engine.DuePattern, engine.AwaitPattern),
+		Routes: routes, Credentials: credentials(),
+		Due: due, BackedUp: backedUp, Used: used, Reapply: reapply,
+	}
+}
+
+// unknownKey is Vault's status for a request that names a missing key.
+var unknownKey = engine.Vault{Missing: engine.BadRequest}
+
+// operation makes the route of a cryptographic operation.
+func operation[In proto.Message](pattern, summary string, handle func(context.Context, *engine.Call, In) (*conclavev1.TransitResponse, error)) engine.Route {
+	r := engine.Handle(engine.Write, pattern, summary, handle).AsReadOnly().InVault(engine.Vault{Missing: engine.BadRequest, Status: httpStatus})
+	r.Shape = operationShape(r)
+	r.Fresh, r.Nondeterministic, r.Cost = true, true, batchSize
+	return r
+}
+
+func operationRoutes() []engine.Route {
+	encrypting := operation("encrypt/{name}", "encrypt data", encrypt)
+	encrypting.Exists, encrypting.Fresh = existsOrStays, false
+	return []engine.Route{
+		encrypting,
+		operation("decrypt/{name}", "decrypt data", decrypt),
+		operation("rewrap/{name}", "re-encrypt a ciphertext with a newer key version", rewrap),
+		operation("datakey/plaintext/{name}", "generate a data key, and return it with its ciphertext", plaintextDataKey),
+		operation("datakey/wrapped/{name}", "generate a data key, and return only its ciphertext", wrappedDataKey),
+		operation("sign/{name}", "sign data", signData),
+		operation("sign/{name}/{urlalgorithm}", "sign data with the hash function in the path", signData),
+		operation("verify/{name}", "verify a signature or an HMAC", verify),
+		operation("verify/{name}/{urlalgorithm}", "verify with the hash function in the path", verify),
+		operation("hmac/{name}", "compute an HMAC", computeHMAC),
+		operation("hmac/{name}/{urlalgorithm}", "compute an HMAC with the hash function in the path", computeHMAC),
+	}
+}
+
+func keyRoutes() []engine.Route {
+	csr := engine.Handle(engine.Write, "keys/{name}/csr", "sign a certificate request with a key", signRequest).AsReadOnly().InVault(unknownKey)
+	csr.Fresh, csr.Nondeterministic = true, true
+	create := engine.Handle(engine.Write, "keys/{name}", "create a key", createKey)
+	return []engine.Route{
+		engine.Handle(engine.List, "keys", "list keys", listNames("keys")),
+		create.Shaped(creationShape(create)),
+		engine.Handle(engine.Read, "keys/{name}", "read the settings and public keys of a key", readKey).Shaped(keyShape),
+		engine.Handle(engine.Delete, "keys/{name}", "delete a key, and destroy it after the waiting period", deleteKey),
+		engine.Handle(engine.Write, "keys/{name}/config", "change the settings of a key", configureKey).InVault(unknownKey).Freeing(),
+		engine.Handle(engine.Write, "keys/{name}/rotate", "add a version to a key", rotateKey).InVault(unknownKey).Freeing(),
+		engine.Handle(engine.Write, "keys/{name}/trim", "destroy old versions of a key", trimKey).InVault(unknownKey).Freeing(),
+		engine.Handle(engine.Write, "keys/{name}/undelete", "undelete a key during its waiting period", undeleteKey),
+		engine.Handle(engine.Read, "keys/{name}/usage", "read who uses each version of a key", readUsage),
+		csr,
+		engine.Handle(engine.Write, "keys/{name}/set-certificate", "store the certificate chain of a key version", setCertificate).InVault(unknownKey),
+	}
+}
+
+func transferRoutes() []engine.Route {
+	wrapping := engine.Handle(engine.Read, "wrapping_key", "read the public key for importing keys", readWrappingKey)
+	wrapping.Initializes = true
+	return []engine.Route{
+		wrapping,
+		engine.Handle(engine.Write, "keys/{name}/import", "create a key from existing key material", importKey).Accepts(schema.OneOf("ciphertext", "public_key")),
+		engine.Handle(engine.Write, "keys/{name}/import_version", "add a version to an imported key", importVersion).InVault(unknownKey).
+			Accepts(schema.OneOf("ciphertext", "public_key")),
+		engine.Handle(engine.Read, "export/{type}/{name}", "export the versions of a key", exportKey).Issuing(),
+		engine.Handle(engine.Read, "export/{type}/{name}/{version}", "export one version of a key", exportKey).Issuing(),
+		engine.Handle(engine.Read, "byok-export/{destination}/{source}", "export the versions of a key, encrypted to an RSA key", exportWrapped).Issuing(),
+		engine.Handle(engine.Read, "byok-export/{destination}/{source}/{version}", "export one version of a key, encrypted to an RSA key", exportWrapped).Issuing(),
+		engine.Handle(engine.Read, "backup/{name}", "back up a key in plaintext", backUpKey).Issuing(),
+		engine.Handle(engine.Write, "restore", "restore a key from a backup", restoreKey),
+		engine.Handle(engine.Write, "restore/{name}", "restore a key from a backup under another name", restoreKey),
+	}
+}
+
+func mountRoutes() []engine.Route {
+	return []engine.Route{
+		engine.Handle(engine.Write, "hash", "hash data", hashData).AsReadOnly(),
+		engine.Handle(engine.Write, "hash/{urlalgorithm}", "hash data with the function in the path", hashData).AsReadOnly(),
+		engine.Handle(engine.Write, "random", "generate random bytes", randomBytes).AsReadOnly(),
+		engine.Handle(engine.Write, "random/{source}", "generate random bytes, with the source or their number in the path", randomBytes).AsReadOnly(),
+		engine.Handle(engine.Write, "random/{source}/{urlbytes}", "generate random bytes, with the source and their number in the path", randomBytes).AsReadOnly(),
+		engine.Handle(engine.Read, configPath, "read the settings of the mount", readConfig),
+		engine.Handle(engine.Write, configPath, "change the settings of the mount", writeConfig),
+		engine.Handle(engine.Read, cachePath, "read the cache size, which has no effect", readCacheConfig),
+		engine.Handle(engine.Write, cachePath, "store a cache size, which has no effect", writeCacheConfig),
+		engine.Handle(engine.List, "deleted", "list the keys that wait for their destruction", listNames("deleted")),
+		engine.Handle(engine.Read, "deleted/{id}", "read when a deleted key will be destroyed", readDeleted),
+		engine.Handle(engine.List, "receipts", "list destruction receipts", listNames("receipts")),
+		engine.Handle(engine.Read, "receipts/{id}", "read a destruction receipt", readReceipt),
+		engine.Handle(engine.Delete, "receipts/{id}", "delete a destruction receipt", deleteReceipt),
+	}
+}
+
+func listNames(directory string) func(context.Context, *engine.Call, *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
+	return func(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
+		return engine.ListNames(in, engine.Names(call.Tx, directory, in.After)), nil
+	}
+}
+
+// due runs a task of engine.Plan: "rotate/NAME", "trim/NAME" or "destroy/...".
+func due(ctx context.Context, call *engine.Call) error {
+	switch task, rest, _ := strings.Cut(call.Path, "/"); task {
+	case "rotate":
+		return rotateOnSchedule(ctx, call, rest)
+	case "trim":
+		return continueTrim(call, rest)
+	case "destroy":
+		return destroyDeleted(call, rest)
+	}
+	return nil
+}
+
+// optionalParam returns a path parameter, or "" if the route has none of that name.
+func optionalParam(call *engine.Call, name string) string {
+	if !slices.Contains(call.Route.Params, name) {
+		return ""
+	}
+	return call.Param(name)
+}
+
+func invalid(format string, args ...any) error { return fault.New(fault.Invalid, format, args...) }
+
+func precondition(format string, args ...any) error {
+	return fault.New(fault.Precondition, format, args...)
+}
+
+func corrupt(err error) error {
+	return fault.Wrap(err, fault.Internal, "cannot use the stored key: it is corrupt, or a newer version wrote it")
+}
