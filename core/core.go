@@ -38,6 +38,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/inventory"
+	"github.com/conclave-secrets/conclave/core/joinrule"
 	"github.com/conclave-secrets/conclave/core/lease"
 	"github.com/conclave-secrets/conclave/core/lockout"
 	"github.com/conclave-secrets/conclave/core/member"
@@ -99,6 +100,9 @@ type Config struct {
 	Checkpoints checkpoint.Options
 	// Seals are those of the node's configuration.
 	Seals seals.Config
+	// ReviewPod verifies the tokens of pods that join; nil means that the node is not in
+	// Kubernetes.
+	ReviewPod joinrule.Review
 }
 
 // Peers carries what core says to other members. A call that certainly did not reach the member
@@ -114,6 +118,8 @@ type Peers interface {
 type Core struct {
 	// Restarts lets the nodes restart one at a time.
 	Restarts *member.Restarts
+	// JoinRule lets pods join, and retires those that were scaled away.
+	JoinRule *joinrule.Store
 
 	cfg        Config
 	node       domain.Node
@@ -207,6 +213,8 @@ func New(cfg Config) *Core {
 	c.sinks = auditsink.New(auditsink.Parts{Config: cfg.Sinks, Host: c.host, Log: cfg.Audit, Self: c.self(), Version: cfg.Version, Ask: c.ask})
 	info := sys.Config{ID: cfg.ID, Metrics: cfg.Metrics, Hash: hash, DRMode: c.Replication.Mode}
 	webhooks := webhook.New(c.host)
+	c.JoinRule = joinrule.New(joinrule.Parts{Host: c.host, Members: c.members, Ceremonies: c.ceremonies, Raise: webhooks.Raise, Review: cfg.ReviewPod})
+	c.members.JoinByRule = c.JoinRule.Join
 	enrollments := enrollment.New(c.host, c.authority, c.cutoffs, webhooks.Raise)
 	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed, webhooks.Raise)
 	rotations := rotation.New(c.host, c.mounts, c.inventory, c.intents, webhooks, c.readers)
@@ -217,7 +225,7 @@ func New(cfg Config) *Core {
 	orders := breakglass.New(breakglass.Parts{
 		Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
 		Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Webhooks: webhooks, Members: c.members, Authority: c.authority, Terms: terms,
-		Findings: found, Backups: c.backups,
+		Findings: found, Backups: c.backups, JoinRule: c.JoinRule,
 	})
 	c.detections = &detect.Store{Host: c.host, Mounts: c.mounts, Webhooks: webhooks, Log: cfg.Audit, Node: cfg.ID, Report: c.report}
 	replays := &replay.Store{Host: c.host, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens, Log: cfg.Audit, Self: c.self(), Ask: c.ask}
@@ -231,6 +239,7 @@ func New(cfg Config) *Core {
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		c.sinks.Domain(),
 		c.seals.Domain(),
+		c.JoinRule.Domain(),
 		found.Domain(),
 		keys.Domain(), c.usage.Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/binary"
+	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -12,7 +14,9 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/authority"
+	"github.com/conclave-secrets/conclave/core/backup"
 	"github.com/conclave-secrets/conclave/core/checkpoint"
+	"github.com/conclave-secrets/conclave/core/joinrule"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/profile"
@@ -23,6 +27,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -34,6 +39,9 @@ type InitConfig struct {
 	Request   *conclavev1.InitRequest
 	// Seals are those of the request, after seals.Config.TestForInit.
 	Seals []*peerv1.ApprovedSeal
+	// JoinRule and Snapshots are from the node's configuration, and may be nil.
+	JoinRule  *conclavev1.JoinRule
+	Snapshots *conclavev1.BackupSchedule
 }
 
 // CheckInit refuses an init that cannot succeed, before anything is made, and sets its defaults.
@@ -90,10 +98,15 @@ func (c *Core) Init(ctx context.Context, f InitConfig) (*conclavev1.InitResponse
 	if err := c.unsealer.Open(root, ring); err != nil {
 		return nil, err
 	}
-	defer c.unsealer.Seal()
+	defer func() {
+		if !out.LeftUnsealed {
+			c.unsealer.Seal()
+		}
+	}()
 	if err := c.writeFirst(ctx, f, out); err != nil {
 		return nil, err
 	}
+	out.LeftUnsealed = in.Unseal && len(f.Seals) == 0 // seals must show that they can unseal
 	for _, s := range f.Seals {
 		out.Seals = append(out.Seals, s.Name)
 	}
@@ -147,6 +160,9 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 			return err
 		}
 	}
+	if out.Applied, err = f.writeConfigured(tx, now); err != nil {
+		return err
+	}
 	verdict, err := c.node.Propose(ctx, tx.Txn())
 	if err != nil || !verdict.Committed() {
 		return fault.Wrap(err, fault.Unavailable, "the initial records could not be written; empty the data directory except for the audit directory, and start again")
@@ -156,6 +172,24 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 		fields = append(fields, audit.Field{Name: "seal", Value: s.Name})
 	}
 	return c.note("init", fields...)
+}
+
+// writeConfigured writes the settings from the node's configuration, and describes them.
+func (f InitConfig) writeConfigured(tx *state.Tx, now time.Time) (applied []string, err error) {
+	if r := f.JoinRule; r != nil {
+		if err := joinrule.Init(tx, r); err != nil {
+			return nil, err
+		}
+		applied = append(applied, fmt.Sprintf("These pods of the service account %s/%s can join automatically: %s.",
+			r.ServiceAccountNamespace, r.ServiceAccountName, strings.Join(r.NodeIds, ", ")))
+	}
+	if s := f.Snapshots; s != nil {
+		if err := backup.Init(tx, s, now); err != nil {
+			return nil, err
+		}
+		applied = append(applied, fmt.Sprintf("Scheduled a snapshot every %s in %s.", span.String(time.Duration(s.IntervalSeconds)*time.Second), s.Directory))
+	}
+	return applied, nil
 }
 
 // note writes an audit event of the node's own.

@@ -76,6 +76,9 @@ type Config struct {
 	Audit       *Audit  `hcl:"audit,block"`
 	Seals       []Seal  `hcl:"seal,block"`
 
+	Kubernetes       *Kubernetes       `hcl:"kubernetes,block"`
+	InitialSnapshots *InitialSnapshots `hcl:"initial_snapshots,block"`
+
 	file                            string // that the configuration was read from
 	seals                           map[string]seals.Configured
 	sinks                           auditsink.Config
@@ -153,7 +156,7 @@ func ReadConfig(path string) (*Config, error) {
 		return nil, err
 	}
 	c := &Config{file: path}
-	if err := hclsimple.Decode(path, text, nil, c); err != nil {
+	if err := hclsimple.Decode(path, text, configFunctions, c); err != nil {
 		return nil, allProblems(err)
 	}
 	return c, c.Check()
@@ -247,6 +250,10 @@ func (c *Config) Check() error {
 	problems = append(problems, wrong...)
 	c.audit, wrong = c.Audit.check(c.DataDir)
 	problems = append(problems, wrong...)
+	problems = append(problems, c.Kubernetes.check(c.NodeID)...)
+	if _, err := c.InitialSnapshots.schedule(); err != nil {
+		add("%w", err)
+	}
 	for _, p := range c.Peers {
 		if host, port, err := net.SplitHostPort(c.gossipOf(p)); err != nil || host == "" || port == "" || strings.ContainsAny(host, "/ ") {
 			add("peers: %q is not a valid hostname or IP address", p)

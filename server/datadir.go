@@ -54,7 +54,10 @@ type neighbour struct {
 	Gossip string `json:"gossip"`
 }
 
-const identityFile = "node.json"
+const (
+	identityFile = "node.json"
+	lockFile     = "lock"
+)
 
 // openDir makes sure that the data directory is ours alone, and holds it until release.
 func openDir(dir string) (release func(), err error) {
@@ -67,12 +70,16 @@ func openDir(dir string) (release func(), err error) {
 		return nil, err
 	case !info.IsDir():
 		return nil, fmt.Errorf("%s is a symbolic link or a file; data_dir must be the directory itself", dir)
-	case info.Mode().Perm()&0o077 != 0:
+	case isFSGroupMode(info.Mode()) && isOwn(info):
+		if err := removeGroupAccess(dir); err != nil {
+			return nil, err
+		}
+	case info.Mode().Perm()&0o077 != 0 && !isFSGroupMode(info.Mode()):
 		return nil, fmt.Errorf("%s is accessible to other users; run: chmod 700 %s", dir, dir)
-	case info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid()):
+	case !isOwn(info):
 		return nil, fmt.Errorf("%s is not owned by the user that runs this server", dir)
 	}
-	lock, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
+	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -240,6 +247,12 @@ func writeFile(path string, b []byte) error {
 		return err
 	}
 	return fsync.Dir(filepath.Dir(path))
+}
+
+func (i *identity) started() bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.Started
 }
 
 func (i *identity) members() []neighbour {

@@ -60,6 +60,8 @@ func TestConfigurationReference(t *testing.T) {
 		return true
 	}
 	ast.Inspect(parseGo(t, "config.go"), collect)
+	ast.Inspect(parseGo(t, "kubernetes.go"), collect)
+	ast.Inspect(parseGo(t, "initial_snapshots.go"), collect)
 	ast.Inspect(parseGo(t, "audit_sinks.go"), collect)
 	ast.Inspect(parseGo(t, "seals.go"), collect)
 	defaults := &server.Config{NodeID: "n1", DataDir: t.TempDir(), Advertise: "10.0.0.1"}
@@ -74,7 +76,9 @@ func TestConfigurationReference(t *testing.T) {
 
 A node reads one HCL file at startup: ` + "`conclave server --config FILE`. Add `--check-config`" + ` to list all problems in the file without starting the node.
 Restart the node to apply a change; only ` + "`seal`" + ` blocks take effect without a restart. The Debian package installs a [commented example](../../deploy/package/conclave.hcl).
-`)
+
+` + "Any value can come from the environment: `node_id = env(\"POD_NAME\")` or `advertise = \"${env(\"POD_NAME\")}.example.com\"`. " +
+		"A variable that is empty or not set is an error, unless you give a default: `env(\"ZONE\", \"\")`.\n")
 	describeSettings(t, &page, "", reflect.ValueOf(defaults).Elem(), comments)
 	checkPage(t, "configuration.md", page.String())
 }

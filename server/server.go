@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -93,6 +94,9 @@ func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 
 // awaitBirth returns the node's identity, once it has one. It returns nil when ctx ends before.
 func awaitBirth(ctx context.Context, cfg *Config, logger *slog.Logger) (*birth, func(), error) {
+	if err := finishRejoin(cfg.DataDir); err != nil {
+		return nil, nil, err
+	}
 	id, err := loadIdentity(cfg.DataDir)
 	if err != nil {
 		return nil, nil, err
@@ -108,7 +112,15 @@ func awaitBirth(ctx context.Context, cfg *Config, logger *slog.Logger) (*birth, 
 	if err != nil {
 		return nil, nil, err
 	}
-	logger.Info("this node is not initialized: run 'conclave operator init' or 'conclave operator join' with its data directory")
+	if cfg.Kubernetes != nil {
+		joining, cancel := context.WithCancel(ctx)
+		var attempts sync.WaitGroup
+		defer attempts.Wait()
+		defer cancel()
+		attempts.Go(func() { s.joinByRule(joining) })
+	} else {
+		logger.Info("this node is not initialized: run 'conclave operator init' or 'conclave operator join' with its data directory")
+	}
 	select {
 	case b := <-s.born:
 		return b, stop, nil
@@ -176,8 +188,14 @@ func (n *node) found(ctx context.Context, b *birth) error {
 	}
 	leaf := n.tls.Certificate().Leaf
 	b.member.PublicKey = leaf.RawSubjectPublicKeyInfo
-	var err error
-	b.response, err = n.core.Init(ctx, core.InitConfig{Authority: b.authority, Member: b.member, GossipKey: b.identity.GossipKey, Request: b.init, Seals: b.seals})
+	snapshots, err := n.cfg.InitialSnapshots.schedule()
+	if err != nil {
+		return err
+	}
+	b.response, err = n.core.Init(ctx, core.InitConfig{
+		Authority: b.authority, Member: b.member, GossipKey: b.identity.GossipKey, Request: b.init, Seals: b.seals,
+		JoinRule: n.cfg.Kubernetes.joinRule(), Snapshots: snapshots,
+	})
 	b.authority = nil // with its private key, which the state has now
 	for err == nil && len(b.seals) > 0 && !n.ready() {
 		if !sleep.For(ctx, 20*time.Millisecond) {

@@ -84,6 +84,9 @@ func (s *setup) Init(ctx context.Context, in *conclavev1.InitRequest) (*conclave
 	if err := core.CheckInit(in); err != nil {
 		return nil, err
 	}
+	if err := s.cfg.Kubernetes.checkInit(ctx); err != nil {
+		return nil, err
+	}
 	b, err := s.decide(func() (*birth, error) { return s.found(ctx, in) })
 	if err != nil {
 		return nil, err
@@ -209,6 +212,10 @@ func (s *setup) join(ctx context.Context, text string) (*birth, error) {
 	if token.Node != s.cfg.NodeID {
 		return nil, fault.New(fault.Invalid, "the join token is for node %s, but this node is %s", token.Node, s.cfg.NodeID)
 	}
+	return s.joinWith(ctx, token)
+}
+
+func (s *setup) joinWith(ctx context.Context, token member.JoinToken) (*birth, error) {
 	i := &identity{Cluster: token.Cluster, ID: s.cfg.NodeID}
 	request, err := s.joiningKey(i)
 	if err != nil {

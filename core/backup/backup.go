@@ -105,7 +105,7 @@ func (s *Store) readSchedule(_ context.Context, call *engine.Call, _ *conclavev1
 }
 
 func (s *Store) writeSchedule(_ context.Context, call *engine.Call, in *conclavev1.BackupSchedule) (*conclavev1.BackupEmpty, error) {
-	if err := check(in); err != nil {
+	if err := Check(in); err != nil {
 		return nil, err
 	}
 	if err := engine.CheckLoopback(call, in.AllowLoopback); err != nil {
@@ -121,6 +121,11 @@ func (s *Store) writeSchedule(_ context.Context, call *engine.Call, in *conclave
 	}
 	r.replaceSchedule(in, call.Now)
 	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r.BackupRecord, 0)
+}
+
+// Init writes the schedule of a new cluster, which has passed Check.
+func Init(tx *state.Tx, schedule *conclavev1.BackupSchedule, now time.Time) error {
+	return state.Write(tx, recordPath, &peerv1.BackupRecord{Schedule: schedule, Since: now.Unix(), Generation: 1}, 0)
 }
 
 func (s *Store) deleteSchedule(_ context.Context, call *engine.Call, _ *conclavev1.BackupRequest) (*conclavev1.BackupEmpty, error) {

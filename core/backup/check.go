@@ -18,7 +18,8 @@ const (
 	maxKeep = 1000
 )
 
-func check(c *conclavev1.BackupSchedule) error {
+// Check validates a schedule.
+func Check(c *conclavev1.BackupSchedule) error {
 	switch {
 	case c.IntervalSeconds == 0 || c.IntervalSeconds > uint64(maxInterval/time.Second):
 		return fault.New(fault.Invalid, "interval_seconds must be between one second and one year")

@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/inventory"
+	"github.com/conclave-secrets/conclave/core/joinrule"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/readers"
@@ -50,6 +51,7 @@ type Parts struct {
 	Rotations  *rotation.Store
 	Inventory  *inventory.Store
 	Members    *member.Store
+	JoinRule   *joinrule.Store
 	Authority  *authority.Store
 	Terms      *ceremony.Terms
 	Findings   *findings.Store

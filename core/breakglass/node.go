@@ -26,6 +26,9 @@ func (f *search) addNode() {
 func (s *Store) expel(e *entry, table *cutoff.Table) error {
 	table.LeastTerm = s.Terms.Term() + 1
 	e.Shares, _ = e.tx.Open(state.OpenParams)
+	if err := s.JoinRule.Suspend(e.tx, e.now, e.Scope.Node); err != nil {
+		return err
+	}
 	if _, there := e.tx.Open(state.OpenMembers + e.Scope.Node); !there {
 		return nil
 	}

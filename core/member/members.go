@@ -34,6 +34,10 @@ import (
 
 // Store finds and changes members. Make it with New.
 type Store struct {
+	// JoinByRule handles the joins that present a service account token instead of a join token.
+	JoinByRule func(context.Context, *engine.Call, *conclavev1.JoinRequest) (*conclavev1.JoinResponse, error)
+
+	unheard   unheard
 	host      domain.Host
 	authority *authority.Store
 	cfg       Config
@@ -219,71 +223,30 @@ func errTaken(id string) error {
 	return fault.New(fault.AlreadyExists, "the node %s is already a member; if it lost its data, run 'conclave operator remove %s' and join it again", id, id)
 }
 
-// join takes a node in: its record and the end of its token are one change, so a token works once.
-// Who has lost the answer gets it again.
-func (s *Store) join(_ context.Context, call *engine.Call, in *conclavev1.JoinRequest) (*conclavev1.JoinResponse, error) {
-	tx := state.Whole(call.Tx)
-	path := joinPath(in.Secret)
-	r, ok, err := tx.Get(path)
-	if err != nil {
-		return nil, err
-	}
-	if !ok {
-		return s.joinedBefore(tx, in, call.Now)
-	}
-	if r.Index.Expires <= call.Now.Unix() {
-		return nil, errJoinToken
-	}
-	token := new(peerv1.JoinTokenRecord)
-	if err := proto.Unmarshal(r.Value, token); err != nil {
-		return nil, err
-	}
-	if token.NodeId != in.NodeId {
-		return nil, fault.New(fault.Denied, "the join token is for another node ID")
-	}
-	if _, taken := tx.Open(state.OpenMembers + in.NodeId); taken {
-		return nil, errTaken(in.NodeId)
-	}
-	m := &peerv1.MemberRecord{
-		Id: in.NodeId, Incarnation: tx.View.Revision().Index + 1, PeerAddress: in.PeerAddress, ApiAddress: in.ApiAddress,
-		GossipAddress: in.GossipAddress, HttpAddress: in.HttpAddress, Datacenter: in.Datacenter, Zone: in.Zone, Replica: in.Replica,
-	}
-	der, authority, err := s.admit(tx, m, in.CertificateRequest, call.Now)
-	if err != nil {
-		return nil, err
-	}
-	tx.Delete(path)
-	out := &conclavev1.JoinResponse{ClusterId: state.Cluster(s.host.State()), Incarnation: m.Incarnation, Certificate: der, Ca: authority}
-	if err := state.Write(tx, joinedPath(in.Secret), out, r.Index.Expires); err != nil {
-		return nil, err
-	}
-	return s.addPeers(tx, in, out)
-}
-
 // admit checks a new member, issues its certificate and stores its record.
-func (s *Store) admit(tx *state.Tx, m *peerv1.MemberRecord, request []byte, now time.Time) (der, ca []byte, err error) {
+func (s *Store) admit(tx *state.Tx, m *peerv1.MemberRecord, request []byte, now time.Time) (der []byte, err error) {
 	if err := checkPlace(m); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	a, err := s.authority.Load(tx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if der, err = authority.IssueNode(a, m, request, now, s.cfg.CertificateTTL); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	leaf, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	m.PublicKey, m.Authority = leaf.RawSubjectPublicKeyInfo, a.Serial()
 	if err := put(tx, m); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	format, _ := tx.Open(state.OpenFormat)
 	// Whoever is raising it has not asked this member.
 	tx.PutOpen(state.OpenFormat, state.EncodeFormat(state.FormatIn(format)))
-	return der, a.Certificate(), nil
+	return der, nil
 }
 
 func checkPlace(m *peerv1.MemberRecord) error {
@@ -316,6 +279,15 @@ func (s *Store) Remove(tx *state.Tx, id string) error {
 	if err != nil {
 		return err
 	}
+	if err := s.dismiss(tx, m); err != nil {
+		return err
+	}
+	tx.PutOpen(state.OpenMembers+id, nil)
+	return nil
+}
+
+// dismiss makes all nodes reject a member. The caller deletes or replaces its record.
+func (s *Store) dismiss(tx *state.Tx, m *peerv1.MemberRecord) error {
 	if err := survives(tx, s.host.Node().Servers(), m); err != nil {
 		return err
 	}
@@ -323,8 +295,7 @@ func (s *Store) Remove(tx *state.Tx, id string) error {
 	if err != nil {
 		return err
 	}
-	tx.PutOpen(state.OpenRemoved+id, b)
-	tx.PutOpen(state.OpenMembers+id, nil)
+	tx.PutOpen(state.OpenRemoved+m.Id, b)
 	ChangeGossipKey(tx)
 	return nil
 }

@@ -105,7 +105,7 @@ func (s *Restarts) Answer(ctx context.Context, server string, in *peerv1.Restart
 		if last.Server != server {
 			return out, nil
 		}
-	case last.Server != "" && last.Server != server && age < restartGrantTTL:
+	case All(at)[last.Server] != nil && last.Server != server && age < restartGrantTTL: // a removed node never returns
 		return nil, fault.New(fault.Unavailable, "%s is restarting; another node can restart when it is back in service, or in %v", NodeID(last.Server), (restartGrantTTL - age).Round(time.Second))
 	case in.Sealed:
 		return out, nil // it has no keys to lose

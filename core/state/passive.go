@@ -33,7 +33,7 @@ var passiveName = fsm.Open(OpenPassive)
 // own are the records of the root namespace that describe one cluster, and are never replicated to
 // another.
 var own = [...]string{
-	"core/audit-signer", "core/authority", "core/backup", "core/ceremonies/", "core/gossip", "core/handovers/", "core/joined/", "core/joins/",
+	"core/audit-signer", "core/authority", "core/backup", "core/ceremonies/", "core/gossip", "core/handovers/", "core/join-rule", "core/joined/", "core/joins/",
 	"core/replication", "core/seals", "core/share-checks",
 }
 

@@ -127,6 +127,8 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	audit sink add, audit sink list, audit sink remove, audit sink template, audit sink test, audit tail, enroll token list, enroll token revoke,
 	findings accept, findings approve, findings list, findings show, findings source create, findings source delete, findings source list,
 	inventory dismiss, mount labels, operator profile adopt, operator profile show, policy unused, policy what-if, rotation cancel,
+	operator join-rule admit, operator join-rule cancel, operator join-rule delete, operator join-rule set, operator join-rule share,
+	operator join-rule show, operator join-rule status, operator setup-relay,
 	scan adopt, scan import, scan install-hook, webhook resume`
 
 // desk is where an operator works.

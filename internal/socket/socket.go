@@ -31,13 +31,16 @@ func Listen(path string) (l net.Listener, err error) {
 // Client makes gRPC calls through a socket, which need not be there yet.
 func Client(path string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///socket", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (c net.Conn, err error) {
-			err = at(path, func(name string) error {
-				c, err = new(net.Dialer).DialContext(ctx, "unix", name)
-				return err
-			})
-			return c, err
-		}))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return Dial(ctx, path) }))
+}
+
+// Dial connects to a socket.
+func Dial(ctx context.Context, path string) (c net.Conn, err error) {
+	err = at(path, func(name string) error {
+		c, err = new(net.Dialer).DialContext(ctx, "unix", name)
+		return err
+	})
+	return c, err
 }
 
 // at calls use with a name of the file that is short enough.

@@ -2011,7 +2011,7 @@ func (x *CreateJoinTokenResponse) GetExpires() *timestamppb.Timestamp {
 
 type JoinRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The secret in the join token.
+	// The secret in the join token, or the service account token of a pod that the join rule admits.
 	Secret string `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
 	// The ID of the joining node.
 	NodeId string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -3865,7 +3865,9 @@ type InitRequest struct {
 	// The set of defaults that the cluster starts with. Empty means none.
 	Profile string `protobuf:"bytes,5,opt,name=profile,proto3" json:"profile,omitempty"`
 	// The names of seals in the node's configuration. They are added to the cluster and unseal it.
-	Seals         []string `protobuf:"bytes,20,rep,name=seals,proto3" json:"seals,omitempty"`
+	Seals []string `protobuf:"bytes,20,rep,name=seals,proto3" json:"seals,omitempty"`
+	// Leaves the new cluster unsealed.
+	Unseal        bool `protobuf:"varint,30,opt,name=unseal,proto3" json:"unseal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3942,6 +3944,13 @@ func (x *InitRequest) GetSeals() []string {
 	return nil
 }
 
+func (x *InitRequest) GetUnseal() bool {
+	if x != nil {
+		return x.Unseal
+	}
+	return false
+}
+
 type InitResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the cluster.
@@ -3959,7 +3968,11 @@ type InitResponse struct {
 	// The profile that was applied. Older nodes apply none.
 	Profile string `protobuf:"bytes,7,opt,name=profile,proto3" json:"profile,omitempty"`
 	// The seals that were added. Older nodes add none.
-	Seals         []string `protobuf:"bytes,20,rep,name=seals,proto3" json:"seals,omitempty"`
+	Seals []string `protobuf:"bytes,20,rep,name=seals,proto3" json:"seals,omitempty"`
+	// One sentence for each setting that the cluster took from the node's configuration.
+	Applied []string `protobuf:"bytes,30,rep,name=applied,proto3" json:"applied,omitempty"`
+	// Whether the cluster was left unsealed on request. Older nodes always seal it.
+	LeftUnsealed  bool `protobuf:"varint,31,opt,name=left_unsealed,json=leftUnsealed,proto3" json:"left_unsealed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4048,6 +4061,20 @@ func (x *InitResponse) GetSeals() []string {
 		return x.Seals
 	}
 	return nil
+}
+
+func (x *InitResponse) GetApplied() []string {
+	if x != nil {
+		return x.Applied
+	}
+	return nil
+}
+
+func (x *InitResponse) GetLeftUnsealed() bool {
+	if x != nil {
+		return x.LeftUnsealed
+	}
+	return false
 }
 
 type ConfirmInitRequest struct {
@@ -4533,7 +4560,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x06mounts\x18\x01 \x03(\v2\x12.conclave.v1.MountR\x06mounts\x12(\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xf8\x01\n" +
+	"\v_next_after\"\x90\x02\n" +
 	"\vInitRequest\x12\x1d\n" +
 	"\x06shares\x18\x01 \x01(\rB\x05\xba\xb2\x19\x015R\x06shares\x12#\n" +
 	"\tthreshold\x18\x02 \x01(\rB\x05\xba\xb2\x19\x013R\tthreshold\x12$\n" +
@@ -4543,7 +4570,8 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x13certificate_request\x18\x04 \x01(\fB\x04\xa8\xb2\x19\x01R\x12certificateRequest\x12,\n" +
 	"\aprofile\x18\x05 \x01(\tB\x12\xa8\xb2\x19\x01²\x19\n" +
 	"productionR\aprofile\x12\x1a\n" +
-	"\x05seals\x18\x14 \x03(\tB\x04\xa8\xb2\x19\x01R\x05seals\"\x97\x02\n" +
+	"\x05seals\x18\x14 \x03(\tB\x04\xa8\xb2\x19\x01R\x05seals\x12\x16\n" +
+	"\x06unseal\x18\x1e \x01(\bR\x06unseal\"\xdc\x02\n" +
 	"\fInitResponse\x12#\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12\x1c\n" +
@@ -4555,7 +4583,9 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\vapi_address\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"apiAddress\x12\x1e\n" +
 	"\aprofile\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\aprofile\x12\x1a\n" +
-	"\x05seals\x18\x14 \x03(\tB\x04\xa8\xb2\x19\x01R\x05seals\"9\n" +
+	"\x05seals\x18\x14 \x03(\tB\x04\xa8\xb2\x19\x01R\x05seals\x12\x1e\n" +
+	"\aapplied\x18\x1e \x03(\tB\x04\xa8\xb2\x19\x01R\aapplied\x12#\n" +
+	"\rleft_unsealed\x18\x1f \x01(\bR\fleftUnsealed\"9\n" +
 	"\x12ConfirmInitRequest\x12#\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\"\x15\n" +

@@ -19,7 +19,7 @@ import (
 // Command returns "conclave operator".
 func Command() *cobra.Command {
 	return cli.Group("operator", "Initialize and operate a cluster",
-		operatorInit(), operatorUnseal(), operatorStatus(), operatorMembers(), operatorJoinToken(), operatorJoin(),
+		operatorInit(), operatorUnseal(), operatorStatus(), operatorMembers(), operatorJoinToken(), operatorJoin(), joinRuleCommand(), operatorSetupRelay(),
 		operatorRemove(), operatorRole(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorSeal(), sealsCommand(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshot.Command(), drCommand(), certCommand(), caCommand(), profileCommand())
 }
 

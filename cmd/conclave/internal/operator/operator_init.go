@@ -35,6 +35,9 @@ encrypted to their holders with --recipient.
 You become the first operator. Your private key is generated locally and saved
 with its certificate in your context.
 
+For a node in a container or on another machine, pass --exec with a command
+that runs programs there. The shares and your key are stored only here.
+
 Use --profile production for a cluster that will store real secrets. See
 "conclave operator profile adopt --help" for its settings.
 
@@ -44,11 +47,14 @@ after every cold start. Keep the key shares: snapshots require them.`,
   conclave operator init --shares 7 --threshold 4
   conclave operator init --out /media/usb
   conclave operator init --seal awskms --out /media/usb
+  conclave operator init --unseal --exec "kubectl exec -i -n conclave conclave-0 --"
   conclave operator init --out shares --recipient age1alice... --recipient age1bob... --shares 2 --threshold 2`,
 		Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error { return i.run(c) },
 	}
 	dataDir(c, &i.dataDir)
+	c.Flags().StringVar(&i.exec, "exec", "", "`command` that runs conclave where the node is, such as \"ssh n1 sudo\"")
+	c.Flags().BoolVar(&i.unseal, "unseal", false, "leave the new cluster unsealed")
 	c.Flags().StringVar(&i.profile, "profile", "", "`name` of a set of safe defaults: production")
 	c.Flags().StringArrayVar(&i.seals, "seal", nil, "`name` of a seal in the node's configuration to add; can be repeated")
 	i.Flags(c, "the cluster")
@@ -57,6 +63,8 @@ after every cold start. Keep the key shares: snapshots require them.`,
 
 type initialisation struct {
 	keyshare.Output
+	exec             string
+	unseal           bool
 	dataDir, profile string
 	seals            []string
 }
@@ -71,10 +79,11 @@ func (i *initialisation) run(c *cobra.Command) error {
 	if err := i.replaceContext(c); err != nil {
 		return err
 	}
-	setup, err := dialSetup(c, i.dataDir)
+	setup, stop, err := i.dial(c)
 	if err != nil {
 		return err
 	}
+	defer stop()
 	defer setup.Close()
 	key, err := ca.NewKey()
 	if err != nil {
@@ -93,6 +102,7 @@ func (i *initialisation) run(c *cobra.Command) error {
 	node := conclavev1.NewSetupClient(setup)
 	r, err := node.Init(c.Context(), &conclavev1.InitRequest{
 		Shares: i.Shares, Threshold: i.Threshold, Recipients: i.Recipients, CertificateRequest: request, Profile: i.profile, Seals: i.seals,
+		Unseal: i.unseal,
 	})
 	if err != nil {
 		return errors.Join(client.FromStatus(err), files.Discard())
@@ -215,12 +225,18 @@ func (i *initialisation) show(c *cobra.Command, r *conclavev1.InitResponse, file
 	if v.Profile != "" {
 		text = append(text, cli.Linef("Applied the %s profile: new secrets need a class, an owner and an environment.", v.Profile))
 	}
+	for _, line := range r.GetApplied() {
+		text = append(text, cli.Line(line))
+	}
 	if context != "" {
 		text = append(text, cli.Linef("Saved your operator certificate to the context %s.", context))
 	}
 	if len(v.Seals) > 0 {
 		return cli.Show(c, v, append(text, cli.Linef("The cluster is unsealed, and unseals itself with: %s.\nSnapshots still require the key shares. Next, %d key holders must run:  %s",
 			strings.Join(v.Seals, ", "), i.Threshold, cli.CommandLine(c, "operator share verify"))))
+	}
+	if r.GetLeftUnsealed() {
+		return cli.Show(c, v, append(text, cli.Line("The cluster is unsealed.")))
 	}
 	return cli.Show(c, v, append(text, cli.Linef("Next, unseal the cluster:  %s", cli.CommandLine(c, "operator unseal"))))
 }

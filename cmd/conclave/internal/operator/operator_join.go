@@ -84,15 +84,24 @@ func dataDir(c *cobra.Command, dir *string) {
 }
 
 // dialSetup reaches a node that belongs to no cluster yet, by the socket that only its owner can
-// open. A node that is just starting gets a moment to make it.
+// open.
 func dialSetup(c *cobra.Command, dir string) (*grpc.ClientConn, error) {
-	file, err := filepath.Abs(filepath.Join(dir, "setup.sock"))
+	file, err := awaitSetupSocket(c, dir)
 	if err != nil {
 		return nil, err
 	}
+	return socket.Client(file)
+}
+
+// awaitSetupSocket gives a node that is just starting a moment to create its socket.
+func awaitSetupSocket(c *cobra.Command, dir string) (string, error) {
+	file, err := filepath.Abs(filepath.Join(dir, "setup.sock"))
+	if err != nil {
+		return "", err
+	}
 	cli.Spinner.Start("waiting for the node")
 	if _, err := os.Stat(filepath.Join(dir, "node.json")); err == nil {
-		return nil, fmt.Errorf("the node in %s already belongs to a cluster; to start over, stop it and empty the directory, except for audit", dir)
+		return "", fmt.Errorf("the node in %s already belongs to a cluster; to start over, stop it and empty the directory, except for audit", dir)
 	}
 	limit, _ := c.Flags().GetDuration("timeout")
 	end := time.Now().Add(min(limit, 5*time.Second))
@@ -100,7 +109,7 @@ func dialSetup(c *cobra.Command, dir string) (*grpc.ClientConn, error) {
 		time.Sleep(50 * time.Millisecond)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("no uninitialized node is running in %s; start it with `conclave server`, and run this command as the same user (%w)", dir, err)
+		return "", fmt.Errorf("no uninitialized node is running in %s; start it with `conclave server`, and run this command as the same user (%w)", dir, err)
 	}
-	return socket.Client(file)
+	return file, nil
 }

@@ -46,6 +46,8 @@ type ceremonyView struct {
 	SealType string   `json:"seal_type,omitempty"`
 	SealKey  string   `json:"seal_key,omitempty"`
 	Untested []string `json:"untested_nodes,omitempty"`
+	// Of the consent to a join rule.
+	JoinRule *joinRuleView `json:"rule,omitempty"`
 }
 
 func callCeremony(c *cobra.Command, cluster *client.Client, verb, path string, input any) (v ceremonyView, err error) {

@@ -1,0 +1,18 @@
+package joinrule
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/kubepod"
+)
+
+func FuzzClaimedPod(f *testing.F) {
+	f.Add("a.e30.c")
+	f.Add("..")
+	f.Fuzz(func(t *testing.T, token string) {
+		if claimedPod(token) != (kubepod.Pod{}) && strings.Count(token, ".") != 2 {
+			t.Error("a text that is no JWT names a pod")
+		}
+	})
+}

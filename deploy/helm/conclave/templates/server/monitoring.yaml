@@ -1,0 +1,44 @@
+{{- $name := include "conclave.fullname" . }}
+{{- $labels := merge (include "conclave.labels" . | fromYaml) .Values.monitoring.labels }}
+{{- if .Values.monitoring.podMonitor }}
+---
+# A PodMonitor also scrapes sealed nodes, which the service omits.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{ toJson $labels }}
+spec:
+  selector:
+    matchLabels: {{- include "conclave.serverSelector" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: telemetry
+      interval: {{ quote .Values.monitoring.interval }}
+      # The alert rules and the dashboard expect this job name.
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: conclave}
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- end }}
+{{- with .Values.monitoring.rules }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{ toJson $labels }}
+spec:
+  groups: {{- required "monitoring.rules must be a Prometheus rule file" (fromYaml .).groups | toYaml | nindent 4 }}
+{{- end }}
+{{- with .Values.monitoring.dashboard }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-dashboard
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{ merge (dict "grafana_dashboard" "1") $labels | toJson }}
+data:
+  conclave.json: {{ toJson . }}
+{{- end }}
