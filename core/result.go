@@ -31,17 +31,26 @@ type Result struct {
 
 // surplusResponses finds the stored answers that an identity has too many of.
 func surplusResponses(v *state.View, now time.Time) (found []string) {
-	answers := map[string][]string{}
+	if v.Count(responsePrefix) <= maxResponses {
+		return nil
+	}
+	type answer struct {
+		path     string
+		revision uint64
+	}
+	answers := map[string][]answer{}
 	for path, index := range v.Scan(responsePrefix, "") {
 		if index.Expires > now.Unix() {
 			id, _, _ := strings.Cut(path[len(responsePrefix):], "/")
-			answers[id] = append(answers[id], path)
+			answers[id] = append(answers[id], answer{path, v.RevisionOf(path)})
 		}
 	}
-	for _, paths := range answers {
-		if surplus := len(paths) - maxResponses; surplus > 0 {
-			slices.SortFunc(paths, func(a, b string) int { return cmp.Compare(v.RevisionOf(a), v.RevisionOf(b)) })
-			found = append(found, paths[:surplus]...)
+	for _, own := range answers {
+		if surplus := len(own) - maxResponses; surplus > 0 {
+			slices.SortFunc(own, func(a, b answer) int { return cmp.Compare(a.revision, b.revision) })
+			for _, a := range own[:surplus] {
+				found = append(found, a.path)
+			}
 		}
 	}
 	return found
