@@ -22,7 +22,7 @@ const logBytes = 64 << 20
 
 // A node replays its log far more slowly than it loads a snapshot. So after quietFor without a
 // write, it takes a snapshot if the log has grown by an eighth of the last one, and by at least
-// logBytes/quietShare.
+// logBytes/quietShare. It compacts its memory by the same rule.
 const (
 	quietFor   = 3 * time.Second
 	quietShare = 64
@@ -58,10 +58,13 @@ func (v *volume) add(logs []*raft.Log) {
 	}
 }
 
-// since returns how many bytes came after an index.
+// since returns how many bytes came after an index, rounded up to a mark.
 func (v *volume) since(index uint64) (bytes uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if index >= v.last {
+		return 0
+	}
 	for _, m := range slices.Backward(v.marks) {
 		if bytes = v.bytes - m.bytes; m.index <= index {
 			break
@@ -88,7 +91,7 @@ func (v *volume) tail(most, size uint64) uint64 {
 // stays behind it.
 func (n *Node) boundLog(ctx context.Context) {
 	limit, index, size := cmp.Or(n.cfg.logBytes, logBytes), uint64(0), uint64(0)
-	applied, changed := uint64(0), time.Now()
+	applied, compacted, changed := uint64(0), uint64(0), time.Now()
 	for pause := beat; ctx.Err() == nil; sleep.About(ctx, pause) {
 		inst := n.instance.Load()
 		if inst == nil || inject.Off("log-bytes") {
@@ -100,6 +103,10 @@ func (n *Node) boundLog(ctx context.Context) {
 			applied, changed = now, time.Now()
 		} else if time.Since(changed) > quietFor {
 			due = max(limit/quietShare, size/8)
+			if inst.state.volume.since(compacted) >= due {
+				n.cfg.FSM.Compact()
+				compacted = applied
+			}
 		}
 		if n.snapshots.hurt() {
 			n.log.Error("replacing a damaged snapshot; check the disk for failures", "dir", n.cfg.Dir)

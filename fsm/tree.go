@@ -34,3 +34,8 @@ func (t tree) Delete(key item) (old item, found bool) { return t.items.(itemTree
 
 //go:noinline
 func (t tree) Ascend(from item, yield func(item) bool) { t.items.(itemTree).Ascend(from, yield) }
+
+// Reallocate copies every node that the tree shares with a copy of it.
+//
+//go:noinline
+func (t tree) Reallocate() { t.items.(itemTree).ScanMut(func(item) bool { return true }) }

@@ -27,6 +27,8 @@ type Deriver interface {
 	// alter derived, which readers still use, nor the changes. An error stops the node. It may put
 	// off a part of the work for later calls: Continue makes some that have no changes.
 	Update(derived any, s *State, changes []Applied) (any, error)
+	// Compact returns the equal of derived in newly allocated memory; see FSM.Compact.
+	Compact(derived any) any
 }
 
 // views is what an FSM derives, guarded by its mu.
@@ -81,6 +83,23 @@ func (f *FSM) Continue() {
 	}
 	s.derived = derived
 	f.state.Store(&s)
+}
+
+// Compact moves the nodes of the trees close together in memory. Each write copies a few nodes, so
+// after a load the surviving ones are scattered over pages that are otherwise empty. Go cannot
+// release such pages. Applying waits meanwhile.
+func (f *FSM) Compact() {
+	f.lock()
+	defer f.unlock()
+	if f.failed != nil {
+		return
+	}
+	f.draft.records.Reallocate()
+	s := f.draft.freeze()
+	if s.derived = f.State().derived; f.views.deriver != nil {
+		s.derived = f.views.deriver.Compact(s.derived)
+	}
+	f.state.Store(s)
 }
 
 func (b *build) follow(steps []step) (err error) {

@@ -42,6 +42,8 @@ func (m *mirror) Derive(s *State) (any, error) {
 	return r, m.failDerive
 }
 
+func (m *mirror) Compact(derived any) any { return derived }
+
 func (m *mirror) Begin(changes []Applied) { m.begun = append(m.begun, changes...) }
 
 func (m *mirror) Update(derived any, s *State, changes []Applied) (any, error) {

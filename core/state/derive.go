@@ -113,6 +113,16 @@ func (p place) tell(events []Event, e Event) []Event {
 	return append(events, e)
 }
 
+// Compact implements fsm.Deriver.
+func (d *Deriver) Compact(last any) any {
+	if d.blind {
+		return last
+	}
+	d.items.ScanMut(func(string, *item) bool { return true })
+	d.expiry.due.ScanMut(func(expiring) bool { return true })
+	return d.publish()
+}
+
 func (d *Deriver) publish() *derived {
 	return &derived{items: itemTree{d.items.Copy()}, homes: d.homes, opening: d.opening, complete: d.complete(), marks: d.marks.copy(), spellings: d.spellings.Copy(), held: d.held.Copy(), expiry: d.expiry.copy(), lost: d.lost, observer: &d.observer, terms: slices.Clone(d.terms)}
 }

@@ -381,3 +381,20 @@ func TestWatchersGetEveryEventOfALargeEntry(t *testing.T) {
 		t.Errorf("the feed has %d events", len(events))
 	}
 }
+
+func TestCompactionKeepsTheStateAndItsViews(t *testing.T) {
+	t.Parallel()
+	r := newReplicas(t, 2)
+	want := r.fill()
+	compacted, before := r.nodes[1], r.nodes[1].State()
+	if compacted.Compact(); compacted.State() == before {
+		t.Fatal("the old trees are still published")
+	}
+	compacted.check(t, inner, want)
+	r.commit(func(tx *Tx) { tx.In(r.nodes[0].view(inner)).Delete("kv/0") })
+	delete(want, "kv/0")
+	compacted.check(t, inner, want)
+	if compacted.State().Digest() != r.nodes[0].State().Digest() || before.Len() != compacted.State().Len()+1 {
+		t.Error("the compacted node differs, or its earlier state has changed")
+	}
+}

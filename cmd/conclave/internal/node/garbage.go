@@ -103,5 +103,5 @@ const quietWindow = 5 * time.Second
 // worthReturning reports whether a node allocated little in the last window, and holds enough spare
 // memory to justify a full collection.
 func worthReturning(allocated, live, held uint64) bool {
-	return allocated < garbage/16 && held > live+max(live/8, garbage/4)
+	return allocated < garbage/16 && held > live+max(live/8, garbage/8)
 }

@@ -39,7 +39,7 @@ func TestMemoryIsReturnedOnlyWhenQuietAndWorthIt(t *testing.T) {
 	}{
 		"after a load":           {mib, 100 * mib, 190 * mib, true},
 		"during a load":          {50 * mib, 100 * mib, 190 * mib, false},
-		"a small idle node":      {mib, 5 * mib, 15 * mib, false},
+		"a small idle node":      {mib, 5 * mib, 12 * mib, false},
 		"little of a large heap": {mib, 1000 * mib, 1100 * mib, false},
 	} {
 		if got := worthReturning(c.allocated, c.live, c.held); got != c.want {
