@@ -114,3 +114,18 @@ func TestCostsOfRestarts(t *testing.T) {
 		"a start after a load takes %.2f times the CPU of one after a quiet period (%v); the first read after 22 s comes after %.2f times the wait of an immediate restart (%v)",
 		afterLoad.Seconds()/fromSnapshot.Seconds(), fromSnapshot.Round(time.Millisecond), afterAbsence.Seconds()/atOnce.Seconds(), atOnce.Round(time.Millisecond))
 }
+
+// TestMemoryAfterHTTPWrites is the first half of TestScale, with writes that store no responses.
+func TestMemoryAfterHTTPWrites(t *testing.T) {
+	testsize.FullOnly(t, "it is a measurement")
+	const stored = 100_000
+	c := startCluster(t, harness.Options{})
+	s := &system{t: t, web: harness.HTTPS(t, string(c.Config().CA)), token: c.RootToken, urls: []string{c.Leader().HTTP()}}
+	forEach(t, stored, func(i int) error {
+		_, err := s.send(t.Context(), request{"POST", "secret/data/" + pathOf(i), fmt.Appendf(nil, `{"data":{"value":%q}}`, valueOf(i))}, i)
+		return err
+	})
+	<-time.After(time.Minute)
+	harness.Figure(t, "RssAnon of the largest of three nodes, a minute after 100,000 HTTP writes of 256 bytes", "1,300 bytes",
+		"a secret takes %d bytes", memory(t, c)/stored)
+}

@@ -43,7 +43,7 @@ func TestOverheadOfGRPC(t *testing.T) {
 	c := startCluster(t, harness.Options{})
 	full, pids := c.Client().KV(""), pidsOf(c)
 	empty, emptyPIDs := startEmpty(t, len(c.Nodes))
-	forEachSecret(t, func(i int) error {
+	forEach(t, secrets, func(i int) error {
 		_, err := full.Put(t.Context(), secretOf(i), value)
 		return err
 	})

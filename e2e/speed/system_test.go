@@ -88,18 +88,18 @@ path "auth/token/create" { capabilities = ["update"] }`)
 	s.login = request{"POST", "auth/approle/login", fmt.Appendf(nil, `{"role_id":%q,"secret_id":%q}`, role, id)}
 	s.newToken = request{"POST", "auth/token/create", fmt.Appendf(nil, `{"ttl":%q}`, tokenTTL)}
 	s.token = s.must("POST", "auth/token/create", `{"policies": ["app"], "ttl": "2h"}`).Auth.ClientToken
-	forEachSecret(s.t, func(i int) error {
+	forEach(s.t, secrets, func(i int) error {
 		_, err := s.send(s.t.Context(), request{"POST", s.write.path + strconv.Itoa(i), s.write.body}, i)
 		return err
 	})
 }
 
-// forEachSecret calls do concurrently with the number of each secret.
-func forEachSecret(t *testing.T, do func(i int) error) {
+// forEach calls do concurrently with each number below count.
+func forEach(t *testing.T, count int, do func(i int) error) {
 	var group sync.WaitGroup
 	for worker := range mostClients {
 		group.Go(func() {
-			for i := worker; i < secrets && !t.Failed(); i += mostClients {
+			for i := worker; i < count && !t.Failed(); i += mostClients {
 				if err := do(i); err != nil {
 					t.Error(err)
 				}
