@@ -128,7 +128,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	findings accept, findings approve, findings list, findings show, findings source create, findings source delete, findings source list,
 	inventory dismiss, mount labels, operator profile adopt, operator profile show, policy unused, policy what-if, rotation cancel,
 	operator join-rule admit, operator join-rule cancel, operator join-rule delete, operator join-rule set, operator join-rule share,
-	operator join-rule show, operator join-rule status, operator setup-relay,
+	operator join-rule show, operator join-rule status,
 	scan adopt, scan import, scan install-hook, webhook resume`
 
 // desk is where an operator works.

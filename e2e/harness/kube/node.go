@@ -11,6 +11,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -48,13 +49,13 @@ type Node struct {
 }
 
 // Start starts a node that has Image, Busybox and the given image archives. The node stops when the
-// test ends. Only one node runs on a machine at a time, so Start may wait for another test.
+// test ends. The tests of a checkout run one node at a time, so Start may wait for another test.
 func Start(t testing.TB, images ...string) *Node {
 	t.Helper()
 	testsize.FullOnly(t, "it needs a Kubernetes node")
 	path := programs(t)
 	conclave := harness.Binary(t, harness.Build{})
-	lockMachine(t)
+	lockCheckout(t)
 	dir, err := os.MkdirTemp("/tmp", "conclave-kube-") // TMPDIR could be below a directory that the node hides
 	check(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -126,7 +127,7 @@ func newCgroup(t testing.TB) string {
 	check(t, err)
 	_, path, _ := strings.Cut("\n"+string(own), "\n0::")
 	path, _, _ = strings.Cut(path, "\n")
-	dir := filepath.Join(strings.TrimSpace(string(mount)), path, "conclave-kube")
+	dir := filepath.Join(strings.TrimSpace(string(mount)), path, fmt.Sprintf("conclave-kube-%08x", crc32.ChecksumIEEE([]byte(harness.Root()))))
 	check(t, os.MkdirAll(dir, 0o755)) // a killed test leaves it behind
 	t.Cleanup(func() { testwait.Within(t, patience, func() error { return removeCgroup(dir) }) })
 	return dir
@@ -147,10 +148,10 @@ func removeCgroup(root string) error {
 	return err
 }
 
-// lockMachine waits until no other test runs a node, which needs 750 MB and much of a CPU.
-func lockMachine(t testing.TB) {
+// lockCheckout waits until no other test runs a node, which needs 750 MB and much of a CPU.
+func lockCheckout(t testing.TB) {
 	t.Helper()
-	f, err := os.OpenFile("/tmp/conclave-kube.lock", os.O_CREATE|os.O_RDONLY|syscall.O_NOFOLLOW, 0o600)
+	f, err := os.Open(harness.Root())
 	check(t, err)
 	t.Cleanup(func() { _ = f.Close() })
 	check(t, syscall.Flock(int(f.Fd()), syscall.LOCK_EX))

@@ -45,12 +45,13 @@ openssl req -x509 -newkey rsa:2048 -nodes -keyout api.key -out api.crt -subj /CN
   -addext 'subjectAltName=IP:10.96.0.1,IP:10.244.0.1,DNS:kubernetes.default.svc' 2>/dev/null
 token=$(openssl rand -hex 16)
 echo "$token,admin,admin,system:masters" >tokens.csv
+# kube-proxy resets the connections to the service's address when it starts.
 cat >kubeconfig <<END
 apiVersion: v1
 kind: Config
 current-context: test
 contexts: [{name: test, context: {cluster: test, user: admin}}]
-clusters: [{name: test, cluster: {server: "https://10.96.0.1", certificate-authority: $D/api.crt}}]
+clusters: [{name: test, cluster: {server: "https://10.244.0.1", certificate-authority: $D/api.crt}}]
 users: [{name: admin, user: {token: "$token"}}]
 END
 cat >cni/10.conflist <<END
