@@ -50,6 +50,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/replay"
 	"github.com/conclave-secrets/conclave/core/replication"
+	"github.com/conclave-secrets/conclave/core/revocation"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/seals"
@@ -225,7 +226,7 @@ func New(cfg Config) *Core {
 	orders := breakglass.New(breakglass.Parts{
 		Host: c.host, Log: cfg.Audit, Gate: c.cutoffs, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens,
 		Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Webhooks: webhooks, Members: c.members, Authority: c.authority, Terms: terms,
-		Findings: found, Backups: c.backups, JoinRule: c.JoinRule,
+		Findings: found, Searches: searches, Backups: c.backups, JoinRule: c.JoinRule,
 	})
 	c.detections = &detect.Store{Host: c.host, Mounts: c.mounts, Webhooks: webhooks, Log: cfg.Audit, Node: cfg.ID, Report: c.report}
 	replays := &replay.Store{Host: c.host, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens, Log: cfg.Audit, Self: c.self(), Ask: c.ask}
@@ -242,6 +243,7 @@ func New(cfg Config) *Core {
 		c.JoinRule.Domain(),
 		found.Domain(),
 		keys.Domain(), c.usage.Domain(),
+		(&revocation.Store{Host: c.host, Mounts: c.mounts, Inventory: c.inventory}).Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}

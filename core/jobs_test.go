@@ -76,9 +76,10 @@ func jobCases(t *testing.T) map[string]jobCase {
 			r.issueTo("dana")
 			r.later(2 * time.Hour)
 		}},
-		"backup":        {2, overdueBackup},
-		"backup-age":    {0, overdueBackup},
-		"backup-needed": {0, overdueBackup},
+		"backup":           {2, overdueBackup},
+		"backup-age":       {0, overdueBackup},
+		"backup-needed":    {0, overdueBackup},
+		"revocation-alarm": {0, func(*response) {}},
 		"breakglass": {2, func(r *response) {
 			r.give(statement("path=secret/ci/*", order.Rotate))
 		}},

@@ -55,7 +55,7 @@ var whole = map[string]string{
 }
 
 // short are the lists that have fewer than two items in the test.
-var short = []string{"sys/leases", "sys/leases/lookup/*", "sys/members", "sys/version-history"}
+var short = []string{"sys/leases", "sys/leases/lookup/*", "sys/members", "sys/revocations", "sys/version-history"}
 
 // isList errs on the side of too many, so that a new list cannot do without pages unnoticed.
 func isList(r *engine.Route) bool {

@@ -72,6 +72,8 @@ type Engine struct {
 	Terms func(tx Tx, role string) (*Login, error)
 	// Roles is set by the same methods.
 	Roles *Roles
+	// TrustRules is set by auth methods that accept client certificates. It describes their roles.
+	TrustRules func(call *Call) ([]*TrustRule, error)
 	// Plugins are the names by which Vault's catalog lists the databases that the engine knows.
 	Plugins []string
 	// Effects make the changes outside of the cluster that routes announce, by the kind of the
@@ -426,6 +428,8 @@ type Options struct {
 	RequiredMetadata []string
 	// Labels are the other label settings, nil if there are none. See Inherited and CheckLabels.
 	Labels *conclavev1.MountLabels
+	// Trust is nil outside of core.
+	Trust Trust
 	// RevocationHold is for Call.RevocationHold, and may be nil.
 	RevocationHold func(tx Tx) error
 	// Directory returns the labels that a new secret gets from its directory, and may be nil. See

@@ -11,6 +11,8 @@ import (
 type Credentials struct {
 	// None says why there are no credentials. No other field is set then. See NoCredentials.
 	None string
+	// Kinds are all values of Entry.Kind.
+	Kinds []string
 	// Scan yields the names that come after the given one, in order, without opening a record.
 	Scan func(tx Tx, after string) iter.Seq[string]
 	// Get describes the credential that Call.Path names. It returns nil if there is none.
@@ -44,6 +46,8 @@ type Credentials struct {
 	Steps *Steps
 	// Values let the rotator of a policy replace values that the engine only stores.
 	Values *Values
+	// Authority is required with Issued.
+	Authority *Authority
 	// Held returns the stored values of the credential in Call.Path, the current one first, so that
 	// core can compare findings with them. It returns none for a name that is not a credential.
 	Held func(call *Call) ([]Held, error)
@@ -111,6 +115,9 @@ type Entry struct {
 	// Holder is who uses the credential, if the engine knows.
 	Holder string
 	Can    Action
+	// Names are those in a certificate. Revoked says that it is on a revocation list.
+	Names   []string
+	Revoked bool
 	// Scheduled is when the engine will rotate the credential without a policy, if ever.
 	Scheduled time.Time
 	// Failure says why the engine's own last rotation failed, and Warning what it could not verify.
@@ -159,7 +166,14 @@ type Drill struct {
 	// Body is written to the path Write, with random base32 text in place of DrillSecret. A read of
 	// the path Read then returns the credential.
 	Write, Body, Read string
+	// Issue is for an Authority, in place of these: the writes that create an issuer and a role,
+	// and then issue a certificate. A read of the path List returns the revocation list.
+	Issue []DrillRequest
+	List  string
 }
+
+// DrillRequest is a write with a JSON body. The drill replaces "{{public_key}}" with an SSH key.
+type DrillRequest struct{ Path, Body string }
 
 // DrillSecret is the placeholder in Drill.Body.
 const DrillSecret = "{{secret}}"

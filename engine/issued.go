@@ -14,6 +14,7 @@ type Issuance struct {
 	// Revoke buffers a revocation for key compromise, and is idempotent. A certificate without a
 	// Name is not stored: its Serial, Issuer and Expires come from the audit log. Many revocations
 	// can share one transaction.
+	// A warning says that no list will show the revocation.
 	Revoke func(call *Call, c *Issued) error
 	// Revoked reports whether the revocation list of the certificate's issuer contains its serial.
 	Revoked func(call *Call, c *Issued) (bool, error)
@@ -32,6 +33,8 @@ type Issued struct {
 	Names   []string
 	Holder  Holder
 	Expires time.Time
+	// Truncated says that Names, read from the audit log, are incomplete.
+	Truncated bool
 }
 
 // AuditIssued adds a new certificate to the audit record, where an order can find it even if it is
@@ -43,15 +46,20 @@ func (c *Call) AuditIssued(cert *Issued) {
 	c.Audit("not_after", cert.Expires.UTC().Format(time.RFC3339))
 	c.Audit("stored", strconv.FormatBool(cert.Name != ""))
 	c.Audit("names", strings.Join(cert.Names, ","))
+	if cert.Name == "" { // in full, because only this record tells an order whose certificate it is
+		c.Facts = append(c.Facts, Fact{"holder", c.Holder().Encode()})
+	}
 }
 
-// IssuedFrom reverses AuditIssued. The result has no Name and no Holder, and a long list of names
-// is truncated.
+// IssuedFrom reverses AuditIssued. The result has no Name, and a Holder only if it is not stored.
 func IssuedFrom(fact func(name string) string) (*Issued, bool) {
 	expires, err := time.Parse(time.RFC3339, fact("not_after"))
 	if err != nil || fact("serial_number") == "" || fact("stored") == "" {
 		return nil, false
 	}
 	names := strings.FieldsFunc(fact("names"), func(r rune) bool { return r == ',' })
-	return &Issued{Serial: fact("serial_number"), Issuer: fact("issuer_id"), Role: fact("role"), Names: names, Expires: expires}, true
+	return &Issued{
+		Serial: fact("serial_number"), Issuer: fact("issuer_id"), Role: fact("role"), Names: names, Expires: expires,
+		Holder: DecodeHolder(fact("holder")), Truncated: strings.HasSuffix(fact("names"), "..."),
+	}, true
 }

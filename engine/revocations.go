@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -9,8 +10,8 @@ import (
 
 // Revocation is an entry of a revocation list, such as a CRL or a KRL.
 type Revocation struct {
-	// Issuer identifies the list in the engine's own terms, and can be empty. Serial is in canonical
-	// form. Neither contains spaces.
+	// Issuer identifies the list in the engine's own terms, and can be empty. Serial is in
+	// canonical form. Neither contains spaces.
 	Issuer, Serial string
 	// Expires is when the certificate expires. The zero time means that this is unknown.
 	Expires time.Time
@@ -37,14 +38,14 @@ func ParseRevocation(line string) (r Revocation, ok bool) {
 	return Revocation{fields[0], fields[1], UnixTime(int64(expires)), int(reason)}, badTime == nil && badReason == nil
 }
 
-// FactRevoked is the fact of AuditRevoked. It has one Revocation on each line, and can repeat.
+// FactRevoked is the fact of AuditRevoked. It has one Revocation on each line.
 const FactRevoked = "revoked"
 
 // AuditRevoked adds a revocation to the audit record of the response, from which a restore can
 // replay it. Unlike Audit, it drops nothing.
 func (c *Call) AuditRevoked(r Revocation) {
-	if last := len(c.Facts) - 1; last >= 0 && c.Facts[last].Name == FactRevoked && len(c.Facts[last].Value) < 4<<10 {
-		c.Facts[last].Value += "\n" + r.String()
+	if i := slices.IndexFunc(c.Facts, func(f Fact) bool { return f.Name == FactRevoked }); i >= 0 {
+		c.Facts[i].Value += "\n" + r.String()
 		return
 	}
 	c.Facts = append(c.Facts, Fact{FactRevoked, r.String()})

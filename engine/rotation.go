@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -50,6 +51,11 @@ type Values struct {
 	Pending func(call *Call) (*conclavev1.Value, error)
 	// Generate returns a new random value in the form of the current one.
 	Generate func(call *Call, password func() (string, error)) (*conclavev1.Value, error)
+	// Certificate returns the leaf certificate of a version, the current one for 0. It rejects a
+	// value without the certificate's private key.
+	Certificate func(call *Call, version uint32) (*x509.Certificate, error)
+	// WithKeyPair returns the current value with another certificate and key.
+	WithKeyPair func(call *Call, pair *KeyPair) (*conclavev1.Value, error)
 	// Propose makes a value the pending one, and rejects a value that is not new. Nil removes the
 	// pending value.
 	Propose func(call *Call, value *conclavev1.Value, r Rotation) error

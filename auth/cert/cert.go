@@ -34,7 +34,12 @@ const (
 
 var roles = engine.Collection[*conclavev1.CertRole]{
 	Pattern: rolePrefix + "*", Kind: "role", Changed: newEdition,
-	Validate: func(_ context.Context, _ *engine.Call, r, _ *conclavev1.CertRole) error { return checkRole(r) },
+	Validate: func(_ context.Context, call *engine.Call, r, _ *conclavev1.CertRole) error {
+		if err := checkRole(r); err != nil {
+			return err
+		}
+		return warnOfIssuingRoles(call, r)
+	},
 }
 
 // method has what a node remembers. All of it can be worked out or asked for again.
@@ -75,8 +80,9 @@ func Engine() engine.Engine {
 			}
 			return m.recognise(ctx, call, role)
 		},
-		Roles: &engine.Roles{Prefix: rolePrefix, Metadata: "cert_name"},
-		Terms: auth.TermsOf(func(r *conclavev1.CertRole) auth.Terms { return r }),
+		TrustRules: trustRules,
+		Roles:      &engine.Roles{Prefix: rolePrefix, Metadata: "cert_name"},
+		Terms:      auth.TermsOf(func(r *conclavev1.CertRole) auth.Terms { return r }),
 	}
 }
 

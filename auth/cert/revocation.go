@@ -22,6 +22,8 @@ import (
 type list struct {
 	*x509.RevocationList
 	serials map[string]bool
+	// headerOnly says that the entries were not stored, and have to be fetched.
+	headerOnly bool
 	// url is where the authority publishes newer ones. The rest is of what this node has found
 	// there, and belongs to the mutex of method.
 	url            string
@@ -34,19 +36,27 @@ const (
 	// already.
 	listAge   = time.Hour
 	listPause = 30 * time.Second
-	// maxList leaves room in a transaction.
-	maxList = 5 << 19
+	// maxStored leaves room in a transaction. Of a larger list at a URL, only the header is stored.
+	maxStored = 5 << 19
+	// maxList holds about 400,000 entries.
+	maxList = 16 << 20
 )
 
+var errNoList = fault.New(fault.Invalid, "the CRL must be an X.509 CRL in PEM or DER format of at most %d MiB", maxList>>20)
+
 func parseList(text []byte) (*list, error) {
-	if block, _ := pem.Decode(text); block != nil {
+	block, _ := pem.Decode(text)
+	if block != nil {
 		text = block.Bytes
 	}
-	crl, err := x509.ParseRevocationList(text)
-	if err != nil || len(text) > maxList {
-		return nil, fault.New(fault.Invalid, "the CRL must be an X.509 CRL in PEM or DER format of at most %d KiB", maxList>>10)
+	if len(text) > maxList {
+		return nil, errNoList
 	}
-	l := &list{RevocationList: crl, serials: make(map[string]bool, len(crl.RevokedCertificateEntries))}
+	crl, err := x509.ParseRevocationList(text)
+	if err != nil {
+		return nil, errNoList
+	}
+	l := &list{RevocationList: crl, headerOnly: block != nil && block.Type == headerType, serials: make(map[string]bool, len(crl.RevokedCertificateEntries))}
 	for _, e := range crl.RevokedCertificateEntries {
 		if e.ReasonCode != 8 { // removeFromCRL: taken back
 			l.serials[string(e.SerialNumber.Bytes())] = true
@@ -74,7 +84,10 @@ var errRevoked = fault.New(fault.Unauthenticated, "the certificate or its CA cer
 func (m *method) checkLists(ctx context.Context, call *engine.Call, e *edition, f *match, terms outbound.Terms) error {
 	var good [][]*x509.Certificate
 	for _, chain := range f.chains {
-		gone, err := m.revoked(ctx, call, e.lists, chain, terms)
+		gone, err := revokedHere(call, chain)
+		if err == nil && !gone {
+			gone, err = m.revoked(ctx, call, e.lists, chain, terms)
+		}
 		if err != nil {
 			return err
 		}
@@ -102,6 +115,9 @@ func (m *method) revoked(ctx context.Context, call *engine.Call, lists []*list, 
 				continue
 			}
 			l, err := m.latest(ctx, call, l, issuer, terms)
+			if err == nil && l.headerOnly {
+				err = errNotFetched
+			}
 			if err != nil || l.revokes(c, issuer) {
 				return true, err
 			}
@@ -152,11 +168,11 @@ func (l *list) follows(before *list, issuer *x509.Certificate) bool {
 	if l.CheckSignatureFrom(issuer) != nil {
 		return false
 	}
-	return l.Number == nil || before.Number == nil || l.Number.Cmp(before.Number) >= 0 || before.CheckSignatureFrom(issuer) != nil
+	return l.Number == nil || before.Number == nil || l.Number.Cmp(before.Number) >= 0 || !before.headerOnly && before.CheckSignatureFrom(issuer) != nil
 }
 
 func fetchList(ctx context.Context, url string, terms outbound.Terms) (*list, error) {
-	text, err := terms.Get(ctx, url)
+	text, err := terms.GetLarge(ctx, url, maxList*3/2) // in PEM
 	if err != nil {
 		return nil, err
 	}
@@ -219,6 +235,9 @@ func writeCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertCRL) (*
 	if (in.Crl == "") == (in.Url == "") {
 		return nil, fault.New(fault.Invalid, "specify either crl or url")
 	}
+	if strings.Contains(in.Crl, headerType) {
+		return nil, errNoList
+	}
 	record := &conclavev1.CertCRL{Crl: in.Crl, Url: in.Url}
 	if in.Url != "" {
 		config, _, err := engine.Load(call.Tx, configPath, new(conclavev1.CertConfig))
@@ -235,7 +254,7 @@ func writeCRL(ctx context.Context, call *engine.Call, in *conclavev1.CertCRL) (*
 			if err != nil {
 				return "", fault.Wrap(err, fault.Precondition, "cannot fetch a CRL from the url: %s", err)
 			}
-			return string(pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: l.Raw})), nil
+			return l.storedForm()
 		})
 		if err != nil {
 			return nil, err
@@ -258,6 +277,15 @@ func checkList(call *engine.Call, text []byte) error {
 	}
 	if err != nil {
 		return err
+	}
+	switch {
+	case len(l.Raw) > maxStored:
+		return fault.New(fault.Invalid, "a CRL of more than %d KiB cannot be stored; publish it, and specify its url", maxStored>>10)
+	case l.headerOnly:
+		call.Warn("The CRL is too large to store. After a node starts, it rejects this CA's certificates until it has fetched the CRL")
+	}
+	if covered := l.coverage(); covered != "" {
+		call.Warn("This CRL covers only %s (issuing distribution point). Add the CA's other CRLs, or their revocations do not apply", covered)
 	}
 	record, ok, err := engine.Load(call.Tx, crlPrefix+call.Path, new(conclavev1.CertCRL))
 	if err != nil || !ok {

@@ -4,6 +4,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -39,7 +40,10 @@ func (l *list) checkComplete() error {
 	if slices.ContainsFunc(l.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(deltaIndicator) }) {
 		return fault.New(fault.Invalid, "delta CRLs are not supported; use the complete CRL of the CA")
 	}
-	if indirect(l.scope()) {
+	if l.scopeFields()[onlyAttributes] {
+		return fault.New(fault.Invalid, "the CRL covers only attribute certificates; use the CRL for the CA's public key certificates")
+	}
+	if l.scopeFields()[indirect] {
 		return fault.New(fault.Invalid, "indirect CRLs are not supported; use the CRL issued by the CA itself")
 	}
 	bad := unknown(l.Extensions)
@@ -61,20 +65,46 @@ func unknown(all []pkix.Extension) (bad []pkix.Extension) {
 	return bad
 }
 
-// indirect reads the field indirectCRL, [4] BOOLEAN, of an issuing distribution point.
-func indirect(scope []byte) bool {
+// The fields of an issuing distribution point (RFC 5280, 5.2.5).
+const (
+	pointName = iota
+	onlyUsers
+	onlyCAs
+	onlyReasons
+	indirect
+	onlyAttributes
+)
+
+// scopeFields returns the fields of the scope that are present and not false. A malformed scope
+// has the field indirect.
+func (l *list) scopeFields() map[int]bool {
 	var fields, field asn1.RawValue
-	if _, err := asn1.Unmarshal(scope, &fields); err != nil {
-		return len(scope) > 0
+	if _, err := asn1.Unmarshal(l.scope(), &fields); err != nil {
+		return map[int]bool{indirect: len(l.scope()) > 0}
 	}
+	set := map[int]bool{}
 	for rest := fields.Bytes; len(rest) > 0; {
 		var err error
 		if rest, err = asn1.Unmarshal(rest, &field); err != nil {
-			return true
+			return map[int]bool{indirect: true}
 		}
-		if field.Class == asn1.ClassContextSpecific && field.Tag == 4 && slices.ContainsFunc(field.Bytes, func(b byte) bool { return b != 0 }) {
-			return true
+		if field.Class == asn1.ClassContextSpecific && slices.ContainsFunc(field.Bytes, func(b byte) bool { return b != 0 }) {
+			set[field.Tag] = true
 		}
 	}
-	return false
+	return set
+}
+
+// coverage says which revocations a partial list has, and is empty for a complete one.
+func (l *list) coverage() string {
+	var parts []string
+	set := l.scopeFields()
+	for field, text := range [...]string{
+		pointName: "certificates that name its distribution point", onlyUsers: "end-entity certificates", onlyCAs: "CA certificates", onlyReasons: "some revocation reasons",
+	} {
+		if set[field] {
+			parts = append(parts, text)
+		}
+	}
+	return strings.Join(parts, ", and only ")
 }

@@ -53,8 +53,10 @@ type drill struct {
 	operator *client.Client
 	name     string
 	// steps are those of the engines in use.
-	steps  []*conclavev1.DrillSteps_Step
-	report *conclavev1.DrillReport
+	steps []*conclavev1.DrillSteps_Step
+	// authorities are the steps of the engines that issue certificates.
+	authorities []*conclavev1.DrillSteps_Step
+	report      *conclavev1.DrillReport
 	// undo takes back what was built, the last first.
 	undo []func(context.Context) error
 }
@@ -158,6 +160,10 @@ func (d *drill) rehearse(ctx context.Context) error {
 	if err := canary.plant(ctx); err != nil {
 		return err
 	}
+	certificates, err := canary.issue(ctx)
+	if err != nil {
+		return err
+	}
 	control, err := d.build(ctx, d.name+"-control")
 	if err != nil {
 		return err
@@ -186,6 +192,7 @@ func (d *drill) rehearse(ctx context.Context) error {
 		calls, watches, problem := n.cutOff(acknowledged)
 		d.judge("Cut-off on "+n.id, "no later request succeeds, and all access is blocked within "+span.String(cutOffWithin), problem, "requests blocked in %v, watch closed in %v", calls, watches)
 	}
+	d.checkLists(ctx, nodes, certificates)
 	d.judge("Logins", "are rejected", canary.refusesLogin(ctx), "login rejected")
 	d.judge("Outside the scope", "nothing is affected", errors.Join(d.checkTargets(ctx, canary), control.untouched(ctx)), "all targets belong to the drill, and the control namespace still works")
 	problem := checkAudit(ctx, nodes, o)
@@ -217,7 +224,7 @@ func (d *drill) await(ctx context.Context, since time.Time, accounts int) (o *co
 			}
 		}
 	}
-	done, all := order.Count(o.Counts, order.Done), order.Count(o.Counts)-len(d.steps) // checkSteps has the others
+	done, all := order.Count(o.Counts, order.Done), order.Count(o.Counts)-len(d.steps)-len(d.authorities) // checkSteps has the others, and issuers are left to people
 	d.check("Order", "all targets are done within "+span.String(doneWithin), o.State == order.Done && done == all, "%d of %d completed in %v", done, all, rounded(time.Since(since)))
 	if accounts == 0 {
 		d.omit("No database was specified, so no dynamic credentials were revoked.")

@@ -3,6 +3,7 @@ package drill_test
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"net"
 	"strings"
@@ -107,5 +108,23 @@ func TestDrillExercisesEnginesAndApprovers(t *testing.T) {
 				t.Errorf("not covered: %s", omitted)
 			}
 		})
+	}
+}
+
+func TestDrillChecksRevocationLists(t *testing.T) {
+	t.Parallel()
+	config := clienttest.Start(t, 1).Config
+	c := clienttest.Connect(t, config)
+	for _, call := range [][2]string{
+		{"sys/mounts/pki", `{"type": "pki"}`},
+		{"pki/root/generate/internal", `{"common_name": "CA", "key_type": "ec"}`},
+		{"sys/mounts/ssh", `{"type": "ssh"}`},
+		{"ssh/config/ca", `{"key_type": "ed25519"}`},
+	} {
+		must[json.RawMessage](t)(c.Call(t.Context(), "write", call[0], json.RawMessage(call[1])))
+	}
+	r := must[*conclavev1.SignedDrillReport](t)(drill.Run(t.Context(), config)).Report
+	if verdicts(r) != "Approvers false, Order true, Engine pki true, Engine ssh true, Logins true, Outside the scope true, Recovery true" {
+		t.Errorf("the checks are %v", r.Checks)
 	}
 }

@@ -38,6 +38,10 @@ func (d *drill) chooseSteps(ctx context.Context) error {
 	}
 	for _, step := range all.Steps {
 		switch {
+		case len(step.Issue) > 0:
+			if !slices.ContainsFunc(d.authorities, func(other *conclavev1.DrillSteps_Step) bool { return other.Engine == step.Engine }) {
+				d.authorities = append(d.authorities, step)
+			}
 		case step.Write != "":
 			if !slices.ContainsFunc(d.steps, func(other *conclavev1.DrillSteps_Step) bool { return other.Engine == step.Engine }) {
 				d.steps = append(d.steps, step)

@@ -70,12 +70,12 @@ func (i *importer) wants(path string, m mount) bool {
 }
 
 func (i *importer) engine(ctx context.Context, path string, m, ours mount) error {
-	isDatabase := m.Type == "database"
+	keepsType := m.Type == "database" || isAuthority(m)
 	if m.Type == "totp" {
 		i.left(path, "Vault does not export TOTP keys; enable the totp engine and enroll them again")
 		return nil
 	}
-	if m.Type != "kv" && m.Type != "generic" && !isDatabase {
+	if m.Type != "kv" && m.Type != "generic" && !keepsType {
 		i.left(path, "secrets engines of type %.64q are not supported yet", m.Type)
 		return nil
 	}
@@ -89,16 +89,16 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 			"type": "kv", "description": m.Description, "options": map[string]string{"version": m.version()}, "config": config,
 			"local": m.Local, "seal_wrap": m.SealWrap,
 		}
-		if isDatabase {
+		if keepsType {
 			input["type"] = m.Type
 		}
-		if isDatabase || m.Options["version"] == "" {
+		if keepsType || m.Options["version"] == "" {
 			delete(input, "options")
 		}
 		if made, err := i.make(ctx, "mounts", "sys/mounts/"+path, input); err != nil || !made {
 			return err
 		}
-	case isDatabase && ours.Type != m.Type, !isDatabase && (ours.Type != "kv" || ours.version() != m.version()):
+	case keepsType && ours.Type != m.Type, !keepsType && (ours.Type != "kv" || ours.version() != m.version()):
 		i.left(path, "the cluster has a different type of mount at this path; disable it if it is empty, or move it")
 		return nil
 	default:
@@ -107,7 +107,10 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 			i.left(path, differs+": %s", strings.Join(other, ", "))
 		}
 	}
-	if isDatabase {
+	if isAuthority(m) {
+		return i.authority(ctx, path, m.Type)
+	}
+	if keepsType {
 		return i.databases(ctx, path)
 	}
 	if m.version() == "1" {

@@ -118,7 +118,17 @@ func (s *Store) read(ctx context.Context, q *peerv1.AuditQuery) *peerv1.AuditFou
 	}
 	out := &peerv1.AuditFound{Reached: optional(found.Reached), Begins: optional(found.Begins), Next: uint64(next), Indexed: true}
 	for _, c := range found.Calls {
-		out.Entries = append(out.Entries, entryOf(c, query.NamespaceOf(c.Request)))
+		e := entryOf(c, query.NamespaceOf(c.Request))
+		if q.UnstoredCertificates {
+			if c.Response == nil || c.Response.Field("stored") != "false" {
+				continue
+			}
+			e.Details = map[string]string{}
+			for _, f := range c.Response.Fields {
+				e.Details[f.Name] = f.Value
+			}
+		}
+		out.Entries = append(out.Entries, e)
 	}
 	return out
 }

@@ -16,6 +16,7 @@ var certificatesPath = strings.TrimPrefix(access.CertificatesPrefix, "core/")
 // credentials lists the certificates of clients and operators as certificates/SERIAL.
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
+		Kinds: []string{engine.KindClientCertificate},
 		Scan: func(tx engine.Tx, after string) iter.Seq[string] {
 			return func(yield func(string) bool) {
 				for record := range tx.Scan(certificatesPath, after) {

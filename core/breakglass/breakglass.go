@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/auditsearch"
 	"github.com/conclave-secrets/conclave/core/authority"
 	"github.com/conclave-secrets/conclave/core/ceremony"
 	"github.com/conclave-secrets/conclave/core/cutoff"
@@ -55,6 +56,7 @@ type Parts struct {
 	Authority  *authority.Store
 	Terms      *ceremony.Terms
 	Findings   *findings.Store
+	Searches   *auditsearch.Store
 	Backups    intent.Archives
 }
 

@@ -29,7 +29,7 @@ func (s *Store) find(ctx context.Context, seen *entry, q inquiry) (found []*targ
 }
 
 func (s *Store) stage(ctx context.Context, seen *entry) (bool, error) {
-	found, err := s.find(ctx, seen, inquiry{actions: seen.said.Actions})
+	found, err := s.find(ctx, seen, inquiry{actions: seen.said.Actions, unstored: s.searchUnstored(ctx, seen.Scope, seen.said.Actions)})
 	if err == nil {
 		found, err = s.revise(ctx, seen.said.Id, found, nil)
 	}

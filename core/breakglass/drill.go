@@ -119,7 +119,10 @@ func (s *Store) drillSteps(_ context.Context, call *engine.Call, _ *conclavev1.N
 			key := engineType + " " + item.Kind
 			if steps[key] == nil {
 				d := s.Inventory.Credentials(item).Drill
-				steps[key] = &conclavev1.DrillSteps_Step{Kind: item.Kind, Engine: engineType, None: d.None, Write: d.Write, Body: d.Body, Read: d.Read}
+				steps[key] = &conclavev1.DrillSteps_Step{Kind: item.Kind, Engine: engineType, None: d.None, Write: d.Write, Body: d.Body, Read: d.Read, List: d.List}
+				for _, r := range d.Issue {
+					steps[key].Issue = append(steps[key].Issue, &conclavev1.DrillSteps_Request{Path: r.Path, Body: r.Body})
+				}
 			}
 			steps[key].Count++
 		}

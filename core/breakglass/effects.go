@@ -29,6 +29,11 @@ func (s *Store) hit(e *entry, t *target) (status, detail string, err error) {
 			return t.Shown.Status, t.Shown.Detail, err
 		}
 		return s.rotate(e, tx, t)
+	case kindIssued, kindIssuer:
+		return s.revokeIssued(e, tx, t)
+	case kindUnstored:
+		status, detail = e.awaitUnstored(t)
+		return status, detail, nil
 	case kindLease:
 		return endLease(tx, e.now, t)
 	case kindSecretID:

@@ -57,7 +57,7 @@ func (f *search) sortLease(in *space, lease string, x *engine.Index, subject fun
 		reason = whyNoAccess
 	case m != nil:
 		reason, detail = f.mismatch(in, m, name)
-	case f.scope.NamesLabels() || !f.scope.HasPlace(in.View, prefix, name): // its mount is being removed
+	case f.scope.NamesLabels() || f.scope.Kind != "" || f.scope.NamesIssued() || !f.scope.HasPlace(in.View, prefix, name): // its mount is being removed
 		reason = whyNotSelected
 	}
 	if (reason == "" || reason == whyNoLabel) && (!f.has(order.Revoke) || f.scope.Node != "") {

@@ -38,6 +38,11 @@ func (f *search) findOutlets(in *space) error {
 	}
 	policies, err := rotation.Policies(in.View)
 	for _, p := range policies {
+		if p.GetRole() != "" { // it issues certificates with its author's permission
+			if err := f.addOutlet(in, kindPolicy, p.Name, "role "+p.GetRole(), p.Author); err != nil {
+				return err
+			}
+		}
 		if p.Webhook == "" {
 			continue
 		}
@@ -71,7 +76,8 @@ func (f *search) addOutlet(in *space, kind, name, sendsTo string, by *peerv1.Aut
 
 // suspends reports whether the order suspends the policy or the webhook of a rotator.
 func (f *search) suspends(in *space, r rotation.Rotator) bool {
-	return r.Webhook != "" && (f.outlets[in.Key(outletRecord(kindWebhook, r.Webhook))] || f.outlets[in.Key(outletRecord(kindPolicy, r.Policy))])
+	return r.Webhook != "" && f.outlets[in.Key(outletRecord(kindWebhook, r.Webhook))] ||
+		(r.Webhook != "" || r.Role != "") && f.outlets[in.Key(outletRecord(kindPolicy, r.Policy))]
 }
 
 func suspend(e *entry, tx *state.Tx, t *target) (status, detail string, err error) {

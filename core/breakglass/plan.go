@@ -63,6 +63,9 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 		if isSecret(t) && t.Shown.Detail != "" {
 			t.Shown.Status = order.Manual
 		}
+		if t.Shown.Kind == kindUnstored {
+			t.Shown.Status = order.Residual
+		}
 		if listed[t.Shown.Kind]++; listed[t.Shown.Kind] <= limit {
 			out.Targets = append(out.Targets, t.Shown)
 		}
@@ -96,8 +99,14 @@ func (f *search) cautions() []string {
 	caution(len(f.targets) == 0 && !f.has(order.Lock, order.ReadOnly, order.Seal), "Nothing matches now. Check the selector and the actions.")
 	caution(logsIn && !f.has(order.Disable, order.Quarantine, order.Lock) && f.has(order.Revoke, order.Rotate),
 		"Callers that still have a password or a platform token can log in again and read new values. Add the disable action to prevent this.")
-	caution(f.scope.NamesSecrets() && !f.scope.NamesCallers() && f.has(order.Revoke),
+	secretsOnly := f.scope.NamesSecrets() && !f.scope.NamesCallers() && f.has(order.Revoke)
+	issued := slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindIssued || t.Shown.Kind == kindIssuer })
+	caution(secretsOnly && issued, "The selector names no callers, so their tokens stay valid and can request new certificates.")
+	caution(secretsOnly && !issued,
 		"The selector matches only secrets, so no token or certificate is revoked.")
+	caution(len(f.scope.Issuers) > 0, "The term issuer selects the issuer's certificates. If its key has leaked, select the issuer itself with path=MOUNT/issuer/NAME.")
+	caution(f.has(order.Disable, order.Quarantine) && !f.scope.NamesCallers() && (len(f.scope.Issuers) > 0 || f.scope.Serial != "" || f.scope.Name != ""),
+		"The terms issuer, serial and name do not block new certificates. To block them, select the role or the caller.")
 	caution(f.has(order.Rotate) && (f.scope.Read != "" || f.scope.Network != "" || f.scope.NamesCallers() && len(f.rights) == 0),
 		"The permissions of expired or unstored credentials, such as batch tokens, are unknown. To cover them, select their role or the secrets.")
 	caution(f.scope.Node != "", "The node had access to its clients' tokens and database credentials. They remain valid unless another order revokes them.")
@@ -186,6 +195,8 @@ func (f *search) consequences(p *conclavev1.Plan) (all []string) {
 	say(len(f.outlets) > 0, "Webhooks and rotation policies that the selected callers wrote are suspended, and stay so after an undo: %d.", len(f.outlets))
 	say(f.has(order.Rotate) && slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindStatic }),
 		"The passwords of the static credentials change, and their sessions are closed.")
+	say(slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindIssued || t.Shown.Kind == kindIssuer }),
+		"The TLS and SSH certificates are permanently revoked. A server rejects them once it has the new CRL, KRL or OCSP response.")
 	say(len(p.Leases) > 0, "The leased accounts are dropped and their sessions are closed.")
 	say(others > 0 && f.has(order.Rotate), "Unselected readers that must read the new values: %d.", others)
 	say(manual > 0, "Secrets without a usable rotator that must be replaced manually: %d.", manual)
@@ -216,7 +227,7 @@ func (f *search) required(ctx context.Context) (uint32, error) {
 			n = rule.Threshold
 			continue
 		}
-		guarded, err := f.search(ctx, f.root, inquiry{scope: scope, actions: usualActions})
+		guarded, err := f.search(ctx, f.root, inquiry{scope: scope, actions: usualActions, unstored: f.unstored})
 		if err != nil {
 			return 0, err
 		}

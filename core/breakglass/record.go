@@ -36,6 +36,8 @@ type entry struct {
 	said *conclavev1.OrderStatement
 	tx   *state.Tx
 	now  time.Time
+	// revoking has the calls to the mounts whose certificates a page revokes, by their prefixes.
+	revoking map[state.Key]*engine.Call
 	// suspending says that outlets were open when the transaction began. Rotators are what it has
 	// loaded, by namespace.
 	suspending bool

@@ -17,6 +17,8 @@ import (
 
 func (e *entry) settleResidual(t *target) (status, detail string) {
 	switch until := t.Shown.ResidualUntil; {
+	case until != nil && !e.now.Before(until.AsTime()) && t.Shown.Kind == kindUnstored:
+		return order.Done, "expired"
 	case until != nil && !e.now.Before(until.AsTime()):
 		return order.Done, "rotated, and the previous value has expired"
 	case e.AcceptedBy != "":

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -137,9 +135,7 @@ func (s *Store) follow(e *entry, tx *state.Tx, t *target, item *inventory.Item, 
 	case item.Compromised != nil:
 		return order.Failed, "the rotation ended, but the value is still the compromised one", nil
 	case r.AcceptedUntil.After(e.now):
-		if t.Shown.ResidualUntil = timestamppb.New(r.AcceptedUntil); r.AcceptedUntil.After(e.Order.ResidualUntil.AsTime()) {
-			e.Order.ResidualUntil = t.Shown.ResidualUntil
-		}
+		e.residualUntil(t, r.AcceptedUntil)
 		return order.Residual, "rotated; its target accepts the previous value until " + r.AcceptedUntil.UTC().Format(time.RFC3339), nil
 	case item.Kind == engine.KindTransitKey:
 		return order.Done, "rotated; earlier versions still decrypt and verify until you raise min_decryption_version", nil

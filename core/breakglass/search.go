@@ -30,6 +30,9 @@ const (
 	kindWebhook     = "webhook"
 	kindPolicy      = "rotation-policy"
 	kindLease       = "lease"
+	kindIssuer      = "issuer"
+	kindIssued      = "issued-certificate"
+	kindUnstored    = "unstored-certificates"
 	kindWrapped     = "wrapped-answer"
 	kindSecretID    = "secret-id"
 	kindEnrollment  = "enrollment-token"
@@ -46,7 +49,7 @@ const (
 // does not reach them.
 var kinds = []string{
 	kindNode, kindKeyTerm, kindAuthority, kindRootKey, kindWebhook, kindPolicy,
-	kindLease, kindWrapped, kindSecretID, kindEnrollment, kindToken, kindCertificate, kindEntity, kindRole, kindMount, kindStatic, kindSecret,
+	kindIssuer, kindIssued, kindUnstored, kindLease, kindWrapped, kindSecretID, kindEnrollment, kindToken, kindCertificate, kindEntity, kindRole, kindMount, kindStatic, kindSecret,
 }
 
 type target = peerv1.TargetPage_Target
@@ -97,6 +100,10 @@ type search struct {
 	taken map[string]bool
 	// labels are those of the credentials that match the terms about secrets.
 	labels map[engine.Labels]bool
+	// unstored are the certificates of the audit logs, and matchedTerms the terms about
+	// certificates that a target matches.
+	unstored     map[state.Key]*unstored
+	matchedTerms map[string]bool
 	// hasLogins says that a selected token came from a login.
 	hasLogins bool
 	// outlets are the targets to suspend, and recipients counts the secrets that each other webhook
@@ -111,12 +118,13 @@ type inquiry struct {
 	actions []string
 	listed  int
 	// behind are the nodes that have not reported their latest readers.
-	behind []string
+	behind   []string
+	unstored map[state.Key]*unstored
 }
 
 // inquire prepares a search. It waits for other nodes, so the caller must not hold the keys.
 func (s *Store) inquire(ctx context.Context, scope *peerv1.Scope, actions []string, listed int) inquiry {
-	q := inquiry{scope: scope, actions: actions, listed: listed}
+	q := inquiry{scope: scope, actions: actions, listed: listed, unstored: s.searchUnstored(ctx, scope, actions)}
 	if needsReads(cutoff.NewScope(scope), actions) {
 		q.behind = s.Readers.Flush(ctx)
 	}
@@ -133,7 +141,7 @@ func (s *Store) newSearch(root *state.View, q inquiry) (f *search, err error) {
 		byID: map[string]*space{}, excluded: map[string]*excluded{}, selected: map[state.Key]bool{}, ids: map[string]bool{},
 		rights: map[*policy.ACL]*space{}, entities: map[string]*access.Entity{}, read: map[state.Key]bool{}, doubts: map[state.Key]string{},
 		gaps: map[string]bool{}, taken: map[string]bool{}, outlets: map[state.Key]bool{}, recipients: map[state.Key]uint32{},
-		labels: map[engine.Labels]bool{},
+		labels: map[engine.Labels]bool{}, unstored: q.unstored, matchedTerms: map[string]bool{},
 	}
 	if f.table, err = cutoff.Load(root.Begin(false)); err != nil {
 		return nil, err
@@ -152,10 +160,10 @@ func (s *Store) search(ctx context.Context, root *state.View, q inquiry) (*searc
 	if state.FormatOf(root) < outletFormat {
 		f.omit(whyOlderNodes, f.spaces[0], kindNode, "", "see 'conclave operator members'")
 	}
-	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findReads, f.findOutlets, f.findLeases, f.findWrapped, f.findSecrets, f.findRest}
+	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findReads, f.findOutlets, f.findIssued, f.findLeases, f.findWrapped, f.findSecrets, f.findRest}
 	if q.scope.Node != "" {
 		f.addNode()
-		steps = []func(*space) error{f.findLeases, f.findSecrets, f.findRest}
+		steps = []func(*space) error{f.findIssued, f.findLeases, f.findSecrets, f.findRest}
 	}
 	for _, step := range steps {
 		for _, in := range f.spaces {

@@ -62,6 +62,9 @@ func (f *search) findSecrets(in *space) (err error) {
 			continue
 		}
 		for name := range m.Engine.Credentials.Scan(in.Begin(false).Below(m.Prefix), "") {
+			if issuanceOf(m) != nil && (strings.HasPrefix(name, certPrefix) || f.selected[in.Key(m.Prefix+name)]) { // see findIssued
+				continue
+			}
 			if err := s.sort(at, m, name); err != nil {
 				return err
 			}
@@ -109,9 +112,20 @@ func (s *secretSearch) sort(at string, m *mount.Mount, name string) error {
 
 // mismatch returns why the terms about secrets do not hold for a name in a mount, "" if they do.
 func (f *search) mismatch(in *space, m *mount.Mount, name string) (reason, detail string) {
-	if !f.scope.HasPlace(in.View, m.Prefix, name) {
+	if !f.scope.HasPlace(in.View, m.Prefix, name) || f.scope.NamesIssued() {
 		return whyNotSelected, ""
 	}
+	if f.scope.Kind != "" {
+		if kind, err := inventory.KindOf(in.View, m, name); err != nil {
+			return whyUnreadable, fault.From(err).Msg
+		} else if !f.scope.HasKind(kind) {
+			return whyNotSelected, ""
+		}
+	}
+	return f.mismatchLabels(in, m, name)
+}
+
+func (f *search) mismatchLabels(in *space, m *mount.Mount, name string) (reason, detail string) {
 	if !f.scope.NamesLabels() {
 		return "", ""
 	}

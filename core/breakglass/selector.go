@@ -24,7 +24,7 @@ const everything = "all"
 
 // keys are those of terms, in the order in which they are resolved.
 var keys = []string{
-	"namespace", "mount", "path", "class", "owner", "environment", "sensitivity",
+	"namespace", "mount", "path", "class", "owner", "environment", "sensitivity", "kind", "issuer", "serial", "name",
 	"entity", "group", "alias", "spiffe", "certificate", "token", "network", "role", "read", "since", "node",
 }
 
@@ -60,7 +60,7 @@ func termsOf(selector []string) (map[string][]string, error) {
 			return nil, invalid("a selector must be %q alone, or KEY=VALUE terms with the keys %s", everything, strings.Join(keys, ", "))
 		case strings.Trim(value, "/* ") == "":
 			return nil, invalid("the term %s has no value", key)
-		case key != "certificate" && strings.Contains(folderOf(value), "*"):
+		case key != "certificate" && key != "name" && strings.Contains(folderOf(value), "*"):
 			return nil, invalid("the term %s does not accept patterns; a path includes everything below it", key)
 		}
 		if err := engine.CheckLine("the term "+key, value, engine.MaxPath); err != nil {
@@ -85,12 +85,14 @@ func checkTerms(terms map[string][]string) error {
 		return invalid("the terms read and since must be used together: read=secret/app/db since=2027-01-31T08:00:00Z")
 	case len(terms["since"]) > 1:
 		return invalid("the term since is given twice; it applies to all values of read")
-	case len(terms["namespace"]) > 1 && slices.ContainsFunc([]string{"mount", "path", "entity", "group", "role", "read"}, has):
-		return invalid("the terms mount, path, entity, group, role and read name something in one namespace; propose one order for each namespace")
+	case len(terms["namespace"]) > 1 && slices.ContainsFunc([]string{"mount", "path", "entity", "group", "role", "issuer", "read"}, has):
+		return invalid("the terms mount, path, entity, group, role, issuer and read name something in one namespace; propose one order for each namespace")
 	}
-	isMethod := func(path string) bool { return strings.HasPrefix(folderOf(path), mount.Auth) }
+	if slices.ContainsFunc(terms["role"], func(path string) bool { return isAuthPath(path) != isAuthPath(terms["role"][0]) }) {
+		return invalid("the term role mixes auth roles and roles that issue certificates; propose one order for each")
+	}
 	for _, key := range []string{"mount", "path"} {
-		if slices.ContainsFunc(terms[key], func(path string) bool { return isMethod(path) != isMethod(terms[key][0]) }) {
+		if slices.ContainsFunc(terms[key], func(path string) bool { return isAuthPath(path) != isAuthPath(terms[key][0]) }) {
 			return invalid("the term %s mixes auth methods and secrets; use the term role for the auth methods", key)
 		}
 	}
@@ -134,6 +136,8 @@ func (s *Store) resolve(root *state.View, selector []string) (*peerv1.Scope, err
 	switch {
 	case len(scopes) == 0:
 		return new(peerv1.Scope), nil
+	case (scopes[0].Kind != "" || cutoff.NewScope(scopes[0]).NamesIssued()) && state.FormatOf(root) < severalFormat:
+		return nil, errOlderNodes
 	case len(scopes) > 1 && state.FormatOf(root) < severalFormat:
 		return nil, fault.New(fault.Precondition, "some nodes run an older version that would enforce only the first value of a term; propose one order for each value")
 	}
@@ -147,8 +151,9 @@ func (r *resolver) step(key string) func(string) error {
 		return func(value string) error { *field = value; return nil }
 	}
 	return map[string]func(string) error{
-		"namespace": r.namespace, "mount": r.path, "path": r.path, "role": r.role, "class": r.class, "entity": r.entity, "group": r.group,
+		"namespace": r.namespace, "mount": r.path, "path": r.path, "role": r.anyRole, "class": r.class, "entity": r.entity, "group": r.group,
 		"spiffe": r.spiffe, "certificate": r.certificate, "token": r.token, "network": r.network, "read": r.read, "since": r.since, "node": r.node,
+		"kind": r.kind, "issuer": r.issuer, "serial": r.serial, "name": r.name,
 		"owner": text(&r.scope.Owner), "environment": text(&r.scope.Environment), "sensitivity": text(&r.scope.Sensitivity), "alias": text(&r.scope.Alias),
 	}[key]
 }
@@ -172,6 +177,9 @@ func (r *resolver) path(path string) error {
 		return r.role(path)
 	}
 	m, inside := r.Mounts.Of(r.v, path)
+	if m != nil {
+		inside = r.issuerByName(m, inside)
+	}
 	switch {
 	case r.scope.Mount != "":
 		return invalid("a path includes its mount, so omit the term mount")

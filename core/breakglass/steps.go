@@ -125,6 +125,7 @@ func (s *Store) workOn(e *entry, path string) error {
 		return err
 	}
 	changed := false
+	e.revoking = map[state.Key]*engine.Call{}
 	e.suspending, e.rotators = e.hasOpenOutlets(), map[string]func(*inventory.Item) rotation.Rotator{}
 	for _, t := range p.Targets {
 		if !isOpen(t) || e.tx.Touched() > maxTouched {
@@ -143,7 +144,7 @@ func (s *Store) workOn(e *entry, path string) error {
 	if !changed {
 		return nil
 	}
-	return p.save(e.tx)
+	return cmp.Or(s.noteRevoked(e), p.save(e.tx))
 }
 
 // conclude takes the next of the steps that follow the targets.

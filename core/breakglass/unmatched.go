@@ -39,6 +39,8 @@ func (f *search) unmatched() (all []string) {
 			hasTarget(func(t *conclavev1.OrderTarget) bool {
 				return t.Kind == kindCertificate && engine.Glob(x.Certificate, t.Name)
 			}))
+		check(second.Serial != "", "serial", x.Serial, func() bool { return f.matchedTerms["serial="+x.Serial] })
+		check(second.Name != "", "name", x.Name, func() bool { return f.matchedTerms["name="+x.Name] })
 		for i, want := range labelsOf(x) {
 			check(labelsOf(second)[i] != "", engine.LabelNames[i], want, func() bool {
 				return slices.ContainsFunc(seen, func(l engine.Labels) bool { return engine.SameLabel(want, l.Values()[i]) })

@@ -96,6 +96,8 @@ func (g *Gate) Admit(c Call) error {
 		return errNoChild
 	case !t.concerns(c.Caller) || c.isCeremony():
 		return nil
+	case c.Target.Route != nil && c.Target.Route.Public: // or nobody would learn what the order has revoked
+		return nil
 	case c.isSelfService():
 		if c.Caller, err = g.user(&c); err != nil {
 			return err

@@ -22,7 +22,8 @@ type Scope struct {
 	// Tokens, Certificates and Reads are all values of their terms.
 	Tokens, Certificates, Reads []string
 
-	namespaces, entities, groups, aliases, spiffes, origins values
+	namespaces, entities, groups, aliases, spiffes, origins, kinds values
+	issued                                                         issuedTerms
 	// labels are in the order of engine.LabelNames.
 	labels [len(engine.LabelNames)]values
 	// places has the mounts and paths, as the prefix of a mount and a name in it.
@@ -44,6 +45,9 @@ func (v values) allow(matches func(value string) bool) bool {
 	return len(v) == 0 || slices.ContainsFunc(v, matches)
 }
 
+// include is allow for one value.
+func (v values) include(value string) bool { return len(v) == 0 || slices.Contains(v, value) }
+
 // NewScope prepares a stored scope.
 func NewScope(stored *peerv1.Scope) *Scope {
 	s := &Scope{Scope: stored, namespaces: values{stored.Namespace}, places: map[string]bool{}}
@@ -59,6 +63,11 @@ func NewScope(stored *peerv1.Scope) *Scope {
 		s.aliases.add(x.Alias)
 		s.spiffes.add(x.Spiffe)
 		s.origins.add(x.Origin)
+		s.kinds.add(x.Kind)
+		s.issued.roles.add(x.IssuingRole)
+		s.issued.serials.add(x.Serial)
+		s.issued.names.add(x.Name)
+		s.issued.issuers = append(s.issued.issuers, x.Issuers...)
 		for i, label := range (engine.Labels{Class: conclavev1.Class(x.Class), Owner: x.Owner, Environment: x.Environment, Sensitivity: x.Sensitivity}).Values() {
 			s.labels[i].add(label)
 		}
@@ -95,7 +104,15 @@ func (s *Scope) NamesLabels() bool {
 }
 
 // NamesSecrets reports whether there are terms about secrets.
-func (s *Scope) NamesSecrets() bool { return s.Mount != "" || s.NamesLabels() }
+func (s *Scope) NamesSecrets() bool {
+	return s.Mount != "" || s.Kind != "" || s.NamesLabels() || s.NamesIssued()
+}
+
+// NamesPlace reports whether a term has exactly the path of a record.
+func (s *Scope) NamesPlace(record string) bool { return s.places[record] }
+
+// HasKind reports whether the term kind holds.
+func (s *Scope) HasKind(kind string) bool { return s.kinds.include(kind) }
 
 // Whole reports whether everything in a namespace is meant.
 func (s *Scope) Whole() bool { return !s.NamesCallers() && !s.NamesSecrets() && s.Node == "" }
@@ -201,8 +218,15 @@ func (s *Scope) HasTarget(v *state.View, t mount.Target) bool {
 	if t.Mount == nil || !t.Mount.Secrets() {
 		return false
 	}
-	name := t.Rest
+	name, issuing := t.Rest, t.Mount.Authority() != nil
 	switch c := t.Mount.Engine.Credentials; {
+	case issuing:
+		var has bool
+		if name, has = s.hasIssuing(t); !has {
+			return false
+		}
+	case s.NamesIssued():
+		return false
 	case c != nil && c.Subject != nil:
 		name = c.Subject(t.Route, t.Rest)
 	case t.Route.Reveals != nil:
@@ -212,6 +236,11 @@ func (s *Scope) HasTarget(v *state.View, t mount.Target) bool {
 	default: // every route of such an engine is about the credential that its path names
 		if route := t.Mount.Engine.Revealing(); route != nil {
 			name = route.Reveals.Record + t.Rest
+		}
+	}
+	if s.Kind != "" && !issuing {
+		if kind, err := inventory.KindOf(v, t.Mount, name); err == nil && !s.HasKind(kind) {
+			return false
 		}
 	}
 	if has := s.HasPlace(v, t.Mount.Prefix, name); !has || !s.NamesLabels() {

@@ -92,7 +92,8 @@ func (s *Store) Domain() domain.Domain {
 		Sys:  s.routes(),
 		Jobs: []cluster.Job{{Name: "findings", Run: s.run}},
 		Credentials: &engine.Credentials{
-			Scan: engine.NamesBelow(entryPrefix), Get: inventoryEntry,
+			Kinds: []string{"finding"},
+			Scan:  engine.NamesBelow(entryPrefix), Get: inventoryEntry,
 			Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
 			Drill:     engine.Drill{None: "a finding is a copy outside the cluster; the drill covers the credential that it matches"},
 		},

@@ -234,7 +234,10 @@ func (s *Store) settled(tx *state.Tx, now time.Time, mountPrefix string, in *pee
 		return nil
 	}
 	call := &engine.Call{Now: now, Options: m.Options, Tx: tx.Below(m.Prefix), Result: result}
-	return m.Engine.Settled(call, fromPeer(in), last)
+	if err := m.Engine.Settled(call, fromPeer(in), last); err != nil {
+		return err
+	}
+	return s.mounts.NoteRevoked(s.host, m.Prefix, call) // the lease of a certificate may have ended
 }
 
 // change commits a change of an intent and what goes with it.

@@ -7,6 +7,7 @@
 package inventory
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -214,4 +215,36 @@ func LabelsOf(v *state.View, m *mount.Mount, name string) (own engine.Labels, er
 		own, err = c.Labels(v.Begin(false).Below(m.Prefix), name)
 	}
 	return own.Or(m.Options.Inherited()), err
+}
+
+// KindOf returns the kind of the credential with a name in a mount, or of those that the name
+// issues under a lease. It is empty if there is none.
+func KindOf(v *state.View, m *mount.Mount, name string) (string, error) {
+	c := m.Engine.Credentials
+	if c == nil {
+		return "", nil
+	}
+	for _, describe := range []func(*engine.Call) (*engine.Entry, error){c.Get, c.Leased} {
+		if describe == nil {
+			continue
+		}
+		if e, err := describe(source{mount: m}.call(v.Begin(false), time.Time{}, name)); e != nil || err != nil {
+			return cmp.Or(e, new(engine.Entry)).Kind, err
+		}
+	}
+	return "", nil
+}
+
+// Kinds returns the kinds of credentials of all engines and domains, sorted.
+func (s *Store) Kinds() (all []string) {
+	for _, c := range s.domains {
+		all = append(all, c.Kinds...)
+	}
+	for _, e := range s.mounts.Kinds.Engines {
+		if e.Credentials != nil {
+			all = append(all, e.Credentials.Kinds...)
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }

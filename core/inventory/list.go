@@ -26,6 +26,10 @@ type Query struct {
 	NoLeases, NoDomains bool
 	// Compromised selects only marked credentials.
 	Compromised bool
+	// Name selects certificates; see engine.MatchName.
+	Name string
+	// Expiring selects what is valid and expires within this time.
+	Expiring time.Duration
 	// Viewer limits the list to what a caller may see. Nil sees everything.
 	Viewer *Viewer
 }
@@ -165,14 +169,20 @@ func (s *Store) ListIn(spaces []Space, now time.Time, q Query) iter.Seq2[Listed,
 				continue
 			}
 			item, err := c.get(c.in.Begin(false), now, c.name)
-			if item != nil && (err != nil || q.selects(item)) && !yield(Listed{item, c.in}, err) {
+			if item != nil && (err != nil || q.selects(item, now)) && !yield(Listed{item, c.in}, err) {
 				return
 			}
 		}
 	}
 }
 
-func (q *Query) selects(item *Item) bool {
+func (q *Query) selects(item *Item, now time.Time) bool {
+	if q.Expiring > 0 && (item.Revoked || item.Deleted || !item.Expires.After(now) || item.Expires.After(now.Add(q.Expiring))) {
+		return false
+	}
+	if q.Name != "" && !slices.ContainsFunc(item.Names, func(name string) bool { return engine.MatchName(q.Name, name) }) {
+		return false
+	}
 	return (q.Kind == "" || q.Kind == item.Kind) && q.Labels.Match(item.Labels) && (!q.Compromised || item.Compromised != nil)
 }
 

@@ -3,6 +3,7 @@ package inventory
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +27,7 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Inve
 	q := Query{
 		Path: strings.Trim(strings.TrimSuffix(in.Path, "*"), "/"), After: in.After, Kind: in.Kind, Compromised: in.Compromised, Viewer: ViewerOf(ctx, call.Now),
 		Labels: engine.Labels{Owner: in.Owner, Environment: in.Environment, Sensitivity: in.Sensitivity},
+		Name:   in.Name, Expiring: time.Duration(min(in.ExpiringSeconds, engine.Century)) * time.Second,
 	}
 	if in.Class != "" {
 		if q.Labels.Class, err = engine.ClassNamed(strings.ToLower(in.Class)); err != nil {
@@ -37,6 +39,9 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Inve
 		return nil, err
 	}
 	out := &conclavev1.Inventory{Time: timestamppb.New(call.Now), Cluster: state.Cluster(s.host.State())}
+	if in.Kind != "" && !slices.Contains(s.Kinds(), in.Kind) {
+		return nil, fault.New(fault.Invalid, "kind must be one of %s", strings.Join(s.Kinds(), ", "))
+	}
 	for l, err := range s.ListIn(scope.Spaces, call.Now, q) {
 		if n := len(out.Credentials); in.Limit > 0 && n == int(in.Limit) {
 			out.NextAfter = new(out.Credentials[n-1].Path)
@@ -57,7 +62,7 @@ func describe(l Listed) *conclavev1.InventoryEntry {
 	e := &conclavev1.InventoryEntry{
 		Path: l.FullPath(), Kind: l.Kind, Class: l.Values()[0], Owner: l.Owner, Environment: l.Environment, Sensitivity: l.Sensitivity,
 		Inherited: l.Missing(l.Own), Changed: Stamp(l.Made), Expires: Stamp(l.Expires), Generation: l.Generation, Holder: l.Holder,
-		Abilities: l.Can.Names(), Deleted: l.Deleted, Compromised: l.Compromised,
+		Abilities: l.Can.Names(), Deleted: l.Deleted, Compromised: l.Compromised, Names: l.Names, Revoked: l.Revoked,
 	}
 	if l.Parent != "" {
 		e.Parent = l.In.Prefix + l.ParentPath()

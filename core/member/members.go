@@ -291,13 +291,23 @@ func (s *Store) dismiss(tx *state.Tx, m *peerv1.MemberRecord) error {
 	if err := survives(tx, s.host.Node().Servers(), m); err != nil {
 		return err
 	}
-	b, err := proto.Marshal(&peerv1.RemovedRecord{Incarnation: m.Incarnation})
+	b, err := proto.Marshal(&peerv1.RemovedRecord{Incarnation: m.Incarnation, Time: s.host.Node().Now().Unix()})
 	if err != nil {
 		return err
 	}
 	tx.PutOpen(state.OpenRemoved+m.Id, b)
 	ChangeGossipKey(tx)
 	return nil
+}
+
+// RemovedSince reports whether a member was removed at or after a time.
+func RemovedSince(s *fsm.State, since time.Time) bool {
+	for _, stored := range s.Scan(fsm.Open(state.OpenRemoved)) {
+		if r := new(peerv1.RemovedRecord); proto.Unmarshal(stored.Value, r) == nil && r.Time >= since.Unix() {
+			return true
+		}
+	}
+	return false
 }
 
 // survives refuses to remove a member, or its vote, if the other voters could not go on without it.

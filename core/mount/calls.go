@@ -94,7 +94,11 @@ func (s *Router) enableMount(_ context.Context, call *engine.Call, in *conclavev
 	if err := s.checkMountPath(tx, m.Path); err != nil {
 		return nil, err
 	}
-	return &conclavev1.EnableMountResponse{}, s.addNew(call, &peerv1.MountTable_Entry{Id: state.NewID(), Mount: m})
+	entry := &peerv1.MountTable_Entry{Id: state.NewID(), Mount: m}
+	if added := s.mounted(tx.View, entry); added.Authority() != nil {
+		added.Release(tx)
+	}
+	return &conclavev1.EnableMountResponse{}, s.addNew(call, entry)
 }
 
 // checkMountPath refuses paths that belong to the cluster or to a namespace in this one.
@@ -169,6 +173,9 @@ func (s *Router) disableMount(_ context.Context, call *engine.Call, _ *conclavev
 		table.Removed = append(table.Removed, gone)
 		Revoke(tx, gone.Id+"/")
 		call.Warn("The mount is disabled. Its leases are being revoked in the background")
+	}
+	if tx.View.RevisionOf(completePrefix+gone.Id) != 0 {
+		tx.Delete(completePrefix + gone.Id)
 	}
 	table.Entries = slices.DeleteFunc(table.Entries, func(e *peerv1.MountTable_Entry) bool { return e == gone })
 	return &conclavev1.DisableMountResponse{}, state.Write(tx, TablePath, table, 0)

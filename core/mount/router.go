@@ -52,7 +52,7 @@ func byType(engines []engine.Engine) map[string]*engine.Engine {
 
 var recordKinds = slices.Concat(
 	engine.Declare(engine.RestoreRebuilds, TablePath),
-	engine.Declare(engine.RestoreNever, promises),
+	engine.Declare(engine.RestoreNever, promises, completePrefix+"*"),
 )
 
 // Domain is what the router does besides finding.
@@ -314,6 +314,9 @@ func (s *Router) mounted(v *state.View, e *peerv1.MountTable_Entry) *Mount {
 			RequiredMetadata: e.Mount.RequiredMetadata, Labels: e.Mount.Labels, Tenant: v.Namespace() != "", Directory: directory,
 			DefaultTTL: time.Duration(e.Mount.Config.GetDefaultLeaseTtl()) * time.Second, MaxTTL: time.Duration(e.Mount.Config.GetMaxLeaseTtl()) * time.Second,
 		},
+	}
+	if m.Options.Trust = (trust{s}); m.Authority() != nil {
+		m.Options.RevocationHold = m.revocationHold
 	}
 	if m.Options.Restored = e.Restored; s.Attest != nil {
 		m.Options.Attest = s.Attest(e.Mount.Path)

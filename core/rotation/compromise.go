@@ -16,6 +16,8 @@ type Rotator struct {
 	Name, Obstacle string
 	// Policy is the policy that applies, and Webhook the one that would receive the values.
 	Policy, Webhook string
+	// Role is where the pki rotator issues certificates.
+	Role string
 }
 
 // Rotators returns a function that finds the rotator of each credential in a namespace.

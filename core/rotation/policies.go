@@ -71,6 +71,9 @@ func (s *Store) checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy, sentEver
 	case p.PasswordPolicy != "" && p.Rotator != byGenerate && p.Rotator != byWebhook:
 		return fault.New(fault.Invalid, "password_policy applies only to the generate and webhook rotators")
 	}
+	if p.Rotator == byPKI || p.Role != nil {
+		return s.checkRole(tx, p)
+	}
 	if p.PasswordPolicy != "" {
 		_, err := password.In(tx)(p.PasswordPolicy)
 		return err
@@ -82,9 +85,9 @@ var errNoPolicy = fault.New(fault.NotFound, "there is no such rotation policy; s
 
 // rotatorNames are the values that a policy's rotator can have.
 func (s *Store) rotatorNames() []string {
-	names := []string{byGenerate, byWebhook}
+	names := []string{byGenerate, byWebhook, byPKI}
 	for _, e := range s.mounts.Kinds.Engines {
-		if e.Credentials != nil && e.Credentials.Steps != nil {
+		if e.Credentials != nil && e.Credentials.Steps != nil && e.Type != byPKI {
 			names = append(names, e.Type)
 		}
 	}
@@ -126,6 +129,9 @@ func (s *Store) updated(call *engine.Call, in *conclavev1.RotationPolicy) (p *co
 	sentEverything := sendsEverything(p)
 	engine.Update(p, in)
 	p.Name, p.WrittenBy, p.Suspended = call.Path, nil, nil
+	if p.GetRole() == "" {
+		p.Role = nil
+	}
 	if err := s.checkPolicy(tx, p, sentEverything); err != nil || p.Webhook == "" {
 		return p, "", err
 	}
@@ -141,6 +147,9 @@ func (s *Store) updated(call *engine.Call, in *conclavev1.RotationPolicy) (p *co
 func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclavev1.RotationPolicy) (*conclavev1.RotationEmpty, error) {
 	p, binding, err := s.updated(call, in)
 	if err != nil {
+		return nil, err
+	}
+	if err := mayIssue(ctx, call.Now, p); err != nil {
 		return nil, err
 	}
 	tx := state.Whole(call.Tx)

@@ -64,6 +64,15 @@ func (t *turn) next() (o *order, err error) {
 	case t.hasSteps():
 		o.engine = true
 		return o, nil
+	case t.r.Policy.GetRole() != "" && t.r.Step == stepCreate:
+		o.local = (*turn).renew
+		return o, nil
+	case t.r.Policy.GetRole() != "":
+		waits, err := t.waits()
+		if o.local = (*turn).retireCertificate; waits {
+			o.local = (*turn).glance
+		}
+		return o, err
 	case t.values() == nil || rotator != byGenerate && rotator != byWebhook: // an earlier release began it
 		o.local = func(t *turn) error { return t.end("the " + rotator + " rotator cannot rotate this secret") }
 		return o, nil

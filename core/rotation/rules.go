@@ -29,6 +29,7 @@ const (
 const (
 	byGenerate = "generate"
 	byWebhook  = "webhook"
+	byPKI      = "pki"
 )
 
 // usualAlerts are the warnings of a policy that names none, in seconds before the time that they
@@ -275,7 +276,7 @@ func rotatorOf(item *inventory.Item, r *rule) (out Rotator) {
 	if item.Can&engine.Rotate != 0 {
 		out.Name = item.Mount.Engine.Type
 	} else if out.Obstacle = r.obstacle(item); out.Obstacle == "" {
-		out.Name, out.Webhook = r.Rotator, r.Webhook
+		out.Name, out.Webhook, out.Role = r.Rotator, r.Webhook, r.GetRole()
 	}
 	return out
 }
@@ -295,6 +296,10 @@ func (r *rule) obstacle(item *inventory.Item) string {
 	case own && r.Rotator != item.Mount.Engine.Type:
 		return "the secrets engine rotates this credential: its policy must use the " + item.Mount.Engine.Type + " rotator"
 	case own, r.Rotator == byWebhook:
+		return ""
+	case r.GetRole() != "" && item.Class != conclavev1.Class_CLASS_TLS_CERT:
+		return "the pki rotator applies only to the class tls-cert"
+	case r.GetRole() != "":
 		return ""
 	case r.Rotator != byGenerate:
 		return "the " + r.Rotator + " rotator applies only to a " + r.Rotator + " mount; for a stored secret, use generate or webhook"

@@ -357,7 +357,7 @@ func (t *turn) take(result response) error {
 // promote makes the pending value the current one, unless somebody has written another meanwhile.
 func (t *turn) promote() error {
 	if t.Version != t.r.Former {
-		if t.r.Failure = "another value was written during the rotation"; t.r.Policy.Rotator == byGenerate {
+		if t.r.Failure = "another value was written during the rotation"; t.r.Policy.Rotator != byWebhook {
 			t.r.Step = stepUndo
 			return t.take(response{})
 		}

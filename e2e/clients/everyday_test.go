@@ -19,6 +19,7 @@ func TestEverydayClients(t *testing.T) {
 		{name: "vault policy, token, auth", flows: []string{"vault/access"}},
 		{name: "vault secrets, path-help", flows: []string{"vault/mounts"}},
 		{name: "Vault Agent with templates and exec", flows: []string{"vault/agent"}},
+		{name: "vault pki health-check, Vault Agent with certificates", flows: []string{"vault/certificates"}},
 		{name: "vault-client-go", flows: goTest(build(t, "generated", ""))},
 	}
 	env := environment(t, harness.Start(t, harness.Options{Nodes: testsize.Rounds(3, 1)}))

@@ -71,6 +71,14 @@ var once = []struct {
 		command: "breakglass claim", args: "$N --context first", shows: `cvs_\S+`,
 		before: "conclave --context first breakglass access on-call --for 10m --emergency --incident $N --reason test --yes",
 	},
+	{
+		command: "pki setup", args: `example.internal --mount $N --export-root-key $N --recipient "$(cat holder.pub)"`, files: true, shows: "The root key is only in",
+		meanwhile: "test ! -e $N && ! conclave pki ca --mount $N", after: "test -s $N && conclave pki ca --mount $N",
+	},
+	{
+		command: "pki issue", args: "a.example.internal --mount $N --out $N", files: true, shows: "tls.key",
+		before: "conclave pki setup example.internal --mount $N", meanwhile: "test ! -e $N/tls.key", after: "test -s $N/tls.key",
+	},
 	{command: "webhook create", args: "$N https://hooks.example/", shows: `whsec_\S+`},
 	{command: "webhook rotate", args: "$N", shows: `whsec_\S+`, before: "conclave webhook create $N https://hooks.example/"},
 	{command: "enroll token create", args: "$N --policy default", shows: `\S{40,}`},
@@ -129,6 +137,8 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	inventory dismiss, mount labels, operator profile adopt, operator profile show, policy unused, policy what-if, rotation cancel,
 	operator join-rule admit, operator join-rule cancel, operator join-rule delete, operator join-rule set, operator join-rule share,
 	operator join-rule show, operator join-rule status,
+	operator join-rule show, operator join-rule status, operator setup-relay,
+	operator revocations accept, operator revocations list, operator revocations replay, pki ca, pki list, pki revoke,
 	scan adopt, scan import, scan install-hook, webhook resume`
 
 // desk is where an operator works.

@@ -13,7 +13,7 @@ import (
 )
 
 // unreadable matches the reasons for what no import can copy.
-var unreadable = regexp.MustCompile(`cannot be read|the source rotates its password|the other settings are imported`)
+var unreadable = regexp.MustCompile(`cannot be read|does not export CA keys|addresses are imported unchanged|the source rotates its password|the other settings are imported`)
 
 // checkImport finds settings that Vault returns in a form that the import cannot write, or that it
 // does not recognize when it runs again.

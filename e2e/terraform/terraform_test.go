@@ -5,7 +5,10 @@
 package terraform
 
 import (
+	"crypto/rand"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"os"
 	"os/exec"
@@ -91,7 +94,12 @@ func newWorkspace(t *testing.T, conclave bool) *workspace {
 	for name, s := range map[string]*dbtest.Server{"postgresql": postgresql, "mysql": mariadb, "redis": redis} {
 		databases[name] = map[string]any{"host": s.Host, "port": s.Port, "username": s.User, "password": s.Password}
 	}
-	variables, err := json.Marshal(map[string]any{"conclave": conclave, "ca": testca.New(t, "terraform").PEM(), "databases": databases})
+	request, err := x509.CreateCertificateRequest(rand.Reader, new(x509.CertificateRequest), testca.New(t, "request").Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	csr := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: request}))
+	variables, err := json.Marshal(map[string]any{"conclave": conclave, "csr": csr, "ca": testca.New(t, "terraform").PEM(), "databases": databases})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,8 @@ import (
 // per account, so the step Set is the whole rotation: Engine.Settled makes the password current.
 func (d *databases) inventory() *engine.Credentials {
 	return &engine.Credentials{
-		Scan: engine.NamesBelow(configPath, staticPath), Get: entryOf, Held: held, Leased: leasedEntry, Shared: []string{connectionPath, overduePath},
+		Kinds: []string{engine.KindConnection, engine.KindStaticAccount, engine.KindDynamicAccount},
+		Scan:  engine.NamesBelow(configPath, staticPath), Get: entryOf, Held: held, Leased: leasedEntry, Shared: []string{connectionPath, overduePath},
 		Labels: func(tx engine.Tx, name string) (engine.Labels, error) {
 			describe := entryOf
 			if strings.HasPrefix(name, credsPath) {

@@ -27,7 +27,9 @@ func checkCredentials(t testing.TB, e *engine.Engine) {
 		t.Errorf("Credentials needs Leased, or Scan with Get and Describes")
 	case (c.Steps != nil || c.Values != nil) && c.Changes == nil:
 		t.Errorf("credentials that can be rotated need Credentials.Changes")
-	case (c.Drill.None == "") == (c.Drill.Write == "" || c.Drill.Read == ""):
+	case (c.Issued == nil) != (c.Authority == nil):
+		t.Errorf("an engine that issues certificates needs both Credentials.Issued and Credentials.Authority")
+	case (c.Drill.None == "") == ((c.Drill.Write == "" || c.Drill.Read == "") && (c.Drill.Issue == nil || c.Drill.List == "")):
 		t.Errorf("Credentials.Drill needs a step, or the reason why there is none")
 	}
 }
@@ -51,6 +53,8 @@ func (s *suite) checkEntries(t testing.TB) {
 		case e == nil || s.damaged:
 		case e.Kind == "" || strings.HasPrefix(name, engine.Private):
 			t.Errorf("the entry of %q has no kind, or is a private record", name)
+		case !slices.Contains(c.Kinds, e.Kind):
+			t.Errorf("Credentials.Kinds lacks the kind of the entry %q", name)
 		case leaks(fmt.Sprintf("%+v %s", *e, e.Identity)):
 			t.Errorf("the entry of %q holds a secret", name)
 		case e.Can&engine.Rotate != 0 && c.Steps == nil, e.Can&^engine.Rotate != 0 && c.Act == nil:

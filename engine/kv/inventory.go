@@ -12,13 +12,15 @@ import (
 
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
-		Scan: engine.NamesBelow(""), Get: inventoryEntry, Held: held, Labels: labelsOf,
+		Kinds: []string{engine.KindSecret},
+		Scan:  engine.NamesBelow(""), Get: inventoryEntry, Held: held, Labels: labelsOf,
 		Describes: func(name string) engine.Permission {
 			return engine.Permission{Verb: engine.Read, Path: "metadata/" + name}
 		},
 		Changes: func(name string) string { return "data/" + name },
 		Values: &engine.Values{
 			Value: versionValue, Hidden: hiddenValue, Pending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion,
+			Certificate: certificateOf, WithKeyPair: withKeyPair,
 		},
 		Drill: engine.Drill{Write: "data/canary", Body: `{"data": {"password": "` + engine.DrillSecret + `"}}`, Read: "data/canary"},
 	}

@@ -1,6 +1,8 @@
 package kv
 
 import (
+	"crypto/x509"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv/class"
@@ -97,6 +99,34 @@ func generate(call *engine.Call, password func() (string, error)) (*conclavev1.V
 		return nil, err
 	}
 	return valueIn(made.Object, made.Data), nil
+}
+
+func classValue(call *engine.Call, n uint32) (class.Value, error) {
+	read := hiddenValue
+	if n == 0 {
+		read = versionValue
+	}
+	v, err := read(call, n)
+	if object := v.GetObject(); object != nil {
+		return class.Value{Object: true, Data: object}, err
+	}
+	return class.Value{Data: v.GetBinary()}, err
+}
+
+func certificateOf(call *engine.Call, n uint32) (*x509.Certificate, error) {
+	v, err := classValue(call, n)
+	if err != nil {
+		return nil, err
+	}
+	return class.Leaf(v)
+}
+
+func withKeyPair(call *engine.Call, pair *engine.KeyPair) (*conclavev1.Value, error) {
+	v, err := classValue(call, 0)
+	if err == nil {
+		v, err = class.WithKeyPair(v, pair)
+	}
+	return valueIn(v.Object, v.Data), err
 }
 
 func dropPending(call *engine.Call) error {

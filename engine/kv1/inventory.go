@@ -11,7 +11,8 @@ import (
 // The engine stores no times, so the age of a secret is unknown, and its labels are the mount's.
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
-		Scan: engine.NamesBelow(""),
+		Kinds: []string{engine.KindSecret},
+		Scan:  engine.NamesBelow(""),
 		Get: func(call *engine.Call) (*engine.Entry, error) {
 			r, ok, err := call.Tx.Get(call.Path)
 			if err != nil || !ok {

@@ -11,6 +11,8 @@ import (
 
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
+		Kinds:  []string{engine.KindCertificate, engine.KindIssuer},
+		Labels: labelsAt,
 		Scan:   engine.NamesBelow(certPrefix, issuerPrefix),
 		Get:    inventoryEntry,
 		Shared: []string{rolePrefix},
@@ -29,11 +31,33 @@ func credentials() *engine.Credentials {
 			if err != nil {
 				return err
 			}
+			if i.ParentCaId == i.CA {
+				call.Warn("clients do not check whether a root is revoked; remove it from their trust stores")
+			} else if err := warnIfUnlisted(call, i.ParentCaId); err != nil {
+				return err
+			}
 			return RevokeIssuer(call, i, reasonCACompromise)
 		},
-		Issued: &engine.Issuance{Valid: validCertificates, Revoke: revokeIssued, Revoked: isIssuedRevoked, Unstored: unstoredRoles},
-		Drill:  engine.Drill{None: "a certificate needs an issuer and a role"},
+		Issued:    &engine.Issuance{Valid: validCertificates, Revoke: revokeIssued, Revoked: isIssuedRevoked, Unstored: unstoredRoles},
+		Authority: authority,
+		Drill:     drill,
 	}
+}
+
+// labelsAt returns those of a role, or of the role that has issued a certificate.
+func labelsAt(tx engine.Tx, name string) (engine.Labels, error) {
+	role, isRole := strings.CutPrefix(name, rolePrefix)
+	if serial, ok := strings.CutPrefix(name, certPrefix); ok {
+		c, _, err := LoadCertificate(tx, serial)
+		if role, isRole = c.GetRole(), true; err != nil {
+			return engine.Labels{}, err
+		}
+	}
+	if !isRole || role == "" {
+		return engine.Labels{}, nil
+	}
+	r, _, err := roles.Find(tx, role)
+	return roleLabels(r), err
 }
 
 func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
@@ -50,7 +74,7 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 	}
 	e := &engine.Entry{
 		Kind: engine.KindCertificate, SelfRenewing: true, Made: c.cert.NotBefore, Starts: c.cert.NotBefore, Expires: c.cert.NotAfter,
-		Identity: []byte(serial), Parent: issuerPrefix + c.IssuerId, Holder: engine.DecodeHolder(c.Holder).Name, Can: engine.Revoke,
+		Identity: []byte(serial), Parent: issuerPrefix + c.IssuerId, Holder: engine.DecodeHolder(c.Holder).Name, Can: engine.Revoke, Names: listNames(c.cert),
 	}
 	if c.Role != "" {
 		role, _, err := roles.Find(call.Tx, c.Role)
@@ -84,10 +108,15 @@ func issuerEntry(call *engine.Call) (*engine.Entry, error) {
 	if err != nil || !ok || i.RevokedAt != 0 {
 		return nil, err
 	}
-	return &engine.Entry{
+	e := &engine.Entry{
 		Kind: engine.KindIssuer, SelfRenewing: true, Made: i.Cert.NotBefore, Starts: i.Cert.NotBefore, Expires: i.Cert.NotAfter,
-		Identity: []byte(Serial(i.Cert.SerialNumber)), Can: engine.Revoke,
-	}, nil
+		Identity: []byte(Serial(i.Cert.SerialNumber)), Can: engine.Revoke, Names: []string{i.Cert.Subject.CommonName},
+	}
+	c, err := readCatalog(call)
+	if parent := find(c.Issuers, func(e *entry) bool { return e.CaId == i.ParentCaId && e.CaId != i.CA }); parent != nil {
+		e.Parent = issuerPrefix + parent.Id
+	}
+	return e, err
 }
 
 func validCertificates(call *engine.Call) iter.Seq2[*engine.Issued, error] {
@@ -142,7 +171,10 @@ func revokeIssued(call *engine.Call, c *engine.Issued) error {
 	if err == nil {
 		_, err = Revoke(call, r)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return warnIfUnlisted(call, r.CA)
 }
 
 func isIssuedRevoked(call *engine.Call, c *engine.Issued) (bool, error) {

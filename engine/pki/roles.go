@@ -165,7 +165,7 @@ func writeRole(_ context.Context, call *engine.Call, in *conclavev1.PKIRole) (*c
 		}
 	}
 	planMaintenance(call)
-	return r.PKIRole, roles.Put(call.Tx, r.Name, r.PKIRole)
+	return r.PKIRole, cmp.Or(r.warnOfLogins(call), roles.Put(call.Tx, r.Name, r.PKIRole))
 }
 
 func roleLabels(r *conclavev1.PKIRole) engine.Labels {

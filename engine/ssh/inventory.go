@@ -17,12 +17,14 @@ const kindPassword = "ssh-otp"
 
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
-		Scan: engine.NamesBelow(certPrefix, issuerPrefix), Get: entryOf, Leased: passwordEntry, Labels: labelsAt,
+		Kinds: []string{engine.KindSSHCertificate, engine.KindIssuer, kindPassword},
+		Scan:  engine.NamesBelow(certPrefix, issuerPrefix), Get: entryOf, Leased: passwordEntry, Labels: labelsAt,
 		Shared:    []string{rolePrefix, revokedKeyPrefix},
 		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
 		Act:       revokeEntry,
 		Issued:    &engine.Issuance{Valid: validCertificates, Revoke: revokeIssued, Revoked: isRevoked, Unstored: unstoredRoles},
-		Drill:     engine.Drill{None: "a drill does not issue SSH certificates"},
+		Authority: authority,
+		Drill:     drill,
 	}
 }
 
@@ -44,7 +46,7 @@ func passwordEntry(call *engine.Call) (*engine.Entry, error) {
 
 // labelsAt gives the paths that issue credentials the labels of their role.
 func labelsAt(tx engine.Tx, path string) (engine.Labels, error) {
-	if endpoint, name, _ := strings.Cut(path, "/"); endpoint == "sign" || endpoint == "issue" || endpoint+"/" == credsPrefix {
+	if endpoint, name, _ := strings.Cut(path, "/"); endpoint == "sign" || endpoint == "issue" || endpoint+"/" == credsPrefix || endpoint+"/" == rolePrefix {
 		r, _, err := roles.Find(tx, name)
 		return labelsOf(r), err
 	}
@@ -64,7 +66,8 @@ func certificateEntry(tx engine.Tx, serial string) (*engine.Entry, error) {
 	starts := time.Unix(int64(s.cert.ValidAfter), 0)
 	e := &engine.Entry{
 		Kind: engine.KindSSHCertificate, Labels: engine.Labels{Class: conclavev1.Class_CLASS_SSH_KEY}, Inherited: labelsOf(r), SelfRenewing: true,
-		Made: starts, Starts: starts, Expires: s.Expires, Identity: []byte(serial), Deleted: s.revoked, Parent: rolePrefix + s.Role, Holder: s.Holder.Name,
+		Made: starts, Starts: starts, Expires: s.Expires, Identity: []byte(serial), Deleted: s.revoked, Revoked: s.revoked,
+		Names: s.Names, Parent: rolePrefix + s.Role, Holder: s.Holder.Name,
 	}
 	if !s.revoked {
 		e.Can = engine.Revoke
@@ -72,8 +75,6 @@ func certificateEntry(tx engine.Tx, serial string) (*engine.Entry, error) {
 	return e, err
 }
 
-// issuerEntry offers no Revoke. An order that selects by label would otherwise revoke the CA with
-// the certificates, and lock every user out of every host.
 func issuerEntry(tx engine.Tx, id string) (*engine.Entry, error) {
 	r, ok, err := engine.Load(tx, issuerPrefix+id, new(peerv1.SSHIssuerRecord))
 	if err != nil || !ok {
@@ -86,15 +87,19 @@ func issuerEntry(tx engine.Tx, id string) (*engine.Entry, error) {
 	revoked, err := keyIsRevoked(tx, i.PublicKey)
 	return &engine.Entry{
 		Kind: engine.KindIssuer, Labels: engine.Labels{Class: conclavev1.Class_CLASS_SSH_KEY}, Made: engine.UnixTime(r.Created), Identity: []byte(id), Deleted: revoked,
+		Revoked: revoked, Can: engine.Revoke,
 	}, err
 }
 
-func revokeEntry(call *engine.Call, action engine.Action) error {
-	serial, ok := strings.CutPrefix(call.Path, certPrefix)
-	if !ok || action != engine.Revoke {
-		return invalid("only certificates can be revoked this way")
+func revokeEntry(call *engine.Call, _ engine.Action) error {
+	if serial, ok := strings.CutPrefix(call.Path, certPrefix); ok {
+		return revokeIssued(call, &engine.Issued{Serial: serial})
 	}
-	return revokeIssued(call, &engine.Issued{Serial: serial})
+	_, i, err := findIssuer(call.Tx, strings.TrimPrefix(call.Path, issuerPrefix))
+	if err != nil {
+		return err
+	}
+	return revokeKey(call, i.Id, i.PublicKey)
 }
 
 func validCertificates(call *engine.Call) iter.Seq2[*engine.Issued, error] {

@@ -10,7 +10,8 @@ import (
 // The engine stores no times, so the age of a key is unknown, and its labels are the mount's.
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
-		Scan: engine.NamesBelow(keyPrefix),
+		Kinds: []string{engine.KindTOTPKey},
+		Scan:  engine.NamesBelow(keyPrefix),
 		Get: func(call *engine.Call) (*engine.Entry, error) {
 			name, isKey := strings.CutPrefix(call.Path, keyPrefix)
 			if !isKey {

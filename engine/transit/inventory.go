@@ -17,7 +17,8 @@ const maxHeld = 10
 
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
-		Scan: engine.NamesBelow(keyPrefix), Get: entry, Held: held, Steps: steps,
+		Kinds: []string{engine.KindTransitKey},
+		Scan:  engine.NamesBelow(keyPrefix), Get: entry, Held: held, Steps: steps,
 		Labels: func(tx engine.Tx, name string) (engine.Labels, error) {
 			k, err := inventoried(&engine.Call{Path: name, Tx: tx})
 			if k == nil {

@@ -31,8 +31,7 @@ import (
 
 const (
 	patience = 5 * time.Second
-	// maxBody holds the largest revocation lists that a record could hold, too.
-	maxBody = 4 << 20
+	maxBody  = 4 << 20
 	// What is posted may have the server do something that takes a while. Its answer is short.
 	postPatience = 30 * time.Second
 	maxPosted    = 64 << 10
@@ -152,11 +151,16 @@ type Answer struct {
 
 // Get fetches an address.
 func (t Terms) Get(ctx context.Context, address string) ([]byte, error) {
+	return t.GetLarge(ctx, address, maxBody)
+}
+
+// GetLarge is Get with another limit of the size, in bytes.
+func (t Terms) GetLarge(ctx context.Context, address string, most int) ([]byte, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, err
 	}
-	a, err := t.Do(r)
+	a, err := t.do(r, &turns, r.URL.Host, patience, most)
 	if err == nil && a.Status != http.StatusOK {
 		err = fmt.Errorf("the server responded with status %d", a.Status)
 	}

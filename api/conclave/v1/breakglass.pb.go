@@ -435,7 +435,8 @@ func (x *OrderApproval) GetTime() *timestamppb.Timestamp {
 type OrderTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind of target: webhook, rotation-policy, lease, wrapped-answer, secret-id, enrollment-token, token, certificate,
-	// entity, role, mount, static-credential, secret, node, key-term, authority or root-key.
+	// issued-certificate, unstored-certificates, issuer, entity, role, mount, static-credential, secret, node, key-term,
+	// authority or root-key.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The namespace of the target.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -1889,7 +1890,12 @@ type DrillSteps_Step struct {
 	// The JSON body of that request. The drill replaces {{secret}} with random base32 text.
 	Body string `protobuf:"bytes,6,opt,name=body,proto3" json:"body,omitempty"`
 	// The path in the mount that returns the credential.
-	Read          string `protobuf:"bytes,7,opt,name=read,proto3" json:"read,omitempty"`
+	Read string `protobuf:"bytes,7,opt,name=read,proto3" json:"read,omitempty"`
+	// For an engine that issues certificates: the writes that create an issuer and a role in a temporary mount. The last
+	// one issues a certificate.
+	Issue []*DrillSteps_Request `protobuf:"bytes,8,rep,name=issue,proto3" json:"issue,omitempty"`
+	// The path in the mount that returns the revocation list.
+	List          string `protobuf:"bytes,9,opt,name=list,proto3" json:"list,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1973,6 +1979,74 @@ func (x *DrillSteps_Step) GetRead() string {
 	return ""
 }
 
+func (x *DrillSteps_Step) GetIssue() []*DrillSteps_Request {
+	if x != nil {
+		return x.Issue
+	}
+	return nil
+}
+
+func (x *DrillSteps_Step) GetList() string {
+	if x != nil {
+		return x.List
+	}
+	return ""
+}
+
+type DrillSteps_Request struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path in the mount.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The JSON body.
+	Body          string `protobuf:"bytes,2,opt,name=body,proto3" json:"body,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrillSteps_Request) Reset() {
+	*x = DrillSteps_Request{}
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrillSteps_Request) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrillSteps_Request) ProtoMessage() {}
+
+func (x *DrillSteps_Request) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrillSteps_Request.ProtoReflect.Descriptor instead.
+func (*DrillSteps_Request) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_breakglass_proto_rawDescGZIP(), []int{15, 1}
+}
+
+func (x *DrillSteps_Request) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *DrillSteps_Request) GetBody() string {
+	if x != nil {
+		return x.Body
+	}
+	return ""
+}
+
 type DrillReport_Check struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the check.
@@ -1989,7 +2063,7 @@ type DrillReport_Check struct {
 
 func (x *DrillReport_Check) Reset() {
 	*x = DrillReport_Check{}
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[25]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2001,7 +2075,7 @@ func (x *DrillReport_Check) String() string {
 func (*DrillReport_Check) ProtoMessage() {}
 
 func (x *DrillReport_Check) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_breakglass_proto_msgTypes[25]
+	mi := &file_conclave_v1_breakglass_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,12 +2256,12 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\asecrets\x18\x05 \x01(\rR\asecrets\x1a9\n" +
 	"\vLeasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xa8\x02\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xb8\x03\n" +
 	"\n" +
 	"DrillSteps\x122\n" +
 	"\x05steps\x18\x01 \x03(\v2\x1c.conclave.v1.DrillSteps.StepR\x05steps\x12%\n" +
 	"\vnot_covered\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
-	"notCovered\x1a\xbe\x01\n" +
+	"notCovered\x1a\x8f\x02\n" +
 	"\x04Step\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x1c\n" +
 	"\x06engine\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06engine\x12\x14\n" +
@@ -2195,7 +2269,12 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\x04none\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x04none\x12\x1a\n" +
 	"\x05write\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x05write\x12\x18\n" +
 	"\x04body\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x04body\x12\x18\n" +
-	"\x04read\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x04read\"T\n" +
+	"\x04read\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x04read\x125\n" +
+	"\x05issue\x18\b \x03(\v2\x1f.conclave.v1.DrillSteps.RequestR\x05issue\x12\x18\n" +
+	"\x04list\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\x04list\x1a=\n" +
+	"\aRequest\x12\x18\n" +
+	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
+	"\x04body\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04body\"T\n" +
 	"\n" +
 	"OrderAudit\x12\x16\n" +
 	"\x06events\x18\x01 \x03(\rR\x06events\x12\x18\n" +
@@ -2237,7 +2316,7 @@ func file_conclave_v1_breakglass_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_breakglass_proto_rawDescData
 }
 
-var file_conclave_v1_breakglass_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_conclave_v1_breakglass_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_conclave_v1_breakglass_proto_goTypes = []any{
 	(*BreakGlassSettings)(nil),          // 0: conclave.v1.BreakGlassSettings
 	(*BreakGlassReadiness)(nil),         // 1: conclave.v1.BreakGlassReadiness
@@ -2264,26 +2343,27 @@ var file_conclave_v1_breakglass_proto_goTypes = []any{
 	(*Plan_Recipient)(nil),              // 22: conclave.v1.Plan.Recipient
 	nil,                                 // 23: conclave.v1.Plan.LeasesEntry
 	(*DrillSteps_Step)(nil),             // 24: conclave.v1.DrillSteps.Step
-	(*DrillReport_Check)(nil),           // 25: conclave.v1.DrillReport.Check
-	(*timestamppb.Timestamp)(nil),       // 26: google.protobuf.Timestamp
+	(*DrillSteps_Request)(nil),          // 25: conclave.v1.DrillSteps.Request
+	(*DrillReport_Check)(nil),           // 26: conclave.v1.DrillReport.Check
+	(*timestamppb.Timestamp)(nil),       // 27: google.protobuf.Timestamp
 }
 var file_conclave_v1_breakglass_proto_depIdxs = []int32{
 	19, // 0: conclave.v1.BreakGlassSettings.approvers:type_name -> conclave.v1.BreakGlassSettings.Approver
 	20, // 1: conclave.v1.BreakGlassSettings.rules:type_name -> conclave.v1.BreakGlassSettings.Rule
 	0,  // 2: conclave.v1.BreakGlassReadiness.settings:type_name -> conclave.v1.BreakGlassSettings
-	26, // 3: conclave.v1.BreakGlassReadiness.last_drill:type_name -> google.protobuf.Timestamp
-	26, // 4: conclave.v1.OrderStatement.expires:type_name -> google.protobuf.Timestamp
+	27, // 3: conclave.v1.BreakGlassReadiness.last_drill:type_name -> google.protobuf.Timestamp
+	27, // 4: conclave.v1.OrderStatement.expires:type_name -> google.protobuf.Timestamp
 	0,  // 5: conclave.v1.OrderStatement.settings:type_name -> conclave.v1.BreakGlassSettings
-	26, // 6: conclave.v1.OrderApproval.time:type_name -> google.protobuf.Timestamp
-	26, // 7: conclave.v1.OrderTarget.residual_until:type_name -> google.protobuf.Timestamp
+	27, // 6: conclave.v1.OrderApproval.time:type_name -> google.protobuf.Timestamp
+	27, // 7: conclave.v1.OrderTarget.residual_until:type_name -> google.protobuf.Timestamp
 	4,  // 8: conclave.v1.OrderExclusion.items:type_name -> conclave.v1.OrderTarget
-	26, // 9: conclave.v1.OrderEvent.time:type_name -> google.protobuf.Timestamp
+	27, // 9: conclave.v1.OrderEvent.time:type_name -> google.protobuf.Timestamp
 	2,  // 10: conclave.v1.Order.statement:type_name -> conclave.v1.OrderStatement
 	3,  // 11: conclave.v1.Order.approvals:type_name -> conclave.v1.OrderApproval
 	7,  // 12: conclave.v1.Order.counts:type_name -> conclave.v1.OrderCount
 	8,  // 13: conclave.v1.Order.timeline:type_name -> conclave.v1.OrderEvent
 	5,  // 14: conclave.v1.Order.exclusions:type_name -> conclave.v1.OrderExclusion
-	26, // 15: conclave.v1.Order.residual_until:type_name -> google.protobuf.Timestamp
+	27, // 15: conclave.v1.Order.residual_until:type_name -> google.protobuf.Timestamp
 	9,  // 16: conclave.v1.Orders.orders:type_name -> conclave.v1.Order
 	4,  // 17: conclave.v1.OrderTargets.targets:type_name -> conclave.v1.OrderTarget
 	7,  // 18: conclave.v1.Plan.counts:type_name -> conclave.v1.OrderCount
@@ -2293,16 +2373,17 @@ var file_conclave_v1_breakglass_proto_depIdxs = []int32{
 	5,  // 22: conclave.v1.Plan.exclusions:type_name -> conclave.v1.OrderExclusion
 	22, // 23: conclave.v1.Plan.recipients:type_name -> conclave.v1.Plan.Recipient
 	24, // 24: conclave.v1.DrillSteps.steps:type_name -> conclave.v1.DrillSteps.Step
-	25, // 25: conclave.v1.DrillReport.checks:type_name -> conclave.v1.DrillReport.Check
+	26, // 25: conclave.v1.DrillReport.checks:type_name -> conclave.v1.DrillReport.Check
 	7,  // 26: conclave.v1.DrillReport.counts:type_name -> conclave.v1.OrderCount
-	26, // 27: conclave.v1.DrillReport.time:type_name -> google.protobuf.Timestamp
+	27, // 27: conclave.v1.DrillReport.time:type_name -> google.protobuf.Timestamp
 	8,  // 28: conclave.v1.DrillReport.timeline:type_name -> conclave.v1.OrderEvent
 	17, // 29: conclave.v1.SignedDrillReport.report:type_name -> conclave.v1.DrillReport
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	25, // 30: conclave.v1.DrillSteps.Step.issue:type_name -> conclave.v1.DrillSteps.Request
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_breakglass_proto_init() }
@@ -2320,7 +2401,7 @@ func file_conclave_v1_breakglass_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_breakglass_proto_rawDesc), len(file_conclave_v1_breakglass_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -45,7 +45,11 @@ type InventoryRequest struct {
 	// Returns the entries after this key. Use next_after from the previous page.
 	After string `protobuf:"bytes,9,opt,name=after,proto3" json:"after,omitempty"`
 	// The maximum number of entries to return. 0 returns all of them.
-	Limit         uint32 `protobuf:"varint,10,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,10,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Selects only the credentials that are valid now and expire within this time.
+	ExpiringSeconds uint64 `protobuf:"varint,11,opt,name=expiring_seconds,json=expiringSeconds,proto3" json:"expiring_seconds,omitempty"`
+	// Selects certificates by a subject name or principal. "*.example.com" selects all names in that domain.
+	Name          string `protobuf:"bytes,12,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,6 +152,20 @@ func (x *InventoryRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *InventoryRequest) GetExpiringSeconds() uint64 {
+	if x != nil {
+		return x.ExpiringSeconds
+	}
+	return 0
+}
+
+func (x *InventoryRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 // Inventory lists the credentials that the caller can see, sorted by path.
@@ -273,7 +291,11 @@ type InventoryEntry struct {
 	// Whether the latest version is deleted or destroyed.
 	Deleted bool `protobuf:"varint,14,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	// Present while the credential has a value that was declared compromised.
-	Compromised   *CompromiseMark `protobuf:"bytes,15,opt,name=compromised,proto3" json:"compromised,omitempty"`
+	Compromised *CompromiseMark `protobuf:"bytes,15,opt,name=compromised,proto3" json:"compromised,omitempty"`
+	// The subject names or principals of a certificate.
+	Names []string `protobuf:"bytes,16,rep,name=names,proto3" json:"names,omitempty"`
+	// Whether the certificate or issuer is revoked.
+	Revoked       bool `protobuf:"varint,17,opt,name=revoked,proto3" json:"revoked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -411,6 +433,20 @@ func (x *InventoryEntry) GetCompromised() *CompromiseMark {
 		return x.Compromised
 	}
 	return nil
+}
+
+func (x *InventoryEntry) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *InventoryEntry) GetRevoked() bool {
+	if x != nil {
+		return x.Revoked
+	}
+	return false
 }
 
 // CompromiseMark records that the value of a credential is known to have leaked.
@@ -637,7 +673,7 @@ var File_conclave_v1_inventory_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_inventory_proto_rawDesc = "" +
 	"\n" +
-	"\x1bconclave/v1/inventory.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc0\x02\n" +
+	"\x1bconclave/v1/inventory.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x85\x03\n" +
 	"\x10InventoryRequest\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\x04kind\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x1a\n" +
@@ -649,7 +685,9 @@ const file_conclave_v1_inventory_proto_rawDesc = "" +
 	"\trecursive\x18\b \x01(\bR\trecursive\x12\x1a\n" +
 	"\x05after\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
 	"\x05limit\x18\n" +
-	" \x01(\rR\x05limit\"\x9e\x02\n" +
+	" \x01(\rR\x05limit\x12)\n" +
+	"\x10expiring_seconds\x18\v \x01(\x04R\x0fexpiringSeconds\x12\x18\n" +
+	"\x04name\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\"\x9e\x02\n" +
 	"\tInventory\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1e\n" +
 	"\acluster\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\acluster\x12\"\n" +
@@ -659,7 +697,7 @@ const file_conclave_v1_inventory_proto_rawDesc = "" +
 	"notCovered\x12(\n" +
 	"\n" +
 	"next_after\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xb5\x04\n" +
+	"\v_next_after\"\xeb\x04\n" +
 	"\x0eInventoryEntry\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\x04kind\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x1a\n" +
@@ -678,7 +716,9 @@ const file_conclave_v1_inventory_proto_rawDesc = "" +
 	"\x06holder\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\x06holder\x12\"\n" +
 	"\tabilities\x18\r \x03(\tB\x04\xa8\xb2\x19\x01R\tabilities\x12\x18\n" +
 	"\adeleted\x18\x0e \x01(\bR\adeleted\x12=\n" +
-	"\vcompromised\x18\x0f \x01(\v2\x1b.conclave.v1.CompromiseMarkR\vcompromised\"x\n" +
+	"\vcompromised\x18\x0f \x01(\v2\x1b.conclave.v1.CompromiseMarkR\vcompromised\x12\x1a\n" +
+	"\x05names\x18\x10 \x03(\tB\x04\xa8\xb2\x19\x01R\x05names\x12\x18\n" +
+	"\arevoked\x18\x11 \x01(\bR\arevoked\"x\n" +
 	"\x0eCompromiseMark\x12 \n" +
 	"\bincident\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\bincident\x12\x14\n" +
 	"\x02by\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02by\x12.\n" +

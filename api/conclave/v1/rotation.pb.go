@@ -65,6 +65,8 @@ type RotationPolicy struct {
 	Strict bool `protobuf:"varint,20,opt,name=strict,proto3" json:"strict,omitempty"`
 	// Applies only to secrets that no policy without this flag selects.
 	Fallback bool `protobuf:"varint,25,opt,name=fallback,proto3" json:"fallback,omitempty"`
+	// The path at which the "pki" rotator issues certificates, such as "pki/issue/web".
+	Role *string `protobuf:"bytes,26,opt,name=role,proto3,oneof" json:"role,omitempty"`
 	// The caller who last wrote the policy. Absent if an earlier release stored it.
 	WrittenBy *string `protobuf:"bytes,30,opt,name=written_by,json=writtenBy,proto3,oneof" json:"written_by,omitempty"`
 	// Why the policy rotates nothing until it is saved again. Absent otherwise.
@@ -230,6 +232,13 @@ func (x *RotationPolicy) GetFallback() bool {
 		return x.Fallback
 	}
 	return false
+}
+
+func (x *RotationPolicy) GetRole() string {
+	if x != nil && x.Role != nil {
+		return *x.Role
+	}
+	return ""
 }
 
 func (x *RotationPolicy) GetWrittenBy() string {
@@ -1421,7 +1430,7 @@ var File_conclave_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbc\x06\n" +
+	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe8\x06\n" +
 	"\x0eRotationPolicy\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
@@ -1435,17 +1444,19 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\bschedule\x18\f \x01(\tB\x04\xa8\xb2\x19\x01R\bschedule\x12/\n" +
 	"\x0ewindow_seconds\x18\r \x01(\x04B\b\xba\xb2\x19\x043600R\rwindowSeconds\x12.\n" +
 	"\rgrace_seconds\x18\x0e \x01(\x04B\t\xba\xb2\x19\x0586400R\fgraceSeconds\x12%\n" +
-	"\x0ealerts_seconds\x18\x0f \x03(\x04R\ralertsSeconds\x12;\n" +
-	"\arotator\x18\x10 \x01(\tB!\xa8\xb2\x19\x01²\x19\x19generate webhook databaseR\arotator\x12-\n" +
+	"\x0ealerts_seconds\x18\x0f \x03(\x04R\ralertsSeconds\x12?\n" +
+	"\arotator\x18\x10 \x01(\tB%\xa8\xb2\x19\x01²\x19\x1dgenerate webhook database pkiR\arotator\x12-\n" +
 	"\x0fpassword_policy\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\x0epasswordPolicy\x12\x1e\n" +
 	"\awebhook\x18\x12 \x01(\tB\x04\xa8\xb2\x19\x01R\awebhook\x12\x16\n" +
 	"\x06paused\x18\x13 \x01(\bR\x06paused\x12\x16\n" +
 	"\x06strict\x18\x14 \x01(\bR\x06strict\x12\x1a\n" +
-	"\bfallback\x18\x19 \x01(\bR\bfallback\x12,\n" +
+	"\bfallback\x18\x19 \x01(\bR\bfallback\x12\x1d\n" +
+	"\x04role\x18\x1a \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x04role\x88\x01\x01\x12,\n" +
 	"\n" +
-	"written_by\x18\x1e \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01H\x00R\twrittenBy\x88\x01\x01\x12+\n" +
-	"\tsuspended\x18\x1f \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01H\x01R\tsuspended\x88\x01\x01\x12\x1a\n" +
-	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05givenB\r\n" +
+	"written_by\x18\x1e \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01H\x01R\twrittenBy\x88\x01\x01\x12+\n" +
+	"\tsuspended\x18\x1f \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01H\x02R\tsuspended\x88\x01\x01\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05givenB\a\n" +
+	"\x05_roleB\r\n" +
 	"\v_written_byB\f\n" +
 	"\n" +
 	"_suspended\"\x11\n" +

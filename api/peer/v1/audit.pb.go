@@ -41,9 +41,11 @@ type AuditQuery struct {
 	Result         string            `protobuf:"bytes,12,opt,name=result,proto3" json:"result,omitempty"`
 	Kind           string            `protobuf:"bytes,13,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Present in place of since and until: the calls from this position on, or from the end if it is beyond it.
-	From          *uint64 `protobuf:"varint,14,opt,name=from,proto3,oneof" json:"from,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	From *uint64 `protobuf:"varint,14,opt,name=from,proto3,oneof" json:"from,omitempty"`
+	// Only the requests that have issued a certificate without storing it. The details of each are its facts.
+	UnstoredCertificates bool `protobuf:"varint,15,opt,name=unstored_certificates,json=unstoredCertificates,proto3" json:"unstored_certificates,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *AuditQuery) Reset() {
@@ -172,6 +174,13 @@ func (x *AuditQuery) GetFrom() uint64 {
 		return *x.From
 	}
 	return 0
+}
+
+func (x *AuditQuery) GetUnstoredCertificates() bool {
+	if x != nil {
+		return x.UnstoredCertificates
+	}
+	return false
 }
 
 type AuditFound struct {
@@ -1035,7 +1044,7 @@ var File_peer_v1_audit_proto protoreflect.FileDescriptor
 
 const file_peer_v1_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x13peer/v1/audit.proto\x12\apeer.v1\x1a\x17conclave/v1/audit.proto\x1a\x1fconclave/v1/policy_replay.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9d\x04\n" +
+	"\x13peer/v1/audit.proto\x12\apeer.v1\x1a\x17conclave/v1/audit.proto\x1a\x1fconclave/v1/policy_replay.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd2\x04\n" +
 	"\n" +
 	"AuditQuery\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
@@ -1053,7 +1062,8 @@ const file_peer_v1_audit_proto_rawDesc = "" +
 	"\tincidents\x18\v \x03(\tR\tincidents\x12\x16\n" +
 	"\x06result\x18\f \x01(\tR\x06result\x12\x12\n" +
 	"\x04kind\x18\r \x01(\tR\x04kind\x12\x17\n" +
-	"\x04from\x18\x0e \x01(\x04H\x00R\x04from\x88\x01\x01\x1aA\n" +
+	"\x04from\x18\x0e \x01(\x04H\x00R\x04from\x88\x01\x01\x123\n" +
+	"\x15unstored_certificates\x18\x0f \x01(\bR\x14unstoredCertificates\x1aA\n" +
 	"\x13NamespacePathsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\a\n" +

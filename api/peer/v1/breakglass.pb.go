@@ -33,10 +33,20 @@ type Scope struct {
 	Owner       string `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
 	Environment string `protobuf:"bytes,6,opt,name=environment,proto3" json:"environment,omitempty"`
 	Sensitivity string `protobuf:"bytes,7,opt,name=sensitivity,proto3" json:"sensitivity,omitempty"`
-	Entity      string `protobuf:"bytes,10,opt,name=entity,proto3" json:"entity,omitempty"`
-	Group       string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
-	Alias       string `protobuf:"bytes,12,opt,name=alias,proto3" json:"alias,omitempty"`
-	Spiffe      string `protobuf:"bytes,13,opt,name=spiffe,proto3" json:"spiffe,omitempty"`
+	// A kind of the inventory. Format 3.
+	Kind string `protobuf:"bytes,8,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The prefix of a mount's records and the name of a role.
+	IssuingRole string `protobuf:"bytes,40,opt,name=issuing_role,json=issuingRole,proto3" json:"issuing_role,omitempty"`
+	// The prefix of a mount's records and an ID, for each issuer with the same subject and key.
+	Issuers []string `protobuf:"bytes,41,rep,name=issuers,proto3" json:"issuers,omitempty"`
+	// A serial number in hexadecimal, in lowercase, without separators and leading zeros.
+	Serial string `protobuf:"bytes,42,opt,name=serial,proto3" json:"serial,omitempty"`
+	// A subject name or principal in lowercase, or "*." and a domain.
+	Name   string `protobuf:"bytes,43,opt,name=name,proto3" json:"name,omitempty"`
+	Entity string `protobuf:"bytes,10,opt,name=entity,proto3" json:"entity,omitempty"`
+	Group  string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
+	Alias  string `protobuf:"bytes,12,opt,name=alias,proto3" json:"alias,omitempty"`
+	Spiffe string `protobuf:"bytes,13,opt,name=spiffe,proto3" json:"spiffe,omitempty"`
 	// The serial number of a first certificate, or a name, perhaps with a star at its end.
 	Certificate string `protobuf:"bytes,14,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	Token       string `protobuf:"bytes,15,opt,name=token,proto3" json:"token,omitempty"`
@@ -131,6 +141,41 @@ func (x *Scope) GetEnvironment() string {
 func (x *Scope) GetSensitivity() string {
 	if x != nil {
 		return x.Sensitivity
+	}
+	return ""
+}
+
+func (x *Scope) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Scope) GetIssuingRole() string {
+	if x != nil {
+		return x.IssuingRole
+	}
+	return ""
+}
+
+func (x *Scope) GetIssuers() []string {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
+}
+
+func (x *Scope) GetSerial() string {
+	if x != nil {
+		return x.Serial
+	}
+	return ""
+}
+
+func (x *Scope) GetName() string {
+	if x != nil {
+		return x.Name
 	}
 	return ""
 }
@@ -638,7 +683,13 @@ type TargetPage_Target struct {
 	// The order has marked the credential as compromised, so it is replaced once the mark is gone.
 	Marked bool `protobuf:"varint,5,opt,name=marked,proto3" json:"marked,omitempty"`
 	// The order has begun a rotation.
-	Begun         bool `protobuf:"varint,6,opt,name=begun,proto3" json:"begun,omitempty"`
+	Begun bool `protobuf:"varint,6,opt,name=begun,proto3" json:"begun,omitempty"`
+	// Of a certificate of a secrets engine: its serial number, issuer, and expiration in Unix seconds.
+	Serial  string `protobuf:"bytes,7,opt,name=serial,proto3" json:"serial,omitempty"`
+	Issuer  string `protobuf:"bytes,8,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	Expires int64  `protobuf:"varint,9,opt,name=expires,proto3" json:"expires,omitempty"`
+	// Of certificates that cannot be named: their longest TTL in seconds.
+	Ttl           int64 `protobuf:"varint,10,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -715,11 +766,39 @@ func (x *TargetPage_Target) GetBegun() bool {
 	return false
 }
 
+func (x *TargetPage_Target) GetSerial() string {
+	if x != nil {
+		return x.Serial
+	}
+	return ""
+}
+
+func (x *TargetPage_Target) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *TargetPage_Target) GetExpires() int64 {
+	if x != nil {
+		return x.Expires
+	}
+	return 0
+}
+
+func (x *TargetPage_Target) GetTtl() int64 {
+	if x != nil {
+		return x.Ttl
+	}
+	return 0
+}
+
 var File_peer_v1_breakglass_proto protoreflect.FileDescriptor
 
 const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"\n" +
-	"\x18peer/v1/breakglass.proto\x12\apeer.v1\x1a\x1cconclave/v1/breakglass.proto\"\x99\x04\n" +
+	"\x18peer/v1/breakglass.proto\x12\apeer.v1\x1a\x1cconclave/v1/breakglass.proto\"\x96\x05\n" +
 	"\x05Scope\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05mount\x18\x02 \x01(\tR\x05mount\x12\x12\n" +
@@ -727,7 +806,12 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"\x05class\x18\x04 \x01(\x05R\x05class\x12\x14\n" +
 	"\x05owner\x18\x05 \x01(\tR\x05owner\x12 \n" +
 	"\venvironment\x18\x06 \x01(\tR\venvironment\x12 \n" +
-	"\vsensitivity\x18\a \x01(\tR\vsensitivity\x12\x16\n" +
+	"\vsensitivity\x18\a \x01(\tR\vsensitivity\x12\x12\n" +
+	"\x04kind\x18\b \x01(\tR\x04kind\x12!\n" +
+	"\fissuing_role\x18( \x01(\tR\vissuingRole\x12\x18\n" +
+	"\aissuers\x18) \x03(\tR\aissuers\x12\x16\n" +
+	"\x06serial\x18* \x01(\tR\x06serial\x12\x12\n" +
+	"\x04name\x18+ \x01(\tR\x04name\x12\x16\n" +
 	"\x06entity\x18\n" +
 	" \x01(\tR\x06entity\x12\x14\n" +
 	"\x05group\x18\v \x01(\tR\x05group\x12\x14\n" +
@@ -780,17 +864,22 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"\x06shares\x18\v \x01(\fR\x06shares\x12\x1a\n" +
 	"\bproposed\x18\f \x01(\x04R\bproposed\x12\x1f\n" +
 	"\vaccepted_by\x18\r \x01(\tR\n" +
-	"acceptedBy\"\xf9\x01\n" +
+	"acceptedBy\"\xd5\x02\n" +
 	"\n" +
 	"TargetPage\x124\n" +
-	"\atargets\x18\x01 \x03(\v2\x1a.peer.v1.TargetPage.TargetR\atargets\x1a\xb4\x01\n" +
+	"\atargets\x18\x01 \x03(\v2\x1a.peer.v1.TargetPage.TargetR\atargets\x1a\x90\x02\n" +
 	"\x06Target\x12.\n" +
 	"\x05shown\x18\x01 \x01(\v2\x18.conclave.v1.OrderTargetR\x05shown\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06record\x18\x03 \x01(\tR\x06record\x12\x16\n" +
 	"\x06before\x18\x04 \x01(\tR\x06before\x12\x16\n" +
 	"\x06marked\x18\x05 \x01(\bR\x06marked\x12\x14\n" +
-	"\x05begun\x18\x06 \x01(\bR\x05begunB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\x05begun\x18\x06 \x01(\bR\x05begun\x12\x16\n" +
+	"\x06serial\x18\a \x01(\tR\x06serial\x12\x16\n" +
+	"\x06issuer\x18\b \x01(\tR\x06issuer\x12\x18\n" +
+	"\aexpires\x18\t \x01(\x03R\aexpires\x12\x10\n" +
+	"\x03ttl\x18\n" +
+	" \x01(\x03R\x03ttlB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_breakglass_proto_rawDescOnce sync.Once

@@ -202,8 +202,10 @@ func (x *FormerAuthorities) GetAuthorities() []*v1.FormerAuthority {
 
 // RemovedRecord is open. It refuses this and all earlier incarnations of a node.
 type RemovedRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Incarnation   uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// When the member was removed, in Unix seconds. 0 after a quorum recovery, and before release 0.3.0.
+	Time          int64 `protobuf:"varint,2,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +243,13 @@ func (*RemovedRecord) Descriptor() ([]byte, []int) {
 func (x *RemovedRecord) GetIncarnation() uint64 {
 	if x != nil {
 		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *RemovedRecord) GetTime() int64 {
+	if x != nil {
+		return x.Time
 	}
 	return 0
 }
@@ -1863,9 +1872,10 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	" \x01(\tR\tauthority\x12\x18\n" +
 	"\areplica\x18\v \x01(\bR\areplica\"S\n" +
 	"\x11FormerAuthorities\x12>\n" +
-	"\vauthorities\x18\x01 \x03(\v2\x1c.conclave.v1.FormerAuthorityR\vauthorities\"1\n" +
+	"\vauthorities\x18\x01 \x03(\v2\x1c.conclave.v1.FormerAuthorityR\vauthorities\"E\n" +
 	"\rRemovedRecord\x12 \n" +
-	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\"\x8d\x02\n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x12\n" +
+	"\x04time\x18\x02 \x01(\x03R\x04time\"\x8d\x02\n" +
 	"\n" +
 	"MountTable\x123\n" +
 	"\aentries\x18\x01 \x03(\v2\x19.peer.v1.MountTable.EntryR\aentries\x123\n" +

@@ -31,4 +31,4 @@ shows() {
   exit 1
 }
 
-expect 204 '' POST sys/policies/acl/consul-template --data '{"policy": "path \"template*\" { capabilities = [\"read\", \"list\"] }"}'
+expect 204 '' POST sys/policies/acl/consul-template --data '{"policy": "path \"template*\" { capabilities = [\"read\", \"list\", \"update\"] }"}'

@@ -22,7 +22,9 @@ const selectorHelp = `A selector is "all", or a list of terms that must all matc
             certificate=SERIAL|NAME|PATTERN, token=ACCESSOR, network=CIDR,
             role=auth/approle/role/ci, read=PATH since=TIME|AGE
   secrets   path=secret/app, mount=PATH, class=, owner=, environment=,
-            sensitivity=, finding=ID
+            sensitivity=, kind=, finding=ID
+  issued    role=pki/roles/NAME, issuer=pki/issuer/NAME, serial=, name=
+            (TLS and SSH certificates; callers select those that they hold)
   node      node=ID
 
 Repeat a term to match any of its values: path=secret/a path=secret/b.

@@ -2,7 +2,6 @@ package engines
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,9 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/rotationreport"
 )
-
-// inventoryKinds explain an empty list. A newer server can have more.
-var inventoryKinds = []string{"secret", "static-account", "dynamic-account", "connection", "totp-key", "ssh-certificate", "ssh-otp", "client-certificate", "finding"}
 
 // InventoryCommand returns "conclave inventory".
 func InventoryCommand() *cobra.Command {
@@ -26,8 +22,8 @@ func InventoryCommand() *cobra.Command {
 credentials that you have permission to see. Filters ignore case, and match the
 labels that a credential inherits from its role or mount.
 
-Kinds: secret, static-account, dynamic-account, connection, totp-key,
-ssh-certificate, ssh-otp, client-certificate, finding.`,
+Kinds include secret, static-account, dynamic-account, connection, totp-key,
+certificate, ssh-certificate, issuer, client-certificate and finding.`,
 		Example: `  conclave inventory --env prod
   conclave inventory --path database --kind static-account
   conclave inventory --compromised --recursive
@@ -46,9 +42,6 @@ ssh-certificate, ssh-otp, client-certificate, finding.`,
 			all, err := cluster.Inventory(c.Context(), &filter)
 			if err != nil {
 				return err
-			}
-			if len(all.Credentials) == 0 && filter.Kind != "" && !slices.Contains(inventoryKinds, filter.Kind) {
-				return cli.Usagef("--kind must be one of %s", strings.Join(inventoryKinds, ", "))
 			}
 			defer showNotCovered(c, all.NotCovered)
 			if format == "table" {
@@ -89,7 +82,10 @@ func inventoryTable(all *conclavev1.Inventory) cli.Table {
 		if e.Compromised != nil {
 			state = append(state, "compromised")
 		}
-		if e.Deleted {
+		if e.Revoked {
+			state = append(state, "revoked")
+		}
+		if e.Deleted && !e.Revoked {
 			state = append(state, "deleted")
 		}
 		t.Add(e.Path, e.Kind, e.Class, e.Owner, e.Environment, e.Sensitivity, when(e.Changed), when(e.Expires), strings.Join(state, ", "))

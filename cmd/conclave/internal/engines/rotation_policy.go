@@ -44,12 +44,15 @@ New values:
   rotator           generate: a random value, for secrets read only from here
                     webhook: your service sets the value in the target system
                     database: accounts and connections of a database mount
+                    pki: a new key and certificate, for the class tls-cert
                     (empty): manual rotation, with alerts
   webhook           name of the webhook, for rotator=webhook
+  role              where to issue, for rotator=pki, such as pki/issue/web
   strict            true checks every response of the webhook
   password_policy   password policy for generated values`,
 		Example: `  conclave rotation policy app path='secret/app/*' class=password max_age=90d rotator=generate --dry-run
   conclave rotation policy certificates class=tls-cert renew_before=30d
+  conclave rotation policy web path='secret/web/*' renew_before=30d rotator=pki role=pki/issue/web
   conclave rotation policy prod-keys path='secret/prod/*' class=api-key environment=prod max_age=30d rotator=webhook webhook=keys schedule='0 3 * * SAT'
   conclave rotation policy app --delete`,
 		RunE: func(c *cobra.Command, args []string) error {

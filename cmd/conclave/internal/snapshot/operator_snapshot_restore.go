@@ -35,8 +35,8 @@ A new cluster gets secrets, policies, identities, auth methods and settings, but
 no tokens, SecretIDs or leases. The command prompts for the key shares that were
 valid when the snapshot was saved. In scripts, pass them on standard input, one
 per line. The cluster serves only operators until you run "conclave operator
-confirm". With --audit, access that was revoked after the snapshot stays
-revoked.
+confirm". With --audit, access and certificates that were revoked after the
+snapshot stay revoked.
 
 Databases accept only their latest passwords. After restoring an older snapshot
 to a new cluster, use --credentials to restore those passwords from the latest
@@ -127,7 +127,11 @@ func restoreOwn(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 	done := cli.Linef("Restored %s and %s. Added a new version to %s, replaced the value of %d and skipped %d.",
 		cli.Plural(out.GetMounts(), "mount"), cli.Plural(out.GetMissing(), "missing secret"),
 		cli.Plural(out.GetDifferent()-out.GetReplaced(), "changed secret"), out.GetReplaced(), out.GetSkipped())
-	return cli.Show(c, ResponseView(out), cli.Sections{done, secretPaths(out, pathsAsked), leftOut(out), snapshotNotes(out)})
+	all := cli.Sections{done, secretPaths(out, pathsAsked), leftOut(out), snapshotNotes(out)}
+	if out.GetMounts() > 0 {
+		all = append(all, replayAfterRestore(c, nil))
+	}
+	return cli.Show(c, ResponseView(out), all)
 }
 
 func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest, known *conclavev1.RestoreSnapshotResponse, logs []string) (err error) {
@@ -154,6 +158,7 @@ func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 		all = append(all, cli.Linef("The namespace %s is sealed. Its key holders can unseal it at any time with `conclave namespace unseal`.", cli.Printable(name)))
 	}
 	if all = append(all, snapshotNotes(out)); !request.Verify {
+		all = append(all, replayAfterRestore(c, logs))
 		all = append(all, cli.Line("Only operators are served, and a restored snapshot schedule is paused, until you run `conclave operator confirm`."))
 	}
 	return cli.Show(c, ResponseView(out), all)

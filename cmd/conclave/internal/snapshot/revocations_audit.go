@@ -1,0 +1,123 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+// logged are the revocations in audit logs.
+type logged struct {
+	// byMount has the lines of the field "revoked", by the namespace and path of each mount that
+	// the logs mention.
+	byMount        map[string][]string
+	oldest, newest time.Time
+	damaged        bool
+}
+
+func readRevocations(c *cobra.Command, logs []string) (*logged, error) {
+	l := &logged{byMount: map[string][]string{}}
+	defer cli.Spinner.Stop()
+	for _, log := range logs {
+		cli.Spinner.Start("Reading " + log)
+		report, err := audit.Read(log, func(r *audit.Record) error { l.add(r); return nil })
+		if err != nil {
+			return nil, err
+		}
+		if report.Bad != nil {
+			l.damaged = true
+			cli.Warn(c, fmt.Sprintf("the audit log %s is damaged, and may have further revocations: %s", log, report.Bad.Reason))
+		}
+	}
+	return l, nil
+}
+
+func (l *logged) add(r *audit.Record) {
+	if l.oldest.IsZero() || r.Time.Before(l.oldest) {
+		l.oldest = r.Time
+	}
+	if r.Time.After(l.newest) {
+		l.newest = r.Time
+	}
+	mount := path.Join(r.Namespace, r.Mount)
+	replayedIn, isReplay := strings.CutPrefix(r.Path, "sys/revocations/replay/")
+	switch {
+	case r.Kind == audit.Event && r.Path == "sys/revocations/revoked":
+		mount = path.Join(r.Field("namespace"), r.Field("path"))
+	case r.Kind != audit.Response || r.Mount == "" || r.Error != "" && r.Error != "unknown":
+		return
+	case isReplay:
+		mount = path.Join(r.Namespace, replayedIn)
+	}
+	lines := l.byMount[mount]
+	for _, f := range r.Fields {
+		if f.Name == "revoked" && strings.Count(f.Value, " ") >= 3 { // other responses have a boolean of that name
+			lines = append(lines, strings.Split(f.Value, "\n")...)
+		}
+	}
+	l.byMount[mount] = lines
+}
+
+// replayAfterRestore replays the revocations of the logs in each mount that needs it, and says what
+// is left to do. The restore itself has succeeded, so a failure is part of the text.
+func replayAfterRestore(c *cobra.Command, logs []string) (all cli.Sections) {
+	failed := func(err error) cli.Sections {
+		return append(all, cli.Linef("Certificate revocations were not replayed: %s. See `conclave operator revocations list`.", cli.Printable(err.Error())))
+	}
+	config, err := cli.Config(c)
+	if err != nil {
+		return failed(err)
+	}
+	config.Namespace = "" // as for the restore
+	cluster, err := client.New(config)
+	if err != nil {
+		return failed(err)
+	}
+	defer func() { _ = cluster.Close() }()
+	held, err := cluster.HeldMounts(c.Context())
+	if errors.Is(err, client.ErrNotFound) || err != nil && len(logs) == 0 || err == nil && len(held.Mounts) == 0 { // older servers have no such route
+		return nil
+	}
+	if err != nil {
+		return failed(err)
+	}
+	if len(logs) == 0 {
+		return cli.Sections{cli.Linef("Mounts that publish no CRL or KRL until you run `conclave operator revocations replay` or `accept`: %d.", len(held.Mounts))}
+	}
+	found, err := readRevocations(c, logs)
+	if err != nil {
+		return failed(err)
+	}
+	// A revocation under a path that no restored mount has may belong to one that was moved since.
+	stray := len(found.byMount)
+	for _, lines := range found.byMount {
+		if len(lines) == 0 {
+			stray--
+		}
+	}
+	for _, m := range held.Mounts {
+		if len(found.byMount[path.Join(m.Namespace, m.Path)]) > 0 {
+			stray--
+		}
+	}
+	if stray > 0 {
+		all = append(all, cli.Linef("The logs have revocations in %s that the snapshot lacks or has under another path. Check them before you accept.", cli.Plural(stray, "mount")))
+	}
+	for _, m := range held.Mounts {
+		at := path.Join(m.Namespace, m.Path)
+		out, err := cluster.ReplayRevocations(c.Context(), m.Path, &client.Replay{Namespace: m.Child, Revocations: found.byMount[at], Complete: !found.damaged && stray == 0})
+		if err != nil {
+			return failed(err)
+		}
+		all = append(all, replayed(at, out))
+	}
+	return all
+}

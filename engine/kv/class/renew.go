@@ -1,0 +1,53 @@
+package class
+
+import (
+	"crypto/x509"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Leaf returns the certificate of a tls-cert that has its private key.
+func Leaf(v Value) (*x509.Certificate, error) {
+	found, err := pemOf(v)
+	if err != nil {
+		return nil, err
+	}
+	first := slices.IndexFunc(found, isCertificate)
+	if first < 0 || !slices.ContainsFunc(found, isPrivate) {
+		return nil, invalid("the secret has no private key, and a new certificate would not match a key that is kept elsewhere; store the key with the certificate")
+	}
+	c, err := x509.ParseCertificate(found[first].Bytes)
+	if err != nil {
+		return nil, invalid("the certificate has an unusual key or encoding; replace it manually once")
+	}
+	return c, nil
+}
+
+// WithKeyPair returns a tls-cert in the form of the present one. Other fields of an object stay.
+func WithKeyPair(present Value, pair *engine.KeyPair) (Value, error) {
+	join := func(parts ...string) (text string) {
+		for _, part := range parts {
+			if part = strings.TrimSpace(part); part != "" {
+				text += part + "\n"
+			}
+		}
+		return text
+	}
+	if !present.Object {
+		if found, _ := pemOf(present); len(found) > 0 && isPrivate(found[0]) {
+			return Value{Data: []byte(join(pair.PrivateKey, pair.Certificate, pair.Chain))}, nil
+		}
+		return Value{Data: []byte(join(pair.Certificate, pair.Chain, pair.PrivateKey))}, nil
+	}
+	fields := map[string]string{"certificate": join(pair.Certificate)}
+	for _, part := range [][2]string{{"chain", pair.Chain}, {"private_key", pair.PrivateKey}} {
+		if present.has(part[0]) {
+			fields[part[0]] = join(part[1])
+		} else {
+			fields["certificate"] += join(part[1])
+		}
+	}
+	return present.with(fields)
+}
