@@ -85,7 +85,7 @@ type ocspRequest struct {
 func parseOCSP(in cryptobyte.String) (r ocspRequest, ok bool) {
 	var outer, tbs, list, wrapped, extensions cryptobyte.String
 	var extended bool
-	if !in.ReadASN1(&outer, der.SEQUENCE) || !in.Empty() || !outer.ReadASN1(&tbs, der.SEQUENCE) ||
+	if !in.ReadASN1(&outer, der.SEQUENCE) || !outer.ReadASN1(&tbs, der.SEQUENCE) ||
 		!tbs.SkipOptionalASN1(explicit(0)) || !tbs.SkipOptionalASN1(explicit(1)) || !tbs.ReadASN1(&list, der.SEQUENCE) ||
 		!tbs.ReadOptionalASN1(&wrapped, &extended, explicit(2)) || extended && !wrapped.ReadASN1(&extensions, der.SEQUENCE) {
 		return r, false

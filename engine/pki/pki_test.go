@@ -154,7 +154,10 @@ func (m *mount) verify(b *bundle, root string) error {
 }
 
 func parse(text string) *x509.Certificate {
-	block, _ := pem.Decode([]byte(text))
+	block, rest := pem.Decode([]byte(text))
+	if block.Type != "CERTIFICATE" {
+		return parse(string(rest))
+	}
 	return must(x509.ParseCertificate(block.Bytes))
 }
 
