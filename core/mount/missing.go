@@ -14,7 +14,7 @@ import (
 var (
 	missingEngines = []string{
 		"ad", "alicloud", "aws", "azure", "consul", "gcp", "gcpkms", "keymgmt", "kmip", "kubernetes", "ldap", "mongodbatlas", "nomad", "openldap",
-		"pki", "rabbitmq", "ssh", "terraform", "transform",
+		"rabbitmq", "terraform", "transform",
 	}
 	missingMethods = []string{"alicloud", "aws", "azure", "cf", "gcp", "github", "kerberos", "ldap", "oci", "okta", "radius", "saml", "spiffe"}
 )
@@ -31,6 +31,8 @@ type missingPath struct {
 var missingPaths = []missingPath{
 	{paths: "jwt/cel oidc/cel", why: "roles in CEL"},
 	{paths: "jwt/oidc/poll oidc/oidc/poll", why: "the device flow"},
+	{paths: "pki/cel", why: "PKI roles in CEL"},
+	{paths: "pki/certs/detailed", why: "details in the list of certificates; use 'conclave inventory'"},
 	{paths: "identity/mfa sys/mfa", why: "login MFA; the userpass auth method supports TOTP"},
 	{paths: "identity/oidc", why: "identity tokens and the OIDC provider"},
 	{paths: "sys/external-keys sys/managed-keys", why: "keys in a KMS or HSM"},
@@ -46,6 +48,7 @@ var missingPaths = []missingPath{
 	{paths: "sys/sync", why: "secrets sync"},
 	{paths: "sys/workflows", why: "workflows"},
 
+	{paths: "pki/certs/revocation-queue", why: "all clusters share one list of revocations", never: true},
 	{paths: "transit/keys/+/soft-delete transit/keys/+/soft-delete-restore", why: "write disabled to the config of the key", never: true},
 	{paths: "sys/config/auditing", why: "audit records do not contain request headers", never: true},
 	{paths: "sys/config/ui sys/internal/inspect sys/license", why: "it is specific to the Vault server", never: true},

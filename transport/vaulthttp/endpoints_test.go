@@ -115,6 +115,7 @@ func TestEndpoints(t *testing.T) {
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
 	u.do("POST", "sys/auth/jwt", `{"type": "jwt"}`)
+	u.do("POST", "sys/mounts/pki", `{"type": "pki"}`)
 	for _, e := range all {
 		switch e.verdict {
 		case "same", "differs":

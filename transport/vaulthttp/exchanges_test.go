@@ -145,7 +145,7 @@ func (x *exchange) run(u *user, kept map[string]string, api *specification) stri
 		u.t.Errorf("%s: %s %s does not match its schema: %v", x.file, x.method, x.path, err)
 	}
 	for _, k := range x.keep {
-		kept[k[0]] = at(answer, k[1])
+		kept[k[0]] = strings.ReplaceAll(at(answer, k[1]), "\n", `\n`)
 		if k[0] == "visited" {
 			back := browse(u.t, kept["visited"])
 			kept["state"], kept["code"] = back.Get("state"), back.Get("code")
@@ -204,6 +204,8 @@ var masks = []struct {
 	with    string
 }{
 	{regexp.MustCompile(`"\d{4}-\d\d-\d\dT[0-9:.]+(Z|[+-]\d\d:\d\d)"`), `"<time>"`},
+	{regexp.MustCompile(`-----BEGIN ((?:EC PRIVATE KEY|CERTIFICATE|X509 CRL)[A-Z ]*)-----[^-]*-----END [A-Z0-9 ]+-----`), `<$1>`},
+	{regexp.MustCompile(`\b[0-9a-f]{2}(:[0-9a-f]{2}){19}\b`), `<hex>`},
 	{regexp.MustCompile(`\b[12]\d{9}\b`), `"<seconds>"`},
 	{regexp.MustCompile(`cv[a-z]_[A-Za-z0-9_-]{20,}`), `<token>`},
 	{regexp.MustCompile(`\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b`), `<uuid>`},

@@ -2,12 +2,15 @@ package vaulthttp_test
 
 import (
 	"crypto/tls"
+	"encoding/base64"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
+
+	"golang.org/x/crypto/ocsp"
 
 	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testca"
@@ -18,7 +21,8 @@ import (
 // token {{jwt}}; {{kubernetes}}, an API that takes the same token for that of a service account;
 // {{postgresql}}, a database with the password {{admin}} of its user "admin", and an account
 // "billing"; and {{certificate}}, the authority of the certificate that the client has, with a list
-// {{crl}}.
+// {{crl}}. {{ca_bundle}} is a CA with its key, which {{ocsp_request}} and {{ocsp_base64}} ask
+// about.
 func outside(t *testing.T, text string, u *user) map[string]string {
 	known := map[string]string{}
 	if strings.Contains(text, "{{jwt}}") {
@@ -38,6 +42,15 @@ func outside(t *testing.T, text string, u *user) map[string]string {
 		u.http.Transport.(*http.Transport).TLSClientConfig.Certificates = []tls.Certificate{pair}
 		line := func(text string) string { return strings.ReplaceAll(text, "\n", `\n`) }
 		known["certificate"], known["crl"] = line(domain.PEM()), line(domain.Revoke(1, domain.SPIFFE("spiffe://prod.example/gone")))
+	}
+	if strings.Contains(text, "{{ca_bundle}}") {
+		ca := testca.New(t, "Imported")
+		request, err := ocsp.CreateRequest(ca.Certificate, ca.Certificate, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		known["ca_bundle"] = strings.ReplaceAll(ca.PEM()+ca.KeyPEM(), "\n", `\n`)
+		known["ocsp_request"], known["ocsp_base64"] = string(request), url.QueryEscape(base64.StdEncoding.EncodeToString(request))
 	}
 	if strings.Contains(text, "{{postgresql}}") {
 		pg := dbtest.PostgreSQL(t)

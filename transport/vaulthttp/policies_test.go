@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
+	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/engine/ssh"
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/engine/transit"
@@ -72,6 +73,7 @@ func builtInProbes(t *testing.T) (all []probe) {
 // mountedProbes mounts every engine and auth method.
 func mountedProbes(root *user) (all []probe) {
 	for path, e := range map[string]engine.Engine{
+		"pki":     pki.Engine(),
 		"transit": transit.Engine(),
 		"ssh":     ssh.Engine(),
 		"secret":  kv.Engine(), "kv": kv1.Engine(), "database": database.Engine(), "totp": totp.Engine(), "auth/approle": approle.Engine(), "auth/cert": cert.Engine(),

@@ -46,13 +46,14 @@ func secretsEnable() *cobra.Command {
 	var s mountSettings
 	var m conclavev1.Mount
 	c := &cobra.Command{
-		Use: "enable TYPE", Short: "Enable a secrets engine", Args: cli.Positional("TYPE"), ValidArgs: []string{"kv-v2", "kv", "database", "ssh", "totp"},
+		Use: "enable TYPE", Short: "Enable a secrets engine", Args: cli.Positional("TYPE"), ValidArgs: []string{"kv-v2", "kv", "database", "pki", "ssh", "totp"},
 		Long: `Enable a secrets engine.
 
 TYPE is one of:
   kv-v2      key/value secrets with versions and metadata
   kv         key/value secrets; as in Vault, unversioned unless you pass --version 2
   database   dynamic and static database credentials
+  pki        TLS certificates
   ssh        SSH certificates and one-time passwords
   totp       time-based one-time passwords`,
 		Example: `  conclave secrets enable kv-v2 --path team --require owner
