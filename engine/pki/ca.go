@@ -40,7 +40,9 @@ func caRoutes() (routes []engine.Route) {
 	add(engine.Handle(engine.Write, "intermediate/cross-sign", "generate a CSR for an existing key", generateCSR), ofCertificate...)
 	for _, path := range []string{"root", issuerPattern} {
 		add(engine.Handle(engine.Write, path+"/sign-intermediate", "sign the CSR of an intermediate", signIntermediate), "key_type", "key_bits", "key_name", "key_ref")
-		add(sudo(engine.Handle(engine.Write, path+"/sign-self-issued", "cross-sign a self-issued CA certificate", signSelfIssued)))
+		selfIssued := engine.Handle(engine.Write, path+"/sign-self-issued", "cross-sign a self-issued CA certificate", signSelfIssued)
+		selfIssued.Sudo = path == "root" // as in Vault
+		add(selfIssued)
 	}
 	return routes
 }

@@ -198,6 +198,7 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
+// addEntry backdates like thisUpdate, which no entry may follow.
 func addEntry(b *cryptobyte.Builder, r Revocation) {
 	serial, err := serialNumber(r.Serial)
 	if err != nil {
@@ -206,7 +207,7 @@ func addEntry(b *cryptobyte.Builder, r Revocation) {
 	}
 	b.AddASN1(der.SEQUENCE, func(b *cryptobyte.Builder) {
 		b.AddASN1BigInt(serial)
-		if addTime(b, r.At); r.Reason != 0 {
+		if addTime(b, r.At.Add(-backdate)); r.Reason != 0 {
 			b.AddASN1(der.SEQUENCE, func(b *cryptobyte.Builder) {
 				addExtension(b, oidReasonCode, false, func(b *cryptobyte.Builder) { b.AddASN1Enum(int64(r.Reason)) })
 			})

@@ -9,8 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 type (
@@ -22,7 +25,8 @@ func leafRoutes() (routes []engine.Route) {
 	fromRole := []string{"key_usage", "ext_key_usage", "ext_key_usage_oids", "signature_bits", "use_pss"}
 	for _, prefix := range []string{"", issuerPattern + "/"} {
 		add := func(pattern, summary string, handle func(context.Context, *engine.Call, *leafRequest) (*certBundle, error), rejected ...string) {
-			r := engine.Handle(engine.Write, prefix+pattern, summary, handle).AsReadOnly().Issuing().InVault(missingIsInvalid)
+			r := engine.Handle(engine.Write, prefix+pattern, summary, handle).AsReadOnly().Issuing().InVault(missingIsInvalid).
+				Shaped(engine.Shape{Encode: encodeBundle, Response: schema.Unchanged})
 			routes = append(routes, signing(without(r, rejected...)))
 		}
 		add("issue/{role}", "generate a key and a certificate", issueLeaf, slices.Concat(fromRole, []string{"csr"})...)
@@ -31,6 +35,21 @@ func leafRoutes() (routes []engine.Route) {
 		add("sign-verbatim/{role}", "sign a CSR with any names and extensions, and the lifetime of a role", signVerbatim, "key_type", "key_bits")
 	}
 	return routes
+}
+
+// encodeBundle writes what engine.Encode would, which reads each certificate three times.
+func encodeBundle(m proto.Message) ([]byte, error) {
+	b := m.(*certBundle)
+	return engine.Marshal(struct {
+		AuthorityKeyID *string  `json:"authority_key_id,omitempty"`
+		CAChain        []string `json:"ca_chain"`
+		Certificate    string   `json:"certificate"`
+		Expiration     int64    `json:"expiration"`
+		IssuingCA      string   `json:"issuing_ca"`
+		PrivateKey     *string  `json:"private_key,omitempty"`
+		PrivateKeyType *string  `json:"private_key_type,omitempty"`
+		SerialNumber   string   `json:"serial_number"`
+	}{b.AuthorityKeyId, append([]string{}, b.CaChain...), b.Certificate, b.Expiration, b.IssuingCa, b.PrivateKey, b.PrivateKeyType, b.SerialNumber})
 }
 
 func checkFormats(format, keyFormat string) error {

@@ -241,7 +241,7 @@ func answerOCSP(call *engine.Call, body []byte) (*conclavev1.RawResponse, error)
 		b.AddASN1GeneralizedTime(call.Now.UTC())
 		b.AddASN1(der.SEQUENCE, func(b *cryptobyte.Builder) {
 			for n, id := range request.queries {
-				statuses[n].marshal(b, id, call.Now.Add(-backdate))
+				statuses[n].marshal(b, id, call.Now)
 			}
 		})
 		if request.nonce != nil {

@@ -294,6 +294,9 @@ func checkInput(o operation, body string, query url.Values, warnings string) err
 		input[name] = values[0]
 	}
 	s := o.input()
+	if s.Format == "binary" {
+		return nil
+	}
 	if s.AdditionalProperties.Has == nil && s.AdditionalProperties.Schema == nil {
 		s = new(*s)
 		s.AdditionalProperties.Has = new(false)
