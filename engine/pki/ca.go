@@ -27,22 +27,23 @@ func caRoutes() (routes []engine.Route) {
 		"issuer_name", "max_path_length", "permitted_dns_domains", "excluded_dns_domains", "permitted_ip_ranges", "excluded_ip_ranges",
 		"permitted_email_addresses", "excluded_email_addresses", "permitted_uri_domains", "excluded_uri_domains",
 	})
-	add := func(r engine.Route, rejected ...string) {
-		routes = append(routes, signing(without(r.Issuing().InVault(missingIsInvalid), rejected...)))
+	add := func(r engine.Route) { routes = append(routes, signing(r.Issuing().InVault(missingIsInvalid))) }
+	addCSR := func(pattern, summary string) {
+		add(ignoring(engine.Handle(engine.Write, pattern, summary, generateCSR), "sign the CSR", ofCertificate...))
 	}
 	const types = "; the path ends in internal, exported or existing"
 	for _, path := range []string{"root/generate", "root/rotate", "issuers/generate/root"} {
-		add(engine.Handle(engine.Write, path+"/{exported}", "generate a root"+types, generateRoot), ofSigning...)
+		add(without(engine.Handle(engine.Write, path+"/{exported}", "generate a root"+types, generateRoot), ofSigning...))
 	}
-	for _, path := range []string{"intermediate/generate", "issuers/generate/intermediate"} {
-		add(engine.Handle(engine.Write, path+"/{exported}", "generate the CSR of an intermediate"+types, generateCSR), ofCertificate...)
-	}
-	add(engine.Handle(engine.Write, "intermediate/cross-sign", "generate a CSR for an existing key", generateCSR), ofCertificate...)
+	addCSR("intermediate/generate/{exported}", "generate the CSR of an intermediate"+types)
+	addCSR("issuers/generate/intermediate/{exported}", "generate the CSR of an intermediate"+types)
+	addCSR("intermediate/cross-sign", "generate a CSR for an existing key")
 	for _, path := range []string{"root", issuerPattern} {
-		add(engine.Handle(engine.Write, path+"/sign-intermediate", "sign the CSR of an intermediate", signIntermediate), "key_type", "key_bits", "key_name", "key_ref")
-		selfIssued := engine.Handle(engine.Write, path+"/sign-self-issued", "cross-sign a self-issued CA certificate", signSelfIssued)
-		selfIssued.Sudo = path == "root" // as in Vault
-		add(selfIssued)
+		add(ignoring(engine.Handle(engine.Write, path+"/sign-intermediate", "sign the CSR of an intermediate", signIntermediate),
+			"generate the CSR", "key_type", "key_bits", "key_name", "key_ref"))
+		crossSign := engine.Handle(engine.Write, path+"/sign-self-issued", "cross-sign a self-issued CA certificate", signSelfIssued)
+		crossSign.Sudo = path == "root" // as in Vault
+		add(crossSign)
 	}
 	return routes
 }

@@ -104,7 +104,7 @@ func TestNameConstraintsAndPathLength(t *testing.T) {
 	m.rejects("issuer/lower/sign-intermediate", fields{"csr": csr}, "path length is zero")
 	m.rejects("issuer/upper/sign-intermediate", fields{"csr": csr, "max_path_length": 1}, "less than 1")
 	m.rejects("root/sign-intermediate", fields{"csr": csr, "permitted_dns_domains": "*.example.com"}, "without a *")
-	m.rejects("intermediate/generate/internal", fields{"permitted_dns_domains": "example.com"}, "does not accept permitted_dns_domains")
+	m.rejects("issue/any", fields{"key_usage": "DigitalSignature"}, "does not accept key_usage")
 }
 
 func TestLifetimes(t *testing.T) {

@@ -82,12 +82,28 @@ func cached[T proto.Message](call *engine.Call, path string, empty T) (T, bool, 
 
 // without returns a route that rejects some fields of the message that it shares with others.
 func without(r engine.Route, fields ...string) engine.Route {
+	return onUnusedField(r, fields, func(_ *engine.Call, name string) error { return invalid("this endpoint does not accept %s", name) })
+}
+
+// ignoring is without with a warning, for fields that belong to another step. 'vault pki issue'
+// sends all its fields to both steps of creating an intermediate.
+func ignoring(r engine.Route, step string, fields ...string) engine.Route {
+	return onUnusedField(r, fields, func(call *engine.Call, name string) error {
+		call.Warn("%s has no effect here; specify it when you %s", name, step)
+		return nil
+	})
+}
+
+func onUnusedField(r engine.Route, fields []string, found func(call *engine.Call, name string) error) engine.Route {
 	handle := r.Handle
 	r.Handle = func(ctx context.Context, call *engine.Call, in proto.Message) (proto.Message, error) {
 		m := in.ProtoReflect()
 		for _, name := range fields {
-			if m.Has(m.Descriptor().Fields().ByName(protoreflect.Name(name))) {
-				return nil, invalid("this endpoint does not accept %s", name)
+			if !m.Has(m.Descriptor().Fields().ByName(protoreflect.Name(name))) {
+				continue
+			}
+			if err := found(call, name); err != nil {
+				return nil, err
 			}
 		}
 		return handle(ctx, call, in)

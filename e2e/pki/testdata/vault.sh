@@ -3,9 +3,10 @@
 vault secrets enable -max-lease-ttl=87600h pki
 vault secrets enable -path=int -max-lease-ttl=43800h pki
 vault write -field=certificate pki/root/generate/internal common_name=example.com issuer_name=root-1 ttl=87600h >root.pem
-vault pki issue -issuer_name=issuing /pki/issuer/root-1 /int/ common_name='example.com Intermediate' key_type=ec ttl=43800h
+vault pki issue -issuer_name=issuing /pki/issuer/root-1 /int/ common_name='example.com Intermediate' key_type=ec ttl=43800h permitted_dns_domains=example.com
 vault pki verify-sign -format=json pki/issuer/root-1 int/issuer/issuing | tee verified
 if grep false verified; then exit 1; fi
+vault pki reissue -issuer_name=again /pki/issuer/root-1 /int/issuer/issuing /int/
 vault write int/roles/web allowed_domains=example.com allow_subdomains=true allow_localhost=false max_ttl=720h issuer_ref=issuing
 
 vault write -field=certificate int/issue/web common_name=a.example.com ttl=24h format=pem_bundle >leaf.pem
