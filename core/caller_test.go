@@ -78,6 +78,9 @@ func TestAnonymousRequestsAreAuditedAsWhatTheyAre(t *testing.T) {
 				got[r.Path] += n
 			case r.Kind == audit.Response:
 				got[r.Path+r.Identity.Name]++
+				if r.Path == "x/rejected" && (len(r.Fields) != 1 || r.Fields[0].Value != "400") {
+					t.Errorf("the record of a rejected request has the fields %v", r.Fields)
+				}
 			}
 		})
 		if err != nil || got["x/crl"]+got["sys/fetches"] != each || got["x/rejected"]+got["sys/refusals"] != each || got["x/rejected"] < 100 || got["x/namedweb"] != each {

@@ -134,7 +134,9 @@ func (a *Anonymous) Tell(log *audit.Log, event string) {
 
 // Shorten leaves of a record what the log has room for, however many there are.
 func Shorten(r *audit.Record) {
-	r.Verb, r.Path, r.Namespace, r.Fields = brief(r.Verb), brief(r.Path), brief(r.Namespace), r.Fields[:0]
+	r.Verb, r.Path, r.Namespace = brief(r.Verb), brief(r.Path), brief(r.Namespace)
+	// Only its HTTP status shows that a raw route has rejected a request.
+	r.Fields = slices.DeleteFunc(r.Fields, func(f audit.Field) bool { return r.Kind != audit.Response || f.Name != "status" || len(f.Value) != 3 })
 	if r.Input, r.Requested = nil, ""; !strings.HasPrefix(r.Path, r.Mount) {
 		r.Mount = ""
 	}

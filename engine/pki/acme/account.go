@@ -61,15 +61,16 @@ func (x *exchange) storeAccount(account *conclavev1.ACMEAccountRecord, key *publ
 	return engine.Store(x.call.Tx, accountsPrefix+account.Id, account)
 }
 
-// admit names the account in the audit log, and rejects it unless it may send requests.
+// admit rejects an account unless it may send requests, and otherwise names it in the audit log. A
+// rejected account stays anonymous there, so that it cannot fill the log.
 func (x *exchange) admit(account *conclavev1.ACMEAccountRecord) error {
-	x.call.Identify(holderKind, "acme-"+account.Id, account.Id)
 	if account.Status != statusValid {
 		return reject(http.StatusUnauthorized, "unauthorized", "the account is %s", account.Status)
 	}
 	if account.EabId == "" && x.config.EabPolicy == eabAlways {
 		return reject(http.StatusUnauthorized, "externalAccountRequired", "the account has no external account binding; register a new account with an EAB key")
 	}
+	x.call.Identify(holderKind, "acme-"+account.Id, account.Id)
 	return nil
 }
 
