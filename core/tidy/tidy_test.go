@@ -41,7 +41,7 @@ func TestRecordsWithADeletionTimeAreDeleted(t *testing.T) {
 	}
 	began := time.Now()
 	defer s.RunJobs("tidy", "deletions")()
-	testwait.Eventually(t, func() error {
+	testwait.Within(t, 2*time.Minute, func() error {
 		if s.Must(engine.Read, "x/count", new(nothing)); left != 2 {
 			return fmt.Errorf("%d records are left, want 2", left)
 		}
