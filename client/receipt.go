@@ -17,6 +17,24 @@ import (
 // returns what it says. The authorities are those that the caller trusts, in PEM; without any, the
 // receipt is only known to be whole and signed by the authority that it names itself.
 func VerifyReceipt(receipt []byte, authorities PEM) (*conclavev1.DestructionReceipt_Statement, error) {
+	statement, err := verifyReceipt(receipt, authorities)
+	if err == nil && statement.GetNamespaceId() == "" {
+		return nil, invalid("invalid receipt: the signed statement is not about a namespace")
+	}
+	return statement, err
+}
+
+// VerifyKeyReceipt is VerifyReceipt for the receipt of a destroyed transit key.
+func VerifyKeyReceipt(receipt []byte, authorities PEM) (*conclavev1.DestructionReceipt_Statement, error) {
+	statement, err := verifyReceipt(receipt, authorities)
+	if err == nil && statement.GetKey().GetId() == "" {
+		return nil, invalid("invalid receipt: the signed statement is not about a transit key")
+	}
+	return statement, err
+}
+
+// verifyReceipt returns a nil statement if the CA has signed something else.
+func verifyReceipt(receipt []byte, authorities PEM) (*conclavev1.DestructionReceipt_Statement, error) {
 	var r attestation
 	if json.Unmarshal(receipt, &r) != nil {
 		return nil, invalid("invalid receipt: it is not in the form that the cluster issued")
@@ -25,8 +43,8 @@ func VerifyReceipt(receipt []byte, authorities PEM) (*conclavev1.DestructionRece
 		return nil, err
 	}
 	statement := new(conclavev1.DestructionReceipt_Statement)
-	if proto.Unmarshal(r.Statement, statement) != nil || statement.GetNamespaceId() == "" {
-		return nil, invalid("invalid receipt: the signed statement is not about a namespace")
+	if proto.Unmarshal(r.Statement, statement) != nil {
+		return nil, nil
 	}
 	return statement, nil
 }

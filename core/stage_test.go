@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/totp"
+	"github.com/conclave-secrets/conclave/engine/transit"
 )
 
 // stage is a coretest.Stage on a node that can fail, for the tests of the request path and of
@@ -48,7 +49,7 @@ func setUp(t testing.TB, methods ...engine.Engine) *stage {
 
 func setUpCluster(t testing.TB, id string, methods ...engine.Engine) *stage {
 	node := new(alone)
-	o := coretest.Options{Cluster: id, Engines: []engine.Engine{totp.Engine()}, Full: func() bool { return node.full }}
+	o := coretest.Options{Cluster: id, Engines: []engine.Engine{totp.Engine(), transit.Engine()}, Full: func() bool { return node.full }}
 	o.Wrap = func(n *coretest.Node) (domain.Node, core.Peers) {
 		node.Node, node.fsm, node.clock = n, n.FSM, n.Clock
 		return node, node

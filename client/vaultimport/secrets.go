@@ -70,7 +70,7 @@ func (i *importer) wants(path string, m mount) bool {
 }
 
 func (i *importer) engine(ctx context.Context, path string, m, ours mount) error {
-	keepsType := m.Type == "database" || isAuthority(m)
+	keepsType := m.Type == "database" || m.Type == "transit" || isAuthority(m)
 	if m.Type == "totp" {
 		i.left(path, "Vault does not export TOTP keys; enable the totp engine and enroll them again")
 		return nil
@@ -110,8 +110,11 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 	if isAuthority(m) {
 		return i.authority(ctx, path, m.Type)
 	}
-	if keepsType {
+	switch m.Type {
+	case "database":
 		return i.databases(ctx, path)
+	case "transit":
+		return i.transit(ctx, path, ours)
 	}
 	if m.version() == "1" {
 		return i.each(ctx, path+"/", func(ctx context.Context, name string) error { return i.object(ctx, path, name) })

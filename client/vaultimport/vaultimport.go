@@ -40,7 +40,7 @@ type Options struct {
 type Report struct {
 	// Copied and Present count the things that were copied and those that were there already, by
 	// their kind: mounts, secrets, versions, policies, methods, roles (users are roles, too),
-	// entities, groups, quotas, settings.
+	// entities, groups, quotas, settings, keys.
 	Copied  map[string]int `json:"copied"`
 	Present map[string]int `json:"present"`
 	// Left are the things that could not be taken over.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -76,7 +77,7 @@ func missing(m *Mount, rest, path string) error {
 	for _, p := range missingPaths {
 		for folder := range strings.FieldsSeq(p.paths) {
 			switch {
-			case !strings.HasPrefix(m.Engine.Type+"/"+rest+"/", folder+"/"):
+			case !isBelow(m.Engine.Type+"/"+rest, folder):
 			case p.never:
 				return fault.New(fault.NotFound, "not available in Conclave: %s", p.why)
 			default:
@@ -85,6 +86,13 @@ func missing(m *Mount, rest, path string) error {
 		}
 	}
 	return nil
+}
+
+// isBelow reports whether a path is a folder or lies in it. A "+" in the folder matches any
+// segment.
+func isBelow(path, folder string) bool {
+	_, ok := (&engine.Route{Pattern: folder + "/*"}).Match(path + "/x")
+	return ok
 }
 
 // missingType names an engine or auth method of Vault's that Conclave lacks, or returns "".

@@ -61,6 +61,28 @@ var requests = map[string]func(*world) proto.Message{
 	},
 	"KV.Watch": func(w *world) proto.Message { return &conclavev1.WatchRequest{Path: w.secret()} },
 
+	"Transit.Encrypt": func(w *world) proto.Message {
+		return &conclavev1.TransitEncryptRequest{Name: w.transitKey("aes256-gcm96"), Plaintext: []byte("text")}
+	},
+	"Transit.Decrypt": func(w *world) proto.Message {
+		return &conclavev1.TransitDecryptRequest{Name: w.transitKey("aes256-gcm96"), Ciphertext: w.ciphertext()}
+	},
+	"Transit.Rewrap": func(w *world) proto.Message {
+		return &conclavev1.TransitRewrapRequest{Name: w.transitKey("aes256-gcm96"), Ciphertext: w.ciphertext()}
+	},
+	"Transit.GenerateDataKey": func(w *world) proto.Message {
+		return &conclavev1.TransitDataKeyRequest{Name: w.transitKey("aes256-gcm96")}
+	},
+	"Transit.Sign": func(w *world) proto.Message {
+		return &conclavev1.TransitSignRequest{Name: w.transitKey("ed25519"), Input: []byte("text")}
+	},
+	"Transit.Verify": func(w *world) proto.Message {
+		return &conclavev1.TransitVerifyRequest{Name: w.transitKey("ed25519"), Input: []byte("text"), Signature: "vault:v1:AAAA"}
+	},
+	"Transit.HMAC": func(w *world) proto.Message {
+		return &conclavev1.TransitHMACRequest{Name: w.transitKey("ed25519"), Input: []byte("text")}
+	},
+
 	"Sys.Status":       func(*world) proto.Message { return &conclavev1.StatusRequest{} },
 	"Sys.Unseal":       func(w *world) proto.Message { return &conclavev1.UnsealRequest{Share: w.Shares[0]} },
 	"Sys.Seal":         func(*world) proto.Message { return &conclavev1.SealRequest{} },
@@ -295,6 +317,21 @@ func (w *world) secret() string {
 		w.must("KV.Put", &conclavev1.PutRequest{Path: path, Value: object(`{"user":"app"}`)})
 	}
 	return path
+}
+
+// transitKey returns the name of a key of a type, and creates the key and its mount if needed.
+func (w *world) transitKey(kind string) string {
+	mounts := w.must("Sys.ListMounts", new(conclavev1.ListMountsRequest)).(*conclavev1.ListMountsResponse).Mounts
+	if !slices.ContainsFunc(mounts, func(m *conclavev1.Mount) bool { return m.Path == "transit" }) {
+		w.must("Sys.EnableMount", &conclavev1.EnableMountRequest{Mount: &conclavev1.Mount{Path: "transit", Type: "transit"}})
+	}
+	w.must("Generic.Call", &conclavev1.CallRequest{Verb: "write", Path: "transit/keys/" + kind, Input: []byte(`{"type":"` + kind + `"}`)})
+	return kind
+}
+
+func (w *world) ciphertext() string {
+	in := &conclavev1.TransitEncryptRequest{Name: w.transitKey("aes256-gcm96"), Plaintext: []byte("text")}
+	return w.must("Transit.Encrypt", in).(*conclavev1.TransitResponse).Result.Ciphertext
 }
 
 // token makes one that can do nothing much.

@@ -130,6 +130,8 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	kubernetes controller, kubernetes copy-binary, kubernetes injector,
 	audit search, import env, kv generate, kv history, share, whoami,
 	ssh setup,
+	transit create, transit decrypt, transit delete, transit disable, transit enable, transit encrypt, transit jwks, transit jwt, transit list, transit receipt,
+	transit retire, transit rewrap, transit rotate, transit show, transit sign, transit undelete, transit usage, transit verify, transit verify-receipt,
 	path-help, secrets disable, secrets enable, secrets list, secrets tune, version,
 	agent ready, app check, app create, app list, app remove, app show, audit checkpoint, audit key, audit ship, audit sink acknowledge,
 	audit sink add, audit sink list, audit sink remove, audit sink template, audit sink test, audit tail, enroll token list, enroll token revoke,

@@ -44,6 +44,8 @@ type system struct {
 	// token has a policy that allows the requests below and no others.
 	token                        string
 	read, write, login, newToken request
+	// root is the token that prepare began with.
+	root string
 }
 
 // request is one kind of call. A path that ends with a slash gets the number of a secret.
@@ -77,6 +79,7 @@ func pidsOf(c *harness.Cluster) (pids []int) {
 
 // prepare makes what the requests need, and trades the root token for one with a policy.
 func (s *system) prepare() {
+	s.root = s.token
 	s.must("PUT", "sys/policies/acl/app", `{"policy": %q}`, `path "secret/data/speed/*" { capabilities = ["create", "read", "update"] }
 path "auth/token/create" { capabilities = ["update"] }`)
 	s.must("POST", "sys/auth/approle", `{"type": "approle"}`)

@@ -50,7 +50,7 @@ func TestTutorials(t *testing.T) {
 		"auth/userpass/users":             "passwords",
 		"identity/group/name/education":   "not imported",
 		"kv/data/customer/acme?version=3": "deleted",
-		"transit":                         "not supported yet",
+		"transit/keys/orders":             "cannot be read",
 	})
 	mustBeAlike(
 		t, from, to,

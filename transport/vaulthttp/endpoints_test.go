@@ -116,6 +116,7 @@ func TestEndpoints(t *testing.T) {
 	u := newUser(t, c, c.RootToken)
 	u.do("POST", "sys/auth/jwt", `{"type": "jwt"}`)
 	u.do("POST", "sys/mounts/pki", `{"type": "pki"}`)
+	u.do("POST", "sys/mounts/transit", `{"type": "transit"}`)
 	for _, e := range all {
 		switch e.verdict {
 		case "same", "differs":

@@ -46,7 +46,7 @@ func secretsEnable() *cobra.Command {
 	var s mountSettings
 	var m conclavev1.Mount
 	c := &cobra.Command{
-		Use: "enable TYPE", Short: "Enable a secrets engine", Args: cli.Positional("TYPE"), ValidArgs: []string{"kv-v2", "kv", "database", "pki", "ssh", "totp"},
+		Use: "enable TYPE", Short: "Enable a secrets engine", Args: cli.Positional("TYPE"), ValidArgs: []string{"kv-v2", "kv", "database", "pki", "ssh", "totp", "transit"},
 		Long: `Enable a secrets engine.
 
 TYPE is one of:
@@ -55,7 +55,8 @@ TYPE is one of:
   database   dynamic and static database credentials
   pki        TLS certificates
   ssh        SSH certificates and one-time passwords
-  totp       time-based one-time passwords`,
+  totp       time-based one-time passwords
+  transit    encryption and signing keys`,
 		Example: `  conclave secrets enable kv-v2 --path team --require owner
   conclave secrets enable database --default-lease-ttl 1h`,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -121,7 +121,7 @@ func trusting(file string) (*http.Client, error) {
 
 // singular has the kinds of things that an import counts.
 var singular = map[string]string{
-	"connections": "connection", "entities": "entity", "groups": "group", "methods": "method", "mounts": "mount", "policies": "policy", "quotas": "quota", "roles": "role", "secrets": "secret", "settings": "setting", "versions": "version",
+	"connections": "connection", "entities": "entity", "groups": "group", "keys": "key", "methods": "method", "mounts": "mount", "policies": "policy", "quotas": "quota", "roles": "role", "secrets": "secret", "settings": "setting", "versions": "version",
 }
 
 // urgent counts who is disabled at the source and can log in here. They come first.
