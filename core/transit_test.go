@@ -31,7 +31,8 @@ func (s *stage) mountTransit() *stage {
 
 func (s *stage) encrypted(key string) string {
 	s.Helper()
-	return s.op(engine.Write, "transit/encrypt/"+key, transitPlaintext).text("ciphertext")
+	in := &conclavev1.TransitEncryptRequest{Plaintext: []byte("text")}
+	return s.must(engine.Write, "transit/encrypt/"+key, in).(*conclavev1.TransitResponse).Result.Ciphertext
 }
 
 func (s *stage) decrypt(key, ciphertext string) error {
@@ -84,7 +85,7 @@ func TestRotatedTransitKeysWaitForASnapshot(t *testing.T) {
 		if err := os.Remove(blocked); err != nil {
 			t.Fatal(err)
 		}
-		testwait.Within(t, 10*time.Minute, s.keyVersions("a", "2 <nil>"))
+		testwait.Within(t, 10*time.Minute, s.keyVersions("a", "2 0"))
 		testwait.Within(t, 10*time.Minute, alarm(false))
 
 		file, err := os.ReadFile(filepath.Join(blocked, "snapshots", s.archives()[0].Name))
@@ -117,11 +118,17 @@ func TestTransitAfterARestore(t *testing.T) {
 	if notes := next.mustRestore(&snapshot.Request{Shares: s.init.Shares, Changes: changes}, file).Notes; len(notes) != 2 {
 		t.Errorf("the notes are %q", notes)
 	}
-	for _, at := range []*stage{s, next} {
+	barred := func(at *stage) {
+		t.Helper()
 		if a, b := fmt.Sprint(at.decrypt("a", old)), fmt.Sprint(at.decrypt("b", old)); !strings.Contains(a, "too old") || !strings.Contains(b, "disabled") {
 			t.Errorf("a restore has lifted a restriction: %s; %s", a, b)
 		}
 	}
+	barred(s)
+	barred(next)
+	s.op(engine.Delete, "sys/mounts/transit", "")
+	s.mustRestore(&snapshot.Request{Changes: changes}, file)
+	barred(s)
 	if sealed := next.encrypted("a"); strings.Index(sealed[len("vault:v"):], ":") < 4 {
 		t.Errorf("the version of %s has not skipped ahead", sealed)
 	}
@@ -169,7 +176,7 @@ func TestTransitInBreakGlassOrders(t *testing.T) {
 		t.Errorf("the targets are %s", got)
 	}
 	r.undo(said)
-	if err := r.keyVersions("a", "2 <nil>")(); err != nil {
+	if err := r.keyVersions("a", "2 0")(); err != nil {
 		t.Error(err)
 	}
 }

@@ -46,6 +46,9 @@ func (b *restoration) merge(ctx context.Context, root *namespace) error {
 		return fault.New(fault.NotFound, "the snapshot has no namespace %s", b.request.OnlyNamespace)
 	}
 	slices.SortFunc(b.out.Secrets, func(x, y *conclavev1.SnapshotSecret) int { return strings.Compare(x.Path, y.Path) })
+	if err := m.restrictRemounted(ctx); err != nil {
+		return err
+	}
 	for _, t := range m.remounted {
 		if err := b.batch.add(ctx, t.namespace, 0, func(tx *state.Tx) error { tx.Delete(remountMark(t.prefix)); return nil }); err != nil {
 			return err

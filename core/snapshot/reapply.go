@@ -44,3 +44,32 @@ func (b *restoration) reapply(ctx context.Context, c *conclavev1.SnapshotChange)
 	}
 	return strings.TrimSuffix(c.Path, rest) + note, nil
 }
+
+// restrictRemounted repeats the restrictions of the deleted mounts that were restored into their
+// own cluster. All other mounts have kept theirs.
+func (m *merger) restrictRemounted(ctx context.Context) error {
+	for _, t := range m.remounted {
+		if t.engine.Reapply == nil {
+			continue
+		}
+		if len(m.request.Changes) == 0 {
+			m.out.Notes = append(m.out.Notes, "keys in "+t.path+" that were disabled or retired after the snapshot work again, unless the restore has --audit")
+		}
+		for _, c := range m.request.Changes {
+			if m.request.Verify || c.Restriction == "" || !strings.HasPrefix(strings.TrimPrefix(c.Namespace+"/"+c.Path, "/"), t.path) {
+				continue
+			}
+			if err := m.batch.flush(ctx); err != nil {
+				return err
+			}
+			note, err := m.reapply(ctx, c)
+			if err != nil {
+				return err
+			}
+			if note != "" {
+				m.out.Notes = append(m.out.Notes, strings.TrimPrefix(c.Namespace+"/"+note, "/"))
+			}
+		}
+	}
+	return nil
+}

@@ -12,7 +12,6 @@ import (
 // A version that a key creates itself encrypts only once the follower has it. Version numbers go on
 // after a planned failover, and skip ahead after a forced one.
 func TestTransitKeysSurviveAFailover(t *testing.T) {
-	t.Parallel()
 	a, b, l := paired(t)
 	encrypt := func(s local) string {
 		return s.must("write", "transit/encrypt/k", fields{"plaintext": "dGV4dA=="}).text("ciphertext")

@@ -102,6 +102,9 @@ func exchange(t *testing.T, name string, version int, maker, taker *server) {
 	for _, in := range []fields{
 		{}, {"marshaling_algorithm": "jws", "hash_algorithm": "sha2-512"}, {"signature_algorithm": "pkcs1v15", "hash_algorithm": "sha1"}, {"salt_length": "hash"},
 	} {
+		if key["type"] == "ed25519" {
+			delete(in, "hash_algorithm")
+		}
 		in["input"], in["context"], in["key_version"] = text, context, version
 		signature := maker.post(t, "sign/"+name, in)["signature"]
 		delete(in, "key_version")

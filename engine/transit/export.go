@@ -40,9 +40,14 @@ func (k *key) export(call *engine.Call, secret bool, show exporter) (*conclavev1
 		if err != nil {
 			return nil, err
 		}
-		if out.Keys[strconv.Itoa(int(number))], err = show(r); err != nil {
+		text, err := show(r)
+		if err != nil {
 			return nil, err
 		}
+		if k.kind.family == familyECDSA { // Vault ends only these without a newline
+			text = strings.TrimSuffix(text, "\n")
+		}
+		out.Keys[strconv.Itoa(int(number))] = text
 	}
 	if secret {
 		k.countExport(call, numbers)

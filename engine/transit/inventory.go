@@ -34,7 +34,7 @@ func credentials() *engine.Credentials {
 			for _, kind := range []string{"encryption-key", "signing-key", "hmac-key"} {
 				paths = append(paths, "export/"+kind+"/"+name, "export/"+kind+"/"+name+"/latest")
 			}
-			return append(paths, "backup/"+name)
+			return append(paths, "backup/"+name, "byok-export/"+name+"/"+name) // the last stands for any destination
 		},
 		Drill: engine.Drill{Write: keyPrefix + "canary", Body: `{"exportable": true}`, Read: "export/encryption-key/canary/latest"},
 	}

@@ -69,12 +69,15 @@ snapshot.`,
 			case !plan.GetOwn():
 				request.Verify = dryRun
 				return restoreNew(c, args[0], request, plan, logs)
-			case len(logs) > 0:
+			case len(logs) > 0 && plan.GetMounts() == 0: // a restored mount takes its restrictions from them
 				return cli.Usagef("omit --audit: the snapshot is from this cluster, so permissions are not changed")
 			case request.Credentials:
 				return cli.Usagef("the snapshot is from this cluster, which already has the latest passwords; use --credentials on a new cluster, after restoring an older snapshot")
 			case dryRun || plan.GetRecords() == 0 && plan.GetMounts() == 0:
 				return cli.Show(c, ResponseView(plan), previewOf(plan, len(plan.GetSecrets())))
+			}
+			if request.Changes, err = readChanges(c, logs, plan.GetMade().AsTime()); err != nil {
+				return err
 			}
 			return restoreOwn(c, args[0], request, plan)
 		},

@@ -46,9 +46,6 @@ mldsa-44, mldsa-65, mldsa-87
 HMAC only: hmac`,
 		Example: "  conclave transit create orders --rotate-every 90d --owner payments\n  conclave transit create releases --type mldsa-65",
 	}, func(t *target, _ []string) error {
-		if _, err := t.call("read", "", nil, nil); err == nil {
-			return fmt.Errorf("the key %s already exists; see 'conclave transit show %s'", t.shown(), t.shown())
-		}
 		input := map[string]any{
 			"type": kind, "derived": derived || convergent, "convergent_encryption": convergent, "exportable": exportable,
 			"auto_rotate_period": period.Seconds(), "owner": owner, "environment": environment,
@@ -60,6 +57,9 @@ HMAC only: hmac`,
 		out, err := t.call("write", "", input, &k)
 		if err != nil {
 			return err
+		}
+		if t.warned { // the only warning is that the key existed
+			return fmt.Errorf("the key %s already exists; see 'conclave transit show %[1]s'", t.shown())
 		}
 		return cli.Show(t.Command, out, cli.Linef("Created the %s key %s.", k.Type, t.shown()))
 	})

@@ -30,6 +30,8 @@ type target struct {
 	*cobra.Command
 	cluster     *client.Client
 	mount, name string
+	// warned says that the last response had a warning.
+	warned bool
 }
 
 // onKey makes a command run for the key in its first argument.
@@ -70,6 +72,7 @@ func (t *target) call(verb, below string, input, output any) (json.RawMessage, e
 	if err != nil {
 		return nil, err
 	}
+	t.warned = len(r.Warnings) > 0
 	if cli.ShowWarnings(t.Command, r); output != nil {
 		err = json.Unmarshal(r.Output, output)
 	}
