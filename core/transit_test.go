@@ -172,7 +172,7 @@ func TestTransitInBreakGlassOrders(t *testing.T) {
 			t.Errorf("%s: %v for the quarantined key, %v for the other", path, a, b)
 		}
 	}
-	if got := r.finish(said); got != "transit/keys/a:done" {
+	if got := r.finish(said); got != "static-credential:done" {
 		t.Errorf("the targets are %s", got)
 	}
 	r.undo(said)

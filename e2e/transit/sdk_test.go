@@ -4,9 +4,11 @@ package transit
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
@@ -16,7 +18,9 @@ import (
 // Every node is asked alone, so that followers create a key and the wrapping key too.
 func TestSDK(t *testing.T) {
 	t.Parallel()
-	cluster, ctx, text := clienttest.Start(t, 2), t.Context(), []byte("text")
+	cluster, text := clienttest.Start(t, 2), []byte("text")
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute) // with a deadline, the SDK waits for a busy node
+	defer cancel()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

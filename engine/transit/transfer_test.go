@@ -55,3 +55,19 @@ func TestCertificateChain(t *testing.T) {
 	m.write("keys/k/set-certificate", fields{"certificate_chain": "# the chain\r\n" + strings.ReplaceAll(leaf+issuer, "\n", "\r\n")})
 	m.expect("the chain", m.exported("export/certificate-chain/k"), leaf+issuer)
 }
+
+func FuzzImport(f *testing.F) {
+	m, kinds := newMount(f), []string{"ed25519", "ecdsa-p256", "rsa-2048", "mldsa-44", "mlkem768-x25519"}
+	for _, kind := range kinds {
+		m.write("keys/"+kind, fields{"type": kind})
+		f.Add(m.exported("export/public-key/" + kind))
+	}
+	f.Fuzz(func(t *testing.T, public string) {
+		m := newMount(t)
+		for _, kind := range kinds {
+			if _, err := m.try(engine.Write, "keys/"+kind+"/import", fields{"type": kind, "public_key": public}); err == nil {
+				m.read("keys/" + kind)
+			}
+		}
+	})
+}

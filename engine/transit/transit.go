@@ -87,7 +87,7 @@ func keyRoutes() []engine.Route {
 
 func transferRoutes() []engine.Route {
 	wrapping := engine.Handle(engine.Read, "wrapping_key", "read the public key for importing keys", readWrappingKey)
-	wrapping.Initializes = true
+	wrapping.Initializes, wrapping.Leader = true, true // a follower would generate a key in vain
 	return []engine.Route{
 		wrapping,
 		engine.Handle(engine.Write, "keys/{name}/import", "create a key from existing key material", importKey).Accepts(schema.OneOf("ciphertext", "public_key")),

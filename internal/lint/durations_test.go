@@ -31,6 +31,7 @@ var otherDurations = map[string]string{
 	"ssh.proto":             "max_ttl not_before_duration ttl",
 	"sys.proto":             "default_lease_ttl max_lease_ttl round_trip_ms write_ms",
 	"totp.proto":            "period",
+	"transit_keys.proto":    "auto_rotate_period",
 	"wrapping.proto":        "ttl",
 }
 

@@ -162,7 +162,7 @@ type usage struct {
 
 // usage returns the uses of the versions below one as a table, and all uses as JSON.
 func (t *target) usage(below uint32) (cli.Table, []json.RawMessage, error) {
-	table, all := cli.NewTable("Version", "Operation", "Caller", "Count", "Last used"), []json.RawMessage{}
+	table, all := cli.NewTable("VERSION", "OPERATION", "CALLER", "COUNT", "LAST USED"), []json.RawMessage{}
 	for after := "0"; after != ""; {
 		var page usage
 		var raw struct{ Versions []json.RawMessage }
