@@ -239,6 +239,8 @@ func (c *Config) checkSeals() (all map[string]seals.Configured, problems []error
 	return all, problems
 }
 
+func (c *Config) sealsDir() string { return filepath.Join(c.DataDir, "seals") }
+
 // sealsConfig reads the configuration file again for each use of a seal. So a new seal needs no
 // restart, and a check proves what a restart would find.
 func (c *Config) sealsConfig() seals.Config {
@@ -246,7 +248,7 @@ func (c *Config) sealsConfig() seals.Config {
 	valid := c.seals
 	info, err := os.Stat(c.file)
 	reread := err == nil && info.Mode().IsRegular() // not a pipe, nor a Config that a program has built
-	return seals.Config{Dir: filepath.Join(c.DataDir, "seals"), Load: func() (map[string]seals.Configured, error) {
+	return seals.Config{Dir: c.sealsDir(), Load: func() (map[string]seals.Configured, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		if !reread {

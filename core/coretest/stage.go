@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/auditsink"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/seals"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
@@ -63,6 +64,8 @@ type Options struct {
 	Full func() bool
 	// Sinks are those of the node's configuration.
 	Sinks auditsink.Config
+	// Seals are those of the node's configuration.
+	Seals seals.Config
 }
 
 // New returns a sealed cluster with a KV engine at "secret/". At the end of the test, it checks
@@ -85,7 +88,7 @@ func New(t testing.TB, o Options) *Stage {
 	s.Core = core.New(core.Config{
 		ID: "n1", Incarnation: 1, FSM: s.Node.FSM, Audit: s.AuditLog, Peers: peers, Logger: slog.New(slog.NewTextHandler(serverLog{s}, nil)),
 		Engines: append([]engine.Engine{kv.Engine(), kv1.Engine()}, o.Engines...), Methods: o.Methods,
-		AdoptFormat: func(uint32) error { return nil }, Full: o.Full, Sinks: o.Sinks,
+		AdoptFormat: func(uint32) error { return nil }, Full: o.Full, Sinks: o.Sinks, Seals: o.Seals,
 	})
 	s.Core.Join(node)
 	t.Cleanup(s.checkKinds)

@@ -59,12 +59,12 @@ func (s *Store) maintain(ctx context.Context, name string) outcome {
 	switch replaced, err := s.refresh(ctx, configured, a, n, file); {
 	case err != nil && failed == nil:
 		return outcome{n.generation, fault.New(fault.KindOf(err), "it decrypts, but cannot encrypt: %v", err)}
-	case err != nil && failed != errNoFile:
+	case err != nil && failed != ErrNoFile:
 		return outcome{problem: failed}
 	case err != nil:
 		return outcome{problem: err}
 	case replaced:
-		if failed != nil && failed != errNoFile {
+		if failed != nil && failed != ErrNoFile {
 			s.Host.Logger().Warn("replaced a seal file that could not be decrypted", "seal", name, "reason", failed)
 			_ = s.Host.Note("seals/repaired", audit.Field{Name: "seal", Value: name}, audit.Field{Name: "reason", Value: failed.Error()}) // a log that fails ends the node
 		}
@@ -80,7 +80,7 @@ func (s *Store) maintain(ctx context.Context, name string) outcome {
 
 // prove returns a file if the seal decrypts it to the root key that its name stands for.
 func (s *Store) prove(ctx context.Context, w seal.Wrapper, a *peerv1.ApprovedSeal, n fileName) (*seal.File, error) {
-	file, err := s.read(n)
+	file, err := s.read(n, s.binding(n.seal))
 	if err != nil {
 		return nil, err
 	}

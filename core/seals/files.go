@@ -71,17 +71,16 @@ func (s *Store) candidates(now *fsm.State, name string) (names []fileName) {
 	return names
 }
 
-var errNoFile = fault.New(fault.NotFound, "this node has no copy of the current root key for the seal")
+// ErrNoFile says that a node has no file for a seal.
+var ErrNoFile error = fault.New(fault.NotFound, "this node has no copy of the current root key for the seal")
 
-func (s *Store) read(n fileName) (*seal.File, error) {
-	return ReadFile(filepath.Join(s.Dir, n.String()), s.binding(n.seal))
-}
+func (c Config) path(n fileName) string { return filepath.Join(c.Dir, n.String()) }
 
-// ReadFile reads one of a node's files.
-func ReadFile(path string, b seal.Binding) (*seal.File, error) {
+func (c Config) read(n fileName, b seal.Binding) (*seal.File, error) {
+	path := c.path(n)
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, errNoFile
+		return nil, ErrNoFile
 	}
 	var data []byte
 	if err == nil {
@@ -92,13 +91,21 @@ func ReadFile(path string, b seal.Binding) (*seal.File, error) {
 		return nil, fault.New(fault.Invalid, "cannot read a seal file: %v", err)
 	}
 	file, err := seal.ParseFile(data, b)
-	if err == nil && file.Generation != splitName(filepath.Base(path)).generation {
+	if err == nil && file.Generation != n.generation {
 		err = errors.New("belongs to another generation of the root key")
 	}
 	if err != nil {
 		return nil, fault.New(fault.Invalid, "%s %v", path, err)
 	}
 	return file, nil
+}
+
+// naming adds the path to an error that is about the contents of a file.
+func (c Config) naming(n fileName, err error) error {
+	if fault.Is(err, fault.Invalid) {
+		return fault.New(fault.Invalid, "cannot decrypt %s: %v", c.path(n), err)
+	}
+	return err
 }
 
 // write stores a file durably, unless the state has changed so that it would have to be removed.
@@ -157,15 +164,4 @@ func (s *Store) remove(obsolete func(*fsm.State, fileName) bool) error {
 		err = errors.Join(err, fsync.Dir(s.Dir))
 	}
 	return err
-}
-
-// Files returns the paths of a seal's files in a directory.
-func Files(dir, name string) (paths []string) {
-	entries, _ := os.ReadDir(dir) // then there are none
-	for _, e := range entries {
-		if splitName(e.Name()).seal == name {
-			paths = append(paths, filepath.Join(dir, e.Name()))
-		}
-	}
-	return paths
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/unseal"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/backoff"
-	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
@@ -142,7 +141,7 @@ func (s *Store) unsealWith(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	err = errNoFile
+	err = ErrNoFile
 	for _, n := range s.candidates(now, name) {
 		if err = s.unsealFrom(ctx, configured, n); err == nil || errors.Is(err, unseal.ErrNoColdStart) {
 			return err
@@ -155,7 +154,7 @@ func (s *Store) unsealWith(ctx context.Context, name string) error {
 }
 
 func (s *Store) unsealFrom(ctx context.Context, configured Configured, n fileName) error {
-	file, err := s.read(n)
+	file, err := s.read(n, s.binding(n.seal))
 	if err != nil {
 		return err
 	}
@@ -175,14 +174,6 @@ func (s *Store) unsealFrom(ctx context.Context, configured Configured, n fileNam
 		s.Host.Logger().Info("a seal has unsealed the node", "seal", n.seal)
 	}
 	return s.naming(n, err)
-}
-
-// naming adds the path to an error that is about the contents of a file.
-func (s *Store) naming(n fileName, err error) error {
-	if fault.Is(err, fault.Invalid) {
-		return fault.New(fault.Invalid, "cannot decrypt %s/%s: %v", s.Dir, n, err)
-	}
-	return err
 }
 
 func (s *Store) keepChecking(ctx context.Context, h *health) {

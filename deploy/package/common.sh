@@ -17,13 +17,17 @@ GOFLAGS="$(go env GOFLAGS) -trimpath" # also for the SBOM tool, which records it
 export GOFLAGS
 umask 022
 
-# compile OS ARCH FILE writes the binary, and the licenses of what it contains, to STAGE.
+# compile OS ARCH FILE writes the binary, for Linux also the PKCS#11 helper, and the licenses of what they contain to STAGE.
 compile() {
-  local module dir file
+  local module dir file programs=(./cmd/conclave)
   GOOS=$1 GOARCH=$2 go build -ldflags "$ldflags" -o "$STAGE/$3" ./cmd/conclave
+  if [[ $1 == linux ]]; then
+    programs+=(./cmd/conclave-pkcs11)
+    GOOS=$1 GOARCH=$2 go build -ldflags "$ldflags" -o "$STAGE/conclave-pkcs11" ./cmd/conclave-pkcs11
+  fi
   {
     echo "Go $(go env GOROOT)"
-    GOOS=$1 GOARCH=$2 go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}}@{{.Version}} {{.Dir}}{{end}}{{end}}' ./cmd/conclave | sort -u
+    GOOS=$1 GOARCH=$2 go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}}@{{.Version}} {{.Dir}}{{end}}{{end}}' "${programs[@]}" | sort -u
   } | while read -r module dir; do
     for file in "$dir"/{LICEN[SC]E,[Ll]icense,COPYING,NOTICE}*; do
       if [[ -f $file ]]; then printf '==== %s: %s\n\n%s\n\n' "$module" "${file##*/}" "$(<"$file")"; fi

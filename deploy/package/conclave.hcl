@@ -50,6 +50,13 @@ audit_sink_dir = "/var/log/conclave"
 #   address = "tls://logs.example.com:6514"
 # }
 
+# A seal unseals the cluster after a cold start, once the key holders have approved it. See docs/operate/auto-unseal.md.
+# seal "awskms" {
+#   region     = "eu-west-1"
+#   kms_key_id = "alias/conclave-unseal"
+#   identity   = "instance"
+# }
+
 # listen {
 #   http      = ":8200"           # clients of Vault's API
 #   http_certificate = true       # only those who have a certificate of the cluster may connect to it

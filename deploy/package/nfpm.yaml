@@ -17,6 +17,7 @@ overrides: {rpm: {depends: [shadow-utils]}}
 rpm: {buildhost: localhost}
 contents:
   - {src: "${STAGE}/conclave", dst: /usr/bin/conclave, expand: true, file_info: {mode: 0755}}
+  - {src: "${STAGE}/conclave-pkcs11", dst: /usr/bin/conclave-pkcs11, expand: true, file_info: {mode: 0755}}
   - {src: deploy/systemd/conclave.service, dst: /lib/systemd/system/conclave.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/conclave-agent@.service, dst: /lib/systemd/system/conclave-agent@.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/conclave-drill.service, dst: /lib/systemd/system/conclave-drill.service, file_info: {mode: 0644}}

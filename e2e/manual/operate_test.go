@@ -30,6 +30,7 @@ func TestOperateCommands(t *testing.T) {
 		[]string{"trap 'jobs -p | xargs -r kill; wait' EXIT", "set -x", "PATH=" + harness.Age(t) + ":$PATH"},
 		deploy,
 		blocks(t, "docs/operate/seal-and-keys.md"),
+		blocks(t, "docs/operate/auto-unseal.md"),
 		blocks(t, "docs/operate/monitoring.md"),
 		blocks(t, "docs/operate/upgrade.md"),
 		newNode(4, ""), blocks(t, "docs/operate/membership.md"),

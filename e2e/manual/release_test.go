@@ -44,6 +44,7 @@ func TestRelease(t *testing.T) {
 	}
 	name := "conclave_9.8.7-rc1_linux_" + runtime.GOARCH
 	s.run(`tar -xf "$FIRST/` + name + `.tar.gz"
+		test -x ` + name + `/conclave-pkcs11
 		grep -q pkg:golang/github.com/hashicorp/raft@ "$FIRST/` + name + `.cdx.json"
 		grep -q '^==== github.com/hashicorp/raft@' ` + name + `/THIRD-PARTY-NOTICES`)
 

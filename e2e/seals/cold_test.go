@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/seal/sealtest"
 )
 
@@ -69,6 +70,9 @@ func TestAnotherSealOpens(t *testing.T) {
 			broken.Set(mode)
 			c.coldStart()
 			c.says("operator status", "Cold start automatic, with b")
+			if mode != sealtest.Hanging || !testsize.Short() { // a check waits for the seal
+				c.says("operator seals check", "exit status 2", "Cold start automatic, with b")
+			}
 		})
 	}
 	t.Parallel()

@@ -13,3 +13,8 @@ func ServerCommand() *cobra.Command { return cli.LinuxOnly("server", "Start a Co
 
 // DevCommand returns a "conclave dev" that fails on this platform.
 func DevCommand() *cobra.Command { return cli.LinuxOnly("dev", "Start a local development cluster") }
+
+// DiagnoseCommand returns a "conclave operator diagnose" that fails on this platform.
+func DiagnoseCommand() *cobra.Command {
+	return cli.LinuxOnly("diagnose", "Check the local node and list all problems")
+}

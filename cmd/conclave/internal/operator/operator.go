@@ -16,10 +16,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
 
-// Command returns "conclave operator".
-func Command() *cobra.Command {
+// Command returns "conclave operator". Diagnose comes from the package that may import the server.
+func Command(diagnose *cobra.Command) *cobra.Command {
 	return cli.Group("operator", "Initialize and operate a cluster",
-		operatorInit(), operatorUnseal(), operatorStatus(), operatorMembers(), operatorJoinToken(), operatorJoin(), joinRuleCommand(), operatorSetupRelay(),
+		operatorInit(), operatorUnseal(), operatorStatus(), diagnose, operatorMembers(), operatorJoinToken(), operatorJoin(), joinRuleCommand(), operatorSetupRelay(),
 		operatorRemove(), operatorRole(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorSeal(), sealsCommand(), operatorRecover(), operatorConfirm(), shareCommand(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshot.Command(), snapshot.RevocationsCommand(), drCommand(), certCommand(), caCommand(), profileCommand())
 }
 

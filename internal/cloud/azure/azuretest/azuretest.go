@@ -1,0 +1,159 @@
+// Package azuretest is a stand-in for Azure Key Vault and its login services, which cannot run
+// locally. It follows Microsoft's REST reference, and e2e/seals tests it with Microsoft's SDK.
+package azuretest
+
+import (
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// The application that the server knows.
+const (
+	Tenant   = "72f988bf-0000-0000-0000-000000000001"
+	ClientID = "72f988bf-0000-0000-0000-000000000002"
+	resource = "https://vault.azure.net"
+)
+
+// Server is one key vault.
+type Server struct {
+	// URL is that of the vault and of the login service, and CAFile verifies both. Metadata is the
+	// instance metadata service.
+	URL, CAFile, Metadata string
+	// Credential is the application's client secret, and also its federated token.
+	Credential string
+
+	token string
+	mu    sync.Mutex
+	// keys are by "NAME/VERSION", and newest has the versions by name.
+	keys   map[string]*rsa.PrivateKey
+	newest map[string]string
+}
+
+// Start starts a server on loopback addresses.
+func Start(t testing.TB) *Server {
+	s := &Server{Credential: rand.Text(), token: rand.Text(), keys: map[string]*rsa.PrivateKey{}, newest: map[string]string{}}
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /"+Tenant+"/v2.0/.well-known/openid-configuration", s.discovery)
+	mux.HandleFunc("POST /"+Tenant+"/oauth2/v2.0/token", s.login)
+	mux.HandleFunc("POST /keys/{name}/{operation}", s.operate)
+	mux.HandleFunc("POST /keys/{name}/{version}/{operation}", s.operate)
+	vault, metadata := httptest.NewTLSServer(mux), httptest.NewServer(http.HandlerFunc(s.managedLogin))
+	t.Cleanup(vault.Close)
+	t.Cleanup(metadata.Close)
+	s.URL, s.Metadata, s.CAFile = vault.URL, metadata.URL, filepath.Join(t.TempDir(), "ca.crt")
+	if err := os.WriteFile(s.CAFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: vault.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// Rotate creates the next version of a key and returns it.
+func (s *Server) Rotate(t testing.TB, name string) (version string) {
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		t.Fatal(err)
+	}
+	version = fmt.Sprintf("%x", key.N.Bytes()[1:17])
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keys[name+"/"+version], s.newest[name] = key, version
+	return version
+}
+
+// Disable disables a version of a key.
+func (s *Server) Disable(name, version string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keys[name+"/"+version] = nil
+}
+
+type object = map[string]any
+
+func respond(w http.ResponseWriter, status int, body object) {
+	w.Header().Set("Content-Type", "application/json; charset=utf-8")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body)
+}
+
+func reject(w http.ResponseWriter, status int, code, message string) {
+	respond(w, status, object{"error": object{"code": code, "message": message}})
+}
+
+func (s *Server) discovery(w http.ResponseWriter, _ *http.Request) {
+	base := s.URL + "/" + Tenant
+	respond(w, http.StatusOK, object{"issuer": base + "/v2.0", "token_endpoint": base + "/oauth2/v2.0/token", "authorization_endpoint": base + "/oauth2/v2.0/authorize"})
+}
+
+func (s *Server) login(w http.ResponseWriter, r *http.Request) {
+	form := r.PostFormValue
+	asserted := form("client_assertion") == s.Credential && form("client_assertion_type") == "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
+	switch {
+	case form("grant_type") != "client_credentials" || !strings.Contains(form("scope"), resource+"/.default"):
+		respond(w, http.StatusBadRequest, object{"error": "invalid_scope", "error_description": "The scope or grant type is not valid."})
+	case form("client_id") != ClientID || form("client_secret") != s.Credential && !asserted:
+		respond(w, http.StatusUnauthorized, object{"error": "invalid_client", "error_description": "The client's credential is not valid."})
+	default:
+		respond(w, http.StatusOK, object{"token_type": "Bearer", "expires_in": 3599, "access_token": s.token})
+	}
+}
+
+func (s *Server) managedLogin(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	if r.URL.Path != "/metadata/identity/oauth2/token" || r.Header.Get("Metadata") != "true" || query.Get("resource") != resource ||
+		query.Get("api-version") == "" || query.Has("client_id") && query.Get("client_id") != ClientID {
+		respond(w, http.StatusBadRequest, object{"error": "invalid_request", "error_description": "Identity not found"})
+		return
+	}
+	respond(w, http.StatusOK, object{"token_type": "Bearer", "expires_in": "3599", "resource": resource, "access_token": s.token})
+}
+
+func (s *Server) operate(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Authorization") != "Bearer "+s.token {
+		w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer authorization="%s/%s", resource=%q`, s.URL, Tenant, resource))
+		reject(w, http.StatusUnauthorized, "Unauthorized", "The request has no valid token.")
+		return
+	}
+	name, version := r.PathValue("name"), r.PathValue("version")
+	s.mu.Lock()
+	if version == "" {
+		version = s.newest[name]
+	}
+	key, exists := s.keys[name+"/"+version]
+	s.mu.Unlock()
+	var in struct{ Alg, Value string }
+	_ = json.NewDecoder(r.Body).Decode(&in) // then there is no algorithm
+	value, err := base64.RawURLEncoding.DecodeString(in.Value)
+	switch operation := r.PathValue("operation"); {
+	case !exists:
+		reject(w, http.StatusNotFound, "KeyNotFound", "The key was not found in this key vault.")
+		return
+	case key == nil:
+		reject(w, http.StatusForbidden, "Forbidden", "The operation is not allowed on a disabled key.")
+		return
+	case err != nil || in.Alg != "RSA-OAEP-256" || r.URL.Query().Get("api-version") == "":
+		err = rsa.ErrDecryption
+	case operation == "wrapkey":
+		value, err = rsa.EncryptOAEP(sha256.New(), rand.Reader, &key.PublicKey, value, nil)
+	case operation == "unwrapkey":
+		value, err = rsa.DecryptOAEP(sha256.New(), nil, key, value, nil)
+	default:
+		err = rsa.ErrDecryption
+	}
+	if err != nil {
+		reject(w, http.StatusBadRequest, "BadParameter", "A parameter is not valid.")
+		return
+	}
+	respond(w, http.StatusOK, object{"kid": s.URL + "/keys/" + name + "/" + version, "value": base64.RawURLEncoding.EncodeToString(value)})
+}
