@@ -122,7 +122,7 @@ func withSeal(t *testing.T, test func(*testing.T, *coretest.Stage, *world, func(
 	coretest.InVirtualTime(t, func(t *testing.T) {
 		w := &world{Seal: keyfile.Seal{Path: sealtest.File(t, string(sealtest.Random()))}, dir: filepath.Join(t.TempDir(), "seals"), key: "first", alarms: map[string]string{}}
 		s := coretest.New(t, coretest.Options{
-			Wrap: func(n *coretest.Node) (domain.Node, core.Peers) { w.Node = n; return w, nil },
+			Wrap: func(n *coretest.Node) (domain.Node, core.Peers) { w.Node = n; return w, struct{ core.Peers }{} },
 			Seals: seals.Config{Dir: w.dir, Load: func() (_ map[string]seals.Configured, err error) {
 				w.with(func() { err = w.invalidFile })
 				return map[string]seals.Configured{"kms": {Type: "test", Wrapper: w}}, err

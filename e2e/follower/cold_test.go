@@ -38,8 +38,9 @@ func (s remote) startCold() (err error) {
 	for _, n := range s.cluster.Nodes {
 		n.Start()
 	}
+	fresh := s.with(func(*client.Config) {}) // a write on the old connection would have an unknown outcome
 	testwait.Eventually(s.t, func() error {
-		if _, err = s.try("write", "secret/data/cold", fields{"data": fields{"v": "x"}}); err == nil || errors.Is(err, client.ErrPrecondition) {
+		if _, err = fresh.try("write", "secret/data/cold", fields{"data": fields{"v": "x"}}); err == nil || errors.Is(err, client.ErrPrecondition) {
 			return nil
 		}
 		return err

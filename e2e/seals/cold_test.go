@@ -81,7 +81,7 @@ func TestAnotherSealOpens(t *testing.T) {
 func TestAllSealsGone(t *testing.T) {
 	t.Parallel()
 	a, b := sealtest.NewKMS(t), sealtest.NewKMS(t)
-	c := start(t, 3, map[string]string{"a": a.Block("a"), "b": b.Block("b")})
+	c := start(t, testsize.Rounds(3, 1), map[string]string{"a": a.Block("a"), "b": b.Block("b")})
 	snapshot := filepath.Join(t.TempDir(), "snapshot")
 	c.Run("", "operator", "snapshot", "save", snapshot)
 	a.Set(sealtest.Denying)

@@ -115,7 +115,7 @@ func TestRekeyKilledWhileAKMSIsDown(t *testing.T) {
 	for i := range clusters {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
-			steps := []int{3, committing, responded}
+			steps := []int{responded, committing}
 			if !testsize.Short() {
 				steps = slices.Repeat([]int{1, 2, 3, 4, 5, lastRequest, filesWritten, committing, responded, tidying}, 2)
 			}

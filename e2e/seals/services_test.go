@@ -79,7 +79,7 @@ func TestVaultTransit(t *testing.T) {
 		t.Error("the token was not renewed")
 	}
 
-	c := start(t, 3, block("transit", "address", v.Address, "key_name", "unseal", "token_file", working.TokenFile))
+	c := start(t, testsize.Rounds(3, 1), block("transit", "address", v.Address, "key_name", "unseal", "token_file", working.TokenFile))
 	vault("", "write -f transit/keys/unseal/rotate")
 	c.awaitWorking()
 	vault("", "write transit/keys/unseal/config min_decryption_version=2 min_encryption_version=2 deletion_allowed=true")
