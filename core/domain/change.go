@@ -79,7 +79,12 @@ func TryTxn(ctx context.Context, host Host, build func(root *state.View) (fsm.Tx
 // record. It needs no keys, so it also works on a sealed leader.
 func SwapOpen(ctx context.Context, host Host, path string, revision uint64, value []byte) error {
 	name := fsm.Open(path)
-	_, err := propose(ctx, host, fsm.Txn{Guards: []fsm.Guard{{Name: name, Revision: revision}}, Changes: []fsm.Change{{Name: name, Value: value}}})
+	return CommitOpen(ctx, host, fsm.Txn{Guards: []fsm.Guard{{Name: name, Revision: revision}}, Changes: []fsm.Change{{Name: name, Value: value}}})
+}
+
+// CommitOpen is SwapOpen for several records.
+func CommitOpen(ctx context.Context, host Host, txn fsm.Txn) error {
+	_, err := propose(ctx, host, txn)
 	return err
 }
 

@@ -72,7 +72,7 @@ func (u *Unsealer) waitForFollower(ctx context.Context, s *fsm.State) error {
 	u.opening.Lock()
 	defer u.opening.Unlock()
 	if u.Sealed() && u.host.Node().IsLeader() {
-		_, _ = u.host.Node().Propose(ctx, state.BeginColdWait(s)) // the next call sees the outcome
+		_ = domain.CommitOpen(ctx, u.host, state.BeginColdWait(s)) // the next call sees the outcome
 	}
 	return ErrNoColdStart
 }
@@ -83,11 +83,7 @@ func (u *Unsealer) endColdWait(ctx context.Context) error {
 	if !state.InColdWait(s) {
 		return nil
 	}
-	verdict, err := u.host.Node().Propose(ctx, state.EndColdWait(s))
-	if err == nil && !verdict.Committed() {
-		err = domain.ErrConflict
-	}
-	return err
+	return domain.CommitOpen(ctx, u.host, state.EndColdWait(s))
 }
 
 // OpenCold unseals the node with a root key from a seal, and takes over the key. It repeats the
