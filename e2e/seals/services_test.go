@@ -104,7 +104,7 @@ func TestConclaveTransit(t *testing.T) {
 	kms.must("write", "transit/keys/unseal", fields{})
 	kms.must("write", "transit/keys/other", fields{})
 	kms.Run(transitPolicy, "policy", "write", "unseal", "-")
-	kms.Run("", "operator", "cert", "issue", "nodes", "--out", dir)
+	kms.Run("", "operator", "cert", "issue", "nodes", "--policy", "default", "--out", dir)
 	certificate, key, authority := filepath.Join(dir, "client.crt"), filepath.Join(dir, "client.key"), filepath.Join(dir, "ca.crt")
 	kms.Run("", "auth", "enable", "cert")
 	kms.must("write", "auth/cert/certs/nodes", fields{"certificate": string(kms.read(certificate)), "token_policies": []string{"unseal"}})

@@ -13,7 +13,6 @@ import (
 	"github.com/aws/smithy-go/aws-http-auth/credentials"
 	"github.com/aws/smithy-go/aws-http-auth/sigv4"
 
-	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -58,7 +57,7 @@ func (c *Client) Call(ctx context.Context, action string, in, out any) error {
 	if err != nil {
 		return err
 	}
-	defer secret.Wipe(body)
+	defer clear(body)
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, strings.TrimSuffix(cmp.Or(c.Endpoint, Endpoint(c.Service, c.Region)), "/")+"/", bytes.NewReader(body))
 	if err != nil {
 		return fault.Wrap(err, fault.Unavailable, "the AWS endpoint or region is not valid")
@@ -74,7 +73,7 @@ func (c *Client) Call(ctx context.Context, action string, in, out any) error {
 		return err
 	}
 	status, response, err := cloud.Send(c.Transport, r)
-	defer secret.Wipe(response)
+	defer clear(response)
 	switch {
 	case err != nil:
 		return err

@@ -22,3 +22,12 @@ func FuzzParseCredentials(f *testing.F) {
 		}
 	})
 }
+
+func FuzzDecode(f *testing.F) {
+	f.Add([]byte(`{"AccessKeyId":"id","SecretAccessKey":"s"}`))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		if c, err := decode(body, nil); err == nil && !c.complete() {
+			t.Error("incomplete credentials are accepted")
+		}
+	})
+}

@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -38,7 +37,7 @@ func (v *Vault) Call(ctx context.Context, method, path string, in, out any) erro
 	if err != nil {
 		return err
 	}
-	defer secret.Wipe(body)
+	defer clear(body)
 	r, err := http.NewRequestWithContext(ctx, method, v.URL+path+"?api-version=7.4", bytes.NewReader(body))
 	if err != nil {
 		return fault.Wrap(err, fault.Unavailable, "the URL of the key vault is not valid")
@@ -50,7 +49,7 @@ func (v *Vault) Call(ctx context.Context, method, path string, in, out any) erro
 	r.Header.Set("Authorization", "Bearer "+token)
 	r.Header.Set("Content-Type", "application/json")
 	status, response, err := cloud.Send(v.Transport, r)
-	defer secret.Wipe(response)
+	defer clear(response)
 	switch {
 	case err != nil:
 		return err
