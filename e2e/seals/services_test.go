@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"fmt"
 	"net"
 	"net/http"
@@ -22,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
+	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -99,15 +102,16 @@ func TestVaultTransit(t *testing.T) {
 
 func TestConclaveTransit(t *testing.T) {
 	t.Parallel()
-	kms, dir := start(t, 1, nil), t.TempDir()
+	kms := start(t, 1, nil)
 	kms.Run("", "mount", "enable", "transit", "--type", "transit")
 	kms.must("write", "transit/keys/unseal", fields{})
 	kms.must("write", "transit/keys/other", fields{})
 	kms.Run(transitPolicy, "policy", "write", "unseal", "-")
-	kms.Run("", "operator", "cert", "issue", "nodes", "--policy", "default", "--out", dir)
-	certificate, key, authority := filepath.Join(dir, "client.crt"), filepath.Join(dir, "client.key"), filepath.Join(dir, "ca.crt")
+	issuer := testca.New(t, "nodes")
+	node := issuer.Issue(x509.Certificate{Subject: pkix.Name{CommonName: "node"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	certificate, key, authority := sealtest.File(t, node.PEM()), sealtest.File(t, node.KeyPEM()), sealtest.File(t, string(kms.Config().CA))
 	kms.Run("", "auth", "enable", "cert")
-	kms.must("write", "auth/cert/certs/nodes", fields{"certificate": string(kms.read(certificate)), "token_policies": []string{"unseal"}})
+	kms.must("write", "auth/cert/certs/nodes", fields{"certificate": issuer.PEM(), "token_policies": []string{"unseal"}})
 	address := kms.Nodes[0].HTTP()
 
 	working := transit.Seal{Address: address, Mount: "transit", KeyName: "unseal", CertAuthPath: "cert", TLS: cloud.TLSFiles{CA: authority, Certificate: certificate, Key: key}}
