@@ -48,6 +48,7 @@ var whole = map[string]string{
 	"sys/rotation/impact/*":          "one secret; sys/readers has pages",
 	"sys/breakglass/drills":          "one entry for each kind of credential",
 	"sys/rotation/why/*":             "one explanation",
+	"sys/seals":                      "at most 8 seals",
 	"sys/storage/raft/configuration": "Vault's form of sys/members",
 	"identity/entity/id/*":           "one entity",
 	"identity/entity/name/*":         "one entity",

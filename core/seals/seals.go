@@ -68,7 +68,7 @@ type Store struct {
 func New(p Parts) *Store { return &Store{Parts: p, health: map[string]*health{}} }
 
 const (
-	recordPath = "core/seals"
+	recordPath = "core/auto-unseal"
 	maxSeals   = 8
 )
 

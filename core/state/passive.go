@@ -33,8 +33,8 @@ var passiveName = fsm.Open(OpenPassive)
 // own are the records of the root namespace that describe one cluster, and are never replicated to
 // another.
 var own = [...]string{
-	"core/audit-signer", "core/authority", "core/backup", "core/ceremonies/", "core/gossip", "core/handovers/", "core/join-rule", "core/joined/", "core/joins/",
-	"core/replication", "core/seals", "core/share-checks",
+	"core/audit-signer", "core/authority", "core/auto-unseal", "core/backup", "core/ceremonies/", "core/gossip", "core/handovers/", "core/join-rule", "core/joined/", "core/joins/",
+	"core/replication", "core/share-checks",
 }
 
 // incidental are replicated, and written besides by the calls that operate a passive cluster.
