@@ -116,7 +116,7 @@ func (f *follower) issue(ctx context.Context, mountType, mount string) error {
 	if f.deadline = issued.notAfter; time.Until(f.deadline) <= 0 {
 		f.log("the new certificate from %s has already expired by the clock of this machine; check the clock", f.Path)
 	}
-	if why := f.outlast(ctx, issued, mount+"cert/"+issued.serial); ctx.Err() == nil {
+	if why := f.outlast(ctx, issued, mount+"cert/"+issued.serial, again); ctx.Err() == nil {
 		f.log("the certificate from %s %s; requesting a new one", f.Path, why)
 	}
 	return nil
@@ -134,12 +134,12 @@ func renewalAfter(now, notBefore, notAfter time.Time) time.Duration {
 
 // outlast waits until a certificate needs replacing, and returns why. It asks the path in status
 // whether the certificate was revoked, until that turns out to be denied or not stored.
-func (f *follower) outlast(ctx context.Context, c *issued, status string) (why string) {
+func (f *follower) outlast(ctx context.Context, c *issued, status string, every time.Duration) (why string) {
 	now := time.Now()
 	due := now.Add(renewalAfter(now, c.notBefore, c.notAfter))
 	// Timers stop while a machine is suspended, so the wall clock counts too.
 	left := func() time.Duration { return min(time.Until(due), time.Until(due.Round(0))) }
-	for sleep.For(ctx, min(left(), spread(again))) && left() > 0 {
+	for sleep.For(ctx, min(left(), spread(every))) && left() > 0 {
 		if status == "" {
 			continue
 		}

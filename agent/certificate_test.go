@@ -4,12 +4,15 @@ package agent
 
 import (
 	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/crypto/ssh"
 
@@ -24,7 +27,9 @@ func TestCertificatesWithACluster(t *testing.T) {
 	t.Parallel()
 	s := &shop{config: clienttest.Start(t, 1).Config}
 	s.operator = clienttest.Connect(t, s.config)
-	for name, test := range map[string]func(*testing.T){"SSH certificates": s.sshCertificates, "trust": s.trust} {
+	for name, test := range map[string]func(*testing.T){
+		"SSH certificates": s.sshCertificates, "TLS certificates": s.tlsCertificates, "revocation": s.revokedCertificates, "trust": s.trust,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t)
@@ -38,23 +43,20 @@ func (s *shop) mountSSH(t *testing.T, mount string) {
 	s.write(t, mount+"/roles/r", map[string]any{"key_type": "ca", "allow_user_certificates": true, "allowed_users": "ada", "default_user": "ada", "ttl": "1h"})
 }
 
-// awaitReplaced waits until a file has had two contents, and returns the directory with the second.
-func (s *served) awaitReplaced(name string) (dir string) {
+// awaitReplaced waits until a file has had two contents.
+func (s *served) awaitReplaced(name string) {
 	s.Helper()
 	first := absent
 	testwait.Eventually(s.T, func() error {
-		data, err := filepath.EvalSymlinks(filepath.Join(s.Directory, "..data"))
-		dir = filepath.Base(data)
-		text := s.read(filepath.Join(dir, name))
+		text := s.read(name)
 		if first == absent {
 			first = text
 		}
-		if err != nil || text == first || text == absent {
+		if text == first || text == absent {
 			return errors.New(name + " was not replaced")
 		}
 		return nil
 	})
-	return dir
 }
 
 func (s *shop) sshCertificates(t *testing.T) {
@@ -84,6 +86,65 @@ func (s *shop) sshCertificates(t *testing.T) {
 	// The agent must not write to a secret that only looks like such a path.
 	wrong := newServed(t, s.operator, Output{Name: "id", Path: "secret/sign/r", Certificate: true})
 	wrong.start().awaitState(false, "does not issue certificates")
+}
+
+func (s *shop) mountPKI(t *testing.T, mount string) {
+	s.write(t, "sys/mounts/"+mount, map[string]string{"type": "pki"})
+	s.write(t, mount+"/root/generate/internal", map[string]string{"common_name": "root", "key_type": "ec"})
+	s.write(t, mount+"/roles/r", map[string]any{"allow_any_name": true, "key_type": "ec", "ttl": "1h"})
+}
+
+func (s *shop) tlsCertificates(t *testing.T) {
+	s.mountPKI(t, "tls")
+	s.write(t, "tls/roles/leased", map[string]any{"allow_any_name": true, "key_type": "ec", "generate_lease": true})
+	cluster := s.clientWith(t, "tls", `path "tls/issue/*" { capabilities = ["update"] }`)
+	short := map[string]string{"common_name": "web.example", "ttl": "3s"}
+	a := newServed(t, cluster,
+		Output{Name: "web", Path: "tls/issue/r", Certificate: true, Parameters: short},
+		Output{Name: "leased", Path: "tls/issue/leased", Certificate: true, Parameters: short},
+		templated("bundle", `{{ with pkiCert "tls/issue/r" "common_name=other.example" "ttl=3s" }}{{ .Data.Key }}{{ .Cert }}{{ .CA }}{{ end }}`),
+		templated("der", `{{ with secret "tls/issue/r" "common_name=der.example" "ttl=3s" "format=der" }}{{ .Data.certificate }}{{ end }}`),
+	).start()
+	for _, name := range []string{"web.key", "leased.key", "bundle", "der"} {
+		a.awaitReplaced(name)
+	}
+	a.stop()
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(a.read("web-ca.crt")))
+	for files, length := range map[[2]string]int{{"web.crt", "web.key"}: 1, {"web.pem", "web.pem"}: 1, {"bundle", "bundle"}: 2} {
+		pair, err := tls.X509KeyPair([]byte(a.read(files[0])), []byte(a.read(files[1])))
+		if err == nil {
+			_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: pair.Leaf.NotAfter})
+		}
+		if err != nil || len(pair.Certificate) != length {
+			t.Errorf("%s has %d certificates: %v", files, len(pair.Certificate), err)
+		}
+	}
+
+	der := newServed(t, cluster, Output{Name: "web", Path: "tls/issue/r", Certificate: true, Parameters: map[string]string{"common_name": "a.example", "format": "der"}})
+	der.start().awaitState(false, "no certificate in PEM")
+}
+
+func (s *shop) revokedCertificates(t *testing.T) {
+	s.mountPKI(t, "revoked-tls")
+	s.mountSSH(t, "revoked-ssh")
+	for mount, input := range map[string]map[string]string{"revoked-tls": {"common_name": "a.example"}, "revoked-ssh": {"key_type": "ed25519"}} {
+		response, err := s.operator.Call(t.Context(), "write", mount+"/issue/r", input)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, err := parseIssued(response, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.write(t, mount+"/revoke", map[string]string{"serial_number": c.serial})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		f := &follower{feed: &feed{cluster: s.operator}}
+		if why := f.outlast(ctx, c, mount+"/cert/"+c.serial, time.Millisecond); why != "was revoked" {
+			t.Errorf("the certificate of %s %s", mount, why)
+		}
+		cancel()
+	}
 }
 
 func (s *shop) trust(t *testing.T) {
