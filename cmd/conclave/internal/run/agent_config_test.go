@@ -67,6 +67,15 @@ func TestAllProblemsAreListed(t *testing.T) {
 		`auto_auth {}`:                          {"Vault Agent"},
 		"mdoe = \"0640\"\nonchange {}":          {"line 2", `"mode"`, "line 3"},
 		`template "a" { contents = "${HOME}" }`: {"$${"},
+		`on_denial = "remove"
+		trust_interval = "1ms"
+		trust "krl" { paths = ["ssh/krl"] }
+		trust "none" { paths = [] }
+		certificate "a" { path = "pki/root/generate/internal" }
+		certificate "b" {
+			path            = "ssh/sign/host"
+			public_key_file = "empty.tpl"
+		}`: {"at least 1s", "krl: on_denial", "paths is empty", "issues certificates", "the .pub file"},
 		`on_denial = "delete"
 		cluster { cert_file = "a" }
 		on_change { timeout = "30" }
@@ -118,7 +127,7 @@ func TestReferenceHasEverySetting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, block := range []any{configFile{}, delivery{}, clusterBlock{}, templateBlock{}, fileBlock{}, fieldsBlock{}, actionBlock{}} {
+	for _, block := range []any{configFile{}, delivery{}, clusterBlock{}, templateBlock{}, fileBlock{}, fieldsBlock{}, certificateBlock{}, trustBlock{}, actionBlock{}} {
 		for field := range reflect.TypeOf(block).Fields() {
 			name, kind, _ := strings.Cut(field.Tag.Get("hcl"), ",")
 			if kind != "label" && kind != "remain" && !regexp.MustCompile("(?m)^\\| `"+name+"[` ]").Match(page) {

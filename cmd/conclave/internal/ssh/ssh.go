@@ -108,6 +108,7 @@ func (l *login) signedKey(c *cobra.Command) (sshagent.Agent, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer cluster.Close() // the session can last for days
 	key, path := sshkey.New(), cli.TrimSlash(l.mount)+"/sign/"+l.role
 	text, err := cluster.Call(c.Context(), "write", path, map[string]any{"public_key": key.Public(), "valid_principals": l.principals, "ttl": l.ttl.Seconds()})
 	if cli.Spinner.Stop(); err != nil {
