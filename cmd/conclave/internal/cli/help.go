@@ -28,8 +28,12 @@ func HelpText(c *cobra.Command) string {
 // CommandHelp is the part of the help that is specific to the command.
 func CommandHelp(c *cobra.Command) string {
 	use := c.UseLine()
-	if c.HasAvailableSubCommands() {
-		use = c.CommandPath() + " COMMAND [flags]"
+	switch subcommand := c.CommandPath() + " COMMAND [flags]"; {
+	case !c.HasAvailableSubCommands():
+	case c.Use != c.Name(): // it also takes arguments of its own
+		use += "\n  " + subcommand
+	default:
+		use = subcommand
 	}
 	text := reflow(cmp.Or(c.Long, c.Short+".")) + helpSection("Usage", FillLines("  "+use))
 	if len(c.Aliases) > 0 {

@@ -165,8 +165,8 @@ On each host, put these lines and a cluster block into
 
 %s
 
-When both files exist, add these lines to sshd_config and reload sshd. It rejects
-every key while the RevokedKeys file is missing.
+When both files exist, add these lines to sshd_config and reload sshd. It
+rejects every key while the RevokedKeys file is missing.
 
 %s
 
