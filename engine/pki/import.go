@@ -64,13 +64,13 @@ func parseBundle(field, text string) (b bundle, err error) {
 	return b, nil
 }
 
-// parseBundleOnce parses outside the request's locks, because checking RSA keys is slow.
-func parseBundleOnce(ctx context.Context, call *engine.Call, field, text string) (bundle, error) {
+// computeBundle parses outside the request's locks, because checking RSA keys is slow.
+func computeBundle(ctx context.Context, call *engine.Call, field, text string) (bundle, error) {
 	return engine.Compute(ctx, call, "bundle", func() (bundle, error) { return parseBundle(field, text) })
 }
 
 func importBundle(ctx context.Context, call *engine.Call, field, text string, withKeys bool) (*conclavev1.PKIImportResult, error) {
-	b, err := parseBundleOnce(ctx, call, field, text)
+	b, err := computeBundle(ctx, call, field, text)
 	switch {
 	case err != nil:
 		return nil, err
@@ -141,7 +141,7 @@ func checkImported(n int, cert *x509.Certificate) error {
 }
 
 func importKey(ctx context.Context, call *engine.Call, in *conclavev1.PKIImportRequest) (*conclavev1.PKIKey, error) {
-	b, err := parseBundleOnce(ctx, call, "pem_bundle", in.PemBundle)
+	b, err := computeBundle(ctx, call, "pem_bundle", in.PemBundle)
 	if err != nil {
 		return nil, err
 	}

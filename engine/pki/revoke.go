@@ -208,7 +208,7 @@ func revokeCertificate(ctx context.Context, call *engine.Call, in *conclavev1.PK
 		return nil, err
 	}
 	if call.Route.Pattern == "revoke-with-key" {
-		b, err := parseBundleOnce(ctx, call, "private_key", in.PrivateKey)
+		b, err := computeBundle(ctx, call, "private_key", in.PrivateKey)
 		if err != nil {
 			return nil, err
 		}

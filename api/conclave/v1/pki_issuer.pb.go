@@ -2113,10 +2113,10 @@ const file_conclave_v1_pki_issuer_proto_rawDesc = "" +
 	"\vissuer_name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"issuerName\x12&\n" +
 	"\vcertificate\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x1f\n" +
-	"\bca_chain\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\acaChain\"\xfe\x01\n" +
+	"\bca_chain\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\acaChain\"\x84\x02\n" +
 	"\rPKIIssuerList\x12\x18\n" +
-	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\x12B\n" +
-	"\bkey_info\x18\x02 \x03(\v2'.conclave.v1.PKIIssuerList.KeyInfoEntryR\akeyInfo\x12(\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\x12H\n" +
+	"\bkey_info\x18\x02 \x03(\v2'.conclave.v1.PKIIssuerList.KeyInfoEntryB\x04\xa8\xb2\x19\x01R\akeyInfo\x12(\n" +
 	"\n" +
 	"next_after\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x1aV\n" +
 	"\fKeyInfoEntry\x12\x10\n" +
@@ -2156,11 +2156,11 @@ const file_conclave_v1_pki_issuer_proto_rawDesc = "" +
 	"\vprivate_key\x18\x05 \x01(\tB\x04\x88\xb2\x19\x01H\x01R\n" +
 	"privateKey\x88\x01\x01B\x11\n" +
 	"\x0f_subject_key_idB\x0e\n" +
-	"\f_private_key\"\xf5\x01\n" +
+	"\f_private_key\"\xfb\x01\n" +
 	"\n" +
 	"PKIKeyList\x12\x18\n" +
-	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\x12?\n" +
-	"\bkey_info\x18\x02 \x03(\v2$.conclave.v1.PKIKeyList.KeyInfoEntryR\akeyInfo\x12(\n" +
+	"\x04keys\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04keys\x12E\n" +
+	"\bkey_info\x18\x02 \x03(\v2$.conclave.v1.PKIKeyList.KeyInfoEntryB\x04\xa8\xb2\x19\x01R\akeyInfo\x12(\n" +
 	"\n" +
 	"next_after\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x1aS\n" +
 	"\fKeyInfoEntry\x12\x10\n" +
