@@ -15,7 +15,7 @@ import (
 
 // Command returns "conclave pki".
 func Command() *cobra.Command {
-	c := cli.Group("pki", "Set up a CA, and issue, list and revoke TLS certificates", setupCommand(), issueCommand(), listCommand(), revokeCommand(), caCommand())
+	c := cli.Group("pki", "Set up a CA, and issue, list and revoke TLS certificates", setupCommand(), issueCommand(), listCommand(), revokeCommand(), caCommand(), acmeCommand())
 	c.PersistentFlags().String("mount", "pki", "`path` of the PKI mount")
 	return c
 }
