@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
 	"github.com/conclave-secrets/conclave/engine/pki"
+	"github.com/conclave-secrets/conclave/engine/pki/acme"
 	"github.com/conclave-secrets/conclave/engine/ssh"
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/engine/transit"
@@ -40,7 +41,7 @@ type probe struct {
 	public bool
 }
 
-var placeholders = strings.NewReplacer("*", "some", "+", "some")
+var placeholders = strings.NewReplacer("acme/*", "acme/directory", "*", "some", "+", "some")
 
 // builtInProbes reads the list of routes that a test of core keeps complete.
 func builtInProbes(t *testing.T) (all []probe) {
@@ -73,7 +74,7 @@ func builtInProbes(t *testing.T) (all []probe) {
 // mountedProbes mounts every engine and auth method.
 func mountedProbes(root *user) (all []probe) {
 	for path, e := range map[string]engine.Engine{
-		"pki":     pki.Engine(),
+		"pki":     acme.Extend(pki.Engine()),
 		"transit": transit.Engine(),
 		"ssh":     ssh.Engine(),
 		"secret":  kv.Engine(), "kv": kv1.Engine(), "database": database.Engine(), "totp": totp.Engine(), "auth/approle": approle.Engine(), "auth/cert": cert.Engine(),
