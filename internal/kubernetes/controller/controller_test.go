@@ -114,6 +114,14 @@ func (s *site) repair() {
 	s.put(object{"password": "two"})
 	s.finish(2)
 	s.awaitCondition(resourcePath, "Ready=True", "v2-")
+
+	s.awaitConfirmed(s.name, 2)
+	if err := s.operator.KV("secret").Purge(s.Context(), s.name); err != nil {
+		s.Fatal(err)
+	}
+	s.put(object{"password": "again"})
+	s.awaitRolls(3)
+	s.awaitConfirmed(s.name, 1) // version 2 can no longer be confirmed
 }
 
 func (s *site) templates() {

@@ -134,6 +134,9 @@ func (w *worker) write(ctx context.Context) error {
 			next.InUse.Number = min(w.Status.ConfirmedVersion, v.Version)
 		}
 	}
+	if next.InUse.Path == v.Path { // the numbers start again if the secret was removed and re-created
+		next.InUse.Number = min(next.InUse.Number, v.Version)
+	}
 	if next.Revision == "" || !sameData(data, w.data) {
 		next.Revision = newRevision(v.Version)
 	}

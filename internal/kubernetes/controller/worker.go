@@ -128,7 +128,7 @@ func (w *worker) pass(ctx context.Context) bool {
 		return false
 	}
 	reportErr := w.report(ctx, err)
-	if reportErr != nil && ctx.Err() == nil {
+	if reportErr != nil && ctx.Err() == nil && !kubeapi.HasCode(reportErr, http.StatusNotFound) {
 		w.log.Warn("failed to update the status", "error", reportErr)
 	}
 	return cmp.Or(err, rollErr, reportErr) == nil

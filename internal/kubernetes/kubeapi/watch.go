@@ -45,9 +45,10 @@ func Watch[T any](ctx context.Context, c *Client, r Ref, w Watcher[T]) {
 		if err == nil {
 			version, err = w.stream(ctx, c, path, version)
 		}
-		if HasCode(err, http.StatusGone) { // the version is too old
+		if errors.As(err, new(*Error)) { // the version may be too old, or too new after a restore of etcd
 			version = ""
-		} else if err != nil && ctx.Err() == nil {
+		}
+		if err != nil && ctx.Err() == nil && !HasCode(err, http.StatusGone) {
 			w.Failed(err)
 		}
 		if failures++; time.Since(began) > Retries.Max {

@@ -1,0 +1,129 @@
+//go:build accept && linux
+
+package workloads
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"gopkg.in/yaml.v3"
+
+	"github.com/conclave-secrets/conclave/e2e/harness/kube"
+)
+
+// manifest has the fields of several kinds.
+type manifest struct {
+	Kind     string
+	Metadata struct{ Name, Namespace string }
+	Data     map[string]string
+	Rules    []struct{ Resources, Verbs []string }
+	RoleRef  struct{ Kind, Name string } `yaml:"roleRef"`
+	Subjects []struct{ Name, Namespace string }
+	Webhooks []struct {
+		FailurePolicy     string                        `yaml:"failurePolicy"`
+		MatchConditions   []struct{ Expression string } `yaml:"matchConditions"`
+		NamespaceSelector object                        `yaml:"namespaceSelector"`
+		ClientConfig      struct {
+			CABundle string `yaml:"caBundle"`
+		} `yaml:"clientConfig"`
+	}
+}
+
+type manifests []manifest
+
+func render(t *testing.T, values string) (all manifests, text string, err error) {
+	helm := exec.Command(kube.Helm(t), "template", "conclave", kube.Chart(), "--namespace", "nodes", "--kube-version", "1.34.0", "--set", values)
+	helm.Env = []string{"HOME=" + t.TempDir()}
+	out, err := helm.CombinedOutput()
+	for decoder := yaml.NewDecoder(bytes.NewReader(out)); err == nil; {
+		var m manifest
+		if decoder.Decode(&m) != nil {
+			break
+		}
+		all = append(all, m)
+	}
+	return all, string(out), err
+}
+
+func (all manifests) find(t *testing.T, kind, name string) manifest {
+	t.Helper()
+	i := slices.IndexFunc(all, func(m manifest) bool { return m.Kind == kind && m.Metadata.Name == name })
+	if i < 0 {
+		t.Fatalf("the chart has no %s %s", kind, name)
+	}
+	return all[i]
+}
+
+func TestChart(t *testing.T) {
+	t.Parallel()
+	all, text, err := render(t, "injector.enabled=true,sync.enabled=true")
+	if err != nil {
+		t.Fatal(text)
+	}
+	var granted []string
+	for _, binding := range all {
+		for _, subject := range binding.Subjects {
+			if subject.Namespace == system {
+				granted = append(granted, fmt.Sprint(subject.Name, " in ", binding.Metadata.Namespace, all.find(t, binding.RoleRef.Kind, binding.RoleRef.Name).Rules))
+			}
+		}
+	}
+	if slices.Sort(granted); !slices.Equal(granted, []string{
+		"conclave-injector in conclave-system[{[configmaps] [list watch]}]",
+		"conclave-sync in [{[syncedsecrets] [list watch]} {[syncedsecrets/status] [patch]}]",
+		"conclave-sync in conclave-system[{[configmaps] [list watch]}]",
+	}) {
+		t.Errorf("the permissions are\n%s", strings.Join(granted, "\n"))
+	}
+	all.find(t, "ValidatingAdmissionPolicyBinding", "conclave-sync.nodes")
+	for _, name := range []string{"conclave-injector", "conclave-sync"} {
+		if namespace := all.find(t, "Deployment", name).Metadata.Namespace; namespace != system {
+			t.Errorf("%s runs in %s", name, namespace)
+		}
+	}
+
+	hook := all.find(t, "MutatingWebhookConfiguration", "conclave-injector.nodes").Webhooks[0]
+	if hook.FailurePolicy != "Fail" || len(hook.MatchConditions) != 1 || !strings.Contains(fmt.Sprint(hook.NamespaceSelector), "NotIn values:[nodes conclave-system]") {
+		t.Errorf("the webhook is %+v", hook)
+	}
+	decode := func(text string) []byte {
+		data, _ := base64.StdEncoding.DecodeString(text) // the verification fails without it
+		return data
+	}
+	data, roots := all.find(t, "Secret", "conclave-injector").Data, x509.NewCertPool()
+	roots.AppendCertsFromPEM(decode(hook.ClientConfig.CABundle))
+	pair, err := tls.X509KeyPair(decode(data["tls.crt"]), decode(data["tls.key"]))
+	if err == nil {
+		_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: "conclave-injector.conclave-system.svc"})
+	}
+	if err != nil {
+		t.Errorf("the API server would reject the webhook's certificate: %v", err)
+	}
+}
+
+func TestChartValues(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		values, has, lacks string
+		fails              bool
+	}{
+		{values: "replicas=3", has: "conclave-ca", lacks: system},
+		{values: "injector.enabled=true,injector.vaultAnnotations=false", has: own + "inject", lacks: vault},
+		{values: "injector.enabled=true,sync.enabled=true,openshift=true", has: "conclave-sync", lacks: "runAsUser"},
+		{values: "injector.enabled=true,injector.tls.secretName=own,injector.tls.caBundle=PEM", has: "caBundle: UEVN", lacks: "tls.key"},
+		{values: "injector.enabled=true,injector.tls.secretName=own", has: "requires injector.tls.caBundle", fails: true},
+		{values: "sync.enabled=true,systemNamespace.name=nodes", has: "must differ", fails: true},
+	} {
+		_, text, err := render(t, c.values)
+		if (err != nil) != c.fails || !strings.Contains(text, c.has) || c.lacks != "" && strings.Contains(text, c.lacks) {
+			t.Errorf("%+v: %v\n%.2000s", c, err, text)
+		}
+	}
+}

@@ -1,0 +1,56 @@
+// Command app is the program of the tests' pods.
+//
+//	app login URL          logs in to PostgreSQL five times a second, also for a while after SIGTERM
+//	app relay ADDRESS FILE forwards TCP connections to a Unix socket
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+func main() {
+	if os.Args[1] == "relay" {
+		relay(os.Args[2], os.Args[3])
+	}
+	signal.Ignore(syscall.SIGTERM)
+	for range time.Tick(200 * time.Millisecond) {
+		c, err := pgconn.Connect(context.Background(), os.Args[2])
+		if fmt.Println("login:", err); err == nil {
+			_ = c.Close(context.Background())
+		}
+	}
+}
+
+func relay(address, socket string) {
+	l, err := net.Listen("tcp", address)
+	for err == nil {
+		var from net.Conn
+		if from, err = l.Accept(); err == nil {
+			go forward(from, socket)
+		}
+	}
+	log.Fatal(err)
+}
+
+func forward(from net.Conn, socket string) {
+	defer from.Close()
+	to, err := net.Dial("unix", socket)
+	if err != nil {
+		return
+	}
+	go func() {
+		_, _ = io.Copy(to, from)
+		_ = to.Close()
+	}()
+	_, _ = io.Copy(from, to)
+}
