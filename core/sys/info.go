@@ -57,6 +57,7 @@ func (s *Store) aboutRoutes() []engine.Route {
 		engine.Handle(engine.Read, "config/state/sanitized", "read this node's sanitized configuration", s.sanitizedConfig).Returns(sanitizedSchema),
 		engine.Handle(engine.Write, "audit-hash/*", "hash a value as the audit log does", s.auditHash).Returns(auditHashSchema).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Read, "plugins/catalog", "list the built-in secrets engines and auth methods", s.listKinds).Returns(catalogSchema),
+		engine.Handle(engine.Write, "plugins/reload/backend", "do nothing, because plugins are built in", reloadNothing).Accepts(reloadSchema),
 		engine.Handle(engine.List, "plugins/catalog/+", "list the built-in plugins of one type", s.listKindsOf),
 		engine.Handle(engine.Read, "plugins/catalog/*", "read a built-in plugin", s.readKind).Returns(pluginSchema),
 	}

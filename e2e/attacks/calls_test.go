@@ -48,6 +48,7 @@ func TestCallsGivenUpInTheMiddle(t *testing.T) {
 				})
 			}
 			reads := strings.HasPrefix(string(m.Name()), "List") || short(m) == "Sys.Status" || short(m) == "Auth.LookupToken" // tells what is left of its time
+			reads = reads || m.Parent().Name() == "Transit"                                                                    // changes nothing, so its responses are not stored
 			if !reads && !proto.Equal(answers[0], answers[1]) {
 				t.Errorf("%s at n%d is answered with %v, then with %v", short(m), i+1, answers[0], answers[1])
 			}
