@@ -203,3 +203,19 @@ func TestUnstoredCertificatesAreResidual(t *testing.T) {
 	s.node.clock = s.node.clock.Add(time.Hour + time.Second)
 	r.awaitTarget(said, order.Done, order.Done, "expired")
 }
+
+// An approval searches no audit log, so it cannot know which certificates an order will find.
+func TestApprovalRulesCoverUnstoredCertificates(t *testing.T) {
+	t.Parallel()
+	r := setUpIssuing(t)
+	r.issueAs("", "issue/fast", "a")
+	r.give(&conclavev1.OrderStatement{Actions: []string{order.Configure}, Settings: &conclavev1.BreakGlassSettings{
+		Approvers: []*conclavev1.BreakGlassSettings_Approver{{Name: "alice"}, {Name: "bob"}, {Name: "carol"}}, Threshold: 2,
+		Rules: []*conclavev1.BreakGlassSettings_Rule{{Threshold: 3, Selector: []string{"role=pki/roles/fast"}}},
+	}})
+	for selector, want := range map[string]string{"name=a.example.com": order.Pending, "role=pki/roles/web": order.Running} {
+		if got := r.stateOf(r.give(statement(selector, order.Revoke))); got != want {
+			t.Errorf("with two approvals, %s is %s", selector, got)
+		}
+	}
+}

@@ -13,6 +13,7 @@ import (
 // find returns the targets that an order has now. Its scope, warnings and exclusions are brought up
 // to date.
 func (s *Store) find(ctx context.Context, seen *entry, q inquiry) (found []*target, err error) {
+	q.unstored = s.searchUnstored(ctx, seen.Scope, seen.said.Actions)
 	err = s.look(seen.said.Id, func(e *entry) (err error) {
 		if e.has(order.Access) {
 			found, err = s.readByAccess(e)
@@ -29,7 +30,7 @@ func (s *Store) find(ctx context.Context, seen *entry, q inquiry) (found []*targ
 }
 
 func (s *Store) stage(ctx context.Context, seen *entry) (bool, error) {
-	found, err := s.find(ctx, seen, inquiry{actions: seen.said.Actions, unstored: s.searchUnstored(ctx, seen.Scope, seen.said.Actions)})
+	found, err := s.find(ctx, seen, inquiry{actions: seen.said.Actions})
 	if err == nil {
 		found, err = s.revise(ctx, seen.said.Id, found, nil)
 	}
@@ -56,7 +57,9 @@ func (s *Store) withMatched(e *entry, found []*target) (all []*target, known boo
 		return found, false
 	}
 	now := keysOf(found)
-	return append(found, slices.DeleteFunc(slices.Clone(then.targets), func(t *target) bool { return now[keyOf(t)] })...), true
+	return append(found, slices.DeleteFunc(slices.Clone(then.targets), func(t *target) bool {
+		return now[keyOf(t)] || t.Shown.Kind == kindUnstored // an approval searches no audit log
+	})...), true
 }
 
 // collect skips what is known not to have matched when the order took effect. Secrets stay, and so

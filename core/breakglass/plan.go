@@ -49,7 +49,11 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 		return nil, err
 	}
 	limit := int(cmp.Or(in.Limit, usualListed))
-	q, err := engine.Ask(ctx, call, "readers", func(ctx context.Context) (inquiry, error) { return s.inquire(ctx, scope, actions, limit), nil })
+	q, err := engine.Ask(ctx, call, "readers", func(ctx context.Context) (inquiry, error) {
+		q := s.inquire(ctx, scope, actions, limit)
+		q.unstored = s.searchUnstored(ctx, scope, actions)
+		return q, nil
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -227,11 +231,12 @@ func (f *search) required(ctx context.Context) (uint32, error) {
 			n = rule.Threshold
 			continue
 		}
-		guarded, err := f.search(ctx, f.root, inquiry{scope: scope, actions: usualActions, unstored: f.unstored})
+		guarded, err := f.search(ctx, f.root, inquiry{scope: scope, actions: usualActions})
 		if err != nil {
 			return 0, err
 		}
-		if has := keysOf(guarded.targets); slices.ContainsFunc(f.targets, func(t *target) bool { return has[keyOf(t)] }) {
+		has := keysOf(guarded.targets)
+		if slices.ContainsFunc(f.targets, func(t *target) bool { return has[keyOf(t)] }) || slices.ContainsFunc(f.mayHitUnstored, func(k state.Key) bool { return has[k] }) {
 			n = rule.Threshold
 		}
 	}

@@ -104,6 +104,8 @@ type search struct {
 	// certificates that a target matches.
 	unstored     map[state.Key]*unstored
 	matchedTerms map[string]bool
+	// mayHitUnstored has the key of the target of kindUnstored for each mount that could have one.
+	mayHitUnstored []state.Key
 	// hasLogins says that a selected token came from a login.
 	hasLogins bool
 	// outlets are the targets to suspend, and recipients counts the secrets that each other webhook
@@ -118,13 +120,14 @@ type inquiry struct {
 	actions []string
 	listed  int
 	// behind are the nodes that have not reported their latest readers.
-	behind   []string
+	behind []string
+	// unstored is nil if the audit logs were not searched.
 	unstored map[state.Key]*unstored
 }
 
 // inquire prepares a search. It waits for other nodes, so the caller must not hold the keys.
 func (s *Store) inquire(ctx context.Context, scope *peerv1.Scope, actions []string, listed int) inquiry {
-	q := inquiry{scope: scope, actions: actions, listed: listed, unstored: s.searchUnstored(ctx, scope, actions)}
+	q := inquiry{scope: scope, actions: actions, listed: listed}
 	if needsReads(cutoff.NewScope(scope), actions) {
 		q.behind = s.Readers.Flush(ctx)
 	}

@@ -4,8 +4,10 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
@@ -21,10 +23,10 @@ import (
 // it finds in the logs of the nodes. If it may have missed some, it stays residual until they have
 // expired.
 
-// A search of the audit logs reads no further page after searchTime or maxUnstored certificates, so
-// that it does not delay the other revocations.
+// The search of the audit logs ends after searchTime or maxUnstored certificates of a mount, so
+// that it does not delay the other revocations for long. It never precedes the cut-off.
 const (
-	searchTime  = 2 * time.Second
+	searchTime  = 5 * time.Second
 	maxUnstored = 50_000
 	auditPage   = 1000
 )
@@ -52,10 +54,20 @@ func (s *Store) searchUnstored(ctx context.Context, stored *peerv1.Scope, action
 	}); err != nil {
 		return nil // findUnstored reports each mount as not searched
 	}
-	all, deadline := map[state.Key]*unstored{}, time.Now().Add(searchTime)
+	ctx, cancel := context.WithTimeout(ctx, searchTime)
+	defer cancel()
+	all := map[state.Key]*unstored{}
+	var reading sync.WaitGroup
 	for at, q := range queries {
-		all[at] = s.readUnstored(ctx, q, deadline)
+		found := new(unstored)
+		all[at] = found
+		reading.Go(func() {
+			if found.certificates, found.gap = s.readUnstored(ctx, proto.CloneOf(q)); found.gap == "" {
+				found.gap = s.logBreak(ctx, q)
+			}
+		})
 	}
+	reading.Wait()
 	return all
 }
 
@@ -98,36 +110,44 @@ func (s *Store) unstoredQueries(root *state.View, scope *cutoff.Scope) (map[stat
 	return all, nil
 }
 
-func (s *Store) readUnstored(ctx context.Context, q *peerv1.AuditQuery, deadline time.Time) *unstored {
-	out := new(unstored)
-	for _, e := range s.Searches.Search(ctx, &peerv1.AuditQuery{Paths: logBreaks, Kind: "event", Since: q.Since, Until: q.Until, Limit: 1}).Entries {
-		out.gap = "the audit logs lack the records of former nodes (" + e.Path + " at " + e.Time.AsTime().Format(time.RFC3339) + ")"
-	}
-	if member.RemovedSince(s.Host.State(), q.Since.AsTime()) {
-		out.gap = "a node was removed, and its audit log was not searched"
-	}
-	moves := &peerv1.AuditQuery{Namespace: q.Namespace, Paths: []string{"sys/remount"}, Result: "ok", Since: q.Since, Until: q.Until, Limit: 1}
-	if len(s.Searches.Search(ctx, moves).Entries) > 0 {
-		out.gap = "a mount was moved, and the audit logs have its former path"
-	}
+func (s *Store) readUnstored(ctx context.Context, q *peerv1.AuditQuery) (all []*engine.Issued, gap string) {
 	for {
 		page := s.Searches.Search(ctx, q)
-		for _, gap := range page.Gaps {
-			out.gap = "the audit log of " + gap.Node + " is incomplete: " + gap.Reason
+		for _, g := range page.Gaps {
+			gap = "the audit log of " + g.Node + " is incomplete: " + g.Reason
 		}
 		for _, e := range page.Entries {
 			if c, ok := engine.IssuedFrom(func(name string) string { return e.Details[name] }); ok {
-				out.certificates = append(out.certificates, c)
+				all = append(all, c)
 			}
 		}
 		if page.NextUntil == nil {
-			return out
+			return all, gap
 		}
-		if q.Until = page.NextUntil; time.Now().After(deadline) || len(out.certificates) >= maxUnstored || ctx.Err() != nil {
-			out.gap = "the search of the audit logs stopped at " + q.Until.AsTime().Format(time.RFC3339)
-			return out
+		if q.Until = page.NextUntil; len(all) >= maxUnstored || ctx.Err() != nil {
+			return all, "the search of the audit logs stopped at " + q.Until.AsTime().Format(time.RFC3339)
 		}
 	}
+}
+
+// logBreak says why complete logs of the present nodes may lack records that a query selects.
+func (s *Store) logBreak(ctx context.Context, q *peerv1.AuditQuery) string {
+	if member.RemovedSince(s.Host.State(), q.Since.AsTime()) {
+		return "a node was removed, and its audit log was not searched"
+	}
+	for why, other := range map[string]*peerv1.AuditQuery{
+		"the cluster was restored, recovered or promoted, and lacks the audit logs of its former nodes": {Paths: logBreaks, Kind: "event"},
+		"a mount was moved, and the audit logs have its former path":                                    {Namespace: q.Namespace, Paths: []string{"sys/remount"}, Result: "ok"},
+	} {
+		other.Since, other.Until, other.Limit = q.Since, q.Until, 1
+		switch found := s.Searches.Search(ctx, other); {
+		case len(found.Entries) > 0:
+			return why
+		case len(found.Gaps) > 0 || found.NextUntil != nil:
+			return "the search of the audit logs did not finish"
+		}
+	}
+	return ""
 }
 
 // findUnstored sorts the certificates of the audit logs, and adds one target for those that the
@@ -163,7 +183,10 @@ func (s *issuedSearch) findUnstored() error {
 			return err
 		}
 	}
-	if roles = slices.DeleteFunc(slices.Clone(roles), func(role string) bool { return !s.mayHaveRole(role) }); gap != "" && len(roles) > 0 {
+	if roles = slices.DeleteFunc(slices.Clone(roles), func(role string) bool { return !s.mayHaveRole(role) }); len(roles) == 0 {
+		return nil
+	}
+	if s.mayHitUnstored = append(s.mayHitUnstored, s.in.Key(s.m.Prefix+unstoredPrefix)); gap != "" {
 		t := s.add(s.in, kindUnstored, s.m.Prefix+unstoredPrefix, s.at, "roles: "+shortList(roles))
 		t.Ttl, t.Shown.Detail = int64(ttl/time.Second), "certificates that are not stored may stay valid, because "+gap
 	}

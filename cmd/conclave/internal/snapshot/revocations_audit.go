@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/order"
 )
 
 // logged are the revocations in audit logs.
@@ -59,11 +62,22 @@ func (l *logged) add(r *audit.Record) {
 	}
 	lines := l.byMount[mount]
 	for _, f := range r.Fields {
-		if f.Name == "revoked" && strings.Count(f.Value, " ") >= 3 { // other responses have a boolean of that name
-			lines = append(lines, strings.Split(f.Value, "\n")...)
+		if f.Name == "revoked" && !strings.HasPrefix(mount, order.DrillPrefix) {
+			lines = append(lines, slices.DeleteFunc(strings.Split(f.Value, "\n"), isMoot)...)
 		}
 	}
 	l.byMount[mount] = lines
+}
+
+// isMoot reports whether a line is no revocation, or that of a certificate that expired over a day
+// ago. The server validates the others.
+func isMoot(line string) bool {
+	fields := strings.Split(line, " ")
+	if len(fields) != 4 {
+		return true
+	}
+	expires, _ := strconv.ParseInt(fields[2], 10, 64)
+	return expires != 0 && time.Since(time.Unix(expires, 0)) > 24*time.Hour
 }
 
 // replayAfterRestore replays the revocations of the logs in each mount that needs it, and says what
