@@ -5,6 +5,7 @@
 package revocations
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -139,11 +140,11 @@ func TestRevocationsSurviveARestore(t *testing.T) {
 	pairs := map[string]tls.Certificate{}
 	issue := func(namespace, name string) {
 		out := filepath.Join(dir, namespace+name)
-		old.Run("", "pki", "issue", name+".example.internal", "--out", out, "--namespace", "/"+namespace)
+		old.Run("", "pki", "issue", name+".example.internal", "--out", out, "--namespace", cmp.Or(namespace, "/"))
 		pairs[namespace+name] = must(tls.LoadX509KeyPair(out+"/tls.crt", out+"/tls.key"))
 	}
 	for _, namespace := range mounts {
-		old.Run("", "pki", "setup", "example.internal", "--namespace", "/"+namespace)
+		old.Run("", "pki", "setup", "example.internal", "--namespace", cmp.Or(namespace, "/"))
 		issue(namespace, "good")
 		issue(namespace, "gone")
 	}
@@ -152,7 +153,7 @@ func TestRevocationsSurviveARestore(t *testing.T) {
 	for _, namespace := range mounts {
 		issue(namespace, "later")
 		for _, name := range []string{"gone", "later"} {
-			old.Run("", "pki", "revoke", "--file", filepath.Join(dir, namespace+name, "tls.crt"), "--yes", "--namespace", "/"+namespace)
+			old.Run("", "pki", "revoke", "--file", filepath.Join(dir, namespace+name, "tls.crt"), "--yes", "--namespace", cmp.Or(namespace, "/"))
 		}
 	}
 	_, published := fetch(t, old, "pki/issuer/intermediate/crl/pem")
