@@ -2,11 +2,16 @@ package core_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -41,5 +46,31 @@ func TestGrantThatIsNotUsedEnds(t *testing.T) {
 	}
 	if grant, _ := s.node.fsm.State().Get(fsm.Open(state.OpenRestart)); len(grant.Value) > 0 {
 		t.Error("the grant is still there")
+	}
+}
+
+// A pod that is scaled away or replaced never returns to end its grant, which held up all other
+// nodes for minutes.
+func TestGrantOfARemovedNodeEnds(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	if err := errors.Join(s.joins("n2", member.NewestFormat), s.joins("n3", member.NewestFormat)); err != nil {
+		t.Fatal(err)
+	}
+	servers := map[string]string{}
+	for server, m := range member.All(s.node.fsm.State()) {
+		servers[m.Id] = server
+		s.node.servers = append(s.node.servers, cluster.Server{ID: server, Voter: true, Ready: true})
+	}
+	request := func(node string) error {
+		_, err := s.core.Restarts.Answer(t.Context(), servers[node], &peerv1.RestartRequest{Boot: "boot"})
+		return err
+	}
+	if err := request("n3"); err != nil || request("n2") == nil {
+		t.Fatalf("the first request failed, or the second was granted too: %v", err)
+	}
+	s.must(engine.Delete, "sys/members/n3", new(conclavev1.RemoveMemberRequest))
+	if err := request("n2"); err != nil {
+		t.Error(err)
 	}
 }

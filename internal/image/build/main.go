@@ -57,6 +57,6 @@ func run(args []string) error {
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	_, err = fmt.Println(archive.Name + "@" + digest)
+	_, err = fmt.Fprintln(os.Stdout, archive.Name+"@"+digest)
 	return err
 }
