@@ -137,6 +137,15 @@ func TestPodsJoinLeaveAndReturn(t *testing.T) {
 
 	s.start(1)
 	s.start(2)
+	testwait.Eventually(t, func() error {
+		out, err := s.client.Sys().ListMembers(t.Context(), new(conclavev1.ListMembersRequest))
+		if m := out.GetMembers(); len(m) != 3 || !m[1].Voter || !m[2].Voter {
+			return fmt.Errorf("the members are %v: %v", m, err)
+		}
+		return nil
+	})
+	// This pod becomes a standby. After a restart, a standby had no state that named its peers, so
+	// it never learned of its removal.
 	stop := s.start(3)
 	incarnation := s.await(4, 0)
 

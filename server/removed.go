@@ -2,9 +2,11 @@ package server
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/transport/raftnet"
 )
 
@@ -89,7 +91,7 @@ func (n *node) askMembers(ctx context.Context) error {
 		}
 		soon, cancel := context.WithTimeout(ctx, refusalCounts/3)
 		var asked sync.WaitGroup
-		for _, m := range n.others() {
+		for _, m := range n.known() {
 			asked.Go(func() {
 				if c, err := n.net.Dial(soon, m.Server, raftnet.GRPC); err == nil {
 					<-soon.Done() // until then it counts as one that takes this node
@@ -100,4 +102,13 @@ func (n *node) askMembers(ctx context.Context) error {
 		asked.Wait()
 		cancel()
 	}
+}
+
+// known returns the other members. A node that restarts without a snapshot has no state until it
+// finds a leader, so it uses those that it remembers.
+func (n *node) known() []neighbour {
+	if others := n.others(); len(others) > 0 {
+		return others
+	}
+	return slices.DeleteFunc(slices.Clone(n.identity.members()), func(m neighbour) bool { return member.NodeID(m.Server) == n.identity.ID })
 }
