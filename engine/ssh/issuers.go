@@ -54,6 +54,21 @@ func loadCatalog(tx engine.Tx) (catalog, error) {
 	return catalog{c}, err
 }
 
+// sharedCatalog is loadCatalog for callers that do not modify the result.
+func sharedCatalog(call *engine.Call) (catalog, error) {
+	c, ok, err := engine.Parsed(call, catalogPath, func(r *engine.Record) (*peerv1.SSHCatalog, error) {
+		c := new(peerv1.SSHCatalog)
+		if err := proto.Unmarshal(r.Value, c); err != nil {
+			return nil, corrupt(err, "list of issuers")
+		}
+		return c, nil
+	})
+	if !ok {
+		c = new(peerv1.SSHCatalog)
+	}
+	return catalog{c}, err
+}
+
 func (c catalog) save(tx engine.Tx) error { return engine.Store(tx, catalogPath, c.SSHCatalog) }
 
 // find resolves an ID or a name. "default" and "" mean the default issuer.

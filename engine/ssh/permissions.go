@@ -182,14 +182,14 @@ func expandKeyID(format, caller, role, keyHash string) string {
 }
 
 // keyID returns what sshd logs for a login. The default is Vault's, which log parsers expect.
-func (r role) keyID(call *engine.Call, requested string, key ssh.PublicKey) (string, error) {
+func (r role) keyID(caller, requested string, key ssh.PublicKey) (string, error) {
 	if requested != "" && !r.AllowUserKeyIds {
 		return "", invalid("setting key_id is not allowed by role")
 	}
 	id := requested
 	if id == "" {
 		sum := sha256.Sum256(key.Marshal())
-		caller, hash := call.Holder().Name, hex.EncodeToString(sum[:])
+		hash := hex.EncodeToString(sum[:])
 		if id = "vault-" + caller + "-" + hash; r.KeyIdFormat != "" {
 			id = expandKeyID(r.KeyIdFormat, caller, r.name, hash)
 		}

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"golang.org/x/crypto/ssh"
+	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -23,6 +25,17 @@ type request interface {
 	GetCriticalOptions() map[string]string
 	GetExtensions() map[string]string
 }
+
+// signedKey writes what engine.Encode would, in one pass over the certificate.
+var signedKey = engine.Shape{Response: schema.Unchanged, Encode: func(m proto.Message) ([]byte, error) {
+	k := m.(*conclavev1.SSHSignedKey)
+	return engine.Marshal(struct {
+		PrivateKey     *string `json:"private_key,omitempty"`
+		PrivateKeyType *string `json:"private_key_type,omitempty"`
+		SerialNumber   string  `json:"serial_number"`
+		SignedKey      string  `json:"signed_key"`
+	}{k.PrivateKey, k.PrivateKeyType, k.SerialNumber, k.SignedKey})
+}}
 
 func sign(_ context.Context, call *engine.Call, in *conclavev1.SSHSignRequest) (*conclavev1.SSHSignedKey, error) {
 	r, cert, err := prepare(call, in)
@@ -99,10 +112,11 @@ func (r role) sign(call *engine.Call, cert *ssh.Certificate, keyID string) (_ *c
 	if err := cmp.Or(checkStrength("public_key", cert.Key), r.checkKey(cert.Key)); err != nil {
 		return nil, err
 	}
-	if cert.KeyId, err = r.keyID(call, keyID, cert.Key); err != nil {
+	holder := call.Holder()
+	if cert.KeyId, err = r.keyID(holder.Name, keyID, cert.Key); err != nil {
 		return nil, err
 	}
-	c, err := loadCatalog(call.Tx)
+	c, err := sharedCatalog(call)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +135,7 @@ func (r role) sign(call *engine.Call, cert *ssh.Certificate, keyID string) (_ *c
 	}
 	issued := &engine.Issued{
 		Serial: formatSerial(cert.Serial), Role: r.name, Issuer: i.Id, IssuerName: i.Name, Names: cert.ValidPrincipals,
-		Holder: call.Holder(), Expires: time.Unix(int64(cert.ValidBefore), 0),
+		Holder: holder, Expires: time.Unix(int64(cert.ValidBefore), 0),
 	}
 	if !r.NoStore {
 		issued.Name = certPrefix + issued.Serial

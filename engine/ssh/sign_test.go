@@ -205,6 +205,18 @@ func TestFormsOfAPublicKey(t *testing.T) {
 	}
 }
 
+func TestSignedKeyHasAllFields(t *testing.T) {
+	m := newMount(t)
+	m.role("r", anyUser)
+	for path, input := range map[string]string{"sign": `{"public_key": "KEY"}`, "issue": `{"key_type": "ec"}`} {
+		out := m.must("write "+path+"/r", input)
+		got, _ := signedKey.Encode(out)
+		if want, err := engine.Encode(out); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%s: the response differs from that of engine.Encode: %v", path, err)
+		}
+	}
+}
+
 func TestRotatingIssuers(t *testing.T) {
 	m := newMount(t)
 	m.role("r", anyUser)

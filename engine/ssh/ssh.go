@@ -53,8 +53,8 @@ var badRequest = engine.Vault{Missing: engine.BadRequest}
 
 func certificateRoutes() []engine.Route {
 	return []engine.Route{
-		random(engine.Handle(engine.Write, "sign/{role}", "sign a public key", sign)).AsReadOnly().Issuing().InVault(badRequest),
-		random(engine.Handle(engine.Write, "issue/{role}", "generate a key and sign it", issue)).AsReadOnly().Issuing().InVault(badRequest),
+		random(engine.Handle(engine.Write, "sign/{role}", "sign a public key", sign)).Shaped(signedKey).AsReadOnly().Issuing().InVault(badRequest),
+		random(engine.Handle(engine.Write, "issue/{role}", "generate a key and sign it", issue)).Shaped(signedKey).AsReadOnly().Issuing().InVault(badRequest),
 		engine.Handle(engine.Read, certPrefix+"{serial}", "read a stored certificate", readCertificate),
 		engine.Handle(engine.List, "certs", "list the stored certificates", listCertificates),
 		engine.Handle(engine.Write, "revoke", "revoke certificates", revoke).Freeing().Accepts(schema.OneOf("serial_number", "certificate", "holder")),
