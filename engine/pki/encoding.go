@@ -90,16 +90,18 @@ func encode(format, kind string, der []byte) string {
 	return toPEM(kind, der)
 }
 
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "")
+
 // pemBlocks returns all blocks of a field. It accepts a byte order mark, indentation, text between
 // blocks and a missing newline between them. Unlike pem.Decode, it does not skip a damaged block.
 func pemBlocks(field, text string) (blocks []*pem.Block, err error) {
 	if len(text) > maxPEM {
 		return nil, invalid("%s must be at most 1 MiB", field)
 	}
-	for _, part := range strings.Split(text, "-----BEGIN ")[1:] {
+	for _, part := range strings.Split(lineEnds.Replace(text), "-----BEGIN ")[1:] {
 		clean := []byte("-----BEGIN ")
 		for line := range strings.Lines(part) {
-			clean = append(append(clean, strings.TrimSpace(strings.ReplaceAll(line, "\ufeff", ""))...), '\n')
+			clean = append(append(clean, strings.TrimSpace(line)...), '\n')
 		}
 		block, _ := pem.Decode(clean)
 		if block == nil {

@@ -48,6 +48,7 @@ func TestImport(t *testing.T) {
 	plain := root.Certificate + "\n" + root.GetPrivateKey() + "\n"
 	for name, text := range map[string]string{
 		"plain": plain, "CRLF and BOM": "\ufeff" + strings.ReplaceAll(plain, "\n", "\r\n"), "indented": strings.ReplaceAll(plain, "\n", "\n    "),
+		"CR":     strings.ReplaceAll(plain, "\n", "\r"),
 		"joined": root.GetPrivateKey() + root.Certificate + root.Certificate, "with text": "Bag Attributes\n  friendlyName: ca\n" + toPEM("EC PARAMETERS", []byte{5, 0}) + plain,
 	} {
 		m := newMount(t)
