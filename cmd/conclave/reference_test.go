@@ -85,6 +85,8 @@ var variables = []struct {
 		{"XDG_CONFIG_HOME", "Contexts are saved in its `conclave` subdirectory. The default is `~/.config`."},
 		{"XDG_RUNTIME_DIR", "In-memory directory for the files of `conclave run` and `conclave kv edit`. The fallback is `/dev/shm`."},
 		{"NOTIFY_SOCKET", "Socket at which `conclave agent` tells systemd that its files exist."},
+		{"KUBERNETES_SERVICE_HOST", "Host of the Kubernetes API, for the `conclave kubernetes` commands."},
+		{"KUBERNETES_SERVICE_PORT", "Port of the Kubernetes API."},
 		{"VISUAL", "Editor for `conclave kv edit`."},
 		{"EDITOR", "Editor if `VISUAL` is not set. The default is `vi`."},
 		{"BROWSER", "Browser for `conclave login --method oidc`."},
