@@ -73,10 +73,12 @@ func readKey(_ context.Context, call *engine.Call, in *conclavev1.TransitKeyQuer
 // describe lists the stored versions from min_decryption_version to the latest one.
 func (k *key) describe(call *engine.Call, context []byte) (*conclavev1.TransitKey, error) {
 	out := k.settings()
-	for number := range k.numbers(call.Tx, versionPrefix, k.MinDecryption) {
-		if number > k.Latest {
-			break
-		}
+	numbers := k.between(call.Tx, versionPrefix, k.MinDecryption, k.Latest)
+	if len(numbers) > maxGuarded && call.Route.Verb.Changes() {
+		numbers = numbers[len(numbers)-maxGuarded:]
+		call.Warn("This response lists only the newest %d versions; read the key for all of them", maxGuarded)
+	}
+	for _, number := range numbers {
 		r, err := k.record(call.Tx, number)
 		if err != nil {
 			return nil, err

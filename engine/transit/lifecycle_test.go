@@ -96,6 +96,10 @@ func TestDeletionWaits(t *testing.T) {
 		latest := m.write("keys/k/rotate", nil)["latest_version"]
 		m.write("keys/k/config", fields{"min_decryption_version": latest})
 	}
+	// A write was guarded by every version that its response lists, so a key with thousands of them
+	// could not be disabled or rotated.
+	m.write("keys/k/config", fields{"min_decryption_version": 1})
+	m.expect("few guards, and all versions in a read", []any{len(m.last.Tx.Guards) < 600, len(m.read("keys/k")["keys"].(fields))}, []any{true, 1101})
 	m.do(engine.Delete, "keys/k", nil)
 	m.later(2 * day)
 	m.expect("the versions at the time of the first deletion's end", m.versions(), 1101)

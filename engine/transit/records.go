@@ -188,6 +188,21 @@ func (k *key) numbers(tx engine.Tx, prefix string, from uint32) iter.Seq[uint32]
 	}
 }
 
+// maxGuarded is how many records of one kind a write reads. Its transaction is guarded by each, and
+// has room for 4,096.
+const maxGuarded = 500
+
+// between is numbers up to a version.
+func (k *key) between(tx engine.Tx, prefix string, from, through uint32) (found []uint32) {
+	for number := range k.numbers(tx, prefix, from) {
+		if number > through {
+			break
+		}
+		found = append(found, number)
+	}
+	return found
+}
+
 func (k *key) record(tx engine.Tx, version uint32) (*peerv1.TransitVersionRecord, error) {
 	r, ok, err := engine.Load(tx, k.path(versionPrefix, version), new(peerv1.TransitVersionRecord))
 	if err == nil && !ok {

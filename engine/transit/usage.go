@@ -175,11 +175,12 @@ func (k *key) warnOfUses(ctx context.Context, call *engine.Call, from, through u
 	if len(missing) > 0 {
 		call.Warn("The latest uses of the key on %s are unknown", strings.Join(missing, ", "))
 	}
-	warned := 0
-	for version := range k.numbers(call.Tx, usagePrefix, from) {
-		if version > through {
-			break
-		}
+	warned, numbers := 0, k.between(call.Tx, usagePrefix, from, through)
+	if len(numbers) > maxGuarded {
+		numbers = numbers[len(numbers)-maxGuarded:]
+		call.Warn("The uses of the versions before %d were not checked; read keys/%s/usage", numbers[0], k.Name)
+	}
+	for _, version := range numbers {
 		r, _, err := engine.Load(call.Tx, k.path(usagePrefix, version), new(peerv1.TransitUsageRecord))
 		if err != nil {
 			return err
