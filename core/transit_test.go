@@ -55,10 +55,7 @@ func TestRotatedTransitKeysWaitForASnapshot(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		s := setUp(t).unseal().mountTransit()
-		alarms, blocked := s.alarms(), filepath.Join(t.TempDir(), "blocked")
-		if err := os.WriteFile(blocked, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		alarms, directory := s.alarms(), filepath.Join(t.TempDir(), "snapshots")
 		alarm := func(want bool) func() error {
 			return func() error {
 				if text := alarms.text("unsaved-keys"); (text != "") != want {
@@ -67,7 +64,7 @@ func TestRotatedTransitKeysWaitForASnapshot(t *testing.T) {
 				return nil
 			}
 		}
-		s.schedule(filepath.Join(blocked, "snapshots"), 5)
+		s.schedule(directory, 5) // snapshots fail until it exists
 		s.op(engine.Write, "sys/rotation/policies/keys", `{"class": "encryption-key", "max_age": "90d", "rotator": "transit"}`)
 		s.later(91 * 24 * time.Hour)
 		defer s.RunJobs("unsaved-keys", "rotation-policies", "rotation-steps")()
@@ -82,13 +79,13 @@ func TestRotatedTransitKeysWaitForASnapshot(t *testing.T) {
 			t.Errorf("a manual rotation waits: %s", sealed)
 		}
 		testwait.Within(t, 10*time.Minute, alarm(true))
-		if err := os.Remove(blocked); err != nil {
+		if err := os.Mkdir(directory, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		testwait.Within(t, 10*time.Minute, s.keyVersions("a", "2 0"))
 		testwait.Within(t, 10*time.Minute, alarm(false))
 
-		file, err := os.ReadFile(filepath.Join(blocked, "snapshots", s.archives()[0].Name))
+		file, err := os.ReadFile(filepath.Join(directory, s.archives()[0].Name))
 		if err != nil {
 			t.Fatal(err)
 		}
