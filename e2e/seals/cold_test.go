@@ -4,7 +4,7 @@ package seals
 
 import (
 	"debug/elf"
-	"fmt"
+	"errors"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -139,23 +139,22 @@ func TestRemovedNodeStaysSealed(t *testing.T) {
 	c.Run("", "operator", "remove", down.ID, "--yes")
 	c.Run("", "operator", "remove", running.ID, "--yes")
 	running.Kill()
-	// Together they are a majority of the former cluster.
-	running.Start()
-	down.Start()
-	for _, n := range []*harness.Node{running, down} {
-		c.eventually(func() error {
-			if !strings.Contains(string(c.read(n.Log)), `"alarm":"removed"`) {
-				return fmt.Errorf("%s has not noticed its removal", n.ID)
-			}
-			return nil
-		})
+	leader.Kill() // nobody tells them, and together they are a majority of the former cluster
+	removed := []*harness.Node{running, down}
+	for _, n := range removed {
+		c.write(n.Log, nil)
+		n.Start()
 	}
-	leader.Kill()
-	leader.Start()
-	leader.AwaitReady()
-	for _, n := range []*harness.Node{running, down} {
-		if _, body, _ := n.Get("/readyz"); strings.TrimSpace(body) != "sealed" {
-			t.Errorf("the removed node %s says %q", n.ID, body)
+	c.eventually(func() error {
+		log := string(c.read(running.Log)) + string(c.read(down.Log))
+		if !strings.Contains(log, "Election timeout reached") && !strings.Contains(log, `"msg":"elected"`) {
+			return errors.New("no election has ended")
+		}
+		return nil
+	})
+	for _, n := range removed {
+		if log := string(c.read(n.Log)); isReady(n) || strings.Contains(log, `"msg":"unsealed"`) {
+			t.Errorf("the removed node %s is unsealed", n.ID)
 		}
 	}
 }
