@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -190,6 +191,7 @@ func (t *target) convert(from, usual string, out output, done string, stream fun
 		return err
 	}
 	defer func() { _ = src.Close() }()
+	defer debug.SetGCPercent(debug.SetGCPercent(10)) // or a long stream's garbage doubles the heap
 	if to == "-" {
 		return stream(t.OutOrStdout(), src)
 	}
