@@ -24,7 +24,7 @@ type caRequest = conclavev1.PKICARequest
 func caRoutes() (routes []engine.Route) {
 	ofSigning := []string{"csr", "issuer_ref", "use_csr_values", "skid", "enforce_leaf_not_after_behavior"}
 	ofCertificate := slices.Concat(ofSigning, []string{
-		"issuer_name", "max_path_length", "permitted_dns_domains", "excluded_dns_domains", "permitted_ip_ranges", "excluded_ip_ranges",
+		"ttl", "not_after", "issuer_name", "max_path_length", "permitted_dns_domains", "excluded_dns_domains", "permitted_ip_ranges", "excluded_ip_ranges",
 		"permitted_email_addresses", "excluded_email_addresses", "permitted_uri_domains", "excluded_uri_domains",
 	})
 	add := func(r engine.Route) { routes = append(routes, signing(r.Issuing().InVault(missingIsInvalid))) }
@@ -62,6 +62,13 @@ func (c catalog) keyForCA(ctx context.Context, call *engine.Call, mode string, i
 	case "existing":
 		if k.entry, err = c.key(in.KeyRef); err == nil {
 			k.signer, err = loadKey(call, k.Id)
+		}
+		if err != nil {
+			return k, err
+		}
+		kind, size, err := describeKey(k.signer.Public())
+		if cmp.Or(in.KeyType, kind) != kind || cmp.Or(in.KeyBits, size) != size || cmp.Or(in.KeyName, k.Name) != k.Name {
+			call.Warn("key_type, key_bits and key_name have no effect on an existing key; key_ref selects the key")
 		}
 		return k, err
 	case "internal", "exported":
@@ -134,7 +141,9 @@ func caNotAfter(call *engine.Call, in *caRequest) (time.Time, error) {
 	return t, err
 }
 
-func hasSubject(in *caRequest) bool { return in.CommonName != "" || len(attributes(in)) > 0 }
+func hasSubject(in *caRequest) bool {
+	return in.CommonName != "" || in.SerialNumber != "" || len(attributes(in)) > 0
+}
 
 var errNoSubject = invalid("a CA needs a subject; specify common_name")
 

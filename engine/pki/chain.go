@@ -91,3 +91,40 @@ func chainOf(i *Issuer, all []*Issuer, parents map[*Issuer]string) []*Issuer {
 	}
 	return chain
 }
+
+// revokedAbove returns a revoked issuer if every path from i toward a root leads through one. A
+// reissued or cross-signed certificate of the revoked CA is another path.
+func revokedAbove(call *engine.Call, i *Issuer) (revoked *Issuer, err error) {
+	if i.ParentCaId == i.CA {
+		return nil, nil
+	}
+	c, err := readCatalog(call)
+	if err != nil {
+		return nil, err
+	}
+	parents := []string{i.ParentCaId}
+	for n := 0; n < len(parents); n++ {
+		known := false
+		for _, e := range c.Issuers {
+			if e.CaId != parents[n] {
+				continue
+			}
+			known = true
+			switch o, err := loadIssuer(call, e.Id); {
+			case err != nil:
+				return nil, err
+			case o.RevokedAt != 0:
+				revoked = o
+			case !o.Cert.NotAfter.After(call.Now): // no client accepts this path
+			case o.ParentCaId == o.CA:
+				return nil, nil
+			default:
+				parents = appendNew(parents, o.ParentCaId)
+			}
+		}
+		if !known { // the path leaves the mount
+			return nil, nil
+		}
+	}
+	return revoked, nil
+}

@@ -40,6 +40,9 @@ func signIntermediate(_ context.Context, call *engine.Call, in *caRequest) (*cer
 	}
 	n, err := requestedNames(in)
 	if in.UseCsrValues {
+		if n.sans()+len(attributes(in)) > 0 || n.SerialNumber != "" || n.CommonName != "" && n.CommonName != csr.Subject.CommonName {
+			call.Warn("the names in the request are ignored, because use_csr_values takes them from the CSR")
+		}
 		n, err = csrNames(csr)
 	}
 	if err != nil {
@@ -83,9 +86,6 @@ func signIntermediate(_ context.Context, call *engine.Call, in *caRequest) (*cer
 	t.SignatureAlgorithm = algorithmFor(d.issuer.Cert.PublicKey, in.SignatureBits, in.UsePss).x509
 	issued, err := d.sign(call, csr.PublicKey)
 	if err != nil {
-		return nil, err
-	}
-	if _, err := parseCertificate("the request", issued.DER); err != nil {
 		return nil, err
 	}
 	out := issued.bundle(in.Format, false)

@@ -3,7 +3,6 @@ package pki
 import (
 	"cmp"
 	"crypto"
-	"crypto/rand"
 	"crypto/x509"
 	"slices"
 	"time"
@@ -68,6 +67,11 @@ func newDraft(call *engine.Call, issuer *Issuer, t *x509.Certificate) (*draft, e
 	}
 	if !issuer.Cert.NotAfter.After(call.Now) {
 		return nil, invalid("the issuer %s expired at %s; select another issuer", issuer.label(), rfc3339(issuer.Cert.NotAfter))
+	}
+	if above, err := revokedAbove(call, issuer); err != nil {
+		return nil, err
+	} else if above != nil {
+		return nil, invalid("the issuer %s is below the revoked issuer %s; select another issuer", issuer.label(), above.label())
 	}
 	return &draft{template: t, issuer: issuer, issuerKey: key}, addURLs(call, t, issuer)
 }
@@ -178,12 +182,19 @@ func (d *draft) sign(call *engine.Call, public crypto.PublicKey) (*Issued, error
 	}
 	// crypto/x509 omits the identifier if both subjects are equal, as in a key rollover.
 	t.AuthorityKeyId = d.issuer.Cert.SubjectKeyId
-	b, err := x509.CreateCertificate(rand.Reader, t, d.issuer.Cert, public, d.issuerKey)
+	b, err := createCertificate(t, d.issuer.Cert, public, d.issuerKey)
 	if err != nil {
 		return nil, fault.Wrap(err, fault.Invalid, "the request has a value that X.509 cannot encode")
 	}
 	if len(b) > maxDER {
 		return nil, invalid("the certificate would be larger than 64 KiB")
+	}
+	// crypto/x509 writes URIs and raw values that it cannot read, and revocation depends on reading
+	// them. Only a plain certificate that is not stored goes without this check, for speed.
+	if !d.unstored || len(t.URIs)+len(t.ExtraExtensions)+len(t.RawSubject) > 0 {
+		if _, err := x509.ParseCertificate(b); err != nil {
+			return nil, invalid("the certificate would be malformed because of a name or an extension: %s", shown(err.Error()))
+		}
 	}
 	out := &Issued{DER: b, Serial: Serial(t.SerialNumber), NotAfter: t.NotAfter, Issuer: d.issuer}
 	fact := &engine.Issued{Serial: out.Serial, Role: d.role, Issuer: d.issuer.Id, IssuerName: d.issuer.Name, Names: listNames(t), Expires: t.NotAfter}

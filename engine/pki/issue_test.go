@@ -216,3 +216,42 @@ func TestLeaseRevokesItsCertificate(t *testing.T) {
 		t.Errorf("the certificate is not revoked: %v", err)
 	}
 }
+
+// A certificate that cannot be parsed cannot be revoked.
+func TestMalformedCertificatesAreNotIssued(t *testing.T) {
+	t.Parallel()
+	m := newCA(t)
+	for _, unstored := range []bool{false, true} {
+		m.ok(engine.Patch, "roles/web", fields{"allowed_uri_sans": "https://*.example.com/*", "no_store": unstored})
+		m.rejects("issue/web", fields{"common_name": "a.example.com", "uri_sans": "https://a..example.com/x"}, "malformed")
+	}
+	m.rejects("sign-verbatim", fields{"csr": newCSR(&x509.CertificateRequest{
+		DNSNames: []string{"a.example.com"}, ExtraExtensions: []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 37}, Value: asn1.NullBytes}},
+	})}, "malformed")
+}
+
+func TestURIPatternKeepsItsHost(t *testing.T) {
+	t.Parallel()
+	m := newCA(t)
+	m.ok(engine.Patch, "roles/web", fields{"allowed_uri_sans": "https://app.example.com:*/x,ssh://*@git.example.com"})
+	m.issue("issue/web", fields{"common_name": "a.example.com", "uri_sans": "https://app.example.com:1/x,ssh://ann@git.example.com"})
+	m.rejects("issue/web", fields{"common_name": "a.example.com", "uri_sans": "https://app.example.com:1@evil.test/x"}, "not allowed")
+}
+
+func TestFieldsOfACAAreAppliedOrReported(t *testing.T) {
+	t.Parallel()
+	m := newCA(t)
+	csr := newCSR(&x509.CertificateRequest{Subject: pkix.Name{CommonName: "CA"}})
+	if _, c := m.issue("root/sign-intermediate", fields{"csr": csr, "serial_number": "7"}); c.Subject.String() != "SERIALNUMBER=7,CN=CA" {
+		t.Errorf("the subject is %s", c.Subject)
+	}
+	for path, in := range map[string]*conclavev1.PKICARequest{
+		"root/sign-intermediate":         {Csr: csr, UseCsrValues: true, CommonName: "Other"},
+		"root/generate/existing":         {CommonName: "Other", KeyType: "rsa"},
+		"intermediate/generate/internal": {CommonName: "Other", KeyType: "ec", Ttl: 3600},
+	} {
+		if trace := m.Try(engine.Write, path, in); trace.Err != nil || len(trace.Warnings) != 1 {
+			t.Errorf("%s: warnings %q: %v", path, trace.Warnings, trace.Err)
+		}
+	}
+}

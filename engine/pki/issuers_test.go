@@ -166,3 +166,34 @@ func TestTidy(t *testing.T) {
 		t.Errorf("the expired issuer: %v; status: %v", err, s)
 	}
 }
+
+func TestIssuersBelowARevokedIssuerStop(t *testing.T) {
+	t.Parallel()
+	for _, revoked := range []string{"root", "upper"} {
+		m := newCA(t)
+		m.intermediate("upper", "root", fields{"ttl": "30d"})
+		m.intermediate("lower", "upper", fields{"ttl": "10h"})
+		m.ok(engine.Patch, "roles/web", fields{"issuer_ref": "lower"})
+		m.write("root/generate/internal", fields{"common_name": "Other", "issuer_name": "other", "key_type": "ec", "ttl": "365d"})
+		csr := m.write("intermediate/cross-sign", fields{"key_ref": m.issuer("upper").KeyId}).(*conclavev1.PKICSR).Csr
+		crossSign := func(ttl string) {
+			cross, _ := m.issue("issuer/other/sign-intermediate", fields{"csr": csr, "ttl": ttl})
+			m.write("intermediate/set-signed", fields{"certificate": cross.Certificate})
+		}
+
+		m.write("issuer/"+revoked+"/revoke", nil)
+		want := "below the revoked issuer " + revoked
+		m.rejects("issue/web", cn("a.example.com"), want)
+		m.rejects("issuer/lower/sign-verbatim", fields{"csr": csr, "ttl": "1h"}, want)
+		m.rejects("issuer/lower/sign-intermediate", fields{"csr": csr}, want)
+		m.crl("lower")
+
+		crossSign("1h")
+		b, _ := m.issue("issue/web", cn("a.example.com"))
+		if err := m.verify(b, m.issuer("other").Certificate); err != nil {
+			t.Errorf("the path through the other root: %v", err)
+		}
+		m.now = m.now.Add(2 * time.Hour)
+		m.rejects("issue/web", cn("a.example.com"), want)
+	}
+}

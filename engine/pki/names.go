@@ -64,7 +64,7 @@ func (r *Role) CheckNames(call *engine.Call, n Names) error {
 	}
 	patterns := expand(call, r.AllowedUriSans, r.AllowedUriSansTemplate)
 	for _, u := range n.URIs {
-		if text := u.String(); !slices.ContainsFunc(patterns, func(p string) bool { return matchURI(p, text) }) {
+		if !slices.ContainsFunc(patterns, func(p string) bool { return matchURI(p, u) }) {
 			return invalid("URI Subject Alternative Name %s not allowed by this role", shown(u.Redacted()))
 		}
 	}
@@ -256,8 +256,14 @@ func matchAny(patterns []string, text string) bool {
 
 // matchURI is a glob in which a * in the host cannot reach into the path. Otherwise the pattern
 // https://*.example.com/x would allow https://evil.test/.example.com/x.
-func matchURI(pattern, uri string) bool {
-	return engine.Glob(pattern, uri) && (!strings.Contains(pattern, "://") || engine.Glob(origin(pattern), origin(uri)))
+// Nor can it turn the host into a user name, as https://example.com:*/x would with
+// https://example.com:1@evil.test/x.
+func matchURI(pattern string, u *url.URL) bool {
+	uri := u.String()
+	if matches := engine.Glob(pattern, uri); !matches || !strings.Contains(pattern, "://") {
+		return matches
+	}
+	return engine.Glob(origin(pattern), origin(uri)) && (u.User == nil || strings.Contains(origin(pattern), "@"))
 }
 
 // origin returns a URI up to the end of its host and port.

@@ -269,6 +269,15 @@ func revokeIssuer(_ context.Context, call *engine.Call, in *conclavev1.PKIRevoke
 	if current, err := LoadIssuer(call, defaultRef); err == nil && current.Id == i.Id {
 		call.Warn("the revoked issuer is the default; select another at config/issuers")
 	}
+	all, err := Issuers(call)
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range all {
+		if above, _ := revokedAbove(call, o); above != nil && above.CA == i.CA && o.can(usageIssue) {
+			call.Warn("the issuer %s is below the revoked issuer, so it also stops issuing", o.label())
+		}
+	}
 	return describeIssuer(call, i.Id)
 }
 

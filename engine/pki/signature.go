@@ -4,9 +4,11 @@ import (
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
 	"encoding/asn1"
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -134,6 +136,10 @@ func (a algorithm) sign(key crypto.Signer, tbs *cryptobyte.Builder) ([]byte, err
 	if err != nil {
 		return nil, fault.Wrap(err, fault.Internal, "the issuer's key cannot sign")
 	}
+	return a.signed(message, signature)
+}
+
+func (a algorithm) signed(message, signature []byte) ([]byte, error) {
 	b := cryptobyte.NewBuilder(make([]byte, 0, len(message)+len(signature)+128))
 	b.AddASN1(der.SEQUENCE, func(b *cryptobyte.Builder) {
 		b.AddBytes(message)
@@ -141,4 +147,37 @@ func (a algorithm) sign(key crypto.Signer, tbs *cryptobyte.Builder) ([]byte, err
 		b.AddASN1BitString(signature)
 	})
 	return b.Bytes()
+}
+
+// createCertificate is x509.CreateCertificate, which verifies each signature in case the signer is
+// faulty hardware. With an ECDSA key in memory, that costs twice as much as signing and protects
+// nothing: a faulty randomized signature does not reveal the key.
+func createCertificate(t, parent *x509.Certificate, public crypto.PublicKey, key crypto.Signer) ([]byte, error) {
+	if _, ok := key.(*ecdsa.PrivateKey); !ok {
+		return x509.CreateCertificate(rand.Reader, t, parent, public, key)
+	}
+	tbs := &interceptor{Signer: key}
+	if b, err := x509.CreateCertificate(rand.Reader, t, parent, public, tbs); !errors.Is(err, errIntercepted) {
+		return b, err
+	}
+	signature, err := crypto.SignMessage(key, rand.Reader, tbs.message, tbs.hash)
+	if err != nil {
+		return nil, err
+	}
+	a := slices.IndexFunc(algorithms, func(a algorithm) bool { return a.keyType == keyEC && a.hash == tbs.hash })
+	return algorithms[a].signed(tbs.message, signature)
+}
+
+// interceptor keeps the message that crypto/x509 wants signed.
+type interceptor struct {
+	crypto.Signer
+	message []byte
+	hash    crypto.Hash
+}
+
+var errIntercepted = errors.New("intercepted")
+
+func (i *interceptor) SignMessage(_ io.Reader, message []byte, opts crypto.SignerOpts) ([]byte, error) {
+	i.message, i.hash = message, opts.HashFunc()
+	return nil, errIntercepted
 }
