@@ -22,7 +22,9 @@ const logBytes = 64 << 20
 
 // A node replays its log far more slowly than it loads a snapshot. So after quietFor without a
 // write, it takes a snapshot if the log has grown by an eighth of the last one, and by at least
-// logBytes/quietShare. It compacts its memory by the same rule.
+// logBytes/quietShare. It compacts its memory by the same rule. That snapshot is optional, so the
+// node skips it while its disk is full and after a snapshot has failed: each attempt would take the
+// last free space from the audit log.
 const (
 	quietFor   = 3 * time.Second
 	quietShare = 64
@@ -91,8 +93,10 @@ func (v *volume) tail(most, size uint64) uint64 {
 // stays behind it.
 func (n *Node) boundLog(ctx context.Context) {
 	limit, index, size := cmp.Or(n.cfg.logBytes, logBytes), uint64(0), uint64(0)
-	applied, compacted, changed := uint64(0), uint64(0), time.Now()
-	for pause := beat; ctx.Err() == nil; sleep.About(ctx, pause) {
+	applied, compacted, changed, failed := uint64(0), uint64(0), time.Now(), false
+	var pause time.Duration
+	for ; ctx.Err() == nil; sleep.About(ctx, pause) {
+		pause = beat
 		inst := n.instance.Load()
 		if inst == nil || inject.Off("log-bytes") {
 			continue
@@ -102,10 +106,13 @@ func (n *Node) boundLog(ctx context.Context) {
 		if now := n.cfg.FSM.State().Index(); now != applied {
 			applied, changed = now, time.Now()
 		} else if time.Since(changed) > quietFor {
-			due = max(limit/quietShare, size/8)
-			if inst.state.volume.since(compacted) >= due {
+			early := max(limit/quietShare, size/8)
+			if inst.state.volume.since(compacted) >= early {
 				n.cfg.FSM.Compact()
 				compacted = applied
+			}
+			if !failed && !n.cfg.Full() {
+				due = early
 			}
 		}
 		if n.snapshots.hurt() {
@@ -114,11 +121,11 @@ func (n *Node) boundLog(ctx context.Context) {
 			continue
 		}
 		if newest, its := n.lastSnapshot(); newest != index {
-			index, size = newest, its
+			index, size, failed = newest, its, false
 			continue
 		}
 		err := inst.Snapshot().Error()
-		if pause = beat; err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
+		if failed = err != nil && !errors.Is(err, raft.ErrRaftShutdown); failed {
 			n.log.Warn("the log has grown, but no snapshot is available to compact it", "error", err)
 			pause = 10 * time.Second
 		}

@@ -1,8 +1,12 @@
 package cluster_test
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,6 +65,53 @@ func TestQuietNodeTakesASnapshot(t *testing.T) {
 		last = c.Write(put("x", "small")).Revision
 		if time.Sleep(time.Minute); n.SnapshotSince(last) == nil {
 			t.Error("one small write caused another snapshot")
+		}
+	})
+}
+
+// A cluster with full disks rejects writes, so it is always quiet.
+func TestQuietSnapshotWaitsForDiskSpace(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		c := clustertest.New(t, 1, func(cfg *cluster.Config) { cfg.Full = full.Load })
+		n, last := c.Leader(), c.Write(put("x", strings.Repeat("x", 1<<20))).Revision
+		full.Store(true)
+		if time.Sleep(time.Minute); n.SnapshotSince(last) == nil {
+			t.Fatal("a node with a full disk took an optional snapshot")
+		}
+		full.Store(false)
+		time.Sleep(10 * time.Second)
+		if err := n.SnapshotSince(last); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func TestFailedQuietSnapshotIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var dir string
+		c := clustertest.New(t, 1, func(cfg *cluster.Config) {
+			dir = filepath.Join(cfg.Dir, "snapshots")
+			cfg.BoundLog(1 << 20)
+		})
+		if err := errors.Join(os.Rename(dir, dir+".away"), os.WriteFile(dir, nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		n, value := c.Leader(), strings.Repeat("x", 600<<10)
+		last := c.Write(put("x", value)).Revision
+		time.Sleep(time.Minute)
+		if err := errors.Join(os.Remove(dir), os.Rename(dir+".away", dir)); err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(time.Minute); n.SnapshotSince(last) == nil {
+			t.Fatal("the node repeated an optional snapshot")
+		}
+		last = c.Write(put("x", value)).Revision
+		time.Sleep(time.Second)
+		if err := n.SnapshotSince(last); err != nil {
+			t.Fatalf("the log is past its limit: %v", err)
 		}
 	})
 }
