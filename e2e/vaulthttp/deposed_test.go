@@ -1,0 +1,125 @@
+//go:build accept && linux
+
+package vaulthttp
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// soleWrite is the only request that writes to its path.
+type soleWrite struct {
+	path string
+	// status is 0 if the connection broke.
+	status int
+	body   []byte
+	// interrupted says that the write went to the leader, and ended after its pause began.
+	interrupted bool
+}
+
+// A paused leader wakes up with entries in its log that its successor has committed or discarded.
+// It stores no answers for its own clients, so only its log tells it which.
+func TestWritesAtADeposedLeaderTakeEffectOnce(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{})
+	web := harness.HTTPS(t, string(c.Config().CA))
+	rounds, total, interrupted := testsize.Rounds(20, 2), 0, map[int]int{}
+	for round := range rounds {
+		c.AwaitReady()
+		for _, w := range writeAcrossAPause(t, c, web, round) {
+			w.check(t, c, web)
+			if total++; w.interrupted {
+				interrupted[w.status]++
+			}
+		}
+	}
+	if interrupted[http.StatusOK] == 0 {
+		t.Errorf("no write succeeded across a pause; by status: %v", interrupted)
+	}
+	harness.Report(t, "an acknowledged write makes one version, a rejected one none, and no write two",
+		"%d pauses of the leader under %d writes; the interrupted writes by status: %v", rounds, total, interrupted)
+}
+
+// writeAcrossAPause writes through all nodes, and pauses the leader until another node leads.
+func writeAcrossAPause(t *testing.T, c *harness.Cluster, web *http.Client, round int) []soleWrite {
+	old := c.Leader()
+	others := c.Client(c.Others(old)...).KV("")
+	targets := append(slices.Repeat([]*harness.Node{old}, 12), slices.Repeat(c.Others(old), 2)...)
+	writes := make([][]soleWrite, len(targets))
+	var writers sync.WaitGroup
+	var done atomic.Int64
+	var paused, stop atomic.Bool
+	defer writers.Wait()
+	defer stop.Store(true)
+	for writer, n := range targets {
+		writers.Go(func() {
+			for i := 0; !stop.Load(); i++ {
+				w := soleWrite{path: fmt.Sprintf("secret/data/%d/%d/%d", round, writer, i)}
+				w.status, w.body, _ = send(t.Context(), web, "POST", n.HTTP()+"/v1/"+w.path, c.RootToken, []byte(`{"data":{"a":"b"}}`))
+				w.interrupted = n == old && paused.Load()
+				writes[writer] = append(writes[writer], w)
+				done.Add(1)
+			}
+		})
+	}
+	testwait.Within(t, 2*time.Minute, func() error {
+		if n := done.Load(); n < 100 {
+			return fmt.Errorf("%d writes are done", n)
+		}
+		return nil
+	})
+	old.Pause()
+	defer old.Resume()
+	paused.Store(true)
+	testwait.Within(t, 2*time.Minute, func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		_, err := others.Put(ctx, "elected", client.Bytes([]byte("yes")))
+		return err
+	})
+	stop.Store(true)
+	old.Resume()
+	writers.Wait()
+	return slices.Concat(writes...)
+}
+
+// check compares the response with what is stored. The creation time identifies the response.
+func (w *soleWrite) check(t *testing.T, c *harness.Cluster, web *http.Client) {
+	type version struct {
+		Version int
+		Created string `json:"created_time"`
+	}
+	var stored struct{ Data struct{ Metadata version } }
+	testwait.Within(t, 2*time.Minute, func() error {
+		status, body, err := send(t.Context(), web, "GET", c.Nodes[0].HTTP()+"/v1/"+w.path, c.RootToken, nil)
+		if err != nil || status != http.StatusOK && status != http.StatusNotFound {
+			return fmt.Errorf("reading %s returns %d %s: %v", w.path, status, body, err)
+		}
+		return json.Unmarshal(body, &stored)
+	})
+	got, ok := stored.Data.Metadata, false
+	switch w.status {
+	case http.StatusOK:
+		var response struct{ Data version }
+		ok = json.Unmarshal(w.body, &response) == nil && got.Version == 1 && response.Data == got
+	case http.StatusConflict, 0:
+		ok = got.Version <= 1
+	default:
+		ok = got.Version == 0
+	}
+	if !ok {
+		t.Errorf("the write to %s returned %d %s, but the secret is at %+v", w.path, w.status, w.body, got)
+	}
+}
