@@ -90,7 +90,7 @@ func (s *shop) sshCertificates(t *testing.T) {
 
 func (s *shop) mountPKI(t *testing.T, mount string) {
 	s.write(t, "sys/mounts/"+mount, map[string]string{"type": "pki"})
-	s.write(t, mount+"/root/generate/internal", map[string]string{"common_name": "root", "key_type": "ec"})
+	s.write(t, mount+"/issuers/generate/root/internal", map[string]string{"common_name": "root", "key_type": "ec"})
 	s.write(t, mount+"/roles/r", map[string]any{"allow_any_name": true, "key_type": "ec", "ttl": "1h"})
 }
 

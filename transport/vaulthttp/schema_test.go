@@ -450,6 +450,7 @@ var notSent = map[string]string{
 	"/auth/token/revoke-self":          "it would fail all later requests",
 	"/sys/storage/raft/snapshot":       "the body is a snapshot",
 	"/sys/storage/raft/snapshot-force": "the body is a snapshot",
+	"/pki/ocsp":                        "the body is DER",
 	"/sys/dr/follow":                   "the token is required unless the cluster is fenced",
 }
 

@@ -39,9 +39,28 @@ func (n *losing) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error) 
 	v, err := n.Node.Propose(ctx, txn)
 	if err == nil && n.lost {
 		n.lost, n.now = false, n.after
-		err = fault.New(fault.Unknown, "the leader changed meanwhile")
+		err = fault.Wrap(committedAt(v.Revision), fault.Unknown, "the leader changed meanwhile")
 	}
 	return v, err
+}
+
+// committedAt stands in for cluster.Undecided.
+type committedAt uint64
+
+func (committedAt) Error() string { return "leadership lost" }
+
+func (c committedAt) Await(context.Context) (uint64, bool, error) { return uint64(c), true, nil }
+
+// atLeaderAndFollower runs a test on an edge that takes writes itself, and on one that forwards
+// them.
+func atLeaderAndFollower(t *testing.T, test func(*testing.T, *edge)) {
+	for name, away := range map[string]bool{"at the leader": false, "at a follower": true} {
+		t.Run(name, func(t *testing.T) {
+			e := newEdge(t)
+			e.node.peers.away = away
+			test(t, e)
+		})
+	}
 }
 
 func (n *losing) Serving() error {
@@ -117,30 +136,32 @@ func (e *edge) call(method string, wait time.Duration, path, body string) (statu
 // itself finds out what has become of it.
 func TestWriteOfALostLeaderTakesEffectOnce(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	e.node.lost = true
-	if status, a := e.write(time.Minute, "secret/data/app", `{"data":{"a":"b"}}`); status != http.StatusOK || at(a, "data.version") != "1" {
-		t.Errorf("a write whose leader was lost after the commit answers %d %v", status, a)
-	}
-	if status, a := e.write(time.Minute, "secret/data/app", `{"data":{"a":"b"}}`); status != http.StatusOK || at(a, "data.version") != "2" {
-		t.Errorf("the same write, made anew, answers %d %v", status, a)
-	}
+	atLeaderAndFollower(t, func(t *testing.T, e *edge) {
+		e.node.lost = true
+		if status, a := e.write(time.Minute, "secret/data/app", `{"data":{"a":"b"}}`); status != http.StatusOK || at(a, "data.version") != "1" {
+			t.Errorf("a write whose leader was lost after the commit answers %d %v", status, a)
+		}
+		if status, a := e.write(time.Minute, "secret/data/app", `{"data":{"a":"b"}}`); status != http.StatusOK || at(a, "data.version") != "2" {
+			t.Errorf("the same write, made anew, answers %d %v", status, a)
+		}
+	})
 }
 
 // A read that gives a lease answered 503 then. So clients asked again, and nobody knew of the first
 // lease.
 func TestReadOfALostLeaderGivesOneLease(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	e.write(time.Minute, "sys/mounts/lend", `{"type":"lender"}`)
-	e.node.lost = true
-	status, a := e.call(http.MethodGet, time.Minute, "lend/book", "")
-	if status != http.StatusOK || at(a, "data.title") != "a" || at(a, "lease_id") == "<nil>" {
-		t.Errorf("a read whose leader was lost after the commit answers %d %v", status, a)
-	}
-	if _, a := e.call("LIST", time.Minute, "sys/leases/lookup/lend/book", ""); at(a, "data.keys.1") != "<nil>" {
-		t.Errorf("one read has the leases %v", a)
-	}
+	atLeaderAndFollower(t, func(t *testing.T, e *edge) {
+		e.write(time.Minute, "sys/mounts/lend", `{"type":"lender"}`)
+		e.node.lost = true
+		status, a := e.call(http.MethodGet, time.Minute, "lend/book", "")
+		if status != http.StatusOK || at(a, "data.title") != "a" || at(a, "lease_id") == "<nil>" {
+			t.Errorf("a read whose leader was lost after the commit answers %d %v", status, a)
+		}
+		if _, a := e.call("LIST", time.Minute, "sys/leases/lookup/lend/book", ""); at(a, "data.keys.1") != "<nil>" {
+			t.Errorf("one read has the leases %v", a)
+		}
+	})
 }
 
 // What cannot be found out has a status that clients do not repeat: because no leader follows, or
@@ -150,6 +171,7 @@ func TestUnknownOutcomeIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	e := newEdge(t)
 	_, a := e.write(time.Minute, "auth/token/create", `{"num_uses":1}`)
+	e.node.peers.away = true
 	for _, c := range []struct {
 		token string
 		wait  time.Duration
@@ -179,7 +201,7 @@ func TestUnknownOutcomeIsSeldomAskedFor(t *testing.T) {
 		{&fault.Error{Kind: fault.Exhausted, Msg: "too many requests", After: 800 * time.Millisecond}, 7},
 	} {
 		e := newEdge(t)
-		e.node.lost, e.node.after = true, c.after
+		e.node.lost, e.node.after, e.node.peers.away = true, c.after, true
 		if status, a := e.write(1500*time.Millisecond, "secret/data/app", `{"data":{"a":"b"}}`); status != http.StatusConflict || e.node.asked > c.most {
 			t.Errorf("%v: the node was asked %d times, and answers %d %v", c.after, e.node.asked, status, a)
 		}
