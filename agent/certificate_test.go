@@ -29,6 +29,7 @@ func TestCertificatesWithACluster(t *testing.T) {
 	s.operator = clienttest.Connect(t, s.config)
 	for name, test := range map[string]func(*testing.T){
 		"SSH certificates": s.sshCertificates, "TLS certificates": s.tlsCertificates, "revocation": s.revokedCertificates, "trust": s.trust,
+		"restart without a CA": s.restartWithoutACA,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -183,5 +184,37 @@ func (s *shop) trust(t *testing.T) {
 	a.start().awaitState(true, "")
 	if a.read("krl") != list || a.read("ca") == keys {
 		t.Error("an older list has replaced the KRL, or the CAs are out of date")
+	}
+}
+
+// A host that was down while its only CA was revoked waited for a CA list, and never got the KRL.
+func (s *shop) restartWithoutACA(t *testing.T) {
+	s.mountSSH(t, "exposed")
+	a := newServed(t, s.operator, Output{Name: "ca", Trust: []string{"exposed/public_keys"}}, Output{Name: "krl", Trust: []string{"exposed/krl"}})
+	awaitKRL := func(keys, serials int) {
+		t.Helper()
+		testwait.Eventually(t, func() error {
+			if list, err := krl.Parse([]byte(a.read("krl"))); err != nil || len(list.Keys) != keys || len(list.Serials) != serials {
+				return fmt.Errorf("the KRL has %d keys and %d serials: %v", len(list.Keys), len(list.Serials), err)
+			}
+			return nil
+		})
+	}
+	a.TrustInterval = time.Second
+	a.start().awaitState(true, "")
+	a.stop()
+	first := a.read("ca")
+	s.write(t, "exposed/issuer/default/revoke", map[string]string{})
+	a.start()
+	awaitKRL(1, 0)
+	a.awaitState(true, "no valid issuer")
+	s.write(t, "exposed/revoke", map[string]any{"serial_number": "5", "unstored": true})
+	awaitKRL(1, 1)
+	a.await("ca", first)
+
+	s.write(t, "exposed/issuers/import", map[string]string{"key_type": "ed25519"})
+	a.awaitState(true, "")
+	if next := a.read("ca"); next == first || !isKeyList(next) {
+		t.Errorf("the trusted CAs are %q", next)
 	}
 }

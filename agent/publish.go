@@ -18,6 +18,11 @@ func (d *daemon) write(newest *plan) {
 		d.writeErr = d.remove()
 	case newest.complete():
 		d.writeErr = d.publish(newest)
+	case !slices.ContainsFunc(d.outputs, func(o *output) bool { return o.Trust == nil }):
+		if !slices.ContainsFunc(d.outputs, func(o *output) bool { return o.published == nil }) {
+			newest = d.fallback(needed)
+		}
+		d.writeErr = d.publishTrust(newest)
 	case d.started:
 		d.writeErr = d.publish(d.fallback(needed))
 	default:

@@ -9,12 +9,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
+	"github.com/conclave-secrets/conclave/agent/internal/volume"
 	"github.com/conclave-secrets/conclave/internal/krl"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -106,6 +108,35 @@ func (o *output) trustFile(lookUp func(render.Query) *report) (map[string]string
 	return map[string]string{o.Name: text}, nil
 }
 
+// publishTrust writes the trust files that can be updated, and keeps the others, even those of an
+// earlier process. A mount whose last CA is revoked has no CA list, but its KRL is urgent.
+func (d *daemon) publishTrust(newest *plan) error {
+	failed := func(q render.Query) bool { s := d.subscriptions[q]; return s != nil && s.err != nil }
+	p := &plan{renderings: map[*output]*rendering{}, files: map[string]volume.File{}}
+	var kept []*output
+	for o, r := range newest.renderings {
+		text, exists := d.written[o.Name]
+		switch {
+		case r.files != nil:
+			p.renderings[o], text = r, r.files[o.Name]
+		case !exists, r.err == nil && !slices.ContainsFunc(r.missing, failed): // its first response is still to come
+			return nil
+		default:
+			kept = append(kept, o)
+		}
+		p.files[o.Name] = volume.File{Content: text, Access: o.access}
+	}
+	if len(p.renderings) == 0 {
+		return nil
+	}
+	if !d.started && d.inherited {
+		for _, o := range kept {
+			d.announce(o, new(rendering))
+		}
+	}
+	return d.publish(p)
+}
+
 func joinTrust(parts []string, previous string) (string, error) {
 	if len(parts) == 1 && krl.Is([]byte(parts[0])) {
 		return newerKRL(parts[0], previous)
@@ -126,18 +157,20 @@ func joinTrust(parts []string, previous string) (string, error) {
 	return text, checkCRLs(text, previous)
 }
 
-// newerKRL returns the next list. If that is older than the previous one, as after a restore, it
-// returns the entries of both.
+// newerKRL returns the next list with the revoked CAs of the previous one, which never expire. It
+// also keeps the previous serials unless the next list is newer, which it may not be after a
+// restore.
 func newerKRL(next, previous string) (string, error) {
 	list, err := krl.Parse([]byte(next))
 	if err != nil {
 		return "", err
 	}
-	if old, err := krl.Parse([]byte(previous)); err == nil && old.Version > list.Version {
-		old.Serials, old.Keys = append(old.Serials, list.Serials...), append(old.Keys, list.Keys...)
-		return string(old.Marshal()), nil
+	if old, err := krl.Parse([]byte(previous)); err == nil {
+		if list.Keys = append(list.Keys, old.Keys...); old.Version >= list.Version {
+			list.Version, list.Serials = old.Version, append(list.Serials, old.Serials...)
+		}
 	}
-	return next, nil
+	return string(list.Marshal()), nil
 }
 
 func isPEM(text string) bool {

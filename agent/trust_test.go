@@ -32,12 +32,17 @@ func krlOf(version uint64, serials ...uint64) string {
 func TestTrustFiles(t *testing.T) {
 	t.Parallel()
 	a1, a2, b1, key := crlOf(t, "a", 1), crlOf(t, "a", 2), crlOf(t, "b", 1), sshkey.New().Public()
+	withCA := func(version uint64, serials ...uint64) string {
+		return string(krl.List{Version: version, Serials: serials, Keys: [][]byte{[]byte("a CA")}}.Marshal())
+	}
 	for name, c := range map[string]struct {
 		parts                  []string
 		previous, want, reason string
 	}{
 		"newer KRL":            {parts: []string{krlOf(2, 7)}, previous: krlOf(1, 5), want: krlOf(2, 7)},
 		"older KRL":            {parts: []string{krlOf(1, 7)}, previous: krlOf(2, 5), want: krlOf(2, 5, 7)},
+		"KRL of the same time": {parts: []string{krlOf(2, 7)}, previous: krlOf(2, 5), want: krlOf(2, 5, 7)},
+		"KRL that lost a CA":   {parts: []string{krlOf(2, 7)}, previous: withCA(1, 5), want: withCA(2, 7)},
 		"KRL after other text": {parts: []string{krlOf(1, 7)}, previous: "text", want: krlOf(1, 7)},
 		"truncated KRL":        {parts: []string{krlOf(1, 7)[:50]}, reason: "not a complete"},
 		"two KRLs":             {parts: []string{krlOf(1, 7), krlOf(1, 8)}, reason: "share a file"},

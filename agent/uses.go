@@ -16,6 +16,9 @@ func (d *daemon) updateUses() {
 	}
 	uses, behind := map[string]use{}, map[string]bool{}
 	for _, o := range d.outputs {
+		if o.published == nil { // a trust file of an earlier process
+			continue
+		}
 		for _, input := range o.published.inputs {
 			u, tracked := input.use()
 			if !tracked {

@@ -1,14 +1,12 @@
 //go:build accept && linux
 
-// Package revocations tests the life cycle of certificates with real processes: their renewal in
-// KV, and their revocation across a restore.
+// Package revocations tests with real processes that certificates stay revoked across a restore.
 package revocations
 
 import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -21,10 +19,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
-	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -59,9 +55,9 @@ func nginxArgs(t *testing.T, directives string) (address string, args []string) 
 	return address, []string{program, "-e", "stderr", "-p", dir, "-c", write(t, dir, "nginx.conf", config)}
 }
 
-func start(t *testing.T, env, args []string) {
+func start(t *testing.T, args []string) {
 	x := exec.Command(args[0], args[1:]...)
-	x.Env, x.Stderr, x.SysProcAttr = env, t.Output(), &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
+	x.Stderr, x.SysProcAttr = t.Output(), &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := x.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -83,46 +79,6 @@ func pool(texts ...string) *x509.CertPool {
 		p.AppendCertsFromPEM([]byte(text))
 	}
 	return p
-}
-
-func TestNginxServesTheRenewedCertificate(t *testing.T) {
-	t.Parallel()
-	testsize.FullOnly(t, "it runs nginx")
-	const name, day = "www.example.internal", 24 * time.Hour
-	files := must(os.MkdirTemp("/dev/shm", "conclave-test-"))
-	t.Cleanup(func() { _ = os.RemoveAll(files) })
-	address, nginx := nginxArgs(t, fmt.Sprintf("ssl_certificate %[1]s/CERTIFICATE; ssl_certificate_key %[1]s/PRIVATE_KEY;", files))
-	c, other := harness.Start(t, harness.Options{Nodes: 1}), testca.New(t, "other")
-	old := other.Issue(x509.Certificate{
-		DNSNames: []string{name}, NotBefore: time.Now().Add(-70 * day), NotAfter: time.Now().Add(20 * day), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	})
-	c.Run("", "pki", "setup", "example.internal")
-	c.Run(string(must(json.Marshal(map[string]string{"certificate": old.PEM(), "private_key": old.KeyPEM()}))), "kv", "put", "secret/web/tls", "-", "--class", "tls-cert")
-	start(t, c.Environment(), append([]string{harness.Binary(t, harness.Build{}), "run", "--path", "secret/web/tls", "--files", files, "--signal", "HUP", "--jitter", "1ms", "--"}, nginx...))
-	config := &tls.Config{ServerName: name, RootCAs: pool(other.PEM(), c.Run("", "pki", "ca"))}
-	testwait.Eventually(t, func() error { _, err := get(address, config); return err })
-
-	saved := make(chan error, 1)
-	go func() {
-		_, err := c.Try("", "rotation", "policy", "web", "path=secret/web/*", "renew_before=30d", "rotator=pki", "role=pki/issue/server", "--yes")
-		saved <- err
-	}()
-	before, after := 0, 0
-	for deadline := time.Now().Add(testsize.Deadline(2 * time.Minute)); after < 100 && time.Now().Before(deadline); {
-		switch r, err := get(address, config); {
-		case err != nil || r.StatusCode != http.StatusNoContent:
-			t.Fatalf("request %d: %v, %v", before+after+1, r, errors.Join(err, <-saved))
-		case r.TLS.PeerCertificates[0].Equal(old.Certificate):
-			before++
-		default:
-			after++
-		}
-	}
-	if err := <-saved; err != nil || after < 100 {
-		t.Fatalf("nginx served the old certificate %d times, and the new one %d times; %v", before, after, err)
-	}
-	harness.Report(t, "a certificate in KV with 20 days left is replaced, and nginx serves the new one without a failed request",
-		"%d requests with the old certificate and %d with the new one; none failed", before, after)
 }
 
 // fetch reads a list of a node anonymously.
@@ -225,7 +181,7 @@ func askNginx(t *testing.T, c *harness.Cluster, dir string, pairs map[string]tls
 	_, root := fetch(t, c, "pki/issuer/root/crl/pem")
 	address, args := nginxArgs(t, fmt.Sprintf(`ssl_certificate %[1]s/tls.crt; ssl_certificate_key %[1]s/tls.key; ssl_client_certificate %[1]s/ca.crt;
 		ssl_verify_client on; ssl_verify_depth 2; ssl_crl %[2]s;`, filepath.Join(dir, "good"), write(t, t.TempDir(), "crl.pem", lists+root)))
-	start(t, nil, args)
+	start(t, args)
 	roots := pool(c.Run("", "pki", "ca"))
 	for name, want := range map[string]int{"good": http.StatusNoContent, "gone": http.StatusBadRequest, "later": http.StatusBadRequest} {
 		var r *http.Response

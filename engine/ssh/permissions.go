@@ -86,13 +86,25 @@ func (r role) principals(call *engine.Call, certType uint32, requested []string)
 			name = strings.ToLower(name)
 		}
 		if !allows(allowed, name) {
-			return nil, invalid("%s is not a valid value for valid_principals of the role %s", name, r.name)
+			return nil, invalid("%s is not a valid value for valid_principals of the role %s%s", name, r.name, r.ownNames(certType, allowed))
 		}
 		if !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
 	return names, nil
+}
+
+// ownNames continues a rejection by a role whose users depend on the caller.
+func (r role) ownNames(certType uint32, allowed []string) string {
+	if certType != ssh.UserCert || !r.AllowedUsersTemplate || !engine.IsTemplate(r.AllowedUsers) {
+		return ""
+	}
+	usable := slices.DeleteFunc(slices.Clone(allowed), func(name string) bool { return !r.allowsUser(allowed, name) })
+	if len(usable) == 0 {
+		return "; it allows no name for this caller, so log in as a user or use another role"
+	}
+	return "; for this caller it allows " + strings.Join(usable, ", ")
 }
 
 func checkOptions(field string, options map[string]string) error {

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -159,6 +160,10 @@ func bySerials(call *engine.Call, texts []string, unstored bool) (targets []targ
 		if !isStored && !unstored && !isListed(call.Tx, name) { // a typing error must not look like a revocation
 			return nil, fault.New(fault.NotFound, "nothing was revoked: no stored certificate has the serial number %s; if it is valid but not stored, send the certificate or add unstored=true", name)
 		}
+		// Another CA's serials can be short, and sshd logs them in decimal.
+		if decimal, err := strconv.ParseUint(text, 10, 64); err == nil && !isStored && len(text) < len(name) && decimal != serial {
+			return nil, invalid("nothing was revoked: %s is ambiguous; send %#x if it is decimal, as sshd logs it, or %#x if it is hexadecimal", text, decimal, serial)
+		}
 		targets = append(targets, target{serial: serial})
 	}
 	return targets, nil
@@ -229,7 +234,6 @@ func byHolder(call *engine.Call, holder string, out *conclavev1.SSHRevocation) (
 // conditional lets hosts ask often at little cost.
 var conditional = engine.Raw{RequestHeaders: []string{"If-None-Match"}, ResponseHeaders: []string{"Etag"}}
 
-// readKRL builds the list from the names of the records, so it opens only those of revoked keys.
 func readKRL(_ context.Context, call *engine.Call, in *conclavev1.RawRequest) (*conclavev1.RawResponse, error) {
 	if err := call.RevocationHold(); err != nil {
 		return nil, err
@@ -248,21 +252,31 @@ func readKRL(_ context.Context, call *engine.Call, in *conclavev1.RawRequest) (*
 		out.Status = 304
 		return out, nil
 	}
-	list := krl.List{Version: binary.BigEndian.Uint64(head[:])}
-	for path := range call.Tx.Scan(revokedPrefix, "") {
+	// All hosts ask within seconds of a change. Expired entries leave with the next change.
+	out.ContentType = "application/octet-stream"
+	out.Body, err = engine.Derived(call, headPath, func() ([]byte, error) { return buildKRL(call.Tx, binary.BigEndian.Uint64(head[:])) })
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// buildKRL uses the names of the records, so it opens only those of revoked keys.
+func buildKRL(tx engine.Tx, version uint64) ([]byte, error) {
+	list := krl.List{Version: version}
+	for path := range tx.Scan(revokedPrefix, "") {
 		serial, err := parseSerial(path[len(revokedPrefix):])
 		if err != nil {
 			return nil, corrupt(err, "revocation")
 		}
 		list.Serials = append(list.Serials, serial)
 	}
-	for path := range call.Tx.Scan(revokedKeyPrefix, "") {
-		record, _, err := call.Tx.Get(path)
+	for path := range tx.Scan(revokedKeyPrefix, "") {
+		record, _, err := tx.Get(path)
 		if err != nil {
 			return nil, err
 		}
 		list.Keys = append(list.Keys, record.Value)
 	}
-	out.ContentType, out.Body = "application/octet-stream", list.Marshal()
-	return out, nil
+	return list.Marshal(), nil
 }

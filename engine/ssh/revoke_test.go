@@ -56,6 +56,7 @@ func TestRevocationWithOpenSSH(t *testing.T) {
 	m.fails("write revoke", `{"holder": "bo"}`, "no_store were not searched (unstored)")
 	m.fails("write revoke", fmt.Sprintf(`{"serial_number": ["%x", "%x"]}`, certs[6].Serial, certs[4].Serial), "nothing was revoked")
 	m.fails("write revoke", `{"serial_number": "0", "unstored": true}`, "cannot be 0") // sshd would reject every key
+	m.fails("write revoke", `{"serial_number": "1234", "unstored": true}`, "send 0x4d2 if it is decimal")
 	forged := *certs[4]
 	forged.ValidBefore--
 	m.fails("write revoke", `{"certificate": `+quote(string(ssh.MarshalAuthorizedKey(&forged)))+`}`, "no issuer")
@@ -70,9 +71,12 @@ func TestRevocationWithOpenSSH(t *testing.T) {
 	// Hosts with slow clocks still accept a certificate that has just expired.
 	m.now = m.now.Add(time.Hour + skew - time.Second)
 	m.Expire()
+	m.revoke(`{"serial_number": "1", "unstored": true}`)
 	m.wantRevoked("xxxxxx-", certs...)
 	m.now = m.now.Add(time.Second)
 	m.Expire()
+	m.wantRevoked("xxxxxx-", certs...) // a node builds the list once for each change
+	m.revoke(`{"serial_number": "0x1234", "unstored": true}`)
 	m.wantRevoked("-----x-", certs...)
 }
 

@@ -62,6 +62,10 @@ func TestPrincipals(t *testing.T) {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}
+	m.role("r", own)
+	for caller, hint := range map[string]string{"ada": "it allows ada", "root": "allows no name", "": "allows no name"} {
+		m.as(caller).fails("write sign/r", `{"public_key": "KEY", "valid_principals": "bob"}`, hint)
+	}
 }
 
 func TestOptionsOfACertificate(t *testing.T) {

@@ -2,9 +2,11 @@ package generic
 
 import (
 	"encoding/json"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
@@ -70,6 +72,12 @@ func generic(verb, use, short, example string) *cobra.Command {
 			}
 			if verb == "list" && field == "" {
 				return cli.ShowList(c, r.GetOutput())
+			}
+			if verb == "read" && field == "" && cli.Format(c) == "table" {
+				if body := document(r.GetOutput(), term.IsTerminal(int(os.Stdout.Fd()))); body != nil {
+					_, err := c.OutOrStdout().Write(body)
+					return err
+				}
 			}
 			output, err := cli.WithLease(r.GetOutput(), r.GetLease())
 			if err != nil {

@@ -133,6 +133,9 @@ func (s *setup) apply(ctx context.Context, cluster *client.Client) error {
 	if err := json.Unmarshal(text, &ca); err != nil {
 		return err
 	}
+	if _, err := cluster.Call(ctx, "read", s.Mount+"/public_key", nil); err != nil { // config/ca also returns a revoked key
+		return err
+	}
 	s.PublicKey = strings.TrimSpace(ca.PublicKey)
 	if _, err := ensure("the role "+s.Role, s.Mount+"/roles/"+s.Role, userRole); err != nil {
 		return err
