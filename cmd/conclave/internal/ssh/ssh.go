@@ -3,6 +3,7 @@ package ssh
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -72,7 +73,7 @@ func (l *login) run(c *cobra.Command, args []string) error {
 	}
 	user, err := remoteUser(args)
 	if err != nil {
-		return err
+		return cmp.Or(misplacedFlag(c, args), err)
 	}
 	if len(l.principals) == 0 {
 		l.principals = []string{user}
@@ -82,6 +83,17 @@ func (l *login) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	return runSSH(keys, args)
+}
+
+// misplacedFlag explains why ssh has rejected the arguments, if one is a flag of this command.
+func misplacedFlag(c *cobra.Command, args []string) error {
+	for _, arg := range args {
+		name, long := strings.CutPrefix(arg, "--")
+		if name, _, _ = strings.Cut(name, "="); long && c.Flag(name) != nil {
+			return cli.Usagef("put --%s before the host; the arguments after the host go to ssh", name)
+		}
+	}
+	return nil
 }
 
 // remoteUser asks ssh, which knows its options and configuration files.
