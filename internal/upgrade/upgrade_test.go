@@ -23,6 +23,7 @@ func TestEvaluate(t *testing.T) {
 		"sealed":                 {&conclavev1.NodeStatus{State: "sealed"}, "n2 is sealed"},
 		"alarm":                  {&conclavev1.NodeStatus{State: "serving", Alarms: alarms("disk", "full")}, "full"},
 		"pairing":                {&conclavev1.NodeStatus{State: "serving", Alarms: alarms(alarmid.Pairing, "any text")}, ""},
+		"unverified shares":      {&conclavev1.NodeStatus{State: "serving", Alarms: alarms(alarmid.SharesUnverified, "any text")}, ""},
 		"alarm without an ID":    {&conclavev1.NodeStatus{State: "serving", Alarms: released("full")}, "full"},
 		"pairing without its ID": {&conclavev1.NodeStatus{State: "serving", Alarms: released("cluster x was paired as a follower at noon")}, ""},
 	} {
