@@ -76,6 +76,10 @@ func (s *Store) Run(ctx context.Context) {
 		}
 	}
 	stop()
+	// An operator who seals the cluster may shut the node down before the next tick.
+	if p := s.phase(); p.removed || p.ordered && caughtUp {
+		s.tidy()
+	}
 }
 
 func (s *Store) catchUp(ctx context.Context) bool {

@@ -222,8 +222,10 @@ func TestReplayedOrderKeepsTheFiles(t *testing.T) {
 		stop()
 		w.with(func() { w.noQuorum = true })
 		order([]byte{1})
-		run(s)
+		stop = run(s)
 		w.after(time.Minute, "")
+		stop() // a shutdown during the replay must keep them too
+		run(s)
 		order(nil)
 		if w.after(time.Minute, ""); !s.Core.Sealed() {
 			t.Fatal("the node has unsealed itself without a quorum")
@@ -231,6 +233,17 @@ func TestReplayedOrderKeepsTheFiles(t *testing.T) {
 		w.with(func() { w.noQuorum = false })
 		if w.after(time.Second, ""); s.Core.Sealed() {
 			t.Errorf("the node is sealed, and has the files %v", w.files())
+		}
+	})
+}
+
+func TestShutdownAfterAnOrderLeavesNoFiles(t *testing.T) {
+	withSeal(t, func(t *testing.T, _ *coretest.Stage, w *world, stop func()) {
+		if _, err := w.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{{Name: state.SealOrder, Value: []byte{1}}}}); err != nil {
+			t.Fatal(err)
+		}
+		if stop(); len(w.files()) > 0 {
+			t.Errorf("the files are %v", w.files())
 		}
 	})
 }
