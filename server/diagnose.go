@@ -221,7 +221,11 @@ func (d *diagnosis) checkSeals(ctx context.Context, f *findings) {
 	for _, r := range results {
 		f.all = append(f.all, r.all...)
 	}
-	if len(names) == 0 {
+	for _, name := range config.Unconfigured() {
+		f.add(Failed, "%s: this node has a copy of the root key for the seal, but the configuration has no block for it; "+
+			"restore the block, or run 'conclave operator seals remove %[1]s'", name)
+	}
+	if len(d.cfg.Seals) == 0 {
 		f.add(Skipped, "no seal is configured, so a cold start requires key shares")
 	}
 }

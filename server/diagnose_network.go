@@ -72,7 +72,11 @@ func (d *diagnosis) checkPorts(ctx context.Context, f *findings) {
 		return
 	}
 	l := d.cfg.Listen
-	for _, address := range []string{l.HTTP, l.API, l.Peer, l.Gossip, l.Telemetry} {
+	addresses := []string{l.HTTP, l.API, l.Peer, l.Gossip, l.Telemetry}
+	if l.Public != "" {
+		addresses = append(addresses, l.Public)
+	}
+	for _, address := range addresses {
 		listener, err := openPort(address)
 		if err != nil {
 			f.add(Failed, "%v", err)

@@ -1,8 +1,12 @@
 package server_test
 
 import (
+	"errors"
+	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -41,6 +45,30 @@ func TestSealBlocks(t *testing.T) {
 		}
 		if _, err := server.ReadConfig(file); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", block, err, want)
+		}
+	}
+}
+
+func TestDiagnoseFindsWhatARestartWouldLack(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "node.hcl")
+	text := fmt.Sprintf(`node_id = "n1";data_dir = %q;advertise = "127.0.0.1";listen {;public = %q;`+
+		`http = %[3]q;api = %[3]q;peer = %[3]q;gossip = %[3]q;telemetry = %[3]q;};`, dir, taken.Addr(), "127.0.0.1:0")
+	if err := errors.Join(os.WriteFile(file, []byte(strings.ReplaceAll(text, ";", "\n")), 0o600),
+		os.Mkdir(filepath.Join(dir, "seals"), 0o700), os.WriteFile(filepath.Join(dir, "seals", "kms.1.id.root"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	found := server.Diagnose(t.Context(), file)
+	for check, want := range map[string]string{"ports": taken.Addr().String(), "seals": "seals remove kms"} {
+		if !slices.ContainsFunc(found, func(f server.Finding) bool {
+			return f.Check == check && f.Result == server.Failed && strings.Contains(f.Detail, want)
+		}) {
+			t.Errorf("no failure of %s names %q: %v", check, want, found)
 		}
 	}
 }

@@ -15,6 +15,19 @@ func (c Config) Names() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return all[name].Wrapper == nil })
 }
 
+// Unconfigured returns the seals that the node has a file for, but no block in its configuration.
+func (c Config) Unconfigured() (names []string) {
+	all, _ := c.Load()
+	entries, _ := os.ReadDir(c.Dir) // then there are none
+	for _, e := range entries {
+		name := splitName(e.Name()).seal
+		if _, configured := all[name]; name != "" && !configured && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // OpenAny decrypts the oldest of a seal's files, which is the current one during a rekey, and
 // returns its generation. It is for a process without the cluster's state.
 func (c Config) OpenAny(ctx context.Context, b seal.Binding) (generation uint32, err error) {
