@@ -2,6 +2,7 @@ package core
 
 import (
 	"net/netip"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/engine"
@@ -22,4 +23,29 @@ func (a *attempt) Value(r engine.Reference) string {
 		return id.Entity.Subject.Value(&r)
 	}
 	return ""
+}
+
+var _ engine.SponsorGate = (*attempt)(nil)
+
+// AdmitSponsored implements engine.SponsorGate. The request is judged like one to the issue path of
+// the role, because its own path need not name the role.
+func (a *attempt) AdmitSponsored(sponsor engine.Holder, role string) error {
+	c, v := a.call, a.tx.View
+	for i := range c.request.Ops {
+		op := &c.request.Ops[i]
+		m, rest := c.core.mounts.Of(v, op.Path)
+		if m == nil || m.Authority() == nil {
+			continue
+		}
+		path := op.Path
+		if role != "" {
+			path = strings.TrimSuffix(path, rest) + "issue/" + role
+		}
+		if t := c.core.mounts.Watched(v, op.Verb, path); t != nil {
+			if err := c.core.cutoffs.AdmitSponsored(c.judged(a, *t, op), sponsor); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -118,3 +118,37 @@ func TestPKIRotatorNeedsThePermissionToIssue(t *testing.T) {
 		}
 	}
 }
+
+// The writer of a secret could store a self-signed certificate, and so get any name of the role.
+func TestPKIRotatorTakesNoNamesFromAWriter(t *testing.T) {
+	t.Parallel()
+	r := setUpIssuing(t)
+	r.op(engine.Write, "sys/rotation/policies/tls", pkiPolicy)
+	chosen := expiring(t, "bank.example.com")
+	r.storeCertificate("chosen", map[string]string{"": chosen.PEM() + chosen.KeyPEM()})
+	for _, name := range []string{"held", "revoked"} {
+		out := r.op(engine.Write, "pki/issue/web", `{"common_name": "`+name+`.example.com"}`)
+		r.storeCertificate(name, map[string]string{"certificate": out.text("certificate"), "private_key": out.text("private_key")})
+		if name == "revoked" {
+			r.op(engine.Write, "pki/revoke", `{"serial_number": "`+out.text("serial_number")+`"}`)
+		}
+	}
+	rotates := func(name, input, want string) {
+		t.Helper()
+		r.op(engine.Write, "sys/rotation/rotate/secret/tls/"+name, input)
+		r.until(func() error {
+			if got := fmt.Sprint(r.why("tls/" + name)); !strings.Contains(got, want) {
+				return fmt.Errorf("%s: %s", name, got)
+			}
+			return nil
+		})
+	}
+	rotates("chosen", "", "has not issued its certificate")
+	rotates("revoked", "", "its certificate is revoked")
+	rotates("held", "", "grace")
+	if r.storedCertificate("chosen")[""] != chosen.PEM()+chosen.KeyPEM() {
+		t.Fatal("a certificate that was stored after the policy was renewed")
+	}
+	r.op(engine.Write, "sys/rotation/policies/tls", pkiPolicy)
+	rotates("chosen", "", "grace")
+}

@@ -21,6 +21,29 @@ type Issuance struct {
 	// Unstored returns the roles that issue or have issued certificates without storing them, and
 	// the longest TTL of such a certificate.
 	Unstored func(call *Call) (roles []string, maxTTL time.Duration, err error)
+	// Requesters yields the credentials that obtain certificates without a token. EndRequester
+	// buffers the revocation of one, and is idempotent. Both are nil if the engine has none.
+	Requesters   func(call *Call) iter.Seq2[*Requester, error]
+	EndRequester func(call *Call, record string) error
+}
+
+// Requester is a credential that obtains certificates without a token, such as an ACME account.
+type Requester struct {
+	// Record is the path of its record in the mount, and Path where operators manage it.
+	Record, Path string
+	// ID is the Holder.ID of its certificates.
+	ID string
+	// Sponsor is the caller who created it. An order that selects the sponsor also selects it.
+	Sponsor Holder
+	// Ended says that it obtains no more certificates.
+	Ended bool
+}
+
+// SponsorGate is an Identity that knows the break-glass orders in force. Core implements it.
+type SponsorGate interface {
+	// AdmitSponsored rejects the request of a Requester if an order blocks its sponsor, or the
+	// role that it uses. The role can be empty.
+	AdmitSponsored(sponsor Holder, role string) error
 }
 
 // Issued describes a TLS or SSH certificate.

@@ -31,6 +31,10 @@ func (s *Store) hit(e *entry, t *target) (status, detail string, err error) {
 		return s.rotate(e, tx, t)
 	case kindIssued, kindIssuer:
 		return s.revokeIssued(e, tx, t)
+	case kindRequester:
+		if e.has(order.Revoke) {
+			return order.Done, "revoked", s.endRequester(e, tx, t)
+		}
 	case kindUnstored:
 		status, detail = e.awaitUnstored(t)
 		return status, detail, nil

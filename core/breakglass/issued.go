@@ -150,6 +150,9 @@ func (s *issuedSearch) sort(c *engine.Issued) error {
 		t := s.add(s.in, kindIssued, s.m.Prefix+name, s.at+"/"+name, shortList(c.Names))
 		t.Serial, t.Issuer, t.Expires = c.Serial, c.Issuer, c.Expires.Unix()
 		s.scope.NoteMatches(c, s.matchedTerms)
+		if account := s.spared[c.Holder.ID]; account != "" {
+			s.renewing[account] = true
+		}
 	case s.scope.Covers(s.in.View):
 		s.omit(reason, s.in, kindIssued, s.at+"/"+name, detail)
 	}

@@ -106,6 +106,8 @@ func (f *search) cautions() []string {
 	secretsOnly := f.scope.NamesSecrets() && !f.scope.NamesCallers() && f.has(order.Revoke)
 	issued := slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindIssued || t.Shown.Kind == kindIssuer })
 	caution(secretsOnly && issued, "The selector names no callers, so their tokens stay valid and can request new certificates.")
+	caution(len(f.renewing) > 0, "ACME accounts that hold selected certificates stay valid, and can order new ones. If a host is compromised, write status=revoked to its account: "+
+		shortList(slices.Sorted(maps.Keys(f.renewing)))+".")
 	caution(secretsOnly && !issued,
 		"The selector matches only secrets, so no token or certificate is revoked.")
 	caution(len(f.scope.Issuers) > 0, "The term issuer selects the issuer's certificates. If its key has leaked, select the issuer itself with path=MOUNT/issuer/NAME.")

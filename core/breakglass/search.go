@@ -33,6 +33,7 @@ const (
 	kindIssuer      = "issuer"
 	kindIssued      = "issued-certificate"
 	kindUnstored    = "unstored-certificates"
+	kindRequester   = "acme-credential"
 	kindWrapped     = "wrapped-answer"
 	kindSecretID    = "secret-id"
 	kindEnrollment  = "enrollment-token"
@@ -49,7 +50,7 @@ const (
 // does not reach them.
 var kinds = []string{
 	kindNode, kindKeyTerm, kindAuthority, kindRootKey, kindWebhook, kindPolicy,
-	kindIssuer, kindIssued, kindUnstored, kindLease, kindWrapped, kindSecretID, kindEnrollment, kindToken, kindCertificate, kindEntity, kindRole, kindMount, kindStatic, kindSecret,
+	kindRequester, kindIssuer, kindIssued, kindUnstored, kindLease, kindWrapped, kindSecretID, kindEnrollment, kindToken, kindCertificate, kindEntity, kindRole, kindMount, kindStatic, kindSecret,
 }
 
 type target = peerv1.TargetPage_Target
@@ -106,6 +107,10 @@ type search struct {
 	matchedTerms map[string]bool
 	// mayHitUnstored has the key of the target of kindUnstored for each mount that could have one.
 	mayHitUnstored []state.Key
+	// spared has the paths of the ACME accounts that stay valid, by their IDs. Renewing are those
+	// that hold a target.
+	spared   map[string]string
+	renewing map[string]bool
 	// hasLogins says that a selected token came from a login.
 	hasLogins bool
 	// outlets are the targets to suspend, and recipients counts the secrets that each other webhook
@@ -145,6 +150,7 @@ func (s *Store) newSearch(root *state.View, q inquiry) (f *search, err error) {
 		rights: map[*policy.ACL]*space{}, entities: map[string]*access.Entity{}, read: map[state.Key]bool{}, doubts: map[state.Key]string{},
 		gaps: map[string]bool{}, taken: map[string]bool{}, outlets: map[state.Key]bool{}, recipients: map[state.Key]uint32{},
 		labels: map[engine.Labels]bool{}, unstored: q.unstored, matchedTerms: map[string]bool{},
+		spared: map[string]string{}, renewing: map[string]bool{},
 	}
 	if f.table, err = cutoff.Load(root.Begin(false)); err != nil {
 		return nil, err
@@ -163,7 +169,7 @@ func (s *Store) search(ctx context.Context, root *state.View, q inquiry) (*searc
 	if state.FormatOf(root) < outletFormat {
 		f.omit(whyOlderNodes, f.spaces[0], kindNode, "", "see 'conclave operator members'")
 	}
-	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findReads, f.findOutlets, f.findIssued, f.findLeases, f.findWrapped, f.findSecrets, f.findRest}
+	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findReads, f.findOutlets, f.findRequesters, f.findIssued, f.findLeases, f.findWrapped, f.findSecrets, f.findRest}
 	if q.scope.Node != "" {
 		f.addNode()
 		steps = []func(*space) error{f.findIssued, f.findLeases, f.findSecrets, f.findRest}

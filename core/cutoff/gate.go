@@ -176,18 +176,26 @@ func (g *Gate) judgementOf(t *Table, c Call) (*judgement, error) {
 	}
 	if c.Caller == nil {
 		j.chain[0].Namespace = c.View.Namespace()
-	} else if home, open := root.In(c.Caller.Namespace); open {
-		for _, record := range c.Caller.Parents {
-			parent, err := g.tokens.Caller(access.Parent(home, record))
-			if err != nil {
-				return nil, err
-			}
-			if parent != nil {
-				j.chain = append(j.chain, WhoIs(root, parent))
-			}
+		return j, nil
+	}
+	return j, g.addParents(j, c.Caller.Namespace, c.Caller.Parents)
+}
+
+func (g *Gate) addParents(j *judgement, namespace string, records []string) error {
+	home, open := j.root.In(namespace)
+	if !open {
+		return nil
+	}
+	for _, record := range records {
+		parent, err := g.tokens.Caller(access.Parent(home, record))
+		if err != nil {
+			return err
+		}
+		if parent != nil {
+			j.chain = append(j.chain, WhoIs(j.root, parent))
 		}
 	}
-	return j, nil
+	return nil
 }
 
 func (g *Gate) judge(t *Table, c Call) error {
@@ -195,6 +203,11 @@ func (g *Gate) judge(t *Table, c Call) error {
 	if err != nil {
 		return err
 	}
+	return j.verdict()
+}
+
+func (j *judgement) verdict() error {
+	t := j.table
 	for i, cut := range t.Cutoffs {
 		if j.isRevoked(cut, t.scopes[i]) {
 			return fault.Wrap(reason(cut), fault.Unauthenticated, "the token was revoked by the break-glass order %s; log in again", cut.Order)

@@ -1,9 +1,11 @@
 package cutoff
 
 import (
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // HolderOf returns what an engine stores of a caller, who may be nil.
@@ -40,4 +42,31 @@ func WhoHolds(h engine.Holder) Who {
 		w.Certificate = h.Name
 	}
 	return w
+}
+
+// AdmitSponsored judges an anonymous call as if it came from a child token of the sponsor.
+func (g *Gate) AdmitSponsored(c Call, sponsor engine.Holder) error {
+	t, err := g.table(c.View)
+	if err != nil || !t.concerns(nil) {
+		return err
+	}
+	j, err := g.judgementOf(t, c)
+	if err != nil {
+		return err
+	}
+	w := WhoHolds(sponsor)
+	if home, open := j.root.In(sponsor.Namespace); open && sponsor.Entity != "" {
+		caller, err := g.tokens.CallerBy(home.Begin(false), &peerv1.TokenRecord{EntityId: sponsor.Entity}, "", "")
+		if err != nil && !fault.Is(err, fault.Denied) { // its policies do not matter here
+			return err
+		}
+		w.Entity = caller.Entity
+	}
+	if sponsor.Kind != "" {
+		j.chain = append(j.chain, w)
+	}
+	if err := g.addParents(j, sponsor.Namespace, sponsor.Parents); err != nil {
+		return err
+	}
+	return j.verdict()
 }

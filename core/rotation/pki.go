@@ -34,7 +34,7 @@ func (s *Store) checkRole(tx *state.Tx, p *conclavev1.RotationPolicy) error {
 	case p.Rotator != byPKI:
 		return fault.New(fault.Invalid, "role applies only to the pki rotator")
 	case p.Path == "" || p.Path == "*":
-		return fault.New(fault.Invalid, "the pki rotator requires a path, such as secret/web/*: anyone who can write below that path can obtain a certificate for any name that the role allows")
+		return fault.New(fault.Invalid, "the pki rotator requires a path, such as secret/web/*: saving the policy accepts the names of all certificates below that path")
 	case state.FormatOf(tx.View) < 3:
 		return fault.New(fault.Precondition, "some nodes run an older version that lacks the pki rotator; upgrade all nodes first")
 	}
@@ -91,6 +91,9 @@ func (t *turn) issue() (*conclavev1.Value, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := t.checkNames(m, earlier); err != nil {
+		return nil, err
+	}
 	call := m.Call(t.tx, t.now)
 	holder := engine.Holder{Kind: "rotation", Name: t.Path, Namespace: t.tx.View.Namespace()}
 	pair, err := m.Authority().X509.Renew(context.Background(), call, role, earlier, holder)
@@ -99,6 +102,25 @@ func (t *turn) issue() (*conclavev1.Value, error) {
 	}
 	t.told = append(t.told, t.issuedEvent(call.Facts))
 	return t.values().WithKeyPair(t.call(), pair)
+}
+
+// checkNames keeps the writer of a secret from choosing the names of a new certificate, which a
+// self-signed one would allow. Either the policy's author has accepted the secret by saving the
+// policy after it, or the secret has the key of a certificate that the mount has issued.
+func (t *turn) checkNames(m *mount.Mount, c *x509.Certificate) error {
+	name := t.r.Policy.Name
+	if t.tx.Guard(t.Key); t.tx.View.PositionOf(t.Key) < t.tx.View.PositionOf(policiesPrefix+name) {
+		return nil
+	}
+	signed, revoked, err := m.Authority().X509.Status(m.Call(t.tx, t.now), c)
+	why := "the PKI mount has not issued its certificate"
+	switch {
+	case err != nil, signed && (!revoked || t.r.Compromised):
+		return err
+	case signed:
+		why = "its certificate is revoked"
+	}
+	return fault.New(fault.Precondition, "the secret was written after the policy, and %s; check the certificate's names, then write the policy %s again to accept them", why, name)
 }
 
 // retireCertificate ends the grace period. A certificate whose key has leaked is revoked, and any

@@ -19,8 +19,13 @@ func Leaf(v Value) (*x509.Certificate, error) {
 		return nil, invalid("the secret has no private key, and a new certificate would not match a key that is kept elsewhere; store the key with the certificate")
 	}
 	c, err := x509.ParseCertificate(found[first].Bytes)
-	if err != nil {
+	leaf, ok := certificateIn(found[first])
+	if err != nil || !ok {
 		return nil, invalid("the certificate has an unusual key or encoding; replace it manually once")
+	}
+	// Certificates are public, and a version may have been written without the class.
+	if belongs, _ := leaf.hasKey(found[slices.IndexFunc(found, isPrivate)]); !belongs {
+		return nil, invalid("the private key does not match the first certificate")
 	}
 	return c, nil
 }

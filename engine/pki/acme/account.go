@@ -70,6 +70,11 @@ func (x *exchange) admit(account *conclavev1.ACMEAccountRecord) error {
 	if account.EabId == "" && x.config.EabPolicy == eabAlways {
 		return reject(http.StatusUnauthorized, "externalAccountRequired", "the account has no external account binding; register a new account with an EAB key")
 	}
+	if gate, ok := x.call.Identity.(engine.SponsorGate); ok {
+		if err := gate.AdmitSponsored(engine.DecodeHolder(account.Sponsor), x.role.Name); err != nil {
+			return err
+		}
+	}
 	x.call.Identify(holderKind, "acme-"+account.Id, account.Id)
 	return nil
 }
@@ -218,9 +223,11 @@ func (x *exchange) changeKey() (*response, error) {
 	return x.accountResponse(http.StatusOK, x.account, nil), x.storeAccount(x.account, key)
 }
 
+const managementPath = "acme/mgmt/account/keyid"
+
 // managementRoutes let operators see and revoke accounts.
 func managementRoutes() []engine.Route {
-	const pattern = "acme/mgmt/account/keyid"
+	const pattern = managementPath
 	type account = *conclavev1.ACMEAccount
 	return []engine.Route{
 		engine.Handle(engine.List, pattern, "list ACME accounts", func(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {

@@ -49,6 +49,9 @@ func (s *server) extend(e engine.Engine) engine.Engine {
 		engine.Declare(engine.RestoreNever, bindingsPrefix+"*", ordersPrefix+"*"),
 		e.Records,
 	)
+	credentials, issuance := *e.Credentials, *e.Credentials.Issued
+	issuance.Requesters, issuance.EndRequester = requesters, endRequester
+	credentials.Issued, e.Credentials = &issuance, &credentials
 	// The first route that matches takes a request, so those for operators precede the wildcards.
 	e.Routes = slices.Concat(e.Routes, configRoutes(), bindingRoutes(), managementRoutes())
 	raw := engine.Raw{ResponseHeaders: []string{"Link", "Location", "Replay-Nonce", "Retry-After"}, Error: coreProblem}
