@@ -227,17 +227,16 @@ const managementPath = "acme/mgmt/account/keyid"
 
 // managementRoutes let operators see and revoke accounts.
 func managementRoutes() []engine.Route {
-	const pattern = managementPath
 	type account = *conclavev1.ACMEAccount
 	return []engine.Route{
-		engine.Handle(engine.List, pattern, "list ACME accounts", func(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
+		engine.Handle(engine.List, managementPath, "list ACME accounts", func(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
 			return engine.ListNames(in, idsBelow(call.Tx, accountsPrefix, in.After)), nil
 		}),
-		engine.Handle(engine.Read, pattern+"/{keyid}", "read an ACME account", func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (account, error) {
+		engine.Handle(engine.Read, managementPath+"/{keyid}", "read an ACME account", func(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (account, error) {
 			stored, err := managed(call)
 			return describe(stored), err
 		}),
-		engine.Handle(engine.Write, pattern+"/{keyid}", "revoke or reinstate an ACME account", setStatus).Freeing(),
+		engine.Handle(engine.Write, managementPath+"/{keyid}", "revoke or reinstate an ACME account", setStatus).Freeing(),
 	}
 }
 

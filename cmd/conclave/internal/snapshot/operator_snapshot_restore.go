@@ -132,7 +132,7 @@ func restoreOwn(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 		cli.Plural(out.GetDifferent()-out.GetReplaced(), "changed secret"), out.GetReplaced(), out.GetSkipped())
 	all := cli.Sections{done, secretPaths(out, pathsAsked), leftOut(out), snapshotNotes(out)}
 	if out.GetMounts() > 0 {
-		all = append(all, replayAfterRestore(c, nil))
+		all = append(all, replayAfterRestore(c, nil, plan.GetMade().AsTime()))
 	}
 	return cli.Show(c, ResponseView(out), all)
 }
@@ -161,7 +161,7 @@ func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 		all = append(all, cli.Linef("The namespace %s is sealed. Its key holders can unseal it at any time with `conclave namespace unseal`.", cli.Printable(name)))
 	}
 	if all = append(all, snapshotNotes(out)); !request.Verify {
-		all = append(all, replayAfterRestore(c, logs))
+		all = append(all, replayAfterRestore(c, logs, known.GetMade().AsTime()))
 		all = append(all, cli.Line("Only operators are served, and a restored snapshot schedule is paused, until you run `conclave operator confirm`."))
 	}
 	return cli.Show(c, ResponseView(out), all)

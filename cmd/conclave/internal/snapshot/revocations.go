@@ -117,6 +117,9 @@ func addLogs(c *cobra.Command, cluster *client.Client, mount string, logs []stri
 	if !known {
 		return nil, fmt.Errorf("the audit logs have no record of the mount %s; pass the logs of all nodes of the old cluster", cli.Printable(path.Join(held.Namespace, mount)))
 	}
+	if since := found.completeSince(); !since.IsZero() {
+		cli.Warn(c, "a log lacks its older files, so revocations before "+cli.FormatTime(since)+" may be missing")
+	}
 	r.Revocations, r.Complete = lines, r.Complete && !found.damaged
 	return cli.Linef("The audit logs cover %s to %s.", cli.FormatTime(found.oldest), cli.FormatTime(found.newest)), nil
 }

@@ -24,16 +24,42 @@ type logged struct {
 	byMount        map[string][]string
 	oldest, newest time.Time
 	damaged        bool
+	// begins has the time of the first record of each node, or the zero time if its log has no
+	// earlier ones.
+	begins map[string]time.Time
+}
+
+// completeSince returns when the logs of all nodes have begun, or the zero time if none lacks
+// files.
+func (l *logged) completeSince() (since time.Time) {
+	for _, t := range l.begins {
+		if t.After(since) {
+			since = t
+		}
+	}
+	return since
 }
 
 func readRevocations(c *cobra.Command, logs []string) (*logged, error) {
-	l := &logged{byMount: map[string][]string{}}
+	l := &logged{byMount: map[string][]string{}, begins: map[string]time.Time{}}
 	defer cli.Spinner.Stop()
 	for _, log := range logs {
 		cli.Spinner.Start("Reading " + log)
-		report, err := audit.Read(log, func(r *audit.Record) error { l.add(r); return nil })
+		var begin time.Time
+		report, err := audit.Read(log, func(r *audit.Record) error {
+			if l.add(r); begin.IsZero() {
+				begin = r.Time
+			}
+			return nil
+		})
 		if err != nil {
 			return nil, err
+		}
+		switch other, seen := l.begins[report.Node]; {
+		case report.First == 0:
+			l.begins[report.Node] = time.Time{}
+		case !begin.IsZero() && (!seen || begin.Before(other)):
+			l.begins[report.Node] = begin
 		}
 		if report.Bad != nil {
 			l.damaged = true
@@ -82,7 +108,7 @@ func isMoot(line string) bool {
 
 // replayAfterRestore replays the revocations of the logs in each mount that needs it, and says what
 // is left to do. The restore itself has succeeded, so a failure is part of the text.
-func replayAfterRestore(c *cobra.Command, logs []string) (all cli.Sections) {
+func replayAfterRestore(c *cobra.Command, logs []string, saved time.Time) (all cli.Sections) {
 	failed := func(err error) cli.Sections {
 		return append(all, cli.Linef("Certificate revocations were not replayed: %s. See `conclave operator revocations list`.", cli.Printable(err.Error())))
 	}
@@ -125,9 +151,13 @@ func replayAfterRestore(c *cobra.Command, logs []string) (all cli.Sections) {
 	if stray > 0 {
 		all = append(all, cli.Linef("The logs have revocations in %s that the snapshot lacks or has under another path. Check them before you accept.", cli.Plural(stray, "mount")))
 	}
+	late := found.completeSince().After(saved)
+	if late {
+		all = append(all, cli.Linef("A log begins at %s, after the snapshot was saved, and may lack revocations. Replay its older files before you accept.", cli.FormatTime(found.completeSince())))
+	}
 	for _, m := range held.Mounts {
 		at := path.Join(m.Namespace, m.Path)
-		out, err := cluster.ReplayRevocations(c.Context(), m.Path, &client.Replay{Namespace: m.Child, Revocations: found.byMount[at], Complete: !found.damaged && stray == 0})
+		out, err := cluster.ReplayRevocations(c.Context(), m.Path, &client.Replay{Namespace: m.Child, Revocations: found.byMount[at], Complete: !found.damaged && !late && stray == 0})
 		if err != nil {
 			return failed(err)
 		}
