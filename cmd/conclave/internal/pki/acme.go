@@ -1,6 +1,9 @@
 package pki
 
 import (
+	"encoding/json"
+	"fmt"
+	"net/http"
 	"net/url"
 	"strings"
 
@@ -52,6 +55,9 @@ func acmeEABCommand() *cobra.Command {
 in the directory of the role. The key is shown only once.`,
 		Example: "  conclave pki acme eab server\n  conclave pki acme eab server -o json",
 		RunE: withMount(func(m *mount, args []string) error {
+			if err := m.checkDirectory(args[0]); err != nil {
+				return err
+			}
 			var out struct {
 				Directory string `json:"directory_url"`
 				ID        string `json:"id"`
@@ -63,4 +69,18 @@ in the directory of the role. The key is shown only once.`,
 			return cli.Show(m.Command, out, cli.Linef("directory_url  %s\nid             %s\nkey            %s", cli.Printable(out.Directory), out.ID, out.Key))
 		}),
 	}
+}
+
+// checkDirectory prevents a key for a mistyped role. The API would create it with a warning.
+func (m *mount) checkDirectory(role string) error {
+	var out struct {
+		Status int
+		Body   []byte
+	}
+	if err := m.call("read", "roles/"+role+"/acme/directory", nil, &out); err != nil || out.Status < http.StatusBadRequest {
+		return err
+	}
+	var problem struct{ Detail string }
+	_ = json.Unmarshal(out.Body, &problem) // the rest of the message is enough
+	return fmt.Errorf("no key was created: %s; check the role's name, and see 'conclave pki acme enable --help'", cli.Printable(problem.Detail))
 }
