@@ -2,8 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
 	"github.com/conclave-secrets/conclave/client"
@@ -55,22 +53,19 @@ func Follow(ctx context.Context, cluster *client.Client, path string, held *clie
 	}
 }
 
-// Render executes the template with fields as its dot. The template can read neither secrets nor
-// variables. An error contains no value.
+// Render executes the template with fields as its dot. The template can come from another tenant:
+// it has few functions, bounded time and memory, and neither secrets nor variables. An error
+// contains no value.
 func (t *Template) Render(name string, fields map[string]string) ([]byte, error) {
-	parsed, err := render.Parse(name, t.Text, render.Options{LeftDelimiter: t.LeftDelimiter, RightDelimiter: t.RightDelimiter, ErrorOnMissingKey: t.ErrorOnMissingKey})
+	parsed, err := render.Parse(name, t.Text, render.Options{
+		LeftDelimiter: t.LeftDelimiter, RightDelimiter: t.RightDelimiter, ErrorOnMissingKey: t.ErrorOnMissingKey, Untrusted: true,
+	})
 	if err != nil {
 		return nil, err
 	}
-	dot, asked := map[string]any{}, false
+	dot := map[string]any{}
 	for field, value := range fields {
 		dot[field] = value
 	}
-	text, err := parsed.ExecuteWith(func(render.Query) *render.Response { asked = true; return nil }, dot)
-	if asked {
-		return nil, fmt.Errorf("%s: %w", name, errNoSecrets)
-	}
-	return text, err
+	return parsed.ExecuteWith(nil, dot)
 }
-
-var errNoSecrets = errors.New("this template cannot read other secrets; use the fields of its path, as in {{ .password }}")

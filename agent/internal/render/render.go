@@ -26,17 +26,21 @@ type Options struct {
 	ErrorOnMissingKey *bool
 	// Environment has the variables for env, as NAME=value.
 	Environment []string
+	// Untrusted bounds the time and memory of the template, which then has few functions and no
+	// secrets or variables.
+	Untrusted bool
 }
 
 // Template is a parsed template.
 type Template struct {
 	parsed      *template.Template
 	environment environment
+	untrusted   bool
 }
 
 // Parse checks the syntax of a template and the names of its functions.
 func Parse(name, text string, o Options) (*Template, error) {
-	t := &Template{environment: o.Environment}
+	t := &Template{environment: o.Environment, untrusted: o.Untrusted}
 	missing := "missingkey=zero"
 	if o.ErrorOnMissingKey != nil && *o.ErrorOnMissingKey {
 		missing = "missingkey=error"
@@ -47,6 +51,11 @@ func Parse(name, text string, o Options) (*Template, error) {
 		Funcs(functions).Funcs(t.environment.functions()).Funcs(new(execution).functions()).Parse(text)
 	if err != nil {
 		return nil, explainSyntax(err)
+	}
+	if tree := t.parsed.Tree; o.Untrusted && tree != nil {
+		if err := restrict(tree, tree.Root); err != nil {
+			return nil, err
+		}
 	}
 	if o.ErrorOnMissingKey == nil {
 		t.parsed.Funcs(checkedFormatters(functions))
@@ -66,6 +75,9 @@ func (t *Template) ExecuteWith(source Source, dot any) ([]byte, error) {
 	clone, err := t.parsed.Clone()
 	if err != nil {
 		return nil, err
+	}
+	if t.untrusted {
+		clone.Funcs(charged())
 	}
 	e := &execution{template: clone, source: source}
 	var out limited

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
@@ -26,6 +27,7 @@ func TestController(t *testing.T) {
 	for name, test := range map[string]func(*site){
 		"rollout": (*site).rollout, "termination": (*site).termination, "restart": (*site).restart, "repair": (*site).repair, "templates": (*site).templates,
 		"path": (*site).path, "boundaries": (*site).boundaries, "leases": (*site).leases, "instances": (*site).instances,
+		"backup": (*site).backup,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -122,6 +124,19 @@ func (s *site) repair() {
 	s.put(object{"password": "again"})
 	s.awaitRolls(3)
 	s.awaitConfirmed(s.name, 1) // version 2 can no longer be confirmed
+}
+
+// An older copy of the Secret has a valid state, as after kubectl apply or a restore of etcd.
+func (s *site) backup() {
+	s.synced()
+	old := get[secret](s, secretPath)
+	s.put(object{"password": "two"})
+	s.finish(2)
+	s.awaitConfirmed(s.name, 2)
+	s.set(secretPath, object{"metadata": object{"annotations": old.Metadata.Annotations}, "data": old.Data})
+	s.awaitData(map[string]string{"password": "two"})
+	s.awaitRolls(2)
+	s.awaitConfirmed(s.name, 2)
 }
 
 func (s *site) templates() {
@@ -255,6 +270,16 @@ func (s *site) instances() {
 	}
 	if _, err := s.operator.Call(s.Context(), "write", "sys/readers/secret/data/"+s.name, object{"version": 1, "instance": "a"}); !errors.Is(err, client.ErrInvalid) {
 		s.Errorf("a caller with a certificate named an instance: %v", err)
+	}
+}
+
+func TestTemplatesAreBounded(t *testing.T) {
+	t.Parallel()
+	v := &agent.Value{Fields: map[string]string{"a": strings.Repeat("x", maxSecret/2)}}
+	for text, want := range map[string]string{"{{ .a }}.": "1 MiB", "{{ range 3 }}{{ end }}": "only a map or a list"} {
+		if _, err := (&spec{Templates: map[string]string{"one": text, "two": text}}).render(v); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", text, err)
+		}
 	}
 }
 

@@ -57,6 +57,9 @@ func (s *spec) source() string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(text))
 }
 
+// maxSecret is the limit of Kubernetes for the data of a Secret.
+const maxSecret = 1 << 20
+
 var secretKey = regexp.MustCompile(`^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]{0,251}$`)
 
 // render returns the data of the Secret.
@@ -65,10 +68,14 @@ func (s *spec) render(v *agent.Value) (map[string][]byte, error) {
 	if fields == nil {
 		fields = map[string]string{"value": v.Whole}
 	}
+	size := 0
 	for _, key := range slices.Sorted(maps.Keys(s.Templates)) {
 		var err error
 		if data[key], err = (&agent.Template{Text: s.Templates[key]}).Render(key, fields); err != nil {
 			return nil, fmt.Errorf("template %w", err)
+		}
+		if size += len(data[key]); size > maxSecret {
+			return nil, fmt.Errorf("the templates give more than the %d MiB that a Secret can have", maxSecret>>20)
 		}
 	}
 	if len(s.Templates) == 0 {

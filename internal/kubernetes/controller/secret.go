@@ -52,8 +52,8 @@ type secret struct {
 
 func sameData(a, b map[string][]byte) bool { return maps.EqualFunc(a, b, bytes.Equal) }
 
-// load reads the Secret. It takes over a revision that this worker does not know: that of an
-// earlier process, or of a write whose response was lost.
+// load reads the Secret. A worker without a state takes over the Secret's. Any other keeps its own,
+// because the Secret may have been replaced by an older copy.
 func (w *worker) load(ctx context.Context) error {
 	s := new(secret)
 	switch err := w.Kubernetes.Get(ctx, w.secretRef(), s); {
@@ -67,7 +67,7 @@ func (w *worker) load(ctx context.Context) error {
 	}
 	var stored state
 	err := json.Unmarshal([]byte(s.Metadata.Annotations[stateAnnotation]), &stored)
-	if w.secret = s; err == nil && stored.Revision != "" && stored.Revision != w.state.Revision {
+	if w.secret = s; err == nil && stored.Revision != "" && w.state.Revision == "" {
 		w.state, w.data = stored, s.Data
 	}
 	return nil
