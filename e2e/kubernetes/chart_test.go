@@ -161,7 +161,8 @@ func TestChartRejectsMistakes(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
 		"replicas=7": "exceeds maxReplicas", "replicas=2": "replicas", "backup.enable=true": "enable", "route.enabled=true": "route.host is required",
-		"sync.enabled=true,systemNamespace.name=vault": "must differ",
+		"sync.enabled=true,systemNamespace.name=vault": "must differ", "injector.enable=true": "'enable' not allowed", "sync.enabled=no": "want boolean",
+		"image.tag=20261226": "want string",
 	} {
 		if out, err := template(t, "--set", values); err == nil || !strings.Contains(out, want) {
 			t.Errorf("%s: %v\n%.300s", values, err, out)

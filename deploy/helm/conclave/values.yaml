@@ -4,7 +4,7 @@ fullnameOverride: ""
 image:
   # Conclave publishes no image. Build one with `make image` and push it to your registry.
   repository: localhost/conclave
-  # Defaults to the chart's appVersion.
+  # Defaults to the chart's appVersion. Quote a tag that looks like a number, such as "1.10".
   tag: ""
   # Takes precedence over the tag, such as sha256:...
   digest: ""
@@ -66,7 +66,8 @@ networkPolicy:
   enabled: true
   # More peers, such as the nodes of a follower cluster.
   peers: []
-  # The clients of the API and telemetry ports. An empty list allows all.
+  # The clients of the API and telemetry ports, which include the injected pods and the sync
+  # controller. An empty list allows all.
   clients: []
 
 # Resources of the Prometheus Operator, and a dashboard for Grafana's sidecar.

@@ -16,8 +16,14 @@ import (
 	"strings"
 )
 
-// maxReview is above the 3 MiB that the API server accepts for an object.
-const maxReview = 4 << 20
+const (
+	// maxReview is above the 3 MiB that the API server accepts for an object.
+	maxReview = 4 << 20
+	// maxAnnotations bounds the memory for one pod, whose templates are all parsed.
+	maxAnnotations = 500
+	// maxAnnotationSize is the limit of Kubernetes, which applies only after admission.
+	maxAnnotationSize = 256 << 10
+)
 
 // Options describe the cluster and the image that pods get.
 type Options struct {
@@ -96,6 +102,9 @@ func (o *Options) admit(p *pod) (changes patch, warnings []string, err error) {
 		return nil, nil, nil
 	}
 	own, vault := annotationsWith(ownPrefix, all), annotationsWith(vaultPrefix, all)
+	if err := checkSize(own, vault); err != nil {
+		return nil, nil, err
+	}
 	var r *request
 	a := own
 	switch {
@@ -128,6 +137,19 @@ func (o *Options) admit(p *pod) (changes patch, warnings []string, err error) {
 		changes.annotate(vaultPrefix+"agent-inject-status", "injected")
 	}
 	return changes, a.warnings, nil
+}
+
+func checkSize(dialects ...*annotations) error {
+	count, size := 0, 0
+	for _, a := range dialects {
+		for name, value := range a.unread {
+			count, size = count+1, size+len(a.prefix)+len(name)+len(value)
+		}
+	}
+	if count > maxAnnotations || size > maxAnnotationSize {
+		return fmt.Errorf("the injector accepts up to %d annotations with %d KiB in total", maxAnnotations, maxAnnotationSize>>10)
+	}
+	return nil
 }
 
 func isVaultAgent(c target) bool { return c.Name == "vault-agent" || c.Name == "vault-agent-init" }

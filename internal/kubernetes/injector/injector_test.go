@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -135,6 +136,42 @@ func TestInvalidReviews(t *testing.T) {
 	for _, body := range []string{"", "{}", `{"request": 1}`, `{"request": {}}` + strings.Repeat(" ", maxReview)} {
 		if w := post("CA", []byte(body)); w.Code != http.StatusBadRequest {
 			t.Errorf("%.20q gives status %d", body, w.Code)
+		}
+	}
+}
+
+// The API server applies its own limit only after the webhook has run.
+func TestAnnotationsAreLimited(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		files, size int
+		allowed     bool
+	}{{2, maxAnnotationSize / 3, true}, {maxAnnotations - 1, 1, false}, {1, maxAnnotationSize, false}} {
+		for enable, file := range map[string]string{ownPrefix + "inject": ownPrefix + "file-", vaultPrefix + "agent-inject": vaultPrefix + "agent-inject-template-"} {
+			annotations := object{enable: "true", path.Dir(enable) + "/role": "app"}
+			for i := range c.files {
+				annotations[file+strconv.Itoa(i)] = strings.Repeat("x", c.size)
+			}
+			r := submit(t, "CA", object{"metadata": object{"annotations": annotations}, "spec": object{"containers": []any{object{"name": "app"}}}})
+			if r.Allowed != c.allowed {
+				t.Errorf("%s, %+v: %.200v", enable, c, r.Status)
+			}
+		}
+	}
+}
+
+func TestSpellingsThatVaultAccepts(t *testing.T) {
+	t.Parallel()
+	for file, want := range map[string]string{"./conf//app.yml": "conf/app.yml", "/conf/app.yml": "conf/app.yml", "": "app", "a/../../app.yml": ""} {
+		annotations := object{}
+		for name, value := range map[string]string{
+			"agent-inject": "true", "role": "app", "agent-inject-secret-app": "secret/app", "agent-inject-file-app": file, "agent-requests-cpu": ".1",
+		} {
+			annotations[vaultPrefix+name] = value
+		}
+		r := submit(t, "CA", object{"metadata": object{"annotations": annotations}, "spec": object{"containers": []any{object{"name": "app"}}}})
+		if config, _ := annotations[configAnnotation].(string); r.Allowed != (want != "") || r.Allowed && !strings.Contains(config, "template "+quote(want)) {
+			t.Errorf("%q: %v\n%s", file, r.Status, config)
 		}
 	}
 }

@@ -159,7 +159,7 @@ func inside(name, dir string) bool {
 	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
 }
 
-var quantity = regexp.MustCompile(`^[0-9]+(\.[0-9]+)?(m|[kMGT]|[KMGT]i)?$`)
+var quantity = regexp.MustCompile(`^[0-9]*\.?[0-9]+(m|[kMGT]|[KMGT]i)?$`)
 
 // resource sets a request or a limit. An empty value removes it.
 func (a *annotations) resource(name string, into map[string]string, resource string) {

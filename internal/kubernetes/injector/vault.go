@@ -3,6 +3,7 @@ package injector
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -74,16 +75,16 @@ func (r *request) readVaultFiles(a *annotations) {
 		if !a.boolean("preserve-secret-case-"+name, keepCase) {
 			f.Name = strings.ToLower(name)
 		}
-		f.Name = cmp.Or(strings.TrimLeft(a.text("agent-inject-file-"+name), "/"), f.Name)
-		switch path := a.text("agent-inject-secret-" + name); {
+		f.Name = path.Clean(cmp.Or(strings.TrimLeft(a.text("agent-inject-file-"+name), "/"), f.Name))
+		switch secret := a.text("agent-inject-secret-" + name); {
 		case a.has("agent-inject-template-" + name):
 			a.template("agent-inject-template-"+name, &f)
 			f.Template.LeftDelimiter, f.Template.RightDelimiter = a.text("agent-template-left-delim-"+name), a.text("agent-template-right-delim-"+name)
-		case path == "":
+		case secret == "":
 			a.problem("agent-inject-secret-"+name, "name a path, or add a template")
 			continue
 		default:
-			f.Template = &agent.Template{Text: fmt.Sprintf(cmp.Or(format, "%q"), path)}
+			f.Template = &agent.Template{Text: fmt.Sprintf(cmp.Or(format, "%q"), secret)}
 		}
 		f.Template.ErrorOnMissingKey = new(a.boolean("error-on-missing-key-"+name, false))
 		r.files = append(r.files, f)

@@ -21,7 +21,7 @@ app.kubernetes.io/component: server
 {{- if .Values.image.digest -}}
 {{ .Values.image.repository }}@{{ .Values.image.digest }}
 {{- else -}}
-{{ .Values.image.repository }}:{{ default .Chart.AppVersion .Values.image.tag | toString | replace "+" "_" }}
+{{ .Values.image.repository }}:{{ default .Chart.AppVersion .Values.image.tag | replace "+" "_" }}
 {{- end -}}
 {{- end -}}
 
