@@ -135,7 +135,7 @@ func (s *Store) raiseSharesAlarm() {
 	_ = domain.Read(s.Host, func(v *state.View) error { // a sealed node cannot tell
 		text := ""
 		if !ceremony.SharesVerified(v, s.Host.Node().Now()) {
-			text = "a threshold of the key shares was not verified in the last 180 days, and snapshots cannot be restored without them; " +
+			text = "a threshold of the key shares was never verified or was not verified in the last 180 days, and snapshots cannot be restored without them; " +
 				"the key holders must run 'conclave operator share verify'"
 		}
 		s.Host.Node().Alarm(alarmid.SharesUnverified, text)

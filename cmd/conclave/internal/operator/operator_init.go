@@ -218,7 +218,11 @@ func (i *initialisation) show(c *cobra.Command, r *conclavev1.InitResponse, file
 		v.Files = append(v.Files, f.Name())
 	}
 	if len(files) > 0 {
-		text = append(text, cli.Linef("Wrote the key shares, the initial root token and ca.crt to %s.\nAfter unsealing, give each share and ca.crt to a different person, and delete the share files.", i.Out))
+		give := "After unsealing, give"
+		if len(v.Seals) > 0 || r.GetLeftUnsealed() {
+			give = "Give"
+		}
+		text = append(text, cli.Linef("Wrote the key shares, the initial root token and ca.crt to %s.\n%s each share and ca.crt to a different person, and delete the share files.", i.Out, give))
 	} else {
 		text = append(text, i.shown(r, &v)...)
 	}
