@@ -49,12 +49,14 @@ func TestFormerLeaderLearnsTheOutcomeFromItsLog(t *testing.T) {
 				if exists != want.delivered {
 					t.Fatalf("the record exists: %v", exists)
 				}
-				for range 20 {
-					c.Write(put("x", "2")) // the state no longer shows the outcome
-				}
-				if want.compacted {
-					if err := errors.Join(rest[0].Snapshot(), rest[1].Snapshot()); err != nil {
-						t.Fatal(err)
+				for range 3 { // the log reaches back to the snapshot before the newest
+					for range 20 {
+						c.Write(put("x", "2")) // the state no longer shows the outcome
+					}
+					if time.Sleep(time.Second); want.compacted {
+						if err := errors.Join(rest[0].Snapshot(), rest[1].Snapshot()); err != nil {
+							t.Fatal(err)
+						}
 					}
 				}
 				c.Net.Heal()

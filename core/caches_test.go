@@ -37,12 +37,8 @@ func memory(of reflect.Value, name string, found map[string]reflect.Value, seen 
 		f, at := of.Field(i), name+of.Type().Field(i).Name
 		switch {
 		case slices.Contains(keeps, at):
-		case f.Kind() == reflect.Pointer && strings.HasPrefix(f.Type().Elem().Name(), "LRU["):
-			if f.IsNil() {
-				found[at] = reflect.ValueOf([]int{})
-			} else {
-				found[at] = f.Elem().FieldByName("items")
-			}
+		case strings.HasPrefix(f.Type().Name(), "Cache["):
+			found[at+".entries"] = reflect.ValueOf(make([]struct{}, f.FieldByName("size").Int()))
 		case f.Kind() == reflect.Struct:
 			memory(f, at+".", found, seen)
 		case f.Kind() == reflect.Pointer && !f.IsNil() && strings.Contains(f.Type().Elem().PkgPath(), "/core/") && f.Elem().Kind() == reflect.Struct:

@@ -119,8 +119,6 @@ type Peers interface {
 type Core struct {
 	// Restarts lets the nodes restart one at a time.
 	Restarts *member.Restarts
-	// JoinRule lets pods join, and retires those that were scaled away.
-	JoinRule *joinrule.Store
 
 	cfg        Config
 	node       domain.Node
@@ -167,6 +165,8 @@ type Core struct {
 
 	// Replication is the cluster's side of a pair for disaster recovery.
 	Replication *replication.Store
+	// JoinRule lets pods join, and retires those that were scaled away.
+	JoinRule *joinrule.Store
 }
 
 // New returns a sealed core.

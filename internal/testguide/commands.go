@@ -110,6 +110,9 @@ func compare(command, output string, eventually bool) string {
 			}
 		}
 	}
+	if pattern == "*" && eventually {
+		return fmt.Sprintf("deadline=$((SECONDS + 60))\nuntil { %s\n}; do ((SECONDS < deadline)) || exit 1; sleep 0.2; done\n", command)
+	}
 	if pattern == "*" {
 		return command + "\n"
 	}
