@@ -199,8 +199,8 @@ func (f *search) consequences(p *conclavev1.Plan) (all []string) {
 	say(f.scope.NamesTokens() && slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindEntity }),
 		"The entities of the selected tokens are disabled too, with all their other tokens. Their passwords and SecretIDs work again after the undo.")
 	say(len(f.outlets) > 0, "Webhooks and rotation policies that the selected callers wrote are suspended, and stay so after an undo: %d.", len(f.outlets))
-	say(f.has(order.Rotate) && slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindStatic }),
-		"The passwords of the static credentials change, and their sessions are closed.")
+	say(f.rotatesPasswords, "The passwords of the static credentials change, and their sessions are closed.")
+	say(f.rotatesKeys, "The transit keys get new versions. Earlier versions still decrypt and verify until you retire them.")
 	say(slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindIssued || t.Shown.Kind == kindIssuer }),
 		"The TLS and SSH certificates are permanently revoked. A server rejects them once it has the new CRL, KRL or OCSP response.")
 	say(len(p.Leases) > 0, "The leased accounts are dropped and their sessions are closed.")

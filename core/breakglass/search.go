@@ -82,6 +82,8 @@ type search struct {
 
 	targets  []*target
 	excluded map[string]*excluded
+	// rotatesKeys and rotatesPasswords say what the static credentials among the targets are.
+	rotatesKeys, rotatesPasswords bool
 	// selected says of the tokens and certificates that were looked at whether they are.
 	selected map[state.Key]bool
 	// ids are those by which the records of readers and wrapped answers know the selected callers.

@@ -149,6 +149,10 @@ func (s *secretSearch) addSecret(item *inventory.Item) (err error) {
 	if !s.has(order.Rotate) {
 		return nil
 	}
+	if t.Shown.Kind == kindStatic {
+		key := item.Kind == engine.KindTransitKey
+		s.rotatesKeys, s.rotatesPasswords = s.rotatesKeys || key, s.rotatesPasswords || !key
+	}
 	switch r := s.rotatorOf(item); {
 	case item.Deleted:
 		t.Shown.Detail = deletedSecret

@@ -131,12 +131,14 @@ func keyFromBackup(ctx context.Context, call *engine.Call, text string) (*key, v
 	return k, restored, nil
 }
 
-// compare reports whether a backup is of this key: they have a version in common, and differ in
-// none. It returns the versions that only the backup has, except for trimmed ones.
+// compare reports whether a backup is of this key: they have a version in common. It returns the
+// versions that only the backup has, except for trimmed ones. It fails for two copies of a key that
+// differ in a version, because either choice would lose that version's data.
 func (k *key) compare(tx engine.Tx, other *key, restored versions) (missing versions, same bool, err error) {
 	if k.kind != other.kind || k.Derived != other.Derived || k.Convergent != other.Convergent {
 		return nil, false, nil
 	}
+	var differs uint32
 	missing = maps.Clone(restored)
 	maps.DeleteFunc(missing, func(number uint32, _ *peerv1.TransitVersionRecord) bool { return number < k.MinAvailable })
 	for number := range k.numbers(tx, versionPrefix, k.MinAvailable) {
@@ -152,10 +154,14 @@ func (k *key) compare(tx engine.Tx, other *key, restored versions) (missing vers
 		if k.kind.asymmetric() { // PKCS #8 has several forms of one key
 			a, b = ours.PublicKey, theirs.PublicKey
 		}
-		if same = subtle.ConstantTimeCompare(a, b) == 1 && (len(theirs.Key) > 0 || len(ours.Key) == 0); !same {
-			return nil, false, nil
+		equal := subtle.ConstantTimeCompare(a, b) == 1
+		if same = same || equal; !equal || len(theirs.Key) == 0 && len(ours.Key) > 0 {
+			differs = number
 		}
 		delete(missing, number)
+	}
+	if same && differs != 0 {
+		return nil, false, precondition("the backup is a copy of the existing key, but has another version %d; restore it under another name, so that both stay usable", differs)
 	}
 	return missing, same, nil
 }

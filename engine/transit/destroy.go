@@ -41,7 +41,16 @@ func (k *key) delete(ctx context.Context, call *engine.Call) error {
 	gone.schedule(call)
 	gone.restrict(call, k)
 	call.Tx.Delete(keyPrefix + k.Name)
-	return gone.planDestruction(call, config.deletionWait)
+	return gone.planDestruction(call, k.wait(config))
+}
+
+// wait returns the waiting period in seconds. A forced restore also replaces a key whose deletion
+// is not allowed, so that key gets at least the default.
+func (k *key) wait(c config) uint64 {
+	if !k.DeletionAllowed {
+		return max(c.deletionWait, defaultWait)
+	}
+	return c.deletionWait
 }
 
 // planDestruction names the time and the timeline in the task. A task with another time belongs to
@@ -72,7 +81,7 @@ func destroyDeleted(call *engine.Call, task string) error {
 		if err != nil {
 			return err
 		}
-		return k.planDestruction(call, config.deletionWait)
+		return k.planDestruction(call, k.wait(config))
 	}
 	switch done, err := k.destroyThrough(call, math.MaxUint32); {
 	case err != nil:

@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // existsOrStays reports false if encrypt would create the key.
@@ -63,10 +64,16 @@ func encrypt(ctx context.Context, call *engine.Call, in *conclavev1.TransitEncry
 	return out, k.create(call, map[uint32]*peerv1.TransitVersionRecord{1: first})
 }
 
+var errAwaitsDestruction = fault.New(fault.NotFound, "encryption key not found: it was deleted; write to keys/NAME/undelete, or create a new key at keys/NAME")
+
 // upsert returns the key that an encryption creates. It is stored only if the request succeeds.
 func upsert(ctx context.Context, call *engine.Call, in *conclavev1.TransitEncryptRequest) (*key, *peerv1.TransitVersionRecord, error) {
 	if config, err := loadConfig(call); err != nil || config.disableUpsert {
 		return nil, nil, cmp.Or(err, error(errNoKey))
+	}
+	// A new key would take the name, and the deleted one could not come back without losing data.
+	if _, err := lastDeleted(call.Tx, call.Path, ""); err != errNotDeleted {
+		return nil, nil, cmp.Or(err, error(errAwaitsDestruction))
 	}
 	kind, err := typeNamed(in.Type, "")
 	if err != nil {

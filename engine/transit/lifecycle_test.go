@@ -181,3 +181,62 @@ func TestNoVersionReachesTheNonceLimit(t *testing.T) {
 	}
 	m.expect("an old version stops", strings.Contains(fmt.Sprint(err), "max_encryptions"), true)
 }
+
+func TestForcedRestoreKeepsAKeyThatHasDiverged(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.write("keys/k", fields{"exportable": true, "allow_plaintext_backup": true})
+	m.write("restore/copy", fields{"backup": m.read("backup/k")["backup"]})
+	m.write("keys/k/rotate", nil)
+	m.write("keys/copy/rotate", nil)
+	sealed := m.encrypt("copy")
+	m.fails(engine.Write, "restore/copy", fields{"backup": m.read("backup/k")["backup"], "force": true}, "has another version 2")
+	m.opens("copy", sealed)
+}
+
+func TestReplacedKeyWaitsUnlessItsDeletionIsAllowed(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	m.write("config/keys", fields{"deletion_wait": 0})
+	m.write("keys/other", fields{"exportable": true, "allow_plaintext_backup": true})
+	m.encrypt("k")
+	m.write("restore/k", fields{"backup": m.read("backup/other")["backup"], "force": true})
+	m.later(6 * day)
+	m.expect("the versions during the wait", m.versions(), 3)
+	m.later(day)
+	m.expect("the versions after the wait", m.versions(), 2)
+}
+
+func TestEncryptionDoesNotReplaceADeletedKey(t *testing.T) {
+	t.Parallel()
+	m := newMount(t)
+	sealed := m.encrypt("k")
+	m.write("keys/k/config", fields{"deletion_allowed": true})
+	m.do(engine.Delete, "keys/k", nil)
+	m.fails(engine.Write, "encrypt/k", fields{"plaintext": ""}, "it was deleted")
+	m.encrypt("k.2")
+	m.write("keys/k/undelete", nil)
+	m.opens("k", sealed)
+	m.do(engine.Delete, "keys/k", nil)
+	m.later(7 * day)
+	m.opens("k", m.encrypt("k"))
+}
+
+func TestRestrictionsAreReappliedToDeletedKeys(t *testing.T) {
+	t.Parallel()
+	lost, restored := newMount(t), newMount(t) // with the same random values
+	for _, m := range []*mount{lost, restored} {
+		m.encrypt("k")
+		m.write("keys/k/config", fields{"deletion_allowed": true})
+		m.do(engine.Delete, "keys/k", nil)
+	}
+	lost.write("keys/k/undelete", nil)
+	lost.write("keys/k/config", fields{"disabled": true})
+	for _, fact := range lost.last.Facts {
+		restored.expect("the error", restored.Hook(fact.Value, func(call *engine.Call) error {
+			_, err := restored.Engine.Reapply(context.Background(), call)
+			return err
+		}), nil)
+	}
+	restored.expect("the undeleted key is disabled", restored.write("keys/k/undelete", nil)["disabled"], true)
+}

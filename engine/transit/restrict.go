@@ -38,8 +38,11 @@ func (k *key) restrict(call *engine.Call, before *key) {
 func reapply(ctx context.Context, call *engine.Call) (note string, err error) {
 	id, restriction, _ := strings.Cut(call.Path, " ")
 	k, err := findByID(call, id)
-	if k == nil {
+	if err != nil {
 		return "", err
+	}
+	if k == nil {
+		return disableDeleted(call.Tx, id)
 	}
 	k = k.edit()
 	if restriction == restrictDisabled && !k.Disabled {
@@ -69,4 +72,15 @@ func reapply(ctx context.Context, call *engine.Call) (note string, err error) {
 		k.MinEncryption = max(k.MinEncryption, k.MinDecryption)
 	}
 	return note, k.save(call.Tx)
+}
+
+// disableDeleted handles a key that the snapshot has as deleted, and that was undeleted and then
+// restricted. Undeleting it again must not lift that restriction.
+func disableDeleted(tx engine.Tx, id string) (note string, err error) {
+	k, err := findDeleted(tx, id)
+	if k == nil || k.Disabled {
+		return "", err
+	}
+	k.Disabled = true
+	return deletedPrefix + id + " was restricted after the snapshot, and is disabled if you undelete it", k.saveAt(tx, deletedPrefix+id)
 }

@@ -208,7 +208,11 @@ func describeUses(r *peerv1.TransitUsageRecord, since int64) string {
 		var callers []string
 		for _, c := range r.Callers {
 			if c.Operation == total.Operation && c.Last >= since && len(callers) < 5 {
-				callers = append(callers, strconv.Quote(c.Caller))
+				name := strconv.Quote(c.Caller)
+				if c.Caller == "" {
+					name = "unnamed callers such as " + c.CallerId
+				}
+				callers = append(callers, name)
 			}
 		}
 		part := total.Operation

@@ -1,11 +1,13 @@
 package transit
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -62,6 +64,9 @@ With FILE, it encrypts locally in the age format, and sends only the file key.
 FILE can be - for standard input.`,
 		Example: "  conclave transit encrypt orders < card.txt\n  conclave transit encrypt orders dump.sql",
 	}, func(t *target, args []string) error {
+		if err := t.checkKey(b.context); err != nil {
+			return err
+		}
 		if len(args) == 1 {
 			return t.convert(args[0], args[0]+extension, out, "Encrypted", func(dst io.Writer, src io.Reader) error {
 				w, err := transitfile.Encrypt(t.Context(), t.key(), dst, b.options()...)
@@ -89,6 +94,47 @@ FILE can be - for standard input.`,
 	}), "FILE"+extension))
 }
 
+// checkKey catches two mistakes that the API accepts, as Vault's does: a mistyped name creates a
+// key, and a key that is not derived ignores the context. It asks for the capabilities first, so
+// that a caller who may only encrypt leaves no denial in the audit log.
+func (t *target) checkKey(context string) error {
+	var may struct{ Capabilities []string }
+	out, err := t.cluster.Call(t.Context(), "write", "sys/capabilities-self", map[string]any{"paths": []string{t.key().Path()}})
+	if err == nil {
+		err = json.Unmarshal(out, &may)
+	}
+	if err == nil && !slices.Contains(may.Capabilities, "read") && !slices.Contains(may.Capabilities, "root") {
+		return nil
+	}
+	var k key
+	if err == nil {
+		_, err = t.call("read", "", nil, &k)
+	}
+	switch {
+	case errors.Is(err, client.ErrDenied):
+		return nil
+	case errors.Is(err, client.ErrNotFound) && strings.Contains(err.Error(), "key not found"):
+		return fmt.Errorf("the key %s does not exist; see 'conclave transit list' and 'conclave transit create'", t.shown())
+	case err == nil && context != "" && !k.Derived:
+		return fmt.Errorf("the key %s is not derived, so --key-context would have no effect; use --associated-data", t.shown())
+	}
+	return err
+}
+
+// holdsValue reports whether a regular file starts like the ciphertext of a value.
+func holdsValue(file string) bool {
+	if info, err := os.Stat(file); file == "-" || err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }()
+	start, _ := io.ReadAll(io.LimitReader(f, 16))
+	return strings.Contains(string(start), "vault:v")
+}
+
 func decryptCommand() *cobra.Command {
 	var b bindings
 	var out output
@@ -103,6 +149,9 @@ With FILE, the output file appears only if the whole file is authentic. Standard
 output gets the data as it is verified, so check the exit code.`,
 		Example: "  conclave transit decrypt orders < card.enc\n  conclave transit decrypt orders dump.sql.age",
 	}, func(t *target, args []string) error {
+		if len(args) == 1 && holdsValue(args[0]) {
+			return cli.Usagef("the file has an encrypted value; pass it on standard input, with < %s", cli.Printable(args[0]))
+		}
 		if len(args) == 1 {
 			return t.convert(args[0], strings.TrimSuffix(args[0], extension), out, "Decrypted", func(dst io.Writer, src io.Reader) error {
 				r, err := transitfile.Decrypt(t.Context(), t.key(), src, b.options()...)

@@ -1,6 +1,7 @@
 package transit
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -57,9 +58,6 @@ HMAC only: hmac`,
 		out, err := t.call("write", "", input, &k)
 		if err != nil {
 			return err
-		}
-		if t.warned { // the only warning is that the key existed
-			return fmt.Errorf("the key %s already exists; see 'conclave transit show %[1]s'", t.shown())
 		}
 		return cli.Show(t.Command, out, cli.Linef("Created the %s key %s.", k.Type, t.shown()))
 	})
@@ -152,6 +150,7 @@ type usage struct {
 		Version         uint32 `json:"version"`
 		Totals, Callers []struct {
 			Operation, Caller string
+			CallerID          string `json:"caller_id"`
 			Count             uint64
 			Last              time.Time
 		}
@@ -184,7 +183,7 @@ func (t *target) usage(below uint32) (cli.Table, []json.RawMessage, error) {
 				}
 				for _, u := range v.Callers {
 					if u.Operation == total.Operation {
-						table.Add(fmt.Sprint(v.Version), u.Operation, u.Caller, fmt.Sprint(u.Count), cli.FormatTime(u.Last))
+						table.Add(fmt.Sprint(v.Version), u.Operation, cmp.Or(u.Caller, "(unnamed, such as "+u.CallerID+")"), fmt.Sprint(u.Count), cli.FormatTime(u.Last))
 						total.Count -= min(u.Count, total.Count)
 					}
 				}

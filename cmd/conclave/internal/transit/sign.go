@@ -4,6 +4,7 @@ import (
 	"crypto"
 	_ "crypto/sha256"
 	_ "crypto/sha512"
+	"errors"
 	"io"
 	"strings"
 
@@ -48,6 +49,14 @@ func (s *signing) message(t *target, file string) ([]byte, []client.TransitOptio
 	return h.Sum(nil), append(options, client.Prehashed()), err
 }
 
+// explainSize rewords the rejection of a digest, which the user has not asked for.
+func explainSize(err error) error {
+	if errors.Is(err, client.ErrInvalid) && strings.Contains(err.Error(), "prehashed must be false") {
+		return errors.New("the file has more than 3 MiB, the limit for Ed25519 and ML-DSA keys; sign a file of checksums, or use an ECDSA or RSA key")
+	}
+	return err
+}
+
 func signCommand() *cobra.Command {
 	var s signing
 	return s.add(onKey(&cobra.Command{
@@ -64,7 +73,7 @@ ECDSA and RSA keys sign files of any size. Ed25519 and ML-DSA keys sign up to
 		}
 		signature, err := t.key().Sign(t.Context(), message, options...)
 		if err != nil {
-			return err
+			return explainSize(err)
 		}
 		return cli.Show(t.Command, map[string]string{"signature": signature}, cli.Line(signature))
 	}))
@@ -77,16 +86,20 @@ func verifyCommand() *cobra.Command {
 		Long:    "Verify the signature of a file. The exit code is 2 if it is not valid.",
 		Example: "  conclave transit verify releases app.tar app.tar.sig",
 	}, func(t *target, args []string) error {
-		signature, err := cli.ReadAll(t.Command, args[1])
+		text, err := cli.ReadAll(t.Command, args[1])
 		if err != nil {
 			return err
+		}
+		signature := strings.TrimSpace(string(text))
+		if signature == "" {
+			return errors.New("the signature file is empty")
 		}
 		message, options, err := s.message(t, args[0])
 		if err == nil {
-			err = t.key().Verify(t.Context(), message, strings.TrimSpace(string(signature)), options...)
+			err = t.key().Verify(t.Context(), message, signature, options...)
 		}
 		if err != nil {
-			return err
+			return explainSize(err)
 		}
 		return cli.Show(t.Command, map[string]bool{"valid": true}, cli.Linef("The signature of %s is valid.", cli.Printable(args[0])))
 	}))

@@ -4,6 +4,8 @@ package transit
 
 import (
 	"encoding/json"
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -30,8 +32,6 @@ type target struct {
 	*cobra.Command
 	cluster     *client.Client
 	mount, name string
-	// warned says that the last response had a warning.
-	warned bool
 }
 
 // onKey makes a command run for the key in its first argument.
@@ -59,7 +59,8 @@ func (t *target) key() *client.TransitKey { return t.cluster.TransitKey(t.mount,
 // shown is the key in messages.
 func (t *target) shown() string { return cli.Printable(t.mount + "/" + t.name) }
 
-// call sends a request to the key's path, or below it, and prints its warnings.
+// call sends a request to the key's path, or below it, and prints its warnings. Creating a key that
+// exists is an error here, although the API only warns.
 func (t *target) call(verb, below string, input, output any) (json.RawMessage, error) {
 	request := &conclavev1.CallRequest{Verb: verb, Path: t.key().Path() + below}
 	if input != nil {
@@ -72,7 +73,9 @@ func (t *target) call(verb, below string, input, output any) (json.RawMessage, e
 	if err != nil {
 		return nil, err
 	}
-	t.warned = len(r.Warnings) > 0
+	if below == "" && verb == "write" && slices.ContainsFunc(r.Warnings, func(w string) bool { return strings.Contains(w, "already existed") }) {
+		return nil, fmt.Errorf("the key %s already exists; see 'conclave transit show %[1]s'", t.shown())
+	}
 	if cli.ShowWarnings(t.Command, r); output != nil {
 		err = json.Unmarshal(r.Output, output)
 	}
