@@ -216,7 +216,7 @@ func importVersion(_ context.Context, call *engine.Call, in *conclavev1.TransitI
 		return nil, err
 	}
 	if !k.Imported {
-		return nil, precondition("import_version requires a key that was imported, and never rotated in Conclave")
+		return nil, precondition("a version can be imported only into a key that was imported, and never rotated in Conclave")
 	}
 	r, err := k.kind.imported(call, in)
 	switch {

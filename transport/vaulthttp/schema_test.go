@@ -451,6 +451,8 @@ var notSent = map[string]string{
 	"/sys/storage/raft/snapshot":       "the body is a snapshot",
 	"/sys/storage/raft/snapshot-force": "the body is a snapshot",
 	"/pki/ocsp":                        "the body is DER",
+	"/transit/encrypt/{name}":          "it needs either plaintext or batch_input",
+	"/transit/rewrap/{name}":           "it needs either ciphertext or batch_input",
 	"/sys/dr/follow":                   "the token is required unless the cluster is fenced",
 }
 
