@@ -220,7 +220,7 @@ func TestRejections(t *testing.T) {
 		{"decrypt/k", fields{"ciphertext": m.encrypt("k"), "padding_scheme": "pkcs1v15"}, "not supported"},
 		{"decrypt/k", fields{"ciphertext": m.encrypt("k"), "associated_data": b64("x")}, "authentication failed"},
 		{"keys/k/config", fields{"min_decryption_version": 2}, "cannot exceed"},
-		{"keys/k/import_version", fields{"ciphertext": b64("x")}, "requires a key that was imported"},
+		{"keys/k/import_version", fields{"ciphertext": b64("x")}, "only into a key that was imported"},
 	} {
 		m.fails(engine.Write, c.path, c.input, c.want)
 	}
