@@ -58,10 +58,10 @@ type attribute struct {
 
 // gcmParams is CK_GCM_PARAMS.
 type gcmParams struct {
-	iv               unsafe.Pointer
-	ivSize, ivBits   uintptr
-	aad              unsafe.Pointer
-	aadSize, tagBits uintptr
+	iv             unsafe.Pointer
+	ivSize, ivBits uintptr
+	_              unsafe.Pointer // pAAD
+	_, tagBits     uintptr
 }
 
 // tokenInfo is CK_TOKEN_INFO.

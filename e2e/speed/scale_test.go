@@ -157,8 +157,8 @@ func measureFootprint(t *testing.T, c *harness.Cluster, secrets int) footprint {
 
 // diskUse returns the size of a node's Raft log and snapshots.
 func diskUse(t *testing.T, n *harness.Node) (size int) {
-	logs, _ := filepath.Glob(filepath.Join(n.Dir, "raft.*"))
-	snapshots, _ := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*", "*"))
+	logs, _ := filepath.Glob(filepath.Join(n.Dir, "raft", "raft.*"))
+	snapshots, _ := filepath.Glob(filepath.Join(n.Dir, "raft", "snapshots", "*", "*"))
 	for _, path := range append(logs, snapshots...) {
 		if info, err := os.Stat(path); err == nil { // unless a newer snapshot has replaced it
 			size += int(info.Size())

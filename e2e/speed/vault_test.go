@@ -33,7 +33,7 @@ func (s *system) changes(x request, clients int) load.Way {
 }
 
 func snapshotsOf(t *testing.T, n *harness.Node) []string {
-	found, err := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*"))
+	found, err := filepath.Glob(filepath.Join(n.Dir, "raft", "snapshots", "*"))
 	if err != nil {
 		t.Fatal(err)
 	}

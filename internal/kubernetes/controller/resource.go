@@ -85,7 +85,7 @@ func (s *spec) render(v *agent.Value) (map[string][]byte, error) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(data)) {
 		if !secretKey.MatchString(key) {
-			return nil, fmt.Errorf("%.80q is not a valid key of a Secret: name the keys in spec.templates, with letters, digits and the characters - _ .", key)
+			return nil, fmt.Errorf("%.80q is not a valid key of a Secret: name the keys in spec.templates, with letters, digits, hyphens, underscores and dots", key)
 		}
 	}
 	return data, nil
