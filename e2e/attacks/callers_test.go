@@ -63,12 +63,12 @@ func TestWrongCallersOfEveryMethod(t *testing.T) {
 				if slices.Contains(anonymous, short(m)) {
 					continue
 				}
-				var in proto.Message = requests[short(m)](w)
-				before := revision(t, w.conn)
-				if got, err := verdict(call(soon(t), conn, m, in)); err != nil || got != caller.want {
-					t.Errorf("%s: %s, %v; want %s", short(m), got, err, caller.want)
-				}
-				if after := revision(t, w.conn); after != before {
+				var in proto.Message
+				if w.changedBy(t, func() { in = requests[short(m)](w) }, func() {
+					if got, err := verdict(call(soon(t), conn, m, in)); err != nil || got != caller.want {
+						t.Errorf("%s: %s, %v; want %s", short(m), got, err, caller.want)
+					}
+				}) {
 					t.Errorf("%s has changed the state", short(m))
 				}
 			}

@@ -78,21 +78,21 @@ func TestLongList(t *testing.T) {
 // Strangers who try tokens without end get nothing, and leave nothing behind.
 func TestFloodOfJoins(t *testing.T) {
 	w := newWorld(t, start(t, 1), 0)
-	before := revision(t, w.conn)
-	var strangers sync.WaitGroup
-	for range 8 {
-		conn := conclavev1.NewSysClient(connect(t, w.api(0), identity{}))
-		strangers.Go(func() {
-			for range 250 {
-				in := &conclavev1.JoinRequest{Secret: w.name(), NodeId: w.name(), CertificateRequest: w.csr}
-				if _, err := conn.Join(soon(t), in); err == nil {
-					t.Error("an invented token lets a node in")
+	if w.changedBy(t, nil, func() {
+		var strangers sync.WaitGroup
+		for range 8 {
+			conn := conclavev1.NewSysClient(connect(t, w.api(0), identity{}))
+			strangers.Go(func() {
+				for range 250 {
+					in := &conclavev1.JoinRequest{Secret: w.name(), NodeId: w.name(), CertificateRequest: w.csr}
+					if _, err := conn.Join(soon(t), in); err == nil {
+						t.Error("an invented token lets a node in")
+					}
 				}
-			}
-		})
-	}
-	strangers.Wait()
-	if after := revision(t, w.conn); after != before {
+			})
+		}
+		strangers.Wait()
+	}) {
 		t.Error("refused joins have changed the state")
 	}
 	w.secret()

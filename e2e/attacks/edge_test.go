@@ -195,14 +195,14 @@ func TestHeaders(t *testing.T) {
 		"a long idempotency key":    metadata.Pairs("authorization", root, "conclave-idempotency-key", strings.Repeat(canary, 10)),
 	} {
 		for _, m := range methods("KV.Put", "Sys.ListMounts") {
-			before := revision(t, w.conn)
-			_, err := call(metadata.NewOutgoingContext(soon(t), md), connect(t, w.api(0), identity{}), m, requests[short(m)](w))
-			if err == nil {
-				t.Errorf("%s: %s is answered", name, short(m))
-			} else if strings.Contains(err.Error(), canary) || strings.Contains(err.Error(), w.RootToken) {
-				t.Errorf("%s: the error repeats the value: %v", name, err)
-			}
-			if after := revision(t, w.conn); after != before {
+			if w.changedBy(t, nil, func() {
+				_, err := call(metadata.NewOutgoingContext(soon(t), md), connect(t, w.api(0), identity{}), m, requests[short(m)](w))
+				if err == nil {
+					t.Errorf("%s: %s is answered", name, short(m))
+				} else if strings.Contains(err.Error(), canary) || strings.Contains(err.Error(), w.RootToken) {
+					t.Errorf("%s: the error repeats the value: %v", name, err)
+				}
+			}) {
 				t.Errorf("%s: %s has changed the state", name, short(m))
 			}
 		}

@@ -302,12 +302,12 @@ func TestHeadersOverHTTP(t *testing.T) {
 		if strings.HasPrefix(x.path, "?") {
 			path = "/v1/secret/data/a" + x.path
 		}
-		before := revision(t, w.conn)
-		r := w.ask(t, 0, identity{}, "GET", path, "", x.headers...)
-		if r.status != x.want || strings.Contains(r.text, canary) || strings.Contains(r.text, root) {
-			t.Errorf("%s: answered with %d %.300s; want %d", x.name, r.status, r.text, x.want)
-		}
-		if revision(t, w.conn) != before {
+		if w.changedBy(t, nil, func() {
+			r := w.ask(t, 0, identity{}, "GET", path, "", x.headers...)
+			if r.status != x.want || strings.Contains(r.text, canary) || strings.Contains(r.text, root) {
+				t.Errorf("%s: answered with %d %.300s; want %d", x.name, r.status, r.text, x.want)
+			}
+		}) {
 			t.Errorf("%s: the state has changed", x.name)
 		}
 	}
@@ -394,16 +394,16 @@ func TestBodiesOverHTTP(t *testing.T) {
 			if who.token == "" && want == 400 && x.name != "a long form" {
 				want = 403 // whoever it is, it is not looked at
 			}
-			before := revision(t, w.conn)
-			r := w.ask(t, 0, who, "POST", "/v1/secret/data/"+w.name(), x.body, x.headers...)
-			if want == 501 { // by the library
-				if r.status != want {
-					t.Errorf("%s: %d %s", x.name, r.status, r.text)
+			if w.changedBy(t, nil, func() {
+				r := w.ask(t, 0, who, "POST", "/v1/secret/data/"+w.name(), x.body, x.headers...)
+				if want == 501 { // by the library
+					if r.status != want {
+						t.Errorf("%s: %d %s", x.name, r.status, r.text)
+					}
+				} else {
+					r.refused(t, x.name, want)
 				}
-			} else {
-				r.refused(t, x.name, want)
-			}
-			if revision(t, w.conn) != before {
+			}) {
 				t.Errorf("%s: the state has changed", x.name)
 			}
 		}

@@ -169,3 +169,19 @@ func revision(t testing.TB, c grpc.ClientConnInterface) uint64 {
 	}
 	return r.Revision.Index
 }
+
+// changedBy reports whether an attempt changes the state. The leader's own jobs also write, but not
+// during every attempt. Prepare, if set, runs before each one.
+func (w *world) changedBy(t testing.TB, prepare, attempt func()) bool {
+	t.Helper()
+	for range 4 {
+		if prepare != nil {
+			prepare()
+		}
+		before := revision(t, w.conn)
+		if attempt(); revision(t, w.conn) == before {
+			return false
+		}
+	}
+	return true
+}
