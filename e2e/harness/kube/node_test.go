@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/kube"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // host describes what a kubelet, a container runtime or a network plugin would change.
@@ -22,6 +23,7 @@ func host(t *testing.T) string {
 }
 
 func TestNodeIsIsolated(t *testing.T) {
+	testsize.FullOnly(t, "it needs a Kubernetes node")
 	before := host(t)
 	var home string
 	t.Run("running", func(t *testing.T) {
