@@ -112,8 +112,9 @@ func TestRolesThatLeadToLoginsGetAWarning(t *testing.T) {
 		}
 	}
 	for role, warns := range map[string]bool{
-		`"allowed_domains": "example.com", "allow_subdomains": true`: true,
 		`"allow_any_name": true`: true,
+
+		`"allowed_domains": "example.com", "allow_subdomains": true`:                       true,
 		`"allowed_domains": "example.com", "allow_subdomains": true, "client_flag": false`: false,
 		`"allowed_domains": "web.example.com", "allow_subdomains": true`:                   false,
 	} {

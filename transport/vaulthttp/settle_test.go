@@ -142,7 +142,7 @@ func TestWriteOfALostLeaderTakesEffectOnce(t *testing.T) {
 			t.Errorf("a write whose leader was lost after the commit answers %d %v", status, a)
 		}
 		if status, a := e.write(time.Minute, "secret/data/app", `{"data":{"a":"b"}}`); status != http.StatusOK || at(a, "data.version") != "2" {
-			t.Errorf("the same write, made anew, answers %d %v", status, a)
+			t.Errorf("a second, identical write answers %d %v", status, a)
 		}
 	})
 }
