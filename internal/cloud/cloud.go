@@ -15,26 +15,55 @@ import (
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
-// maxResponse bounds the body of a response.
+// maxResponse bounds the body of a response to Send.
 const maxResponse = 1 << 20
 
-// Send sends a request and returns the response. It follows no redirect, because the request has
-// credentials. Every error is fault.Unavailable.
-func Send(transport http.RoundTripper, r *http.Request) (status int, body []byte, err error) {
+// Response is a response of any status.
+type Response struct {
+	Status int
+	Header http.Header
+	Body   []byte
+	// Host is the server that sent it.
+	Host string
+}
+
+// Do sends a request and returns a response of at most limit bytes. It follows no redirect, because
+// the request has credentials. Every error is fault.Unavailable.
+func Do(transport http.RoundTripper, r *http.Request, limit int) (*Response, error) {
+	var body []byte
 	response, err := transport.RoundTrip(r)
 	if err == nil {
 		defer response.Body.Close()
-		body, err = io.ReadAll(io.LimitReader(response.Body, maxResponse+1))
+		body, err = io.ReadAll(io.LimitReader(response.Body, int64(limit)+1))
 	}
 	switch {
 	case r.Context().Err() != nil && err != nil:
-		return 0, nil, fault.Wrap(err, fault.Unavailable, "%s did not respond in time", r.URL.Host)
+		return nil, fault.Wrap(err, fault.Unavailable, "%s did not respond in time", r.URL.Host)
 	case err != nil:
-		return 0, nil, fault.Wrap(err, fault.Unavailable, "cannot reach %s: %s", r.URL.Host, Excerpt(err.Error()))
-	case len(body) > maxResponse:
-		return 0, nil, Malformed(r.URL.Host)
+		return nil, fault.Wrap(err, fault.Unavailable, "cannot reach %s: %s", r.URL.Host, Excerpt(err.Error()))
+	case len(body) > limit:
+		return nil, Malformed(r.URL.Host)
 	}
-	return response.StatusCode, body, nil
+	return &Response{response.StatusCode, response.Header, body, r.URL.Host}, nil
+}
+
+// Send is Do for a small response whose header does not matter.
+func Send(transport http.RoundTripper, r *http.Request) (status int, body []byte, err error) {
+	response, err := Do(transport, r, maxResponse)
+	if err != nil {
+		return 0, nil, err
+	}
+	return response.Status, response.Body, nil
+}
+
+// Rejection is the error for the response's status. Its After is the pause that the service asks
+// for.
+func (r *Response) Rejection(reason string) error {
+	err := fault.From(Rejection(r.Host, r.Status, reason))
+	if err.Kind == fault.Unavailable {
+		err.After = max(err.After, retryAfter(r.Header.Get("Retry-After")))
+	}
+	return err
 }
 
 // Malformed is the error for a response that does not follow the protocol of the service.
@@ -51,7 +80,11 @@ func Rejection(service string, status int, reason string) error {
 	if reason = Excerpt(reason); reason != "" {
 		reason = ": " + reason
 	}
-	return fault.New(kind, "%s responded with status %d%s", service, status, reason)
+	err := fault.New(kind, "%s responded with status %d%s", service, status, reason)
+	if status == http.StatusTooManyRequests {
+		err.After = ThrottlePause
+	}
+	return err
 }
 
 // encoded matches what is long enough to be a 32-byte secret in base64.

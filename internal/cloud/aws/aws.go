@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"strings"
 
@@ -47,54 +48,72 @@ type Error struct {
 
 func (e *Error) Unwrap() error { return e.error }
 
+// Code returns the name of the exception in an error, or an empty string.
+func Code(err error) string {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Code
+	}
+	return ""
+}
+
+// maxResponse has room for a batch of the largest secrets with every character escaped.
+const maxResponse = 10 << 20
+
 // Call performs an action. It wipes the encoded request and response.
 func (c *Client) Call(ctx context.Context, action string, in, out any) error {
-	keys, err := c.Credentials(ctx)
-	if err != nil {
-		return err
-	}
 	body, err := json.Marshal(in)
 	if err != nil {
 		return err
 	}
 	defer clear(body)
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, strings.TrimSuffix(cmp.Or(c.Endpoint, Endpoint(c.Service, c.Region)), "/")+"/", bytes.NewReader(body))
+	response, err := c.Post(ctx, http.Header{"Content-Type": {"application/x-amz-json-1.1"}, "X-Amz-Target": {c.Target + "." + action}}, body)
 	if err != nil {
-		return fault.Wrap(err, fault.Unavailable, "the AWS endpoint or region is not valid")
+		return err
 	}
-	r.Header.Set("Content-Type", "application/x-amz-json-1.1")
-	r.Header.Set("X-Amz-Target", c.Target+"."+action)
+	defer clear(response.Body)
+	switch {
+	case response.Status != http.StatusOK:
+		return rejection(response)
+	case out == nil && len(response.Body) == 0:
+	case json.Unmarshal(response.Body, cmp.Or(out, any(new(struct{})))) != nil:
+		return cloud.Malformed(response.Host)
+	}
+	return nil
+}
+
+// Post signs a request and sends it.
+func (c *Client) Post(ctx context.Context, header http.Header, body []byte) (*cloud.Response, error) {
+	keys, err := c.Credentials(ctx)
+	if err != nil {
+		return nil, err
+	}
+	address := strings.TrimSuffix(cmp.Or(c.Endpoint, Endpoint(c.Service, c.Region)), "/") + "/"
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
+	if err != nil {
+		return nil, fault.Wrap(err, fault.Unavailable, "the AWS endpoint or region is not valid")
+	}
+	r.Header = header.Clone()
 	sum := sha256.Sum256(body)
 	err = sigv4.New().SignRequest(&sigv4.SignRequestInput{
 		Request: r, PayloadHash: sum[:], Service: c.Service, Region: c.Region,
 		Credentials: credentials.Credentials{AccessKeyID: keys.AccessKeyID, SecretAccessKey: keys.SecretAccessKey, SessionToken: keys.SessionToken},
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	status, response, err := cloud.Send(c.Transport, r)
-	defer clear(response)
-	switch {
-	case err != nil:
-		return err
-	case status != http.StatusOK:
-		return rejection(r.URL.Host, status, response)
-	case json.Unmarshal(response, out) != nil:
-		return cloud.Malformed(r.URL.Host)
-	}
-	return nil
+	return cloud.Do(c.Transport, r, maxResponse)
 }
 
-func rejection(host string, status int, body []byte) error {
+func rejection(response *cloud.Response) error {
 	var e struct {
 		Type    string `json:"__type"`
 		Message string
 	}
-	_ = json.Unmarshal(body, &e) // a proxy sends HTML
+	_ = json.Unmarshal(response.Body, &e) // a proxy sends HTML
 	code := e.Type[strings.LastIndexByte(e.Type, '#')+1:]
-	err := cloud.Rejection(host, status, code+" "+e.Message)
+	err := fault.From(response.Rejection(code + " " + e.Message))
 	if code == "ThrottlingException" { // it comes with status 400
-		err = fault.New(fault.Unavailable, "%s", err)
+		err.Kind, err.After = fault.Unavailable, max(err.After, cloud.ThrottlePause)
 	}
 	return &Error{code, err}
 }

@@ -23,8 +23,19 @@ type Credentials struct {
 
 func (c Credentials) complete() bool { return c.AccessKeyID != "" && c.SecretAccessKey != "" }
 
-// Source returns credentials. The sources of this package keep none between calls.
+// Source returns credentials. Only Cached keeps them between calls.
 type Source func(context.Context) (Credentials, error)
+
+// Static returns the same credentials every time.
+func Static(c Credentials) Source {
+	return func(context.Context) (Credentials, error) { return c, nil }
+}
+
+// Cached reuses the credentials of a source for a few minutes.
+func Cached(source Source) Source {
+	var cache cloud.Cache[Credentials]
+	return func(ctx context.Context) (Credentials, error) { return cache.Get(ctx, source) }
+}
 
 // File reads the profile "default" of a shared credentials file.
 func File(path string) Source {
@@ -70,8 +81,13 @@ func Environment(getenv func(string) string) Source {
 
 // WebIdentity assumes a role at an STS endpoint with the OIDC token in a file.
 func WebIdentity(transport http.RoundTripper, endpoint, role, tokenFile string) Source {
+	return Federated(transport, endpoint, role, func(context.Context) (string, error) { return cloud.ReadToken(tokenFile) })
+}
+
+// Federated assumes a role at an STS endpoint with an OIDC token.
+func Federated(transport http.RoundTripper, endpoint, role string, identity func(context.Context) (string, error)) Source {
 	return func(ctx context.Context) (Credentials, error) {
-		token, err := cloud.ReadToken(tokenFile)
+		token, err := identity(ctx)
 		if err != nil {
 			return Credentials{}, err
 		}

@@ -1,0 +1,58 @@
+package secretsmanager_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/cloud"
+	"github.com/conclave-secrets/conclave/internal/cloud/aws"
+	sm "github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
+	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func TestPagesAndBatches(t *testing.T) {
+	t.Parallel()
+	server, largest := smtest.Start(t), strings.Repeat("<", sm.MaxValue) // six bytes each in JSON
+	for i := range sm.MaxPage + 1 {
+		server.Set(fmt.Sprint("app/", i), sm.Text(largest))
+	}
+	server.ThrottleEvery(2)
+	var ids []string
+	for token := ""; ids == nil || token != ""; {
+		err := cloud.Retry(t.Context(), func() error {
+			page, next, err := server.Client().List(t.Context(), token)
+			for _, s := range page {
+				ids, token = append(ids, s.ARN), next
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	server.ThrottleEvery(0)
+	values, failures, err := server.Client().BatchGet(t.Context(), append(ids[:sm.MaxBatch-1], "missing"))
+	if err != nil || len(ids) != sm.MaxPage+1 || string(values[0].Bytes()) != largest || failures[0].ErrorCode != sm.NotFound {
+		t.Fatalf("%d listed, %d read, %v, %v", len(ids), len(values), failures, err)
+	}
+}
+
+func TestResponseOfAnotherServiceIsNoSuccess(t *testing.T) {
+	t.Parallel()
+	for _, body := range []string{"", "{}", "<html>Sign in</html>"} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, body) }))
+		t.Cleanup(server.Close)
+		c := sm.New(server.Client().Transport, aws.Static(aws.Credentials{}), smtest.Region, server.URL)
+		_, _, listed := c.List(t.Context(), "")
+		_, read := c.Get(t.Context(), "a")
+		for _, err := range []error{listed, read, c.Delete(t.Context(), "a")} {
+			if !fault.Is(err, fault.Unavailable) {
+				t.Errorf("%q: %v", body, err)
+			}
+		}
+	}
+}
