@@ -141,6 +141,7 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 			return FromError(err)
 		}
 		node := stale.choose(n, w)
+		r.shown = node.link.generation.Load()
 		err = node.attempt(attempt, r.patience(), r.whileBusy(ctx), method, in, out, options)
 		if stale.answered(ctx, node, err); err == nil {
 			if t != nil && len(t.header[leaderHeader]) > 0 {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
@@ -25,8 +26,7 @@ func TestReplacedCertificateIsNoticedAndUsed(t *testing.T) {
 		issue()
 		c := cluster.client(client.Config{Identity: func() ([]byte, []byte, error) { pair := issued.Load(); return pair[0], pair[1], nil }},
 			cluster.node(func(ctx context.Context, _ call) (any, error) {
-				p, _ := peer.FromContext(ctx)
-				return object(1, string(ca.EncodeCertificates(p.AuthInfo.(credentials.TLSInfo).State.PeerCertificates[0].Raw))), nil
+				return object(1, presented(ctx)), nil
 			}))
 		for range 2 {
 			replaced := c.WatchIdentity()
@@ -42,4 +42,44 @@ func TestReplacedCertificateIsNoticedAndUsed(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Two requests are rejected on one connection. The first reconnects with the new certificate before
+// the second handles its rejection, which therefore finds the newest certificate already in use.
+func TestRejectionOnAReplacedConnectionIsRetried(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t)
+		oldCertificate, oldKey := cluster.identity(ca.Subject{Role: ca.Operator, Name: "app"})
+		newCertificate, newKey := cluster.identity(ca.Subject{Role: ca.Operator, Name: "app"})
+		var rejected, overtaken atomic.Bool
+		var c *client.Client
+		identity := func() ([]byte, []byte, error) {
+			if !rejected.Load() {
+				return oldCertificate, oldKey, nil
+			}
+			if overtaken.CompareAndSwap(false, true) {
+				if _, err := c.KV("").Get(t.Context(), "first"); err != nil {
+					t.Errorf("the first request: %v", err)
+				}
+			}
+			return newCertificate, newKey, nil
+		}
+		c = cluster.client(client.Config{Identity: identity}, cluster.node(func(ctx context.Context, _ call) (any, error) {
+			if presented(ctx) == string(oldCertificate) {
+				rejected.Store(true)
+				return nil, refusal(codes.Unauthenticated, "unauthenticated", "the CA is retired")
+			}
+			return object(1, "{}"), nil
+		}))
+		if _, err := c.KV("").Get(t.Context(), "second"); err != nil || !overtaken.Load() {
+			t.Errorf("the second request: %v; overtaken: %t", err, overtaken.Load())
+		}
+	})
+}
+
+// presented returns the caller's certificate as PEM.
+func presented(ctx context.Context) string {
+	p, _ := peer.FromContext(ctx)
+	return string(ca.EncodeCertificates(p.AuthInfo.(credentials.TLSInfo).State.PeerCertificates[0].Raw))
 }

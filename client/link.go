@@ -23,6 +23,8 @@ type link struct {
 	mu    sync.Mutex
 	conn  net.Conn
 	shown []byte
+	// generation counts how often another certificate has replaced the one shown.
+	generation atomic.Uint64
 	// heard is when the node has sent something last, in nanoseconds since start.
 	heard atomic.Int64
 	start time.Time
@@ -97,8 +99,12 @@ func (n *nodes) tls(l *link) *tls.Config {
 			}
 			l.mu.Lock()
 			defer l.mu.Unlock()
+			previous := l.shown
 			if l.shown = nil; len(identity.Certificate) > 0 {
 				l.shown = identity.Certificate[0]
+			}
+			if previous != nil && !bytes.Equal(previous, l.shown) {
+				l.generation.Add(1)
 			}
 			return identity, nil
 		},
@@ -148,6 +154,12 @@ func (n *nodes) identity() (*tls.Certificate, error) {
 		return nil, invalid("the client certificate does not match its key: check CONCLAVE_CLIENT_CERT and CONCLAVE_CLIENT_KEY, or log in again")
 	}
 	return &pair, nil
+}
+
+// renewedSince reports whether a retry presents a newer certificate than an attempt that began at
+// the given generation. A concurrent request may have reconnected already.
+func (n *nodes) renewedSince(l *link, generation uint64) bool {
+	return n.renew(l) || l.generation.Load() != generation
 }
 
 // renew ends the connection of a node if a newer certificate than the one shown there can be had. A

@@ -37,6 +37,7 @@ type retry struct {
 	down     int       // failures in a row at nodes that were sealed or could not be reached
 	renewals int       // how often a connection was made anew, or a newer token taken, for this call
 	token    string    // of the last attempt
+	shown    uint64    // the generation of the certificate when the last attempt began
 	unknown  bool      // an attempt may have taken effect
 	answer   *Error    // the last one of a node that was neither sealed nor out of reach
 	last     *Error    // of the last attempt that the context did not interrupt
@@ -152,7 +153,7 @@ func (r *retry) note(at *node, e *Error, uncertain bool) {
 func (r *retry) final(ctx context.Context, at *node, e *Error) error {
 	switch e.Reason {
 	case ErrUnauthenticated:
-		if r.renewals < 2*len(r.nodes.all()) && (r.nodes.renew(&at.link) || r.way != login && !r.unknown && !hasFixedToken(ctx) && r.nodes.replaced(r.token)) { // each node has a connection of its own
+		if r.renewals < 2*len(r.nodes.all()) && (r.nodes.renewedSince(&at.link, r.shown) || r.way != login && !r.unknown && !hasFixedToken(ctx) && r.nodes.replaced(r.token)) { // each node has a connection of its own
 			r.renewals++
 			return nil
 		}

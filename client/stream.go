@@ -15,6 +15,7 @@ type stream struct {
 	nodes  *nodes
 	node   *node
 	token  string
+	shown  uint64 // the generation of the certificate when the stream began
 	cancel context.CancelFunc
 	first  *silenceTimer // cancels; nil once something has arrived
 }
@@ -29,6 +30,7 @@ func (n *nodes) NewStream(ctx context.Context, desc *grpc.StreamDesc, method str
 		return nil, err
 	}
 	s := &stream{ctx: ctx, nodes: n, node: n.choose(read), token: token}
+	s.shown = s.node.link.generation.Load()
 	inner, cancel := context.WithCancel(inner)
 	s.cancel = cancel
 	if !desc.ClientStreams { // else the first word is the last: the answer to all that was sent
@@ -67,7 +69,7 @@ func (s *stream) fail(err error) error {
 	case e.passing():
 		s.nodes.leave(s.node)
 	case e.Reason == ErrUnauthenticated:
-		e.renewed = s.nodes.renew(&s.node.link) || s.nodes.replaced(s.token)
+		e.renewed = s.nodes.renewedSince(&s.node.link, s.shown) || s.nodes.replaced(s.token)
 	}
 	return e
 }
