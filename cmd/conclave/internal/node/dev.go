@@ -19,13 +19,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/demo"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
 // DevCommand returns "conclave dev".
 func DevCommand() *cobra.Command {
 	var dir string
-	var env bool
+	var env, example bool
 	c := &cobra.Command{
 		Use:   "dev",
 		Short: "Start a local development cluster",
@@ -38,22 +39,27 @@ If the default ports are in use, the cluster picks free ports. A second dev
 cluster gets its own context and prints the context name.`,
 		Example: `  conclave dev
   eval "$(conclave dev --env)"      # in a second terminal
+  conclave dev --demo
   conclave dev --data-dir ~/conclave-dev`,
 		Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if env {
 				return devEnv(c)
 			}
-			return dev(c, dir)
+			if example && dir != "" {
+				return cli.Usagef("--demo needs a new cluster, and cannot be combined with --data-dir")
+			}
+			return dev(c, dir, example)
 		},
 	}
 	c.Flags().StringVar(&dir, "data-dir", "", "keep the data in this `directory` (default: a temporary one, deleted on exit)")
+	c.Flags().BoolVar(&example, "demo", false, "fill the cluster with the data of an example company")
 	c.Flags().BoolVar(&env, "env", false, "print the environment variables for the running dev cluster")
 	return c
 }
 
 // dev keeps the data of a cluster that has failed, because its log tells why.
-func dev(c *cobra.Command, dir string) (err error) {
+func dev(c *cobra.Command, dir string, example bool) (err error) {
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	c.PrintErrln("Starting a three-node cluster...")
@@ -94,6 +100,13 @@ func dev(c *cobra.Command, dir string) (err error) {
 		return fmt.Errorf("the cluster failed to start: %w\nSee the log at %s", err, log.Name())
 	}
 	defer func() { _ = cluster.Stop() }()
+	if example {
+		cli.Spinner.Start("creating the example company and running a drill")
+		err := demo.Fill(ctx, cluster.Config)
+		if cli.Spinner.Stop(); err != nil {
+			return fmt.Errorf("%w\nSee the log at %s", err, log.Name())
+		}
+	}
 	name := freeDevContext(c, cluster.Config.Cluster)
 	defer forgetDev(name)
 	if err := publishDev(name, cluster.Config, dir, cluster.Vault[0]); err != nil {

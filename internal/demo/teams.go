@@ -1,0 +1,64 @@
+package demo
+
+import (
+	"crypto/rand"
+	"fmt"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+var teams = []string{"payments", "shop", "platform"}
+
+type person struct {
+	entity   any
+	password string
+}
+
+const (
+	leadPolicy = `path "secret/data/%[1]s/*" {
+  capabilities = ["create", "read", "update", "delete"]
+}
+
+path "secret/metadata/%[1]s/*" {
+  capabilities = ["read", "list"]
+}
+`
+	developerPolicy = "environment = \"dev\"\n\n" + leadPolicy
+	auditorPolicy   = `path "secret/metadata/*" {
+  capabilities = ["read", "list"]
+}
+
+path "sys/policies/acl/*" {
+  capabilities = ["read", "list"]
+}
+`
+)
+
+func (c *company) addTeams() {
+	c.write("sys/auth/userpass", fields{"type": "userpass", "description": "Employees"})
+	accessor := c.read("sys/auth/userpass")["accessor"]
+	for _, team := range teams {
+		lead, developer := c.addPerson(team+"-lead", accessor), c.addPerson(team+"-developer", accessor)
+		c.addGroup(team, fmt.Sprintf(developerPolicy, team), lead, developer)
+		c.addGroup(team+"-leads", fmt.Sprintf(leadPolicy, team), lead)
+	}
+	c.addGroup("auditors", auditorPolicy, c.addPerson("auditor", accessor))
+}
+
+func (c *company) addPerson(name string, accessor any) (entity any) {
+	p := person{entity: c.write("identity/entity", fields{"name": name})["id"], password: rand.Text()}
+	c.write("auth/userpass/users/"+name, fields{"password": p.password})
+	c.write("identity/entity-alias", fields{"name": name, "canonical_id": p.entity, "mount_accessor": accessor})
+	c.people[name] = p
+	return p.entity
+}
+
+// addGroup creates a group and a policy of the same name.
+func (c *company) addGroup(name, policy string, members ...any) {
+	c.write("sys/policies/acl/"+name, fields{"policy": policy})
+	c.write("identity/group/name/"+name, fields{"policies": []string{name}, "member_entity_ids": members})
+}
+
+func (c *company) as(name string, work func(*client.Client)) {
+	c.loggedIn("auth/userpass/login/"+name, fields{"password": c.people[name].password}, work)
+}
