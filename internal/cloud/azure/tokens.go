@@ -11,9 +11,16 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// Source returns an access token for a resource. The sources of this package keep none between
-// calls.
+// Source returns an access token for a resource. Only Cached keeps one between calls.
 type Source func(ctx context.Context, resource string) (string, error)
+
+// Cached reuses the tokens of a source for a few minutes. The result serves a single vault.
+func Cached(source Source) Source {
+	var cache cloud.Cache[string]
+	return func(ctx context.Context, resource string) (string, error) {
+		return cache.Get(ctx, func(ctx context.Context) (string, error) { return source(ctx, resource) })
+	}
+}
 
 // Application is an app registration in Microsoft Entra ID.
 type Application struct {

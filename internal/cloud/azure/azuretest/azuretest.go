@@ -1,5 +1,6 @@
 // Package azuretest is a stand-in for Azure Key Vault and its login services, which cannot run
-// locally. It follows Microsoft's REST reference, and e2e/seals tests it with Microsoft's SDK.
+// locally. It follows Microsoft's REST reference, and e2e/seals and e2e/stores test it with
+// Microsoft's SDK.
 package azuretest
 
 import (
@@ -17,6 +18,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/cloud/cloudtest"
 )
 
 // The application that the server knows.
@@ -33,12 +36,18 @@ type Server struct {
 	URL, CAFile, Metadata string
 	// Credential is the application's client secret, and also its federated token.
 	Credential string
+	// Limiter applies to requests for secrets.
+	cloudtest.Limiter
 
-	token string
-	mu    sync.Mutex
+	transport http.RoundTripper
+	token     string
+	mu        sync.Mutex
 	// keys are by "NAME/VERSION", and newest has the versions by name.
 	keys   map[string]*rsa.PrivateKey
 	newest map[string]string
+	// secrets are by lowercase name.
+	secrets map[string]*secret
+	writes  int
 }
 
 // Start starts a server on loopback addresses.
@@ -49,9 +58,11 @@ func Start(t testing.TB) *Server {
 	mux.HandleFunc("POST /"+Tenant+"/oauth2/v2.0/token", s.login)
 	mux.HandleFunc("POST /keys/{name}/{operation}", s.operate)
 	mux.HandleFunc("POST /keys/{name}/{version}/{operation}", s.operate)
+	s.serveSecrets(mux)
 	vault, metadata := httptest.NewTLSServer(mux), httptest.NewServer(http.HandlerFunc(s.managedLogin))
 	t.Cleanup(vault.Close)
 	t.Cleanup(metadata.Close)
+	s.transport = vault.Client().Transport
 	s.URL, s.Metadata, s.CAFile = vault.URL, metadata.URL, filepath.Join(t.TempDir(), "ca.crt")
 	if err := os.WriteFile(s.CAFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: vault.Certificate().Raw}), 0o600); err != nil {
 		t.Fatal(err)
@@ -81,7 +92,7 @@ func (s *Server) Disable(name, version string) {
 
 type object = map[string]any
 
-func respond(w http.ResponseWriter, status int, body object) {
+func respond(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(body)
@@ -119,10 +130,17 @@ func (s *Server) managedLogin(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, object{"token_type": "Bearer", "expires_in": "3599", "resource": resource, "access_token": s.token})
 }
 
+func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) bool {
+	if r.Header.Get("Authorization") == "Bearer "+s.token {
+		return true
+	}
+	w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer authorization="%s/%s", resource=%q`, s.URL, Tenant, resource))
+	reject(w, http.StatusUnauthorized, "Unauthorized", "The request has no valid token.")
+	return false
+}
+
 func (s *Server) operate(w http.ResponseWriter, r *http.Request) {
-	if r.Header.Get("Authorization") != "Bearer "+s.token {
-		w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer authorization="%s/%s", resource=%q`, s.URL, Tenant, resource))
-		reject(w, http.StatusUnauthorized, "Unauthorized", "The request has no valid token.")
+	if !s.authenticate(w, r) {
 		return
 	}
 	name, version := r.PathValue("name"), r.PathValue("version")

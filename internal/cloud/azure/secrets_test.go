@@ -1,0 +1,84 @@
+package azure_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/cloud/azure"
+	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func TestSecretLifecycle(t *testing.T) {
+	v, ctx := azuretest.Start(t).Vault(), t.Context()
+	expect := func(err error, code string) {
+		t.Helper()
+		if (err == nil) != (code == "") || err != nil && !azure.HasCode(err, code) {
+			t.Fatalf("got %v, want %q", err, code)
+		}
+	}
+	set := func() error {
+		_, err := v.SetSecret(ctx, "App-DB", azure.Secret{Value: " é\r\n", Tags: map[string]string{"team": "web"}})
+		return err
+	}
+	expect(set(), "")
+	expect(v.DeleteSecret(ctx, "app-db"), "")
+	expect(set(), azure.BeingDeleted)
+	expect(set(), azure.DeletedButRecoverable)
+	if got, err := v.DeletedSecret(ctx, "app-db"); err != nil || got.Tags["team"] != "web" || got.Value != "" {
+		t.Fatalf("got %+v, %v", got, err)
+	}
+	expect(v.RecoverSecret(ctx, "app-db"), "")
+	if err := set(); !fault.Is(err, fault.Unavailable) {
+		t.Fatalf("during the recovery: %v", err)
+	}
+	expect(set(), "")
+	got, err := v.Secret(ctx, "APP-db")
+	if err != nil || got.Value != " é\r\n" || got.Name() != "App-DB" {
+		t.Fatalf("got %+v, %v", got, err)
+	}
+	expect(v.DisableVersion(ctx, "app-db", got.Version()), "")
+	_, err = v.Secret(ctx, "app-db")
+	expect(err, azure.SecretDisabled)
+	if versions, _, err := v.Versions(ctx, "app-db", ""); err != nil || len(versions) != 2 {
+		t.Fatalf("got %+v, %v", versions, err)
+	}
+}
+
+func TestRateLimit(t *testing.T) {
+	s := azuretest.Start(t)
+	s.Freeze()
+	v := s.Vault()
+	for range 300 {
+		if _, err := v.SetSecret(t.Context(), "a", azure.Secret{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := v.SetSecret(t.Context(), "a", azure.Secret{}); !fault.Is(err, fault.Unavailable) || fault.From(err).After != 10*time.Second {
+		t.Fatalf("write 301: %v", err)
+	}
+}
+
+func TestNextLinkStaysWithTheVault(t *testing.T) {
+	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the token went to another server") }))
+	defer other.Close()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `{"value": [], "nextLink": "%s/secrets?page=2"}`, other.URL)
+	}))
+	defer server.Close()
+	v := &azure.Vault{Transport: server.Client().Transport, URL: server.URL, Tokens: func(context.Context, string) (string, error) { return "t", nil }}
+	_, next, err := v.Secrets(t.Context(), "")
+	if err != nil || next == "" {
+		t.Fatalf("got %q, %v", next, err)
+	}
+	if _, _, err := v.Secrets(t.Context(), next); err == nil {
+		t.Error("a page that links to itself was accepted")
+	}
+	if _, err := v.SetSecret(t.Context(), "a", azure.Secret{}); err == nil {
+		t.Error("a response without the secret counted as a write")
+	}
+}

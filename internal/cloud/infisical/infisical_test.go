@@ -1,0 +1,100 @@
+package infisical_test
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/cloud/infisical"
+	"github.com/conclave-secrets/conclave/internal/cloud/infisical/infisicaltest"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func TestSecretLifecycle(t *testing.T) {
+	s, ctx := infisicaltest.Start(t), t.Context()
+	c := s.Client()
+	c.Tokens = infisical.OIDCAuth(c.Transport, s.URL, infisicaltest.ClientID, infisical.Token(s.ClientSecret))
+	const folder, key = "/app/db", "a b?c#%"
+	metadata := []infisical.Metadata{{Key: "team", Value: "web"}}
+	if _, err := c.Create(ctx, folder, key, "one", metadata); !infisical.NotFound(err) {
+		t.Fatalf("without the folder: %v", err)
+	}
+	for range 2 {
+		if err := c.CreateFolder(ctx, folder); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := c.Create(ctx, folder, key, "one", metadata); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Update(ctx, folder, key, "two\n", nil); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := c.Get(ctx, folder, key); err != nil || got.Value != "two\n" || got.Version != 2 || !slices.Equal(got.Metadata, metadata) {
+		t.Fatalf("got %+v, %v", got, err)
+	}
+	s.Set("/shared", key, "imported")
+	s.Import(folder, "/shared")
+	if err := c.Delete(ctx, folder, key); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Get(ctx, folder, key); !infisical.NotFound(err) {
+		t.Fatalf("after the deletion: %v", err)
+	}
+}
+
+// Infisical responds with status 200 in each of these cases.
+func TestSilentFailuresAreErrors(t *testing.T) {
+	s, ctx := infisicaltest.Start(t), t.Context()
+	c := s.Client()
+	for _, value := range []string{" a", "a\r\n", "a\n\n", "\ufeffa", "${OTHER}", "\xff"} {
+		if _, err := c.Create(ctx, "/", "A", value, nil); !fault.Is(err, fault.Invalid) {
+			t.Errorf("%q: %v", value, err)
+		}
+	}
+	s.Set("/", "HIDDEN", "x", func(s *infisical.Secret) { s.Hidden = true })
+	if _, err := c.Get(ctx, "/", "HIDDEN"); err != infisical.ErrHidden {
+		t.Errorf("a hidden value: %v", err)
+	}
+	s.RequireApproval()
+	if err := c.Delete(ctx, "/", "HIDDEN"); err == nil || !strings.Contains(err.Error(), "approval") || s.Writes() != 0 {
+		t.Errorf("%d writes, %v", s.Writes(), err)
+	}
+}
+
+func TestOtherServersAreNotEmptyStores(t *testing.T) {
+	for body, status := range map[string]int{
+		"<html>": 200, "{}": 200, "<h1>Not Found</h1>": 404, `{"error":"Not Found","message":"Route GET:/api/v4/secrets not found"}`: 404,
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(status)
+			_, _ = io.WriteString(w, body)
+		}))
+		defer server.Close()
+		c := &infisical.Client{Transport: server.Client().Transport, URL: server.URL, Tokens: infisical.Token("t")}
+		_, listErr := c.List(t.Context(), "/")
+		for _, err := range []error{listErr, c.Delete(t.Context(), "/", "A")} {
+			if err == nil || infisical.NotFound(err) {
+				t.Errorf("%s: %v", body, err)
+			}
+		}
+	}
+}
+
+func TestRateLimit(t *testing.T) {
+	s := infisicaltest.Start(t)
+	s.Freeze()
+	c := s.Client()
+	for range 120 {
+		if _, err := c.List(t.Context(), "/"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := c.List(t.Context(), "/"); !fault.Is(err, fault.Unavailable) || fault.From(err).After != time.Minute {
+		t.Fatalf("request 121: %v", err)
+	}
+}

@@ -1,0 +1,234 @@
+// Package infisicaltest is a stand-in for one environment of hosted Infisical. It follows the
+// vendor's API definitions, and e2e/stores tests it with the vendor's SDK.
+package infisicaltest
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/cloud/cloudtest"
+	"github.com/conclave-secrets/conclave/internal/cloud/infisical"
+)
+
+// The identity and environment that the server knows.
+const (
+	ClientID    = "00000000-0000-4000-8000-000000000001"
+	Project     = "00000000-0000-4000-8000-000000000002"
+	Environment = "prod"
+)
+
+const maxBody = 1 << 20
+
+var rate = cloudtest.Rate{Requests: 120, Per: time.Minute}
+
+// Server is the stand-in.
+type Server struct {
+	URL string
+	// ClientSecret is the identity's client secret, and also its federated token.
+	ClientSecret string
+	cloudtest.Limiter
+
+	transport http.RoundTripper
+	token     string
+	mu        sync.Mutex
+	folders   map[string]*folder
+	approval  bool
+	writes    int
+}
+
+type folder struct {
+	secrets  map[string]infisical.Secret
+	personal map[string]string
+	imports  []string
+}
+
+// Start starts a server on a loopback address. Some SDKs still use the older paths, which have the
+// same operations.
+func Start(t testing.TB) *Server {
+	s := &Server{ClientSecret: rand.Text(), token: rand.Text(), folders: map[string]*folder{}}
+	s.ensure("/")
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /api/v1/auth/universal-auth/login", s.login("clientId", "clientSecret"))
+	mux.HandleFunc("POST /api/v1/auth/oidc-auth/login", s.login("identityId", "jwt"))
+	for _, api := range []struct{ secrets, folders, project string }{
+		{"/api/v4/secrets", "/api/v2/folders", "projectId"},
+		{"/api/v3/secrets/raw", "/api/v1/folders", "workspaceId"},
+	} {
+		for pattern, op := range map[string]operation{
+			"GET " + api.secrets:               s.list,
+			"GET " + api.secrets + "/{key}":    s.get,
+			"POST " + api.secrets + "/{key}":   s.change,
+			"PATCH " + api.secrets + "/{key}":  s.change,
+			"DELETE " + api.secrets + "/{key}": s.change,
+			"GET " + api.folders:               s.listFolders,
+			"POST " + api.folders:              s.createFolder,
+		} {
+			mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { respond(w, s.perform(w, r, api.project, op)) })
+		}
+	}
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	s.URL, s.transport = server.URL, server.Client().Transport
+	return s
+}
+
+// Client returns a client that logs in with the client secret.
+func (s *Server) Client() *infisical.Client {
+	tokens := infisical.UniversalAuth(s.transport, s.URL, ClientID, s.ClientSecret)
+	return &infisical.Client{Transport: s.transport, Tokens: tokens, URL: s.URL, Project: Project, Environment: Environment}
+}
+
+// Set writes a secret and creates its folder, as another user would.
+func (s *Server) Set(folder, key, value string, changes ...func(*infisical.Secret)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.ensure(folder)
+	secret := f.next(key)
+	secret.Value = value
+	for _, change := range changes {
+		change(&secret)
+	}
+	f.secrets[key] = secret
+}
+
+// Get returns a secret as it is stored.
+func (s *Server) Get(folder, key string) (secret infisical.Secret, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f := s.folders[folder]; f != nil {
+		secret, ok = f.secrets[key]
+	}
+	return secret, ok
+}
+
+// Override sets the caller's personal value of a secret.
+func (s *Server) Override(folder, key, value string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ensure(folder).personal[key] = value
+}
+
+// Import includes the secrets of another folder in a folder.
+func (s *Server) Import(folder, from string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ensure(from)
+	f := s.ensure(folder)
+	f.imports = append(f.imports, from)
+}
+
+// RequireApproval turns every change of a secret into an approval request.
+func (s *Server) RequireApproval() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.approval = true
+}
+
+// Writes returns the number of requests that changed a secret.
+func (s *Server) Writes() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.writes
+}
+
+func (s *Server) ensure(name string) *folder {
+	if s.folders[name] == nil {
+		s.folders[name] = &folder{secrets: map[string]infisical.Secret{}, personal: map[string]string{}}
+		s.ensure(path.Dir(name))
+	}
+	return s.folders[name]
+}
+
+func (f *folder) next(key string) infisical.Secret {
+	secret := f.secrets[key]
+	secret.ID, secret.Key, secret.Updated = cmp.Or(secret.ID, rand.Text()), key, time.Now().UTC()
+	secret.Version++
+	return secret
+}
+
+type object = map[string]any
+
+// failure is an error response.
+type failure struct {
+	Status  int    `json:"statusCode"`
+	Name    string `json:"error"`
+	Message any    `json:"message"`
+}
+
+func respond(w http.ResponseWriter, body any) {
+	w.Header().Set("Content-Type", "application/json; charset=utf-8")
+	if f, ok := body.(failure); ok {
+		w.WriteHeader(f.Status)
+	}
+	_ = json.NewEncoder(w).Encode(body)
+}
+
+func (s *Server) login(id, credential string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var in map[string]string
+		if json.NewDecoder(r.Body).Decode(&in) != nil || in[id] != ClientID || in[credential] != s.ClientSecret {
+			respond(w, failure{http.StatusUnauthorized, "UnauthorizedError", "The credentials are not valid."})
+			return
+		}
+		respond(w, object{"accessToken": s.token, "expiresIn": 7200, "accessTokenMaxTTL": 7200, "tokenType": "Bearer"})
+	}
+}
+
+// request has the parameters of the query or of the body.
+type request struct {
+	*http.Request
+	body map[string]json.RawMessage
+}
+
+func (r request) text(name string) string {
+	if r.Method == http.MethodGet {
+		return r.URL.Query().Get(name)
+	}
+	var text string
+	_ = json.Unmarshal(r.body[name], &text) // a missing parameter is empty
+	return text
+}
+
+func (r request) folder(parameter string) string { return path.Join("/", r.text(parameter)) }
+
+type operation func(request) any
+
+func (s *Server) perform(w http.ResponseWriter, raw *http.Request, project string, op operation) any {
+	r := request{Request: raw}
+	if r.Header.Get("Authorization") != "Bearer "+s.token {
+		return failure{http.StatusUnauthorized, "UnauthorizedError", "The request has no valid token."}
+	}
+	if !s.Admit(w.Header(), rate) {
+		return failure{http.StatusTooManyRequests, "RateLimitExceeded", "There are too many requests."}
+	}
+	if r.Method != http.MethodGet {
+		err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&r.body)
+		if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+			return failure{http.StatusRequestEntityTooLarge, "PayloadTooLarge", "The body is too large."}
+		} else if err != nil {
+			return invalid("body")
+		}
+	}
+	if r.text(project) != Project || r.text("environment") != Environment {
+		return missing("project or environment")
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return op(r)
+}
+
+func missing(what string) failure {
+	return failure{http.StatusNotFound, "NotFound", "The " + what + " was not found."}
+}
+
+func invalid(parameter string) failure {
+	return failure{http.StatusUnprocessableEntity, "ValidationFailure", []object{{"path": []string{parameter}}}}
+}
