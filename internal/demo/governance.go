@@ -37,7 +37,7 @@ func (c *company) addFindings() {
 		finding("scripts/refund.py", 17, "api-key", rand.Text()))
 	c.report("storefront-repository", "shop", "git")
 	c.report("build-server", "platform", "host",
-		finding("/home/build/.netrc", 3, "password", rand.Text()),
+		finding("/var/lib/build/.netrc", 3, "password", rand.Text()),
 		finding("/etc/cron.d/export", 2, "password", c.get(c.operator, "legacy/ftp", "password")))
 }
 

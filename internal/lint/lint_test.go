@@ -49,6 +49,7 @@ var layers = map[string]string{
 	"e2e":                 "client crypto server auth audit cmd fsm cluster core engine seal transport scan",
 	"scan":                "",
 	// The injector and the sync controller are clients, as the agent is.
+	"internal/demo":       "client",
 	"internal/kubernetes": "client agent",
 	"deploy":              "",
 	"examples":            "client",
