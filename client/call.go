@@ -62,7 +62,7 @@ var ways = map[string]way{
 }
 
 var (
-	loginPath = regexp.MustCompile(`^auth/.+/login(/[^/]+)?$`)
+	loginPath = regexp.MustCompile(`^(auth/.+/login(/[^/]+)?|sys/mfa/validate)$`)
 	// namedLogin matches the paths of a user, role, certificate or group whose name is "login".
 	namedLogin = regexp.MustCompile(`^auth/.+/(users|roles?|certs|groups)/login(/|$)`)
 )

@@ -30,7 +30,10 @@ func (c *call) charge(a *attempt, at *state.Chain) error {
 func (a *attempt) Path(operation int) string {
 	c, op := a.call, &a.call.request.Ops[operation]
 	if c.identity == nil {
-		if t, found := c.core.mounts.Resolve(a.tx.View, op.Verb, op.Path, op.fits); found && t.Mount.Engine.UserNames {
+		switch t, found := c.core.mounts.Resolve(a.tx.View, op.Verb, op.Path, op.fits); {
+		case found && t.Mount.Engine.DirectoryNames:
+			return strings.TrimSuffix(op.Path, t.Rest) + engine.NameKey(t.Rest)
+		case found && t.Mount.Engine.UserNames:
 			if name, err := engine.UserName(t.Rest); err == nil {
 				return strings.TrimSuffix(op.Path, t.Rest) + name
 			}

@@ -42,6 +42,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/lease"
 	"github.com/conclave-secrets/conclave/core/lockout"
 	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/mfa"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/namespace"
 	"github.com/conclave-secrets/conclave/core/password"
@@ -127,6 +128,7 @@ type Core struct {
 	access     access.Policies
 	identities *identity.Store
 	tokens     *token.Store
+	mfa        *mfa.Store
 	authority  *authority.Store
 	members    *member.Store
 	quotas     *quota.Store
@@ -188,6 +190,7 @@ func New(cfg Config) *Core {
 	c.backups = backup.New(c.host, cfg.ID, c.saveArchive)
 	hash := func(value []byte) []byte { return c.unsealer.Keys().Hash(value) }
 	c.cutoffs = cutoff.NewGate(c.tokens)
+	c.mfa = &mfa.Store{Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Admit: c.cutoffs.AdmitLogin}
 	c.tokens.LeastTerm = c.cutoffs.LeastTerm
 	c.checkpoints = checkpoint.New(checkpoint.Parts{
 		Options: cfg.Checkpoints, Host: c.host, Log: cfg.Audit, Node: cfg.ID, Incarnation: cfg.Incarnation, Ask: c.ask, Report: c.report, LeastTerm: c.cutoffs.LeastTerm,
@@ -239,6 +242,7 @@ func New(cfg Config) *Core {
 		c.detections.Domain(), replays.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		c.sinks.Domain(),
+		c.mfa.Domain(),
 		c.seals.Domain(),
 		c.JoinRule.Domain(),
 		found.Domain(),

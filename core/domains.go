@@ -14,6 +14,10 @@ import (
 func (c *Core) builtInMounts() map[string]*mount.Mount {
 	all := map[string]*mount.Mount{}
 	add := func(path string, e *engine.Engine) {
+		if first := all[path]; first != nil { // several domains share the mount
+			first.Engine.Routes = append(first.Engine.Routes, e.Routes...)
+			return
+		}
 		m := &mount.Mount{Engine: e, Prefix: "core/", BuiltIn: true}
 		if strings.HasPrefix(path, mount.Auth) {
 			m.Accessor = "auth_" + mount.DescribeBuiltIn(path, m).Accessor

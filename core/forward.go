@@ -101,8 +101,8 @@ const sealGrace = 5 * time.Second
 // send brings a member a request.
 func (c *Core) send(ctx context.Context, server string, r *Request, k *unseal.Keys) (*peerv1.ForwardResponse, error) {
 	wire := &peerv1.Call{
-		Introduce: r.register,
-		Id:        r.ID, Edge: r.Edge, Remote: r.Remote, Token: r.Token, Namespace: r.Namespace, IdempotencyKey: r.IdempotencyKey,
+		Introduce: r.register, Mfa: r.MFA,
+		Id: r.ID, Edge: r.Edge, Remote: r.Remote, Token: r.Token, Namespace: r.Namespace, IdempotencyKey: r.IdempotencyKey,
 		WrapTtlSeconds: uint64(r.WrapTTL / time.Second),
 		Method:         r.Method, Role: r.Role, Charged: r.charged, Overtakes: r.Overtakes, AnswerSlot: r.slot,
 		Ops: make([]*peerv1.Call_Op, len(r.Ops)),
@@ -229,7 +229,7 @@ func fromPeer(w *peerv1.Call) (*Request, error) {
 		ID: w.Id, Edge: w.Edge, Remote: w.Remote, Token: w.Token, Namespace: w.Namespace, IdempotencyKey: w.IdempotencyKey,
 		WrapTTL: time.Duration(w.WrapTtlSeconds) * time.Second,
 		Method:  w.Method, Role: w.Role, Overtakes: w.Overtakes, slot: w.AnswerSlot,
-		Ops: make([]Op, len(w.Ops)), forwarded: true, charged: w.Charged,
+		Ops: make([]Op, len(w.Ops)), forwarded: true, charged: w.Charged, MFA: w.Mfa,
 	}
 	if len(w.Certificate) > 0 {
 		cert, err := x509.ParseCertificate(w.Certificate)

@@ -125,6 +125,9 @@ func (c *call) inline(ctx context.Context, tx *state.Tx, m voucher, now time.Tim
 	if err := token.Check(record); err != nil {
 		return nil, err
 	}
+	if err := c.core.mfa.AdmitInline(tx, m.Mount, record); err != nil {
+		return nil, err
+	}
 	if tx.Changed() {
 		return nil, &newCaller{tx.Txn()}
 	}

@@ -148,8 +148,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		return c.follow(a, target, call, op, out)
 	}
 	if err == nil && call.Login != nil {
-		c.recorded.caller = named(target.Mount, call.Login)
-		return c.core.tokens.Login(a.tx, target.Mount, op.Path, call, c.core.cutoffs.AdmitLogin)
+		return c.login(a, op, call)
 	}
 	if err == nil && op.Verb == engine.Delete {
 		c.core.tokens.EndDeleted(a.tx, a.now, op.Path)
@@ -160,7 +159,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 // handle runs a route. A login for a name that is locked out does not reach it; one that fails
 // leaves its count and nothing else.
 func (c *call) handle(ctx context.Context, a *attempt, t mount.Target, call *engine.Call, input proto.Message) (proto.Message, error) {
-	l, err := lockout.Of(a.tx, t.Mount, t.Route, call, input, c.keys.Hash)
+	l, err := lockout.Of(ctx, a.tx, t.Mount, call, input, c.keys.Hash)
 	if err != nil {
 		return nil, err
 	}
@@ -168,6 +167,7 @@ func (c *call) handle(ctx context.Context, a *attempt, t mount.Target, call *eng
 	token.Typed(call.Login, t.Mount.Config)
 	switch {
 	case l == nil:
+		err = a.countPasscode(err)
 	case err == nil:
 		// A token that is stored nowhere would be given without a commit, and guesses at the same
 		// time without a count.

@@ -35,6 +35,8 @@ type Request struct {
 	Method, Role string
 	Namespace    string
 	Ops          []Op
+	// MFA are the passcodes of a login, each as METHOD:PASSCODE.
+	MFA []string
 	// WrapTTL asks for a wrapped answer, see wrapping.go.
 	WrapTTL time.Duration
 	// IdempotencyKey makes a repeated write answer what the first one did.

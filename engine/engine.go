@@ -63,6 +63,12 @@ type Engine struct {
 	// form that UserName gives them. Names of groups then count in lower case. Other methods' names
 	// count as they are.
 	UserNames bool
+	// DirectoryNames is set instead by auth methods whose names of users and groups can contain
+	// spaces. Aliases are then stored in lowercase.
+	DirectoryNames bool
+	// Refresh is set by auth methods that ask another system about the user before a token is
+	// renewed. It updates the record of Login.Role, and returns the present Login.Groups.
+	Refresh func(ctx context.Context, call *Call, role string) (groups []string, err error)
 	// Recognise is set by auth methods whose proof can travel with each call, so that the caller
 	// needs no token. The proof stands in the place of a token; it is empty when the client
 	// certificate is all there is. Nothing may be changed.
@@ -170,6 +176,8 @@ type Route struct {
 	// guessed; "" is nobody. Core counts the logins that fail with Unauthenticated, and refuses the
 	// name for a while after too many.
 	Account func(call *Call, input proto.Message) string
+	// FindAccount replaces Account if only another system knows the canonical name. It can use Ask.
+	FindAccount func(ctx context.Context, call *Call) (string, error)
 	// Sudo routes ask for the capability sudo besides that of their verb.
 	Sudo bool
 	// RootNamespace routes concern the cluster as a whole and exist in no other namespace.

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/cert"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
+	ldapauth "github.com/conclave-secrets/conclave/auth/ldap"
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/gossip"
@@ -32,6 +33,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
+	"github.com/conclave-secrets/conclave/engine/ldap"
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/engine/pki/acme"
 	"github.com/conclave-secrets/conclave/engine/ssh"
@@ -52,6 +54,7 @@ var engines = []engine.Engine{
 	kv.Engine(),
 	kv1.Engine(),
 	database.Engine(),
+	ldap.Engine(),
 	acme.Extend(pki.Engine()),
 	ssh.Engine(),
 	totp.Engine(),
@@ -65,6 +68,7 @@ var methods = []engine.Engine{
 	jwt.Engine(),
 	jwt.OIDC(),
 	kubernetes.Engine(),
+	ldapauth.Engine(),
 	userpass.Engine(),
 }
 

@@ -4,11 +4,8 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
-	"crypto/sha1" //nolint:gosec // what authenticator apps know (RFC 6238); HMAC does not need its resistance to collisions
 	"crypto/sha256"
 	"encoding/base32"
-	"encoding/binary"
-	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -18,7 +15,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/otp"
 )
 
 const (
@@ -30,44 +27,22 @@ const (
 	confirmable = 10 * time.Minute
 )
 
-// code is the passcode of a time step: RFC 4226, section 5.3, with the counter of RFC 6238.
-func code(secret []byte, step int64) string {
-	h := hmac.New(sha1.New, secret)
-	_ = binary.Write(h, binary.BigEndian, step)
-	sum := h.Sum(nil)
-	n := binary.BigEndian.Uint32(sum[sum[len(sum)-1]&0xf:]) & 0x7fffffff
-	return fmt.Sprintf("%06d", n%1_000_000)
+func keyOf(secret []byte) otp.Key {
+	return otp.Key{Secret: secret, Algorithm: "SHA1", Digits: 6, Period: stepLength, Skew: 1}
 }
 
-// accept reports whether a passcode counts now, and notes that it does so only once: on every node,
-// because the note is part of the commit that the login needs. People read codes in groups, so
-// spaces and hyphens say nothing. Clocks may differ by a step.
 func accept(f *peerv1.SecondFactor, passcode string, now time.Time) bool {
-	passcode = plain(passcode)
-	current := now.Unix() / stepLength
-	for step := max(current-1, f.Used+1); step <= current+1; step++ {
-		if hmac.Equal([]byte(code(f.Secret, step)), []byte(passcode)) {
-			if !inject.Off("passcode-once") {
-				f.Used = step
-			}
-			return true
-		}
-	}
-	return false
+	return keyOf(f.Secret).Accept(passcode, now, &f.Used)
 }
 
 // spend accepts a recovery code in the place of a passcode, once.
 func spend(f *peerv1.SecondFactor, passcode string) bool {
-	sum := sha256.Sum256([]byte(plain(passcode)))
+	sum := sha256.Sum256([]byte(otp.Normalize(passcode)))
 	i := slices.IndexFunc(f.Recovery, func(r []byte) bool { return hmac.Equal(r, sum[:]) })
 	if i >= 0 {
 		f.Recovery = slices.Delete(f.Recovery, i, i+1)
 	}
 	return i >= 0
-}
-
-func plain(passcode string) string {
-	return strings.ToLower(strings.NewReplacer(" ", "", "-", "").Replace(passcode))
 }
 
 // fresh is a new second factor with its recovery codes as people see them, the only time.

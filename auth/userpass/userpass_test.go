@@ -239,6 +239,8 @@ func (w *world) enrol(passcode string) ([]byte, []string) {
 	return secret, r.RecoveryCodes
 }
 
+func code(secret []byte, step int64) string { return keyOf(secret).Code(step) }
+
 func (w *world) code(secret []byte) string { return code(secret, w.now.Unix()/stepLength) }
 
 func TestPasscodeCountsOnce(t *testing.T) {

@@ -38,6 +38,12 @@ var Egresses = []Egress{
 	{What: "Moves a wrapped response to a new wrapping token", Route: "write sys/wrapping/rewrap", Note: "Requires the wrapping token."},
 	{What: "Returns the password of a static database role", Route: "read database/static-creds/+", Needs: "read"},
 	{What: "Returns new database credentials", Route: "read database/creds/+", Needs: "read"},
+	{What: "Returns the password of a static LDAP role", Route: "read ldap/static-cred/+", Needs: "read"},
+	{What: "Returns a new directory account", Route: "read ldap/creds/+", Needs: "read"},
+	{
+		What: "Sends the passwords of the LDAP engine and its accounts to the configured directory", Route: "write ldap/config", Needs: "create",
+		Via: []string{"write ldap/rotate-root", "write ldap/rotate-role/+", "write ldap/static-role/+"},
+	},
 	{What: "Signs an SSH certificate with the key of an issuer", Route: "write ssh/sign/+", Needs: "update"},
 	{What: "Returns a new SSH key with its certificate", Route: "write ssh/issue/+", Needs: "update"},
 	{What: "Returns a new one-time password for SSH", Route: "write ssh/creds/+", Needs: "update"},
@@ -112,6 +118,12 @@ var Egresses = []Egress{
 		Via: []string{"write auth/userpass/password/+"},
 	},
 	{What: "Returns the secret and the recovery codes of a new second factor", Route: "write auth/userpass/totp/+", Note: "Requires the user's password."},
+	{
+		What: "Returns the secret of a new MFA enrollment", Route: "write identity/mfa/method/totp/admin-generate", Needs: "update",
+		Note: "`generate` and `self-enroll` do the same for the caller.", Via: []string{"write identity/mfa/method/totp/generate", "write identity/mfa/method/totp/self-enroll"},
+	},
+	{What: "Compares a passcode with those of an MFA enrollment", Route: "write sys/mfa/validate", Note: "Requires the request ID of a login."},
+	{What: "Sends the search account's and the users' passwords to the configured directory", Route: "write auth/ldap/config", Needs: "update", Via: []string{"write auth/ldap/login/+"}},
 	{What: "Sends the reviewer token to the configured Kubernetes API", Route: "write auth/kubernetes/config", Needs: "update", Via: []string{"write auth/kubernetes/login"}},
 	{What: "Sends the client secret to the configured identity provider, as does the jwt method", Route: "write auth/oidc/config", Needs: "update", Via: []string{"write auth/oidc/oidc/callback"}},
 }
@@ -155,6 +167,10 @@ var NoEgress = map[string][]string{
 		"read sys/inventory", "write sys/inventory/dismiss/*", "write sys/rotation/cancel/*", "write sys/rotation/policies/+/preview", "read sys/breakglass/plan",
 		"write sys/breakglass/orders", "write sys/breakglass/orders/+/approve", "read sys/breakglass/drills",
 		"job deletions", "job rotation-policies", "job breakglass",
+	},
+	"manages the LDAP engine's configuration and roles, and returns no password": {
+		"read ldap/config", "delete ldap/config", "read ldap/static-role/+", "delete ldap/static-role/+", "list ldap/static-role",
+		"write ldap/role/+", "read ldap/role/+", "delete ldap/role/+", "list ldap/role",
 	},
 	"manages SSH issuers, roles and certificates, and returns only public keys": {
 		"write ssh/config/ca", "read ssh/config/ca", "delete ssh/config/ca", "write ssh/issuers/import", "write ssh/issuers/import/+", "list ssh/issuers",

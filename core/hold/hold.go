@@ -149,7 +149,7 @@ func (g *Gate) Admit(root *state.View, c *access.Caller, certificate *x509.Certi
 
 // Open refuses routes that need no identity but those that operate the cluster or a namespace.
 func (g *Gate) Open(root *state.View, t *mount.Target) error {
-	if !g.Held(root) || t.Mount.BuiltIn && !t.Route.Vault.Bearer {
+	if !g.Held(root) || t.Mount.BuiltIn && !t.Route.Vault.Bearer && !t.Route.IsLogin() {
 		return nil
 	}
 	return ErrHeld

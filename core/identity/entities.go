@@ -309,6 +309,9 @@ func aliasName(e *engine.Engine, name string) (string, error) {
 	if len(name) > maxAlias || !utf8.ValidString(name) {
 		return "", fault.New(fault.Invalid, "an alias name must be at most %d bytes", maxAlias)
 	}
+	if e.DirectoryNames {
+		return strings.ToLower(name), nil
+	}
 	return name, nil
 }
 

@@ -253,8 +253,11 @@ func (t *Table) known(m *mount.Mount, names []string) (known []string) {
 	return slices.Compact(known)
 }
 
+// GroupExists reports whether there is a group with this ID.
+func GroupExists(v *state.View, id string) bool { return v.Index(groupsPrefix+id) != nil }
+
 func groupName(e *engine.Engine, name string) string {
-	if e.UserNames {
+	if e.UserNames || e.DirectoryNames {
 		return strings.ToLower(name)
 	}
 	return name

@@ -57,11 +57,14 @@ type Failures struct {
 
 // Of returns the count of the name that a login is for, nil when nothing is counted. Hash is a
 // keyed one.
-func Of(tx *state.Tx, m *mount.Mount, route *engine.Route, call *engine.Call, input proto.Message, hash func([]byte) []byte) (*Failures, error) {
-	if route.Account == nil || m.Config.GetUserLockoutConfig().GetLockoutDisable() {
+func Of(ctx context.Context, tx *state.Tx, m *mount.Mount, call *engine.Call, input proto.Message, hash func([]byte) []byte) (*Failures, error) {
+	if m.Config.GetUserLockoutConfig().GetLockoutDisable() {
 		return nil, nil
 	}
-	name := route.Account(call, input)
+	name, err := accountOf(ctx, call, input)
+	if err != nil {
+		return nil, err
+	}
 	if name == "" || len(name) > maxAccount || inject.Off("lockout") {
 		return nil, nil
 	}
@@ -70,7 +73,6 @@ func Of(tx *state.Tx, m *mount.Mount, route *engine.Route, call *engine.Call, in
 		tx: tx, path: prefix + m.Prefix + strconv.FormatUint(group, 10), name: name, now: call.Now.Unix(),
 		config: m.Config.GetUserLockoutConfig(),
 	}
-	var err error
 	if err = l.load(); err != nil {
 		return nil, err
 	}
@@ -79,6 +81,16 @@ func Of(tx *state.Tx, m *mount.Mount, route *engine.Route, call *engine.Call, in
 		return nil, errLocked
 	}
 	return l, nil
+}
+
+func accountOf(ctx context.Context, call *engine.Call, input proto.Message) (string, error) {
+	switch r := call.Route; {
+	case r.FindAccount != nil:
+		return r.FindAccount(ctx, call)
+	case r.Account != nil:
+		return r.Account(call, input), nil
+	}
+	return "", nil
 }
 
 func (l *Failures) load() (err error) {

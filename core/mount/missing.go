@@ -14,10 +14,10 @@ import (
 // missingEngines and missingMethods are types of mounts, and so their usual paths.
 var (
 	missingEngines = []string{
-		"ad", "alicloud", "aws", "azure", "consul", "gcp", "gcpkms", "keymgmt", "kmip", "kubernetes", "ldap", "mongodbatlas", "nomad", "openldap",
+		"ad", "alicloud", "aws", "azure", "consul", "gcp", "gcpkms", "keymgmt", "kmip", "kubernetes", "mongodbatlas", "nomad", "openldap",
 		"rabbitmq", "terraform", "transform",
 	}
-	missingMethods = []string{"alicloud", "aws", "azure", "cf", "gcp", "github", "kerberos", "ldap", "oci", "okta", "radius", "saml", "spiffe"}
+	missingMethods = []string{"alicloud", "aws", "azure", "cf", "gcp", "github", "kerberos", "oci", "okta", "radius", "saml", "spiffe"}
 )
 
 // missingPath is a folder of endpoints, by the type of the mount and the path in it.
@@ -34,7 +34,10 @@ var missingPaths = []missingPath{
 	{paths: "jwt/oidc/poll oidc/oidc/poll", why: "the device flow"},
 	{paths: "pki/cel", why: "PKI roles in CEL"},
 	{paths: "pki/certs/detailed", why: "details in the list of certificates; use 'conclave inventory'"},
-	{paths: "identity/mfa sys/mfa", why: "login MFA; the userpass auth method supports TOTP"},
+	{paths: "identity/mfa/method/duo identity/mfa/method/okta identity/mfa/method/pingid", why: "MFA by push notification; use identity/mfa/method/totp"},
+	{paths: "sys/mfa/method", why: "MFA for single paths; use identity/mfa to require it for logins"},
+	{paths: "ldap/library", why: "the check-out of shared accounts; use a dynamic or static role"},
+	{paths: "ldap/config/rotate-root", why: "rotation of the auth method's bindpass"},
 	{paths: "identity/oidc", why: "identity tokens and the OIDC provider"},
 	{paths: "sys/external-keys sys/managed-keys", why: "keys in a KMS or HSM"},
 	{paths: "sys/generate-recovery-token sys/rekey-recovery-key sys/rekey/recovery-key-backup sys/rotate/recovery sys/rotation/recovery", why: "recovery keys"},

@@ -49,7 +49,7 @@ type loginForm struct {
 	EntityID         string            `json:"entity_id"`
 	TokenType        string            `json:"token_type"`
 	Orphan           bool              `json:"orphan"`
-	MFARequirement   *struct{}         `json:"mfa_requirement"`
+	MFARequirement   *requirementForm  `json:"mfa_requirement"`
 	NumUses          uint32            `json:"num_uses"`
 }
 
@@ -57,8 +57,28 @@ func loginFormOf(r *conclavev1.LoginResponse) *loginForm {
 	return &loginForm{
 		ClientToken: r.Token, Accessor: r.Accessor, Policies: access.Sorted(slices.Concat(r.IdentityPolicies, r.Policies)), TokenPolicies: r.Policies,
 		IdentityPolicies: r.IdentityPolicies, Metadata: r.Metadata, LeaseDuration: r.TtlSeconds, Renewable: r.Renewable, EntityID: r.EntityId,
-		TokenType: r.Type, Orphan: r.Orphan, NumUses: r.NumUses,
+		TokenType: r.Type, Orphan: r.Orphan, NumUses: r.NumUses, MFARequirement: requirementFormOf(r.MfaRequirement),
 	}
+}
+
+type requirementForm struct {
+	ID          string                    `json:"mfa_request_id"`
+	Constraints map[string]constraintForm `json:"mfa_constraints"`
+}
+
+type constraintForm struct {
+	Any []*conclavev1.MFAChoice `json:"any"`
+}
+
+func requirementFormOf(r *conclavev1.MFARequirement) *requirementForm {
+	if r == nil {
+		return nil
+	}
+	f := &requirementForm{ID: r.MfaRequestId, Constraints: map[string]constraintForm{}}
+	for _, c := range r.Constraints {
+		f.Constraints[c.Name] = constraintForm{c.Any}
+	}
+	return f
 }
 
 type tokenForm struct {

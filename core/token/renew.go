@@ -60,6 +60,9 @@ func (s *Store) extend(ctx context.Context, tx *state.Tx, call *engine.Call, pat
 	if !record.Renewable || r.Index.Expires == 0 {
 		return nil, fault.New(fault.Precondition, "the token is not renewable")
 	}
+	if err := s.refresh(ctx, call, tx, id.Origin, record); err != nil {
+		return nil, err
+	}
 	terms, most, err := s.termsNow(tx, id.Origin, record)
 	if err != nil {
 		return nil, err

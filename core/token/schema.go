@@ -1,13 +1,17 @@
 package token
 
 import (
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
 )
 
 func loginSchema(t schema.Type) schema.Type {
 	return t.Rename("token", "client_token").Rename("ttl_seconds", "lease_duration").Rename("type", "token_type").Rename("policies", "token_policies").With(
 		schema.Strings("policies", "All policies of the token, including identity_policies."),
-		schema.Object("mfa_requirement", schema.Compatibility),
+		t.Field("mfa_requirement").Without("constraints").With(
+			schema.Map("mfa_constraints", "The enforcements that the login must satisfy, by name.", engine.ResponseOf(new(conclavev1.MFAConstraint)).Without("name")),
+		),
 	).Null("policies", "token_policies", "metadata", "mfa_requirement")
 }
 

@@ -396,27 +396,6 @@ func (s *Store) describeLogin(tx *state.Tx, r *peerv1.TokenRecord, expires int64
 	return out, nil
 }
 
-// Login turns what an auth method has recognised into a token, unless admit refuses that.
-func (s *Store) Login(tx *state.Tx, m *mount.Mount, path string, call *engine.Call, admit func(*state.Tx, *peerv1.TokenRecord) error) (*conclavev1.LoginResponse, error) {
-	l, issue := call.Login, s.Issue
-	if l.Batch {
-		issue = s.issueBatch
-	}
-	record, err := s.Recognised(tx, call.Now, m, path, l)
-	if err != nil {
-		return nil, err
-	}
-	record.Address = call.Remote.AsSlice()
-	if err := admit(tx, record); err != nil {
-		return nil, err
-	}
-	out, err := issue(tx, call.Now, record, permitted(l, m.Config))
-	if err == nil {
-		warnOfLimit(call, inSeconds(cmp.Or(l.Period, l.TTL)), out)
-	}
-	return out, err
-}
-
 // Recognised is the token that a caller gets, or is judged as if they had, see core/inline.go.
 func (s *Store) Recognised(tx *state.Tx, now time.Time, m *mount.Mount, path string, l *engine.Login) (*peerv1.TokenRecord, error) {
 	l = tuned(l, m.Config)

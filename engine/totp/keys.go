@@ -11,12 +11,12 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/otp"
 )
 
 const (
 	// minGenerated is 80 bits, which many services issue. RFC 4226 asks for 128 and recommends 160.
 	minGenerated, maxSecret = 10, 256
-	maxPeriod               = 24 * 3600
 	maxLabel                = 256
 )
 
@@ -45,7 +45,7 @@ func writeKey(_ context.Context, call *engine.Call, in *conclavev1.TOTPKeyReques
 	if in.Generate && or(in.Exported, true) {
 		out.Url = new(k.url())
 		if size := or(in.QrSize, 200); size > 0 {
-			image, err := qrCode(*out.Url, size)
+			image, err := otp.QRCode(*out.Url, size)
 			if err != nil {
 				return nil, err
 			}
@@ -89,19 +89,14 @@ func newKey(call *engine.Call, in *conclavev1.TOTPKeyRequest) (*key, error) {
 
 func checkKey(r *conclavev1.TOTPKeyRequest) (*key, error) {
 	secret, err := decodeSecret(r.Key)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case algorithms[r.Algorithm] == nil:
-		return nil, invalid("algorithm must be SHA1, SHA256 or SHA512")
-	case r.GetDigits() != 6 && r.GetDigits() != 8:
-		return nil, invalid("digits must be 6 or 8")
-	case r.GetPeriod() == 0 || r.GetPeriod() > maxPeriod:
-		return nil, invalid("period must be between 1s and 24h")
-	case r.GetSkew() > 1:
-		return nil, invalid("skew must be 0 or 1")
 	}
-	return &key{r, secret, int64(r.GetPeriod())}, cmp.Or(engine.CheckLine("issuer", r.Issuer, maxLabel), engine.CheckLine("account_name", r.AccountName, maxLabel))
+	k := &key{r, secret, int64(r.GetPeriod())}
+	if err := k.generator().Check(); err != nil {
+		return nil, err
+	}
+	return k, cmp.Or(engine.CheckLine("issuer", r.Issuer, maxLabel), engine.CheckLine("account_name", r.AccountName, maxLabel))
 }
 
 // decodeSecret takes base32 as services show it: in either case, in groups, with or without

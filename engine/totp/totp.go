@@ -7,19 +7,13 @@ package totp
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/sha1" //nolint:gosec // the default of RFC 6238; HMAC does not need collision resistance
-	"crypto/sha256"
-	"crypto/sha512"
-	"encoding/binary"
-	"fmt"
-	"hash"
 	"slices"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/otp"
 )
 
 const keyPrefix = "keys/"
@@ -56,8 +50,6 @@ func Engine() engine.Engine {
 	}
 }
 
-var algorithms = map[string]func() hash.Hash{"SHA1": sha1.New, "SHA256": sha256.New, "SHA512": sha512.New}
-
 // key is a stored key that was checked.
 type key struct {
 	*conclavev1.TOTPKeyRequest
@@ -77,14 +69,11 @@ func loadKey(call *engine.Call) (*key, error) {
 	return k, nil
 }
 
-// code is RFC 4226, section 5.3, with the time step as the counter.
-func (k *key) code(step int64) string {
-	h := hmac.New(algorithms[k.Algorithm], k.secret)
-	h.Write(binary.BigEndian.AppendUint64(nil, uint64(step)))
-	sum := h.Sum(nil)
-	digits := fmt.Sprintf("%010d", binary.BigEndian.Uint32(sum[sum[len(sum)-1]&0xf:])&0x7fffffff)
-	return digits[10-k.GetDigits():]
+func (k *key) generator() otp.Key {
+	return otp.Key{Secret: k.secret, Algorithm: k.Algorithm, Digits: k.GetDigits(), Period: k.period, Skew: k.GetSkew()}
 }
+
+func (k *key) code(step int64) string { return k.generator().Code(step) }
 
 func generateCode(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.TOTPCode, error) {
 	k, err := loadKey(call)

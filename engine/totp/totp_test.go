@@ -107,7 +107,7 @@ func run(t *testing.T, program, debian string, args ...string) string {
 
 func TestAgreesWithOathtool(t *testing.T) {
 	t.Parallel()
-	for algorithm := range algorithms {
+	for _, algorithm := range []string{"SHA1", "SHA256", "SHA512"} {
 		for digits, period := range map[uint32]uint64{6: 30, 8: 60} {
 			m, out := newMount(t, &request{Generate: true, Issuer: "i", AccountName: "a", Algorithm: algorithm, Digits: &digits, Period: &period})
 			_, generated, _ := strings.Cut(out.GetUrl(), "secret=")

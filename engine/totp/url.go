@@ -1,28 +1,16 @@
 package totp
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/base64"
-	"image"
-	"image/color"
-	"image/png"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/boombuler/barcode/qr"
-
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
-const (
-	maxURL    = 8 << 10
-	maxQRSize = 1000
-	// quietZone is the margin that scanners need around a QR code, in modules.
-	quietZone = 4
-)
+const maxURL = 8 << 10
 
 // parseURL sets the fields that a URL such as this one has:
 //
@@ -75,37 +63,4 @@ func splitLabel(label, parameter string) (issuer, account string) {
 	return strings.TrimSpace(cmp.Or(parameter, issuer)), strings.TrimSpace(account)
 }
 
-func (k *key) url() string {
-	query := url.Values{
-		"secret": {k.Key}, "issuer": {k.Issuer}, "algorithm": {k.Algorithm},
-		"digits": {strconv.Itoa(int(k.GetDigits()))}, "period": {strconv.FormatInt(k.period, 10)},
-	}
-	// Some apps show "+" as it is, so a space is %20.
-	return (&url.URL{Scheme: "otpauth", Host: "totp", Path: "/" + k.Issuer + ":" + k.AccountName, RawQuery: strings.ReplaceAll(query.Encode(), "+", "%20")}).String()
-}
-
-// qrCode returns a square PNG image in base64.
-func qrCode(text string, pixels uint32) (string, error) {
-	code, err := qr.Encode(text, qr.M, qr.Unicode)
-	if err != nil {
-		return "", invalid("issuer and account_name are too long for a QR code; shorten them or set qr_size=0")
-	}
-	modules := code.Bounds().Dx()
-	if least := modules + 2*quietZone; pixels < uint32(least) || pixels > maxQRSize {
-		return "", invalid("qr_size must be 0, or between %d and %d for this key", least, maxQRSize)
-	}
-	size := int(pixels)
-	scale := size / (modules + 2*quietZone)
-	margin := (size - modules*scale) / 2
-	picture := image.NewPaletted(image.Rect(0, 0, size, size), color.Palette{color.White, color.Black})
-	for y := range modules * scale {
-		for x := range modules * scale {
-			if gray, _, _, _ := code.At(x/scale, y/scale).RGBA(); gray == 0 {
-				picture.SetColorIndex(margin+x, margin+y, 1)
-			}
-		}
-	}
-	var b bytes.Buffer
-	err = png.Encode(&b, picture)
-	return base64.StdEncoding.EncodeToString(b.Bytes()), err
-}
+func (k *key) url() string { return k.generator().URL(k.Issuer, k.AccountName) }

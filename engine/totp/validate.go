@@ -2,7 +2,6 @@ package totp
 
 import (
 	"context"
-	"crypto/hmac"
 	"encoding/binary"
 	"strconv"
 	"time"
@@ -10,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/otp"
 )
 
 const (
@@ -17,11 +17,9 @@ const (
 	historyPath = engine.Private + "history"
 )
 
-// The fifth wrong code in a row locks a key for a minute. Each further one doubles that, up to an
-// hour, which allows 24 guesses a day.
 const (
-	lockAfter              = 5
-	firstLock, longestLock = 60, 3600 // seconds
+	lockAfter   = 5 // wrong codes in a row
+	longestLock = otp.LongestLock
 )
 
 // usage is what validations have recorded about a key. It is stored as its four fields, each of 8
@@ -96,13 +94,10 @@ func loadUsage(call *engine.Call, k *key) (u *usage, lost bool, err error) {
 
 // match returns the end of the latest time step that has the code, and 0 if none has.
 func (k *key) match(code string, now int64) (until int64) {
-	current, skew := now/k.period, int64(k.GetSkew())
-	for step := current - skew; step <= current+skew; step++ {
-		if hmac.Equal([]byte(k.code(step)), []byte(code)) {
-			until = (step + 1) * k.period
-		}
+	if step, ok := k.generator().Match(code, now); ok {
+		return (step + 1) * k.period
 	}
-	return until
+	return 0
 }
 
 // validate returns a wrong code as a success, because only a success commits the count.
@@ -129,7 +124,7 @@ func validate(_ context.Context, call *engine.Call, in *conclavev1.TOTPCode) (*c
 	case until == 0:
 		result = "wrong"
 		if u.Failures++; u.Failures >= lockAfter {
-			u.LockedUntil = now + min(int64(firstLock)<<min(u.Failures-lockAfter, 6), longestLock)
+			u.LockedUntil = now + otp.LockSeconds(u.Failures-lockAfter)
 		}
 		call.Audit("failures", strconv.FormatUint(u.Failures, 10))
 	case until-k.period >= u.UsedUntil:

@@ -268,6 +268,11 @@ type line struct {
 
 var turns, posts lines
 
+// Turn applies the same limit to a client that uses Dial. The caller calls done.
+func Turn(ctx context.Context, server string) (done func(), err error) {
+	return turns.wait(ctx, server)
+}
+
 func (l *lines) wait(ctx context.Context, server string) (done func(), err error) {
 	l.mu.Lock()
 	at := l.of[server]

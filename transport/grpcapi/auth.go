@@ -14,7 +14,7 @@ import (
 type auth struct{ *Server }
 
 func (s *auth) Login(ctx context.Context, in *conclavev1.LoginRequest) (*conclavev1.LoginResponse, error) {
-	return one[*conclavev1.LoginResponse](ctx, s.Server, engine.Write, in.Path, &conclavev1.LoginRequest{Input: in.Input})
+	return one[*conclavev1.LoginResponse](ctx, s.Server, engine.Write, in.Path, &conclavev1.LoginRequest{Input: in.Input, AcceptMfa: in.AcceptMfa})
 }
 
 func (s *auth) CreateToken(ctx context.Context, in *conclavev1.CreateTokenRequest) (*conclavev1.LoginResponse, error) {

@@ -115,6 +115,7 @@ func (x *exchange) headers(r *core.Request) (err error) {
 	if r.Namespace = strings.Trim(r.Namespace, "/"); r.Namespace == "root" {
 		r.Namespace = ""
 	}
+	r.MFA = x.r.Header["X-Vault-Mfa"]
 	maxStale, err := x.header("X-Conclave-Max-Stale")
 	if err != nil {
 		return err

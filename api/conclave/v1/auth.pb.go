@@ -171,7 +171,9 @@ type LoginRequest struct {
 	// The path of the login route, such as "auth/approle/login".
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// The input of the login route, as a JSON object.
-	Input         []byte `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`
+	Input []byte `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`
+	// Accepts a response with mfa_requirement and no token. Otherwise a login that requires MFA fails.
+	AcceptMfa     bool `protobuf:"varint,3,opt,name=accept_mfa,json=acceptMfa,proto3" json:"accept_mfa,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -220,6 +222,13 @@ func (x *LoginRequest) GetInput() []byte {
 	return nil
 }
 
+func (x *LoginRequest) GetAcceptMfa() bool {
+	if x != nil {
+		return x.AcceptMfa
+	}
+	return false
+}
+
 // LoginResponse describes a new or renewed token. All login routes return it.
 type LoginResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -244,9 +253,11 @@ type LoginResponse struct {
 	// The policies inherited from the entity and its groups.
 	IdentityPolicies []string `protobuf:"bytes,10,rep,name=identity_policies,json=identityPolicies,proto3" json:"identity_policies,omitempty"`
 	// The number of remaining uses. 0 is unlimited.
-	NumUses       uint32 `protobuf:"varint,11,opt,name=num_uses,json=numUses,proto3" json:"num_uses,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NumUses uint32 `protobuf:"varint,11,opt,name=num_uses,json=numUses,proto3" json:"num_uses,omitempty"`
+	// Set instead of the token if the login requires MFA.
+	MfaRequirement *MFARequirement `protobuf:"bytes,12,opt,name=mfa_requirement,json=mfaRequirement,proto3" json:"mfa_requirement,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LoginResponse) Reset() {
@@ -354,6 +365,13 @@ func (x *LoginResponse) GetNumUses() uint32 {
 		return x.NumUses
 	}
 	return 0
+}
+
+func (x *LoginResponse) GetMfaRequirement() *MFARequirement {
+	if x != nil {
+		return x.MfaRequirement
+	}
+	return nil
 }
 
 type CreateTokenRequest struct {
@@ -2022,7 +2040,7 @@ var File_conclave_v1_auth_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\n" +
-	"\x16conclave/v1/auth.proto\x12\vconclave.v1\x1a\x1aconclave/v1/identity.proto\x1a\x17conclave/v1/lease.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x01\n" +
+	"\x16conclave/v1/auth.proto\x12\vconclave.v1\x1a\x1aconclave/v1/identity.proto\x1a\x17conclave/v1/lease.proto\x1a\x15conclave/v1/mfa.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x01\n" +
 	"\vCallRequest\x12\x1c\n" +
 	"\x04verb\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04verb\x12\x1c\n" +
 	"\x04path\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04path\x12\x1a\n" +
@@ -2032,10 +2050,12 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\fCallResponse\x12\x1c\n" +
 	"\x06output\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x06output\x12 \n" +
 	"\bwarnings\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\bwarnings\x12(\n" +
-	"\x05lease\x18\x03 \x01(\v2\x12.conclave.v1.LeaseR\x05lease\"H\n" +
+	"\x05lease\x18\x03 \x01(\v2\x12.conclave.v1.LeaseR\x05lease\"g\n" +
 	"\fLoginRequest\x12\x1c\n" +
 	"\x04path\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04path\x12\x1a\n" +
-	"\x05input\x18\x02 \x01(\fB\x04\x88\xb2\x19\x01R\x05input\"\xeb\x03\n" +
+	"\x05input\x18\x02 \x01(\fB\x04\x88\xb2\x19\x01R\x05input\x12\x1d\n" +
+	"\n" +
+	"accept_mfa\x18\x03 \x01(\bR\tacceptMfa\"\xb1\x04\n" +
 	"\rLoginResponse\x12\x1a\n" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12 \n" +
 	"\baccessor\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\baccessor\x12 \n" +
@@ -2049,7 +2069,8 @@ const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\x04type\x18\t \x01(\tB\x15\xa8\xb2\x19\x01²\x19\rservice batchR\x04type\x121\n" +
 	"\x11identity_policies\x18\n" +
 	" \x03(\tB\x04\xa8\xb2\x19\x01R\x10identityPolicies\x12\x19\n" +
-	"\bnum_uses\x18\v \x01(\rR\anumUses\x1a;\n" +
+	"\bnum_uses\x18\v \x01(\rR\anumUses\x12D\n" +
+	"\x0fmfa_requirement\x18\f \x01(\v2\x1b.conclave.v1.MFARequirementR\x0emfaRequirement\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x05\n" +
@@ -2258,48 +2279,50 @@ var file_conclave_v1_auth_proto_goTypes = []any{
 	nil,                           // 28: conclave.v1.CreateTokenRequest.MetaEntry
 	nil,                           // 29: conclave.v1.LookupTokenResponse.MetadataEntry
 	(*Lease)(nil),                 // 30: conclave.v1.Lease
-	(*timestamppb.Timestamp)(nil), // 31: google.protobuf.Timestamp
-	(*PathsRequest)(nil),          // 32: conclave.v1.PathsRequest
-	(*PathsResponse)(nil),         // 33: conclave.v1.PathsResponse
+	(*MFARequirement)(nil),        // 31: conclave.v1.MFARequirement
+	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
+	(*PathsRequest)(nil),          // 33: conclave.v1.PathsRequest
+	(*PathsResponse)(nil),         // 34: conclave.v1.PathsResponse
 }
 var file_conclave_v1_auth_proto_depIdxs = []int32{
 	30, // 0: conclave.v1.CallResponse.lease:type_name -> conclave.v1.Lease
 	27, // 1: conclave.v1.LoginResponse.metadata:type_name -> conclave.v1.LoginResponse.MetadataEntry
-	28, // 2: conclave.v1.CreateTokenRequest.meta:type_name -> conclave.v1.CreateTokenRequest.MetaEntry
-	31, // 3: conclave.v1.LookupTokenResponse.created:type_name -> google.protobuf.Timestamp
-	31, // 4: conclave.v1.LookupTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	31, // 5: conclave.v1.LookupTokenResponse.latest:type_name -> google.protobuf.Timestamp
-	29, // 6: conclave.v1.LookupTokenResponse.metadata:type_name -> conclave.v1.LookupTokenResponse.MetadataEntry
-	31, // 7: conclave.v1.LookupTokenResponse.renewed:type_name -> google.protobuf.Timestamp
-	2,  // 8: conclave.v1.Auth.Login:input_type -> conclave.v1.LoginRequest
-	4,  // 9: conclave.v1.Auth.CreateToken:input_type -> conclave.v1.CreateTokenRequest
-	5,  // 10: conclave.v1.Auth.LookupToken:input_type -> conclave.v1.LookupTokenRequest
-	7,  // 11: conclave.v1.Auth.RenewToken:input_type -> conclave.v1.RenewTokenRequest
-	8,  // 12: conclave.v1.Auth.RevokeToken:input_type -> conclave.v1.RevokeTokenRequest
-	17, // 13: conclave.v1.Auth.WritePolicy:input_type -> conclave.v1.WritePolicyRequest
-	19, // 14: conclave.v1.Auth.ReadPolicy:input_type -> conclave.v1.ReadPolicyRequest
-	21, // 15: conclave.v1.Auth.ListPolicies:input_type -> conclave.v1.ListPoliciesRequest
-	23, // 16: conclave.v1.Auth.DeletePolicy:input_type -> conclave.v1.DeletePolicyRequest
-	25, // 17: conclave.v1.Auth.Why:input_type -> conclave.v1.WhyRequest
-	32, // 18: conclave.v1.Auth.ListPaths:input_type -> conclave.v1.PathsRequest
-	0,  // 19: conclave.v1.Generic.Call:input_type -> conclave.v1.CallRequest
-	3,  // 20: conclave.v1.Auth.Login:output_type -> conclave.v1.LoginResponse
-	3,  // 21: conclave.v1.Auth.CreateToken:output_type -> conclave.v1.LoginResponse
-	6,  // 22: conclave.v1.Auth.LookupToken:output_type -> conclave.v1.LookupTokenResponse
-	3,  // 23: conclave.v1.Auth.RenewToken:output_type -> conclave.v1.LoginResponse
-	9,  // 24: conclave.v1.Auth.RevokeToken:output_type -> conclave.v1.RevokeTokenResponse
-	18, // 25: conclave.v1.Auth.WritePolicy:output_type -> conclave.v1.WritePolicyResponse
-	20, // 26: conclave.v1.Auth.ReadPolicy:output_type -> conclave.v1.ReadPolicyResponse
-	22, // 27: conclave.v1.Auth.ListPolicies:output_type -> conclave.v1.ListPoliciesResponse
-	24, // 28: conclave.v1.Auth.DeletePolicy:output_type -> conclave.v1.DeletePolicyResponse
-	26, // 29: conclave.v1.Auth.Why:output_type -> conclave.v1.WhyResponse
-	33, // 30: conclave.v1.Auth.ListPaths:output_type -> conclave.v1.PathsResponse
-	1,  // 31: conclave.v1.Generic.Call:output_type -> conclave.v1.CallResponse
-	20, // [20:32] is the sub-list for method output_type
-	8,  // [8:20] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	31, // 2: conclave.v1.LoginResponse.mfa_requirement:type_name -> conclave.v1.MFARequirement
+	28, // 3: conclave.v1.CreateTokenRequest.meta:type_name -> conclave.v1.CreateTokenRequest.MetaEntry
+	32, // 4: conclave.v1.LookupTokenResponse.created:type_name -> google.protobuf.Timestamp
+	32, // 5: conclave.v1.LookupTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	32, // 6: conclave.v1.LookupTokenResponse.latest:type_name -> google.protobuf.Timestamp
+	29, // 7: conclave.v1.LookupTokenResponse.metadata:type_name -> conclave.v1.LookupTokenResponse.MetadataEntry
+	32, // 8: conclave.v1.LookupTokenResponse.renewed:type_name -> google.protobuf.Timestamp
+	2,  // 9: conclave.v1.Auth.Login:input_type -> conclave.v1.LoginRequest
+	4,  // 10: conclave.v1.Auth.CreateToken:input_type -> conclave.v1.CreateTokenRequest
+	5,  // 11: conclave.v1.Auth.LookupToken:input_type -> conclave.v1.LookupTokenRequest
+	7,  // 12: conclave.v1.Auth.RenewToken:input_type -> conclave.v1.RenewTokenRequest
+	8,  // 13: conclave.v1.Auth.RevokeToken:input_type -> conclave.v1.RevokeTokenRequest
+	17, // 14: conclave.v1.Auth.WritePolicy:input_type -> conclave.v1.WritePolicyRequest
+	19, // 15: conclave.v1.Auth.ReadPolicy:input_type -> conclave.v1.ReadPolicyRequest
+	21, // 16: conclave.v1.Auth.ListPolicies:input_type -> conclave.v1.ListPoliciesRequest
+	23, // 17: conclave.v1.Auth.DeletePolicy:input_type -> conclave.v1.DeletePolicyRequest
+	25, // 18: conclave.v1.Auth.Why:input_type -> conclave.v1.WhyRequest
+	33, // 19: conclave.v1.Auth.ListPaths:input_type -> conclave.v1.PathsRequest
+	0,  // 20: conclave.v1.Generic.Call:input_type -> conclave.v1.CallRequest
+	3,  // 21: conclave.v1.Auth.Login:output_type -> conclave.v1.LoginResponse
+	3,  // 22: conclave.v1.Auth.CreateToken:output_type -> conclave.v1.LoginResponse
+	6,  // 23: conclave.v1.Auth.LookupToken:output_type -> conclave.v1.LookupTokenResponse
+	3,  // 24: conclave.v1.Auth.RenewToken:output_type -> conclave.v1.LoginResponse
+	9,  // 25: conclave.v1.Auth.RevokeToken:output_type -> conclave.v1.RevokeTokenResponse
+	18, // 26: conclave.v1.Auth.WritePolicy:output_type -> conclave.v1.WritePolicyResponse
+	20, // 27: conclave.v1.Auth.ReadPolicy:output_type -> conclave.v1.ReadPolicyResponse
+	22, // 28: conclave.v1.Auth.ListPolicies:output_type -> conclave.v1.ListPoliciesResponse
+	24, // 29: conclave.v1.Auth.DeletePolicy:output_type -> conclave.v1.DeletePolicyResponse
+	26, // 30: conclave.v1.Auth.Why:output_type -> conclave.v1.WhyResponse
+	34, // 31: conclave.v1.Auth.ListPaths:output_type -> conclave.v1.PathsResponse
+	1,  // 32: conclave.v1.Generic.Call:output_type -> conclave.v1.CallResponse
+	21, // [21:33] is the sub-list for method output_type
+	9,  // [9:21] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_auth_proto_init() }
@@ -2309,6 +2332,7 @@ func file_conclave_v1_auth_proto_init() {
 	}
 	file_conclave_v1_identity_proto_init()
 	file_conclave_v1_lease_proto_init()
+	file_conclave_v1_mfa_proto_init()
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_auth_proto_msgTypes[4].OneofWrappers = []any{}
 	file_conclave_v1_auth_proto_msgTypes[13].OneofWrappers = []any{}

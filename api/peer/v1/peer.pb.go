@@ -103,6 +103,8 @@ type Call struct {
 	// The sender has charged the quotas for it.
 	Charged   bool `protobuf:"varint,14,opt,name=charged,proto3" json:"charged,omitempty"`
 	Overtakes bool `protobuf:"varint,15,opt,name=overtakes,proto3" json:"overtakes,omitempty"`
+	// The passcodes of a login, as in the header X-Vault-MFA.
+	Mfa []string `protobuf:"bytes,111,rep,name=mfa,proto3" json:"mfa,omitempty"`
 	// The sender's reusable record for the answer. Only set from format 3 on.
 	AnswerSlot    string `protobuf:"bytes,40,opt,name=answer_slot,json=answerSlot,proto3" json:"answer_slot,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -242,6 +244,13 @@ func (x *Call) GetOvertakes() bool {
 		return x.Overtakes
 	}
 	return false
+}
+
+func (x *Call) GetMfa() []string {
+	if x != nil {
+		return x.Mfa
+	}
+	return nil
 }
 
 func (x *Call) GetAnswerSlot() string {
@@ -1165,7 +1174,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x12peer/v1/peer.proto\x12\apeer.v1\x1a\x17conclave/v1/quota.proto\x1a\x19google/protobuf/any.proto\x1a\x15peer/v1/records.proto\x1a\x15peer/v1/restart.proto\":\n" +
 	"\x0eForwardRequest\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\fR\x04call\x12\x14\n" +
-	"\x05proof\x18\x02 \x01(\fR\x05proof\"\xe1\x04\n" +
+	"\x05proof\x18\x02 \x01(\fR\x05proof\"\xf3\x04\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04edge\x18\x02 \x01(\tR\x04edge\x12\x16\n" +
@@ -1182,7 +1191,8 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\tintroduce\x18\f \x01(\bR\tintroduce\x12(\n" +
 	"\x10wrap_ttl_seconds\x18\r \x01(\x04R\x0ewrapTtlSeconds\x12\x18\n" +
 	"\acharged\x18\x0e \x01(\bR\acharged\x12\x1c\n" +
-	"\tovertakes\x18\x0f \x01(\bR\tovertakes\x12\x1f\n" +
+	"\tovertakes\x18\x0f \x01(\bR\tovertakes\x12\x10\n" +
+	"\x03mfa\x18o \x03(\tR\x03mfa\x12\x1f\n" +
 	"\vanswer_slot\x18( \x01(\tR\n" +
 	"answerSlot\x1a\x96\x01\n" +
 	"\x02Op\x12\x12\n" +

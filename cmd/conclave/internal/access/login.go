@@ -26,6 +26,9 @@ Log in with a client certificate (--cert and --key), with an auth method
 (--method), or with a token, which the command prompts for. The oidc method
 opens a browser. Other methods take their fields as arguments.
 
+If the login requires MFA, the command prompts for a passcode, or takes it from
+the field mfa_passcode.
+
 Settings that you omit are unchanged, and a new context starts with the current
 cluster. Passing only --addr or --namespace keeps your credentials.`,
 		Example: `  conclave login --addr n1.example,n2.example --ca ca.crt --cert alice.crt --key alice.key
@@ -33,6 +36,7 @@ cluster. Passing only --addr or --namespace keeps your credentials.`,
   conclave login --context emergency < root-token                        # same cluster, different identity
   conclave login --addr n1.example,n2.example,n3.example                 # same identity, more nodes
   conclave login --method oidc role=developer                            # opens a browser
+  conclave login --method ldap username=alice                            # prompts for the password
   conclave login --method userpass username=alice                        # prompts for the password`,
 		RunE: func(c *cobra.Command, args []string) error { return l.run(c, args) },
 	}

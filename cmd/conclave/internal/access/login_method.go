@@ -28,7 +28,12 @@ func (l *login) byMethod(c *cobra.Command, config *client.Config, args []string)
 	}
 	defer cluster.Close()
 	cli.Spinner.Start("waiting for the cluster")
+	passcode, _ := given.Values["mfa_passcode"].(string)
+	delete(given.Values, "mfa_passcode")
 	token, err := l.exchange(c, cluster, at, given.Values)
+	if required := token.GetMfaRequirement(); required != nil {
+		token, err = completeMFA(c, cluster, required, passcode)
+	}
 	if err != nil {
 		return err
 	}
@@ -41,9 +46,9 @@ func (l *login) exchange(c *cobra.Command, cluster *client.Client, at string, fi
 		return loginByBrowser(c, cluster, at, fields)
 	}
 	path := loginPath(at, fields)
-	if l.method == "userpass" {
+	if l.method == "userpass" || l.method == "ldap" {
 		if path == at+"/login" {
-			return nil, cli.Usagef("the userpass method requires username=NAME")
+			return nil, cli.Usagef("the %s method requires username=NAME", l.method)
 		}
 		if fields["password"] == nil {
 			password, err := cli.ReadSecret(c, "Password")
@@ -57,7 +62,7 @@ func (l *login) exchange(c *cobra.Command, cluster *client.Client, at string, fi
 	if err != nil {
 		return nil, err
 	}
-	return cluster.Auth().Login(cli.IdempotentContext(c), &conclavev1.LoginRequest{Path: path, Input: input})
+	return cluster.Auth().Login(cli.IdempotentContext(c), &conclavev1.LoginRequest{Path: path, Input: input, AcceptMfa: true})
 }
 
 // loginPath takes the user name out of the fields: methods that have one want it in the path.

@@ -70,7 +70,7 @@ func loginByBrowser(c *cobra.Command, cluster *client.Client, at string, fields 
 	if err != nil {
 		return nil, err
 	}
-	return cluster.Auth().Login(c.Context(), &conclavev1.LoginRequest{Path: at + "/oidc/callback", Input: input})
+	return cluster.Auth().Login(c.Context(), &conclavev1.LoginRequest{Path: at + "/oidc/callback", Input: input, AcceptMfa: true})
 }
 
 // listenForBrowser takes a free port instead of one in use, unless the person has named that.

@@ -1,0 +1,47 @@
+package core
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/mfa"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// login responds to a caller whom an auth method has authenticated: with a token, or with the
+// second factors that are still required.
+func (c *call) login(a *attempt, op *Op, call *engine.Call) (proto.Message, error) {
+	m := op.target.Mount
+	c.recorded.caller = named(m, call.Login)
+	record, err := c.core.tokens.Recognised(a.tx, a.now, m, op.Path, call.Login)
+	if err != nil {
+		return nil, err
+	}
+	record.Address = call.Remote.AsSlice()
+	if err := c.core.cutoffs.AdmitLogin(a.tx, record); err != nil {
+		return nil, err
+	}
+	// Released clients would take a response without a token for a success.
+	typed, _ := op.Input.(*conclavev1.LoginRequest)
+	required, err := c.core.mfa.Challenge(call, mfa.Login{
+		Mount: m, Token: record, CallerID: c.recorded.caller.ID, Passcodes: c.request.MFA, CanValidate: typed == nil || typed.AcceptMfa,
+	})
+	switch {
+	case err != nil:
+		return nil, a.countPasscode(err)
+	case required != nil:
+		return &conclavev1.LoginResponse{MfaRequirement: required, Type: "service"}, nil
+	}
+	return c.core.tokens.Login(a.tx, m, call, record)
+}
+
+// countPasscode makes a request with a wrong passcode commit that failure, and nothing else.
+func (a *attempt) countPasscode(err error) error {
+	wrong, ok := err.(*mfa.WrongPasscode)
+	if !ok {
+		return err
+	}
+	a.tx.Reset()
+	a.commits = true
+	return wrong.Count(a.tx)
+}
