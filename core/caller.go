@@ -25,6 +25,9 @@ func (a *attempt) Value(r engine.Reference) string {
 	return ""
 }
 
+// Lineage is for engine.Call.Lineage.
+func (a *attempt) Lineage() []string { return a.call.identity.Lineage() }
+
 var _ engine.SponsorGate = (*attempt)(nil)
 
 // AdmitSponsored implements engine.SponsorGate. The request is judged like one to the issue path of

@@ -46,6 +46,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/namespace"
 	"github.com/conclave-secrets/conclave/core/password"
+	"github.com/conclave-secrets/conclave/core/policyhistory"
 	"github.com/conclave-secrets/conclave/core/profile"
 	"github.com/conclave-secrets/conclave/core/quota"
 	"github.com/conclave-secrets/conclave/core/readers"
@@ -248,6 +249,7 @@ func New(cfg Config) *Core {
 		found.Domain(),
 		keys.Domain(), c.usage.Domain(),
 		(&revocation.Store{Host: c.host, Mounts: c.mounts, Inventory: c.inventory}).Domain(),
+		policyhistory.Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}

@@ -410,6 +410,9 @@ type Login struct {
 	// Groups are names of external groups that the method vouches for.
 	Groups   []string
 	Policies []string
+	// Creators is the Call.Lineage of whoever set the credential. The login cannot approve their
+	// requests.
+	Creators []string
 	// NoDefaultPolicy leaves out the policy "default".
 	NoDefaultPolicy bool
 	// TTL and MaxTTL are how long the token lives and how long it can be renewed; 0 means the usual

@@ -79,6 +79,7 @@ func (m *method) login(ctx context.Context, call *engine.Call, in *conclavev1.Us
 	}
 	l := auth.Grant(u.User)
 	l.Role, l.Alias, l.Name, l.Metadata = userPrefix+name, name, name, map[string]string{"username": name}
+	l.Creators = u.Creators
 	call.Login = l
 	return new(conclavev1.UserpassEmpty), nil
 }

@@ -43,6 +43,11 @@ type Caller struct {
 	Term uint32
 	// Entity is nil without one.
 	Entity *Entity
+	// Creators are the identities that could have a copy of the caller's credential: whoever
+	// created it, preceded by the creators of that caller's credential.
+	Creators []string
+	// Approved is the request that is running with an approval, or nil.
+	Approved *policy.Question
 	// Maker is the nearest of the parents in a namespace above, nil without one. Tokens inherit no
 	// entity from there, so that of the maker ends and disables them.
 	Maker *Caller
@@ -98,9 +103,11 @@ func (c *Caller) IsDisabled() bool {
 }
 
 // May reports whether the caller has capabilities on a path. What rules demand of the input and the
-// answer of a call is left aside: it is judged once, for the call itself.
+// answer of a call is left aside: it is judged once, for the call itself. A capability that
+// requires approval is available only to the approved request.
 func (c *Caller) May(capability policy.Capability, path string, now time.Time) bool {
-	return c.ACL.Capabilities(path, now)&capability == capability
+	return c.ACL.Capabilities(path, now)&capability == capability &&
+		!c.ACL.NeedsApproval(&policy.Question{Path: path, Capability: capability, Now: now}, c.Approved)
 }
 
 // Lives reports whether a record is there and counts.

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/enrollment"
 	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/policyhistory"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -299,6 +300,9 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 	}
 	if r.tx.View.RevisionOf(access.PoliciesPrefix+a.Role) != 0 {
 		r.note(remove, "policy", a.Role, "")
+		if err := policyhistory.Record(r.ctx, r.call, a.Role, ""); err != nil {
+			return nil, err
+		}
 		r.tx.Delete(access.PoliciesPrefix + a.Role)
 	}
 	if _, secrets, _, err := r.directory(a); err == nil { // the mount may be gone

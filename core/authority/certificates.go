@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
@@ -56,6 +57,10 @@ func (s *Store) issueCertificate(ctx context.Context, call *engine.Call, in *con
 	if err != nil {
 		return nil, err
 	}
+	record.Creators = access.CallerOf(ctx).Lineage()
+	if record.EntityId, err = entityToBind(tx, access.CallerOf(ctx), in); err != nil {
+		return nil, err
+	}
 	index := engine.Index{Expires: record.Expires.Seconds}
 	if by := access.CallerOf(ctx); access.IsCertificate(by.Record) && by.Name == in.Name {
 		index.Description = access.FirstSerial(by.Record, tx.View.Index(by.Record))
@@ -66,6 +71,23 @@ func (s *Store) issueCertificate(ctx context.Context, call *engine.Call, in *con
 	return &conclavev1.IssueCertificateResponse{
 		Certificate: der, Ca: a.Certificate(), Serial: record.Serial, Expires: record.Expires,
 	}, nil
+}
+
+// entityToBind returns the ID of a new certificate's entity, or "". A renewal keeps the binding.
+func entityToBind(tx *state.Tx, by *access.Caller, in *conclavev1.IssueCertificateRequest) (string, error) {
+	switch {
+	case in.Entity == "" && access.IsCertificate(by.Record) && by.Name == in.Name && by.Entity != nil:
+		return by.Entity.ID, nil
+	case in.Entity == "":
+		return "", nil
+	case state.FormatOf(tx.View) < 3: // an earlier release would accept the certificate of a disabled entity
+		return "", fault.New(fault.Precondition, "binding a certificate to an entity requires all nodes to be upgraded")
+	}
+	id, err := identity.IDOf(tx, in.Entity)
+	if err == nil && id == "" {
+		err = fault.New(fault.Invalid, "there is no entity %.255q; create it with 'conclave write identity/entity name=NAME'", in.Entity)
+	}
+	return id, err
 }
 
 // Issue signs the certificate of an operator or client, and returns the record of it.

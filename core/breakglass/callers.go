@@ -94,11 +94,13 @@ func (f *search) whoHas(in *space, record string, x *engine.Index) (cutoff.Who, 
 	who := cutoff.Who{Namespace: in.Namespace()}
 	if access.IsCertificate(record) {
 		who.ID, who.Serial = access.FirstSerial(record, nil), access.FirstSerial(record, x)
-		if f.scope.Certificate == "" && f.scope.Canary == "" {
+		if f.scope.Certificate == "" && f.scope.Canary == "" && !f.scope.NamesIdentities() {
 			return who, nil
 		}
 		c, err := state.Read(in.Begin(false), record, new(conclavev1.Certificate))
-		who.Certificate = c.Name
+		if who.Certificate = c.Name; err == nil && c.EntityId != "" {
+			who.Entity, err = f.entity(in.View, c.EntityId, new(peerv1.LoginRecord))
+		}
 		return who, err
 	}
 	who.ID, who.Origin = token.AccessorOf(record), x.Environment

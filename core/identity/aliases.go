@@ -64,6 +64,15 @@ func (s *Store) describeAliases(v *state.View, id string, r *peerv1.EntityRecord
 	return all
 }
 
+// AliasCreators returns the lineage of whoever attached an entity's alias for an auth method.
+func AliasCreators(tx *state.Tx, id, accessor string) ([]string, error) {
+	_, record, err := entity(tx, id)
+	if err != nil {
+		return nil, err
+	}
+	return aliasOf(record, accessor).GetCreators(), nil
+}
+
 func dropAlias(tx *state.Tx, a *peerv1.AliasRecord) {
 	tx.Delete(aliasesPrefix + a.Accessor + "/" + a.Name)
 	tx.Delete(aliasIDsPrefix + a.Id)
@@ -194,6 +203,9 @@ func (s *Store) changeAlias(ctx context.Context, call *engine.Call, in *conclave
 	}
 	after := proto.CloneOf(before)
 	after.Accessor, after.Name, after.CustomMetadata, after.Updated = set.MountAccessor, name, set.CustomMetadata, call.Now.Unix()
+	if from == nil || from.ID != to.ID || before.Accessor != after.Accessor || before.Name != after.Name {
+		after.Creators = access.CallerOf(ctx).Lineage()
+	}
 	if err := s.access.Permit(ctx, tx, call.Now, aliasChange(from, to, before, after)); err != nil {
 		return nil, err
 	}

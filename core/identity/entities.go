@@ -104,6 +104,14 @@ func entity(tx *state.Tx, id string) (string, *peerv1.EntityRecord, error) {
 	return id, record, err
 }
 
+// IDOf returns the present ID of the entity with an ID or name, or "" if there is none.
+func IDOf(tx *state.Tx, name string) (string, error) {
+	if id, _, err := entity(tx, name); err != nil || id != "" {
+		return id, err
+	}
+	return Named(tx, name)
+}
+
 // Exists reports whether there is an entity with this id, or one that it was merged into.
 func Exists(v *state.View, id string) bool {
 	return v.Index(EntitiesPrefix+id) != nil || v.Index(mergedPrefix+id) != nil

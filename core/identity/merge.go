@@ -57,6 +57,9 @@ func (s *Store) mergeEntities(ctx context.Context, call *engine.Call, in *concla
 	if dropped {
 		change.Takes, change.Enables = change.Gives, one.Disabled
 	}
+	for _, alias := range one.Aliases { // each now logs in as all merged entities
+		alias.Creators = access.JoinLineages(alias.Creators, access.CallerOf(ctx).Lineage())
+	}
 	for _, id := range one.Merged {
 		refer(tx, mergedPrefix+id, to.ID)
 	}

@@ -11,6 +11,8 @@ type ACL struct {
 	root node
 	// pinned says that some rules are for secrets of some environments alone.
 	pinned bool
+	// controlled says that some rules have a control_group.
+	controlled bool
 	// places has every path with rules, for explanations and lists.
 	places []*place
 	// idle are rules without effect, because the subject lacks what their templates ask for.
@@ -77,6 +79,7 @@ func (a *ACL) add(r *Rule, s *Subject) {
 	p := *at
 	p.rules = append(p.rules, r)
 	a.pinned = a.pinned || r.Environments != nil
+	a.controlled = a.controlled || r.Controlled()
 	if r.limits == nil && r.Expires.IsZero() && r.Environments == nil {
 		p.simple |= r.Capabilities
 	} else {

@@ -36,7 +36,7 @@ func (a *ACL) Deciding(own, alias Question, withoutSudo bool) Question {
 // isLimit reports whether a rule grants the capability and rejects the request by one of its
 // limits.
 func (r Reason) isLimit() bool {
-	return r == WrappingTTL || r == ParameterMissing || r == ParameterDenied || r == ParameterNotAllowed || r == PageLimit
+	return r == WrappingTTL || r == ParameterMissing || r == ParameterDenied || r == ParameterNotAllowed || r == PageLimit || r == ApprovalRequired
 }
 
 // isExact reports whether there is a place, and its path has no wildcard.

@@ -26,6 +26,9 @@ type Question struct {
 	Parameters func() []engine.Parameter
 	// Limit is how many names a list asks for at most; 0 when it does not say.
 	Limit int
+	// Approvable allows what requires approval. Whoever sets it must enforce or report
+	// ACL.Controls.
+	Approvable bool
 }
 
 // Decision is the answer to a Question.
@@ -60,6 +63,7 @@ const (
 	ParameterDenied     Reason = "parameter_denied"
 	ParameterNotAllowed Reason = "parameter_not_allowed"
 	PageLimit           Reason = "pagination_limit"
+	ApprovalRequired    Reason = "approval_required"
 )
 
 const (
@@ -88,6 +92,9 @@ func (a *ACL) Decide(q *Question) Decision {
 		}
 	case len(p.special) > 0:
 		p.terms(q).judge(q, &d)
+		if d.Reason == Granted && !q.Approvable && len(p.controls(q)) > 0 {
+			d.Reason = ApprovalRequired
+		}
 	}
 	r := p.decisive(q, d.Reason)
 	if r.unsafe != "" {
@@ -140,6 +147,7 @@ func (p *place) decisive(q *Question, why Reason) *Rule {
 			return r
 		case !r.holds(q.Now):
 		case why == NotGranted,
+			why == ApprovalRequired && r.Controlled(),
 			why == Denied && r.Capabilities&Deny != 0,
 			why == OtherEnvironment && allows && !r.fits(q.Environments),
 			why == Granted && allows && r.fits(q.Environments):

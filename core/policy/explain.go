@@ -96,6 +96,8 @@ func (a *ACL) explain(q *Question, rules int) string {
 		return fmt.Sprintf("%s allows %s, not %s", rule, allowed, q.Capability&^allowed) + a.overruled(q)
 	case UnsafeTemplate:
 		return rule + " has a template value that contains one of * + / , and therefore denies everything"
+	case ApprovalRequired:
+		return fmt.Sprintf("%s allows %s only after approval by %s", rule, q.Capability, describeFactors(p.controls(q)))
 	case WrappingTTL:
 		return fmt.Sprintf("%s requires response wrapping with a TTL of %s", rule, bounds(p.terms(q).wrapping()))
 	case ParameterMissing:

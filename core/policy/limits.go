@@ -18,6 +18,8 @@ type limits struct {
 	minWrap, maxWrap time.Duration
 	// page bounds how many names a list gives at once; 0 is no bound.
 	page int
+	// factors are those of the control_group.
+	factors []*Factor
 }
 
 // expected is a value that a parameter may or may not have: a text, or a list as a whole.
@@ -39,7 +41,9 @@ func plainValues(name string, values []string) []string {
 
 func (l *limits) onParameters() bool { return len(l.required)+len(l.allowed)+len(l.denied) > 0 }
 
-func (l *limits) any() bool { return l.onParameters() || l.minWrap+l.maxWrap > 0 || l.page > 0 }
+func (l *limits) any() bool {
+	return l.onParameters() || l.minWrap+l.maxWrap > 0 || l.page > 0 || len(l.factors) > 0
+}
 
 // terms are the limits of all rules with one path. Each of them counts, but what one allows is
 // allowed.

@@ -84,7 +84,7 @@ func TestMistakes(t *testing.T) {
 		`path "a" { allowed_parameters = { "x" = "1" } }`:                   `the values of "x" must be a list`,
 		`path "a" { allowed_parameters = { "x" = ["1"] "X" = ["2"] } }`:     `has "X" twice`,
 		`path "a" { denied_parameters = { "*" = ["1"] } }`:                  `"*" matches all other parameters`,
-		`path "a" { control_group = { factor "x" { } } }`:                   `control_group is not supported: Conclave has no control groups`,
+		`path "a" { control_group = { factor "x" { } } }`:                   `a factor needs an identity block`,
 		`path "a" { comment = "x }`:                                         `line 1: the string is not terminated`,
 		"/* note\n path":                                                    `line 1: the comment is not terminated`,
 		"path \"a\" { comment = <<END\nx\n":                                 `the heredoc after << is not terminated`,

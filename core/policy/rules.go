@@ -112,6 +112,9 @@ func (r *reader) rule(path item, attributes []item) {
 		lines[a.key] = a.line
 		r.attribute(rule, &limits, a)
 	}
+	if i := slices.IndexFunc(attributes, func(a item) bool { return a.key == "control_group" }); i >= 0 {
+		limits.factors = r.controlGroup(rule, attributes[i])
+	}
 	if limits.maxWrap > 0 && limits.maxWrap < limits.minWrap {
 		r.mistake(path.line, "max_wrapping_ttl is less than min_wrapping_ttl")
 	}
@@ -136,13 +139,13 @@ var legacy = map[string]Capability{
 // refused are attributes of others that would make a rule stricter. To pass over them would allow
 // more than the policy says.
 var refused = map[string]string{
-	"control_group":                       "Conclave has no control groups",
 	"mfa_methods":                         "Conclave checks the second factor at login",
 	"list_scan_response_keys_filter_path": "Conclave does not filter lists by permission",
 }
 
 func (r *reader) attribute(rule *Rule, l *limits, a item) {
 	switch a.key {
+	case "control_group": // read last, because it refers to the capabilities
 	case "comment":
 		if a.value.kind != isText {
 			r.mistake(a.line, "comment must be a quoted string")

@@ -10,6 +10,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/policyhistory"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -17,7 +18,7 @@ import (
 
 // writePolicy tells its warnings in the answer, where clients of the method look for them, and
 // beside it to all others.
-func (s *Store) writePolicy(_ context.Context, call *engine.Call, in *conclavev1.WritePolicyRequest) (*conclavev1.WritePolicyResponse, error) {
+func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclavev1.WritePolicyRequest) (*conclavev1.WritePolicyResponse, error) {
 	name := call.Path
 	p, err := policy.Parse(name, []byte(in.Policy))
 	if err != nil {
@@ -30,6 +31,9 @@ func (s *Store) writePolicy(_ context.Context, call *engine.Call, in *conclavev1
 	for _, r := range p.Rules {
 		if r.Capabilities&policy.Stale != 0 && state.FormatOf(state.Whole(call.Tx).View) < 2 { // an earlier version could not read the policy
 			return nil, fault.New(fault.Precondition, `line %d: the capability "stale" requires all nodes to be upgraded; the storage format in 'conclave operator status' must be at least 2`, r.Line)
+		}
+		if err := s.checkControlGroup(call, r); err != nil {
+			return nil, err
 		}
 		if at := s.mounts.Misplaced(state.Whole(call.Tx).View, r.Path); at != "" {
 			call.Warn("line %d: did you mean %s? Secrets are read under data/ and listed under metadata/", r.Line, at)
@@ -44,8 +48,32 @@ func (s *Store) writePolicy(_ context.Context, call *engine.Call, in *conclavev1
 	if err != nil {
 		return nil, err
 	}
+	if err := policyhistory.Record(ctx, call, name, in.Policy); err != nil {
+		return nil, err
+	}
 	tx.Put(access.PoliciesPrefix+name, &engine.Record{Index: engine.Index{Version: uint32(rules)}, Value: text})
 	return out, nil
+}
+
+// checkControlGroup warns of groups that do not exist.
+func (s *Store) checkControlGroup(call *engine.Call, r *policy.Rule) error {
+	if !r.Controlled() {
+		return nil
+	}
+	v := state.Whole(call.Tx).View
+	if state.FormatOf(v) < 3 { // an earlier version could not read the policy
+		return fault.New(fault.Precondition, "line %d: control_group requires all nodes to be upgraded", r.Line)
+	}
+	groups, err := s.identities.Groups(v)
+	if err != nil {
+		return err
+	}
+	for _, name := range r.ApproverGroups() {
+		if groups.ID(name) == "" {
+			call.Warn("line %d: the group %q does not exist, so it cannot approve", r.Line, name)
+		}
+	}
+	return nil
 }
 
 func (s *Store) patchPolicy(ctx context.Context, call *engine.Call, in *conclavev1.WritePolicyRequest) (*conclavev1.WritePolicyResponse, error) {
@@ -78,13 +106,16 @@ func (s *Store) listPolicies(_ context.Context, call *engine.Call, in *conclavev
 	return &conclavev1.ListPoliciesResponse{Names: names, NextAfter: next}, nil
 }
 
-func (s *Store) deletePolicy(_ context.Context, call *engine.Call, _ *conclavev1.DeletePolicyRequest) (*conclavev1.DeletePolicyResponse, error) {
+func (s *Store) deletePolicy(ctx context.Context, call *engine.Call, _ *conclavev1.DeletePolicyRequest) (*conclavev1.DeletePolicyResponse, error) {
 	if call.Path == access.Root || call.Path == access.Default {
 		return nil, fault.New(fault.Invalid, "cannot delete %s policy: it is built in", call.Path)
 	}
 	tx := state.Whole(call.Tx)
 	if _, ok, err := tx.Get(access.PoliciesPrefix + call.Path); err != nil || !ok {
 		return nil, fault.Wrap(err, fault.NotFound, "there is no such policy; see 'conclave policy list'")
+	}
+	if err := policyhistory.Record(ctx, call, call.Path, ""); err != nil {
+		return nil, err
 	}
 	tx.Delete(access.PoliciesPrefix + call.Path)
 	return new(conclavev1.DeletePolicyResponse), nil

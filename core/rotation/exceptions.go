@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/twoperson"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -69,7 +70,8 @@ func (s *Store) except(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 		return nil, fault.New(fault.Invalid, "an exception can last at most one year; request another one before it expires")
 	}
 	in.Path, in.RequestedBy = t.Path, by
-	t.r.Exception = in
+	caller := access.CallerOf(ctx)
+	t.r.Exception, t.r.ExceptionRequester, t.r.ExceptionBound = in, twoperson.Of(caller), twoperson.IsBound(caller)
 	return in, t.announce("rotation.exception_requested", exceptionData(in))
 }
 
@@ -95,6 +97,12 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, seen *conclavev1
 	case samePerson(e.RequestedBy, by):
 		return nil, fault.New(fault.Denied, "permission denied: the requester cannot approve their own exception")
 	}
+	// Without a bound certificate on either side, the rule of earlier releases applies.
+	if caller := access.CallerOf(ctx); x.r.ExceptionBound || twoperson.IsBound(caller) {
+		if err := twoperson.Check(x.r.ExceptionRequester, caller); err != nil {
+			return nil, err
+		}
+	}
 	x.r.Exception.ApprovedBy = by
 	return x.r.Exception, (&turn{Store: s, secret: x}).announce("rotation.exception_approved", exceptionData(x.r.Exception))
 }
@@ -114,7 +122,7 @@ func (s *Store) endException(ctx context.Context, call *engine.Call, _ *conclave
 		return nil, errNoException
 	}
 	data, exempt := exceptionData(t.r.Exception), t.isExempt()
-	if t.r.Exception = nil; !exempt {
+	if t.r.Exception, t.r.ExceptionRequester, t.r.ExceptionBound = nil, nil, false; !exempt {
 		return new(conclavev1.RotationEmpty), t.keep()
 	}
 	return new(conclavev1.RotationEmpty), t.announce(exceptionEnded, data)

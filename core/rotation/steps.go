@@ -239,6 +239,7 @@ func (t *turn) end(why string) error {
 	t.unplan()
 	before := t.r
 	t.r = &peerv1.RotationRecord{Paused: before.Paused, Pause: before.Pause, Exception: before.Exception, Warned: before.Warned, Failure: why}
+	t.r.ExceptionRequester, t.r.ExceptionBound = before.ExceptionRequester, before.ExceptionBound
 	if before.AcceptedUntil > t.now.Unix() {
 		t.r.AcceptedUntil = before.AcceptedUntil
 	}

@@ -103,6 +103,9 @@ func (s *Store) findCertificates(tx *state.Tx, name string, now time.Time, found
 			return err
 		}
 		if id := certificateID + access.FirstSerial(record, x); holder != nil && (holder.Name == name || id == name) {
+			if holder.Entity != nil {
+				id = holder.Entity.ID
+			}
 			found[id] = "certificate"
 		}
 	}

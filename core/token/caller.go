@@ -81,6 +81,14 @@ func (s *Store) certified(v *state.View, record string) (*access.Caller, error) 
 	if cert.Role == conclavev1.Role_ROLE_OPERATOR && len(cert.Policies) == 0 {
 		id.Policies = []string{access.Root}
 	}
+	id.Creators = cert.Creators
+	if cert.EntityId != "" {
+		e, err := s.identities.FindFor(v.Begin(false), cert.EntityId, nil)
+		if err != nil {
+			return nil, err
+		}
+		id.Entity, id.Ended = e.Access(), e == nil
+	}
 	own, err := access.OfGrants(cert.Grants)
 	if err != nil {
 		return nil, err
@@ -93,6 +101,7 @@ func (s *Store) certified(v *state.View, record string) (*access.Caller, error) 
 func (s *Store) CallerBy(tx *state.Tx, token *peerv1.TokenRecord, parent, origin string) (id *access.Caller, err error) {
 	v := tx.View
 	id = &access.Caller{Policies: token.Policies, Token: token, Namespace: v.Namespace(), Parents: lineage(v, parent), Origin: origin}
+	id.Creators = token.Creators
 	if id.Maker, err = s.makerOf(v, id.Parents); err != nil {
 		return id, err
 	}

@@ -147,6 +147,7 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 		Renewable: in.Renewable == nil || *in.Renewable, Metadata: in.Meta, BoundCidrs: in.BoundCidrs, CertificateSha256: in.CertificateSha256,
 		ExplicitMaxTtl: min(in.ExplicitMaxTtlSeconds, engine.Century), Path: createPath, Origin: origin, Listed: listing(role), Address: call.Remote.AsSlice(),
 	}
+	record.Creators = caller.Lineage()
 	sudo := caller.May(policy.Update|policy.Sudo, access.CalledBy(ctx).From+createPath, call.Now)
 	outside := caller.Namespace != tx.View.Namespace()
 	if in.PeriodSeconds > 0 && !sudo {
@@ -169,6 +170,9 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 		record.Parent = strings.Repeat(access.Up, strings.Count(access.CalledBy(ctx).From, "/")) + caller.Record
 	default:
 		record.Parent, record.EntityId, record.Login = caller.Record, caller.Token.GetEntityId(), caller.Token.GetLogin()
+		if caller.Token == nil && caller.Entity != nil { // a bound certificate
+			record.EntityId = caller.Entity.ID
+		}
 	}
 	if in.EntityAlias != "" {
 		if record.EntityId, record.Login, err = s.entityOfToken(tx, call.Now, role, in.EntityAlias); err != nil {
@@ -411,8 +415,10 @@ func (s *Store) Recognised(tx *state.Tx, now time.Time, m *mount.Mount, path str
 		return nil, fault.New(fault.Denied, "auth methods cannot grant the root policy")
 	}
 	var err error
-	record.EntityId, record.Login, err = s.identities.AtLogin(tx, now, m, l)
-	return record, err
+	if record.EntityId, record.Login, err = s.identities.AtLogin(tx, now, m, l); err != nil {
+		return nil, err
+	}
+	return record, s.notePerson(tx, record, l)
 }
 
 var recordKinds = slices.Concat(

@@ -2610,7 +2610,9 @@ type IssueCertificateRequest struct {
 	// The permissions of a client, in addition to its policies.
 	Grants []*Grant `protobuf:"bytes,5,rep,name=grants,proto3" json:"grants,omitempty"`
 	// The names of the policies. An operator without policies has full access.
-	Policies      []string `protobuf:"bytes,6,rep,name=policies,proto3" json:"policies,omitempty"`
+	Policies []string `protobuf:"bytes,6,rep,name=policies,proto3" json:"policies,omitempty"`
+	// The name or ID of the entity of the person who holds the certificate. The certificate also gets the entity's policies.
+	Entity        string `protobuf:"bytes,7,opt,name=entity,proto3" json:"entity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2685,6 +2687,13 @@ func (x *IssueCertificateRequest) GetPolicies() []string {
 		return x.Policies
 	}
 	return nil
+}
+
+func (x *IssueCertificateRequest) GetEntity() string {
+	if x != nil {
+		return x.Entity
+	}
+	return ""
 }
 
 type IssueCertificateResponse struct {
@@ -2791,7 +2800,11 @@ type Certificate struct {
 	// The host name that the server reported when it enrolled.
 	Host string `protobuf:"bytes,14,opt,name=host,proto3" json:"host,omitempty"`
 	// The app that the certificate belongs to, as OWNER/NAME/ENVIRONMENT.
-	App           string `protobuf:"bytes,15,opt,name=app,proto3" json:"app,omitempty"`
+	App string `protobuf:"bytes,15,opt,name=app,proto3" json:"app,omitempty"`
+	// The ID of the entity that the certificate is bound to.
+	EntityId string `protobuf:"bytes,16,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
+	// The identities that the certificate derives from, ending with the one that issued it.
+	Creators      []string `protobuf:"bytes,17,rep,name=creators,proto3" json:"creators,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2929,6 +2942,20 @@ func (x *Certificate) GetApp() string {
 		return x.App
 	}
 	return ""
+}
+
+func (x *Certificate) GetEntityId() string {
+	if x != nil {
+		return x.EntityId
+	}
+	return ""
+}
+
+func (x *Certificate) GetCreators() []string {
+	if x != nil {
+		return x.Creators
+	}
+	return nil
 }
 
 type ListCertificatesRequest struct {
@@ -4470,7 +4497,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\tleader_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\bleaderId\"S\n" +
 	"\x05Grant\x12\x1c\n" +
 	"\x04path\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04path\x12,\n" +
-	"\fcapabilities\x18\x02 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\fcapabilities\"\x9b\x02\n" +
+	"\fcapabilities\x18\x02 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\fcapabilities\"\xb9\x02\n" +
 	"\x17IssueCertificateRequest\x12\x1c\n" +
 	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\x12+\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x11.conclave.v1.RoleB\x04\xb0\xb2\x19\x01R\x04role\x129\n" +
@@ -4478,12 +4505,13 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\vttl_seconds\x18\x04 \x01(\x04B\v\xba\xb2\x19\a2592000R\n" +
 	"ttlSeconds\x12*\n" +
 	"\x06grants\x18\x05 \x03(\v2\x12.conclave.v1.GrantR\x06grants\x12 \n" +
-	"\bpolicies\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\"\xac\x01\n" +
+	"\bpolicies\x18\x06 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12\x1c\n" +
+	"\x06entity\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\x06entity\"\xac\x01\n" +
 	"\x18IssueCertificateResponse\x12&\n" +
 	"\vcertificate\x18\x01 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x14\n" +
 	"\x02ca\x18\x02 \x01(\fB\x04\xa8\xb2\x19\x01R\x02ca\x12\x1c\n" +
 	"\x06serial\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x124\n" +
-	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xd3\x04\n" +
+	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x98\x05\n" +
 	"\vCertificate\x12\x1c\n" +
 	"\x06serial\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06serial\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12%\n" +
@@ -4500,7 +4528,9 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x13renewal_ttl_seconds\x18\f \x01(\x04R\x11renewalTtlSeconds\x12;\n" +
 	"\brenewals\x18\r \x03(\v2\x1f.conclave.v1.CertificateRenewalR\brenewals\x12\x18\n" +
 	"\x04host\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\x04host\x12\x16\n" +
-	"\x03app\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\x03app\"K\n" +
+	"\x03app\x18\x0f \x01(\tB\x04\xa8\xb2\x19\x01R\x03app\x12!\n" +
+	"\tentity_id\x18\x10 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12 \n" +
+	"\bcreators\x18\x11 \x03(\tB\x04\xa8\xb2\x19\x01R\bcreators\"K\n" +
 	"\x17ListCertificatesRequest\x12\x1a\n" +
 	"\x05after\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x91\x01\n" +

@@ -185,7 +185,9 @@ type UserRecord struct {
 	Password *PasswordHash          `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
 	Factor   *SecondFactor          `protobuf:"bytes,3,opt,name=factor,proto3" json:"factor,omitempty"`
 	// Made, but not shown to work yet.
-	Pending       *SecondFactor `protobuf:"bytes,4,opt,name=pending,proto3" json:"pending,omitempty"`
+	Pending *SecondFactor `protobuf:"bytes,4,opt,name=pending,proto3" json:"pending,omitempty"`
+	// The lineage of the administrator who last set the password. It stays when the password is changed with the old one.
+	Creators      []string `protobuf:"bytes,5,rep,name=creators,proto3" json:"creators,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -244,6 +246,13 @@ func (x *UserRecord) GetFactor() *SecondFactor {
 func (x *UserRecord) GetPending() *SecondFactor {
 	if x != nil {
 		return x.Pending
+	}
+	return nil
+}
+
+func (x *UserRecord) GetCreators() []string {
+	if x != nil {
+		return x.Creators
 	}
 	return nil
 }
@@ -417,13 +426,14 @@ const file_peer_v1_auth_proto_rawDesc = "" +
 	"\bmetadata\x18\b \x03(\v2%.peer.v1.SecretIDRecord.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xce\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x01\n" +
 	"\n" +
 	"UserRecord\x12-\n" +
 	"\x04user\x18\x01 \x01(\v2\x19.conclave.v1.UserpassUserR\x04user\x121\n" +
 	"\bpassword\x18\x02 \x01(\v2\x15.peer.v1.PasswordHashR\bpassword\x12-\n" +
 	"\x06factor\x18\x03 \x01(\v2\x15.peer.v1.SecondFactorR\x06factor\x12/\n" +
-	"\apending\x18\x04 \x01(\v2\x15.peer.v1.SecondFactorR\apending\"\x83\x01\n" +
+	"\apending\x18\x04 \x01(\v2\x15.peer.v1.SecondFactorR\apending\x12\x1a\n" +
+	"\bcreators\x18\x05 \x03(\tR\bcreators\"\x83\x01\n" +
 	"\fPasswordHash\x12\x1d\n" +
 	"\n" +
 	"memory_kib\x18\x01 \x01(\rR\tmemoryKib\x12\x16\n" +

@@ -106,9 +106,12 @@ type Call struct {
 	// The passcodes of a login, as in the header X-Vault-MFA.
 	Mfa []string `protobuf:"bytes,111,rep,name=mfa,proto3" json:"mfa,omitempty"`
 	// The sender's reusable record for the answer. Only set from format 3 on.
-	AnswerSlot    string `protobuf:"bytes,40,opt,name=answer_slot,json=answerSlot,proto3" json:"answer_slot,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AnswerSlot string `protobuf:"bytes,40,opt,name=answer_slot,json=answerSlot,proto3" json:"answer_slot,omitempty"`
+	// See core.Request.
+	ApprovalMode   uint32 `protobuf:"varint,30,opt,name=approval_mode,json=approvalMode,proto3" json:"approval_mode,omitempty"`
+	ApprovalReason string `protobuf:"bytes,31,opt,name=approval_reason,json=approvalReason,proto3" json:"approval_reason,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Call) Reset() {
@@ -256,6 +259,20 @@ func (x *Call) GetMfa() []string {
 func (x *Call) GetAnswerSlot() string {
 	if x != nil {
 		return x.AnswerSlot
+	}
+	return ""
+}
+
+func (x *Call) GetApprovalMode() uint32 {
+	if x != nil {
+		return x.ApprovalMode
+	}
+	return 0
+}
+
+func (x *Call) GetApprovalReason() string {
+	if x != nil {
+		return x.ApprovalReason
 	}
 	return ""
 }
@@ -1174,7 +1191,7 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x12peer/v1/peer.proto\x12\apeer.v1\x1a\x17conclave/v1/quota.proto\x1a\x19google/protobuf/any.proto\x1a\x15peer/v1/records.proto\x1a\x15peer/v1/restart.proto\":\n" +
 	"\x0eForwardRequest\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\fR\x04call\x12\x14\n" +
-	"\x05proof\x18\x02 \x01(\fR\x05proof\"\xf3\x04\n" +
+	"\x05proof\x18\x02 \x01(\fR\x05proof\"\xc1\x05\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04edge\x18\x02 \x01(\tR\x04edge\x12\x16\n" +
@@ -1194,7 +1211,9 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\tovertakes\x18\x0f \x01(\bR\tovertakes\x12\x10\n" +
 	"\x03mfa\x18o \x03(\tR\x03mfa\x12\x1f\n" +
 	"\vanswer_slot\x18( \x01(\tR\n" +
-	"answerSlot\x1a\x96\x01\n" +
+	"answerSlot\x12#\n" +
+	"\rapproval_mode\x18\x1e \x01(\rR\fapprovalMode\x12'\n" +
+	"\x0fapproval_reason\x18\x1f \x01(\tR\x0eapprovalReason\x1a\x96\x01\n" +
 	"\x02Op\x12\x12\n" +
 	"\x04verb\x18\x01 \x01(\tR\x04verb\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12*\n" +

@@ -393,7 +393,11 @@ type TokenRecord struct {
 	// That of its token role when it was made.
 	PathSuffix string `protobuf:"bytes,25,opt,name=path_suffix,json=pathSuffix,proto3" json:"path_suffix,omitempty"`
 	// fingerprint.Digest of the token, by which a finding matches it. A token is too random to be guessed from it.
-	Digest        []byte `protobuf:"bytes,26,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest []byte `protobuf:"bytes,26,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The token comes directly from the login of a person.
+	Person bool `protobuf:"varint,40,opt,name=person,proto3" json:"person,omitempty"`
+	// See access.Caller.Creators.
+	Creators      []string `protobuf:"bytes,41,rep,name=creators,proto3" json:"creators,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -606,6 +610,20 @@ func (x *TokenRecord) GetPathSuffix() string {
 func (x *TokenRecord) GetDigest() []byte {
 	if x != nil {
 		return x.Digest
+	}
+	return nil
+}
+
+func (x *TokenRecord) GetPerson() bool {
+	if x != nil {
+		return x.Person
+	}
+	return false
+}
+
+func (x *TokenRecord) GetCreators() []string {
+	if x != nil {
+		return x.Creators
 	}
 	return nil
 }
@@ -1886,7 +1904,7 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06config\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\x12\x1a\n" +
 	"\brestored\x18\x14 \x01(\x03R\brestored\"*\n" +
 	"\x0fJoinTokenRecord\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xec\x06\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xa0\a\n" +
 	"\vTokenRecord\x12!\n" +
 	"\fdisplay_name\x18\x01 \x01(\tR\vdisplayName\x12\x1a\n" +
 	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12\x18\n" +
@@ -1917,7 +1935,9 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\aaddress\x18\x18 \x01(\fR\aaddress\x12\x1f\n" +
 	"\vpath_suffix\x18\x19 \x01(\tR\n" +
 	"pathSuffix\x12\x16\n" +
-	"\x06digest\x18\x1a \x01(\fR\x06digest\x1a;\n" +
+	"\x06digest\x18\x1a \x01(\fR\x06digest\x12\x16\n" +
+	"\x06person\x18( \x01(\bR\x06person\x12\x1a\n" +
+	"\bcreators\x18) \x03(\tR\bcreators\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +

@@ -40,10 +40,15 @@ type RotationRecord struct {
 	// When the next attempt or look is planned.
 	Next int64 `protobuf:"varint,8,opt,name=next,proto3" json:"next,omitempty"`
 	// How often the step has failed, and why last. The reason stays until the next rotation.
-	Attempts  uint32                `protobuf:"varint,9,opt,name=attempts,proto3" json:"attempts,omitempty"`
-	Failure   string                `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
-	Paused    bool                  `protobuf:"varint,11,opt,name=paused,proto3" json:"paused,omitempty"`
-	Exception *v1.RotationException `protobuf:"bytes,12,opt,name=exception,proto3" json:"exception,omitempty"`
+	Attempts           uint32                `protobuf:"varint,9,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	Failure            string                `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
+	Paused             bool                  `protobuf:"varint,11,opt,name=paused,proto3" json:"paused,omitempty"`
+	Exception          *v1.RotationException `protobuf:"bytes,12,opt,name=exception,proto3" json:"exception,omitempty"`
+	ExceptionRequester *v1.Actor             `protobuf:"bytes,60,opt,name=exception_requester,json=exceptionRequester,proto3" json:"exception_requester,omitempty"`
+	// The requester used a certificate that is bound to an entity.
+	ExceptionBound bool `protobuf:"varint,61,opt,name=exception_bound,json=exceptionBound,proto3" json:"exception_bound,omitempty"`
+	// An incident response began the rotation, so it never waits for an approval.
+	Emergency bool `protobuf:"varint,62,opt,name=emergency,proto3" json:"emergency,omitempty"`
 	// The warnings that were given, each with the time that it was about.
 	Warned []string `protobuf:"bytes,13,rep,name=warned,proto3" json:"warned,omitempty"`
 	// How many rotations have failed one after the other.
@@ -186,6 +191,27 @@ func (x *RotationRecord) GetException() *v1.RotationException {
 		return x.Exception
 	}
 	return nil
+}
+
+func (x *RotationRecord) GetExceptionRequester() *v1.Actor {
+	if x != nil {
+		return x.ExceptionRequester
+	}
+	return nil
+}
+
+func (x *RotationRecord) GetExceptionBound() bool {
+	if x != nil {
+		return x.ExceptionBound
+	}
+	return false
+}
+
+func (x *RotationRecord) GetEmergency() bool {
+	if x != nil {
+		return x.Emergency
+	}
+	return false
 }
 
 func (x *RotationRecord) GetWarned() []string {
@@ -417,7 +443,7 @@ var File_peer_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\n" +
-	"\x16peer/v1/rotation.proto\x12\apeer.v1\x1a\x1bconclave/v1/inventory.proto\x1a\x1aconclave/v1/rotation.proto\x1a\x14peer/v1/author.proto\"\xec\x05\n" +
+	"\x16peer/v1/rotation.proto\x12\apeer.v1\x1a\x1aconclave/v1/approval.proto\x1a\x1bconclave/v1/inventory.proto\x1a\x1aconclave/v1/rotation.proto\x1a\x14peer/v1/author.proto\"\xf8\x06\n" +
 	"\x0eRotationRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x123\n" +
@@ -431,7 +457,10 @@ const file_peer_v1_rotation_proto_rawDesc = "" +
 	"\afailure\x18\n" +
 	" \x01(\tR\afailure\x12\x16\n" +
 	"\x06paused\x18\v \x01(\bR\x06paused\x12<\n" +
-	"\texception\x18\f \x01(\v2\x1e.conclave.v1.RotationExceptionR\texception\x12\x16\n" +
+	"\texception\x18\f \x01(\v2\x1e.conclave.v1.RotationExceptionR\texception\x12C\n" +
+	"\x13exception_requester\x18< \x01(\v2\x12.conclave.v1.ActorR\x12exceptionRequester\x12'\n" +
+	"\x0fexception_bound\x18= \x01(\bR\x0eexceptionBound\x12\x1c\n" +
+	"\temergency\x18> \x01(\bR\temergency\x12\x16\n" +
 	"\x06warned\x18\r \x03(\tR\x06warned\x12\x1a\n" +
 	"\bfailures\x18\x0e \x01(\rR\bfailures\x12\x16\n" +
 	"\x06intent\x18\x0f \x01(\tR\x06intent\x12\x14\n" +
@@ -476,21 +505,23 @@ var file_peer_v1_rotation_proto_goTypes = []any{
 	(*CompromiseRecord)(nil),     // 2: peer.v1.CompromiseRecord
 	(*v1.RotationPolicy)(nil),    // 3: conclave.v1.RotationPolicy
 	(*v1.RotationException)(nil), // 4: conclave.v1.RotationException
-	(*v1.RotationPause)(nil),     // 5: conclave.v1.RotationPause
-	(*Author)(nil),               // 6: peer.v1.Author
-	(*v1.CompromiseMark)(nil),    // 7: conclave.v1.CompromiseMark
+	(*v1.Actor)(nil),             // 5: conclave.v1.Actor
+	(*v1.RotationPause)(nil),     // 6: conclave.v1.RotationPause
+	(*Author)(nil),               // 7: peer.v1.Author
+	(*v1.CompromiseMark)(nil),    // 8: conclave.v1.CompromiseMark
 }
 var file_peer_v1_rotation_proto_depIdxs = []int32{
 	3, // 0: peer.v1.RotationRecord.policy:type_name -> conclave.v1.RotationPolicy
 	4, // 1: peer.v1.RotationRecord.exception:type_name -> conclave.v1.RotationException
-	5, // 2: peer.v1.RotationRecord.pause:type_name -> conclave.v1.RotationPause
-	6, // 3: peer.v1.RotationTerms.author:type_name -> peer.v1.Author
-	7, // 4: peer.v1.CompromiseRecord.mark:type_name -> conclave.v1.CompromiseMark
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	5, // 2: peer.v1.RotationRecord.exception_requester:type_name -> conclave.v1.Actor
+	6, // 3: peer.v1.RotationRecord.pause:type_name -> conclave.v1.RotationPause
+	7, // 4: peer.v1.RotationTerms.author:type_name -> peer.v1.Author
+	8, // 5: peer.v1.CompromiseRecord.mark:type_name -> conclave.v1.CompromiseMark
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_rotation_proto_init() }

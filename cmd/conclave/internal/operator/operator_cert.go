@@ -36,18 +36,22 @@ A client gets its permissions from --policy or --allow. --allow grants read,
 list, write, patch or delete on a policy path. For a KV mount named "secret",
 values are at secret/data/PATH, and names and metadata are at
 secret/metadata/PATH. Listing or watching a directory requires list on its
-metadata path. A trailing * matches any suffix, and + matches one path segment.`,
+metadata path. A trailing * matches any suffix, and + matches one path segment.
+
+--entity binds the certificate to a person's entity, so that the holder can
+approve requests, except those of the caller who issued the certificate.`,
 		Example: `  conclave operator cert issue billing --policy billing --out billing
   conclave operator cert issue billing --allow read:secret/data/billing/* --out billing
   conclave operator cert issue web --allow read:secret/data/web/* --allow list:secret/metadata/web* --out web
   conclave operator cert issue deploy --allow read,write,list:secret/* --ttl 7d --out deploy
-  conclave operator cert issue alice --operator --out alice`,
+  conclave operator cert issue alice --operator --entity alice --out alice`,
 		Args: cli.Positional("NAME"),
 		RunE: func(c *cobra.Command, args []string) error { return i.run(c, args[0]) },
 	}
 	c.Flags().BoolVar(&i.operator, "operator", false, "issue an operator certificate, which has all permissions")
 	c.Flags().StringArrayVar(&i.allow, "allow", nil, "permission to grant, as `verbs:path` (repeatable)")
 	c.Flags().StringSliceVar(&i.policies, "policy", nil, "`policies` to attach to a client certificate")
+	c.Flags().StringVar(&i.entity, "entity", "", "bind the certificate to the entity with this `name` or ID")
 	c.Flags().Var(&i.ttl, "ttl", "TTL of the certificate, at most 365d (default 30d)")
 	c.Flags().StringVar(&i.out, "out", "", "output `directory` for the certificate, key and CA")
 	return cli.WithYes(c)
@@ -59,10 +63,11 @@ type issue struct {
 	policies []string
 	ttl      cli.Duration
 	out      string
+	entity   string
 }
 
 func (i *issue) request(name string) (*conclavev1.IssueCertificateRequest, error) {
-	r := &conclavev1.IssueCertificateRequest{Name: name, Role: conclavev1.Role_ROLE_CLIENT, TtlSeconds: i.ttl.Seconds(), Policies: i.policies}
+	r := &conclavev1.IssueCertificateRequest{Name: name, Role: conclavev1.Role_ROLE_CLIENT, TtlSeconds: i.ttl.Seconds(), Policies: i.policies, Entity: i.entity}
 	if i.operator {
 		r.Role = conclavev1.Role_ROLE_OPERATOR
 	}
@@ -132,6 +137,9 @@ func (i *issue) run(c *cobra.Command, name string) error {
 		return errors.Join(err, files.Discard())
 	}
 	v.Serial, v.Expires = r.GetSerial(), r.GetExpires().AsTime()
+	if err := i.checkBound(c, cluster, v.Serial); err != nil {
+		return errors.Join(err, files.Discard())
+	}
 	if err := files.Replace(text.Expose(), ca.EncodeCertificates(r.GetCertificate()), ca.EncodeCertificates(r.GetCa())); err != nil {
 		return fmt.Errorf("the certificate was issued but could not be saved; run `conclave operator cert revoke %s` (%w)", v.Serial, err)
 	}
@@ -142,6 +150,18 @@ func (i *issue) run(c *cobra.Command, name string) error {
 			addresses, absolute(v.CA), absolute(v.Certificate), absolute(v.Key)),
 		cli.Linef("Or run `conclave login --addr %s --ca %s --cert %s --key %s`.", addresses, v.CA, v.Certificate, v.Key),
 	})
+}
+
+// checkBound detects a server of an earlier release, which ignores the entity.
+func (i *issue) checkBound(c *cobra.Command, cluster *client.Client, serial string) error {
+	if i.entity == "" {
+		return nil
+	}
+	all, _ := listCertificates(c, cluster) // an issuer need not have the permission to list
+	if slices.ContainsFunc(all, func(v certificateView) bool { return v.Serial == serial && v.EntityID == "" }) {
+		return errors.New("the server does not support --entity, so the new key was discarded; upgrade all nodes")
+	}
+	return nil
 }
 
 // spareOther asks before somebody else takes the place of a key, which exists nowhere else. A new
@@ -229,6 +249,7 @@ type certificateView struct {
 	// Host and Renewals, the serial numbers of the later certificates, belong to enrolled servers.
 	Host     string   `json:"host,omitempty"`
 	Renewals []string `json:"renewals,omitempty"`
+	EntityID string   `json:"entity_id,omitempty"`
 }
 
 func listCertificates(c *cobra.Command, cluster *client.Client) ([]certificateView, error) {
@@ -241,6 +262,7 @@ func listCertificates(c *cobra.Command, cluster *client.Client) ([]certificateVi
 		v := certificateView{
 			Serial: x.GetSerial(), Name: x.GetName(), Issued: x.GetIssued().AsTime(), Expires: x.GetExpires().AsTime(),
 			Role: strings.ToLower(strings.TrimPrefix(x.GetRole().String(), "ROLE_")), Policies: x.GetPolicies(), Host: x.GetHost(),
+			EntityID: x.GetEntityId(),
 		}
 		for _, renewal := range x.GetRenewals() {
 			v.Renewals = append(v.Renewals, renewal.GetSerial())

@@ -1,0 +1,78 @@
+package policyhistory
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/rogpeppe/go-internal/diff"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// Domain has the route that reads histories. A rollback is an ordinary write of an earlier text, so
+// it needs the same permissions and approvals as any other change.
+func Domain() domain.Domain {
+	return domain.Domain{
+		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*"),
+		Sys:     []engine.Route{engine.Handle(engine.Read, "policies/history/*", "list the versions of a policy, or read one with its changes", read)},
+		Tidy:    []domain.Search{{Job: "tidy", Every: time.Hour, Find: outdated}},
+	}
+}
+
+func read(_ context.Context, call *engine.Call, in *conclavev1.PolicyHistoryRequest) (*conclavev1.PolicyHistory, error) {
+	h, err := of(state.Whole(call.Tx).View, call.Path)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(h.Versions) == 0:
+		return nil, fault.New(fault.NotFound, "there is no such policy; see 'conclave policy list'")
+	case in.Version != 0:
+		return h, narrow(h, in.From, in.Version)
+	case in.From != 0:
+		return nil, fault.New(fault.Invalid, "from requires the version to compare it with")
+	}
+	for _, version := range h.Versions {
+		version.Policy = ""
+	}
+	return h, nil
+}
+
+// narrow leaves one version in a history, with its changes since another.
+func narrow(h *conclavev1.PolicyHistory, from, to uint32) error {
+	kept := map[uint32]*conclavev1.PolicyVersion{}
+	for _, version := range h.Versions {
+		kept[version.Version] = version
+	}
+	for _, n := range []uint32{to, from} {
+		if n != 0 && kept[n] == nil {
+			return fault.New(fault.NotFound, "the policy has no version %d; its history has versions %d to %d",
+				n, h.Versions[0].Version, h.Versions[len(h.Versions)-1].Version)
+		}
+	}
+	before, after := kept[cmp.Or(from, to-1)], kept[to]
+	_, changes, _ := bytes.Cut(diff.Diff(label(before), lines(before), label(after), lines(after)), []byte("\n"))
+	after.Diff, h.Versions = string(changes), []*conclavev1.PolicyVersion{after}
+	return nil
+}
+
+func label(version *conclavev1.PolicyVersion) string {
+	if version == nil {
+		return "no earlier version"
+	}
+	return fmt.Sprint("version ", version.Version)
+}
+
+func lines(version *conclavev1.PolicyVersion) []byte {
+	if version.GetPolicy() == "" {
+		return nil
+	}
+	return []byte(strings.TrimSuffix(version.Policy, "\n") + "\n")
+}

@@ -1,0 +1,10 @@
+package engine
+
+// Lineage identifies the caller, and whoever created the caller's credential. An auth method stores
+// it with a password that the caller sets for a person, and returns it in Login.Creators.
+func (c *Call) Lineage() []string {
+	if known, ok := c.Identity.(interface{ Lineage() []string }); ok {
+		return known.Lineage()
+	}
+	return nil
+}
