@@ -118,6 +118,8 @@ type Entry struct {
 	// Names are those in a certificate. Revoked says that it is on a revocation list.
 	Names   []string
 	Revoked bool
+	// KeyInfo is set for keys, issuers and certificates.
+	KeyInfo KeyInfo
 	// Scheduled is when the engine will rotate the credential without a policy, if ever.
 	Scheduled time.Time
 	// Failure says why the engine's own last rotation failed, and Warning what it could not verify.

@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"crypto/x509"
 	"iter"
 	"strings"
 	"time"
@@ -75,6 +76,7 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 	e := &engine.Entry{
 		Kind: engine.KindCertificate, SelfRenewing: true, Made: c.cert.NotBefore, Starts: c.cert.NotBefore, Expires: c.cert.NotAfter,
 		Identity: []byte(serial), Parent: issuerPrefix + c.IssuerId, Holder: engine.DecodeHolder(c.Holder).Name, Can: engine.Revoke, Names: listNames(c.cert),
+		KeyInfo: keyInfo(c.cert, true),
 	}
 	if c.Role != "" {
 		role, _, err := roles.Find(call.Tx, c.Role)
@@ -111,12 +113,17 @@ func issuerEntry(call *engine.Call) (*engine.Entry, error) {
 	e := &engine.Entry{
 		Kind: engine.KindIssuer, SelfRenewing: true, Made: i.Cert.NotBefore, Starts: i.Cert.NotBefore, Expires: i.Cert.NotAfter,
 		Identity: []byte(Serial(i.Cert.SerialNumber)), Can: engine.Revoke, Names: []string{i.Cert.Subject.CommonName},
+		KeyInfo: keyInfo(i.Cert, i.KeyId == ""),
 	}
 	c, err := readCatalog(call)
 	if parent := find(c.Issuers, func(e *entry) bool { return e.CaId == i.ParentCaId && e.CaId != i.CA }); parent != nil {
 		e.Parent = issuerPrefix + parent.Id
 	}
 	return e, err
+}
+
+func keyInfo(c *x509.Certificate, publicOnly bool) engine.KeyInfo {
+	return engine.KeyInfo{Algorithm: engine.AlgorithmOf(c.PublicKey), Signature: c.SignatureAlgorithm.String(), PublicOnly: publicOnly}
 }
 
 func validCertificates(call *engine.Call) iter.Seq2[*engine.Issued, error] {

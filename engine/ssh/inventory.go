@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/crypto/ssh"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
@@ -68,6 +70,7 @@ func certificateEntry(tx engine.Tx, serial string) (*engine.Entry, error) {
 		Kind: engine.KindSSHCertificate, Labels: engine.Labels{Class: conclavev1.Class_CLASS_SSH_KEY}, Inherited: labelsOf(r), SelfRenewing: true,
 		Made: starts, Starts: starts, Expires: s.Expires, Identity: []byte(serial), Deleted: s.revoked, Revoked: s.revoked,
 		Names: s.Names, Parent: rolePrefix + s.Role, Holder: s.Holder.Name,
+		KeyInfo: engine.KeyInfo{Algorithm: algorithmOf(s.cert.Key), Signature: s.cert.Signature.Format, PublicOnly: true},
 	}
 	if !s.revoked {
 		e.Can = engine.Revoke
@@ -84,11 +87,19 @@ func issuerEntry(tx engine.Tx, id string) (*engine.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
+	public, _ := ssh.ParsePublicKey(i.PublicKey) // it was parsed before it was stored
 	revoked, err := keyIsRevoked(tx, i.PublicKey)
 	return &engine.Entry{
 		Kind: engine.KindIssuer, Labels: engine.Labels{Class: conclavev1.Class_CLASS_SSH_KEY}, Made: engine.UnixTime(r.Created), Identity: []byte(id), Deleted: revoked,
-		Revoked: revoked, Can: engine.Revoke,
+		Revoked: revoked, Can: engine.Revoke, KeyInfo: engine.KeyInfo{Algorithm: algorithmOf(public)},
 	}, err
+}
+
+func algorithmOf(key ssh.PublicKey) string {
+	if k, ok := key.(ssh.CryptoPublicKey); ok {
+		return engine.AlgorithmOf(k.CryptoPublicKey())
+	}
+	return engine.AlgorithmOf(nil)
 }
 
 func revokeEntry(call *engine.Call, _ engine.Action) error {

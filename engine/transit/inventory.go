@@ -57,6 +57,7 @@ func entry(call *engine.Call) (*engine.Entry, error) {
 	e := &engine.Entry{
 		Kind: engine.KindTransitKey, Labels: k.labels(), Made: engine.UnixTime(k.Rotated), Generation: uint64(k.Latest), Identity: []byte(k.Id),
 		Version: k.Latest, Scheduled: engine.UnixTime(k.NextRotation),
+		KeyInfo: engine.KeyInfo{Algorithm: k.algorithm(), Imported: k.Imported || k.Restored, Exportable: k.Exportable},
 	}
 	if k.rotatable() {
 		e.Can = engine.Rotate
@@ -65,6 +66,17 @@ func entry(call *engine.Call) (*engine.Entry, error) {
 		e.Warning = fmt.Sprintf("version %d takes over once a snapshot or the follower cluster holds it", k.Newest)
 	}
 	return e, nil
+}
+
+// algorithm is the type of the key, with its size or parameter set.
+func (k *key) algorithm() string {
+	switch {
+	case k.kind.parameterSet != "":
+		return "mldsa-" + k.kind.parameterSet
+	case k.kind.family == familyHMAC:
+		return fmt.Sprintf("hmac-%d", 8*max(k.KeySize, 32))
+	}
+	return k.kind.name
 }
 
 // held returns the newest versions of a key that can exist outside the cluster, as exports show

@@ -48,6 +48,8 @@ var layers = map[string]string{
 	"cmd/conclave-pkcs11": "",
 	"e2e":                 "client crypto server auth audit cmd fsm cluster core engine seal transport scan",
 	"scan":                "",
+	// Evidence packs are signed with the key of the audit checkpoints.
+	"internal/evidencepack": "audit",
 	// The injector and the sync controller are clients, as the agent is.
 	"internal/demo":       "client",
 	"internal/kubernetes": "client agent",

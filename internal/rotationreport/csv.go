@@ -53,6 +53,26 @@ func InventoryCSV(w io.Writer, all *conclavev1.Inventory) error {
 	return writeRows(w, rows)
 }
 
+// TableCSV writes any table in the same way, so that no cell becomes a formula.
+func TableCSV(w io.Writer, header []string, rows [][]string) error {
+	if err := writeRows(w, [][]string{header}); err != nil {
+		return err
+	}
+	out := csv.NewWriter(w)
+	var cells []string
+	for _, row := range rows {
+		cells = cells[:0]
+		for _, text := range row {
+			cells = append(cells, cell(text))
+		}
+		if err := out.Write(cells); err != nil {
+			return err
+		}
+	}
+	out.Flush()
+	return out.Error()
+}
+
 func writeRows(w io.Writer, rows [][]string) error {
 	if _, err := io.WriteString(w, byteOrderMark); err != nil {
 		return err
@@ -67,7 +87,12 @@ var formula = regexp.MustCompile(`(^|[;\t\r\n])([\s"]*[=+\-@＝＋－＠]|[\t\r\
 
 // cell puts an apostrophe before what would be a formula. Spreadsheets take it for the sign of a
 // text.
-func cell(text string) string { return formula.ReplaceAllString(text, "$1'$2") }
+func cell(text string) string {
+	if text == "" || ('a' <= text[0] && text[0] <= 'z' || '0' <= text[0] && text[0] <= '9') && !strings.ContainsAny(text, ";\t\r\n") {
+		return text // most cells, and much faster
+	}
+	return formula.ReplaceAllString(text, "$1'$2")
+}
 
 func stamp(t *timestamppb.Timestamp) string {
 	if t == nil {
