@@ -36,6 +36,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/health"
 	"github.com/conclave-secrets/conclave/core/hold"
 	"github.com/conclave-secrets/conclave/core/identity"
+	"github.com/conclave-secrets/conclave/core/idtoken"
 	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/joinrule"
@@ -212,6 +213,7 @@ func New(cfg Config) *Core {
 	c.unsealer = c.newUnsealer()
 	keys := &custody.Store{Host: c.host, Mounts: c.mounts, Backups: c.backups, Replication: c.Replication, Authority: c.authority}
 	c.mounts.Attest = keys.Attester
+	c.mounts.Tokens = idtoken.ForMount
 	c.seals = seals.New(seals.Parts{
 		Config: cfg.Seals, Host: c.host, Unsealer: c.unsealer, Consent: c.ceremonies.Consent("seal", "a request to add a seal"), Node: cfg.ID, Self: c.self(), Ask: c.ask,
 	})
@@ -245,6 +247,7 @@ func New(cfg Config) *Core {
 		c.sinks.Domain(),
 		c.mfa.Domain(),
 		c.seals.Domain(),
+		(&idtoken.Store{Host: c.host, Identities: c.identities, Gate: c.cutoffs}).Domain(),
 		c.JoinRule.Domain(),
 		found.Domain(),
 		keys.Domain(), c.usage.Domain(),

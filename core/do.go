@@ -181,6 +181,8 @@ type attempt struct {
 	repeated bool
 	// follows says that the answer has a lease, or waits for a change outside of the cluster.
 	follows bool
+	// unfinished is set if the response depends on that change.
+	unfinished *unfinished
 	// commits says that the transaction is committed even if the request fails: it counts a login
 	// or a use, or stores the answer.
 	commits bool

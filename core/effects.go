@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
@@ -24,6 +25,9 @@ func (c *call) follow(a *attempt, t mount.Target, call *engine.Call, op *Op, out
 	}
 	a.follows = true
 	lease, err := c.core.leases.Follow(a.tx, t.Mount, call, c.identity, c.request.Namespace, op.Path)
+	if call.Finish != nil {
+		a.unfinished = &unfinished{call.Finish, t, lease}
+	}
 	if err != nil || lease == nil {
 		return out, err
 	}
@@ -56,10 +60,15 @@ func (c *call) claim(a *attempt) (claim *intent.Claim, free bool) {
 // whoever seals the node does not wait for other systems.
 func (c *call) settle(ctx context.Context) {
 	last := c.committed
-	defer last.claim.Drop()
+	drop := sync.OnceFunc(last.claim.Drop)
+	defer drop()
 	var warnings []string
 	warnings, last.err = last.claim.Settle(ctx)
 	last.results[0].Warnings = append(last.results[0].Warnings, warnings...)
+	if last.err == nil && last.unfinished != nil {
+		drop() // the response may wait for the next change of the same subject
+		last.err = c.finishResponse(ctx, last)
+	}
 	c.recorded.done = true
 	c.resume(ctx, last.attempt, last.revision)
 }

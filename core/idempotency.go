@@ -92,7 +92,7 @@ func (c *call) overtakes() bool {
 // remember stores the answer in the transaction that it answers, if another attempt has to find it.
 func (c *call) remember(a *attempt) error {
 	switch {
-	case c.request.IdempotencyKey == "" || a.outcome != answered || a.tx.View.IsNowhere() || a.err == nil && a.tx.Awaits():
+	case c.request.IdempotencyKey == "" || a.outcome != answered || a.tx.View.IsNowhere() || a.err == nil && (a.tx.Awaits() || a.unfinished != nil):
 		return nil
 	case a.err == nil && a.tx.Changed() && (c.request.writes() || a.follows):
 		if a.unrecorded = c.request.alone() && a.final(); a.unrecorded {

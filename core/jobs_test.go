@@ -76,6 +76,10 @@ func jobCases(t *testing.T) map[string]jobCase {
 			r.issueTo("dana")
 			r.later(2 * time.Hour)
 		}},
+		"signing-keys": {1, func(r *response) {
+			r.op(engine.Write, "identity/oidc/key/k", `{"algorithm": "ES256"}`)
+			r.later(25 * time.Hour)
+		}},
 		"backup":           {2, overdueBackup},
 		"backup-age":       {0, overdueBackup},
 		"backup-needed":    {0, overdueBackup},

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 )
 
 // A route never changes anything outside of the cluster by itself: it may run several times for one
@@ -24,7 +26,15 @@ type Intent struct {
 	// Backup has an archive of the cluster saved first, which knows the new values. Without that a
 	// restore could lock the cluster out. The call fails while there is no schedule of archives.
 	Backup bool
+	// BackupIfScheduled is Backup for Engine.Due, except that it needs no schedule.
+	BackupIfScheduled bool
 }
+
+// Finish returns the response of a request whose intent is settled, in place of what the route
+// returned. Result is the Call.Result of the effect, and read shows the newest records of the
+// mount. Finish holds neither keys nor a place in a queue, so it may wait. If it fails, the lease
+// of the request is revoked. The response is not stored, so a repeated request runs again.
+type Finish func(ctx context.Context, result []byte, read func(func(Tx) error) error) (proto.Message, error)
 
 // Lease promises to take back what an answer gives.
 type Lease struct {

@@ -376,6 +376,8 @@ type Call struct {
 	// passes it to Engine.Settled, so it is committed with the confirmation. If that commit is
 	// lost, the effect runs again, and must find or remove what the earlier attempt has created.
 	Result []byte
+	// Finish may be set with Intent, by a route whose response depends on the effect.
+	Finish Finish
 	// Warnings are what the caller should know although the call succeeds.
 	Warnings []string
 	// Facts are added by Audit.
@@ -441,6 +443,8 @@ type Options struct {
 	Labels *conclavev1.MountLabels
 	// Trust is nil outside of core.
 	Trust Trust
+	// Tokens is nil outside of core.
+	Tokens Tokens
 	// RevocationHold is for Call.RevocationHold, and may be nil.
 	RevocationHold func(tx Tx) error
 	// Directory returns the labels that a new secret gets from its directory, and may be nil. See

@@ -80,6 +80,8 @@ const (
 	KindCertificate       = "certificate"
 	KindSSHCertificate    = "ssh-certificate"
 	KindIssuer            = "issuer"
+	KindRoleSession       = "role-session"
+	KindSigningKey        = "signing-key"
 )
 
 // Entry describes a credential without its value.

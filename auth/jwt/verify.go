@@ -2,6 +2,7 @@ package jwt
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"time"
@@ -18,6 +19,7 @@ const maxToken = 64 << 10
 
 var (
 	errForm      = fault.New(fault.Unauthenticated, "the token is not a signed JWT of at most %d KiB, or its algorithm is not allowed", maxToken>>10)
+	errOwnIssuer = fault.New(fault.Unauthenticated, "the token is an identity token of this cluster; set allow_own_issuer in the config of the auth method to accept it")
 	errSignature = fault.New(fault.Unauthenticated, "the token is not signed by the configured identity provider")
 )
 
@@ -49,6 +51,13 @@ func (m *method) verify(ctx context.Context, call *engine.Call, config *conclave
 		if said, _ := c["iss"].(string); issuer != "" && said != issuer {
 			return nil, fault.New(fault.Unauthenticated, "the token's issuer does not match the configured issuer (claim iss)")
 		}
+	}
+	if config.GetAllowOwnIssuer() || call.Options.Tokens == nil {
+		return c, nil
+	}
+	issuer, _ := c["iss"].(string)
+	if own, err := call.Options.Tokens.IsOwn(call, issuer, id); own || err != nil {
+		return nil, cmp.Or(err, error(errOwnIssuer))
 	}
 	return c, nil
 }

@@ -2,7 +2,6 @@ package breakglass
 
 import (
 	"slices"
-	"time"
 
 	"github.com/conclave-secrets/conclave/core/lease"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -35,11 +34,11 @@ func (s *Store) hit(e *entry, t *target) (status, detail string, err error) {
 		if e.has(order.Revoke) {
 			return order.Done, "revoked", s.endRequester(e, tx, t)
 		}
-	case kindUnstored:
+	case kindUnstored, kindUnexpired:
 		status, detail = e.awaitUnstored(t)
 		return status, detail, nil
 	case kindLease:
-		return endLease(tx, e.now, t)
+		return e.endLease(tx, t)
 	case kindSecretID:
 		prefix, record := splitRecord(t.Record)
 		if m := s.Mounts.ByPrefix(in, prefix); m != nil {
@@ -64,13 +63,17 @@ func isDeleted(root *state.View, namespace string) bool {
 	return known && !slices.Contains(all, namespace)
 }
 
-func endLease(tx *state.Tx, now time.Time, t *target) (status, detail string, err error) {
-	if t.Shown.Status == order.Planned {
-		return order.Waiting, "", lease.Expire(tx, now, t.Record)
+func (e *entry) endLease(tx *state.Tx, t *target) (status, detail string, err error) {
+	switch t.Shown.Status {
+	case order.Planned:
+		return order.Waiting, "", lease.Expire(tx, e.now, t.Record)
+	case order.Residual:
+		status, detail = e.settleResidual(t)
+		return status, detail, nil
 	}
 	gone, failure, err := lease.TakenBack(tx.View, t.Record, t.Shown.Name)
-	if gone {
-		return order.Done, "revoked", err
+	if gone && err == nil {
+		return e.afterRevocation(tx, t)
 	}
 	return order.Waiting, failure, err
 }

@@ -252,12 +252,12 @@ func (s *Store) noteRevoked(e *entry) error {
 	return nil
 }
 
-// awaitUnstored is hit for the certificates that the order cannot name.
+// awaitUnstored is hit for the credentials that the order cannot name or cannot revoke.
 func (e *entry) awaitUnstored(t *target) (status, detail string) {
 	if t.Shown.Status == order.Residual {
 		return e.settleResidual(t)
 	}
-	e.residualUntil(t, time.Unix(e.Activated+t.Ttl, 0))
+	e.residualUntil(t, time.Unix(cmp.Or(t.Expires, e.Activated+t.Ttl), 0))
 	return order.Residual, t.Shown.Detail
 }
 

@@ -38,7 +38,7 @@ func (f *search) findLeases(in *space) error {
 			return err
 		}
 	}
-	return nil
+	return f.findUnexpired(in)
 }
 
 // sortLease takes a lease by the prefix of its mount and its name there.

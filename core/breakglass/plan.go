@@ -67,7 +67,7 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 		if isSecret(t) && t.Shown.Detail != "" {
 			t.Shown.Status = order.Manual
 		}
-		if t.Shown.Kind == kindUnstored {
+		if t.Shown.Kind == kindUnstored || t.Shown.Kind == kindUnexpired {
 			t.Shown.Status = order.Residual
 		}
 		if listed[t.Shown.Kind]++; listed[t.Shown.Kind] <= limit {

@@ -2,6 +2,7 @@ package breakglass
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -17,7 +18,7 @@ import (
 
 func (e *entry) settleResidual(t *target) (status, detail string) {
 	switch until := t.Shown.ResidualUntil; {
-	case until != nil && !e.now.Before(until.AsTime()) && t.Shown.Kind == kindUnstored:
+	case until != nil && !e.now.Before(until.AsTime()) && slices.Contains([]string{kindUnstored, kindUnexpired, kindLease}, t.Shown.Kind):
 		return order.Done, "expired"
 	case until != nil && !e.now.Before(until.AsTime()):
 		return order.Done, "rotated, and the previous value has expired"

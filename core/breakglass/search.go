@@ -33,6 +33,7 @@ const (
 	kindIssuer      = "issuer"
 	kindIssued      = "issued-certificate"
 	kindUnstored    = "unstored-certificates"
+	kindUnexpired   = "unexpired-credential"
 	kindRequester   = "acme-credential"
 	kindWrapped     = "wrapped-answer"
 	kindSecretID    = "secret-id"
@@ -50,7 +51,7 @@ const (
 // does not reach them.
 var kinds = []string{
 	kindNode, kindKeyTerm, kindAuthority, kindRootKey, kindWebhook, kindPolicy,
-	kindRequester, kindIssuer, kindIssued, kindUnstored, kindLease, kindWrapped, kindSecretID, kindEnrollment, kindToken, kindCertificate, kindEntity, kindRole, kindMount, kindStatic, kindSecret,
+	kindRequester, kindIssuer, kindIssued, kindUnstored, kindLease, kindUnexpired, kindWrapped, kindSecretID, kindEnrollment, kindToken, kindCertificate, kindEntity, kindRole, kindMount, kindStatic, kindSecret,
 }
 
 type target = peerv1.TargetPage_Target

@@ -67,9 +67,9 @@ type step struct {
 // errGone says that there is no such intent: another leader has settled it.
 var errGone = fault.New(fault.Unknown, "the leader changed, and the change may have been undone; try again")
 
-// settle makes a change for a caller, commits that it is made, and returns its warnings. Wanted
-// says that the caller waits for what the change creates. Otherwise a creation is undone.
-func (s *Store) settle(ctx context.Context, at state.Key, wanted bool) (warnings []string, err error) {
+// settle makes a change for a caller, commits that it is made, and returns the call of its effect.
+// Wanted says that the caller waits for what the change creates. Otherwise a creation is undone.
+func (s *Store) settle(ctx context.Context, at state.Key, wanted bool) (effect *engine.Call, err error) {
 	var r *peerv1.IntentRecord
 	var t target
 	var c queue.Change
@@ -105,7 +105,7 @@ func (s *Store) settle(ctx context.Context, at state.Key, wanted bool) (warnings
 		return nil, fault.Wrap(err, fault.Unknown, "the change is made but not recorded yet; check its result before you repeat it (%s)", fault.From(err).Msg)
 	}
 	s.confirmed(at, made)
-	return made.call.Warnings, nil
+	return made.call, nil
 }
 
 // attempt uses a turn to make a change, and returns what is to be confirmed.

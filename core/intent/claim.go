@@ -18,6 +18,8 @@ type Claim struct {
 	store *Store
 	at    []state.Key
 	over  chan struct{} // closed when the claim is
+	// Result is that of the first effect, once Settle has succeeded.
+	Result []byte
 }
 
 // committed is where an intent was committed.
@@ -89,7 +91,7 @@ func (c *Claim) Drop() {
 // Settle makes the changes that its holder has committed, and returns their warnings. A creation
 // that fails is undone, and the leader retries other changes.
 func (c *Claim) Settle(ctx context.Context) ([]string, error) {
-	warnings, errs := make([][]string, len(c.at)), make([]error, len(c.at))
+	effects, errs := make([]*engine.Call, len(c.at)), make([]error, len(c.at))
 	var group sync.WaitGroup
 	for i := 1; i < len(c.at); i++ { // a target that is down must not delay the others
 		group.Go(func() {
@@ -98,17 +100,22 @@ func (c *Claim) Settle(ctx context.Context) ([]string, error) {
 					errs[i] = fault.Caught(p)
 				}
 			}()
-			warnings[i], errs[i] = c.store.settle(ctx, c.at[i], true)
+			effects[i], errs[i] = c.store.settle(ctx, c.at[i], true)
 		})
 	}
-	warnings[0], errs[0] = c.store.settle(ctx, c.at[0], true)
+	effects[0], errs[0] = c.store.settle(ctx, c.at[0], true)
 	group.Wait()
 	if errors.As(errs[0], new(lagging)) {
 		return []string{errs[0].Error()}, nil
 	}
 	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 	if len(errs) == 0 {
-		return slices.Concat(warnings...), nil
+		var warnings []string
+		for _, effect := range effects {
+			warnings = append(warnings, effect.Warnings...)
+		}
+		c.Result = effects[0].Result
+		return warnings, nil
 	}
 	switch f := fault.From(errs[0]); {
 	case f.Kind == fault.Unavailable, f.Kind == fault.Sealed: // or a caller would repeat what is committed

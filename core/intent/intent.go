@@ -94,6 +94,9 @@ func (s *Store) Begin(tx *state.Tx, now time.Time, mountPrefix string, r *peerv1
 	return write(tx, at.Path, r)
 }
 
+// CanBackUp reports whether snapshots are scheduled, which an intent with Backup requires.
+func (s *Store) CanBackUp(tx *state.Tx) bool { return s.archives.Ready(tx) == nil }
+
 // replaces reports whether an intent takes the place of the one that its subject has.
 func replaces(r, before *peerv1.IntentRecord) bool {
 	switch {

@@ -14,10 +14,10 @@ import (
 // missingEngines and missingMethods are types of mounts, and so their usual paths.
 var (
 	missingEngines = []string{
-		"ad", "alicloud", "aws", "azure", "consul", "gcp", "gcpkms", "keymgmt", "kmip", "kubernetes", "mongodbatlas", "nomad", "openldap",
+		"ad", "alicloud", "azure", "consul", "gcp", "gcpkms", "keymgmt", "kmip", "kubernetes", "mongodbatlas", "nomad", "openldap",
 		"rabbitmq", "terraform", "transform",
 	}
-	missingMethods = []string{"alicloud", "aws", "azure", "cf", "gcp", "github", "kerberos", "oci", "okta", "radius", "saml", "spiffe"}
+	missingMethods = []string{"alicloud", "azure", "cf", "gcp", "github", "kerberos", "oci", "okta", "radius", "saml", "spiffe"}
 )
 
 // missingPath is a folder of endpoints, by the type of the mount and the path in it.
@@ -30,6 +30,7 @@ type missingPath struct {
 }
 
 var missingPaths = []missingPath{
+	{paths: "aws/config/rotate-root", why: "rotation of the auth method's access key; use role_arn, which needs no key"},
 	{paths: "jwt/cel oidc/cel", why: "roles in CEL"},
 	{paths: "jwt/oidc/poll oidc/oidc/poll", why: "the device flow"},
 	{paths: "pki/cel", why: "PKI roles in CEL"},
@@ -38,7 +39,7 @@ var missingPaths = []missingPath{
 	{paths: "sys/mfa/method", why: "MFA for single paths; use identity/mfa to require it for logins"},
 	{paths: "ldap/library", why: "the check-out of shared accounts; use a dynamic or static role"},
 	{paths: "ldap/config/rotate-root", why: "rotation of the auth method's bindpass"},
-	{paths: "identity/oidc", why: "identity tokens and the OIDC provider"},
+	{paths: "identity/oidc/assignment identity/oidc/client identity/oidc/provider identity/oidc/scope", why: "the OIDC provider"},
 	{paths: "sys/external-keys sys/managed-keys", why: "keys in a KMS or HSM"},
 	{paths: "sys/generate-recovery-token sys/rekey-recovery-key sys/rekey/recovery-key-backup sys/rotate/recovery sys/rotation/recovery", why: "recovery keys"},
 	{paths: "sys/generate-root-token", why: "this endpoint; use sys/generate-root"},
@@ -54,6 +55,11 @@ var missingPaths = []missingPath{
 
 	{paths: "pki/certs/revocation-queue", why: "all clusters share one list of revocations", never: true},
 	{paths: "transit/keys/+/soft-delete transit/keys/+/soft-delete-restore", why: "write disabled to the config of the key", never: true},
+	{
+		paths: "aws/config/certificate aws/config/certificates aws/config/tidy aws/identity-accesslist aws/identity-whitelist aws/role/+/tag " +
+			"aws/roletag-blacklist aws/roletag-denylist aws/tidy",
+		why: "EC2 logins; an instance logs in with the IAM role of its instance profile", never: true,
+	},
 	{paths: "sys/config/auditing", why: "audit records do not contain request headers", never: true},
 	{paths: "sys/config/ui sys/internal/inspect sys/license", why: "it is specific to the Vault server", never: true},
 	{paths: "sys/loggers sys/monitor", why: "read the server log on the node", never: true},

@@ -21,6 +21,8 @@ type Router struct {
 	DirectoryLabels func(v *state.View, mount, path string) engine.Labels
 	// Attest returns the signer of destruction receipts for the mount at a path.
 	Attest func(mount string) engine.Attester
+	// Tokens returns the identity tokens of a mount.
+	Tokens func(*Mount) engine.Tokens
 	// Kinds are the engines and auth methods that mounts may be of, in the order in which people
 	// read of them.
 	Kinds            struct{ Engines, Methods []engine.Engine }
@@ -320,6 +322,9 @@ func (s *Router) mounted(v *state.View, e *peerv1.MountTable_Entry) *Mount {
 	}
 	if m.Options.Restored = e.Restored; s.Attest != nil {
 		m.Options.Attest = s.Attest(e.Mount.Path)
+	}
+	if s.Tokens != nil {
+		m.Options.Tokens = s.Tokens(m)
 	}
 	return m
 }

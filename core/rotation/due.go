@@ -159,5 +159,6 @@ func (s *Store) performDue(ctx context.Context, tx *state.Tx, t *task, answers *
 	if err := t.mount.Engine.Due(ctx, call); err != nil || call.Intent == nil {
 		return err
 	}
-	return s.intents.Begin(tx, now, t.mount.Prefix, &peerv1.IntentRecord{Intent: intent.ToPeer(call.Intent), Backup: call.Intent.Backup})
+	backup := call.Intent.Backup || call.Intent.BackupIfScheduled && s.intents.CanBackUp(tx)
+	return s.intents.Begin(tx, now, t.mount.Prefix, &peerv1.IntentRecord{Intent: intent.ToPeer(call.Intent), Backup: backup})
 }

@@ -79,6 +79,23 @@ func (s *Store) Wrap(now time.Time, answer proto.Message, path string, ttl time.
 	return info, &engine.Record{Index: engine.Index{Expires: now.Add(ttl).Unix()}, Value: b}, err
 }
 
+// Replace buffers another response for a wrapping token that nobody has received yet.
+func (s *Store) Replace(tx *state.Tx, token string, response proto.Message) error {
+	path := s.Path(token)
+	r, err := state.Read(tx, path, new(peerv1.WrappedRecord))
+	if err != nil {
+		return err
+	}
+	index := tx.View.Index(path)
+	if index == nil {
+		return fault.New(fault.Precondition, "the wrapping token expired or was revoked before the response was ready; use a longer wrapping TTL")
+	}
+	if r.Answer, err = anypb.New(response); err != nil {
+		return err
+	}
+	return state.WriteIndexed(tx, path, r, *index)
+}
+
 // NoteMaker puts into the index of a wrapped answer who has asked for it, for break-glass orders:
 // the id of the caller, that of the parent of a batch token, and their role.
 func NoteMaker(r *engine.Record, by *access.Caller) {

@@ -2,7 +2,6 @@
 package awskms
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -11,18 +10,11 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
-	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
 // Identities are the values of Seal.Identity.
 var Identities = []string{"instance", "web_identity", "container", "environment"}
-
-// The link-local addresses at which AWS serves the credentials of machines and ECS tasks.
-const (
-	instanceMetadata  = "http://169.254.169.254"
-	containerMetadata = "http://169.254.170.2"
-)
 
 // Seal implements seal.Wrapper.
 type Seal struct {
@@ -86,30 +78,8 @@ func (s Seal) call(ctx context.Context, action string, in message, b seal.Bindin
 }
 
 func (s Seal) source(transport http.RoundTripper) (aws.Source, error) {
-	switch s.Identity {
-	case "environment":
-		return aws.Environment(s.Getenv), nil
-	case "instance":
-		return aws.Instance(cloud.Direct(), strings.TrimSuffix(cmp.Or(s.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), instanceMetadata), "/")), nil
-	case "web_identity":
-		role, tokenFile := s.Getenv("AWS_ROLE_ARN"), s.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE")
-		if role == "" || tokenFile == "" {
-			return nil, fault.New(fault.Denied, "AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE are not set")
-		}
-		endpoint := cmp.Or(s.Getenv("AWS_ENDPOINT_URL_STS"), aws.Endpoint("sts", s.Region))
-		if err := cloud.CheckURL(endpoint); err != nil {
-			return nil, fault.New(fault.Denied, "AWS_ENDPOINT_URL_STS %v", err)
-		}
-		return aws.WebIdentity(transport, endpoint, role, tokenFile), nil
-	case "container":
-		address := s.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")
-		if path := s.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"); strings.HasPrefix(path, "/") {
-			address = containerMetadata + path
-		}
-		if address == "" {
-			return nil, fault.New(fault.Denied, "neither AWS_CONTAINER_CREDENTIALS_FULL_URI nor AWS_CONTAINER_CREDENTIALS_RELATIVE_URI is set")
-		}
-		return aws.Container(cloud.Direct(), address, s.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")), nil
+	if s.Identity != "" {
+		return aws.Ambient{Transport: transport, Getenv: s.Getenv, Region: s.Region}.Named(s.Identity)
 	}
 	return aws.File(s.CredentialsFile), nil
 }

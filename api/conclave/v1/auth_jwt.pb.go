@@ -61,8 +61,10 @@ type JWTConfig struct {
 	OidcResponseMode string `protobuf:"bytes,14,opt,name=oidc_response_mode,json=oidcResponseMode,proto3" json:"oidc_response_mode,omitempty"`
 	// Stored and returned for compatibility with Vault. OIDC logins always use the response type "code".
 	OidcResponseTypes []string `protobuf:"bytes,15,rep,name=oidc_response_types,json=oidcResponseTypes,proto3" json:"oidc_response_types,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Accepts the identity tokens of this cluster. Their holders can then log in again without their original credential.
+	AllowOwnIssuer *bool `protobuf:"varint,16,opt,name=allow_own_issuer,json=allowOwnIssuer,proto3,oneof" json:"allow_own_issuer,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JWTConfig) Reset() {
@@ -198,6 +200,13 @@ func (x *JWTConfig) GetOidcResponseTypes() []string {
 		return x.OidcResponseTypes
 	}
 	return nil
+}
+
+func (x *JWTConfig) GetAllowOwnIssuer() bool {
+	if x != nil && x.AllowOwnIssuer != nil {
+		return *x.AllowOwnIssuer
+	}
+	return false
 }
 
 // JWTRole defines who can log in and the settings of their tokens.
@@ -812,7 +821,7 @@ var File_conclave_v1_auth_jwt_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/auth_jwt.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cgoogle/protobuf/struct.proto\"\x87\x06\n" +
+	"\x1aconclave/v1/auth_jwt.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1cgoogle/protobuf/struct.proto\"\xcb\x06\n" +
 	"\tJWTConfig\x122\n" +
 	"\x12oidc_discovery_url\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x10oidcDiscoveryUrl\x127\n" +
 	"\x15oidc_discovery_ca_pem\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x12oidcDiscoveryCaPem\x12*\n" +
@@ -829,8 +838,10 @@ const file_conclave_v1_auth_jwt_proto_rawDesc = "" +
 	"\x11has_client_secret\x18\f \x01(\bB\x04Ȳ\x19\x01R\x0fhasClientSecret\x121\n" +
 	"\x12namespace_in_state\x18\r \x01(\bH\x00R\x10namespaceInState\x88\x01\x01\x122\n" +
 	"\x12oidc_response_mode\x18\x0e \x01(\tB\x04\xa8\xb2\x19\x01R\x10oidcResponseMode\x124\n" +
-	"\x13oidc_response_types\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\x11oidcResponseTypes:\x13\x9a\xb2\x19\x0fprovider_configB\x15\n" +
-	"\x13_namespace_in_state\"\xad\n" +
+	"\x13oidc_response_types\x18\x0f \x03(\tB\x04\xa8\xb2\x19\x01R\x11oidcResponseTypes\x12-\n" +
+	"\x10allow_own_issuer\x18\x10 \x01(\bH\x01R\x0eallowOwnIssuer\x88\x01\x01:\x13\x9a\xb2\x19\x0fprovider_configB\x15\n" +
+	"\x13_namespace_in_stateB\x13\n" +
+	"\x11_allow_own_issuer\"\xad\n" +
 	"\n" +
 	"\aJWTRole\x125\n" +
 	"\trole_type\x18\x01 \x01(\tB\x18\xa8\xb2\x19\x01\xba\xb2\x19\x04oidc²\x19\bjwt oidcR\broleType\x12'\n" +

@@ -1,0 +1,221 @@
+// Package iamtest is a stand-in for IAM and STS of one account. It verifies signatures, and has the
+// limits, conflicts, paging and delays of AWS that clients must handle. Of all policies, it
+// evaluates only the denials of sessions.
+package iamtest
+
+import (
+	"crypto/rand"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/cloud/aws"
+)
+
+// Account is the ID of the account.
+const Account = "123456789012"
+
+// Server serves both APIs at one URL.
+type Server struct {
+	URL string
+	// Admin is the key of the user "admin".
+	Admin aws.Credentials
+
+	mu sync.Mutex
+	// entities are by "user/NAME" and "role/NAME".
+	entities map[string]*entity
+	keys     map[string]*key
+	behavior Behavior
+}
+
+// Behavior is what a test can change. All fields are optional.
+type Behavior struct {
+	// Lag is how many requests a new access key fails.
+	Lag int
+	// Denied are actions that fail with AccessDenied.
+	Denied []string
+	// Around runs in place of each request. It may call perform, and returns false to lose the
+	// response.
+	Around func(action string, form url.Values, perform func()) (respond bool)
+	// Trusts verifies the token of AssumeRoleWithWebIdentity.
+	Trusts func(token string) bool
+	Now    func() time.Time
+}
+
+// entity is a user or a role.
+type entity struct {
+	arn, id string
+	// has holds its inline policies, attached policies and groups, by the field that names them.
+	has map[string]map[string]string
+}
+
+type key struct {
+	aws.Credentials
+	owner, arn, userID string
+	issued             time.Time
+	lag                int
+}
+
+// Unstarted returns a server that is reachable only through Network.
+func Unstarted() *Server {
+	s := &Server{URL: "http://127.0.0.1:1", entities: map[string]*entity{}, keys: map[string]*key{}}
+	s.Add("user", "/", "admin")
+	s.Admin = s.AddKey("admin")
+	return s
+}
+
+// New returns a server that listens until the test ends.
+func New(t testing.TB) *Server {
+	s := Unstarted()
+	listening := httptest.NewServer(s)
+	t.Cleanup(listening.Close)
+	s.URL = listening.URL
+	return s
+}
+
+// Network delivers requests for any address to the server, without a socket.
+func (s *Server) Network(bool) http.RoundTripper { return s }
+
+// RoundTrip implements http.RoundTripper.
+func (s *Server) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	w := httptest.NewRecorder()
+	s.ServeHTTP(w, r)
+	return w.Result(), nil
+}
+
+// Config returns the settings with which a mount uses the server as its admin.
+func (s *Server) Config() map[string]any {
+	return map[string]any{
+		"access_key": s.Admin.AccessKeyID, "secret_key": s.Admin.SecretAccessKey, "iam_endpoint": s.URL, "sts_endpoint": s.URL, "allow_loopback": true,
+	}
+}
+
+func (s *Server) lock() (unlock func()) {
+	s.mu.Lock()
+	return s.mu.Unlock
+}
+
+// Set replaces the behavior.
+func (s *Server) Set(b Behavior) {
+	defer s.lock()()
+	s.behavior = b
+}
+
+// Add creates or replaces a "user" or a "role", and returns its ARN.
+func (s *Server) Add(kind, path, name string) string {
+	defer s.lock()()
+	return s.add(kind, path, name).arn
+}
+
+func (s *Server) add(kind, path, name string) *entity {
+	e := &entity{"arn:aws:iam::" + Account + ":" + kind + path + name, rand.Text(), map[string]map[string]string{"PolicyName": {}, "PolicyArn": {}, "GroupName": {}}}
+	s.entities[kind+"/"+name] = e
+	return e
+}
+
+// AddKey gives a user a key.
+func (s *Server) AddKey(user string) aws.Credentials {
+	defer s.lock()()
+	return s.addKey("user/" + user).Credentials
+}
+
+func (s *Server) addKey(owner string) *key {
+	k := &key{Credentials: aws.Credentials{AccessKeyID: rand.Text(), SecretAccessKey: rand.Text()}, owner: owner}
+	if e := s.entities[owner]; e != nil {
+		k.arn, k.userID = e.arn, e.id
+	}
+	s.keys[k.AccessKeyID] = k
+	return k
+}
+
+// Users returns the names of all users.
+func (s *Server) Users() []string {
+	defer s.lock()()
+	return s.users()
+}
+
+// Keys returns the IDs of a user's keys.
+func (s *Server) Keys(user string) []string {
+	defer s.lock()()
+	return s.keysOf("user/" + user)
+}
+
+// Policies returns the inline policies of a role by their names.
+func (s *Server) Policies(role string) map[string]string {
+	defer s.lock()()
+	return maps.Clone(s.entities["role/"+role].has["PolicyName"])
+}
+
+// Accepts reports whether credentials exist, have propagated, and are not denied.
+func (s *Server) Accepts(id, secret string) bool {
+	defer s.lock()()
+	k := s.keys[id]
+	return k != nil && k.SecretAccessKey == secret && k.lag == 0 && !s.denies(k)
+}
+
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	form, _ := url.ParseQuery(string(body))
+	action := form.Get("Action")
+	var result, code string
+	perform := func() {
+		defer s.lock()()
+		result, code = s.perform(r, body, form)
+	}
+	unlock := s.lock()
+	around := s.behavior.Around
+	unlock()
+	if around == nil {
+		perform()
+	} else if !around(action, form, perform) {
+		w.WriteHeader(http.StatusGatewayTimeout)
+		return
+	}
+	w.Header().Set("Content-Type", "text/xml")
+	if code != "" {
+		w.WriteHeader(statuses[code])
+		_, _ = fmt.Fprint(w, tag("ErrorResponse", tag("Error", tag("Code", code))))
+		return
+	}
+	_, _ = fmt.Fprint(w, tag(action+"Response", tag(action+"Result", result)))
+}
+
+var statuses = map[string]int{
+	"InvalidAction": 400, "InvalidIdentityToken": 400, "ValidationError": 400, "AccessDenied": 403, "InvalidClientTokenId": 403,
+	"SignatureDoesNotMatch": 403, aws.NoSuchEntity: 404, "DeleteConflict": 409, "EntityAlreadyExists": 409, "LimitExceeded": 409,
+}
+
+// perform returns the content of the result, or an error code.
+func (s *Server) perform(r *http.Request, body []byte, form url.Values) (result, code string) {
+	action := form.Get("Action")
+	if action == "AssumeRoleWithWebIdentity" {
+		if s.behavior.Trusts == nil || !s.behavior.Trusts(form.Get("WebIdentityToken")) {
+			return "", "InvalidIdentityToken"
+		}
+		return s.assume(form)
+	}
+	switch caller, code := s.authenticate(r, body); {
+	case code != "":
+		return "", code
+	case action == "GetCallerIdentity": // no policy can deny it
+		arn, _ := aws.ParseARN(caller.arn)
+		return tag("Arn", caller.arn) + tag("UserId", caller.userID) + tag("Account", arn.Account), ""
+	case slices.Contains(s.behavior.Denied, action) || s.denies(caller):
+		return "", "AccessDenied"
+	case action == "AssumeRole":
+		return s.assume(form)
+	}
+	return s.iam(action, form)
+}
+
+func tag(name, content string) string { return "<" + name + ">" + content + "</" + name + ">" }
