@@ -110,6 +110,9 @@ func (c *Core) bondOf(id *access.Caller, root *state.View, r *Request, now time.
 // it. From is the way from there to the namespace of the request, by which the identity's policies
 // know its paths. A token counts before a certificate.
 func (c *Core) authenticate(at *state.Chain, r *Request, now time.Time) (id *access.Caller, from string, err error) {
+	if r.held.requester != nil {
+		return c.authenticateRequester(at, r, now)
+	}
 	if r.Token == "" {
 		if r.Certificate == nil {
 			return nil, "", access.ErrAnonymous

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/app"
+	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/auditsearch"
 	"github.com/conclave-secrets/conclave/core/auditsink"
 	"github.com/conclave-secrets/conclave/core/authority"
@@ -147,6 +148,7 @@ type Core struct {
 	sinks      *auditsink.Store
 	gate       hold.Gate
 	cutoffs    *cutoff.Gate
+	approvals  *approval.Store
 	sharing    *sharing.Store
 	profile    *profile.Store
 	domains    []domain.Domain
@@ -225,6 +227,10 @@ func New(cfg Config) *Core {
 	enrollments := enrollment.New(c.host, c.authority, c.cutoffs, webhooks.Raise)
 	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed, webhooks.Raise)
 	rotations := rotation.New(c.host, c.mounts, c.inventory, c.intents, webhooks, c.readers)
+	c.approvals = approval.New(approval.Parts{
+		Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Cutoffs: c.cutoffs, Webhooks: webhooks, Rotators: rotation.Webhooks, Hash: hash, Full: cfg.Full,
+	})
+	c.wrapped.Held = c.approvals.Wrapped
 	c.profile = profile.New(c.host, c.mounts, c.Replication)
 	found := findings.New(findings.Parts{
 		Host: c.host, Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Inventory: c.inventory, Rotations: rotations, Webhooks: webhooks, LeastTerm: c.cutoffs.LeastTerm,
@@ -252,12 +258,12 @@ func New(cfg Config) *Core {
 		found.Domain(),
 		keys.Domain(), c.usage.Domain(),
 		(&revocation.Store{Host: c.host, Mounts: c.mounts, Inventory: c.inventory}).Domain(),
-		policyhistory.Domain(),
+		policyhistory.Domain(), c.approvals.Domain(),
 		rights.New(c.mounts, &c.access, c.identities, c.tokens).Domain(),
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, enrollments, found, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, c.approvals.Metric, enrollments, found, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
 
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()

@@ -59,6 +59,9 @@ func (c *Core) Do(ctx context.Context, r *Request) (results []Result, leader str
 				return c.Do(ctx, r)
 			}
 			return call.results, "", call.err
+		case replaced:
+			call.runHeld(ctx)
+			fallthrough
 		default:
 			if call.succeeded(ctx, leading) {
 				r.charged, r.LocalKey = call.charged, false // a step after the commit may have failed, so look for the answer
@@ -96,6 +99,8 @@ const (
 	settles
 	// decides: this node has lost its leadership, and waits for its log to show the outcome.
 	decides
+	// replaced: the request stands for one that was held for approval, which runs instead.
+	replaced
 )
 
 // run computes the request once, with the keys in use.
@@ -158,6 +163,7 @@ type call struct {
 	// committed is what changes outside of the cluster follow.
 	committed *committed
 	undecided *undecided
+	held      *Request
 }
 
 // attempt is one computation of a request on one state. Reads of a batch fail each for itself,
@@ -179,7 +185,10 @@ type attempt struct {
 	// repeated says that the request was answered before, and that what it did may stand in the
 	// state.
 	repeated bool
-	// follows says that the answer has a lease, or waits for a change outside of the cluster.
+	// awaitsApproval says that the operation was stored instead of run.
+	awaitsApproval bool
+	// follows says that the answer has a lease or an approval, or waits for a change outside of the
+	// cluster.
 	follows bool
 	// unfinished is set if the response depends on that change.
 	unfinished *unfinished
@@ -231,6 +240,9 @@ func (c *call) write(ctx context.Context) outcome {
 		s := c.core.cfg.FSM.State() // 3
 		now := c.core.node.Now()
 		a := c.compute(ctx, s, now, true)
+		if a.outcome == replaced {
+			return replaced
+		}
 		if c.unanswered(a) {
 			return waits
 		}
@@ -338,6 +350,13 @@ func (c *call) compute(ctx context.Context, s *fsm.State, now time.Time, writes 
 		return a
 	}
 	if a.outcome != answered {
+		return a
+	}
+	if c.held, a.err = c.findHeld(a); a.err != nil {
+		return a
+	}
+	if c.held != nil {
+		a.outcome = replaced
 		return a
 	}
 	if a.writes && c.repeated(a) {

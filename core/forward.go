@@ -11,6 +11,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -105,6 +106,7 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *unseal.Ke
 		Id: r.ID, Edge: r.Edge, Remote: r.Remote, Token: r.Token, Namespace: r.Namespace, IdempotencyKey: r.IdempotencyKey,
 		WrapTtlSeconds: uint64(r.WrapTTL / time.Second),
 		Method:         r.Method, Role: r.Role, Charged: r.charged, Overtakes: r.Overtakes, AnswerSlot: r.slot,
+		ApprovalMode: uint32(r.Approval.Mode), ApprovalReason: r.Approval.Reason,
 		Ops: make([]*peerv1.Call_Op, len(r.Ops)),
 	}
 	if r.Certificate != nil {
@@ -114,13 +116,9 @@ func (c *Core) send(ctx context.Context, server string, r *Request, k *unseal.Ke
 		wire.Chain = append(wire.Chain, cert.Raw)
 	}
 	for i, op := range r.Ops {
-		input, err := anypb.New(op.Input)
-		if err != nil {
+		var err error
+		if wire.Ops[i], err = op.toPeer(); err != nil {
 			return nil, err
-		}
-		wire.Ops[i] = &peerv1.Call_Op{Verb: string(op.Verb), Path: op.Path, Input: input}
-		if op.Alias != nil {
-			wire.Ops[i].AliasVerb, wire.Ops[i].AliasPath = string(op.Alias.Verb), op.Alias.Path
 		}
 	}
 	b, err := proto.Marshal(wire)
@@ -229,7 +227,8 @@ func fromPeer(w *peerv1.Call) (*Request, error) {
 		ID: w.Id, Edge: w.Edge, Remote: w.Remote, Token: w.Token, Namespace: w.Namespace, IdempotencyKey: w.IdempotencyKey,
 		WrapTTL: time.Duration(w.WrapTtlSeconds) * time.Second,
 		Method:  w.Method, Role: w.Role, Overtakes: w.Overtakes, slot: w.AnswerSlot,
-		Ops: make([]Op, len(w.Ops)), forwarded: true, charged: w.Charged, MFA: w.Mfa,
+		Approval: approval.Options{Mode: approval.Mode(w.ApprovalMode), Reason: w.ApprovalReason},
+		Ops:      make([]Op, len(w.Ops)), forwarded: true, charged: w.Charged, MFA: w.Mfa,
 	}
 	if len(w.Certificate) > 0 {
 		cert, err := x509.ParseCertificate(w.Certificate)
@@ -246,14 +245,31 @@ func fromPeer(w *peerv1.Call) (*Request, error) {
 		r.Chain = append(r.Chain, cert)
 	}
 	for i, op := range w.Ops {
-		input, err := op.Input.UnmarshalNew()
-		if err != nil {
-			return nil, fault.Wrap(err, fault.Invalid, "a forwarded message has an unknown type: upgrade all nodes to the same version")
-		}
-		r.Ops[i] = Op{Verb: engine.Verb(op.Verb), Path: op.Path, Input: input}
-		if op.AliasVerb != "" {
-			r.Ops[i].Alias = &mount.Alias{Verb: engine.Verb(op.AliasVerb), Path: op.AliasPath}
+		var err error
+		if r.Ops[i], err = opFromPeer(op); err != nil {
+			return nil, err
 		}
 	}
 	return r, nil
+}
+
+func (op *Op) toPeer() (*peerv1.Call_Op, error) {
+	input, err := anypb.New(op.Input)
+	w := &peerv1.Call_Op{Verb: string(op.Verb), Path: op.Path, Input: input}
+	if op.Alias != nil {
+		w.AliasVerb, w.AliasPath = string(op.Alias.Verb), op.Alias.Path
+	}
+	return w, err
+}
+
+func opFromPeer(w *peerv1.Call_Op) (Op, error) {
+	input, err := w.Input.UnmarshalNew()
+	if err != nil {
+		return Op{}, fault.Wrap(err, fault.Invalid, "a forwarded message has an unknown type: upgrade all nodes to the same version")
+	}
+	op := Op{Verb: engine.Verb(w.Verb), Path: w.Path, Input: input}
+	if w.AliasVerb != "" {
+		op.Alias = &mount.Alias{Verb: engine.Verb(w.AliasVerb), Path: w.AliasPath}
+	}
+	return op, nil
 }

@@ -21,7 +21,7 @@ func (c *call) answerPath() string {
 	id := "anonymous"
 	switch {
 	case c.identity == nil:
-	case c.identity.Kind == "certificate": // it may have been renewed since the first attempt, for the same name, role and policies
+	case c.identity.Kind == "certificate" && c.request.held.requester == nil: // it may have been renewed since the first attempt, for the same name, role and policies
 		holder := sha256.Sum256(fmt.Appendf(nil, "%v %q", c.request.Certificate.URIs, c.identity.Policies))
 		id = hex.EncodeToString(holder[:16])
 	default:

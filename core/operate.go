@@ -51,7 +51,7 @@ func (c *call) operateAll(ctx context.Context, a *attempt) error {
 			return err
 		}
 	}
-	if c.request.WrapTTL > 0 {
+	if c.request.WrapTTL > 0 && !a.awaitsApproval {
 		return c.wrap(a)
 	}
 	return nil
@@ -101,20 +101,22 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		if op.Alias != nil {
 			called.Alias = op.Alias.Path
 		}
-		ctx = access.With(ctx, c.identity, called)
+		ctx = access.With(ctx, c.callerOf(op), called)
 	}
-	input, err := op.decode(target.Route)
-	if err != nil {
+	if _, err := op.decode(target.Route); err != nil {
 		return nil, err
-	}
-	if c.request.instead != nil {
-		return new(conclavev1.Nothing), c.request.instead(a.tx)
 	}
 	call := c.engineCall(a, target)
 	call.Answers, call.Identity = &op.answers, a
 	defer func() { op.warnings, op.facts, op.uses = append(op.warnings, call.Warnings...), call.Facts, call.Uses }()
+	if out, proceed, err := c.approve(ctx, a, op, call); !proceed {
+		return out, err
+	}
+	if c.request.instead != nil {
+		return new(conclavev1.Nothing), c.request.instead(a.tx)
+	}
 	call.Tx = c.veiled(a, target, op, call.Tx)
-	out, err := c.handle(ctx, a, target, call, input)
+	out, err := c.handle(ctx, a, target, call, op.message())
 	if err == engine.ErrNoSecret {
 		_, rest := c.core.mounts.Of(a.tx.View, op.Path)
 		err = fault.Wrap(err, fault.NotFound, "there is no secret at %s", strings.TrimSuffix(op.Path, rest)+target.Rest)

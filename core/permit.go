@@ -43,6 +43,7 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 		return err
 	}
 	q := policy.Question{Path: a.from + op.Path, Capability: access.CapabilityOf(op.Verb), Now: a.now, WrapTTL: c.request.WrapTTL, Parameters: func() []engine.Parameter { return op.parameters(t.Route) }}
+	q.Approvable, op.controls, op.controlled = true, nil, nil
 	if found {
 		if t.Route.Sudo {
 			q.Capability |= policy.Sudo
@@ -72,11 +73,13 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 	if pages {
 		q.Limit = op.names(t.Route, 0)
 	}
+	own := q
 	if found && op.Alias != nil {
 		q = c.core.mounts.Deciding(a.tx.View, c.identity.ACL, t, a.from, op.Alias, q)
 	}
 	d := c.identity.ACL.Decide(&q)
 	if d.Allowed {
+		c.noteControls(op, own, q)
 		c.stale.Permit(c.identity.ACL, &q)
 		if pages {
 			op.names(t.Route, d.Limit)

@@ -9,7 +9,9 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/trail"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -39,6 +41,9 @@ type Request struct {
 	MFA []string
 	// WrapTTL asks for a wrapped answer, see wrapping.go.
 	WrapTTL time.Duration
+	// Approval says what happens if the request needs approval.
+	Approval approval.Options
+	held     held
 	// IdempotencyKey makes a repeated write answer what the first one did.
 	IdempotencyKey string
 	// Overtakes says that an earlier attempt with this key may still be under way.
@@ -81,6 +86,9 @@ type Op struct {
 	uses     []engine.Use
 	answers  engine.Answers
 	target   mount.Target
+	// controls are the control groups that apply to the question controlled.
+	controls   []*policy.Factor
+	controlled *policy.Question
 	// about is what audit records say of the operation, also if it is denied.
 	about trail.Operation
 	// Mount is set by Do: the type of the mount that has taken the call, "" if none has.
@@ -91,7 +99,7 @@ type Op struct {
 func (r *Request) stranger() bool { return r.Token == "" && r.Certificate == nil && r.Method == "" }
 
 func (r *Request) writes() bool {
-	if r.WrapTTL > 0 {
+	if r.WrapTTL > 0 || r.held.id != "" {
 		return true
 	}
 	for i := range r.Ops {

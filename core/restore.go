@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -20,6 +21,7 @@ import (
 // RestoreSnapshot verifies a snapshot or restores from it. The request is a write to
 // snapshot.RestorePath. Any node verifies; a restore goes to the leader.
 func (c *Core) RestoreSnapshot(ctx context.Context, r *Request, in *snapshot.Request) (*conclavev1.RestoreSnapshotResponse, error) {
+	r.Approval = approval.Options{} // an approver could not see the snapshot
 	if !in.Verify && !c.node.IsLeader() && !r.forwarded {
 		if out, o, err := c.relayRestore(ctx, r, in); o != leads {
 			return out, err

@@ -187,6 +187,9 @@ func (c *call) judgeOnce(ctx context.Context) (at engine.Revision, t *mount.Targ
 	if !found {
 		return at, nil, fault.New(fault.NotFound, "there is no such mount; see 'conclave mount list'")
 	}
+	if err := checkWatchable(in.View(), t, op); err != nil {
+		return at, nil, err
+	}
 	c.hides = nil
 	if sees := c.identity.Sees(a.from+op.Path, access.CapabilityOf(op.Verb), now); sees != nil && op.Verb.Lists() {
 		c.hides = func(record string) bool {

@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -49,7 +50,7 @@ func (w *viewer) seesPlaces(source *peerv1.FindingSourceRecord) bool {
 // mayRead reports whether the caller's policies allow reading the value of a credential.
 func (w *viewer) mayRead(key string) bool {
 	m, path, name := w.locate(w.view, key)
-	if m == nil {
+	if m == nil || required.Applies(w.view, m.Prefix, name) {
 		return false
 	}
 	for i := range m.Engine.Routes {

@@ -47,7 +47,6 @@ var missingPaths = []missingPath{
 	{paths: "sys/rotate/root sys/rotation/root", why: "this endpoint; use sys/rekey"},
 	{paths: "sys/in-flight-req", why: "the list of requests in progress"},
 	{paths: "sys/internal/counters/activity sys/internal/counters/config", why: "client counts"},
-	{paths: "sys/control-group sys/config/control-group", why: "control groups"},
 	{paths: "sys/events", why: "event notifications; use 'conclave kv watch' to follow changes to secrets"},
 	{paths: "sys/replication", why: "replication between clusters"},
 	{paths: "sys/sync", why: "secrets sync"},

@@ -36,6 +36,7 @@ func (s *Store) Compromise(tx *state.Tx, now time.Time, path string) (begun bool
 	if err != nil || x.rotator().Name == "" {
 		return false, err
 	}
+	x.r.Emergency = true
 	return true, (&turn{Store: s, secret: x}).begin(true)
 }
 

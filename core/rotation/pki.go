@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -86,6 +87,9 @@ func (t *turn) issue() (*conclavev1.Value, error) {
 	m, role, err := t.issuerAt(t.tx.View, t.r.Policy.GetRole())
 	if err != nil {
 		return nil, err
+	}
+	if required.Applies(t.tx.View, m.Prefix, "") && !t.r.Emergency {
+		return nil, fault.New(fault.Precondition, "%s requires approval, so it cannot renew certificates automatically; use a role of another mount", t.r.Policy.GetRole())
 	}
 	earlier, err := t.values().Certificate(t.call(), 0)
 	if err != nil {

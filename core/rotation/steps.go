@@ -249,7 +249,7 @@ func (t *turn) end(why string) error {
 	}
 	if before.Again > 0 && t.rotator().Name != "" && (why == "" || !t.Alternates) { // of a pair, none may be left out
 		err := t.begin(true)
-		t.r.Again = before.Again - 1
+		t.r.Again, t.r.Emergency = before.Again-1, before.Emergency
 		return cmp.Or(err, t.keep())
 	}
 	if why != "" {

@@ -97,7 +97,7 @@ func (t *turn) withheld() error {
 	case len(terms.SuspendedBy) > 0:
 		return fault.New(fault.Unavailable, "the policy %s is suspended: %s", p.Name, suspendedByOrder)
 	case binding == unbound, binding == t.r.Binding, binding == terms.Binding, t.r.Binding == "" && terms.Binding == "":
-		return nil
+		return t.checkApproved(binding)
 	}
 	return fault.New(fault.Unavailable, "the policy %s is suspended: %s", p.Name, webhookChanged)
 }

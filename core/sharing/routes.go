@@ -87,7 +87,7 @@ func (s *Store) checkSecret(v *state.View, giver *access.Caller, from string, ca
 	t := mount.Target{Namespace: v.Namespace(), Mount: m, Route: &m.Engine.Routes[i], Rest: rest}
 	q := policy.Question{Path: strings.TrimSuffix(call.Path, rest) + t.Route.Path(rest), Capability: policy.Read, Now: call.Now}
 	if allowed, err := mayRead(v, giver, from, t, q); err != nil || !allowed {
-		return cmp.Or(err, error(fault.New(fault.Denied, "permission denied: sharing a secret requires the read capability on %s", from+q.Path)))
+		return cmp.Or(err, error(fault.New(fault.Denied, "permission denied: sharing a secret requires the read capability on %s, and the read must not require approval", from+q.Path)))
 	}
 	if v.RevisionOf(m.Prefix+t.Route.Reveals.Record+rest) == 0 {
 		return fault.New(fault.NotFound, "there is no secret at this path; specify a single secret as for 'conclave kv get', not a directory")

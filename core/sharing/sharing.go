@@ -11,6 +11,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -109,8 +110,15 @@ func isShareable(r *engine.Route) bool {
 	return r != nil && r.Verb == engine.Read && r.Reveals != nil && strings.HasSuffix(r.Pattern, "*")
 }
 
+func requiresApproval(v *state.View, t mount.Target) bool {
+	return required.Applies(v, t.Mount.Prefix, t.Route.Reveals.Record+t.Rest)
+}
+
 // mayRead asks the giver's policies about a read. From is the way to it from their namespace.
 func mayRead(v *state.View, giver *access.Caller, from string, t mount.Target, q policy.Question) (allowed bool, err error) {
+	if requiresApproval(v, t) {
+		return false, nil
+	}
 	if q.Path, q.Environments = from+q.Path, nil; giver.ACL.Pinned(&q) {
 		about := &engine.Call{Path: t.Rest, Now: q.Now, Options: t.Mount.Options, Tx: v.Begin(false).Below(t.Mount.Prefix)}
 		if q.Environments, err = t.Environments(about, nil); err != nil {

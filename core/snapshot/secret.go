@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -33,6 +34,9 @@ func (b *restoration) oneSecret(ctx context.Context, root *namespace) error {
 	if err != nil {
 		return err
 	}
+	if err := checkApproval(n, t, path); err != nil {
+		return err
+	}
 	m, before := b.merger(), t.view.Begin(false)
 	action, reason := m.decide(before, t, path, saved)
 	if m.count(t.path+path, action, reason); r.Verify {
@@ -57,6 +61,24 @@ func (b *restoration) oneSecret(ctx context.Context, root *namespace) error {
 		return err
 	}
 	return b.batch.flush(ctx)
+}
+
+// checkApproval keeps a secret that requires approval from being restored into another mount, where
+// it would require none.
+func checkApproval(n *namespace, t *target, path string) error {
+	if t.prefix == t.savedPrefix {
+		return nil
+	}
+	for _, record := range required.Candidates(t.savedPrefix, path) {
+		saved, err := n.get(record)
+		if err != nil {
+			return err
+		}
+		if saved != nil || t.view.RevisionOf(record) != 0 {
+			return fault.New(fault.Precondition, "%s requires approval, so it can be restored only into its original mount; restore that mount", t.path+path)
+		}
+	}
+	return nil
 }
 
 // namespaceAt opens a namespace of the snapshot by its path.

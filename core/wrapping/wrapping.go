@@ -25,13 +25,17 @@ import (
 
 // Store makes and opens wrapped answers. Make it with New.
 type Store struct {
+	// Held describes the token of a request that waits for approval, or returns nil. Core unwraps
+	// those.
+	Held func(v *state.View, now time.Time, token string) *peerv1.WrappedRecord
+
 	hash  func(value []byte) []byte
 	admit func(v *state.View, record string) error
 }
 
 // New returns a store. Hash is a keyed one, and admit may refuse that an answer is opened.
 func New(hash func(value []byte) []byte, admit func(v *state.View, record string) error) *Store {
-	return &Store{hash, admit}
+	return &Store{hash: hash, admit: admit}
 }
 
 // A wrapped answer reaches somebody by way of others who must not read it: they carry a token that
@@ -155,6 +159,9 @@ func (s *Store) unwrap(_ context.Context, call *engine.Call, in *conclavev1.Wrap
 func (s *Store) lookupWrapped(_ context.Context, call *engine.Call, in *conclavev1.WrappingRequest) (*conclavev1.Json, error) {
 	view := state.Whole(call.Tx).View.Begin(true)
 	r, _, err := s.take(view, call.Now, in.Token)
+	if held := s.Held(view.View, call.Now, in.Token); held != nil {
+		r, err = held, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -167,6 +174,9 @@ func (s *Store) lookupWrapped(_ context.Context, call *engine.Call, in *conclave
 
 func (s *Store) rewrap(_ context.Context, call *engine.Call, in *conclavev1.WrappingRequest) (*conclavev1.WrapInfo, error) {
 	tx := state.Whole(call.Tx)
+	if s.Held(tx.View, call.Now, in.Token) != nil {
+		return nil, fault.New(fault.Invalid, "the token of an approval request cannot be rewrapped; send the request again for a new one")
+	}
 	r, before, err := s.take(tx, call.Now, in.Token)
 	if err != nil {
 		return nil, err

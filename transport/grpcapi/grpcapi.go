@@ -21,6 +21,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -158,7 +159,7 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 			}
 		}
 	}
-	var maxStale, overtakes string
+	var maxStale, overtakes, reason string
 	for _, h := range []struct {
 		name string
 		into *string
@@ -170,6 +171,7 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 		{"conclave-auth", &r.Method},
 		{"conclave-role", &r.Role},
 		{"conclave-max-stale", &maxStale},
+		{"conclave-approval-reason", &reason},
 	} {
 		switch v := metadata.ValueFromIncomingContext(ctx, h.name); len(v) {
 		case 0:
@@ -188,6 +190,11 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 	}
 	r.Overtakes = overtakes == "true"
 	var err error
+	if reason != "" {
+		if r.Approval, err = approval.ParseOptions(approval.Repeat, reason); err != nil {
+			return nil, err
+		}
+	}
 	r.MaxStale, err = stale.ParseBound("the header conclave-max-stale", maxStale)
 	return r, err
 }

@@ -14,6 +14,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -33,6 +34,9 @@ func (x *exchange) request(ctx context.Context) (*core.Request, error) {
 	r := new(core.Request)
 	x.connection(r)
 	if err := x.headers(r); err != nil {
+		return nil, err
+	}
+	if r.Approval, err = approval.ParseOptions(approval.Wrap, x.r.Header.Get("X-Conclave-Approval-Reason")); err != nil {
 		return nil, err
 	}
 	r.Ops = []core.Op{{Verb: verb, Path: path}}

@@ -14,7 +14,8 @@ import (
 
 // PolicyCommand returns "conclave policy".
 func PolicyCommand() *cobra.Command {
-	c := cli.Group("policy", "Manage ACL policies", policyWrite(), policyRead(), policyList(), policyDelete(), policyWhy(), policyPaths(), policyWhatIf(), policyUnused())
+	c := cli.Group("policy", "Manage ACL policies", policyWrite(), policyRead(), policyList(), policyDelete(),
+		policyHistory(), policyDiff(), policyRollback(), policyWhy(), policyPaths(), policyWhatIf(), policyUnused())
 	c.Long = `Manage ACL policies.
 
 Policies use Vault's policy language, in HCL or JSON. Every request is denied

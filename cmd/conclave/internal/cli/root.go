@@ -65,6 +65,7 @@ func ConfigureRoot(root *cobra.Command) {
 	flags.String("context", "", "`name` of the saved context to use (CONCLAVE_CONTEXT)")
 	flags.String("namespace", "", "namespace, such as team/api; overrides the context (CONCLAVE_NAMESPACE)")
 	flags.Duration("timeout", defaultTimeout, "time limit for each request with its retries; if not set, only retries are limited")
+	flags.String(approvalFlag, "", "if approval is required, request it for this `reason`, or use it once it is given")
 	Must(root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)))
 	Must(root.RegisterFlagCompletionFunc("context", completeContext))
 	markFailures(root)
@@ -113,6 +114,9 @@ func markFailures(c *cobra.Command) {
 			err := checkFormat(c)
 			if limit, _ := c.Flags().GetDuration("timeout"); limit < 0 {
 				err = Usagef("--timeout cannot be negative")
+			}
+			if err == nil {
+				err = applyApproval(c)
 			}
 			if err == nil {
 				err = run(c, args)

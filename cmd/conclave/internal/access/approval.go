@@ -1,0 +1,192 @@
+package access
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+const approvalsPath = "sys/approvals"
+
+// ApprovalCommand returns "conclave approval".
+func ApprovalCommand() *cobra.Command {
+	c := cli.Group("approval", "Approve requests, and require approval for secrets",
+		approvalList(), approvalShow(), approvalApprove(), approvalDeny(), approvalRun(), approvalCancel(),
+		approvalRequire(), approvalLift(), approvalRequirements())
+	c.Long = `Approve requests, and require approval for secrets.
+
+A request needs approval if its policy rule has a control_group, or if the
+secret itself requires approval. To ask for it, add --request-approval REASON to
+the command. After the approval, the same command succeeds once.`
+	return c
+}
+
+func approvalList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List your requests, and those that you can approve", Args: cli.Positional(),
+		RunE: func(c *cobra.Command, _ []string) error {
+			all, err := callRoute(c, "read", approvalsPath, nil, new(conclavev1.ApprovalRequests))
+			if err != nil {
+				return err
+			}
+			if len(all.Requests) == 0 {
+				return cli.ShowMessage(c, all, cli.Line("No approval requests found."))
+			}
+			text := cli.NewTable("ID", "STATE", "REQUESTER", "REQUEST", "REASON")
+			for _, r := range all.Requests {
+				text.Add(r.Id, r.State, r.Requester.GetName(), r.Operation+" "+r.Path, r.Reason)
+			}
+			return cli.ShowMessage(c, all, text)
+		},
+	}
+}
+
+func readApproval(c *cobra.Command, id string) (*conclavev1.ApprovalRequest, error) {
+	return callRoute(c, "read", approvalsPath+"/"+id, nil, new(conclavev1.ApprovalRequest))
+}
+
+func approvalShow() *cobra.Command {
+	return &cobra.Command{
+		Use: "show ID", Short: "Show a request with its input and approvals", Args: cli.Positional("ID"),
+		RunE: func(c *cobra.Command, args []string) error {
+			r, err := readApproval(c, args[0])
+			if err != nil {
+				return err
+			}
+			return cli.ShowMessage(c, r, approvalText(r))
+		},
+	}
+}
+
+func approvalText(r *conclavev1.ApprovalRequest) cli.Sections {
+	fields := cli.NewTable("FIELD", "VALUE")
+	fields.Add("state", r.State)
+	fields.Add("request", r.Operation+" "+r.Path)
+	if r.Version != 0 {
+		fields.Add("version", fmt.Sprint(r.Version))
+	}
+	fields.Add("requester", r.Requester.GetName()+" ("+strings.Join(r.Requester.GetIdentities(), ", created by ")+")")
+	fields.Add("reason", r.Reason)
+	fields.Add("expires", cli.FormatTime(r.Expires.AsTime()))
+	for _, f := range r.Factors {
+		var names []string
+		for _, a := range f.Approvers {
+			names = append(names, a.Name)
+		}
+		fields.Add("approvals", fmt.Sprintf("%d of %d from %s", f.Given, f.Approvals, strings.Join(names, ", ")))
+	}
+	for _, d := range r.Decisions {
+		verdict := "approved by"
+		if d.Denied {
+			verdict = "denied by"
+		}
+		fields.Add(verdict, strings.TrimSuffix(d.Name+" at "+cli.FormatTime(d.Time.AsTime())+": "+d.Comment, ": "))
+	}
+	if r.Input == "" || r.Input == "{}" {
+		return cli.Sections{fields}
+	}
+	var input bytes.Buffer
+	if err := json.Indent(&input, []byte(r.Input), "", "  "); err != nil {
+		input.WriteString(r.Input)
+	}
+	return cli.Sections{fields, printableLines("Input:\n" + input.String())}
+}
+
+func approvalApprove() *cobra.Command {
+	in := new(conclavev1.DecideApprovalRequest)
+	c := &cobra.Command{
+		Use: "approve ID", Short: "Review a request and approve it", Args: cli.Positional("ID"),
+		Example: `  conclave approval approve 9d1c... --comment "confirmed by phone"`,
+		RunE: func(c *cobra.Command, args []string) error {
+			r, err := readApproval(c, args[0])
+			if err != nil {
+				return err
+			}
+			if yes, _ := c.Flags().GetBool("yes"); r.CanApprove && !yes {
+				c.PrintErrln(approvalText(r))
+				if err := cli.Confirm(c, "This lets %s run the request once.", cli.Printable(r.Requester.GetName())); err != nil {
+					return err
+				}
+			}
+			if r, err = callRoute(c, "write", approvalsPath+"/"+r.Id+"/approve", in, r); err != nil {
+				return err
+			}
+			next := "The request needs more approvals."
+			if r.State == "approved" {
+				next = "The request can run once until " + cli.FormatTime(r.Expires.AsTime()) + "."
+			}
+			return cli.ShowMessage(c, r, cli.Linef("Approved %s. %s", approvalSummary(r), next))
+		},
+	}
+	c.Flags().StringVar(&in.Comment, "comment", "", "`text` for the requester and the audit log")
+	return cli.WithYes(c)
+}
+
+func approvalSummary(r *conclavev1.ApprovalRequest) string {
+	return cli.Printable(r.Operation + " " + r.Path + " for " + r.Requester.GetName())
+}
+
+func approvalDeny() *cobra.Command {
+	in := new(conclavev1.DecideApprovalRequest)
+	c := &cobra.Command{
+		Use: "deny ID", Short: "Deny a request, even if it was approved", Args: cli.Positional("ID"),
+		Example: `  conclave approval deny 9d1c... --comment "use the staging database"`,
+		RunE: func(c *cobra.Command, args []string) error {
+			r, err := callRoute(c, "write", approvalsPath+"/"+args[0]+"/deny", in, new(conclavev1.ApprovalRequest))
+			if err != nil {
+				return err
+			}
+			return cli.ShowMessage(c, r, cli.Linef("Denied %s.", approvalSummary(r)))
+		},
+	}
+	c.Flags().StringVar(&in.Comment, "comment", "", "`text` for the requester and the audit log")
+	return c
+}
+
+func approvalRun() *cobra.Command {
+	var field string
+	c := &cobra.Command{
+		Use: "run ID", Short: "Run your approved request", Args: cli.Positional("ID"),
+		Long: `Run your approved request with its stored input, and print the response. Use this
+if you cannot repeat the original command with the same input.`,
+		RunE: func(c *cobra.Command, args []string) error {
+			cluster, err := cli.Connect(c)
+			if err != nil {
+				return err
+			}
+			r, err := cluster.Generic().Call(cli.IdempotentContext(c), &conclavev1.CallRequest{Verb: "write", Path: approvalsPath + "/" + args[0] + "/run"})
+			if err != nil {
+				return err
+			}
+			cli.ShowWarnings(c, r)
+			output, err := cli.WithLease(r.Output, r.Lease)
+			if err != nil {
+				return err
+			}
+			if string(output) == "{}" {
+				return cli.Show(c, output, cli.Linef("Ran the request %s.", args[0]))
+			}
+			return cli.ShowResponse(c, "the response", output, field)
+		},
+	}
+	c.Flags().StringVar(&field, "field", "", "print only this `field`")
+	return cli.WithIdempotencyKey(c)
+}
+
+func approvalCancel() *cobra.Command {
+	return &cobra.Command{
+		Use: "cancel ID", Short: "Cancel your request", Args: cli.Positional("ID"),
+		RunE: func(c *cobra.Command, args []string) error {
+			if _, err := callRoute(c, "delete", approvalsPath+"/"+args[0], nil, new(conclavev1.Nothing)); err != nil {
+				return err
+			}
+			return cli.Show(c, map[string]string{"id": args[0]}, cli.Linef("Canceled the request %s.", args[0]))
+		},
+	}
+}

@@ -1,0 +1,81 @@
+package access
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/span"
+)
+
+const requirementsPath = "sys/approval-requirements"
+
+func approvalRequire() *cobra.Command {
+	var ttl cli.Duration
+	in := new(conclavev1.ApprovalRequirement)
+	c := &cobra.Command{
+		Use: "require PATH", Short: "Require approval for a secret, a directory or a mount", Args: cli.Positional("PATH"), ValidArgsFunction: cli.CompletePath,
+		Long: `Require approval for a secret, a directory or a mount, whichever policy grants
+access. Such a secret cannot be shared, watched, synced or delivered by the
+agent. Changing or lifting the requirement needs the same approval.`,
+		Example: `  conclave approval require secret/prod/root --approver group:security
+  conclave approval require root-ca --approver bob,carol,dave --approvals 2`,
+		RunE: func(c *cobra.Command, args []string) error {
+			path := cli.TrimSlash(args[0])
+			if err := cli.Confirm(c, "Every read of %s will need approval, and so will undoing this.", cli.Printable(path)); err != nil {
+				return err
+			}
+			in.TtlSeconds = ttl.Seconds()
+			r, err := callRoute(c, "write", requirementsPath+"/"+path, in, new(conclavev1.ApprovalRequirement))
+			if err != nil {
+				return err
+			}
+			return cli.ShowMessage(c, r, printableLines(fmt.Sprintf("%s requires approval by %d of %s.", r.Path, r.Approvals, strings.Join(r.Approvers, ", "))))
+		},
+	}
+	c.Flags().StringSliceVar(&in.Approvers, "approver", nil, "`names` of the entities that can approve, or group:NAME")
+	c.Flags().Uint32Var(&in.Approvals, "approvals", 1, "`number` of people who must approve")
+	c.Flags().Var(&ttl, "ttl", "time to approve and run a request, at most 30d (default 1d)")
+	c.Flags().StringSliceVar(&in.RotatorWebhooks, "rotator-webhook", nil, "`names` of the rotator webhooks that may receive the values")
+	cli.Must(c.MarkFlagRequired("approver"))
+	return cli.WithYes(c)
+}
+
+func approvalLift() *cobra.Command {
+	return &cobra.Command{
+		Use: "lift PATH", Short: "Lift a requirement, with its own approval", Args: cli.Positional("PATH"), ValidArgsFunction: cli.CompletePath,
+		Example: `  conclave approval lift secret/prod/root --request-approval "account is closed"`,
+		RunE: func(c *cobra.Command, args []string) error {
+			path := cli.TrimSlash(args[0])
+			if _, err := callRoute(c, "delete", requirementsPath+"/"+path, nil, new(conclavev1.Nothing)); err != nil {
+				return err
+			}
+			return cli.Show(c, map[string]string{"path": path}, cli.Linef("Lifted the requirement of %s.", cli.Printable(path)))
+		},
+	}
+}
+
+func approvalRequirements() *cobra.Command {
+	return &cobra.Command{
+		Use: "requirements", Short: "List the secrets, directories and mounts that require approval", Args: cli.Positional(),
+		RunE: func(c *cobra.Command, _ []string) error {
+			all, err := callRoute(c, "read", requirementsPath, nil, new(conclavev1.ApprovalRequirements))
+			if err != nil {
+				return err
+			}
+			if len(all.Requirements) == 0 {
+				return cli.ShowMessage(c, all, cli.Line("No requirements found. Policies can still have control groups."))
+			}
+			text := cli.NewTable("PATH", "APPROVALS", "APPROVERS", "TTL", "ROTATOR WEBHOOKS")
+			for _, r := range all.Requirements {
+				ttl := span.String(time.Duration(r.TtlSeconds) * time.Second)
+				text.Add(r.Path, fmt.Sprint(r.Approvals), strings.Join(r.Approvers, ", "), ttl, strings.Join(r.RotatorWebhooks, ", "))
+			}
+			return cli.ShowMessage(c, all, text)
+		},
+	}
+}

@@ -1,0 +1,167 @@
+package approval
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/webhook"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/object"
+)
+
+// subject is what an approval covers, besides the operation and its path.
+type subject struct {
+	input   string
+	version uint32
+	// digest changes if the same operation would reach another mount, value or webhook.
+	digest []byte
+}
+
+func (s *Store) subjectOf(ctx context.Context, op *Operation) (*subject, error) {
+	about, shown, h := new(subject), fieldsOf(op.Input.ProtoReflect()), sha256.New()
+	_, _ = fmt.Fprintln(h, op.Target.Mount.Prefix, op.Target.Mount.Engine.Type, op.Target.Route.Pattern)
+	if isKV(op.Target.Mount) { // these only repeat the path
+		delete(shown, "mount")
+		delete(shown, "path")
+	}
+	var err error
+	if op.Target.Route.Pattern == requirementPattern {
+		err = s.pinRequirement(h, op, shown)
+	} else if op.Target.Route.Verb == engine.Read && op.Target.Mount.Secrets() {
+		about.version, err = pinValue(ctx, h, op)
+	}
+	if err != nil {
+		return nil, err
+	}
+	text, err := engine.Marshal(shown)
+	about.input, about.digest = string(text), h.Sum(nil)
+	return about, err
+}
+
+// pinValue identifies the stored value that a read would return now.
+func pinValue(ctx context.Context, h io.Writer, op *Operation) (version uint32, err error) {
+	t, call := op.Target, *op.Call
+	call.Tx = op.Tx.View.Begin(false).Below(t.Mount.Prefix)
+	if t.Route.Reveals != nil && t.Route.Reveals.Version != nil {
+		out, err := t.Route.Handle(ctx, &call, proto.Clone(op.Input))
+		if err != nil {
+			return 0, err
+		}
+		version, made := t.Route.Reveals.Version(out)
+		_, err = fmt.Fprintln(h, version, made)
+		return version, err
+	}
+	credentials := t.Mount.Engine.Credentials
+	if credentials == nil || credentials.Get == nil {
+		return 0, nil
+	}
+	if call.Path = credentialOf(t); credentials.Subject != nil {
+		call.Path = credentials.Subject(t.Route, t.Rest)
+	}
+	if call.Path == "" {
+		return 0, nil
+	}
+	e, err := credentials.Get(&call)
+	if err == nil && e != nil {
+		_, err = fmt.Fprintln(h, e.Version, e.Generation, e.Identity)
+	}
+	return 0, err
+}
+
+// pinRequirement identifies what the names in a change of a requirement stand for now, and shows
+// where its webhooks lead.
+func (s *Store) pinRequirement(h io.Writer, op *Operation, shown map[string]any) error {
+	m, _, err := s.locate(op.Tx.View, op.Target.Rest)
+	if err != nil {
+		return err
+	}
+	_, _ = fmt.Fprintln(h, m.Prefix)
+	in, ok := op.Input.(*conclavev1.ApprovalRequirement)
+	if !ok {
+		return nil
+	}
+	f, err := s.factorOf(op.Tx, op.Target.Rest, in)
+	for _, a := range f.GetApprovers() {
+		_, _ = fmt.Fprintln(h, a.Id)
+	}
+	hosts := map[string]string{}
+	for _, name := range in.RotatorWebhooks {
+		info, err := webhook.Lookup(op.Tx, name)
+		if err != nil {
+			return err
+		}
+		_, _ = fmt.Fprintln(h, info.Binding)
+		hosts[name], shown["rotator_webhooks"] = info.Host, hosts
+	}
+	return err
+}
+
+// fieldsOf shows a decoded input, which is what the route acts on. Different inputs never look the
+// same.
+func fieldsOf(m protoreflect.Message) map[string]any {
+	fields := map[string]any{}
+	for f, v := range m.Range {
+		fields[string(f.Name())] = fieldOf(f, v)
+	}
+	// An update lists the fields that it sets, including those that it clears.
+	if given, ok := m.Interface().(interface{ GetGiven() []string }); ok && len(given.GetGiven()) > 0 {
+		fields["given"] = access.Sorted(given.GetGiven())
+		for _, name := range given.GetGiven() {
+			if f := m.Descriptor().Fields().ByName(protoreflect.Name(name)); f != nil && !m.Has(f) {
+				fields[name] = nil
+			}
+		}
+	}
+	return fields
+}
+
+func fieldOf(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
+	switch {
+	case f.IsList():
+		items := make([]any, v.List().Len())
+		for i := range items {
+			items[i] = valueOf(f, v.List().Get(i))
+		}
+		return items
+	case f.IsMap():
+		items := map[string]any{}
+		for key, item := range v.Map().Range {
+			items[key.String()] = valueOf(f.MapValue(), item)
+		}
+		return items
+	}
+	return valueOf(f, v)
+}
+
+func valueOf(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
+	switch x := v.Interface().(type) {
+	case protoreflect.Message:
+		if t, ok := x.Interface().(*timestamppb.Timestamp); ok && t.IsValid() {
+			return t.AsTime()
+		}
+		return fieldsOf(x)
+	case protoreflect.EnumNumber:
+		if known := f.Enum().Values().ByNumber(x); known != nil {
+			return known.Name()
+		}
+	case []byte:
+		switch {
+		case !utf8.Valid(x):
+			return []any{"base64", x}
+		case f.Name() == "object" && object.Check(x) == nil:
+			return json.RawMessage(x)
+		}
+		return string(x)
+	}
+	return v.Interface()
+}

@@ -1,0 +1,19 @@
+package events
+
+var aboutApproval = []Field{
+	{Name: "path", Meaning: "The API path of the request in its namespace."},
+	{Name: "operation", Meaning: "The operation, such as `read` or `write`."},
+	{Name: "requester", Meaning: "The name of the requester."},
+	{Name: "reason", Meaning: "The requester's reason, or an empty string."},
+	{Name: "approvers", Meaning: "Who must approve, such as `1 of group:security`."},
+	{Name: "id", Meaning: "The ID of the approval request."},
+	caller,
+}
+
+var approval = []Type{
+	{Name: "approval.approved", Meaning: "A request has all approvals that it needs.", Fields: aboutApproval},
+	{Name: "approval.canceled", Meaning: "An approval request was canceled.", Fields: aboutApproval},
+	{Name: "approval.denied", Meaning: "An approver denied a request.", Fields: aboutApproval},
+	{Name: "approval.requested", Meaning: "A request needs approval.", Fields: aboutApproval},
+	{Name: "approval.used", Meaning: "An approved request has run.", Fields: aboutApproval},
+}
