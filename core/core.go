@@ -58,6 +58,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/seals"
+	"github.com/conclave-secrets/conclave/core/secretsync"
 	"github.com/conclave-secrets/conclave/core/sharing"
 	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -103,6 +104,8 @@ type Config struct {
 	Scratch snapshot.Scratch
 	// Checkpoints configure the signed checkpoints of the audit logs.
 	Checkpoints checkpoint.Options
+	// TokenFiles are the federated tokens that the node's configuration offers to syncs.
+	TokenFiles map[string]secretsync.TokenFile
 	// Seals are those of the node's configuration.
 	Seals seals.Config
 	// ReviewPod verifies the tokens of pods that join; nil means that the node is not in
@@ -231,6 +234,9 @@ func New(cfg Config) *Core {
 		Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Cutoffs: c.cutoffs, Webhooks: webhooks, Rotators: rotation.Webhooks, Hash: hash, Full: cfg.Full,
 	})
 	c.wrapped.Held = c.approvals.Wrapped
+	syncs := secretsync.New(secretsync.Parts{
+		Host: c.host, Mounts: c.mounts, Tokens: c.tokens, Cutoffs: c.cutoffs, Feed: &c.feed, Raise: webhooks.Raise, TokenFiles: cfg.TokenFiles,
+	})
 	c.profile = profile.New(c.host, c.mounts, c.Replication)
 	found := findings.New(findings.Parts{
 		Host: c.host, Mounts: c.mounts, Identities: c.identities, Tokens: c.tokens, Inventory: c.inventory, Rotations: rotations, Webhooks: webhooks, LeastTerm: c.cutoffs.LeastTerm,
@@ -252,6 +258,7 @@ func New(cfg Config) *Core {
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		c.sinks.Domain(),
 		c.mfa.Domain(),
+		syncs.Domain(),
 		c.seals.Domain(),
 		(&idtoken.Store{Host: c.host, Identities: c.identities, Gate: c.cutoffs}).Domain(),
 		c.JoinRule.Domain(),
@@ -263,7 +270,7 @@ func New(cfg Config) *Core {
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, c.approvals.Metric, enrollments, found, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, webhooks, orders, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, c.approvals.Metric, enrollments, found, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, syncs, webhooks, orders, c.Replication}
 
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()

@@ -41,6 +41,7 @@ func (c jobCase) setUp(t *testing.T) *response {
 func jobCases(t *testing.T) map[string]jobCase {
 	// The connection must close, or its goroutines would outlive the virtual time.
 	url := receive(t, func(w http.ResponseWriter, _ *http.Request, _ int) { w.Header().Set("Connection", "close") }).URL
+	store := startStore(t)
 	record := func(path string, x engine.Index) func(*response) {
 		return func(r *response) {
 			r.commitDirectly(func(tx *state.Tx) error { tx.Put(path, &engine.Record{Index: x, Value: []byte(canary)}); return nil })
@@ -161,6 +162,7 @@ func jobCases(t *testing.T) map[string]jobCase {
 		}},
 		"sweep": {1, record("nomount/x", engine.Index{})},
 		"tidy":  {1, record("core/answers/x/y", engine.Index{Expires: 1})},
+		"sync":  {2, func(r *response) { r.addSync(state.NewID(), store) }},
 		"tokens": {1, func(r *response) {
 			parent := r.token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}}).Token
 			r.by(parent).token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}})

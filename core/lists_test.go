@@ -95,10 +95,13 @@ func fillLists(r *response) map[string]string {
 			"sys/quotas/lease-count/%s": `{"path": "auth/NAME/", "max_leases": 1000}`,
 			"sys/quotas/rate-limit/%s":  `{"path": "auth/NAME/", "rate": 1000}`,
 			"sys/rotation/policies/%s":  `{"path": "secret/NAME/*", "max_age": "900d"}`,
-			"sys/webhooks/%s":           `{"url": "` + service.URL + `", "allow_loopback": true}`,
+			"sys/sync/%s": `{"path": "secret/none", "environment": "prod", "destination": {"store": "aws", "region": "eu-west-1",
+				"client_id": "id", "secret": "s", "url": "` + service.URL + `", "allow_loopback": true}}`,
+			"sys/webhooks/%s": `{"url": "` + service.URL + `", "allow_loopback": true}`,
 		} {
 			r.must(engine.Write, fmt.Sprintf(path, name), &conclavev1.CallRequest{Input: []byte(strings.ReplaceAll(input, "NAME", name))})
 		}
+		r.op(engine.Write, "sys/copies/imported", `{"store": "aws", "location": "x", "originals": [{"path": "secret/ci/prod", "name": "`+name+`"}]}`)
 		group := r.op(engine.Read, "identity/group/name/"+name, "").text("id")
 		r.op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, group, r.accessor(name)))
 		entity := r.op(engine.Write, "identity/entity", fmt.Sprintf(`{"name": %q}`, name)).text("id")

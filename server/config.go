@@ -78,6 +78,7 @@ type Config struct {
 
 	Kubernetes       *Kubernetes       `hcl:"kubernetes,block"`
 	InitialSnapshots *InitialSnapshots `hcl:"initial_snapshots,block"`
+	SyncTokenFiles   []SyncTokenFile   `hcl:"sync_token_file,block"`
 
 	file                            string // that the configuration was read from
 	seals                           map[string]seals.Configured
@@ -199,6 +200,7 @@ func (c *Config) Check() error {
 	if err := ca.CheckHosts(c.Names); err != nil {
 		add("names: %w", err)
 	}
+	c.checkSyncTokenFiles(add)
 	c.certificateTTL = 0
 	if c.CertificateTTL != "" {
 		d, err := time.ParseDuration(c.CertificateTTL)

@@ -118,7 +118,7 @@ Every request in the table passes the same authorization step. That step evaluat
 - A watch authorizes each value that it sends as a separate read.
 - A request that is repeated with its idempotency key is authorized again before it gets the stored response.
 - A wrapped response is authorized when it is wrapped. After that, the wrapping token is the credential.
-- A job runs without a caller. Its destination is authorized when it is configured. Removing that caller's access does not stop the job, so review the configuration too.
+- A job runs without a caller. Its destination is authorized when it is configured. Removing that caller's access stops a sync but no other job, so review the configuration too.
 
 ## Requests and capabilities
 

@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/run"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/scan"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/ssh"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/sync"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/transit"
 	"github.com/conclave-secrets/conclave/internal/version"
 )
@@ -36,7 +37,7 @@ func rootCommand() *cobra.Command {
 	root := cli.Group("conclave", "Manage secrets", versionCommand())
 	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), run.AgentCommand(), ssh.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
-	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), engines.WebhookCommand(), scan.Command(), findings.Command())
+	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), sync.Command(), engines.WebhookCommand(), scan.Command(), findings.Command())
 	cli.AddGroup(root, "Access control", app.Command(), access.AuthCommand(), access.PolicyCommand(), access.ApprovalCommand(), access.TokenCommand(), namespace.Command())
 	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(node.DiagnoseCommand()), auditlog.Command(), breakglass.Command(), kubernetes.Command())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.

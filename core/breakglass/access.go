@@ -99,6 +99,8 @@ func (s *Store) readByAccess(e *entry) (found []*target, err error) {
 	for at := range cutoff.Reads(e.tx.View, e.said.Id) {
 		prefix, name := splitRecord(at.Path)
 		shown := &conclavev1.OrderTarget{Kind: kindSecret, Id: name, Status: order.Planned}
+		secret := &target{Namespace: at.Namespace, Record: at.Path, Shown: shown}
+		found = append(found, secret)
 		if in, open := e.tx.View.In(at.Namespace); open {
 			if item, _ := s.Inventory.FindKey(in.Begin(false), e.now, at.Path); item != nil { // the work reports an error
 				shown.Kind, shown.Id = kindOf(item), item.Path
@@ -108,8 +110,12 @@ func (s *Store) readByAccess(e *entry) (found []*target, err error) {
 			if shown.Namespace, err = in.Path(); err != nil {
 				return nil, err
 			}
+			copied, err := copyTargets(in, secret)
+			if err != nil {
+				return nil, err
+			}
+			found = append(found, copied...)
 		}
-		found = append(found, &target{Namespace: at.Namespace, Record: at.Path, Shown: shown})
 	}
 	return found, nil
 }

@@ -84,7 +84,7 @@ func (s *Store) collect(ctx context.Context, seen *entry) (bool, error) {
 	}
 	matches := keysOf(found)
 	all, err := s.revise(ctx, seen.said.Id, found, func(root *state.View, t *target) bool {
-		if !known || matches[keyOf(t)] || isSecret(t) || t.Shown.Kind == kindEntity && cutoff.NewScope(seen.Scope).NamesTokens() {
+		if !known || matches[keyOf(t)] || isSecret(t) || t.Shown.Kind == kindCopy || t.Shown.Kind == kindEntity && cutoff.NewScope(seen.Scope).NamesTokens() {
 			return false
 		}
 		if in, open := root.In(t.Namespace); !open || in.RevisionOf(t.Record) == 0 {

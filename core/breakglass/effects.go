@@ -21,7 +21,9 @@ func (s *Store) hit(e *entry, t *target) (status, detail string, err error) {
 	switch t.Shown.Kind {
 	case kindNode, kindKeyTerm, kindAuthority, kindRootKey:
 		return s.replaceKey(e, t)
-	case kindWebhook, kindPolicy:
+	case kindCopy:
+		return s.followCopy(e, tx, t)
+	case kindWebhook, kindPolicy, kindSync:
 		return suspend(e, tx, t)
 	case kindSecret, kindStatic:
 		if exposed, err := s.isExposed(e); exposed || e.suspending || err != nil {

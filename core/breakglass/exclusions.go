@@ -18,6 +18,7 @@ const (
 	whyNoEntity      = "no-entity"
 	whyUnknownAuthor = "unknown-author"
 	whyStillSending  = "still-sending"
+	whyCopy          = "copied"
 	whyNoLabel       = "missing-label"
 	whyNoAction      = order.NoAction
 	whyNoAccess      = order.NoAccess
@@ -34,6 +35,7 @@ var explanations = []struct{ reason, text string }{
 	{whyNoEntity, "These tokens have no known entity, so the order cannot block a new login. Select their role, or the caller that created them."},
 	{whyUnknownAuthor, "An earlier version did not record who wrote these webhooks and rotation policies, so they are not suspended. Review them."},
 	{whyStillSending, "These rotation policies continue to send values to their webhooks. To stop one, pause or delete it."},
+	{whyCopy, "These copies stay readable in other stores. Only rotating or deleting their secrets reaches them."},
 	{whyNoLabel, "These credentials lack a label that the selector uses. Label them or their mount, or select them by path."},
 	{whyNoAction, "None of the order's actions applies to these credentials."},
 	{whyNoAccess, "The selected callers do not hold these credentials, cannot read them, and are not known to have read them."},

@@ -9,19 +9,20 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/rotation"
+	"github.com/conclave-secrets/conclave/core/secretsync"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/webhook"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
-// An outlet is a setting that sends values out of the cluster: a webhook, or a rotation policy that
-// uses one. An order suspends those that a selected caller wrote before it rotates anything.
-// Otherwise it would deliver the new values to that caller.
+// An outlet is a setting that sends values out of the cluster: a sync, a webhook, or a rotation
+// policy that uses one. An order suspends those that a selected caller wrote before it rotates
+// anything. Otherwise it would deliver the new values to that caller.
 
 // outletFormat is the format in which all nodes honor suspensions.
 const outletFormat = 3
 
-func isOutlet(kind string) bool { return kind == kindWebhook || kind == kindPolicy }
+func isOutlet(kind string) bool { return kind == kindWebhook || kind == kindPolicy || kind == kindSync }
 
 // outletRecord stands for the record of an outlet, which belongs to another package.
 func outletRecord(kind, name string) string { return kind + "/" + name }
@@ -81,6 +82,9 @@ func (f *search) suspends(in *space, r rotation.Rotator) bool {
 }
 
 func suspend(e *entry, tx *state.Tx, t *target) (status, detail string, err error) {
+	if t.Shown.Kind == kindSync {
+		return order.Done, "suspended until 'conclave sync add'", secretsync.Suspend(tx, t.Shown.Id, e.said.Id)
+	}
 	if t.Shown.Kind == kindPolicy {
 		return order.Done, "suspended until the policy is written again", rotation.Suspend(tx, t.Shown.Id, e.said.Id)
 	}

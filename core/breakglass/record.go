@@ -42,6 +42,8 @@ type entry struct {
 	// loaded, by namespace.
 	suspending bool
 	rotators   map[string]func(*inventory.Item) rotation.Rotator
+	// marking says that secrets were still planned then.
+	marking bool
 }
 
 var errNoOrder = fault.New(fault.NotFound, "there is no such order; see 'conclave breakglass list'")

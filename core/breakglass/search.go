@@ -13,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/copies"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
@@ -29,6 +30,7 @@ const (
 	kindRootKey     = "root-key"
 	kindWebhook     = "webhook"
 	kindPolicy      = "rotation-policy"
+	kindSync        = "sync"
 	kindLease       = "lease"
 	kindIssuer      = "issuer"
 	kindIssued      = "issued-certificate"
@@ -45,13 +47,15 @@ const (
 	kindMount       = "mount"
 	kindStatic      = "static-credential"
 	kindSecret      = "secret"
+	kindCopy        = copies.Kind
 )
 
 // kinds are in the order in which an order gets to them. Accounts outside come early: the cut-off
 // does not reach them.
 var kinds = []string{
-	kindNode, kindKeyTerm, kindAuthority, kindRootKey, kindWebhook, kindPolicy,
+	kindNode, kindKeyTerm, kindAuthority, kindRootKey, kindWebhook, kindPolicy, kindSync,
 	kindRequester, kindIssuer, kindIssued, kindUnstored, kindLease, kindUnexpired, kindWrapped, kindSecretID, kindEnrollment, kindToken, kindCertificate, kindEntity, kindRole, kindMount, kindStatic, kindSecret,
+	kindCopy,
 }
 
 type target = peerv1.TargetPage_Target
@@ -120,6 +124,8 @@ type search struct {
 	// would get.
 	outlets    map[state.Key]bool
 	recipients map[state.Key]uint32
+	// copies are the records of the copies of targets.
+	copies map[state.Key]bool
 }
 
 // inquiry is what a search is for.
@@ -153,7 +159,7 @@ func (s *Store) newSearch(root *state.View, q inquiry) (f *search, err error) {
 		rights: map[*policy.ACL]*space{}, entities: map[string]*access.Entity{}, read: map[state.Key]bool{}, doubts: map[state.Key]string{},
 		gaps: map[string]bool{}, taken: map[string]bool{}, outlets: map[state.Key]bool{}, recipients: map[state.Key]uint32{},
 		labels: map[engine.Labels]bool{}, unstored: q.unstored, matchedTerms: map[string]bool{},
-		spared: map[string]string{}, renewing: map[string]bool{},
+		spared: map[string]string{}, renewing: map[string]bool{}, copies: map[state.Key]bool{},
 	}
 	if f.table, err = cutoff.Load(root.Begin(false)); err != nil {
 		return nil, err
@@ -172,7 +178,7 @@ func (s *Store) search(ctx context.Context, root *state.View, q inquiry) (*searc
 	if state.FormatOf(root) < outletFormat {
 		f.omit(whyOlderNodes, f.spaces[0], kindNode, "", "see 'conclave operator members'")
 	}
-	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findReads, f.findOutlets, f.findRequesters, f.findIssued, f.findLeases, f.findWrapped, f.findSecrets, f.findRest}
+	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findReads, f.findOutlets, f.findSyncs, f.findRequesters, f.findIssued, f.findLeases, f.findWrapped, f.findSecrets, f.findRest}
 	if q.scope.Node != "" {
 		f.addNode()
 		steps = []func(*space) error{f.findIssued, f.findLeases, f.findSecrets, f.findRest}

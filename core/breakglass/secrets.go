@@ -146,8 +146,8 @@ func (f *search) mismatchLabels(in *space, m *mount.Mount, name string) (reason,
 // addSecret adds a target. Its detail says why it will be left to people.
 func (s *secretSearch) addSecret(item *inventory.Item) (err error) {
 	t := s.add(s.in, kindOf(item), item.Key, item.Path, item.Owner)
-	if !s.has(order.Rotate) {
-		return nil
+	if err := s.addCopies(t); err != nil || !s.has(order.Rotate) {
+		return err
 	}
 	if t.Shown.Kind == kindStatic {
 		key := item.Kind == engine.KindTransitKey
@@ -179,6 +179,9 @@ func (f *search) findRest(in *space) error {
 		switch {
 		case err != nil:
 			f.omit(whyUnreadable, in, item.Kind, item.Path, fault.From(err).Msg)
+		case f.copies[in.Key(item.Key)]:
+		case item.Kind == kindCopy && f.has(order.Lock, order.Seal):
+			f.omit(whyCopy, in, kindCopy, item.Holder, "a copy of "+item.ParentPath())
 		case !f.selected[in.Key(item.Key)]:
 			f.omit(whyNotSelected, in, item.Kind, item.Path, "")
 		case !f.has(order.Revoke, order.Disable, order.Quarantine):

@@ -125,7 +125,7 @@ func (s *Store) workOn(e *entry, path string) error {
 		return err
 	}
 	changed := false
-	e.revoking = map[state.Key]*engine.Call{}
+	e.revoking, e.marking = map[state.Key]*engine.Call{}, e.hasUnmarkedSecrets()
 	e.suspending, e.rotators = e.hasOpenOutlets(), map[string]func(*inventory.Item) rotation.Rotator{}
 	for _, t := range p.Targets {
 		if !isOpen(t) || e.tx.Touched() > maxTouched {

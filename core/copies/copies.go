@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"strings"
+	"time"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -22,7 +23,7 @@ const Caveat = "A copy is readable outside the cluster: policies do not apply to
 
 const (
 	// Prefix has a CopyRecord by ID. An ID begins with a digest of the secret's key. The index has
-	// the sync as Owner, and the key as Description.
+	// the sync as Owner, the key as Description, and Gone unless the copy exists.
 	Prefix = "core/copies/"
 	// SyncsPrefix has a SyncRecord by name. The Description in its index says why the sync is
 	// halted.
@@ -65,7 +66,7 @@ func Load(tx *state.Tx, id string) (Record, error) {
 
 // Save buffers the record.
 func (r Record) Save(tx *state.Tx) error {
-	return state.WriteIndexed(tx, Prefix+r.ID, r.CopyRecord, engine.Index{Owner: r.Sync, Description: r.Key})
+	return state.WriteIndexed(tx, Prefix+r.ID, r.CopyRecord, engine.Index{Owner: r.Sync, Description: r.Key, Gone: !r.Exists})
 }
 
 // RecordsOf returns the records of a secret, including those of copies that could not be created.
@@ -116,3 +117,13 @@ func (r Record) Status(v *state.View) (status, detail string) {
 
 // Place names the copy for people.
 func (r Record) Place() string { return r.Name + " in " + r.Store + " " + r.Location }
+
+// Orphans finds the records for which there is no copy, sync or secret.
+func Orphans(v *state.View, _ time.Time) (found []string) {
+	for path, x := range v.Scan(Prefix, "") {
+		if x.Gone && x.Owner == "" && v.RevisionOf(x.Description) == 0 {
+			found = append(found, path)
+		}
+	}
+	return found
+}

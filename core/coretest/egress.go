@@ -90,6 +90,10 @@ var Egresses = []Egress{
 		What: "Sends the current, new and previous values of matching secrets to a rotator webhook", Route: "write sys/rotation/policies/+", Needs: "update sudo",
 		Note: "No capability on the secrets is needed. If the policy selects by labels, a caller who can change labels below its path decides which secrets match.", Via: []string{"job rotation-steps", "write sys/rotation/rotate/*"},
 	},
+	{
+		What: "Copies KV secrets to AWS Secrets Manager, Azure Key Vault or Infisical", Route: "write sys/sync/+", Needs: "update sudo",
+		Note: "The caller must also be able to read each secret whenever it is sent.", Via: []string{"job sync", "write sys/sync/+/plan"},
+	},
 	{What: "Sets the URL that receives the values for a rotator webhook", Route: "write sys/webhooks/+", Needs: "update sudo", Note: "No capability on the secrets is needed."},
 	{
 		What: "Compares the digests of reported findings with stored values and tokens", Route: "write sys/findings/report/+", Needs: "update",

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/auditsink"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/seals"
+	"github.com/conclave-secrets/conclave/core/secretsync"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
@@ -66,6 +67,8 @@ type Options struct {
 	Sinks auditsink.Config
 	// Seals are those of the node's configuration.
 	Seals seals.Config
+	// TokenFiles are those of the node's configuration.
+	TokenFiles map[string]secretsync.TokenFile
 }
 
 // New returns a sealed cluster with a KV engine at "secret/". At the end of the test, it checks
@@ -88,7 +91,7 @@ func New(t testing.TB, o Options) *Stage {
 	s.Core = core.New(core.Config{
 		ID: "n1", Incarnation: 1, FSM: s.Node.FSM, Audit: s.AuditLog, Peers: peers, Logger: slog.New(slog.NewTextHandler(serverLog{s}, nil)),
 		Engines: append([]engine.Engine{kv.Engine(), kv1.Engine()}, o.Engines...), Methods: o.Methods,
-		AdoptFormat: func(uint32) error { return nil }, Full: o.Full, Sinks: o.Sinks, Seals: o.Seals,
+		AdoptFormat: func(uint32) error { return nil }, Full: o.Full, Sinks: o.Sinks, Seals: o.Seals, TokenFiles: o.TokenFiles,
 	})
 	s.Core.Join(node)
 	t.Cleanup(s.checkKinds)

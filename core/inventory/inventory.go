@@ -82,10 +82,11 @@ type Item struct {
 	source source
 }
 
-// ParentPath is the path of the parent, or empty.
+// ParentPath is the path of the parent, or empty. A domain names a parent in a mount with a leading
+// slash.
 func (item *Item) ParentPath() string {
-	if item.Parent == "" {
-		return ""
+	if path, inMount := strings.CutPrefix(item.Parent, "/"); inMount || path == "" {
+		return path
 	}
 	return item.source.path + "/" + item.Parent
 }

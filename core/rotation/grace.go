@@ -30,12 +30,21 @@ func (t *turn) behind() (all []readers.Reader, complete bool, err error) {
 			oldest = t.r.Former
 		}
 	}
+	copied, err := t.copies()
+	if err != nil {
+		return nil, false, err
+	}
+	for _, c := range copied {
+		if t.lags(c) {
+			all = append(all, asReader(c))
+		}
+	}
 	known, err := t.readers.Of(t.tx.View, t.Mount.Prefix, t.Name)
 	for _, r := range known {
 		if !r.Consumes() || r.Version < oldest && !r.Confirms {
 			continue
 		}
-		complete = len(known) < readers.Most
+		complete = len(known) < readers.Most && len(copied) == 0 // the readers of a copy are unknown
 		if r.Version < t.r.Version {
 			all = append(all, r)
 		}
@@ -84,8 +93,11 @@ func (t *turn) retire() error {
 
 // waits reports whether the former value goes on for now.
 func (t *turn) waits() (bool, error) {
-	if t.now.Unix() >= t.r.Until || t.r.Hidden {
+	if t.r.Hidden {
 		return false, nil
+	}
+	if t.now.Unix() >= t.r.Until {
+		return t.heldByCopies()
 	}
 	late, complete, err := t.behind()
 	return !complete || len(late) > 0, err
@@ -107,6 +119,9 @@ func (t *turn) glance() error {
 		}
 	}
 	left := until.Sub(t.now)
+	if left <= 0 { // see heldByCopies
+		return t.plan(t.now.Add(min(max(glances, -left/20), cached)))
+	}
 	if !complete && len(late) == 0 {
 		return t.plan(until)
 	}

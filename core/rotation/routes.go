@@ -121,7 +121,14 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 	if out.State, err = s.describe(x); err != nil {
 		return nil, err
 	}
+	copied, err := x.copies()
+	if err != nil {
+		return nil, err
+	}
 	known, err := s.readers.Of(x.tx.View, x.Mount.Prefix, x.Name)
+	for _, c := range copied {
+		known = append(known, asReader(c))
+	}
 	programs := 0
 	for _, r := range known {
 		if r.Consumes() {
@@ -147,6 +154,9 @@ func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpac
 		say("The target accepts only one password, so the previous password stops working immediately. With alternating accounts (alternate_username), it works until the next rotation.")
 	case compromised:
 		say("The previous value expires immediately, with no grace period.")
+	case len(copied) > 0:
+		say("The readers of copies in other stores are unknown. The previous value remains readable until " + graceText(x.rule) + " after the rotation.")
+		say("It remains readable longer if a synced copy lacks the new value. A copy without a sync is not updated.")
 	case len(known) >= readers.Most:
 		say("There may be more readers than are listed. The previous value remains readable until " + graceText(x.rule) + " after the rotation.")
 	case programs == 0:

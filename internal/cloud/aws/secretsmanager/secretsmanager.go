@@ -171,10 +171,11 @@ func (c *Client) Describe(ctx context.Context, id string) (*Secret, error) {
 	return out, verified(err, out.ARN != "")
 }
 
-// Get returns the current version.
+// Get returns the current version. It names the label, because the default version of the emulator
+// moto does not follow MoveStage.
 func (c *Client) Get(ctx context.Context, id string) (*Value, error) {
 	out := new(Value)
-	err := c.api.Call(ctx, "GetSecretValue", request{SecretID: id}, out)
+	err := c.api.Call(ctx, "GetSecretValue", request{SecretID: id, VersionStage: Current}, out)
 	return out, verified(err, out.SecretString != nil || out.SecretBinary != nil)
 }
 

@@ -1,0 +1,174 @@
+package secretsync
+
+import (
+	"cmp"
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/copies"
+	"github.com/conclave-secrets/conclave/internal/cloud/content"
+	"github.com/conclave-secrets/conclave/internal/object"
+)
+
+// task is one copy, with what it should become.
+type task struct {
+	copies.Record
+	// stored is the record as it was last read or committed. It is empty if there is none.
+	stored *peerv1.CopyRecord
+	// secret is the name in the mount, and path the one that users write.
+	secret, path string
+	version      uint32
+	// value is nil if the copy should not exist.
+	value  *content.Value
+	digest []byte
+	// verdict is set if it does not depend on the store.
+	verdict *verdict
+}
+
+// tasks returns those of one secret. Deletions come first, because they can free a name.
+func (c *scope) tasks(name string) ([]*task, error) {
+	records, err := copies.RecordsOf(c.tx, c.Mount+name)
+	if err != nil {
+		return nil, err
+	}
+	var own, adopted []*task
+	for _, r := range records {
+		if r.Sync == c.Name {
+			own = append(own, c.newTask(name, r, proto.CloneOf(r.CopyRecord)))
+		} else if c.takesOver(r) || r.Sync == "" && r.Owner == c.Owner {
+			adopted = append(adopted, c.newTask(name, r, proto.CloneOf(r.CopyRecord)))
+		}
+	}
+	switch {
+	case c.Removal.GetDeleteCopies():
+		return own, nil
+	case c.Removal != nil:
+		return decided(own, verdict{action: release}), nil
+	case c.stopped != "":
+		return decided(own, verdict{copies.Blocked, c.stopped}), nil
+	}
+	if environment, _, err := c.environmentOf(name); err != nil || environment != c.Settings.Environment {
+		return own, err
+	}
+	if why, err := c.withheld(name); err != nil || why != "" {
+		return decided(own, verdict{copies.Blocked, why}), err
+	}
+	value, err := c.value(name)
+	if err != nil {
+		return nil, err
+	}
+	return c.assign(name, value, append(own, adopted...)), nil
+}
+
+func decided(all []*task, v verdict) []*task {
+	for _, t := range all {
+		t.verdict = &v
+	}
+	return all
+}
+
+func (c *scope) newTask(name string, r copies.Record, stored *peerv1.CopyRecord) *task {
+	r.Sync, r.Position = c.Name, c.tx.View.PositionOf(r.Key)
+	return &task{Record: r, stored: stored, secret: name, path: c.mountPath + "/" + name}
+}
+
+// takesOver reports whether a copy is unmanaged, and was so when the author saw the plan.
+func (y Sync) takesOver(r copies.Record) bool {
+	return r.Sync == "" && r.Exists && r.Sequence <= y.Settings.TakeOver &&
+		r.Store == y.Settings.Destination.Store && strings.EqualFold(r.Location, y.Location())
+}
+
+// assign gives each copy its value, and adds the copies that are missing. A copy that was taken
+// over keeps its name and field, and replaces the one that the sync would create.
+func (c *scope) assign(name string, value *conclavev1.Value, known []*task) []*task {
+	parts, covered := partsOf(value), map[string]bool{}
+	var obsolete, wanted []*task
+	for _, t := range known {
+		_, hasField := parts[t.Field]
+		gainedFields := t.Field == "" && len(parts) > 1 && t.Sequence == 0
+		switch unwanted := c.Settings.PerField && (!hasField || gainedFields); {
+		case !unwanted && (t.Exists || t.Sequence > 0):
+			wanted, covered[t.Field] = append(wanted, t), true
+		case t.stored.Sync != "":
+			obsolete = append(obsolete, t)
+		}
+	}
+	for _, field := range c.missingFields(parts, covered) {
+		r := copies.New(&peerv1.CopyRecord{
+			Key: c.Mount + name, Sync: c.Name, Owner: c.Owner,
+			Store: c.Settings.Destination.Store, Location: c.Location(), Name: c.nameOf(name, field), Field: field,
+		})
+		t := c.newTask(name, r, new(peerv1.CopyRecord))
+		if i := slices.IndexFunc(obsolete, func(o *task) bool { return o.ID == r.ID }); i >= 0 {
+			t = obsolete[i]
+			obsolete = slices.Delete(obsolete, i, i+1)
+		}
+		wanted = append(wanted, t)
+	}
+	for _, t := range wanted {
+		c.fill(t, parts)
+	}
+	return append(obsolete, wanted...)
+}
+
+// partsOf returns the value of each field, and the whole value under the empty name. A field that
+// is not a string is its JSON.
+func partsOf(value *conclavev1.Value) map[string]content.Value {
+	parts := map[string]content.Value{}
+	if document := value.GetObject(); document != nil {
+		for f := range object.Fields(document) {
+			text, isString := object.Text(f.Value)
+			if !isString {
+				text = f.Value
+			}
+			parts[f.Name()] = content.Value{Data: text}
+		}
+	}
+	parts[""] = content.Of(value)
+	return parts
+}
+
+// missingFields returns the parts that need a new copy. A value without fields is copied whole.
+func (y Sync) missingFields(parts map[string]content.Value, covered map[string]bool) []string {
+	switch {
+	case y.Settings.PerField && len(parts) > 1:
+		return slices.DeleteFunc(slices.Sorted(maps.Keys(parts)), func(field string) bool { return field == "" || covered[field] })
+	case len(covered) > 0:
+		return nil
+	}
+	return []string{y.Settings.Field}
+}
+
+func (y Sync) nameOf(secret, field string) string {
+	relative := strings.TrimPrefix(secret[len(y.Directory):], "/")
+	if y.Settings.PerField && field != "" {
+		relative = strings.TrimPrefix(relative+"/"+field, "/")
+	}
+	return y.kind().Name(y.Settings.Prefix + cmp.Or(relative, path.Base(secret)))
+}
+
+func (c *scope) fill(t *task, parts map[string]content.Value) {
+	value, hasField := parts[t.Field]
+	value.Binary = value.Binary || t.Binary
+	t.value, t.digest, t.version = &value, c.digestOf(value.Data), c.tx.View.Index(t.Key).Version
+	if !hasField {
+		t.verdict = &verdict{copies.Failed, fmt.Sprintf("the secret has no field %q", t.Field)}
+	} else if err := c.kind().Check(t.Name, value); err != nil {
+		t.verdict = &verdict{copies.Failed, err.Error()}
+	}
+}
+
+func (y Sync) digestOf(data []byte) []byte {
+	mac := hmac.New(sha256.New, y.Salt)
+	mac.Write(data)
+	return mac.Sum(nil)
+}
