@@ -115,6 +115,7 @@ This page lists the ways in which a stored secret or credential leaves the clust
 
 Every request in the table passes the same authorization step. That step evaluates [break-glass orders](../govern/break-glass.md) first, and then the caller's policies and [shares](../secrets/sharing.md).
 
+- A request that needs [approval](../govern/approvals.md) is authorized when it is sent, and again when it runs.
 - A watch authorizes each value that it sends as a separate read.
 - A request that is repeated with its idempotency key is authorized again before it gets the stored response.
 - A wrapped response is authorized when it is wrapped. After that, the wrapping token is the credential.

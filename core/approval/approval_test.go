@@ -57,6 +57,7 @@ func TestApprovedChange(t *testing.T) {
 		}
 	}
 	o.Person("dave", "default").Rejects(read, r.path, "", "no such approval request")
+	r.Rejects(write, "sys/wrapping/rewrap", r.token, "cannot be rewrapped")
 	r.approvedBy(o.bob)
 	o.alice.Rejects(write, r.path+"/run", "", "no such approval request")
 	for range 2 { // a retry gets the stored response

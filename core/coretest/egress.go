@@ -35,6 +35,11 @@ var Egresses = []Egress{
 	{What: "Lets another user or group read a secret", Route: "write sys/sharing/*", Needs: "update", Note: "The caller must also be able to read the secret, for as long as the share is used."},
 	{What: "Returns an object from the token's own cubbyhole", Route: "read cubbyhole/*", Needs: "read"},
 	{What: "Returns a wrapped response", Route: "write sys/wrapping/unwrap", Note: "Requires the wrapping token."},
+	{
+		What: "Returns the input of a request that waits for approval, such as a new secret", Route: "read sys/approvals/+",
+		Note: "Requires being the requester or one of the approvers.",
+	},
+	{What: "Returns the response of an approved request", Route: "write sys/approvals/+/run", Note: "Requires being the requester, with the capabilities of that request."},
 	{What: "Moves a wrapped response to a new wrapping token", Route: "write sys/wrapping/rewrap", Note: "Requires the wrapping token."},
 	{What: "Returns the password of a static database role", Route: "read database/static-creds/+", Needs: "read"},
 	{What: "Returns new database credentials", Route: "read database/creds/+", Needs: "read"},

@@ -41,6 +41,16 @@ var once = []struct {
 		command: "unwrap", args: "< $N", field: true, shows: "accessor",
 		before: "conclave token create --policy default --wrap-ttl 5m --field token > $N",
 	},
+	{
+		command: "approval run", args: `"$(cat $N.id)" --context first`, field: true, shows: "held",
+		before: `conclave write identity/entity name=$N
+			conclave operator cert issue $N --operator --entity $N --out $N
+			conclave login --context $N --cert $N/client.crt --key $N/client.key
+			conclave kv put secret/$N user=held
+			conclave approval require secret/$N --approver $N --yes
+			{ conclave --context first kv get secret/$N --request-approval test || true; } 2>&1 | grep -oE '[0-9a-f]{24}' | tail -1 > $N.id
+			conclave --context $N approval approve "$(cat $N.id)" --yes`,
+	},
 	{command: "token create", args: "--policy default", field: true, shows: `cvs_\S+`},
 	{
 		command: "login", args: "--context $N --method approle role_id=@$N.role secret_id=@$N.secret", files: true, shows: "Logged in",
@@ -130,6 +140,8 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	kubernetes controller, kubernetes copy-binary, kubernetes injector,
 	audit search, import env, kv generate, kv history, share, whoami,
 	ssh setup,
+	approval approve, approval cancel, approval deny, approval lift, approval list, approval require, approval requirements, approval show,
+	policy diff, policy history, policy rollback,
 	transit create, transit decrypt, transit delete, transit disable, transit enable, transit encrypt, transit jwks, transit jwt, transit list, transit receipt,
 	transit retire, transit rewrap, transit rotate, transit show, transit sign, transit undelete, transit usage, transit verify, transit verify-receipt,
 	pki acme eab, pki acme enable,

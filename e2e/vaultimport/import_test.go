@@ -134,7 +134,7 @@ func TestUsersAndRolesInBothSpellings(t *testing.T) {
 	}
 
 	// What follows would lose a limit on its way, or cannot be read.
-	write("sys/policies/acl/consent", fields{"policy": `path "secret/data/pay" { capabilities = ["read"] control_group = { factor "a" { identity { group_names = ["a"] approvals = 1 } } } }`})
+	write("sys/policies/acl/consent", fields{"policy": `path "secret/data/pay" { capabilities = ["read"] mfa_methods = ["a"] }`})
 	write("auth/services/role/payer", fields{"token_policies": "app,consent"})
 	write("identity/entity", fields{"name": "payer", "policies": "consent"})
 	write("identity/entity", fields{"name": "gone", "disabled": true})
@@ -164,7 +164,7 @@ func TestUsersAndRolesInBothSpellings(t *testing.T) {
 		"auth/services/role/payer":           "consent",
 		"identity/entity/name/payer":         "disabled",
 		"identity/mfa/login-enforcement/two": "MFA",
-		"sys/policies/acl/consent":           "control_group",
+		"sys/policies/acl/consent":           "mfa_methods",
 	})
 	if want := 200 + 2; r.Copied["roles"] != want { // with those of devices and guests
 		t.Errorf("%d users and roles were copied, want %d", r.Copied["roles"], want)

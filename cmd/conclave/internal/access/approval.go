@@ -92,10 +92,10 @@ func approvalText(r *conclavev1.ApprovalRequest) cli.Sections {
 		return cli.Sections{fields}
 	}
 	var input bytes.Buffer
-	if err := json.Indent(&input, []byte(r.Input), "", "  "); err != nil {
+	if err := cli.EncodeYAML(&input, cli.Object{"input": json.RawMessage(r.Input)}); err != nil {
 		input.WriteString(r.Input)
 	}
-	return cli.Sections{fields, printableLines("Input:\n" + input.String())}
+	return cli.Sections{fields, printableLines(input.String())}
 }
 
 func approvalApprove() *cobra.Command {

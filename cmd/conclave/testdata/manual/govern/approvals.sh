@@ -1,0 +1,1 @@
+conclave kv put secret/prod/root user=admin

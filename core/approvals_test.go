@@ -1,0 +1,246 @@
+package core_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/approval"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/snapshot"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+func (s *stage) requireApproval(path string) {
+	s.Helper()
+	s.op(engine.Write, "identity/entity/name/approver", "{}")
+	s.op(engine.Write, "sys/approval-requirements/"+path, `{"approvers": ["approver"]}`)
+}
+
+func needsApproval(t testing.TB, what string, err error) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), "requires approval") {
+		t.Errorf("%s: got %v, want a rejection for lack of approval", what, err)
+	}
+}
+
+// approvalProbes try to get a secret that requires approval through a row of coretest.Egresses.
+var approvalProbes = map[string]func(*testing.T){
+	"read kv/data/*":                probeReads,
+	"write sys/sharing/*":           probeSharing,
+	"write sys/rotation/policies/+": probeNewRotator,
+	"write sys/webhooks/+":          probeMovedRotator,
+	"write sys/findings/report/+":   probeFindings,
+	"write sys/snapshot/restore":    probeRestore,
+}
+
+// unprobed has the other rows below sys/, by reason. SECURITY.md names those that approvals cannot
+// bind.
+var unprobed = map[string][]string{
+	"core/approval tests it":                 {"write sys/wrapping/unwrap", "write sys/wrapping/rewrap", "read sys/approvals/+", "write sys/approvals/+/run"},
+	"core/secretsync tests it":               {"write sys/sync/+"},
+	"only key holders can decrypt it":        {"read sys/snapshot/save", "write sys/snapshots/schedule", "read sys/snapshot/fetch"},
+	"a follower has the keys, like a node":   {"write sys/dr/token"},
+	"it returns only counts or keyed hashes": {"write sys/snapshot/verify", "write sys/audit-hash/*", "write sys/audit-sinks/+"},
+	"it opens nothing in a secrets engine":   {"read sys/apps/+/+/+", "write sys/mfa/validate"},
+}
+
+func TestNoEgressBypassesApproval(t *testing.T) {
+	t.Parallel()
+	explained := slices.Concat(slices.Collect(maps.Values(unprobed))...)
+	for _, e := range coretest.Egresses {
+		if probe := approvalProbes[e.Route]; probe != nil {
+			t.Run(e.Route, probe)
+		} else if strings.Contains(e.Route, " sys/") && !slices.Contains(explained, e.Route) {
+			t.Errorf("%q must respect required.Applies: add it to approvalProbes, or to unprobed with the reason", e.Route)
+		}
+	}
+}
+
+func probeReads(t *testing.T) {
+	s := setUp(t).unseal()
+	s.store("app/db", "first")
+	s.requireApproval("secret/app/db")
+	read := func() *core.Request { return s.request(engine.Read, "secret/data/app/db", new(conclavev1.GetRequest)) }
+	for name, alter := range map[string]func(*core.Request){
+		"stale":   func(r *core.Request) { r.MaxStale = time.Second },
+		"wrapped": func(r *core.Request) { r.WrapTTL = time.Minute },
+		"version": func(r *core.Request) { r.Ops[0].Input = &conclavev1.GetRequest{Version: 1} },
+		"batch":   func(r *core.Request) { r.Ops, r.Approval.Mode = append(r.Ops, r.Ops[0]), approval.Repeat },
+	} {
+		r := read()
+		alter(r)
+		results, _, err := s.core.Do(t.Context(), r)
+		if err == nil {
+			err = results[0].Err
+		}
+		needsApproval(t, name, err)
+	}
+	s.Run()
+	directory := s.request(engine.List, "secret/metadata/app", new(conclavev1.WatchRequest))
+	directory.Approval.Mode = approval.Repeat
+	for _, w := range []*core.Watch{{Request: read()}, {Request: directory, Prefix: true}} {
+		w.Read = func(string) core.Op { return read().Ops[0] }
+		needsApproval(t, "watch", s.core.Watch(t.Context(), w, func(c *core.Change) error {
+			if c.Output != nil {
+				return errors.New("a value was sent")
+			}
+			s.store("app/db", "second")
+			return nil
+		}))
+	}
+}
+
+func probeSharing(t *testing.T) {
+	c := newColleagues(t)
+	c.share()
+	c.requireApproval("secret/app/db")
+	c.WithToken(c.bob).Rejects(engine.Read, "secret/data/app/db", "", "no policy allows")
+	c.WithToken(c.ann).Rejects(engine.Write, "sys/sharing/secret/app/db", `{"with": "Bob"}`, "must not require approval")
+}
+
+// rotateByKeeper points the webhook and the policy of setUpKeeper at a new keeper.
+func (s *stage) rotateByKeeper() *keeper {
+	k := new(keeper)
+	receiver := httptest.NewServer(k)
+	s.Cleanup(receiver.Close)
+	s.op(engine.Write, "sys/webhooks/keys", `{"url": "`+receiver.URL+`", "allow_loopback": true}`)
+	s.op(engine.Write, "sys/rotation/policies/keys", `{"path": "secret/*", "max_age": "30d", "rotator": "webhook", "webhook": "keys"}`)
+	return k
+}
+
+func (k *keeper) received() []string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.Clone(k.steps)
+}
+
+func (s *stage) expectWithheld(k *keeper) {
+	s.op(engine.Write, "sys/rotation/rotate/secret/key", `{"compromised": true}`)
+	defer s.runJobs()()
+	testwait.Eventually(s, func() error {
+		if why := fmt.Sprint(s.why("key")); !strings.Contains(why, "requires approval") {
+			return errors.New(why)
+		}
+		return nil
+	})
+	if steps := k.received(); len(steps) > 0 {
+		s.Errorf("the webhook received %v", steps)
+	}
+}
+
+func probeNewRotator(t *testing.T) {
+	s := setUp(t).unseal()
+	s.store("key", "first")
+	s.requireApproval("secret/key")
+	s.expectWithheld(s.rotateByKeeper())
+}
+
+func probeMovedRotator(t *testing.T) {
+	s, _ := setUpKeeper(t)
+	s.requireApproval("secret/key")
+	s.expectWithheld(s.rotateByKeeper())
+}
+
+func probeFindings(t *testing.T) {
+	s, value := setUp(t).unseal(), state.NewID()
+	s.source("repo", "web")
+	s.store("app/db", value)
+	s.report("repo", files(found("a.env", value)))
+	s.settleFindings()
+	s.policy("reader", `path "*" { capabilities = ["read"] }`)
+	reader := s.by(s.token(&conclavev1.CreateTokenRequest{Policies: []string{"reader"}}).Token)
+	matches := func() bool { return strings.Contains(fmt.Sprint(reader.findings()), "secret/app/db") }
+	before := matches()
+	if s.requireApproval("secret/app/db"); !before || matches() {
+		t.Errorf("the reader sees the match: %t before the requirement, and %t with it", before, matches())
+	}
+}
+
+func probeRestore(t *testing.T) {
+	s := setUp(t).unseal()
+	s.store("app/db", "first")
+	earlier := s.archive()
+	s.requireApproval("secret/app/db")
+	later := s.archive()
+	s.op(engine.Delete, "sys/mounts/secret", "")
+	s.op(engine.Write, "sys/mounts/secret", `{"type": "kv-v2"}`)
+	_, err := s.restoring(&snapshot.Request{Secret: "secret/app/db"}, earlier)
+	needsApproval(t, "into another mount", err)
+
+	s.op(engine.Delete, "sys/mounts/secret", "")
+	if _, err := s.restore(earlier, false); err != nil {
+		t.Fatal(err)
+	}
+	_, err = s.get("app/db")
+	needsApproval(t, "with its mount", err)
+
+	other := setUpCluster(t, "other").unseal()
+	if _, err := other.restore(later, false, s.init.Shares[:2]...); err != nil {
+		t.Fatal(err)
+	}
+	_, err = other.get("app/db")
+	needsApproval(t, "into a new cluster", err)
+}
+
+func TestApprovalKeepsAnExistingRotator(t *testing.T) {
+	t.Parallel()
+	s, k := setUpKeeper(t)
+	s.requireApproval("secret/key")
+	s.op(engine.Write, "sys/rotation/rotate/secret/key", "{}")
+	defer s.runJobs()()
+	testwait.Eventually(t, func() error {
+		if !slices.Contains(k.received(), "test") {
+			return fmt.Errorf("the rotation waits: %v", s.why("key"))
+		}
+		return nil
+	})
+}
+
+func TestBreakGlassNeverWaitsForApproval(t *testing.T) {
+	t.Parallel()
+	r := setUpResponse(t)
+	r.requireApproval("secret")
+	r.rotateByKeeper()
+	if got := r.finish(r.give(statement("environment=prod", order.Rotate))); got != "secret/ci/prod:done secret/web/prod:done" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestBreakGlassVoidsApprovals(t *testing.T) {
+	t.Parallel()
+	r := setUpResponse(t)
+	r.requireApproval("secret")
+	request := r.Person("dave").Request(engine.Read, "secret/data/ci/prod", new(conclavev1.GetRequest))
+	request.Approval.Mode = approval.Wrap
+	out, err := r.do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	held := out.(*conclavev1.WrapInfo)
+	r.Person("approver").JSON(engine.Write, "sys/approvals/"+held.Accessor+"/approve", "")
+	said := r.give(statement("entity=approver", order.Quarantine))
+	r.Rejects(engine.Write, "sys/wrapping/unwrap", fmt.Sprintf(`{"token": %q}`, held.Token), "needs further approval")
+	if got := r.finish(said); !strings.Contains(got, "approver:") {
+		t.Errorf("the order missed the bound certificate: %s", got)
+	}
+}
+
+func TestApprovalsNeedAllNodesUpgraded(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	s.setFormat(2)
+	s.Rejects(engine.Write, "sys/approval-requirements/secret", `{"approvers": ["bob"]}`, "upgrade")
+	rules := `path "a" { capabilities = ["read"] control_group { factor "f" { identity { group_names = ["g"] approvals = 1 } } } }`
+	s.Rejects(engine.Write, "sys/policies/acl/p", fmt.Sprintf(`{"policy": %q}`, rules), "upgrade")
+}
