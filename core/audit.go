@@ -158,6 +158,9 @@ func (c *call) told(fields []audit.Field, i int) []audit.Field {
 	if giver := c.recorded.givers[&c.request.Ops[i]]; giver != "" {
 		fields = append(fields, audit.Field{Name: sharing.GiverField, Value: giver})
 	}
+	if len(c.request.Ops[i].controls) > 0 {
+		fields = append(fields, audit.Field{Name: "control_group", Value: "true"})
+	}
 	return trail.Fields(fields, c.request.Ops[i].message(), true, c.hash())
 }
 

@@ -1,12 +1,17 @@
 package approval_test
 
 import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -137,4 +142,25 @@ func TestOpenRequestsAreLimited(t *testing.T) {
 		t.Errorf("got %v, want the limit", err)
 	}
 	ask(o.Stage, read, secretPath, "")
+}
+
+// Policy analysis needs the field control_group to tell approved requests from denied ones.
+func TestApprovedRequestsAreAudited(t *testing.T) {
+	o := newOffice(t)
+	o.policy("controlled", `path "secret/*" { capabilities = ["update"] `+controlGroup+` }`)
+	value := state.NewID()
+	r := ask(o.Person("dave", "controlled"), write, secretPath, fmt.Sprintf(`{"data": {"password": %q}}`, value))
+	o.bob.JSON(read, r.path, "")
+	r.approvedBy(o.bob).unwrap()
+	var log []byte
+	files, _ := filepath.Glob(filepath.Join(o.AuditDir, "*"))
+	for _, file := range files {
+		part, _ := os.ReadFile(file) // some are directories
+		log = append(log, part...)
+	}
+	for text, want := range map[string]bool{"control_group": true, "bob (" + o.entity("bob") + ")": true, value: false} {
+		if bytes.Contains(log, []byte(text)) != want {
+			t.Errorf("the audit log contains %q: %t", text, !want)
+		}
+	}
 }

@@ -36,7 +36,7 @@ type decision struct {
 // decide asks an ACL what core's permit would ask it.
 func (c *recorded) decide(acl *policy.ACL) (d decision, err error) {
 	q := policy.Question{Path: c.from + c.Path, Capability: access.CapabilityOf(engine.Verb(c.Verb)), Now: c.now, WrapTTL: c.WrapTTL}
-	q.Approvable = c.Field("approval_id") != "" // a new control group would stop the other requests
+	q.Approvable = c.Field("control_group") != "" // a new control group would stop the other requests
 	if c.Operation == "create" {
 		q.Capability = policy.Create
 	}
