@@ -85,7 +85,7 @@ func entityToBind(tx *state.Tx, by *access.Caller, in *conclavev1.IssueCertifica
 	}
 	id, err := identity.IDOf(tx, in.Entity)
 	if err == nil && id == "" {
-		err = fault.New(fault.Invalid, "there is no entity %.255q; create it with 'conclave write identity/entity name=NAME'", in.Entity)
+		err = fault.New(fault.Invalid, "there is no such entity; create it with 'conclave write identity/entity name=NAME'")
 	}
 	return id, err
 }

@@ -14,7 +14,7 @@ import (
 
 // Of describes the author of something that a second person must approve.
 func Of(c *access.Caller) *conclavev1.Actor {
-	a := &conclavev1.Actor{Name: c.Name, Identities: []string{c.Self()}}
+	a := &conclavev1.Actor{Name: cmp.Or(c.Name, c.Kind), Identities: []string{c.Self()}}
 	if c.Entity != nil {
 		a.EntityId = c.Entity.ID
 		// The creator of a token chooses its display name. Generated entity names tell nothing.
