@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/auditsearch"
 	"github.com/conclave-secrets/conclave/core/auditsink"
 	"github.com/conclave-secrets/conclave/core/authority"
+	"github.com/conclave-secrets/conclave/core/awssession"
 	"github.com/conclave-secrets/conclave/core/backup"
 	"github.com/conclave-secrets/conclave/core/breakglass"
 	"github.com/conclave-secrets/conclave/core/ceremony"
@@ -126,6 +127,8 @@ type Peers interface {
 type Core struct {
 	// Restarts lets the nodes restart one at a time.
 	Restarts *member.Restarts
+	// AWSSessions authenticates clients of the AWS Secrets Manager API.
+	AWSSessions *awssession.Store
 
 	cfg        Config
 	node       domain.Node
@@ -186,6 +189,7 @@ func New(cfg Config) *Core {
 	c.identities = identity.New(c.mounts, &c.access)
 	c.tokens = token.New(c.mounts, &c.access, c.identities, c.tokenPath, quota.CheckTokenCount)
 	c.authority = authority.New(c.host)
+	c.AWSSessions = awssession.New(c.host, c.mounts)
 	about := member.Config{
 		ID: cfg.ID, Incarnation: cfg.Incarnation, Version: cfg.Version, CertificateTTL: cfg.CertificateTTL, AdoptFormat: cfg.AdoptFormat, Peers: cfg.Peers,
 	}
@@ -259,6 +263,7 @@ func New(cfg Config) *Core {
 		c.sinks.Domain(),
 		c.mfa.Domain(),
 		syncs.Domain(),
+		c.AWSSessions.Domain(),
 		c.seals.Domain(),
 		(&idtoken.Store{Host: c.host, Identities: c.identities, Gate: c.cutoffs}).Domain(),
 		c.JoinRule.Domain(),
@@ -272,6 +277,7 @@ func New(cfg Config) *Core {
 	c.inventory.Include(c.domains)
 	c.metrics = []prometheus.Collector{c.durations, c.approvals.Metric, enrollments, found, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, syncs, webhooks, orders, c.Replication}
 
+	c.metrics = append(c.metrics, c.AWSSessions.Requests)
 	c.mounts.BuiltIn = c.builtInMounts()
 	c.shapes = c.mounts.Encoders()
 	return c

@@ -1,7 +1,9 @@
 package core
 
 import (
+	"context"
 	"iter"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -17,6 +19,11 @@ func (c *Core) Encode(answer proto.Message) ([]byte, error) {
 		return encode(answer)
 	}
 	return engine.Encode(answer)
+}
+
+// Reject audits a request that an edge could not authenticate, and returns the error to send.
+func (c *Core) Reject(ctx context.Context, r *Request, err error) error {
+	return (&call{core: c, request: r, began: time.Now()}).refuse(ctx, err)
 }
 
 // BuiltIn yields core's own mounts by path.

@@ -26,6 +26,7 @@ import (
 // whole are the reads that look like lists and have no after, with the reason.
 var whole = map[string]string{
 	"secret/metadata/*":              "the versions are a part of one secret",
+	"secret/data/*":                  "one version, in the form for the AWS API",
 	"sys/alarms":                     "one status",
 	"sys/upgrade-check":              "one verdict on all nodes",
 	"sys/apps/+/+/+":                 "one app",

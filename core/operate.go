@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/awssession"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/lockout"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -167,6 +168,7 @@ func (c *call) handle(ctx context.Context, a *attempt, t mount.Target, call *eng
 	}
 	out, err := t.Route.Handle(ctx, call, input)
 	token.Typed(call.Login, t.Mount.Config)
+	awssession.ConfineLogin(c.request.Edge, call.Login)
 	switch {
 	case l == nil:
 		err = a.countPasscode(err)

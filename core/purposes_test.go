@@ -25,6 +25,7 @@ type retirement struct {
 var retirements = map[keyring.Purpose]retirement{
 	keyring.AuditHashes: {unneeded: "it hides values in audit records and names stored records; a hash grants nothing"},
 	keyring.TokenNames:  {unneeded: "it names the record of a token; a token is valid only if the live state has that record"},
+	keyring.AWSSessions: {unneeded: "it hides a token in a session token; the session is valid only if that token is"},
 	keyring.BatchTokens: {accepts: func(s *stage, _, other *keyring.Keyring) bool {
 		return s.acceptsToken(s.batchTokenUnder(other, "default"))
 	}},

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/access"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/app"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/auditlog"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/awsapi"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/breakglass"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/engines"
@@ -37,7 +38,7 @@ func rootCommand() *cobra.Command {
 	root := cli.Group("conclave", "Manage secrets", versionCommand())
 	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), run.AgentCommand(), ssh.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
-	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), sync.Command(), engines.WebhookCommand(), scan.Command(), findings.Command())
+	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), awsapi.Command(), sync.Command(), engines.WebhookCommand(), scan.Command(), findings.Command())
 	cli.AddGroup(root, "Access control", app.Command(), access.AuthCommand(), access.PolicyCommand(), access.ApprovalCommand(), access.TokenCommand(), namespace.Command())
 	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(node.DiagnoseCommand()), auditlog.Command(), breakglass.Command(), kubernetes.Command())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.

@@ -81,6 +81,14 @@ var variables = []struct {
 		{"VAULT_NAMESPACE", "Namespace to import from. `--from-namespace` overrides it."},
 		{"VAULT_TOKEN", "Token. Without it, the command prompts for one or reads it from standard input."},
 	}},
+	{"Import from other stores", "`conclave import` reads the credentials of the source from these variables.", cli.Facts{
+		{"AWS_ACCESS_KEY_ID", "Access key ID for `conclave import aws`."},
+		{"AWS_SECRET_ACCESS_KEY", "Its secret access key."},
+		{"AWS_SESSION_TOKEN", "Its session token, for temporary credentials."},
+		{"AZURE_CLIENT_SECRET", "Client secret for `conclave import azure --client-id`."},
+		{"INFISICAL_CLIENT_SECRET", "Client secret for `conclave import infisical --client-id`."},
+		{"INFISICAL_TOKEN", "Access token for `conclave import infisical`."},
+	}},
 	{"Other variables", "Conclave also honors these standard variables.", cli.Facts{
 		{"XDG_CONFIG_HOME", "Contexts are saved in its `conclave` subdirectory. The default is `~/.config`."},
 		{"XDG_RUNTIME_DIR", "In-memory directory for the files of `conclave run` and `conclave kv edit`. The fallback is `/dev/shm`."},
@@ -131,7 +139,7 @@ These commands print their normal output and then exit with code %[2]d:
 | 'audit search', 'audit checkpoint', 'policy unused' | A node did not respond. |
 | 'policy what-if' | A request would be denied, or a node did not respond. |
 | 'scan' | The scan is incomplete. |
-| 'import vault' | Some items cannot be imported. |
+| 'import' from another store | Some items cannot be imported. |
 | 'breakglass drill' | An objective was missed. |
 | 'breakglass status --wait' | The order did not run, or a target is failed, manual or residual. |
 

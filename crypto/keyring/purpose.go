@@ -22,11 +22,12 @@ const (
 	PeerProofs
 	Snapshots
 	BatchTokens
+	AWSSessions
 	NumPurposes
 )
 
 // purposeNames are inputs of the key derivation and cannot change.
-var purposeNames = [NumPurposes]string{AuditHashes: "audit", TokenNames: "tokens", PeerProofs: "forward", Snapshots: "archive", BatchTokens: "cvb_"}
+var purposeNames = [NumPurposes]string{AuditHashes: "audit", TokenNames: "tokens", PeerProofs: "forward", Snapshots: "archive", BatchTokens: "cvb_", AWSSessions: "aws-api"}
 
 func (p Purpose) String() string { return purposeNames[p] }
 

@@ -179,7 +179,7 @@ func (s *suite) writable(t testing.TB, r *engine.Route, answer proto.Message) {
 	}
 	for i := range s.m.Engine.Routes {
 		w := &s.m.Engine.Routes[i]
-		if r.Verb != engine.Read || w.Verb != engine.Write || w.Pattern != r.Pattern {
+		if r.Verb != engine.Read || w.Verb != engine.Write || w.Pattern != r.Pattern || !s.servesJSON(r) || !s.servesJSON(w) {
 			continue
 		}
 		text, err := encode(answer)
@@ -190,6 +190,13 @@ func (s *suite) writable(t testing.TB, r *engine.Route, answer proto.Message) {
 			t.Errorf("what is read at %s cannot be written there: %v", r.Pattern, err)
 		}
 	}
+}
+
+// servesJSON reports whether a route is the first for its verb and path.
+func (s *suite) servesJSON(r *engine.Route) bool {
+	routes := s.m.Engine.Routes
+	first := slices.IndexFunc(routes, func(o engine.Route) bool { return o.Verb == r.Verb && o.Pattern == r.Pattern })
+	return routes[first].Takes(r.Input())
 }
 
 func (s *suite) judge(t testing.TB, name string, err error) {

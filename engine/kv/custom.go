@@ -13,9 +13,9 @@ import (
 
 // Limits of custom metadata.
 const (
-	maxCustom     = 64
-	maxCustomName = 128
-	maxCustomText = 512
+	MaxCustom     = 64
+	MaxCustomName = 128
+	MaxCustomText = 512
 )
 
 // setCustom changes the custom metadata of a secret. Nil leaves it alone.
@@ -32,14 +32,14 @@ func (e *edit) setCustom(m *conclavev1.CustomMetadata) error {
 		maps.Copy(fields, before.GetFields())
 	}
 	for name, text := range m.Fields {
-		if name == "" || engine.CheckLine("the name", name, maxCustomName) != nil || engine.CheckLine("the text", text, maxCustomText) != nil {
-			return fault.New(fault.Invalid, "custom metadata keys must be 1 to %d bytes, and values a single line of at most %d bytes", maxCustomName, maxCustomText)
+		if name == "" || engine.CheckLine("the name", name, MaxCustomName) != nil || engine.CheckLine("the text", text, MaxCustomText) != nil {
+			return fault.New(fault.Invalid, "custom metadata keys must be 1 to %d bytes, and values a single line of at most %d bytes", MaxCustomName, MaxCustomText)
 		}
 		fields[name] = text
 	}
 	maps.DeleteFunc(fields, func(_, text string) bool { return text == "" })
-	if len(fields) > maxCustom {
-		return fault.New(fault.Invalid, "a secret can have at most %d custom metadata fields", maxCustom)
+	if len(fields) > MaxCustom {
+		return fault.New(fault.Invalid, "a secret can have at most %d custom metadata fields", MaxCustom)
 	}
 	e.custom = encodeCustom(fields)
 	return nil

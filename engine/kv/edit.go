@@ -3,6 +3,7 @@ package kv
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -62,6 +63,9 @@ func beginAny(call *engine.Call) (*edit, error) {
 // save buffers the record of the secret.
 func (e *edit) save() {
 	e.updated = e.call.Now.UnixMilli()
+	if e.purgeAt != 0 && slices.ContainsFunc(e.versions, e.isLive) {
+		e.cancelPurge()
+	}
 	if n := len(e.versions); n > 0 {
 		e.newest = e.versions[n-1]
 		e.older, e.olderWriters = encodeHistory(e.versions[:n-1]), encodeWriters(e.versions[:n-1])

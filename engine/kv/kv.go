@@ -28,7 +28,7 @@ const (
 	MaxVersions    = 1000
 	defaultKept    = 10
 	maxLabel       = engine.MaxLabel
-	maxDescription = 1024
+	MaxDescription = 1024
 )
 
 // Engine returns the engine for mounts of type "kv".
@@ -40,6 +40,7 @@ func Engine() engine.Engine {
 		Upgrade:     upgrade(),
 		Records:     recordKinds,
 		Restorer:    restorer(),
+		Tidy:        overdue,
 		Routes: []engine.Route{
 			engine.Handle(engine.Read, "data/*", "read a version", get).Shaped(getShape).Revealing(engine.Credential{About: "metadata/", Version: versionIn}),
 			engine.Handle(engine.Write, "data/*", "write a new version", put).Shaped(putShape),
@@ -65,6 +66,7 @@ func Engine() engine.Engine {
 			engine.Handle(engine.Write, "config", "update the mount-wide configuration", writeConfig).Accepts(deleteAfter),
 		},
 	}
+	e.Routes = append(e.Routes, stagedRoutes()...)
 	for i, r := range e.Routes {
 		e.Routes[i].Shape.Fields = fields
 		if r.Pattern != "config" {
@@ -101,6 +103,7 @@ func environments(call *engine.Call, input proto.Message) ([]string, error) {
 		given = in.Metadata
 	case *conclavev1.HistoryRequest:
 		given = in.Metadata
+	case *conclavev1.StagedPutRequest:
 	default:
 		return all, err
 	}

@@ -90,7 +90,7 @@ func (e *edit) setIndex(m *conclavev1.Metadata) error {
 		{"owner", m.Owner, &x.Owner, maxLabel},
 		{"environment", m.Environment, &x.Environment, maxLabel},
 		{"sensitivity", m.Sensitivity, &x.Sensitivity, maxLabel},
-		{"description", m.Description, &x.Description, maxDescription},
+		{"description", m.Description, &x.Description, MaxDescription},
 	} {
 		if field.value == nil {
 			continue

@@ -21,6 +21,7 @@ import (
 //	12 custom metadata                 (name text)*, each with its length before it
 //	13 writer  14 older writers        since format 2; name*, each with its length, in the order of 10
 //	15 origins                         since format 3; see encodeOrigins
+//	16 staging  17 purge time          since format 3; a peerv1.KvStaging, and see deletion.go
 type secret struct {
 	created, updated int64
 	settings
@@ -29,6 +30,8 @@ type secret struct {
 	older         []byte
 	olderWriters  []byte
 	origins       []byte
+	staging       []byte
+	purgeAt       int64
 	custom        []byte
 	value         []byte
 }
@@ -78,7 +81,7 @@ func (v *version) setState(state uint64) bool {
 var errDamaged = fault.New(fault.Internal, "cannot decode the stored secret: it was written by a newer version or is damaged; restore it from a snapshot or purge it")
 
 func (s *secret) encode() []byte {
-	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+len(s.newest.writer)+len(s.olderWriters)+len(s.origins)+92)
+	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+len(s.newest.writer)+len(s.olderWriters)+len(s.origins)+len(s.staging)+108)
 	for i, v := range [...]uint64{
 		uint64(s.created), uint64(s.updated), uint64(s.maxVersions), s.deleteAfter, protowire.EncodeBool(s.casRequired),
 		protowire.EncodeBool(s.derivedExpiry), uint64(s.newest.created), uint64(s.newest.deleted), s.newest.state(),
@@ -107,6 +110,14 @@ func (s *secret) encode() []byte {
 	if len(s.origins) > 0 {
 		b = protowire.AppendTag(b, 15, protowire.BytesType)
 		b = protowire.AppendBytes(b, s.origins)
+	}
+	if len(s.staging) > 0 {
+		b = protowire.AppendTag(b, 16, protowire.BytesType)
+		b = protowire.AppendBytes(b, s.staging)
+	}
+	if s.purgeAt != 0 {
+		b = protowire.AppendTag(b, 17, protowire.VarintType)
+		b = protowire.AppendVarint(b, uint64(s.purgeAt))
 	}
 	if s.newest.kind != none {
 		b = protowire.AppendTag(b, 11, protowire.BytesType)
@@ -155,6 +166,8 @@ func (s *secret) setBytes(number protowire.Number, v []byte) bool {
 		s.olderWriters = v
 	case 15:
 		s.origins = v
+	case 16:
+		s.staging = v
 	default:
 		return false
 	}
@@ -181,6 +194,8 @@ func (s *secret) setNumber(number protowire.Number, v uint64) bool {
 		s.newest.deleted = int64(v)
 	case 9:
 		return s.newest.setState(v)
+	case 17:
+		s.purgeAt = int64(v)
 	default:
 		return false
 	}

@@ -14,7 +14,8 @@ import (
 // A pending value belongs to a rotation in progress, which only a new cluster takes over.
 var recordKinds = slices.Concat(
 	engine.Declare(engine.RestoreSecret, "*"),
-	engine.Declare(engine.RestoreWithSecret, engine.Private+"*/#", destroyedPath("*")),
+	engine.Declare(engine.RestoreWithSecret, engine.Private+"*/#", destroyedPath("*"), draftsPath("*")),
+	engine.Declare(engine.RestoreNever, engine.Private+"*"+purgeSuffix),
 	engine.Declare(engine.RestoreWithMount, configPath, upgradedPath),
 	engine.Declare(engine.RestoreWithCluster, pendingPath("*")),
 )
@@ -47,6 +48,9 @@ func partsOf(path string, saved *engine.Record) ([]string, error) {
 	}
 	older, err := s.history()
 	parts := []string{destroyedPath(path)}
+	if len(s.staging) > 0 {
+		parts = append(parts, draftsPath(path))
+	}
 	for i, v := range older {
 		if v.kind != none {
 			parts = append(parts, versionPath(path, saved.Index.Version-uint32(len(older)-i)))

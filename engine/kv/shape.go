@@ -188,6 +188,8 @@ func fields(input proto.Message) map[string]any {
 		return written(string(in.MergePatch), in.CheckAndSet)
 	case *conclavev1.WriteMetadataRequest:
 		return metadataFields(in.Metadata)
+	case *conclavev1.StagedGetRequest, *conclavev1.StagedPutRequest, *conclavev1.StagedMoveRequest, *conclavev1.StagedMetadataRequest:
+		return stagedFields(input)
 	case *conclavev1.GetRequest:
 		all := engine.Without("mount", "path")(input)
 		if in.Stage != "" && in.Stage != stageCurrent { // another version, for rules about these

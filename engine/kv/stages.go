@@ -61,11 +61,11 @@ func loadPending(call *engine.Call, s *secret) (there bool, err error) {
 func getPending(call *engine.Call, index *engine.Index) (*conclavev1.GetResponse, error) {
 	var s secret
 	there, err := loadPending(call, &s)
-	if err == nil && !there {
-		err = errNoPending
-	}
 	if err != nil {
 		return nil, err
+	}
+	if !there {
+		return getPendingDraft(call)
 	}
 	return newAnswer(&s, index, index.Version+1, s.newest, s.value)
 }
@@ -190,6 +190,9 @@ func promote(call *engine.Call, expires int64, random bool) (uint32, error) {
 	}
 	if call.Caller, e.maker = rotationWriter, rotated; random {
 		e.maker |= generated
+	}
+	if err := e.dropDrafts(); err != nil { // the readers of the old value could read them too
+		return 0, err
 	}
 	out, err := e.write(s.newest.kind, s.value, nil)
 	if err != nil {

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -88,7 +89,8 @@ func purge(_ context.Context, call *engine.Call, _ *conclavev1.PurgeRequest) (*c
 	for i := range e.versions {
 		e.drop(i)
 	}
-	if err := dropPending(call); err != nil {
+	e.cancelPurge()
+	if err := cmp.Or(dropPending(call), e.dropDrafts()); err != nil {
 		return nil, err
 	}
 	if _, marked, err := call.Tx.Get(destroyedPath(call.Path)); err != nil {

@@ -50,6 +50,8 @@ var layers = map[string]string{
 	"scan":                "",
 	// Evidence packs are signed with the key of the audit checkpoints.
 	"internal/evidencepack": "audit",
+	// An import checks the limits of the KV engine before it writes.
+	"internal/cloudimport": "client engine",
 	// The injector and the sync controller are clients, as the agent is.
 	"internal/demo":       "client",
 	"internal/kubernetes": "client agent",
@@ -154,7 +156,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster" || from == "transport" && to == "auth"): // tests use the real thing
 			case from == "cmd/conclave" && serverSide[to] != nil && !slices.Contains(serverSide[to], filepath.Base(filepath.Dir(path))):
 				t.Errorf("%s imports %s: only the command packages %v may", path, folder, serverSide[to])
-			case !forTests(path) && from != "server" && from != "client/vaultimport" && engineOf(folder) != "" && engineOf(folder) != engineOf(path):
+			case !forTests(path) && from != "server" && from != "client/vaultimport" && from != "internal/cloudimport" && engineOf(folder) != "" && engineOf(folder) != engineOf(path):
 				t.Errorf("%s imports %s: only the list in server and the import know the engines", path, folder)
 			case !allowed(from, to):
 				t.Errorf("%s imports %s, which is not below it", path, folder)

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/transport/awsapi"
 	"github.com/conclave-secrets/conclave/transport/limit"
 	"github.com/conclave-secrets/conclave/transport/mtls"
 	"github.com/conclave-secrets/conclave/transport/proxy"
@@ -140,6 +141,10 @@ func (x *exchange) answer(ctx context.Context) {
 		return
 	}
 	if x.crossOrigin() {
+		return
+	}
+	if awsapi.Serves(x.r) {
+		x.serveAWS(ctx)
 		return
 	}
 	if x.wantsHelp() {

@@ -18,6 +18,9 @@ import (
 // Field is the field that holds a string that is not a JSON object.
 const Field = "value"
 
+// OriginKey is the custom metadata key that names the original of an imported secret.
+const OriginKey = "imported_from"
+
 // Value is a string or binary data in another store.
 type Value struct {
 	Data   []byte

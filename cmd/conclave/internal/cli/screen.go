@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,6 +26,7 @@ type spinner struct {
 	mu   sync.Mutex
 	quit chan struct{}
 	done chan struct{}
+	text atomic.Value
 }
 
 func (s *spinner) Start(text string) {
@@ -35,7 +37,14 @@ func (s *spinner) Start(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.quit, s.done = make(chan struct{}), make(chan struct{})
-	go spin(text, s.quit, s.done)
+	s.text.Store(text)
+	go s.spin(s.quit, s.done)
+}
+
+// Progress replaces the text with a progress bar.
+func (s *spinner) Progress(done, total int) {
+	const width = 30
+	s.text.Store(fmt.Sprintf("[%-*s] %d/%d", width, strings.Repeat("=", width*done/max(total, 1)), done, total))
 }
 
 func (s *spinner) Stop() {
@@ -48,7 +57,7 @@ func (s *spinner) Stop() {
 	}
 }
 
-func spin(text string, quit, done chan struct{}) {
+func (s *spinner) spin(quit, done chan struct{}) {
 	defer close(done)
 	for wait, i := time.Second, 0; ; wait, i = 120*time.Millisecond, i+1 {
 		select {
@@ -58,7 +67,7 @@ func spin(text string, quit, done chan struct{}) {
 			}
 			return
 		case <-time.After(wait):
-			fmt.Fprintf(os.Stderr, "\r%c %s ", `|/-\`[i%4], text)
+			fmt.Fprintf(os.Stderr, "\r%c %s ", `|/-\`[i%4], s.text.Load())
 		}
 	}
 }

@@ -23,7 +23,8 @@ import (
 
 // ImportCommand returns "conclave import".
 func ImportCommand() *cobra.Command {
-	return cli.Group("import", "Import secrets from Vault, OpenBao or .env files", importVaultCommand(), importEnvCommand())
+	return cli.Group("import", "Import secrets from other stores or .env files", importVaultCommand(), importEnvCommand(),
+		importAWSCommand(), importAzureCommand(), importInfisicalCommand(), importKubernetesCommand())
 }
 
 func importVaultCommand() *cobra.Command {
