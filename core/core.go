@@ -27,12 +27,14 @@ import (
 	"github.com/conclave-secrets/conclave/core/backup"
 	"github.com/conclave-secrets/conclave/core/breakglass"
 	"github.com/conclave-secrets/conclave/core/ceremony"
+	"github.com/conclave-secrets/conclave/core/checklist"
 	"github.com/conclave-secrets/conclave/core/checkpoint"
 	"github.com/conclave-secrets/conclave/core/cubbyhole"
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/detect"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/effective"
 	"github.com/conclave-secrets/conclave/core/enrollment"
 	"github.com/conclave-secrets/conclave/core/findings"
 	"github.com/conclave-secrets/conclave/core/health"
@@ -44,6 +46,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/joinrule"
 	"github.com/conclave-secrets/conclave/core/lease"
 	"github.com/conclave-secrets/conclave/core/lockout"
+	"github.com/conclave-secrets/conclave/core/machine"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/mfa"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -55,6 +58,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/readers"
 	"github.com/conclave-secrets/conclave/core/replay"
 	"github.com/conclave-secrets/conclave/core/replication"
+	"github.com/conclave-secrets/conclave/core/review"
 	"github.com/conclave-secrets/conclave/core/revocation"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/rotation"
@@ -143,6 +147,7 @@ type Core struct {
 	quotas     *quota.Store
 	readers    *readers.Store
 	usage      *usage.Store
+	machines   *machine.Store
 	namespaces *namespace.Store
 	wrapped    *wrapping.Store
 	intents    *intent.Store
@@ -250,6 +255,12 @@ func New(cfg Config) *Core {
 		Readers: c.readers, Intents: c.intents, Rotations: rotations, Inventory: c.inventory, Webhooks: webhooks, Members: c.members, Authority: c.authority, Terms: terms,
 		Findings: found, Searches: searches, Backups: c.backups, JoinRule: c.JoinRule,
 	})
+	effect := &effective.Store{
+		Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens, Sharing: c.sharing, Readers: c.readers, Orders: c.cutoffs,
+	}
+	reviews := &review.Store{Host: c.host, Effective: effect, Raise: webhooks.Raise}
+	c.machines = &machine.Store{Host: c.host, Mounts: c.mounts, Tokens: c.tokens, Self: c.self(), Ask: c.ask}
+	rollout := &checklist.Store{Host: c.host, Effective: effect, Machines: c.machines, Rotations: rotations, Sinks: c.sinks}
 	c.detections = &detect.Store{Host: c.host, Mounts: c.mounts, Webhooks: webhooks, Log: cfg.Audit, Node: cfg.ID, Report: c.report}
 	replays := &replay.Store{Host: c.host, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens, Log: cfg.Audit, Self: c.self(), Ask: c.ask}
 	c.domains = []domain.Domain{
@@ -259,6 +270,7 @@ func New(cfg Config) *Core {
 		orders.Domain(), c.sharing.Domain(), c.Replication.Domain(), searches.Domain(), c.checkpoints.Domain(),
 		enrollments.Domain(), app.New(c.mounts, &c.access, c.tokens, enrollments, c.cutoffs).Domain(), c.profile.Domain(),
 		c.detections.Domain(), replays.Domain(),
+		effect.Domain(), reviews.Domain(), c.machines.Domain(), rollout.Domain(),
 		(&health.Reporter{Host: c.host, Members: c.members, Webhooks: webhooks, Self: c.self(), Version: cfg.Version, Ask: c.ask}).Domain(),
 		c.sinks.Domain(),
 		c.mfa.Domain(),
@@ -275,7 +287,7 @@ func New(cfg Config) *Core {
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, c.approvals.Metric, enrollments, found, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, syncs, webhooks, orders, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, c.approvals.Metric, reviews, rollout, enrollments, found, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, syncs, webhooks, orders, c.Replication}
 
 	c.metrics = append(c.metrics, c.AWSSessions.Requests)
 	c.mounts.BuiltIn = c.builtInMounts()

@@ -112,6 +112,22 @@ func jobCases(t *testing.T) map[string]jobCase {
 			r.op(engine.Write, "sys/profile", `{"name": "production"}`)
 			r.op(engine.Write, "sys/namespaces/team", "")
 		}},
+		"access-reviews": {1, func(r *response) {
+			r.op(engine.Write, "secret/data/reviewed", `{"data": {"k": "v"}}`)
+			r.op(engine.Write, "secret/metadata/reviewed", `{"owner": "web"}`)
+			r.op(engine.Write, "identity/entity", `{"name": "reviewer"}`)
+			r.op(engine.Write, "sys/access/reviews", `{"owner": "web", "reviewers": ["reviewer"], "due_seconds": 1}`)
+			r.later(time.Minute)
+		}},
+		"checklist": {1, func(r *response) {
+			for _, remote := range []string{"192.0.2.1:1", "198.51.100.1:1"} {
+				request := r.request(engine.Read, "sys/inventory", new(conclavev1.InventoryRequest))
+				request.Remote = remote
+				if _, err := r.do(request); err != nil {
+					r.Fatal(err)
+				}
+			}
+		}},
 		"findings": {2, func(r *response) {
 			r.source("repo", "web")
 			r.report("repo", files(found("a", "first")))

@@ -406,6 +406,8 @@ type Login struct {
 	// "role/billing": that of its record, by which callers know it too. The token ends when it is
 	// deleted.
 	Role string
+	// Proof is the record of the reusable credential that the caller showed; see Roles.Proofs.
+	Proof string
 	// Name is for people: it stands in audit records and listings.
 	Name     string
 	Metadata map[string]string

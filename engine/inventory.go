@@ -38,6 +38,12 @@ type Credentials struct {
 	// Exports returns the paths in the mount whose read can expose a credential, for the same
 	// engines.
 	Exports func(name string) []string
+	// RolePrefix begins the records of roles that issue credentials, which are not in the
+	// inventory. Engines with Leased must set it.
+	RolePrefix string
+	// Grants returns what gives access to a credential or role, in addition to Changes and the
+	// route that Reveals.
+	Grants func(tx Tx, name string) (Grants, error)
 	// Act buffers an action of Entry.Can, other than Rotate, for the credential in Call.Path. It
 	// may set Call.Intent. The effect of that intent must not use Reject: it is retried until it
 	// succeeds.

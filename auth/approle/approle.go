@@ -32,8 +32,11 @@ func Engine() engine.Engine {
 		Type: "approle", Summary: "authenticates services with a role ID and a secret ID",
 		Tidy:    garbage,
 		Records: append(engine.Declare(engine.RestoreWithCluster, rolePrefix+"*", idPrefix+"*"), engine.Declare(engine.RestoreNever, secretPrefix+"*", accessorPrefix+"*")...),
-		Roles:   &engine.Roles{Prefix: rolePrefix, AnyCase: true, Metadata: roleName, Proofs: secretIDsOf, EndProof: endSecretID},
-		Terms:   auth.TermsOf(func(r *peerv1.AppRoleRecord) auth.Terms { return r.Role }),
+		Roles: &engine.Roles{
+			Prefix: rolePrefix, AnyCase: true, Metadata: roleName, Proofs: secretIDsOf, EndProof: endSecretID, Detach: auth.DetachOf(termsIn),
+			Alias: aliasOf, Credentials: []string{"/secret-id", "/custom-secret-id", "/bind-secret-id"},
+		},
+		Terms: auth.TermsOf(termsIn),
 		Routes: append(propertyRoutes(), []engine.Route{
 			login,
 			roles.Routes().List,
@@ -101,4 +104,11 @@ func account(_ *engine.Call, input proto.Message) string {
 		return ""
 	}
 	return in.RoleId
+}
+
+func termsIn(r *peerv1.AppRoleRecord) auth.Terms { return r.Role }
+
+func aliasOf(tx engine.Tx, role string) (string, error) {
+	r, _, err := engine.Load(tx, role, new(peerv1.AppRoleRecord))
+	return r.GetRole().GetRoleId(), err
 }

@@ -41,8 +41,8 @@ func New(network account.Network) engine.Engine {
 		Records:   engine.Declare(engine.RestoreWithCluster, "config/*", rolePrefix+"*", roleIDPrefix+"*"),
 		Routes:    slices.Concat([]engine.Route{login}, configRoutes(), accounts.Routes().All(), m.roleRoutes()),
 		Recognise: m.recognize,
-		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role", AnyCase: true},
-		Terms:     auth.TermsOf(func(r *role) auth.Terms { return r }),
+		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role", AnyCase: true, Detach: auth.DetachOf(termsIn)},
+		Terms:     auth.TermsOf(termsIn),
 	}
 }
 
@@ -51,3 +51,5 @@ func invalid(format string, args ...any) error { return fault.New(fault.Invalid,
 func rejected(format string, args ...any) error {
 	return fault.New(fault.Unauthenticated, format, args...)
 }
+
+func termsIn(r *role) auth.Terms { return r }

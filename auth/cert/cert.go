@@ -81,8 +81,8 @@ func Engine() engine.Engine {
 			return m.recognise(ctx, call, role)
 		},
 		TrustRules: trustRules,
-		Roles:      &engine.Roles{Prefix: rolePrefix, Metadata: "cert_name"},
-		Terms:      auth.TermsOf(func(r *conclavev1.CertRole) auth.Terms { return r }),
+		Roles:      &engine.Roles{Prefix: rolePrefix, Metadata: "cert_name", Detach: auth.DetachOf(termsIn)},
+		Terms:      auth.TermsOf(termsIn),
 	}
 }
 
@@ -186,3 +186,5 @@ func newEdition(ctx context.Context, call *engine.Call) error {
 	call.Tx.Put(editionPath, &engine.Record{Value: mark})
 	return nil
 }
+
+func termsIn(r *conclavev1.CertRole) auth.Terms { return r }

@@ -59,8 +59,8 @@ func named(kind string) engine.Engine {
 			role.Delete,
 		},
 		Recognise: m.recognise,
-		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role"},
-		Terms:     auth.TermsOf(func(r *conclavev1.JWTRole) auth.Terms { return r }),
+		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role", Detach: auth.DetachOf(termsIn)},
+		Terms:     auth.TermsOf(termsIn),
 	}
 }
 
@@ -203,3 +203,5 @@ func (m *method) writeRole(_ context.Context, call *engine.Call, in *conclavev1.
 	}
 	return new(conclavev1.JWTEmpty), engine.Store(call.Tx, rolePrefix+call.Path, role)
 }
+
+func termsIn(r *conclavev1.JWTRole) auth.Terms { return r }

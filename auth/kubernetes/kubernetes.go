@@ -42,8 +42,8 @@ func Engine() engine.Engine {
 			role.List, role.Read.Shaped(auth.Shape), role.Write, role.Delete,
 		},
 		Recognise: recognise,
-		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role"},
-		Terms:     auth.TermsOf(func(r *conclavev1.KubernetesRole) auth.Terms { return r }),
+		Roles:     &engine.Roles{Prefix: rolePrefix, Metadata: "role", Detach: auth.DetachOf(termsIn)},
+		Terms:     auth.TermsOf(termsIn),
 	}
 }
 
@@ -167,3 +167,5 @@ func checkRole(_ context.Context, _ *engine.Call, r, _ *conclavev1.KubernetesRol
 	}
 	return auth.CheckTerms(r)
 }
+
+func termsIn(r *conclavev1.KubernetesRole) auth.Terms { return r }

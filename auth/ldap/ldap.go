@@ -49,7 +49,11 @@ func Engine() engine.Engine {
 	}
 	return engine.Engine{
 		Type: "ldap", Summary: "authenticates users against OpenLDAP or Active Directory", Routes: routes, DirectoryNames: true,
-		Roles: &engine.Roles{Prefix: accountsPrefix, Metadata: "username"}, Terms: terms, Refresh: refresh,
+		Roles: &engine.Roles{
+			Prefix: accountsPrefix, Metadata: "username", Mappings: []string{configPath, "groups/", "users/"},
+			Alias: func(_ engine.Tx, account string) (string, error) { return account[len(accountsPrefix):], nil },
+		},
+		Terms: terms, Refresh: refresh,
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, "groups/*", "users/*", accountsPrefix+"*"),
 	}
 }
@@ -102,7 +106,10 @@ func lowercaseSet(names []string) (set []string) {
 
 // terms returns what an account gets with the groups that the directory last reported.
 func terms(tx engine.Tx, role string) (*engine.Login, error) {
-	name := strings.TrimPrefix(role, accountsPrefix)
+	name, isAccount := strings.CutPrefix(role, accountsPrefix)
+	if !isAccount {
+		return mappingTerms(tx, role)
+	}
 	c, err := loadConfig(tx)
 	if err != nil {
 		return nil, err
@@ -125,5 +132,30 @@ func terms(tx engine.Tx, role string) (*engine.Login, error) {
 		l.Policies = append(l.Policies, group.Policies...)
 	}
 	l.Policies = lowercaseSet(append(l.Policies, user.Policies...))
+	return l, nil
+}
+
+// mappingTerms returns what the configuration, a group or a user adds to a login.
+func mappingTerms(tx engine.Tx, record string) (*engine.Login, error) {
+	kind, name, _ := strings.Cut(record, "/")
+	if kind == configPath {
+		c, err := loadConfig(tx)
+		return auth.Grant(c), err
+	}
+	l, memberOf := &engine.Login{NoDefaultPolicy: true}, []string{name}
+	if kind == "users" {
+		user, err := users.Get(tx, name)
+		if err != nil {
+			return nil, err
+		}
+		l.Policies, memberOf = user.Policies, user.Groups
+	}
+	for _, name := range memberOf {
+		group, _, err := groups.Find(tx, name)
+		if err != nil {
+			return nil, err
+		}
+		l.Policies = slices.Concat(l.Policies, group.Policies)
+	}
 	return l, nil
 }

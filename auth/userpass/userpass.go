@@ -49,8 +49,11 @@ func newEngine(h *hasher) engine.Engine {
 	stored := engine.RoutesWith[*conclavev1.UserpassRequest, *conclavev1.UserpassEmpty](&users)
 	return engine.Engine{
 		Type: "userpass", Summary: "authenticates users with a username, a password and an optional second factor", UserNames: true,
-		Roles:   &engine.Roles{Prefix: userPrefix, Metadata: "username"},
-		Terms:   auth.TermsOf(func(u *peerv1.UserRecord) auth.Terms { return u.User }),
+		Roles: &engine.Roles{
+			Prefix: userPrefix, Metadata: "username", Detach: auth.DetachOf(termsIn),
+			Alias: aliasOf, Credentials: []string{"/password"},
+		},
+		Terms:   auth.TermsOf(termsIn),
 		Records: engine.Declare(engine.RestoreWithCluster, configPath, userPrefix+"*"),
 		Routes: []engine.Route{
 			personal(engine.Handle(engine.Write, "login/+", "log in with a password", m.login).LoggingIn()),
@@ -115,3 +118,7 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.UserpassCo
 	}
 	return new(conclavev1.UserpassEmpty), engine.Store(call.Tx, configPath, c)
 }
+
+func termsIn(u *peerv1.UserRecord) auth.Terms { return u.User }
+
+func aliasOf(_ engine.Tx, user string) (string, error) { return user[len(userPrefix):], nil }

@@ -128,20 +128,27 @@ func (s *Store) gather(ctx context.Context, out *conclavev1.AuditSinkList, q *pe
 }
 
 func (s *Store) readAll(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.AuditSinkList, error) {
-	all, err := versions(state.Whole(call.Tx))
+	return engine.Ask(ctx, call, "sinks", s.Status)
+}
+
+// Status returns the sinks with each node's progress. The caller must not hold the keys.
+func (s *Store) Status(ctx context.Context) (*conclavev1.AuditSinkList, error) {
+	var all []version
+	err := domain.Read(s.Host, func(root *state.View) (err error) {
+		all, err = versions(root.Begin(false))
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	return engine.Ask(ctx, call, "sinks", func(ctx context.Context) (*conclavev1.AuditSinkList, error) {
-		out := new(conclavev1.AuditSinkList)
-		for _, v := range all {
-			if v.Retired == 0 {
-				out.Sinks = append(out.Sinks, &conclavev1.AuditSinkStatus{Name: v.Name, Settings: sink.Redacted(v.Sink)})
-			}
+	out := new(conclavev1.AuditSinkList)
+	for _, v := range all {
+		if v.Retired == 0 {
+			out.Sinks = append(out.Sinks, &conclavev1.AuditSinkStatus{Name: v.Name, Settings: sink.Redacted(v.Sink)})
 		}
-		s.gather(ctx, out, new(peerv1.AuditSinkQuery), queryTimeout)
-		return out, nil
-	})
+	}
+	s.gather(ctx, out, new(peerv1.AuditSinkQuery), queryTimeout)
+	return out, nil
 }
 
 func (s *Store) read(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.AuditSinkStatus, error) {

@@ -132,3 +132,9 @@ func (s *Store) drillSteps(_ context.Context, call *engine.Call, _ *conclavev1.N
 	}
 	return out, nil
 }
+
+// LastPassedDrill returns when a drill last passed, or the zero time.
+func LastPassedDrill(root *state.View) (time.Time, error) {
+	r, err := state.Read(root.Begin(false), drillPath, new(conclavev1.DrillReport))
+	return engine.UnixTime(r.Time.GetSeconds()), err
+}

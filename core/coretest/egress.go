@@ -175,6 +175,8 @@ var NoEgress = map[string][]string{
 		"write sys/rotation/approve/*", "write sys/rotation/exceptions/*", "delete sys/rotation/exceptions/*",
 		"read sys/inventory", "write sys/inventory/dismiss/*", "write sys/rotation/cancel/*", "write sys/rotation/policies/+/preview", "read sys/breakglass/plan",
 		"write sys/breakglass/orders", "write sys/breakglass/orders/+/approve", "read sys/breakglass/drills",
+		"read sys/checklist", "job checklist", "read sys/access/who/*", "read sys/access/what", "read sys/access/crossings",
+		"write sys/access/exceptions", "write sys/access/reviews", "write sys/access/reviews/+/sign-off",
 		"job deletions", "job rotation-policies", "job breakglass",
 	},
 	"manages the LDAP engine's configuration and roles, and returns no password": {

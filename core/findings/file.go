@@ -90,6 +90,7 @@ func planFiling(tx *state.Tx, path string) (steps []step, err error) {
 			room--
 			f = &finding{state.NewID(), &peerv1.FindingRecord{
 				Source: r.Source, SourceId: r.SourceId, Kind: at.kind, Target: at.target, Fingerprint: found.Digest, Depth: keys.depth(), FirstSeen: r.Time,
+				Reporter: r.Reporter,
 			}}
 			see(f, r, found)
 			steps = append(steps, func(c *change) error { return c.save(f) })
@@ -132,6 +133,7 @@ func finishFiling(tx *state.Tx, path string, r *peerv1.FindingReportRecord, drop
 	if err != nil || source.Source == nil || source.Id != r.SourceId {
 		return err
 	}
+	noteCoverage(source, r)
 	source.Source.LastReport = &conclavev1.FindingSourceReport{
 		Time: timestamppb.New(time.Unix(r.Time, 0)), By: r.By, Complete: r.Report.Complete, Dropped: dropped,
 	}

@@ -14,6 +14,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/token"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fingerprint"
@@ -52,6 +53,7 @@ func report(ctx context.Context, call *engine.Call, in *conclavev1.FindingReport
 		return nil, err
 	}
 	r := &peerv1.FindingReportRecord{Source: call.Path, SourceId: source.Id, Report: proto.CloneOf(in), Depth: keys.depth(), Time: call.Now.Unix(), By: caller.Name}
+	r.Reporter, r.ByService = identityOf(caller), token.IsService(tx.View, caller)
 	for _, f := range r.Report.Findings {
 		f.Digest = keys.lift(f.Digest, 0)
 	}

@@ -182,6 +182,7 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, seen *conclavev1
 		case approver == f.Requester || w.caller.Entity != nil && slices.Contains(w.caller.Entity.Merged, strings.TrimPrefix(f.Requester, "entity ")):
 			return fault.New(fault.Denied, "permission denied: the requester cannot approve their own request")
 		}
+		f.Approver = identityOf(w.caller)
 		f.Acceptance.ApprovedBy, f.AcceptedLive = w.caller.Name, slices.ContainsFunc(f.Matches, isLive)
 		return nil
 	})

@@ -118,9 +118,11 @@ func (src source) call(tx *state.Tx, now time.Time, name string) *engine.Call {
 	return call
 }
 
-// pinnable reports whether ACL policies see the environments of the source's credentials.
-func (src source) pinnable() bool {
-	return src.mount != nil && slices.ContainsFunc(src.mount.Engine.Routes, func(r engine.Route) bool { return r.Environments != nil })
+func (src source) pinnable() bool { return src.mount != nil && Pinnable(src.mount) }
+
+// Pinnable reports whether ACL policies see the environments of a mount's credentials.
+func Pinnable(m *mount.Mount) bool {
+	return slices.ContainsFunc(m.Engine.Routes, func(r engine.Route) bool { return r.Environments != nil })
 }
 
 // sourcesOf returns those of the mount at a path.

@@ -18,8 +18,8 @@ import (
 // whoever takes a name later gets nothing by it.
 const certificateID = "certificate-"
 
-// receiverIDs are those by which a caller can have received a secret.
-func receiverIDs(v *state.View, c *access.Caller) []string {
+// ReceiverIDs are those by which a caller can have received a secret.
+func ReceiverIDs(v *state.View, c *access.Caller) []string {
 	switch {
 	case c.Entity != nil:
 		return append([]string{c.Entity.ID}, c.Entity.Merged...)

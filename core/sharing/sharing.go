@@ -47,11 +47,11 @@ func New(mounts *mount.Router, identities *identity.Store, tokens *token.Store, 
 // does. The question is the one that these were asked, by the path within the namespace, and own is
 // their answer: a rule that denies or limits the call counts before any share.
 func (s *Store) Giver(c cutoff.Call, q policy.Question, own policy.Reason) (*access.Caller, error) {
-	if own != policy.NoRule && own != policy.NotGranted && own != policy.OtherEnvironment || c.Verb != engine.Read || !isShareable(c.Target.Route) {
+	if !Supplements(own) || c.Verb != engine.Read || !isShareable(c.Target.Route) {
 		return nil, nil
 	}
 	secret := strings.TrimSuffix(q.Path, strings.TrimSuffix(c.Target.Route.Pattern, "*")+c.Target.Rest) + c.Target.Rest
-	for _, receiver := range receiverIDs(c.View, c.Caller) {
+	for _, receiver := range ReceiverIDs(c.View, c.Caller) {
 		share, giver, err := s.load(c.View, prefix+receiver+"/"+secret, c.Now)
 		if err != nil {
 			return nil, err
@@ -77,7 +77,7 @@ func (s *Store) Giver(c cutoff.Call, q policy.Question, own policy.Reason) (*acc
 // Received reports whether a secret was shared with the caller, who may then learn what mount it is
 // in.
 func (s *Store) Received(v *state.View, caller *access.Caller, secret string, now time.Time) bool {
-	for _, receiver := range receiverIDs(v, caller) {
+	for _, receiver := range ReceiverIDs(v, caller) {
 		if _, giver, _ := s.load(v, prefix+receiver+"/"+secret, now); giver != nil {
 			return true
 		}
@@ -130,7 +130,7 @@ func mayRead(v *state.View, giver *access.Caller, from string, t mount.Target, q
 
 // SharedWith returns the paths of the secrets in a namespace that a caller has received.
 func SharedWith(v *state.View, c *access.Caller, now time.Time) (secrets []string) {
-	for _, receiver := range receiverIDs(v, c) {
+	for _, receiver := range ReceiverIDs(v, c) {
 		for record, x := range v.Scan(prefix+receiver+"/", "") {
 			if _, secret := split(record); access.Lives(x, now) {
 				secrets = append(secrets, secret)

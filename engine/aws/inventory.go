@@ -25,6 +25,7 @@ func (b *backend) inventory() *engine.Credentials {
 			}
 			return e.Or(e.Inherited), err
 		},
+		Grants: grants, RolePrefix: rolePrefix,
 		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
 		Changes: func(name string) string {
 			if name == rootPath {
@@ -35,6 +36,15 @@ func (b *backend) inventory() *engine.Credentials {
 		Steps: &engine.Steps{Create: b.beginStep, Test: awaitStep},
 		Drill: engine.Drill{None: "a drill does not create credentials in your AWS accounts"},
 	}
+}
+
+func grants(_ engine.Tx, name string) (engine.Grants, error) {
+	g := engine.Grants{Change: engine.WriteOrDelete(name)}
+	if role, ok := strings.CutPrefix(name, rolePrefix); ok {
+		paths := []string{"creds/" + role, "sts/" + role}
+		g.Read = append(engine.Permissions(engine.Read, paths...), engine.Permissions(engine.Write, paths...)...)
+	}
+	return g, nil
 }
 
 func hasKeys(name string) bool { return name == rootPath || strings.HasPrefix(name, staticPrefix) }

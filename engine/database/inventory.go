@@ -31,6 +31,7 @@ func (d *databases) inventory() *engine.Credentials {
 			}
 			return e.Or(e.Inherited), err
 		},
+		Grants: engine.AccountGrants(rolePath, credsPath), RolePrefix: rolePath,
 		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
 		Changes: func(name string) string {
 			if role, static := strings.CutPrefix(name, staticPath); static {

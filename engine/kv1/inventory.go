@@ -27,6 +27,9 @@ func credentials() *engine.Credentials {
 			}
 			return []engine.Held{{Data: r.Value, Current: true}}, nil
 		},
+		Grants: func(_ engine.Tx, name string) (engine.Grants, error) {
+			return engine.Grants{Change: engine.Permissions(engine.Delete, name)}, nil
+		},
 		Describes: func(name string) engine.Permission {
 			directory, _ := path.Split(name)
 			return engine.Permission{Verb: engine.List, Path: strings.TrimSuffix(directory, "/")}

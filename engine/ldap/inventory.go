@@ -24,6 +24,7 @@ func inventory() *engine.Credentials {
 			}
 			return e.Or(e.Inherited), err
 		},
+		Grants: engine.AccountGrants(rolePrefix, credsPrefix), RolePrefix: rolePrefix,
 		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
 		Changes:   rotatePath,
 		Steps:     &engine.Steps{Set: setStep, Retire: retireStep},

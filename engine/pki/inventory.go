@@ -17,6 +17,7 @@ func credentials() *engine.Credentials {
 		Scan:   engine.NamesBelow(certPrefix, issuerPrefix),
 		Get:    inventoryEntry,
 		Shared: []string{rolePrefix},
+		Grants: grants, RolePrefix: rolePrefix,
 		Describes: func(name string) engine.Permission {
 			if strings.HasPrefix(name, certPrefix) { // anyone can read a certificate whose serial they know
 				return engine.Permission{Verb: engine.List, Path: "certs"}

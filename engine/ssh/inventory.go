@@ -21,7 +21,8 @@ func credentials() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindSSHCertificate, engine.KindIssuer, kindPassword},
 		Scan:  engine.NamesBelow(certPrefix, issuerPrefix), Get: entryOf, Leased: passwordEntry, Labels: labelsAt,
-		Shared:    []string{rolePrefix, revokedKeyPrefix},
+		Shared: []string{rolePrefix, revokedKeyPrefix},
+		Grants: grants, RolePrefix: rolePrefix,
 		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
 		Act:       revokeEntry,
 		Issued:    &engine.Issuance{Valid: validCertificates, Revoke: revokeIssued, Revoked: isRevoked, Unstored: unstoredRoles},

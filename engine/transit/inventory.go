@@ -26,6 +26,7 @@ func credentials() *engine.Credentials {
 			}
 			return k.labels(), nil
 		},
+		Grants:    grants,
 		Describes: func(name string) engine.Permission { return engine.Permission{Verb: engine.Read, Path: name} },
 		Changes:   func(name string) string { return name + "/rotate" },
 		Subject:   subject,

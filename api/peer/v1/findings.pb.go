@@ -79,8 +79,13 @@ func (x *FindingKeys) GetLeastTerm() uint32 {
 type FindingSourceRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Distinguishes it from an earlier source with the same name.
-	Id            string            `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Source        *v1.FindingSource `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	Id     string            `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Source *v1.FindingSource `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	// It has reported a scan of a Git repository.
+	Repository bool `protobuf:"varint,3,opt,name=repository,proto3" json:"repository,omitempty"`
+	// The last complete scan, and the last scan by a service, in Unix seconds.
+	LastComplete  int64 `protobuf:"varint,4,opt,name=last_complete,json=lastComplete,proto3" json:"last_complete,omitempty"`
+	LastCi        int64 `protobuf:"varint,5,opt,name=last_ci,json=lastCi,proto3" json:"last_ci,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,6 +134,27 @@ func (x *FindingSourceRecord) GetSource() *v1.FindingSource {
 	return nil
 }
 
+func (x *FindingSourceRecord) GetRepository() bool {
+	if x != nil {
+		return x.Repository
+	}
+	return false
+}
+
+func (x *FindingSourceRecord) GetLastComplete() int64 {
+	if x != nil {
+		return x.LastComplete
+	}
+	return 0
+}
+
+func (x *FindingSourceRecord) GetLastCi() int64 {
+	if x != nil {
+		return x.LastCi
+	}
+	return 0
+}
+
 // FindingReportRecord waits for the leader to file it. The digests of its findings are fingerprints.
 type FindingReportRecord struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -136,9 +162,12 @@ type FindingReportRecord struct {
 	SourceId string                 `protobuf:"bytes,2,opt,name=source_id,json=sourceId,proto3" json:"source_id,omitempty"`
 	Report   *v1.FindingReport      `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
 	// How many keys the fingerprints have passed.
-	Depth         uint32 `protobuf:"varint,4,opt,name=depth,proto3" json:"depth,omitempty"`
-	Time          int64  `protobuf:"varint,5,opt,name=time,proto3" json:"time,omitempty"`
-	By            string `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
+	Depth uint32 `protobuf:"varint,4,opt,name=depth,proto3" json:"depth,omitempty"`
+	Time  int64  `protobuf:"varint,5,opt,name=time,proto3" json:"time,omitempty"`
+	By    string `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
+	// In the form of FindingRecord.requester.
+	Reporter      string `protobuf:"bytes,7,opt,name=reporter,proto3" json:"reporter,omitempty"`
+	ByService     bool   `protobuf:"varint,8,opt,name=by_service,json=byService,proto3" json:"by_service,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,6 +244,20 @@ func (x *FindingReportRecord) GetBy() string {
 	return ""
 }
 
+func (x *FindingReportRecord) GetReporter() string {
+	if x != nil {
+		return x.Reporter
+	}
+	return ""
+}
+
+func (x *FindingReportRecord) GetByService() bool {
+	if x != nil {
+		return x.ByService
+	}
+	return false
+}
+
 // FindingRecord is stored under a random ID. Times are Unix seconds.
 type FindingRecord struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -243,7 +286,10 @@ type FindingRecord struct {
 	// The entity or certificate that requested the acceptance.
 	Requester string `protobuf:"bytes,19,opt,name=requester,proto3" json:"requester,omitempty"`
 	// The finding was live when the acceptance was approved.
-	AcceptedLive  bool `protobuf:"varint,20,opt,name=accepted_live,json=acceptedLive,proto3" json:"accepted_live,omitempty"`
+	AcceptedLive bool `protobuf:"varint,20,opt,name=accepted_live,json=acceptedLive,proto3" json:"accepted_live,omitempty"`
+	// Who first reported the finding, and who approved its acceptance, in the form of requester.
+	Reporter      string `protobuf:"bytes,21,opt,name=reporter,proto3" json:"reporter,omitempty"`
+	Approver      string `protobuf:"bytes,22,opt,name=approver,proto3" json:"approver,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -418,6 +464,20 @@ func (x *FindingRecord) GetAcceptedLive() bool {
 	return false
 }
 
+func (x *FindingRecord) GetReporter() string {
+	if x != nil {
+		return x.Reporter
+	}
+	return ""
+}
+
+func (x *FindingRecord) GetApprover() string {
+	if x != nil {
+		return x.Approver
+	}
+	return ""
+}
+
 // FindingQuota counts the findings that an identity or a source reported. It expires after a day.
 type FindingQuota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -558,17 +618,25 @@ const file_peer_v1_findings_proto_rawDesc = "" +
 	"\vFindingKeys\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1d\n" +
 	"\n" +
-	"least_term\x18\x02 \x01(\rR\tleastTerm\"Y\n" +
+	"least_term\x18\x02 \x01(\rR\tleastTerm\"\xb7\x01\n" +
 	"\x13FindingSourceRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
-	"\x06source\x18\x02 \x01(\v2\x1a.conclave.v1.FindingSourceR\x06source\"\xb8\x01\n" +
+	"\x06source\x18\x02 \x01(\v2\x1a.conclave.v1.FindingSourceR\x06source\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x03 \x01(\bR\n" +
+	"repository\x12#\n" +
+	"\rlast_complete\x18\x04 \x01(\x03R\flastComplete\x12\x17\n" +
+	"\alast_ci\x18\x05 \x01(\x03R\x06lastCi\"\xf3\x01\n" +
 	"\x13FindingReportRecord\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\tR\bsourceId\x122\n" +
 	"\x06report\x18\x03 \x01(\v2\x1a.conclave.v1.FindingReportR\x06report\x12\x14\n" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x12\n" +
 	"\x04time\x18\x05 \x01(\x03R\x04time\x12\x0e\n" +
-	"\x02by\x18\x06 \x01(\tR\x02by\"\xac\x06\n" +
+	"\x02by\x18\x06 \x01(\tR\x02by\x12\x1a\n" +
+	"\breporter\x18\a \x01(\tR\breporter\x12\x1d\n" +
+	"\n" +
+	"by_service\x18\b \x01(\bR\tbyService\"\xe4\x06\n" +
 	"\rFindingRecord\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\tR\bsourceId\x12\x12\n" +
@@ -593,7 +661,9 @@ const file_peer_v1_findings_proto_rawDesc = "" +
 	"acceptance\x18\x12 \x01(\v2\x1e.conclave.v1.FindingAcceptanceR\n" +
 	"acceptance\x12\x1c\n" +
 	"\trequester\x18\x13 \x01(\tR\trequester\x12#\n" +
-	"\raccepted_live\x18\x14 \x01(\bR\facceptedLive\x1a\x97\x01\n" +
+	"\raccepted_live\x18\x14 \x01(\bR\facceptedLive\x12\x1a\n" +
+	"\breporter\x18\x15 \x01(\tR\breporter\x12\x1a\n" +
+	"\bapprover\x18\x16 \x01(\tR\bapprover\x1a\x97\x01\n" +
 	"\x05Match\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05field\x18\x02 \x01(\tR\x05field\x12\x18\n" +

@@ -1,0 +1,37 @@
+package checklist
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+)
+
+func gauge(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc(name, help+"; reported by the leader, 0 on other nodes", []string{"step"}, nil)
+}
+
+var (
+	doneMetric    = gauge("conclave_checklist_done", "1 if a step of the rollout checklist is done")
+	passingMetric = gauge("conclave_checklist_passing", "objects that pass a step of the rollout checklist")
+	checkedMetric = gauge("conclave_checklist_checked", "objects that a step of the rollout checklist has checked")
+)
+
+// Describe implements prometheus.Collector.
+func (s *Store) Describe(out chan<- *prometheus.Desc) { prometheus.DescribeByCollect(s, out) }
+
+// Collect implements prometheus.Collector.
+func (s *Store) Collect(out chan<- prometheus.Metric) {
+	r := s.last.Load()
+	for i, d := range definitions {
+		state, done := new(conclavev1.ChecklistStep), 0.0
+		if r != nil {
+			state = r.Steps[i]
+		}
+		if state.Done {
+			done = 1
+		}
+		out <- prometheus.MustNewConstMetric(doneMetric, prometheus.GaugeValue, done, d.name)
+		out <- prometheus.MustNewConstMetric(passingMetric, prometheus.GaugeValue, float64(state.Count), d.name)
+		out <- prometheus.MustNewConstMetric(checkedMetric, prometheus.GaugeValue, float64(state.Total), d.name)
+	}
+}
