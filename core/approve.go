@@ -64,8 +64,11 @@ func (c *call) approve(ctx context.Context, a *attempt, op *Op, call *engine.Cal
 		return nil, false, err
 	}
 	a.follows = true
-	opened, err := c.core.approvals.Pass(ctx, &approval.Operation{
+	opened, err := c.core.approvals.Pass(&approval.Operation{
 		Options: r.Approval, Need: need, Tx: a.tx, Call: call, Caller: c.identity, Target: op.target, Sent: sent, Input: op.message(), WrapTTL: r.WrapTTL,
+		Preview: func(dry *engine.Call) (proto.Message, error) {
+			return c.handle(ctx, a, op.target, dry, proto.Clone(op.message()))
+		},
 	}, r.held.id)
 	if err != nil || opened == nil {
 		op.decoded = proto.Clone(op.message()) // a route may alter its input, which another attempt compares again

@@ -12,15 +12,13 @@ import (
 // controlGroupRoutes are Vault's API for the same requests.
 func (s *Store) controlGroupRoutes() []engine.Route {
 	missing := engine.Vault{Missing: engine.BadRequest}
-	routes := forParticipants(
-		engine.Handle(engine.Write, "control-group/authorize", "approve a request by its accessor", s.authorize).InVault(missing),
-		engine.Handle(engine.Write, "control-group/request", "read the status of an approval request by its accessor", s.check).InVault(missing),
-	)
-	return append(routes,
+	return []engine.Route{
+		forParticipants(engine.Write, "control-group/authorize", "approve a request by its accessor", s.authorize).InVault(missing),
+		forParticipants(engine.Write, "control-group/request", "read the status of an approval request by its accessor", s.check).InVault(missing),
 		engine.Handle(engine.Read, "config/control-group", "read the maximum TTL of approval requests", readConfig),
 		engine.Handle(engine.Write, "config/control-group", "set the maximum TTL of approval requests", writeConfig),
 		engine.Handle(engine.Delete, "config/control-group", "reset the maximum TTL of approval requests", deleteConfig),
-	)
+	}
 }
 
 func (s *Store) authorize(ctx context.Context, call *engine.Call, in *conclavev1.ControlGroupRequest) (*conclavev1.ControlGroupAuthorized, error) {

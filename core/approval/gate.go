@@ -3,7 +3,6 @@ package approval
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -42,6 +41,8 @@ type Operation struct {
 	Sent    *peerv1.Call_Op
 	Input   proto.Message
 	WrapTTL time.Duration
+	// Preview runs a read, to learn which version it returns. The response is discarded.
+	Preview func(*engine.Call) (proto.Message, error)
 }
 
 // Rejection is the error for a client that does not take part in approvals.
@@ -58,8 +59,8 @@ func (n *Need) Waiting(id string) error {
 
 // Pass uses up the approval of an operation, which may then run. Otherwise it opens a request and
 // returns its wrapping token, or fails. ID names the stored request that is being run, if any.
-func (s *Store) Pass(ctx context.Context, op *Operation, id string) (opened *conclavev1.WrapInfo, err error) {
-	about, err := s.subjectOf(ctx, op)
+func (s *Store) Pass(op *Operation, id string) (opened *conclavev1.WrapInfo, err error) {
+	about, err := s.subjectOf(op)
 	if err != nil {
 		return nil, err
 	}

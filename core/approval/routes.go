@@ -24,30 +24,28 @@ import (
 const RunPattern = "approvals/+/run"
 
 func (s *Store) requestRoutes() []engine.Route {
-	return forParticipants(
-		engine.Handle(engine.Read, "approvals", "list the caller's approval requests, and those that the caller can approve", s.list),
-		engine.Handle(engine.Read, "approvals/{id}", "read an approval request with its input", s.read),
-		engine.Handle(engine.Delete, "approvals/{id}", "cancel an approval request", s.cancel),
-		engine.Handle(engine.Write, "approvals/{id}/approve", "approve a request", s.approve),
-		engine.Handle(engine.Write, "approvals/{id}/deny", "deny a request", s.deny).Freeing(),
-		engine.Handle(engine.Write, "approvals/{id}/run", "run the caller's approved request, and return its response", runOther),
-	)
+	return []engine.Route{
+		forParticipants(engine.Read, "approvals", "list the caller's approval requests, and those that the caller can approve", s.list),
+		forParticipants(engine.Read, "approvals/{id}", "read an approval request with its input", s.read),
+		forParticipants(engine.Delete, "approvals/{id}", "cancel an approval request", s.cancel),
+		forParticipants(engine.Write, "approvals/{id}/approve", "approve a request", s.approve),
+		forParticipants(engine.Write, "approvals/{id}/deny", "deny a request", s.deny).Freeing(),
+		forParticipants(engine.Write, "approvals/{id}/run", "run the caller's approved request, and return its response", runOther),
+	}
 }
 
-// forParticipants marks routes for which being the requester or a named approver is the permission.
-// A deny rule still applies.
-func forParticipants(routes ...engine.Route) []engine.Route {
-	for i, r := range routes {
-		routes[i].Open = true
-		routes[i].Handle = func(ctx context.Context, call *engine.Call, in proto.Message) (proto.Message, error) {
-			called := access.CalledBy(ctx)
-			if err := CheckNotDenied(access.CallerOf(ctx), called.From+called.Path, call.Now); err != nil {
-				return nil, err
-			}
-			return r.Handle(ctx, call, in)
+// forParticipants is engine.Handle for a route where being the requester or a named approver is the
+// permission. A deny rule still applies.
+func forParticipants[In, Out proto.Message](verb engine.Verb, pattern, summary string, handle func(context.Context, *engine.Call, In) (Out, error)) engine.Route {
+	r := engine.Handle(verb, pattern, summary, func(ctx context.Context, call *engine.Call, in In) (none Out, err error) {
+		called := access.CalledBy(ctx)
+		if err := CheckNotDenied(access.CallerOf(ctx), called.From+called.Path, call.Now); err != nil {
+			return none, err
 		}
-	}
-	return routes
+		return handle(ctx, call, in)
+	})
+	r.Open = true
+	return r
 }
 
 // CheckNotDenied rejects an anonymous caller, and one whose policies have a deny rule for a path.

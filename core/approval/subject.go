@@ -1,14 +1,12 @@
 package approval
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
 	"unicode/utf8"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -27,7 +25,7 @@ type subject struct {
 	digest []byte
 }
 
-func (s *Store) subjectOf(ctx context.Context, op *Operation) (*subject, error) {
+func (s *Store) subjectOf(op *Operation) (*subject, error) {
 	about, shown, h := new(subject), fieldsOf(op.Input.ProtoReflect()), sha256.New()
 	_, _ = fmt.Fprintln(h, op.Target.Mount.Prefix, op.Target.Mount.Engine.Type, op.Target.Route.Pattern)
 	if isKV(op.Target.Mount) { // these only repeat the path
@@ -38,7 +36,7 @@ func (s *Store) subjectOf(ctx context.Context, op *Operation) (*subject, error) 
 	if op.Target.Route.Pattern == requirementPattern {
 		err = s.pinRequirement(h, op, shown)
 	} else if op.Target.Route.Verb == engine.Read && op.Target.Mount.Secrets() {
-		about.version, err = pinValue(ctx, h, op)
+		about.version, err = pinValue(h, op)
 	}
 	if err != nil {
 		return nil, err
@@ -49,11 +47,11 @@ func (s *Store) subjectOf(ctx context.Context, op *Operation) (*subject, error) 
 }
 
 // pinValue identifies the stored value that a read would return now.
-func pinValue(ctx context.Context, h io.Writer, op *Operation) (version uint32, err error) {
+func pinValue(h io.Writer, op *Operation) (version uint32, err error) {
 	t, call := op.Target, *op.Call
 	call.Tx = op.Tx.View.Begin(false).Below(t.Mount.Prefix)
 	if t.Route.Reveals != nil && t.Route.Reveals.Version != nil {
-		out, err := t.Route.Handle(ctx, &call, proto.Clone(op.Input))
+		out, err := op.Preview(&call)
 		if err != nil {
 			return 0, err
 		}

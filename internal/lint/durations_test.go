@@ -33,6 +33,7 @@ var otherDurations = map[string]string{
 	"totp.proto":            "period",
 	"transit_keys.proto":    "auto_rotate_period",
 	"wrapping.proto":        "ttl",
+	"approval.proto":        "max_ttl",
 }
 
 var (
