@@ -20,6 +20,9 @@ var (
 
 func (c *call) authenticate(ctx context.Context, at *state.Chain, now time.Time) (id *access.Caller, from string, err error) {
 	c.shut = nil
+	if as := c.request.as; as != nil {
+		return as, strings.TrimPrefix(c.request.Namespace+"/", "/"), at.Closed
+	}
 	if c.request.isInline() {
 		if c.core.gate.Held(at.Views[0]) {
 			return nil, "", hold.ErrHeld

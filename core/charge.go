@@ -74,7 +74,9 @@ func (a *attempt) Mends() bool {
 
 // counts reports whether the token of a call has a limited number of uses. Then a read changes
 // something, too.
-func (c *call) counts() bool { return c.identity != nil && c.identity.Token.GetUses() != 0 }
+func (c *call) counts() bool {
+	return c.identity != nil && c.identity.Token.GetUses() != 0 && c.request.as == nil
+}
 
 // spend takes what a call costs from a token with a limited number of uses: one for each operation.
 // The token ends with its last use. Because the call is guarded by the token's record, no two calls

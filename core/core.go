@@ -36,6 +36,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/effective"
 	"github.com/conclave-secrets/conclave/core/enrollment"
+	"github.com/conclave-secrets/conclave/core/evidence"
+	"github.com/conclave-secrets/conclave/core/evidence/collect"
 	"github.com/conclave-secrets/conclave/core/findings"
 	"github.com/conclave-secrets/conclave/core/health"
 	"github.com/conclave-secrets/conclave/core/hold"
@@ -88,6 +90,8 @@ type Config struct {
 	Version     string
 	FSM         *fsm.FSM
 	Audit       *audit.Log
+	// AuditRetention is what the node applies to its log. Evidence packs report it.
+	AuditRetention audit.Retention
 	// Sinks are the audit sinks of the node's configuration.
 	Sinks   auditsink.Config
 	Engines []engine.Engine
@@ -263,6 +267,13 @@ func New(cfg Config) *Core {
 	rollout := &checklist.Store{Host: c.host, Effective: effect, Machines: c.machines, Rotations: rotations, Sinks: c.sinks}
 	c.detections = &detect.Store{Host: c.host, Mounts: c.mounts, Webhooks: webhooks, Log: cfg.Audit, Node: cfg.ID, Report: c.report}
 	replays := &replay.Store{Host: c.host, Mounts: c.mounts, Policies: &c.access, Identities: c.identities, Tokens: c.tokens, Log: cfg.Audit, Self: c.self(), Ask: c.ask}
+	packs := evidence.New(evidence.Parts{
+		Sources: collect.Sources{
+			Host: c.host, Mounts: c.mounts, Inventory: c.inventory, Identities: c.identities, Backups: c.backups, Effective: effect, Machines: c.machines,
+			Read: c.readAs, Log: cfg.Audit, Retention: cfg.AuditRetention, Self: c.self(), Ask: c.ask,
+		},
+		Checkpoints: c.checkpoints, Authority: c.authority, Raise: webhooks.Raise, Full: cfg.Full, Version: cfg.Version,
+	})
 	c.domains = []domain.Domain{
 		sys.New(c.host, c.mounts, c.authority, info).Domain(),
 		c.mounts.Domain(), c.identities.Domain(), c.tokens.Domain(), c.authority.Domain(), c.namespaces.Domain(), c.members.Domain(), c.quotas.Domain(), c.readers.Domain(), cubbyhole.New(c.tokens).Domain(), c.wrapped.Domain(), password.Domain(), ceremony.ShareDomain(c.ceremonies.Shown), lockout.Domain(),
@@ -277,6 +288,7 @@ func New(cfg Config) *Core {
 		syncs.Domain(),
 		c.AWSSessions.Domain(),
 		c.seals.Domain(),
+		packs.Domain(),
 		(&idtoken.Store{Host: c.host, Identities: c.identities, Gate: c.cutoffs}).Domain(),
 		c.JoinRule.Domain(),
 		found.Domain(),
@@ -287,7 +299,7 @@ func New(cfg Config) *Core {
 		{Records: engine.Declare(engine.RestoreNever, responsePrefix+"*"), Tidy: []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: surplusResponses}}},
 	}
 	c.inventory.Include(c.domains)
-	c.metrics = []prometheus.Collector{c.durations, c.approvals.Metric, reviews, rollout, enrollments, found, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, syncs, webhooks, orders, c.Replication}
+	c.metrics = []prometheus.Collector{c.durations, c.approvals.Metric, reviews, rollout, enrollments, found, packs, c.sinks, c.seals, c.checkpoints, c.backups, c.intents, rotations, syncs, webhooks, orders, c.Replication}
 
 	c.metrics = append(c.metrics, c.AWSSessions.Requests)
 	c.mounts.BuiltIn = c.builtInMounts()

@@ -128,6 +128,10 @@ func jobCases(t *testing.T) map[string]jobCase {
 				}
 			}
 		}},
+		"evidence": {5, func(r *response) {
+			r.op(engine.Write, "sys/evidence/schedules/gdpr", `{"interval": "1d"}`)
+			r.later(2 * time.Hour)
+		}},
 		"findings": {2, func(r *response) {
 			r.source("repo", "web")
 			r.report("repo", files(found("a", "first")))

@@ -43,6 +43,9 @@ var whole = map[string]string{
 	"sys/policies/unused/*":          "the rules of one policy",
 	"sys/breakglass/orders/+":        "one order",
 	"sys/breakglass/plan":            "a summary with a limit; the targets of an order have pages",
+	"sys/evidence/days":              "one small entry for each day since a time",
+	"sys/evidence/frameworks/+":      "one framework",
+	"sys/evidence/packs/+":           "one pack",
 	"sys/findings/id/+":              "one finding",
 	"sys/ha-status":                  "Vault's form of sys/members",
 	"sys/internal/ui/mounts":         "Vault's form of sys/mounts and sys/auth",
@@ -118,6 +121,10 @@ func fillLists(r *response) map[string]string {
 			r.Fatal("the token does not read")
 		}
 		said = r.propose(statement("path=secret/*", "rotate"))
+	}
+	for _, name := range []string{"gdpr", "pci"} {
+		r.op(engine.Write, "sys/evidence/schedules/"+name, `{"interval": "30d"}`)
+		r.op(engine.Write, "sys/evidence/packs", fmt.Sprintf(`{"framework": %q, "since": %q}`, name, time.Now().Add(-time.Hour).Format(time.RFC3339)))
 	}
 	r.source("a", "web")
 	r.source("b", "web")

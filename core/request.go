@@ -67,6 +67,8 @@ type Request struct {
 	readOnly bool
 	// standing says that the request belongs to a watch or restore, which was charged for already.
 	standing bool
+	// as is the caller of a read that the node itself sends, see readAs.
+	as *access.Caller
 	// instead runs in place of the route, for the restore of a single secret.
 	instead func(*state.Tx) error
 }
@@ -96,7 +98,9 @@ type Op struct {
 }
 
 // stranger reports whether the caller shows nothing that could tell who it is.
-func (r *Request) stranger() bool { return r.Token == "" && r.Certificate == nil && r.Method == "" }
+func (r *Request) stranger() bool {
+	return r.Token == "" && r.Certificate == nil && r.Method == "" && r.as == nil
+}
 
 func (r *Request) writes() bool {
 	if r.WrapTTL > 0 || r.held.id != "" {

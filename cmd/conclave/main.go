@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/breakglass"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/engines"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/evidence"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/findings"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/generic"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/govern"
@@ -41,7 +42,7 @@ func rootCommand() *cobra.Command {
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
 	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), awsapi.Command(), sync.Command(), engines.WebhookCommand(), scan.Command(), findings.Command())
 	cli.AddGroup(root, "Access control", govern.AccessCommand(), app.Command(), access.AuthCommand(), access.PolicyCommand(), access.ApprovalCommand(), access.TokenCommand(), namespace.Command())
-	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(node.DiagnoseCommand()), govern.ChecklistCommand(), auditlog.Command(), breakglass.Command(), kubernetes.Command())
+	cli.AddGroup(root, "Operations", node.ServerCommand(), operator.Command(node.DiagnoseCommand()), govern.ChecklistCommand(), auditlog.Command(), evidence.Command(), breakglass.Command(), kubernetes.Command())
 	root.Long = `Conclave is a secrets manager that runs as a replicated, encrypted cluster.
 
 Get started:

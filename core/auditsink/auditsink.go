@@ -33,6 +33,9 @@ const (
 	retention = 24 * time.Hour
 )
 
+// ByConfiguration is the author in the audit events about a node's own sinks.
+const ByConfiguration = "the node's configuration"
+
 // Config is what the node's configuration says about sinks.
 type Config struct {
 	// Sinks are the node's own, by name.

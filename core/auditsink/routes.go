@@ -1,16 +1,19 @@
 package auditsink
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit/sink"
+	"github.com/conclave-secrets/conclave/core/evidence/journal"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -93,7 +96,7 @@ func (s *Store) put(call *engine.Call, name string, settings *sink.Settings, dev
 	if replaces {
 		next.Previous, next.Since = old.id, old.Since
 		old.Retired, old.RetiredBy, old.Changes = call.Now.Unix(), call.Caller, sink.Changes(old.Sink, settings)
-		if err := old.save(tx); err != nil {
+		if err := cmp.Or(old.save(tx), noteChange(call, name, "changed "+strings.Join(old.Changes, ", "))); err != nil {
 			return err
 		}
 	}
@@ -101,6 +104,11 @@ func (s *Store) put(call *engine.Call, name string, settings *sink.Settings, dev
 		return err
 	}
 	return touch(tx, func(map[string]int64) {})
+}
+
+// noteChange records a change for evidence packs, because a retired version is kept for only a day.
+func noteChange(call *engine.Call, name, detail string) error {
+	return journal.Add(state.Whole(call.Tx), call.Now, journal.ChangedSink, &journal.Entry{Object: name, By: call.Caller, Detail: detail})
 }
 
 // fileOf returns the absolute path that a sink writes to, or "" if it is not a file.
@@ -166,7 +174,7 @@ func (s *Store) remove(call *engine.Call, name string) error {
 		return errNone
 	}
 	v.Retired, v.RetiredBy, v.Removed = call.Now.Unix(), call.Caller, true
-	if err := v.save(tx); err != nil {
+	if err := cmp.Or(v.save(tx), noteChange(call, name, "removed")); err != nil {
 		return err
 	}
 	return touch(tx, func(map[string]int64) {})

@@ -105,7 +105,7 @@ func (v *supervisor) noteAdded(name string, settings *sink.Settings, by string) 
 }
 
 func (v *supervisor) startConfigured() {
-	const by = "the node's configuration"
+	const by = ByConfiguration
 	cursors := v.Log.Cursors()
 	for _, name := range slices.Sorted(maps.Keys(v.Sinks)) {
 		id, settings := configuredPrefix+name, v.Sinks[name]

@@ -31,6 +31,8 @@ var recordKinds = slices.Concat(engine.DeclareLocal(signerPath), engine.Declare(
 
 var errOlderNodes = fault.New(fault.Precondition, "signed checkpoints require all nodes to be upgraded; the storage format in 'conclave operator status' must be at least %d", leastFormat)
 
+var errNoSigner = fault.New(fault.NotFound, "the cluster has no signing key yet; 'conclave audit checkpoint' creates it")
+
 type signer struct{ *peerv1.AuditSignerRecord }
 
 func (k signer) seed() *[audit.SeedSize]byte { return (*[audit.SeedSize]byte)(k.Seed) }
@@ -120,7 +122,7 @@ func readKeys(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*con
 	case !k.exists() && state.FormatOf(tx.View) < leastFormat:
 		return nil, errOlderNodes
 	case !k.exists():
-		return nil, fault.New(fault.NotFound, "the cluster has no signing key yet; 'conclave audit checkpoint' creates it")
+		return nil, errNoSigner
 	}
 	cluster := state.Cluster(tx.View.State())
 	keys := k.public(cluster)

@@ -177,6 +177,7 @@ var NoEgress = map[string][]string{
 		"write sys/breakglass/orders", "write sys/breakglass/orders/+/approve", "read sys/breakglass/drills",
 		"read sys/checklist", "job checklist", "read sys/access/who/*", "read sys/access/what", "read sys/access/crossings",
 		"write sys/access/exceptions", "write sys/access/reviews", "write sys/access/reviews/+/sign-off",
+		"write sys/evidence/packs", "job evidence",
 		"job deletions", "job rotation-policies", "job breakglass",
 	},
 	"manages the LDAP engine's configuration and roles, and returns no password": {

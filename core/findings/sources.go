@@ -8,6 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/evidence/journal"
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -123,7 +124,7 @@ func deleteSource(ctx context.Context, call *engine.Call, in *conclavev1.Nothing
 	}
 	tx.Delete(sourcesPrefix + call.Path)
 	touch(tx)
-	return in, nil
+	return in, journal.Add(tx, call.Now, journal.RemovedSource, &journal.Entry{Object: call.Path, By: call.Caller, Detail: "deleted with its findings"})
 }
 
 func allSources(v *state.View) (all []*peerv1.FindingSourceRecord, err error) {

@@ -253,3 +253,13 @@ func Domain() domain.Domain {
 		engine.Handle(engine.Write, "locked-users/*", "unlock a name, at locked-users/ACCESSOR/unlock/NAME", unlockUser),
 	}}
 }
+
+// Rule returns after how many failed logins an auth method locks a name, and for how long. Both are
+// 0 if it never does.
+func Rule(m *mount.Mount) (failures uint32, duration time.Duration) {
+	c := m.Config.GetUserLockoutConfig()
+	if c.GetLockoutDisable() {
+		return 0, 0
+	}
+	return cmp.Or(c.GetLockoutThreshold(), usualThreshold), cmp.Or(time.Duration(c.GetLockoutDuration())*time.Second, usualDuration)
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/authority"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/evidence/journal"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/secret"
@@ -217,8 +218,10 @@ func (s *Store) destroy(tx *state.Tx, name string, record *peerv1.NamespaceRecor
 	if out.Statement, err = proto.Marshal(statement); err != nil {
 		return nil, err
 	}
-	out.Signature, out.Authority, out.Proofs, err = s.authority.Attest(tx, out.Statement)
-	return out, err
+	if out.Signature, out.Authority, out.Proofs, err = s.authority.Attest(tx, out.Statement); err != nil {
+		return nil, err
+	}
+	return out, journal.Add(tx, now, journal.DeletedNamespace, &journal.Entry{Object: name, Receipt: out})
 }
 
 var recordKinds = slices.Concat(

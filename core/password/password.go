@@ -3,11 +3,13 @@ package password
 
 import (
 	"context"
+	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/evidence/journal"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/password"
@@ -57,10 +59,26 @@ func writePasswordPolicy(_ context.Context, call *engine.Call, in *conclavev1.Pa
 	if err := policy.CheckName(call.Path); err != nil {
 		return nil, err
 	}
-	if _, err := rulesOf(in); err != nil {
+	rules, err := rulesOf(in)
+	if err == nil {
+		err = noteShortening(call, rules.Length)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return new(conclavev1.Nothing), state.Write(state.Whole(call.Tx), passwordsPrefix+call.Path, in, 0)
+}
+
+// noteShortening records for evidence packs that a policy now generates shorter passwords.
+func noteShortening(call *engine.Call, length int) error {
+	tx := state.Whole(call.Tx)
+	before, err := In(tx)(call.Path)
+	if err != nil || before.Length <= length { // a new policy loosens nothing
+		return nil
+	}
+	return journal.Add(tx, call.Now, journal.LoosenedPolicy, &journal.Entry{
+		Object: "sys/policies/password/" + call.Path, By: call.Caller, Detail: fmt.Sprintf("length lowered from %d to %d", before.Length, length),
+	})
 }
 
 func rulesOf(p *conclavev1.PasswordPolicy) (*password.Rules, error) {

@@ -153,6 +153,9 @@ func (s *Store) writePolicy(ctx context.Context, call *engine.Call, in *conclave
 		return nil, err
 	}
 	tx := state.Whole(call.Tx)
+	if err := noteLoosening(call, p.Name, p); err != nil {
+		return nil, err
+	}
 	if err := writeTerms(tx, p.Name, &peerv1.RotationTerms{Author: cutoff.AuthorOf(ctx, call), Binding: binding}); err != nil {
 		return nil, err
 	}
@@ -174,6 +177,9 @@ func deletePolicy(_ context.Context, call *engine.Call, _ *conclavev1.RotationRe
 	tx := state.Whole(call.Tx)
 	if tx.View.RevisionOf(policiesPrefix+call.Path) == 0 {
 		return nil, errNoPolicy
+	}
+	if err := noteLoosening(call, call.Path, nil); err != nil {
+		return nil, err
 	}
 	tx.Delete(policiesPrefix + call.Path)
 	tx.Delete(termsPrefix + call.Path)

@@ -142,6 +142,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	ssh setup,
 	approval approve, approval cancel, approval deny, approval lift, approval list, approval require, approval requirements, approval show,
 	policy diff, policy history, policy rollback,
+	evidence create, evidence download, evidence list, evidence schedule delete, evidence schedule list, evidence schedule set, evidence sign-off, evidence verify,
 	transit create, transit decrypt, transit delete, transit disable, transit enable, transit encrypt, transit jwks, transit jwt, transit list, transit receipt,
 	transit retire, transit rewrap, transit rotate, transit show, transit sign, transit undelete, transit usage, transit verify, transit verify-receipt,
 	pki acme eab, pki acme enable,

@@ -23,12 +23,14 @@ import (
 	"filippo.io/age/armor"
 	"github.com/spf13/cobra"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 )
 
 func snapshotRehearse() *cobra.Command {
-	return &cobra.Command{
+	var record bool
+	c := &cobra.Command{
 		Use: "rehearse [FILE]", Short: "Test a snapshot by restoring it to a temporary cluster", Args: cli.Positional("[FILE]"),
 		Long: `Test a snapshot by restoring it to a temporary single-node cluster on this
 machine. The command compares the result with the snapshot, reports the restore
@@ -48,9 +50,16 @@ uses the latest scheduled snapshot, from the bucket or a local directory.`,
 			if err != nil {
 				return err
 			}
+			if record {
+				if err := out.record(c); err != nil {
+					return fmt.Errorf("the rehearsal succeeded, but was not recorded: %w", err)
+				}
+			}
 			return cli.Show(c, out, out.text())
 		},
 	}
+	c.Flags().BoolVar(&record, "record", false, "record a successful rehearsal in your cluster, for evidence packs")
+	return c
 }
 
 // rehearsalSource is a snapshot at a path or URL. Fetch is nil for a file on this machine.
@@ -96,6 +105,18 @@ type rehearsal struct {
 	Sealed  []string `json:"sealed_namespaces,omitempty"`
 	Seconds float64  `json:"restore_seconds"`
 	Total   float64  `json:"total_seconds"`
+	// cluster is the ID of the cluster that saved the snapshot.
+	cluster string
+}
+
+func (r *rehearsal) record(c *cobra.Command) error {
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return err
+	}
+	return cluster.Evidence().RecordRehearsal(c.Context(), &conclavev1.RestoreRehearsal{
+		Snapshot: r.Archive, ClusterId: r.cluster, Records: r.Records, RestoreSeconds: uint64(r.Seconds) + 1,
+	})
 }
 
 func (r *rehearsal) text() cli.Sections {
@@ -155,6 +176,7 @@ func rehearse(c *cobra.Command, source rehearsalSource) (*rehearsal, error) {
 
 	var known struct {
 		Threshold uint32 `json:"threshold"`
+		Cluster   string `json:"cluster_id"`
 	}
 	if err := s.answer(&known, nil, "operator", "snapshot", "verify", archive); err != nil {
 		return nil, err
@@ -187,7 +209,7 @@ func rehearse(c *cobra.Command, source rehearsalSource) (*rehearsal, error) {
 	if err := holds.compare(back); err != nil {
 		return nil, err
 	}
-	return &rehearsal{source.name, back, holds.Sealed, took.Seconds(), (ready + took).Seconds()}, nil
+	return &rehearsal{source.name, back, holds.Sealed, took.Seconds(), (ready + took).Seconds(), known.Cluster}, nil
 }
 
 // sandbox is a cluster of one node in a folder of its own. Its only key share is in the memory of

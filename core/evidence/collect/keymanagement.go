@@ -1,0 +1,141 @@
+package collect
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/internal/evidencepack"
+)
+
+var keyManagementItem = definition{
+	evidencepack.PolicyItem, "Key management policy", (*item).keyManagement,
+	"The keyring rotates automatically. No rotation policy is paused or allows a greater age than the framework, and no password policy allows a shorter password.",
+}
+
+func (it *item) keyManagement() {
+	it.section("Generation",
+		"Keys and passwords that Conclave generates come from the operating system's cryptographic random number generator.",
+		"Generated passwords follow the password policy that their rotation policy or connection names.")
+	it.section("Storage",
+		"Stored secrets and keys are encrypted with XAES-256-GCM before they are replicated or written to disk, with separate keys for each namespace.",
+		"The root key encrypts the keyring. It is not stored in plaintext, and a node erases it from memory when it is sealed.")
+	it.describeCustody()
+	it.section("Distribution",
+		"Nodes authenticate each other with mutual TLS. A node receives the root key only as a member of the cluster, encrypted with ML-KEM-768 and X25519.",
+		"A transit key can be exported only if it is marked as exportable. The stored private key of an issuer cannot be exported.")
+	it.describeCryptoperiods()
+	it.describeRetirement()
+	it.section("Protection against substitution",
+		"Encryption binds each stored record to its name, so a record that was altered or swapped does not decrypt.",
+		"A request that changes a key needs a permission, and is recorded in the audit log.")
+	rotation := it.table("rotation-policies", "Rotation policies", "namespace", "policy", "selects", "maximum_age", "renew_before", "schedule", "rotator", "password_policy")
+	passwords := it.table("password-policies", "Password policies", "namespace", "policy", "length", "character_sets")
+	for _, namespace := range it.namespaces() {
+		it.checkRotationPolicies(namespace, rotation)
+		it.checkPasswordPolicies(namespace, passwords)
+	}
+	it.notCovered("Organizational procedures: appointing custodians, approving this policy, and guidance for customers who share keys.")
+}
+
+func (it *item) section(title string, statements ...string) {
+	it.pack.Policy = append(it.pack.Policy, evidencepack.Section{Title: title, Statements: statements})
+}
+
+func (it *item) describeCustody() {
+	var all []string
+	switch p, known := it.shares(); {
+	case known && p.Threshold == 1:
+		all = append(all, "A single key share recovers the root key, so there is no split knowledge.")
+	case known:
+		all = append(all, fmt.Sprintf("The root key is split into %d key shares. Unsealing with shares, a rekey and adding a seal each need %d of them.", p.Shares, p.Threshold))
+	}
+	for _, s := range it.seals() {
+		all = append(all, fmt.Sprintf("The seal %s (%s %s) also protects the root key, and lets nodes unseal without key shares.", s.Name, s.Type, s.Key))
+	}
+	if pair := read[*conclavev1.ReplicationStatus](it, "", "sys/dr/status", nil); pair.GetRequireConsent() {
+		all = append(all, "Pairing a follower cluster, which receives the keyring, needs the consent of the key custodians.")
+	} else if pair != nil {
+		all = append(all, "An operator can pair a follower cluster, which receives the keyring, without the key custodians.")
+	}
+	it.section("Split knowledge and dual control", all...)
+}
+
+func (it *item) describeCryptoperiods() {
+	const at = "sys/rotate/config"
+	limit := it.want.MaxKeyAgeSeconds
+	fix := fmt.Sprintf("write %s enabled=true interval=%d", at, limit)
+	var all []string
+	switch c := read[*conclavev1.RotateSettings](it, "", at, nil); {
+	case c == nil:
+	case !c.GetEnabled():
+		all = append(all, "The keyring is rotated only manually.")
+		it.violation("", at, "Automatic rotation of the keyring is disabled.", fix)
+	default:
+		all = append(all, fmt.Sprintf("The keyring is rotated after %s or %d writes. Stored records are then re-encrypted.", duration(c.GetInterval()), c.GetMaxOperations()))
+		if c.GetInterval() > limit {
+			it.violation("", at, fmt.Sprintf("The keyring is rotated after %s, and the limit is %s.", duration(c.GetInterval()), duration(limit)), fix)
+		}
+	}
+	if term, known := it.keyTerm(); known {
+		all = append(all, fmt.Sprintf("The current key term is number %d, in use since %s.", term.Term, date(term.Installed)))
+	}
+	it.section("Cryptoperiods", append(all, "Secrets and transit keys are due for rotation under the rotation policies below, or on their own schedule.")...)
+}
+
+func (it *item) describeRetirement() {
+	all := []string{"Destroying a transit key or deleting a namespace produces a signed receipt, which names the snapshots that still have the key."}
+	if r := it.readiness(); r.GetSettings() != nil {
+		all = append(all, fmt.Sprintf("After a compromise, a break-glass order revokes and rotates credentials. It needs %d of these approvers: %s.",
+			r.Settings.Threshold, list(approversOf(r))))
+	} else if r != nil {
+		all = append(all, "No approvers are configured for emergency revocation.")
+	}
+	it.section("Replacement and destruction", all...)
+}
+
+func selectorOf(p *conclavev1.RotationPolicy) string {
+	var terms []string
+	for _, term := range [][2]string{{"path", p.Path}, {"class", p.Class}, {"owner", p.Owner}, {"environment", p.Environment}, {"sensitivity", p.Sensitivity}} {
+		if term[1] != "" {
+			terms = append(terms, term[0]+"="+term[1])
+		}
+	}
+	return cmp.Or(list(terms), "everything")
+}
+
+func (it *item) checkRotationPolicies(namespace string, t *evidencepack.Table) {
+	const directory = "sys/rotation/policies"
+	for name, p := range readEach[*conclavev1.RotationPolicy](it, namespace, directory) {
+		t.Add(namespace, name, selectorOf(p), duration(p.MaxAgeSeconds), duration(p.RenewBeforeSeconds), p.Schedule, cmp.Or(p.Rotator, "manual"), p.PasswordPolicy)
+		limit, object, fix := it.maxAge(p.Class, ""), directory+"/"+name, "rotation policy "+quote(name)
+		if p.Class == "" { // it may select only keys; the item rotation checks each age
+			limit = max(limit, it.want.MaxKeyAgeSeconds)
+		}
+		switch {
+		case p.MaxAgeSeconds > limit:
+			problem := fmt.Sprintf("It allows an age of %s, and the limit is %s.", duration(p.MaxAgeSeconds), duration(limit))
+			it.violation(namespace, object, problem, fix+" max_age="+duration(it.maxAge(p.Class, "")))
+		case p.Paused || p.Suspended != nil:
+			it.violation(namespace, object, "It is paused or suspended, and rotates nothing.", fix+" paused=false")
+		}
+	}
+}
+
+func (it *item) checkPasswordPolicies(namespace string, t *evidencepack.Table) {
+	const directory = "sys/policies/password"
+	for name, p := range readEach[*conclavev1.PasswordPolicy](it, namespace, directory) {
+		object := directory + "/" + name
+		rules, err := policy.ParsePassword(p.Policy)
+		if it.failed(namespace, object, err) {
+			continue
+		}
+		t.Add(namespace, name, strconv.Itoa(rules.Length), strconv.Itoa(len(rules.Charsets)))
+		if least := int(it.want.MinPasswordLength); rules.Length < least {
+			problem := fmt.Sprintf("Its passwords have %d characters, and %d are required.", rules.Length, least)
+			it.violation(namespace, object, problem, "write "+quote(object)+" policy=@FILE")
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package collect
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+var revocationItem = definition{
+	"revocation", "Emergency revocation", (*item).revocation,
+	"Enough approvers can sign a break-glass order, a drill has passed recently, and no order is unfinished after a day.",
+}
+
+// orderTime is how many seconds an order may take.
+const orderTime = 24 * 60 * 60
+
+func (it *item) readiness() *conclavev1.BreakGlassReadiness {
+	return read[*conclavev1.BreakGlassReadiness](it, "", "sys/breakglass/settings", nil)
+}
+
+func approversOf(r *conclavev1.BreakGlassReadiness) (names []string) {
+	for _, a := range r.Settings.GetApprovers() {
+		names = append(names, a.Name)
+	}
+	return names
+}
+
+func (it *item) revocation() {
+	if r := it.readiness(); r != nil {
+		it.checkReadiness(r)
+	}
+	t := it.table("orders", "Drills and orders", "order", "kind", "incident", "actions", "selector", "state", "approved_by", "proposed", "seconds_to_finish")
+	timeline := it.table("timelines", "Timelines", "order", "time", "event", "detail")
+	for _, o := range read[*conclavev1.Orders](it, "", "sys/breakglass/orders", nil).GetOrders() {
+		s, proposed := o.Statement, timeOf(o.Timeline[0].Time)
+		unfinished := o.State == order.Running || o.State == order.Residual
+		if !unfinished && timeOf(o.Timeline[len(o.Timeline)-1].Time).Before(it.Since) {
+			continue
+		}
+		kind, took := "order", ""
+		if s.Drill {
+			kind = "drill"
+		}
+		var approvers []string
+		for _, a := range o.Approvals {
+			approvers = append(approvers, a.Name)
+		}
+		for _, e := range o.Timeline {
+			timeline.Add(s.Id, stamp(e.Time), e.Event, e.Detail)
+			if e.Event == order.Done {
+				took = fmt.Sprintf("%.1f", timeOf(e.Time).Sub(proposed).Seconds())
+			}
+		}
+		t.Add(s.Id, kind, s.Incident, list(s.Actions), list(s.Selector), o.State, list(approvers), evidencepack.Stamp(proposed), took)
+		if unfinished && !s.Drill && it.olderThan(proposed, orderTime) {
+			it.violation("", "order "+s.Id, fmt.Sprintf("The order for %s of %s is still %s.", s.Incident, date(proposed), o.State), "breakglass status "+s.Id)
+		}
+	}
+	it.notCovered("Orders from before a restore into a new cluster, and orders that the cluster no longer keeps. The audit log has them.")
+}
+
+func (it *item) checkReadiness(r *conclavev1.BreakGlassReadiness) {
+	approvers, required := approversOf(r), int(r.Settings.GetThreshold())
+	it.table("readiness", "Readiness", "approvers", "required", "unavailable", "last_passed_drill").
+		Add(list(approvers), strconv.Itoa(required), list(r.Unable), stamp(r.LastDrill))
+	const settings, setup = "sys/breakglass/settings", "breakglass setup --approvers NAMES --threshold N"
+	switch able := len(approvers) - len(r.Unable); {
+	case r.Settings == nil:
+		it.violation("", settings, "No approvers are configured.", setup)
+	case able < required:
+		it.violation("", settings, fmt.Sprintf("An order needs %d approvers, but only %d can sign.", required, able), setup)
+	}
+	limit := it.want.DrillIntervalSeconds
+	if limit = min(limit, cmp.Or(r.Settings.GetDrillIntervalSeconds(), limit)); it.olderThan(timeOf(r.LastDrill), limit) {
+		it.violation("", "sys/breakglass/drills", "No drill has passed within "+duration(limit)+".", "breakglass drill")
+	}
+}

@@ -1,0 +1,91 @@
+package collect
+
+import (
+	"fmt"
+	"slices"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/span"
+)
+
+var rotationItem = definition{
+	"rotation", "Rotation", (*item).rotation,
+	"Every stored secret and key has a rotation policy or schedule. None is compromised, expired, overdue or older than the framework allows, " +
+		"and no rotation has failed.",
+}
+
+// rotationStates returns the rotation report of a namespace.
+func (it *item) rotationStates(namespace string) []*conclavev1.RotationState {
+	it.credentials(namespace) // the report leaves out what the author may not see, without saying so
+	return read[*conclavev1.RotationReport](it, namespace, "sys/rotation/report", nil).GetSecrets()
+}
+
+func (it *item) rotation() {
+	t := it.table("ages", "Age against policy", "namespace", "path", "kind", "policy", "last_changed", "age_in_days", "due", "generation", "notes")
+	for _, namespace := range it.namespaces() {
+		for _, s := range it.rotationStates(namespace) {
+			if isIssued(s.Kind) || s.Kind == engine.KindIssuer {
+				continue
+			}
+			t.Add(namespace, s.Path, s.Kind, s.Policy, stamp(s.Rotated), it.ageInDays(timeOf(s.Rotated)), stamp(s.Due), fmt.Sprint(s.Generation), list(s.Notes))
+			it.checkRotation(namespace, s)
+		}
+	}
+	if len(t.Rows)+len(it.Gaps) == 0 {
+		it.gap("", "The cluster stores nothing to rotate.")
+	}
+	it.listRotations()
+	it.notCovered("Leases and issued certificates, which expire instead. Issuers are in the cryptographic inventory.",
+		"The list of rotations has those by a rotator. Manual changes and an engine's own schedule show only in the age and generation.")
+}
+
+// maxAge is the framework's limit for a class of secrets or a kind of credentials.
+func (it *item) maxAge(class, kind string) uint64 {
+	if kind == engine.KindTransitKey || class == "encryption-key" {
+		return it.want.MaxKeyAgeSeconds
+	}
+	return it.want.MaxSecretAgeSeconds
+}
+
+func (it *item) checkRotation(namespace string, s *conclavev1.RotationState) {
+	has := func(note string) bool { return slices.Contains(s.Notes, note) }
+	report := func(problem, command string, e *exception) {
+		it.risk(namespace, s.Path, problem, command+quote(s.Path), e)
+	}
+	const rotate, explain, cover = "rotation now ", "rotation why ", "rotation policy NAME max_age=90d path="
+	e, limit := rotationException(s), it.maxAge(s.Class, s.Kind)
+	switch {
+	case has("compromised"):
+		report("Its value was declared compromised.", rotate, nil)
+	case has("expired"):
+		report("It expired on "+date(timeOf(s.Expires))+".", rotate, nil)
+	case has("failed"): // the message is another system's, and could quote anything
+		report("Its last rotation failed.", explain, e)
+	case has("no-policy"):
+		report("No rotation policy applies to it.", cover, e)
+	case has("overdue"), s.Due != nil && it.olderThan(timeOf(s.Due), lateness):
+		report("Its rotation was due on "+date(timeOf(s.Due))+".", rotate, e)
+	case has("age-unknown"):
+		it.gap(namespace, "The age of %s is unknown.", s.Path)
+	case s.Due == nil:
+		report("The policy "+s.Policy+" never makes it due.", cover, e)
+	case it.olderThan(timeOf(s.Rotated), limit):
+		report("It is older than "+duration(limit)+".", rotate, e)
+	}
+}
+
+// lateness is how many seconds a rotation may take where the report has no note: under an
+// exception, or on an engine's own schedule.
+const lateness = 60 * 60
+
+func (it *item) listRotations() {
+	t := it.table("history", "Rotations during the period", "time", "namespace", "path", "node")
+	entries, cutOff := it.search("sys/rotation/finished", &conclavev1.AuditSearchRequest{Kind: "event", AllNamespaces: true})
+	for _, e := range entries {
+		t.Add(stamp(e.Time), e.Namespace, e.Details["path"], e.Node)
+	}
+	if !cutOff.IsZero() {
+		it.notCovered("The list of rotations begins at " + span.Date(cutOff) + "; the audit log has the earlier ones.")
+	}
+}
