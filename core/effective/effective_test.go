@@ -87,7 +87,9 @@ func TestIndirectAccess(t *testing.T) {
 	role(s, "launcher", allow("auth/approle/role/deploy*", "read")+allow("auth/approle/role/deployer/secret-id", "update"))
 	role(s, "author", allow("sys/policies/acl/auth*", "update"))
 	role(s, "parent", allow("auth/token/create", "update")+allow("identity/*", "update")) // neither has sudo
-	role(s, "relabeler", allow("secret/metadata/*", "update")+`path "secret/data/*" { capabilities = ["read"], environment = ["dev"] }`)
+	role(s, "relabeler", allow("secret/metadata/*", "update"))
+	s.Policy("dev", allow("secret/data/*", "read")+`environment = "dev"`)
+	s.Write("auth/approle/role/relabeler", `{"token_policies": ["relabeler", "dev"]}`)
 	expect(s, "secret/data/db",
 		`app \[read] role`,
 		`author \[read change] can grant access with sys/policies/acl/auth\*`,
@@ -160,6 +162,20 @@ func TestTokensKeepTheirPoliciesUntilTheEntityIsDisabled(t *testing.T) {
 	expect(s, "secret/db", `token:\w+ \[read]`)
 	s.Write(fmt.Sprint("identity/entity/id/", entity), `{"disabled": true}`)
 	expect(s, "secret/db")
+}
+
+func TestCopiesAndApprovals(t *testing.T) {
+	t.Parallel()
+	s := setUp(t)
+	s.Secret("db", "web", "prod")
+	role(s, "app", allow("secret/data/db", "read"))
+	s.Write("sys/copies/imported", `{"store": "aws", "location": "eu-west-1", "originals": [{"path": "secret/db", "name": "db", "version": "1"}]}`)
+	if got := who(s, "secret/db").Copies; len(got) != 1 || !strings.HasPrefix(got[0], "aws eu-west-1 db") {
+		t.Errorf("copies: %q", got)
+	}
+	s.Person("bob")
+	s.Write("sys/approval-requirements/secret/db", `{"approvers": ["bob"]}`)
+	expect(s, "secret/db", `app \[read] role; with approval`)
 }
 
 func TestTenantsDoNotSeeIdentitiesAboveThem(t *testing.T) {

@@ -52,9 +52,8 @@ func (w *world) rule() string {
 	if w.random.IntN(6) == 0 {
 		return fmt.Sprintf("path %q { capabilities = [\"deny\"] }\n", path)
 	}
-	return fmt.Sprintf("path %q {\ncapabilities = [%s]\n%s\n}\n", path,
-		w.pick(`"read"`, `"read"`, `"read", "update"`, `"patch"`, `"create", "list"`, `"delete"`),
-		w.pick("", "", "", `environment = ["prod"]`, `environment = ["dev"]`))
+	return fmt.Sprintf("path %q { capabilities = [%s] }\n", path,
+		w.pick(`"read"`, `"read"`, `"read", "update"`, `"patch"`, `"create", "list"`, `"delete"`))
 }
 
 func newWorld(t *testing.T, seed uint64) *world {
@@ -65,7 +64,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		w.secrets = append(w.secrets, name)
 	}
 	for i := range policyCount {
-		w.Policy(fmt.Sprint("p", i), w.rule()+w.rule())
+		w.Policy(fmt.Sprint("p", i), w.rule()+w.rule()+w.pick("", "", "", `environment = "prod"`, `environment = "dev"`))
 	}
 	w.addGroups(w.addRoles())
 
