@@ -36,7 +36,7 @@ func TestEngineRoutesAreListedForEgress(t *testing.T) {
 		listed = append(append(listed, e.Route), e.Via...)
 	}
 	for _, name := range listed {
-		builtIn := strings.HasPrefix(name, "job ") || strings.Contains(name, " sys/") || strings.Contains(name, " cubbyhole/")
+		builtIn := strings.HasPrefix(name, "job ") || strings.Contains(name, " sys/") || strings.Contains(name, " cubbyhole/") || strings.Contains(name, " identity/")
 		if !builtIn && !routes[name] {
 			t.Errorf("%q is listed, but there is no such route", name)
 		}

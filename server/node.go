@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/auth/approle"
+	awsauth "github.com/conclave-secrets/conclave/auth/aws"
 	"github.com/conclave-secrets/conclave/auth/cert"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
@@ -30,6 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/aws"
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
@@ -53,6 +55,7 @@ import (
 var engines = []engine.Engine{
 	kv.Engine(),
 	kv1.Engine(),
+	aws.Engine(),
 	database.Engine(),
 	ldap.Engine(),
 	acme.Extend(pki.Engine()),
@@ -64,6 +67,7 @@ var engines = []engine.Engine{
 // methods are the kinds of auth methods. A new one is a folder and a line here.
 var methods = []engine.Engine{
 	approle.Engine(),
+	awsauth.Engine(),
 	cert.Engine(),
 	jwt.Engine(),
 	jwt.OIDC(),

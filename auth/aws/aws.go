@@ -8,7 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -27,12 +27,12 @@ type (
 )
 
 // Engine returns the method.
-func Engine() engine.Engine { return New(account.Internet) }
+func Engine() engine.Engine { return New(awsaccount.Internet) }
 
-type method struct{ network account.Network }
+type method struct{ network awsaccount.Network }
 
 // New returns the method on another network.
-func New(network account.Network) engine.Engine {
+func New(network awsaccount.Network) engine.Engine {
 	m := &method{network}
 	login := engine.Handle(engine.Write, "login", "log in with a signed STS request", m.login).LoggingIn()
 	login.Anonymous = true

@@ -12,7 +12,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
+	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -20,10 +21,10 @@ import (
 func configRoutes() []engine.Route {
 	return []engine.Route{
 		engine.Handle(engine.Write, clientPath, "configure the server ID and the access to AWS", writeClient),
-		engine.Handle(engine.Read, clientPath, "read the configuration", readClient).Shaped(account.WithoutSecret),
+		engine.Handle(engine.Read, clientPath, "read the configuration", readClient).Shaped(awsaccount.WithoutSecret),
 		engine.Handle(engine.Delete, clientPath, "delete the configuration, which stops all logins", deleteClient),
 		engine.Handle(engine.Write, identityPath, "configure aliases and metadata", writeIdentity),
-		engine.Handle(engine.Read, identityPath, "read the configuration of aliases and metadata", readIdentity),
+		engine.Handle(engine.Read, identityPath, "read the configuration of aliases and metadata", readIdentity).Shaped(identityShape),
 	}
 }
 
@@ -52,7 +53,7 @@ func writeClient(_ context.Context, call *engine.Call, in *config) (*conclavev1.
 	case slices.ContainsFunc(c.AllowedStsHeaderValues, unsafe):
 		return nil, invalid("allowed_sts_header_values must be header names other than Accept, Content-Encoding, Transfer-Encoding and X-Amz-Target")
 	}
-	if err := cmp.Or(account.Check(call, c), account.CheckKeptKey(before, c, in)); err != nil {
+	if err := cmp.Or(awsaccount.Check(call, c), awsaccount.CheckKeptKey(before, c, in)); err != nil {
 		return nil, err
 	}
 	return new(conclavev1.Nothing), engine.Store(call.Tx, clientPath, c)
@@ -64,7 +65,7 @@ func readClient(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*c
 		return nil, cmp.Or[error](err, fault.New(fault.NotFound, "the auth method is not configured"))
 	}
 	c.SecretKey, c.MaxRetries = "", cmp.Or(c.MaxRetries, proto.Int32(-1))
-	if c.IdentityTokenIssuer, c.IdentityTokenSubject, err = account.Federated(call, c); err != nil {
+	if c.IdentityTokenIssuer, c.IdentityTokenSubject, err = awsaccount.Federated(call, c); err != nil {
 		call.Warn("%s", fault.From(err).Msg)
 	}
 	return c, nil
@@ -82,6 +83,12 @@ var (
 		"account_id", "auth_type", "canonical_arn", "client_arn", "client_user_id",
 		"inferred_aws_region", "inferred_entity_id", "inferred_entity_type", "inferred_hostname",
 	}
+)
+
+// identityShape has the default of ec2_alias, without which each Terraform plan shows a change.
+var identityShape = engine.Changed(
+	func(fields map[string]any) { fields["ec2_alias"] = "role_id" },
+	func(t schema.Type) schema.Type { return t.With(schema.String("ec2_alias", schema.Compatibility)) },
 )
 
 func readIdentity(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.AWSAuthIdentity, error) {

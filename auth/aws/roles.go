@@ -14,7 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -130,14 +130,14 @@ var errNoCredentials = fault.New(fault.Precondition, "the auth method cannot loo
 // lookUp returns the paths and unique IDs of users and roles.
 func (m *method) lookUp(ctx context.Context, call *engine.Call, arns ...aws.ARN) ([]aws.Principal, error) {
 	c, _, err := engine.Load(call.Tx, clientPath, new(config))
-	if err != nil || !account.HasCredentials(c) {
+	if err != nil || !awsaccount.HasCredentials(c) {
 		return nil, cmp.Or[error](err, errNoCredentials)
 	}
 	own, err := m.network.Connect(call, c, "")
 	if err != nil {
 		return nil, err
 	}
-	clients := map[string]*account.Clients{}
+	clients := map[string]*awsaccount.Clients{}
 	for _, arn := range arns {
 		other, ok, err := accounts.Find(call.Tx, arn.Account)
 		if err != nil {
@@ -147,7 +147,7 @@ func (m *method) lookUp(ctx context.Context, call *engine.Call, arns ...aws.ARN)
 			clients[arn.Account] = own.Assuming(other.StsRole, other.ExternalId)
 		}
 	}
-	return account.Ask(ctx, call, fmt.Sprint(arns), func(ctx context.Context) (all []aws.Principal, _ error) {
+	return awsaccount.Ask(ctx, call, fmt.Sprint(arns), func(ctx context.Context) (all []aws.Principal, _ error) {
 		for _, arn := range arns {
 			p, err := clients[arn.Account].IAM.Principal(ctx, arn.Type, arn.Name())
 			switch {

@@ -20,7 +20,7 @@ func (i *importer) findStrangers(ctx context.Context) error {
 	for _, at := range slices.Sorted(maps.Keys(i.methods)) {
 		m := i.methods[at]
 		there := i.here[strings.TrimPrefix(at, "auth/")+"/"]
-		if there == nil { // a dry run does not make it
+		if there == nil && m.Type != "aws" { // a dry run does not make it, but must report the AWS settings
 			continue
 		}
 		reason, err := i.otherCallers(ctx, at, m, there)
@@ -44,6 +44,12 @@ func (i *importer) otherCallers(ctx context.Context, at string, m, there *method
 		}
 		return fmt.Sprintf("%s was not imported from this source, so the same name may identify somebody else: if the names match, write imported_from=%q to sys/%s/tune and run the import again",
 			at, m.Accessor, at), nil
+	case "aws":
+		reason, err := i.awsMethod(ctx, at)
+		if errors.Is(err, errForbidden) {
+			return "the source token has no permission to read " + at + "/config/*", nil
+		}
+		return reason, err
 	case "cert":
 		return i.otherRole(ctx, at+"/certs", "certificate", "move it to another auth method")
 	case "token", "ns_token":

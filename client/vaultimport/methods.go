@@ -15,6 +15,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/approle"
+	"github.com/conclave-secrets/conclave/auth/aws"
 	"github.com/conclave-secrets/conclave/auth/cert"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
@@ -32,6 +33,7 @@ type methodKind struct {
 
 var methodKinds = map[string]methodKind{
 	"approle":    {approle.Engine(), false, "role"},
+	"aws":        {aws.Engine(), false, "role"},
 	"cert":       {cert.Engine(), true, "certs"},
 	"jwt":        {jwt.Engine(), true, "role"},
 	"kubernetes": {kubernetes.Engine(), true, "role"},

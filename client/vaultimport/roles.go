@@ -234,17 +234,13 @@ var quotaRoute = routeOf(new(conclavev1.RateLimitQuota))
 
 // others names what has no place in the cluster, apart from mounts and auth methods.
 func (i *importer) others(ctx context.Context) error {
-	for folder, reason := range map[string]string{
-		"identity/oidc/client": "Conclave is not an OIDC provider",
-		"identity/oidc/role":   "Conclave does not issue identity tokens",
-	} {
-		names, err := i.from.list(ctx, folder)
-		if err != nil && !i.forbidden(folder, err) {
-			return err
-		}
-		if len(names) > 0 {
-			i.left(folder, "%s", reason)
-		}
+	const folder = "identity/oidc/client"
+	clients, err := i.from.list(ctx, folder)
+	if err != nil && !i.forbidden(folder, err) {
+		return err
+	}
+	if len(clients) > 0 {
+		i.left(folder, "Conclave is not an OIDC provider")
 	}
 	names, err := i.from.list(ctx, "sys/namespaces")
 	if err != nil {

@@ -70,7 +70,7 @@ func (i *importer) wants(path string, m mount) bool {
 }
 
 func (i *importer) engine(ctx context.Context, path string, m, ours mount) error {
-	keepsType := m.Type == "database" || m.Type == "transit" || isAuthority(m)
+	keepsType := m.Type == "aws" || m.Type == "database" || m.Type == "transit" || isAuthority(m)
 	if m.Type == "totp" {
 		i.left(path, "Vault does not export TOTP keys; enable the totp engine and enroll them again")
 		return nil
@@ -111,6 +111,8 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 		return i.authority(ctx, path, m.Type)
 	}
 	switch m.Type {
+	case "aws":
+		return i.awsMount(ctx, path)
 	case "database":
 		return i.databases(ctx, path)
 	case "transit":

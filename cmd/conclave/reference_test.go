@@ -73,6 +73,8 @@ var variables = []struct {
 		{"CONCLAVE_TOKEN_FILE", "File with a token. It is read again for each request."},
 		{"CONCLAVE_AUTH", "Auth method that authenticates each request without a login, such as `auth/jwt`."},
 		{"CONCLAVE_ROLE", "Role of the auth method in `CONCLAVE_AUTH`."},
+		{"CONCLAVE_AWS_SERVER_ID", "Server ID of the AWS auth method. With `CONCLAVE_AUTH`, each request is authenticated by the IAM identity of the process."},
+		{"CONCLAVE_AWS_REGION", "Region of STS that AWS logins are signed for. The default is the global endpoint."},
 		{"CONCLAVE_JWT_FILE", "File with the JWT for `CONCLAVE_AUTH`. It is read again, so it can be replaced at run time."},
 	}},
 	{"Import from Vault", "Only `conclave import vault` reads these variables. They describe the source server.", cli.Facts{

@@ -51,8 +51,8 @@ func (f *search) findRemainders(in *space, at string, m *mount.Mount) error {
 	return nil
 }
 
-// findIdentityTokens adds the roles whose tokens a selected caller can get. The tokens themselves
-// are not stored.
+// findIdentityTokens adds the roles whose tokens a selected caller may hold. The tokens are not
+// stored, and an entity may have got one with policies that it no longer has.
 func (f *search) findIdentityTokens(in *space) error {
 	if !f.scope.Covers(in.View) || f.scope.NamesSecrets() && !f.scope.NamesCallers() {
 		return nil
@@ -61,7 +61,7 @@ func (f *search) findIdentityTokens(in *space) error {
 	may := newReach(f.rights, in, f.now)
 	for _, r := range roles {
 		allows := func(x right) bool { return x.from == "" && x.acl.Capabilities(r.Path, f.now)&policy.Read != 0 }
-		if f.scope.NamesCallers() && !slices.ContainsFunc(may.in(path.Dir(r.Path)), allows) {
+		if f.scope.NamesTokens() && !slices.ContainsFunc(may.in(path.Dir(r.Path)), allows) {
 			continue
 		}
 		t := f.add(in, kindUnexpired, r.Path, r.Path, "identity tokens")

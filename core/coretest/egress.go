@@ -49,6 +49,16 @@ var Egresses = []Egress{
 		What: "Sends the passwords of the LDAP engine and its accounts to the configured directory", Route: "write ldap/config", Needs: "create",
 		Via: []string{"write ldap/rotate-root", "write ldap/rotate-role/+", "write ldap/static-role/+"},
 	},
+	{What: "Returns the access key of a static AWS role", Route: "read aws/static-creds/+", Needs: "read"},
+	{
+		What: "Returns new AWS credentials", Route: "read aws/creds/+", Needs: "read", Note: "So does `update`, and the same applies to `sts/`.",
+		Via: []string{"write aws/creds/+", "read aws/sts/+", "write aws/sts/+"},
+	},
+	{
+		What: "Sends signed requests or a federation token to the configured AWS endpoints", Route: "write aws/config/root", Needs: "update",
+		Via: []string{"write aws/config/rotate-root", "write aws/static-roles/+", "delete aws/static-roles/+", "write aws/rotate-role/+"},
+	},
+	{What: "Signs an identity token for the caller", Route: "read identity/oidc/token/+", Needs: "read"},
 	{What: "Signs an SSH certificate with the key of an issuer", Route: "write ssh/sign/+", Needs: "update"},
 	{What: "Returns a new SSH key with its certificate", Route: "write ssh/issue/+", Needs: "update"},
 	{What: "Returns a new one-time password for SSH", Route: "write ssh/creds/+", Needs: "update"},
@@ -140,6 +150,10 @@ var Egresses = []Egress{
 // NoEgress lists, by reason, the routes and jobs that may decrypt a record with a value in it, but
 // neither disclose nor compare the value. Every other route of a secrets engine belongs here.
 var NoEgress = map[string][]string{
+	"uses only the settings that are stored with an AWS key": {
+		"read aws/config/root", "read aws/config/lease", "write aws/config/lease", "read aws/static-roles/+", "list aws/static-roles",
+		"write aws/roles/+", "read aws/roles/+", "delete aws/roles/+", "list aws/roles",
+	},
 	"uses only the settings, public keys and nonce key of ACME": {
 		"read pki/config/acme", "write pki/config/acme", "list pki/eab", "delete pki/eab/+",
 		"list pki/acme/mgmt/account/keyid", "read pki/acme/mgmt/account/keyid/+", "write pki/acme/mgmt/account/keyid/+",

@@ -39,6 +39,10 @@ func (s *Store) openAPI(ctx context.Context, call *engine.Call, _ *conclavev1.No
 	d := &apiDocument{shapes: s.mounts.Shapes(), paths: map[string]object{}, schemas: sharedSchemas(), described: map[*engine.Route]engine.RouteSchema{}, ids: map[string]bool{}}
 	for _, path := range slices.Sorted(maps.Keys(mounts)) {
 		e := mounts[path].Engine
+		kind := e.Type
+		if mounts[path].Method && s.mounts.Engines[kind] != nil { // the two must not share the names of their schemas
+			kind += "-auth"
+		}
 		for i := range e.Routes {
 			r := &e.Routes[i]
 			fixed, _, _ := strings.Cut(path+"/"+r.Pattern, "*")
@@ -46,7 +50,7 @@ func (s *Store) openAPI(ctx context.Context, call *engine.Call, _ *conclavev1.No
 			if r.RootNamespace && view.Namespace() != "" || !r.Anonymous && !r.Open && (id == nil || !id.ACL.Reaches(from+strings.TrimSuffix(fixed, "/"), call.Now)) {
 				continue
 			}
-			d.addRoute(path, e.Type, r)
+			d.addRoute(path, kind, r)
 		}
 	}
 	text, err := engine.Marshal(d.document())

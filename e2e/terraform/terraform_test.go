@@ -22,6 +22,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/cloud/aws/iamtest"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testsize"
@@ -87,6 +88,11 @@ func newWorkspace(t *testing.T, conclave bool) *workspace {
 	w.env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + w.dir, "CHECKPOINT_DISABLE=1", "TF_INPUT=0", "TF_CLI_CONFIG_FILE=" + w.write("tofurc", settings)}
 
 	w.env = append(w.env, "TF_LOG_PROVIDER=debug", "TF_LOG_PATH=provider.log") // only there is the cause of a crash
+
+	account := iamtest.New(t)
+	account.Add("user", "/", "billing")
+	connection, _ := json.Marshal(account.Config())
+	w.env = append(w.env, "TF_VAR_aws="+string(connection), "AWS_EC2_METADATA_DISABLED=true")
 
 	postgresql, mariadb, redis := dbtest.PostgreSQL(t), dbtest.MariaDB(t), dbtest.Redis(t)
 	postgresql.Exec("CREATE ROLE billing LOGIN", "CREATE ROLE reports LOGIN", "CREATE ROLE keywords LOGIN CREATEROLE PASSWORD 'unescaped'")

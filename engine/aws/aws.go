@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -37,12 +37,12 @@ const (
 )
 
 // Engine returns the engine for mounts of type "aws".
-func Engine() engine.Engine { return New(account.Internet) }
+func Engine() engine.Engine { return New(awsaccount.Internet) }
 
-type backend struct{ network account.Network }
+type backend struct{ network awsaccount.Network }
 
 // New returns the engine on another network.
-func New(network account.Network) engine.Engine {
+func New(network awsaccount.Network) engine.Engine {
 	b := &backend{network}
 	return engine.Engine{
 		Type: "aws", Summary: "short-lived AWS credentials and access key rotation",
@@ -108,7 +108,7 @@ func classify(err error) error {
 
 // checkAccount keeps a change from reaching a namesake in another account, where a missing user
 // would also look like a deleted one.
-func checkAccount(ctx context.Context, c *account.Clients, want string) error {
+func checkAccount(ctx context.Context, c *awsaccount.Clients, want string) error {
 	self, err := c.STS.Caller(ctx)
 	if err == nil && self.Account != want {
 		return engine.Reject(fault.New(fault.Precondition, "the change is for the AWS account %s, but config/root now has credentials of %s", want, self.Account))

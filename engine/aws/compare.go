@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -41,7 +41,7 @@ func (b *backend) compare(call *engine.Call, leased map[string]bool) (func(conte
 	}, nil
 }
 
-func compareUsers(ctx context.Context, c *account.Clients, prefix string, leased map[string]bool, stored []*keys) (lines []string) {
+func compareUsers(ctx context.Context, c *awsaccount.Clients, prefix string, leased map[string]bool, stored []*keys) (lines []string) {
 	if len(prefix) < 2 {
 		return []string{"IAM users without a lease cannot be recognized, because username_template has no fixed prefix"}
 	}

@@ -12,7 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -20,7 +20,7 @@ import (
 func (b *backend) configRoutes() []engine.Route {
 	return []engine.Route{
 		engine.Handle(engine.Write, rootPath, "configure the credentials that the engine uses", writeRoot),
-		engine.Handle(engine.Read, rootPath, "read the configuration", readRoot).Shaped(account.WithoutSecret),
+		engine.Handle(engine.Read, rootPath, "read the configuration", readRoot).Shaped(awsaccount.WithoutSecret),
 		engine.Handle(engine.Write, "config/rotate-root", "rotate the access key that the engine uses", b.rotateRoot),
 		engine.Handle(engine.Write, leasePath, "set the lease TTLs of IAM users", writeLease),
 		engine.Handle(engine.Read, leasePath, "read the lease TTLs of IAM users", readLease),
@@ -35,13 +35,13 @@ func (k *keys) settings() *conclavev1.AWSEngineConfig {
 }
 
 // connect returns clients with the engine's own credentials.
-func (b *backend) connect(call *engine.Call) (*account.Clients, *conclavev1.AWSEngineConfig, error) {
+func (b *backend) connect(call *engine.Call) (*awsaccount.Clients, *conclavev1.AWSEngineConfig, error) {
 	root, err := loadKeys(call.Tx, rootPath)
 	if err != nil {
 		return nil, nil, err
 	}
 	config := root.settings()
-	if !account.HasCredentials(config) {
+	if !awsaccount.HasCredentials(config) {
 		return nil, nil, fault.New(fault.Precondition, "the engine has no AWS credentials; write access_key and secret_key, or role_arn, to its config/root")
 	}
 	clients, err := b.network.Connect(call, config, config.Region)
@@ -58,7 +58,7 @@ func writeRoot(_ context.Context, call *engine.Call, in *conclavev1.AWSEngineCon
 	if config.Region != "" && !aws.IsRegion(config.Region) {
 		return nil, invalid("region must be a region such as eu-west-1")
 	}
-	err = cmp.Or(account.Check(call, config), account.CheckKeptKey(before, config, in), checkTemplate(config.UsernameTemplate),
+	err = cmp.Or(awsaccount.Check(call, config), awsaccount.CheckKeptKey(before, config, in), checkTemplate(config.UsernameTemplate),
 		checkLabels(call, before, config, !k.exists(), nil))
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func readRoot(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*con
 	}
 	config := k.settings()
 	config.SecretKey, config.MaxRetries = "", cmp.Or(config.MaxRetries, proto.Int32(-1))
-	if config.IdentityTokenIssuer, config.IdentityTokenSubject, err = account.Federated(call, config); err != nil {
+	if config.IdentityTokenIssuer, config.IdentityTokenSubject, err = awsaccount.Federated(call, config); err != nil {
 		call.Warn("%s", fault.From(err).Msg)
 	}
 	return config, nil
@@ -115,7 +115,7 @@ func (b *backend) beginRoot(ctx context.Context, call *engine.Call, k *keys, bac
 	if err != nil {
 		return err
 	}
-	user, err := account.Ask(ctx, call, "user of "+k.Current.Id, func(ctx context.Context) (*existingUser, error) {
+	user, err := awsaccount.Ask(ctx, call, "user of "+k.Current.Id, func(ctx context.Context) (*existingUser, error) {
 		self, err := clients.STS.Caller(ctx)
 		if err != nil {
 			return nil, err

@@ -138,12 +138,11 @@ func (l *leased) denyByName(ctx context.Context) error {
 
 // denyByIssueTime replaces the other denials, which it includes.
 func (l *leased) denyByIssueTime(ctx context.Context) error {
-	began := time.Now()
 	others, err := l.denials(ctx)
 	if err != nil {
 		return err
 	}
-	cutoff := max(l.call.Now.Add(time.Since(began)).Unix(), l.Issued) + issueSlack
+	cutoff := max(l.call.Now.Add(time.Since(l.began)).Unix(), l.Issued) + issueSlack
 	d := denial{cutoff + int64(maxSession.Seconds()), allSessions}
 	if i := slices.IndexFunc(others, func(o denial) bool { return o.id == allSessions && o.cutoff() >= l.Issued+issueSlack }); i >= 0 {
 		d, others = others[i], nil // a later cutoff would hit more sessions than necessary

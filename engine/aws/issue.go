@@ -12,7 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 )
 
 type (
@@ -34,8 +34,10 @@ func (b *backend) issueRoutes() (routes []engine.Route) {
 // leased is an IAM user or a session, with what its route or effect needs.
 type leased struct {
 	*peerv1.AWSEngineLeased
-	*account.Clients
+	*awsaccount.Clients
 	call *engine.Call
+	// began is call.Now by the clock of the node, in an effect.
+	began time.Time
 }
 
 func (b *backend) issue(ctx context.Context, call *engine.Call, in *request) (*credentials, error) {
@@ -47,7 +49,7 @@ func (b *backend) issue(ctx context.Context, call *engine.Call, in *request) (*c
 	if err != nil {
 		return nil, err
 	}
-	chosen, err := account.Ask(ctx, call, "name", func(ctx context.Context) (*peerv1.AWSEngineLeased, error) {
+	chosen, err := awsaccount.Ask(ctx, call, "name", func(ctx context.Context) (*peerv1.AWSEngineLeased, error) {
 		self, unreachable := clients.STS.Caller(ctx)
 		name, err := newName(config.UsernameTemplate, call.Caller, call.Path, call.Now)
 		return &peerv1.AWSEngineLeased{Name: name, Account: self.Account, Id: rand.Text()[:12]}, cmp.Or(unreachable, err)
@@ -55,7 +57,7 @@ func (b *backend) issue(ctx context.Context, call *engine.Call, in *request) (*c
 	if err != nil {
 		return nil, err
 	}
-	l := &leased{proto.CloneOf(chosen), clients, call}
+	l := &leased{AWSEngineLeased: proto.CloneOf(chosen), Clients: clients, call: call}
 	l.Path = call.Route.Path(call.Path)
 	if r.CredentialType == iamUser {
 		return l.issueUser(r, in)
@@ -68,7 +70,7 @@ func (l *leased) intent(kind, subject string) *engine.Intent {
 }
 
 func decodeLeased(call *engine.Call, data []byte) (*leased, error) {
-	l := &leased{AWSEngineLeased: new(peerv1.AWSEngineLeased), call: call}
+	l := &leased{AWSEngineLeased: new(peerv1.AWSEngineLeased), call: call, began: time.Now()}
 	return l, proto.Unmarshal(data, l.AWSEngineLeased)
 }
 

@@ -7,7 +7,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -18,7 +18,7 @@ const verifyPatience = 4 * time.Second
 // keyChange is one attempt at a step of a rotation.
 type keyChange struct {
 	*keys
-	*account.Clients
+	*awsaccount.Clients
 	call *engine.Call
 	user aws.ARN
 	// engineKey is never deleted, whichever user it belongs to by now.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 )
 
@@ -35,7 +35,7 @@ func (l *leased) issueSession(ctx context.Context, r *role, in *request) (*crede
 		form.Set(fmt.Sprintf("PolicyArns.member.%d.arn", i+1), arn)
 	}
 	// The question has the parameters, because the role can change before the request runs again.
-	session, err := account.Ask(ctx, l.call, form.Encode(), func(ctx context.Context) (*aws.RoleSession, error) { return l.STS.AssumeRole(ctx, form) })
+	session, err := awsaccount.Ask(ctx, l.call, form.Encode(), func(ctx context.Context) (*aws.RoleSession, error) { return l.STS.AssumeRole(ctx, form) })
 	if err != nil {
 		return nil, err
 	}

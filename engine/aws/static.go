@@ -12,7 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -83,7 +83,7 @@ func (b *backend) adopt(ctx context.Context, call *engine.Call, k *keys) error {
 	if err != nil {
 		return err
 	}
-	user, err := account.Ask(ctx, call, "user", func(ctx context.Context) (*existingUser, error) {
+	user, err := awsaccount.Ask(ctx, call, "user", func(ctx context.Context) (*existingUser, error) {
 		user, err := clients.IAM.Principal(ctx, "user", k.Role.Username)
 		if err != nil {
 			return nil, err

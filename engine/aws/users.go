@@ -9,7 +9,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/aws/account"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -45,13 +45,13 @@ func (l *leased) issueUser(r *role, in *request) (*credentials, error) {
 	return new(credentials), nil
 }
 
-func withKey(c *account.Clients, key *peerv1.AWSEngineKey) *account.Clients {
+func withKey(c *awsaccount.Clients, key *peerv1.AWSEngineKey) *awsaccount.Clients {
 	return c.As(aws.Credentials{AccessKeyID: key.GetId(), SecretAccessKey: key.GetSecret()})
 }
 
 // awaitKey returns the user of a new key once AWS accepts it. The servers behind an endpoint learn
 // of a key one by one, so a single success is not enough.
-func awaitKey(ctx context.Context, c *account.Clients, key *peerv1.AWSEngineKey, patience time.Duration) (user aws.Principal, err error) {
+func awaitKey(ctx context.Context, c *awsaccount.Clients, key *peerv1.AWSEngineKey, patience time.Duration) (user aws.Principal, err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	pauses := backoff.Pauses{First: 50 * time.Millisecond, Max: time.Second}

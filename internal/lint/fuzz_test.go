@@ -31,6 +31,7 @@ var notFuzzed = map[string]string{
 	"engine/enginetest.Parsed":      "takes the path of a record",
 	"core/state.Parsed":             "takes the path of a record",
 	"engine.parse":                  "FuzzDecode reaches it",
+	"engine/aws.decodeLeased":       "the cluster's own record",
 	"engine/kv.UnmarshalJSON":       "FuzzShapes reaches it",
 	"engine/transit.decodeBatch":    "FuzzDecode reaches it",
 	"engine/transit.decodeObject":   "FuzzDecode reaches it",

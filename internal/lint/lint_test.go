@@ -127,7 +127,7 @@ func allowed(from, to string) bool {
 // engineOf returns the engine or auth method that a file or folder belongs to, or nothing.
 func engineOf(path string) string {
 	parts := strings.Split(path, "/")
-	if path != "engine/schema" && (parts[0] == "engine" || parts[0] == "auth") && len(parts) > 1 && !strings.HasSuffix(parts[1], ".go") {
+	if path != "engine/schema" && path != "engine/awsaccount" && (parts[0] == "engine" || parts[0] == "auth") && len(parts) > 1 && !strings.HasSuffix(parts[1], ".go") {
 		return parts[0] + "/" + parts[1]
 	}
 	return ""
@@ -153,7 +153,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			}
 			to, _ := layerOf(folder)
 			switch {
-			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster" || from == "transport" && to == "auth"): // tests use the real thing
+			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster" || folder == "client/awsauth" || from == "transport" && to == "auth"): // tests use the real thing
 			case from == "cmd/conclave" && serverSide[to] != nil && !slices.Contains(serverSide[to], filepath.Base(filepath.Dir(path))):
 				t.Errorf("%s imports %s: only the command packages %v may", path, folder, serverSide[to])
 			case !forTests(path) && from != "server" && from != "client/vaultimport" && from != "internal/cloudimport" && engineOf(folder) != "" && engineOf(folder) != engineOf(path):

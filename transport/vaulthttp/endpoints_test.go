@@ -114,6 +114,7 @@ func TestEndpoints(t *testing.T) {
 	shown := played(t, all)
 	c := clienttest.Start(t, 1)
 	u := newUser(t, c, c.RootToken)
+	u.do("POST", "sys/auth/aws", `{"type": "aws"}`)
 	u.do("POST", "sys/auth/jwt", `{"type": "jwt"}`)
 	u.do("POST", "sys/mounts/pki", `{"type": "pki"}`)
 	u.do("POST", "sys/mounts/transit", `{"type": "transit"}`)
@@ -161,13 +162,16 @@ type area struct {
 
 var areas = []area{
 	{"KV and cubbyhole", regexp.MustCompile(`^/(:kv-v1-mount|:secret-mount-path|cubbyhole)/`)},
+	{"AWS", regexp.MustCompile(`^/aws/`)},
 	{"Databases", regexp.MustCompile(`^/database/`)},
 	{"PKI", regexp.MustCompile(`^/pki/`)},
 	{"SSH", regexp.MustCompile(`^/ssh/`)},
 	{"Transit", regexp.MustCompile(`^/transit/`)},
 	{"Other secrets engines", regexp.MustCompile(`^/(kubernetes|ldap|rabbitmq|totp)/`)},
 	{"Tokens", regexp.MustCompile(`^/auth/token/`)},
+	{"Identity tokens", regexp.MustCompile(`^/identity/oidc/(\.well-known|config|introspect|key|plugins|role|token)`)},
 	{"AppRole auth", regexp.MustCompile(`^/auth/approle/`)},
+	{"AWS auth", regexp.MustCompile(`^/auth/aws/`)},
 	{"Certificate auth", regexp.MustCompile(`^/auth/cert/`)},
 	{"JWT and OIDC auth", regexp.MustCompile(`^/auth/jwt/`)},
 	{"Kubernetes auth", regexp.MustCompile(`^/auth/kubernetes/`)},

@@ -1,6 +1,7 @@
 package vaulthttp_test
 
 import (
+	"context"
 	"crypto/tls"
 	"encoding/base64"
 	"encoding/json"
@@ -12,6 +13,8 @@ import (
 
 	"golang.org/x/crypto/ocsp"
 
+	"github.com/conclave-secrets/conclave/client/awsauth"
+	"github.com/conclave-secrets/conclave/internal/cloud/aws/iamtest"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testidp"
@@ -31,6 +34,9 @@ func outside(t *testing.T, text string, u *user) map[string]string {
 		k8s := httptest.NewServer(http.HandlerFunc(review))
 		t.Cleanup(k8s.Close)
 		known["kubernetes"] = k8s.URL
+	}
+	if strings.Contains(text, "{{aws}}") {
+		known["aws"], known["aws_login"] = awsAccount(t)
 	}
 	if strings.Contains(text, "{{certificate}}") {
 		domain := testca.New(t, "prod.example")
@@ -58,6 +64,22 @@ func outside(t *testing.T, text string, u *user) map[string]string {
 		known["postgresql"], known["admin"] = pg.Address(), pg.Password
 	}
 	return known
+}
+
+// awsAccount has the user "billing" and the role "deploy". It returns the fields that connect to
+// it, and a login of the role.
+func awsAccount(t *testing.T) (fields, login string) {
+	server := iamtest.New(t)
+	server.Add("user", "/", "billing")
+	keys := awsauth.Credentials(server.Session(server.Add("role", "/", "deploy"), "i-1"))
+	signer := awsauth.Signer{ServerID: "conclave.example", Credentials: func(context.Context) (awsauth.Credentials, error) { return keys, nil }}
+	input, err := signer.Input(t.Context(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	config, _ := json.Marshal(server.Config())
+	signed, _ := json.Marshal(input)
+	return strings.Trim(string(config), "{}"), string(signed)
 }
 
 // review takes every token for that of one service account.

@@ -22,7 +22,7 @@ method, run "conclave path-help auth/PATH".`
 	return c
 }
 
-var authTypes = []string{"approle", "cert", "jwt", "kubernetes", "ldap", "oidc", "userpass"}
+var authTypes = []string{"approle", "aws", "cert", "jwt", "kubernetes", "ldap", "oidc", "userpass"}
 
 func authEnable() *cobra.Command {
 	var path, description string

@@ -35,6 +35,7 @@ cluster. Passing only --addr or --namespace keeps your credentials.`,
   conclave login --context staging --addr s1.example --ca staging.crt    # prompts for a token
   conclave login --context emergency < root-token                        # same cluster, different identity
   conclave login --addr n1.example,n2.example,n3.example                 # same identity, more nodes
+  conclave login --method aws role=web header_value=conclave.example.com # uses the IAM identity
   conclave login --method oidc role=developer                            # opens a browser
   conclave login --method ldap username=alice                            # prompts for the password
   conclave login --method userpass username=alice                        # prompts for the password`,

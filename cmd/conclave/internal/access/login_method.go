@@ -45,6 +45,12 @@ func (l *login) exchange(c *cobra.Command, cluster *client.Client, at string, fi
 	if l.method == "oidc" {
 		return loginByBrowser(c, cluster, at, fields)
 	}
+	if l.method == "aws" {
+		var err error
+		if fields, err = signAWS(c, fields); err != nil {
+			return nil, err
+		}
+	}
 	path := loginPath(at, fields)
 	if l.method == "userpass" || l.method == "ldap" {
 		if path == at+"/login" {

@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/client/awsauth"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -35,6 +36,7 @@ func Config(c *cobra.Command) (client.Config, error) {
 	if f := c.Flag("namespace"); f != nil && f.Changed {
 		config.Namespace = TrimSlash(f.Value.String())
 	}
+	awsauth.FromEnvironment(&config)
 	ApplyTimeout(c, &config)
 	config.OnRenewal = func(_ time.Time, err error) {
 		if err != nil {

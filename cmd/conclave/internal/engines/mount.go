@@ -55,7 +55,7 @@ the engine type as the argument, as in Vault, use "conclave secrets enable".`,
 			return showEnabled(c, &m)
 		},
 	}
-	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv-v2 (or kv), kv-v1, database, ldap, pki, ssh, totp or transit")
+	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv-v2 (or kv), kv-v1, aws, database, ldap, pki, ssh, totp or transit")
 	c.Flags().StringVar(&m.Description, "description", "", "human-readable description")
 	requireFlag(c, &m)
 	return c

@@ -46,7 +46,7 @@ func secretsEnable() *cobra.Command {
 	var s mountSettings
 	var m conclavev1.Mount
 	c := &cobra.Command{
-		Use: "enable TYPE", Short: "Enable a secrets engine", Args: cli.Positional("TYPE"), ValidArgs: []string{"kv-v2", "kv", "database", "ldap", "pki", "ssh", "totp", "transit"},
+		Use: "enable TYPE", Short: "Enable a secrets engine", Args: cli.Positional("TYPE"), ValidArgs: []string{"kv-v2", "kv", "aws", "database", "ldap", "pki", "ssh", "totp", "transit"},
 		Long: `Enable a secrets engine.
 
 TYPE is one of:

@@ -19,6 +19,9 @@ type clusterBlock struct {
 	Auth      string   `hcl:"auth,optional"`
 	Role      string   `hcl:"role,optional"`
 	JWTFile   string   `hcl:"jwt_file,optional"`
+
+	AWSServerID string `hcl:"aws_server_id,optional"`
+	AWSRegion   string `hcl:"aws_region,optional"`
 }
 
 // resolve makes the paths absolute, and checks the block, which can be nil.
@@ -39,6 +42,8 @@ func (b *clusterBlock) resolve(r *configReader) error {
 		return errors.New("cluster: cert_file and key_file must be set together")
 	case b.Auth == "" && b.JWTFile+b.Role != "":
 		return errors.New("cluster: jwt_file and role require auth, such as auth/kubernetes")
+	case b.AWSServerID+b.AWSRegion != "" && (b.Auth == "" || b.AWSServerID == "" || b.JWTFile != ""):
+		return errors.New("cluster: an AWS login requires aws_server_id and auth, such as auth/aws, and no jwt_file")
 	case b.Auth != "" && b.TokenFile != "":
 		return errors.New("cluster: set either auth or token_file")
 	}
@@ -67,6 +72,7 @@ func (b *clusterBlock) export() error {
 	set(b.Context+b.CertFile+b.TokenFile+b.Auth != "", map[string]string{
 		"CONCLAVE_CLIENT_CERT": b.CertFile, "CONCLAVE_CLIENT_KEY": b.KeyFile, "CONCLAVE_TOKEN": "", "CONCLAVE_TOKEN_FILE": b.TokenFile,
 		"CONCLAVE_AUTH": b.Auth, "CONCLAVE_ROLE": b.Role, "CONCLAVE_JWT_FILE": b.JWTFile,
+		"CONCLAVE_AWS_SERVER_ID": b.AWSServerID, "CONCLAVE_AWS_REGION": b.AWSRegion,
 	})
 	return errors.Join(errs...)
 }

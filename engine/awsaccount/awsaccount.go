@@ -1,6 +1,6 @@
-// Package account connects the AWS secrets engine and the AWS auth method to IAM and STS. It uses
-// only what a mount's settings name, and never the identity of the node.
-package account
+// Package awsaccount connects the AWS secrets engine and the AWS auth method to IAM and STS. It
+// uses only what a mount's settings name, and never the identity of the node.
+package awsaccount
 
 import (
 	"bytes"

@@ -1,0 +1,2 @@
+mkdir backups
+conclave operator snapshot schedule set --every 1h --keep 5 --dir "$PWD/backups"

@@ -1,0 +1,43 @@
+package aws
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestFirstAmbientSource(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = fmt.Fprintf(w, `{"AccessKeyId": %q, "SecretAccessKey": "s"}`, strings.Split(r.URL.Path, "/")[1])
+	}))
+	t.Cleanup(server.Close)
+	file := filepath.Join(t.TempDir(), "credentials")
+	if err := os.WriteFile(file, []byte("[default]\naws_access_key_id = shared\naws_secret_access_key = s\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	env := map[string]string{"HOME": t.TempDir(), "AWS_SECRET_ACCESS_KEY": "s"}
+	for _, step := range []struct{ name, value, want string }{ // each takes precedence over those before
+		{"AWS_EC2_METADATA_SERVICE_ENDPOINT", server.URL + "/instance", "instance <nil>"},
+		{"AWS_EC2_METADATA_DISABLED", "true", "no AWS credentials"},
+		{"AWS_CONTAINER_CREDENTIALS_FULL_URI", server.URL + "/container", "container <nil>"},
+		{"AWS_SHARED_CREDENTIALS_FILE", file, "shared <nil>"},
+		{"AWS_PROFILE", "other", "AWS_PROFILE is not supported"},
+		{"AWS_WEB_IDENTITY_TOKEN_FILE", file, "AWS_ROLE_ARN"},
+		{"AWS_ACCESS_KEY_ID", "variable", "variable <nil>"},
+	} {
+		env[step.name] = step.value
+		var keys Credentials
+		source, err := Ambient{Getenv: func(name string) string { return env[name] }}.First(t.Context())
+		if err == nil {
+			keys, err = source(t.Context())
+		}
+		if got := fmt.Sprintln(keys.AccessKeyID, err); !strings.Contains(got, step.want) {
+			t.Errorf("with %s: %s", step.name, got)
+		}
+	}
+}
