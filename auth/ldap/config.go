@@ -41,11 +41,14 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.LDAPAuthCo
 	if engine.FormatBelow(call.Tx, 3) {
 		return nil, fault.New(fault.Precondition, "LDAP logins require that all nodes are upgraded; run 'conclave operator members' to list their versions")
 	}
-	before, _, err := engine.Load(call.Tx, configPath, new(conclavev1.LDAPAuthConfig))
+	before, exists, err := engine.Load(call.Tx, configPath, new(conclavev1.LDAPAuthConfig))
 	if err != nil {
 		return nil, err
 	}
 	c := config{proto.CloneOf(before)}
+	if !exists {
+		c.Groupfilter = defaultGroupFilter // an empty one disables the search
+	}
 	engine.Update(c.LDAPAuthConfig, in)
 	c.setDefaults()
 	if err := cmp.Or(directory.Check(c, call.Warn), directory.CheckChange(before, c, in), c.check(), auth.CheckTerms(c)); err != nil {
@@ -65,7 +68,7 @@ func (c config) setDefaults() {
 	c.ConnectionTimeout = cmp.Or(c.ConnectionTimeout, directory.DefaultConnectionTimeout)
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, directory.DefaultRequestTimeout)
 	c.Userattr, c.Userfilter = cmp.Or(c.Userattr, "cn"), cmp.Or(c.Userfilter, defaultUserFilter)
-	c.Groupattr, c.Groupfilter = cmp.Or(c.Groupattr, "cn"), cmp.Or(c.Groupfilter, defaultGroupFilter)
+	c.Groupattr = cmp.Or(c.Groupattr, "cn")
 	c.DereferenceAliases, c.DenyNullBind = cmp.Or(c.DereferenceAliases, "never"), cmp.Or(c.DenyNullBind, new(true))
 }
 
@@ -78,12 +81,15 @@ func (c config) check() error {
 	case c.CaseSensitiveNames:
 		return fault.New(fault.Invalid, "case_sensitive_names must be false: the directory accepts a name in any case, so each spelling must get the same policies")
 	}
-	return cmp.Or(
+	err := cmp.Or(
 		directory.CheckDN("userdn", c.Userdn), directory.CheckDN("groupdn", c.Groupdn),
 		directory.CheckAttribute("userattr", c.Userattr), directory.CheckAttribute("groupattr", c.Groupattr),
 		checkFilter("userfilter", c.userFilter),
-		checkFilter("groupfilter", func(name string) (string, error) { return c.groupFilter(&person{name: name, dn: "cn=" + name}) }),
 	)
+	if err != nil || c.Groupfilter == "" {
+		return err
+	}
+	return checkFilter("groupfilter", func(name string) (string, error) { return c.groupFilter(&person{name: name, dn: "cn=" + name}) })
 }
 
 // checkFilter also rejects a filter that is the same for everybody, and so would put every user in
@@ -121,7 +127,8 @@ func (c config) userFilter(typed string) (string, error) {
 }
 
 func (c config) groupFilter(p *person) (string, error) {
-	return renderFilter("groupfilter", c.Groupfilter, struct{ UserDN, Username string }{goldap.EscapeFilter(p.dn), goldap.EscapeFilter(p.name)})
+	values := struct{ UserDN, Username string }{goldap.EscapeFilter(p.dn), goldap.EscapeFilter(p.name)}
+	return renderFilter("groupfilter", c.Groupfilter, values)
 }
 
 func renderFilter(field, text string, values any) (string, error) {

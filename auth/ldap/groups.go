@@ -26,7 +26,7 @@ func (s session) groupsOf(p *person) (names []string, err error) {
 	switch {
 	case s.UseTokenGroups:
 		names, err = s.tokenGroups(p)
-	case s.Groupdn != "":
+	case s.Groupdn != "" && s.Groupfilter != "":
 		names, err = s.searchGroups(p)
 	}
 	if names = lowercaseSet(names); len(names) > maxGroups {

@@ -192,6 +192,8 @@ func (i *importer) lacks(role proto.Message) string {
 	switch r := role.(type) {
 	case interface{ GetTokenPolicies() []string }:
 		names = r.GetTokenPolicies()
+	case interface{ GetPolicies() []string }:
+		names = r.GetPolicies()
 	case interface{ GetAllowedPolicies() []string }:
 		names = r.GetAllowedPolicies()
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/cert"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
+	"github.com/conclave-secrets/conclave/auth/ldap"
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -37,6 +37,7 @@ var methodKinds = map[string]methodKind{
 	"cert":       {cert.Engine(), true, "certs"},
 	"jwt":        {jwt.Engine(), true, "role"},
 	"kubernetes": {kubernetes.Engine(), true, "role"},
+	"ldap":       {ldap.Engine(), true, ""},
 	"oidc":       {jwt.OIDC(), true, "role"},
 	"userpass":   {userpass.Engine(), false, "users"},
 }
@@ -242,45 +243,4 @@ func differences(a, b object) (names []string) {
 		}
 	}
 	return names
-}
-
-// secondFactors looks for logins that need more than one proof at the source. Here that is known of
-// users with a password alone.
-func (i *importer) secondFactors(ctx context.Context) error {
-	const folder = "identity/mfa/login-enforcement"
-	names, err := i.from.list(ctx, folder)
-	if errors.Is(err, errForbidden) {
-		for _, m := range i.methods {
-			m.factor = true
-		}
-	}
-	if i.forbidden(folder, err) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		var rule struct {
-			Accessors []string `json:"auth_method_accessors"`
-			Types     []string `json:"auth_method_types"`
-			Entities  []string `json:"identity_entity_ids"`
-			Groups    []string `json:"identity_group_ids"`
-		}
-		data, err := i.from.read(ctx, folder+"/"+name, "")
-		if err == nil && data != nil {
-			err = json.Unmarshal(data, &rule)
-		}
-		hidden := i.forbidden(folder+"/"+name, err)
-		if err != nil && !hidden {
-			return err
-		}
-		for _, m := range i.methods {
-			// Who belongs to a group can log in by any method.
-			m.factor = m.factor || hidden || len(rule.Entities)+len(rule.Groups) > 0 ||
-				slices.Contains(rule.Accessors, m.Accessor) || slices.Contains(rule.Types, m.Type)
-		}
-		i.left(folder+"/"+name, "MFA secrets cannot be read: userpass users must enroll here before their next login")
-	}
-	return nil
 }

@@ -31,13 +31,16 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 	if m.Type == "token" || m.Type == "ns_token" {
 		kind.roles, m.factor = "roles", false // who makes a token has logged in before
 	}
+	if m.factor && m.Type != "userpass" {
+		m.stays = "the source may require MFA for these logins, and that login enforcement is not imported"
+	}
+	if m.Type == "ldap" {
+		return i.ldapMethod(ctx, at, m)
+	}
 	if kind.config && !m.compared {
 		if _, err := i.config(ctx, at, &kind.engine); err != nil {
 			return err
 		}
-	}
-	if m.factor && m.Type != "userpass" {
-		m.stays = "the source requires MFA for these logins, and Conclave has no MFA for this auth method"
 	}
 	if m.Type == "cert" && m.stays == "" {
 		var err error
@@ -190,7 +193,13 @@ func (i *importer) config(ctx context.Context, at string, e *engine.Engine) (sam
 		}
 		delete(t.fields, field)
 	}
+	if e.Type == "ldap" {
+		dropIgnored(t.fields, new(conclavev1.LDAPAuthConfig))
+	}
 	became, err := i.adopt(ctx, t)
+	if became == made && chosenOf(t.fields)["binddn"] != nil {
+		i.left(path, unreadableBindpass, path)
+	}
 	return became == present, err
 }
 

@@ -70,7 +70,10 @@ func (i *importer) wants(path string, m mount) bool {
 }
 
 func (i *importer) engine(ctx context.Context, path string, m, ours mount) error {
-	keepsType := m.Type == "aws" || m.Type == "database" || m.Type == "transit" || isAuthority(m)
+	if m.Type == "openldap" { // the former name
+		m.Type = "ldap"
+	}
+	keepsType := slices.Contains([]string{"aws", "database", "ldap", "transit"}, m.Type) || isAuthority(m)
 	if m.Type == "totp" {
 		i.left(path, "Vault does not export TOTP keys; enable the totp engine and enroll them again")
 		return nil
@@ -115,6 +118,8 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 		return i.awsMount(ctx, path)
 	case "database":
 		return i.databases(ctx, path)
+	case "ldap":
+		return i.ldapMount(ctx, path)
 	case "transit":
 		return i.transit(ctx, path, ours)
 	}

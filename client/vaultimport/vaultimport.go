@@ -138,7 +138,7 @@ func (i *importer) run(ctx context.Context) error {
 	}
 	if len(i.Mounts) == 0 {
 		// Whoever can log in has all that restricts them by then.
-		for _, step := range []func(context.Context) error{i.authMethods, i.readGroups, i.policies, i.secondFactors, i.findStrangers, i.identities, i.roles, i.quotas, i.identityTokens, i.others} {
+		for _, step := range []func(context.Context) error{i.authMethods, i.readGroups, i.policies, i.findStrangers, i.identities, i.secondFactors, i.roles, i.quotas, i.identityTokens, i.others} {
 			if err := step(ctx); err != nil {
 				return err
 			}

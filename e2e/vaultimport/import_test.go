@@ -160,17 +160,16 @@ func TestUsersAndRolesInBothSpellings(t *testing.T) {
 		"auth/guests/users":                  "passwords",
 		"auth/people/users":                  "passwords",
 		"auth/pods/role/selected":            "bound_service_account_namespace_selector",
-		"auth/robots/role":                   "MFA",
 		"auth/services/role/payer":           "consent",
 		"identity/entity/name/payer":         "disabled",
 		"identity/mfa/login-enforcement/two": "MFA",
 		"sys/policies/acl/consent":           "mfa_methods",
 	})
-	if want := 200 + 2; r.Copied["roles"] != want { // with those of devices and guests
+	if want := 200 + 3; r.Copied["roles"] != want { // with those of devices, guests and robots
 		t.Errorf("%d users and roles were copied, want %d", r.Copied["roles"], want)
 	}
 	mustBeAlike(t, from, to, append(paths, "auth/devices/certs/web")...)
-	if to.must(t, "GET", "auth/guests/users/eve", nil)["totp_required"] != true {
+	if enforced := to.must(t, "GET", "identity/mfa/login-enforcement/two", nil); !slices.Contains(enforced["auth_method_accessors"].([]any), to.must(t, "GET", "sys/auth/guests", nil)["accessor"]) {
 		t.Error("a user who needed a second factor needs none any more")
 	}
 	if to.must(t, "GET", "identity/entity/name/gone", nil)["disabled"] != true {

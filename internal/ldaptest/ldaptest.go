@@ -45,7 +45,7 @@ func OpenLDAP(t testing.TB) *Directory {
 	server, plainPort := dbtest.Slapd(t, fmt.Sprintf(`suffix %[1]s
 rootdn %[2]s
 rootpw %[3]s
-access to attrs=userPassword by dn.exact=%[4]s =wx by * auth
+access to attrs=userPassword by dn.exact=%[4]s =wx by self =wx by * auth
 access to * by dn.exact=%[4]s write by * read
 overlay ppolicy
 ppolicy_default cn=policy,%[1]s

@@ -28,6 +28,9 @@ func (l *login) byMethod(c *cobra.Command, config *client.Config, args []string)
 	}
 	defer cluster.Close()
 	cli.Spinner.Start("waiting for the cluster")
+	if !cli.Interactive() {
+		c.SetIn(unbuffered{c.InOrStdin()})
+	}
 	passcode, _ := given.Values["mfa_passcode"].(string)
 	delete(given.Values, "mfa_passcode")
 	token, err := l.exchange(c, cluster, at, given.Values)
