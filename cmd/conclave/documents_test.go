@@ -46,7 +46,7 @@ func runGuide(t *testing.T, document, outcome string, here ...string) {
 	for _, commands := range testguide.Scripts(string(text)) {
 		steps.WriteString(strings.NewReplacer(here...).Replace(commands))
 	}
-	for _, p := range []struct{ program, pkg string }{{"openssl", "openssl"}, {"curl", "curl"}, {"psql", "postgresql"}} {
+	for _, p := range []struct{ program, pkg string }{{"openssl", "openssl"}, {"curl", "curl"}, {"oathtool", "oathtool"}, {"psql", "postgresql"}} {
 		if _, err := exec.LookPath(p.program); err != nil && strings.Contains(steps.String(), p.program+" ") {
 			t.Skipf("needs %s (Debian package %s)", p.program, p.pkg)
 		}

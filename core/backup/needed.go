@@ -17,7 +17,7 @@ const neededPath = "core/backup-needed"
 
 const (
 	neededAlarm = "backup-needed"
-	neededText  = "no snapshot holds the new password of a database connection, so a restore would lock the cluster out of that database; " +
+	neededText  = "no snapshot holds the new password of a connection, so a restore would lock the cluster out of that system; " +
 		"run 'conclave operator snapshot save'"
 )
 

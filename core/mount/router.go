@@ -176,7 +176,8 @@ func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 				verbs = append(verbs, string(r.Verb))
 			}
 		}
-		if len(verbs) > 0 {
+		// A missing directory, such as mfa/method/duo, can look like the name of an item.
+		if len(verbs) > 0 && (verb != engine.List || missing(m, rest, path) == nil) {
 			return fault.New(fault.Unimplemented, "unsupported operation: %s does not support %s; supported operations: %s", path, verb, strings.Join(verbs, ", "))
 		}
 	}

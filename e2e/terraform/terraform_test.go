@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/iamtest"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/ldaptest"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
@@ -100,6 +101,7 @@ func newWorkspace(t *testing.T, conclave bool) *workspace {
 	for name, s := range map[string]*dbtest.Server{"postgresql": postgresql, "mysql": mariadb, "redis": redis} {
 		databases[name] = map[string]any{"host": s.Host, "port": s.Port, "username": s.User, "password": s.Password}
 	}
+	w.addDirectory()
 	request, err := x509.CreateCertificateRequest(rand.Reader, new(x509.CertificateRequest), testca.New(t, "request").Key)
 	if err != nil {
 		t.Fatal(err)
@@ -111,6 +113,13 @@ func newWorkspace(t *testing.T, conclave bool) *workspace {
 	}
 	w.write("terraform.tfvars.json", string(variables))
 	return w
+}
+
+func (w *workspace) addDirectory() {
+	d := ldaptest.OpenLDAP(w.t)
+	d.AddUser("billing", ldaptest.Password())
+	variables, _ := json.Marshal(map[string]any{"ldap": d.AuthConfig()}) // strings always encode
+	w.write("ldap.auto.tfvars.json", string(variables))
 }
 
 func (w *workspace) write(name, text string) string {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	goldap "github.com/go-ldap/ldap/v3"
 	"google.golang.org/protobuf/proto"
@@ -113,6 +114,23 @@ func (e *editor) delete(records []record) error {
 		return engine.Reject(fault.New(fault.Precondition, "deletion_ldif was applied, but the account can still bind; delete or disable %s in the directory", e.change.Logins[0]))
 	}
 	return err
+}
+
+// ticketLifetime is Active Directory's default. A domain's own value is not available over LDAP.
+const ticketLifetime = 10 * time.Hour
+
+// noteRemainder tells break-glass orders what the deletion of an account does not revoke.
+func noteRemainder(call *engine.Call, in *engine.Intent) error {
+	t, err := lastTarget(call)
+	if err != nil {
+		return err
+	}
+	r := &engine.Remainder{Subject: in.Subject, Path: "creds", Detail: "revoked, but the directory does not close the account's open connections"}
+	if t.isAD() {
+		r.Detail += ", and its Kerberos tickets stay valid for 10h by default"
+		r.Until = call.Now.Add(ticketLifetime).Unix()
+	}
+	return engine.NoteRemainder(call, r)
 }
 
 // remove continues after a failure: a group that cannot be changed must not keep an account alive.

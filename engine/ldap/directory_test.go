@@ -1,21 +1,26 @@
 package ldap_test
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/engine/ldap"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/ldaptest"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -30,11 +35,30 @@ type world struct {
 	*coretest.Stage
 	*ldaptest.Directory
 	name, dn, password string
+	clock              clock
+}
+
+// clock is a node whose time can advance while jobs run.
+type clock struct {
+	*coretest.Node
+	ahead atomic.Int64
+}
+
+func (c *clock) wrap(n *coretest.Node) (domain.Node, core.Peers) {
+	c.Node = n
+	return c, nil
+}
+
+func (c *clock) Now() time.Time { return c.Clock.Add(time.Duration(c.ahead.Load())) }
+
+func (c *clock) View(ctx context.Context) (*fsm.State, time.Time, error) {
+	s, _, err := c.Node.View(ctx)
+	return s, c.Now(), err
 }
 
 func TestOpenLDAP(t *testing.T) {
 	t.Parallel()
-	run(t, ldaptest.OpenLDAP(t), cases, map[string]func(*world){"hashed passwords": hashedPasswords, "outage": outage})
+	run(t, ldaptest.OpenLDAP(t), cases, map[string]func(*world){"hashed passwords": hashedPasswords, "outage": outage, "surviving password": survivingPassword})
 }
 
 func TestActiveDirectory(t *testing.T) {
@@ -52,7 +76,7 @@ func run(t *testing.T, d *ldaptest.Directory, all ...map[string]func(*world)) {
 		for name, test := range some {
 			t.Run(name, func(t *testing.T) {
 				w := &world{Directory: d, name: "svc" + strings.ToLower(rand.Text()[:8]), password: ldaptest.Password()}
-				w.Stage = coretest.New(t, coretest.Options{Engines: []engine.Engine{ldap.Engine()}}).Unseal()
+				w.Stage = coretest.New(t, coretest.Options{Engines: []engine.Engine{ldap.Engine()}, Wrap: w.clock.wrap}).Unseal()
 				w.dn = d.AddUser(w.name, w.password)
 				w.Succeeds(write, "sys/mounts/ldap", fields{"type": "ldap"})
 				w.Succeeds(write, "ldap/config", d.EngineConfig())
@@ -146,15 +170,25 @@ func scheduled(w *world) {
 
 func compromised(w *world) {
 	leaked := w.manage()
-	stop := w.RunJobs()
 	w.Succeeds(write, "sys/rotation/rotate/ldap/static-role/app", fields{"compromised": true})
-	testwait.Eventually(w, func() error {
-		if w.Accepts(w.dn, leaked) || !w.Accepts(w.dn, w.current()) {
-			return errors.New("the leaked password is not replaced")
-		}
-		return nil
+	w.eventually("the rotation finishes", func() bool {
+		w.clock.ahead.Add(int64(100 * time.Millisecond)) // each step is planned for later
+		return w.current() != leaked && w.Succeeds(read, "sys/rotation/why/ldap/static-role/app", nil)["step"] == ""
 	})
-	stop()
+	w.expect("only the new password works", !w.Accepts(w.dn, leaked) && w.Accepts(w.dn, w.current()))
+}
+
+// survivingPassword shows that a compromised rotation tests the previous password.
+func survivingPassword(w *world) {
+	m, _ := w.twice()
+	enginetest.Call[proto.Message](w, m, write, "rotate-role/app", new(conclavev1.Nothing))
+	w.Set(w.dn, "userPassword", enginetest.Call[*conclavev1.LDAPStaticCredentials](w, m, read, "static-cred/app", new(conclavev1.Nothing)).LastPassword)
+	call := &engine.Call{Path: "static-role/app", Tx: m.State.Begin()}
+	if err := m.Engine.Credentials.Steps.Retire(w.Context(), call, engine.Rotation{Compromised: true}); err != nil {
+		w.Fatal(err)
+	}
+	err := m.Settle(call.Intent)
+	w.expect("the step fails and is retried", strings.Contains(fmt.Sprint(err), "still accepts") && !engine.IsRejected(err))
 }
 
 // passwordRules shows that LDAP result 19 is final.
@@ -269,6 +303,8 @@ func repeatedEffects(w *world) {
 	if err := m.End(lease); err != nil || w.hasAccounts() {
 		w.Errorf("the account is not removed: %v", fault.Detail(err))
 	}
+	left, _ := engine.RemainderOf(m.State.Begin(), lease.End.Subject)
+	w.expect("only Active Directory leaves tickets", left != nil && (left.Until > m.Now().Unix()) == w.AD)
 }
 
 func restoredState(w *world) {

@@ -45,7 +45,7 @@ func Engine() engine.Engine {
 		Settled: settled, Withdrawn: withdrawn, Renewal: renewal, Due: due, Compare: compare, Credentials: inventory(),
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreCredential, configPath, staticPrefix+"*"),
-			engine.Declare(engine.RestoreWithMount, rolePrefix+"*", deletedConfigPath, ownerPrefix+"*", engine.DuePattern),
+			engine.Declare(engine.RestoreWithMount, rolePrefix+"*", deletedConfigPath, ownerPrefix+"*", engine.DuePattern, engine.RemainderPattern),
 		),
 	}
 }
@@ -73,6 +73,16 @@ func routes() []engine.Route {
 			InVault(unknownRole).Revealing(engine.Credential{Record: staticPrefix, About: staticPrefix}),
 		engine.Handle(engine.Write, "rotate-role/{name}", "rotate the password of a static role now", rotateStatic).InVault(unknownRole),
 	)
+}
+
+func settled(call *engine.Call, in *engine.Intent, _ bool) error {
+	switch in.Kind {
+	case setPassword:
+		return promotePassword(call, in)
+	case deleteAccount:
+		return noteRemainder(call, in)
+	}
+	return nil
 }
 
 func intentOf(kind, subject string, change proto.Message) (*engine.Intent, error) {

@@ -108,11 +108,8 @@ func setEffect(call *engine.Call, data []byte) (func(context.Context, engine.Fen
 
 const unverified = "the directory accepted the new password, but rejects a bind with it; check whether the account is disabled or locked"
 
-// settled makes a pending password the current one.
-func settled(call *engine.Call, in *engine.Intent, _ bool) error {
-	if in.Kind != setPassword {
-		return nil
-	}
+// promotePassword makes a pending password the current one.
+func promotePassword(call *engine.Call, in *engine.Intent) error {
 	change, r, err := rotation(call, in.Data)
 	if err != nil || !slices.Contains(r.Pending, change.Password) {
 		return err

@@ -116,6 +116,8 @@ func TestEndpoints(t *testing.T) {
 	u := newUser(t, c, c.RootToken)
 	u.do("POST", "sys/auth/aws", `{"type": "aws"}`)
 	u.do("POST", "sys/auth/jwt", `{"type": "jwt"}`)
+	u.do("POST", "sys/auth/ldap", `{"type": "ldap"}`)
+	u.do("POST", "sys/mounts/ldap", `{"type": "ldap"}`)
 	u.do("POST", "sys/mounts/pki", `{"type": "pki"}`)
 	u.do("POST", "sys/mounts/transit", `{"type": "transit"}`)
 	for _, e := range all {
@@ -128,6 +130,9 @@ func TestEndpoints(t *testing.T) {
 				t.Errorf("%s %s: say how it differs", e.method, e.path)
 			}
 		case "not yet", "never":
+			if e.remark == "" {
+				t.Errorf("%s %s: say why it is not served", e.method, e.path)
+			}
 			if shown[e] {
 				t.Errorf("%s %s is called %q, and an exchange shows it", e.method, e.path, e.verdict)
 			}
@@ -165,9 +170,10 @@ var areas = []area{
 	{"AWS", regexp.MustCompile(`^/aws/`)},
 	{"Databases", regexp.MustCompile(`^/database/`)},
 	{"PKI", regexp.MustCompile(`^/pki/`)},
+	{"LDAP", regexp.MustCompile(`^/(auth/)?ldap/`)},
 	{"SSH", regexp.MustCompile(`^/ssh/`)},
 	{"Transit", regexp.MustCompile(`^/transit/`)},
-	{"Other secrets engines", regexp.MustCompile(`^/(kubernetes|ldap|rabbitmq|totp)/`)},
+	{"Other secrets engines", regexp.MustCompile(`^/(kubernetes|rabbitmq|totp)/`)},
 	{"Tokens", regexp.MustCompile(`^/auth/token/`)},
 	{"Identity tokens", regexp.MustCompile(`^/identity/oidc/(\.well-known|config|introspect|key|plugins|role|token)`)},
 	{"AppRole auth", regexp.MustCompile(`^/auth/approle/`)},
@@ -217,11 +223,12 @@ Every node serves Vault's HTTP API on port 8200. Set VAULT_ADDR to a node's addr
 
 ## Summary
 
-Vault and OpenBao document %d endpoints. Conclave serves %d of them.
+Vault and OpenBao document %d endpoints. Conclave serves %d of them. The tables below give the reason for each of the other %d.
+The count omits Vault plugins that Conclave has no part of and the tables do not name, such as Azure, Google Cloud and Consul, and most Vault Enterprise endpoints.
 
 | Area | Same | Differs | Not yet | Not planned |
 |---|--:|--:|--:|--:|
-`, len(all), count["same"]+count["differs"])
+`, len(all), count["same"]+count["differs"], count["not yet"]+count["never"])
 	for _, a := range areas {
 		n := map[string]int{}
 		fmt.Fprintf(&details, "\n### %s\n\n| Endpoint | Status | Notes |\n|---|---|---|\n", a.name)
@@ -236,7 +243,7 @@ Vault and OpenBao document %d endpoints. Conclave serves %d of them.
 
 - **Same**: the endpoint behaves as in Vault.
 - **Differs**: the endpoint is served, with the difference given in its notes.
-- **Not yet**: the endpoint returns the error "not available yet".
+- **Not yet**: the endpoint returns the error "not available yet". Its notes say what is missing, and name an alternative if there is one.
 - **Not planned**: the endpoint returns an error. Its notes give the reason.
 
 The directory transport/vaulthttp/testdata/exchanges has a tested request and response for each served endpoint.

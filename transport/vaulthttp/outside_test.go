@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/awsauth"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/iamtest"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/ldaptest"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testidp"
 )
@@ -48,6 +49,11 @@ func outside(t *testing.T, text string, u *user) map[string]string {
 		u.http.Transport.(*http.Transport).TLSClientConfig.Certificates = []tls.Certificate{pair}
 		line := func(text string) string { return strings.ReplaceAll(text, "\n", `\n`) }
 		known["certificate"], known["crl"] = line(domain.PEM()), line(domain.Revoke(1, domain.SPIFFE("spiffe://prod.example/gone")))
+	}
+	if strings.Contains(text, "{{ldap}}") {
+		d := ldaptest.OpenLDAP(t)
+		d.AddGroup("dev", d.AddUser("ann", d.BindPassword))
+		known["ldap"], known["bindpass"] = d.PlainURL, d.BindPassword
 	}
 	if strings.Contains(text, "{{ca_bundle}}") {
 		ca := testca.New(t, "Imported")

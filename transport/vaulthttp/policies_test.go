@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/cert"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
+	ldapauth "github.com/conclave-secrets/conclave/auth/ldap"
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -22,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
+	"github.com/conclave-secrets/conclave/engine/ldap"
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/engine/pki/acme"
 	"github.com/conclave-secrets/conclave/engine/ssh"
@@ -76,8 +78,9 @@ func mountedProbes(root *user) (all []probe) {
 	for path, e := range map[string]engine.Engine{
 		"pki":     acme.Extend(pki.Engine()),
 		"transit": transit.Engine(),
-		"ssh":     ssh.Engine(),
-		"secret":  kv.Engine(), "kv": kv1.Engine(), "database": database.Engine(), "totp": totp.Engine(), "auth/approle": approle.Engine(), "auth/cert": cert.Engine(),
+		"ldap":    ldap.Engine(), "auth/ldap": ldapauth.Engine(),
+		"ssh":    ssh.Engine(),
+		"secret": kv.Engine(), "kv": kv1.Engine(), "database": database.Engine(), "totp": totp.Engine(), "auth/approle": approle.Engine(), "auth/cert": cert.Engine(),
 		"auth/jwt": jwt.Engine(), "auth/kubernetes": kubernetes.Engine(), "auth/userpass": userpass.Engine(),
 	} {
 		if strings.HasPrefix(path, "auth/") {
