@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -17,7 +18,7 @@ import (
 func TestOrderStopsALoginThatWaitsForItsPasscode(t *testing.T) {
 	t.Parallel()
 	const password = `{"password": "violet sofa in the rain"}`
-	r := setUpResponse(t)
+	r := setUpResponse(t, userpass.WeakEngine())
 	write := func(path, format string, args ...any) proto.Message {
 		return r.must(engine.Write, path, &conclavev1.CallRequest{Input: fmt.Appendf(nil, format, args...)})
 	}

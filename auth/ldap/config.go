@@ -57,7 +57,7 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.LDAPAuthCo
 	if !c.canSearch() {
 		call.Warn("Without binddn or discoverdn, Conclave cannot look users up again, so their tokens cannot be renewed")
 	}
-	if filter, _ := c.userFilter("x"); c.Upndomain == "" && !strings.Contains(strings.ToLower(filter), "("+strings.ToLower(c.Userattr)+"=x)") {
+	if filter, _ := c.userFilter("x"); c.Upndomain == "" && !strings.Contains(strings.ToLower(filter), "("+c.Userattr+"=x)") {
 		call.Warn("Users are named after their %s attribute, which userfilter does not search; set userattr to the attribute with the username", c.Userattr)
 	}
 	return new(conclavev1.Nothing), engine.Store(call.Tx, configPath, c.LDAPAuthConfig)
@@ -67,7 +67,7 @@ func (c config) setDefaults() {
 	c.TlsMinVersion, c.TlsMaxVersion = cmp.Or(c.TlsMinVersion, directory.DefaultMinTLS), cmp.Or(c.TlsMaxVersion, directory.DefaultMaxTLS)
 	c.ConnectionTimeout = cmp.Or(c.ConnectionTimeout, directory.DefaultConnectionTimeout)
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, directory.DefaultRequestTimeout)
-	c.Userattr, c.Userfilter = cmp.Or(c.Userattr, "cn"), cmp.Or(c.Userfilter, defaultUserFilter)
+	c.Userattr, c.Userfilter = cmp.Or(strings.ToLower(c.Userattr), "cn"), cmp.Or(c.Userfilter, defaultUserFilter) // Terraform expects lowercase
 	c.Groupattr = cmp.Or(c.Groupattr, "cn")
 	c.DereferenceAliases, c.DenyNullBind = cmp.Or(c.DereferenceAliases, "never"), cmp.Or(c.DenyNullBind, new(true))
 }

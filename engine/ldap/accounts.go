@@ -122,10 +122,12 @@ const ticketLifetime = 10 * time.Hour
 // noteRemainder tells break-glass orders what the deletion of an account does not revoke.
 func noteRemainder(call *engine.Call, in *engine.Intent) error {
 	t, err := lastTarget(call)
-	if err != nil {
+	change := new(peerv1.LDAPAccountChange)
+	if err := cmp.Or(err, proto.Unmarshal(in.Data, change)); err != nil {
 		return err
 	}
-	r := &engine.Remainder{Subject: in.Subject, Path: "creds", Detail: "revoked, but the directory does not close the account's open connections"}
+	r := &engine.Remainder{Subject: in.Subject, Path: change.Path, Holder: change.Holder}
+	r.Detail = "revoked, but the directory does not close the account's open connections"
 	if t.isAD() {
 		r.Detail += ", and its Kerberos tickets stay valid for 10h by default"
 		r.Until = call.Now.Add(ticketLifetime).Unix()

@@ -173,7 +173,7 @@ func compromised(w *world) {
 	w.Succeeds(write, "sys/rotation/rotate/ldap/static-role/app", fields{"compromised": true})
 	w.eventually("the rotation finishes", func() bool {
 		w.clock.ahead.Add(int64(100 * time.Millisecond)) // each step is planned for later
-		return w.current() != leaked && w.Succeeds(read, "sys/rotation/why/ldap/static-role/app", nil)["step"] == ""
+		return w.current() != leaked && w.Succeeds(read, "sys/rotation/why/ldap/static-role/app", nil)["state"].(fields)["step"] == ""
 	})
 	w.expect("only the new password works", !w.Accepts(w.dn, leaked) && w.Accepts(w.dn, w.current()))
 }

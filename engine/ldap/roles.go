@@ -179,6 +179,7 @@ func credentials(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) 
 		return nil, err
 	}
 	change := &peerv1.LDAPAccountChange{Ldif: a.deletion.text, Password: password, Logins: a.logins, Destination: t.destination()}
+	change.Path, change.Holder = credsPrefix+call.Path, call.Holder().Encode()
 	end, err := intentOf(deleteAccount, a.subject(), change)
 	if err != nil {
 		return nil, err

@@ -66,7 +66,7 @@ type LDAPAuthConfig struct {
 	// The base DN of groups. Empty disables the group search.
 	Groupdn string `protobuf:"bytes,20,opt,name=groupdn,proto3" json:"groupdn,omitempty"`
 	// The search filter for a user's groups, with the placeholders {{.UserDN}} and {{.Username}}. The default matches
-	// memberUid, member and uniqueMember.
+	// memberUid, member and uniqueMember. An empty value disables the group search.
 	Groupfilter string `protobuf:"bytes,21,opt,name=groupfilter,proto3" json:"groupfilter,omitempty"`
 	// The attribute of the search results that names a group, such as cn or memberOf.
 	Groupattr string `protobuf:"bytes,22,opt,name=groupattr,proto3" json:"groupattr,omitempty"`

@@ -833,7 +833,7 @@ var File_conclave_v1_mfa_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_mfa_proto_rawDesc = "" +
 	"\n" +
-	"\x15conclave/v1/mfa.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x8a\x05\n" +
+	"\x15conclave/v1/mfa.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x94\x05\n" +
 	"\tMFAMethod\x12%\n" +
 	"\x02id\x18\x01 \x01(\tB\x15\x92\xb2\x19\tmethod_id\xa8\xb2\x19\x01Ȳ\x19\x01R\x02id\x12'\n" +
 	"\x04name\x18\x02 \x01(\tB\x13\x92\xb2\x19\vmethod_name\xa8\xb2\x19\x01R\x04name\x12\x1c\n" +
@@ -850,7 +850,7 @@ const file_conclave_v1_mfa_proto_rawDesc = "" +
 	"\x16enable_self_enrollment\x18\f \x01(\bR\x14enableSelfEnrollment\x12+\n" +
 	"\fnamespace_id\x18\r \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\vnamespaceId\x12/\n" +
 	"\x0enamespace_path\x18\x0e \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\rnamespacePath\x12\x1a\n" +
-	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05givenB\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\b\x9a\xb2\x19\x04uuidB\n" +
 	"\n" +
 	"\b_qr_sizeB\a\n" +
 	"\x05_skew\"4\n" +
@@ -861,7 +861,7 @@ const file_conclave_v1_mfa_proto_rawDesc = "" +
 	"\amethods\x18\x01 \x03(\v2\x16.conclave.v1.MFAMethodR\amethods\x12(\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01B\r\n" +
-	"\v_next_after\"\xc8\x03\n" +
+	"\v_next_after\"\xd2\x03\n" +
 	"\x0eMFAEnforcement\x12\x18\n" +
 	"\x02id\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x02id\x12\x1c\n" +
 	"\x04name\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\x04name\x12.\n" +
@@ -872,7 +872,7 @@ const file_conclave_v1_mfa_proto_rawDesc = "" +
 	"\x12identity_group_ids\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\x10identityGroupIds\x12+\n" +
 	"\fnamespace_id\x18\b \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\vnamespaceId\x12/\n" +
 	"\x0enamespace_path\x18\t \x01(\tB\b\xa8\xb2\x19\x01Ȳ\x19\x01R\rnamespacePath\x12\x1a\n" +
-	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\"\x8b\x01\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\b\x9a\xb2\x19\x04uuid\"\x8b\x01\n" +
 	"\x0fMFAEnforcements\x12?\n" +
 	"\fenforcements\x18\x01 \x03(\v2\x1b.conclave.v1.MFAEnforcementR\fenforcements\x12(\n" +
 	"\n" +

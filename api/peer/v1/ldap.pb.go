@@ -252,7 +252,10 @@ type LDAPAccountChange struct {
 	// The DNs of the entries that get a password.
 	Logins []string `protobuf:"bytes,4,rep,name=logins,proto3" json:"logins,omitempty"`
 	// See LDAPAccountRecord.
-	Destination   string `protobuf:"bytes,5,opt,name=destination,proto3" json:"destination,omitempty"`
+	Destination string `protobuf:"bytes,5,opt,name=destination,proto3" json:"destination,omitempty"`
+	// The path that created the account, and an encoded engine.Holder, for break-glass orders.
+	Path          string `protobuf:"bytes,6,opt,name=path,proto3" json:"path,omitempty"`
+	Holder        string `protobuf:"bytes,7,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -322,6 +325,20 @@ func (x *LDAPAccountChange) GetDestination() string {
 	return ""
 }
 
+func (x *LDAPAccountChange) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *LDAPAccountChange) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
 var File_peer_v1_ldap_proto protoreflect.FileDescriptor
 
 const file_peer_v1_ldap_proto_rawDesc = "" +
@@ -348,13 +365,15 @@ const file_peer_v1_ldap_proto_rawDesc = "" +
 	"\x06record\x18\x01 \x01(\tR\x06record\x12\x0e\n" +
 	"\x02dn\x18\x02 \x01(\tR\x02dn\x12\x1a\n" +
 	"\bpassword\x18\x03 \x01(\tR\bpassword\x12!\n" +
-	"\fcreates_role\x18\x04 \x01(\bR\vcreatesRole\"\xa2\x01\n" +
+	"\fcreates_role\x18\x04 \x01(\bR\vcreatesRole\"\xce\x01\n" +
 	"\x11LDAPAccountChange\x12\x12\n" +
 	"\x04ldif\x18\x01 \x01(\tR\x04ldif\x12#\n" +
 	"\rrollback_ldif\x18\x02 \x01(\tR\frollbackLdif\x12\x1a\n" +
 	"\bpassword\x18\x03 \x01(\tR\bpassword\x12\x16\n" +
 	"\x06logins\x18\x04 \x03(\tR\x06logins\x12 \n" +
-	"\vdestination\x18\x05 \x01(\tR\vdestinationB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
+	"\vdestination\x18\x05 \x01(\tR\vdestination\x12\x12\n" +
+	"\x04path\x18\x06 \x01(\tR\x04path\x12\x16\n" +
+	"\x06holder\x18\a \x01(\tR\x06holderB9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_peer_v1_ldap_proto_rawDescOnce sync.Once

@@ -2,7 +2,7 @@ variable "ldap" { type = map(string) }
 
 resource "vault_ldap_auth_backend" "staff" {
   path           = "staff"
-  description    = local.text
+  description    = "staff" # the provider cannot update it
   url            = var.ldap.url
   certificate    = var.ldap.certificate
   binddn         = var.ldap.binddn
