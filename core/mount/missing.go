@@ -48,7 +48,7 @@ var missingPaths = []missingPath{
 	{paths: "sys/internal/counters/activity sys/internal/counters/config", why: "client counts"},
 	{paths: "sys/events", why: "event notifications; use 'conclave kv watch' to follow changes to secrets"},
 	{paths: "sys/replication", why: "replication between clusters"},
-	{paths: "sys/sync", why: "secrets sync"},
+	{paths: "sys/sync/associations sys/sync/destinations sys/sync/github-apps", why: "this endpoint; use 'conclave sync'"},
 	{paths: "sys/workflows", why: "workflows"},
 
 	{paths: "pki/certs/revocation-queue", why: "all clusters share one list of revocations", never: true},

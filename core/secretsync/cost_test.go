@@ -38,6 +38,9 @@ func measure(t testing.TB, secrets, changes int) (c cost) {
 		f.put(strconv.Itoa(i), "first")
 	}
 	f.add(f.settings())
+	for i := range secrets { // cheaper to poll than the status
+		f.awaitValue(strconv.Itoa(i), "first")
+	}
 	f.await(fmt.Sprint("current current:", secrets))
 	writes := server.Writes()
 	f.failOver()

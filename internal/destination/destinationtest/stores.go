@@ -54,8 +54,10 @@ func OfAWS(s *smtest.Server) *Store {
 }
 
 // Azure starts a stand-in for Azure Key Vault.
-func Azure(t testing.TB) *Store {
-	s := azuretest.Start(t)
+func Azure(t testing.TB) *Store { return OfAzure(t, azuretest.Start(t)) }
+
+// OfAzure describes a stand-in that is running.
+func OfAzure(t testing.TB, s *azuretest.Server) *Store {
 	ca, err := os.ReadFile(s.CAFile)
 	if err != nil {
 		t.Fatal(err)
@@ -78,6 +80,11 @@ func Azure(t testing.TB) *Store {
 func Infisical(t testing.TB) *Store {
 	s := infisicaltest.Start(t)
 	s.Unlimited()
+	return OfInfisical(s)
+}
+
+// OfInfisical describes a stand-in that is running.
+func OfInfisical(s *infisicaltest.Server) *Store {
 	return &Store{
 		Settings: &conclavev1.SyncDestination{
 			Store: "infisical", Url: s.URL, ProjectId: infisicaltest.Project, ProjectEnvironment: infisicaltest.Environment,
