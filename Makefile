@@ -12,7 +12,7 @@ CHECKS := $(GO) run ./internal/checks
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 
-.PHONY: help build test accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated lint-other package image release demo-datacenters
+.PHONY: help build test accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated lint-other package image release demo-datacenters screenshots
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -50,9 +50,10 @@ lint: contract generated ## check format, modules, generated code and common mis
 	$(GO) vet ./internal/inject
 	$(TOOL) staticcheck -tags accept,faults ./...
 
-lint-other: ## check the example clients, the release scripts and the workflows
+lint-other: ## check the example clients, the console's scripts, the release scripts and the workflows
 	cd examples/python && ./generate && ruff check && ruff format --check && mypy
 	cd examples/node && npm ci --ignore-scripts --no-audit --no-fund && npm run -s lint
+	cd web && npm ci --ignore-scripts --no-audit --no-fund && npm run -s lint
 	cd deploy/package && shellcheck -x build image release postinst prerm postrm ../../e2e/harness/kube/node.sh ../../examples/python/generate ../../.ci/portable-tests
 	actionlint
 
@@ -90,6 +91,10 @@ fuzz: ## run each fuzz target for TIME (default 10s)
 
 demo-datacenters: ## run three sites with real delays on this machine, and lose one (Linux, root)
 	@cd e2e/sites && CONCLAVE_TEST_FULL=1 $(GO) test -tags accept -count=1 -run '^TestDemo$$'
+
+screenshots: ## save every console page in bin/screenshots, and update the image in the README (Chromium)
+	$(GO) test -count=1 -run '^TestEveryPage$$' ./web -screenshots $(CURDIR)/bin/screenshots
+	cp bin/screenshots/readme.png docs/get-started/console.png
 
 cover: ## show how much of the code the tests reach
 	@mkdir -p bin

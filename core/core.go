@@ -65,6 +65,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/rotation"
 	"github.com/conclave-secrets/conclave/core/seals"
+	"github.com/conclave-secrets/conclave/core/search"
 	"github.com/conclave-secrets/conclave/core/secretsync"
 	"github.com/conclave-secrets/conclave/core/sharing"
 	"github.com/conclave-secrets/conclave/core/snapshot"
@@ -291,6 +292,7 @@ func New(cfg Config) *Core {
 		packs.Domain(),
 		(&idtoken.Store{Host: c.host, Identities: c.identities, Gate: c.cutoffs}).Domain(),
 		c.JoinRule.Domain(),
+		search.New(c.host, c.mounts, c.inventory).Domain(),
 		found.Domain(),
 		keys.Domain(), c.usage.Domain(),
 		(&revocation.Store{Host: c.host, Mounts: c.mounts, Inventory: c.inventory}).Domain(),

@@ -29,6 +29,7 @@ var retirements = map[keyring.Purpose]retirement{
 	keyring.BatchTokens: {accepts: func(s *stage, _, other *keyring.Keyring) bool {
 		return s.acceptsToken(s.batchTokenUnder(other, "default"))
 	}},
+	keyring.ConsoleSessions: {unneeded: "it hides the token in a cookie; a forged cookie still needs a valid token"},
 	keyring.PeerProofs: {accepts: func(s *stage, _, other *keyring.Keyring) bool {
 		call := s.forwardedWrite().Call
 		for term := range other.Term() + 1 {

@@ -56,6 +56,9 @@ type Config struct {
 	// Replica makes the node join as a read replica, which never votes. After the join, use
 	// `conclave operator role` to change the role. Default: `false`.
 	Replica bool `hcl:"replica,optional"`
+	// UI serves the [web console](../get-started/console.md) at `/ui/` on the HTTP port. Browsers
+	// must use the `advertise` address, one of `names`, or localhost. Default: `false`.
+	UI bool `hcl:"ui,optional"`
 	// CertificateTTL is the validity period of node certificates, at least `30s`. A node renews its
 	// certificate when a third of the period is left. Default: `"720h"`.
 	CertificateTTL string `hcl:"certificate_ttl,optional"`

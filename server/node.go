@@ -273,7 +273,7 @@ func (n *node) serve(ctx context.Context, api, web net.Listener) error {
 	edges.Go(func() error {
 		return (&vaulthttp.Server{
 			Core: n.core, Identity: n.tls, Ready: n.ready, Logger: n.logger, Certified: n.cfg.Listen.HTTPCertificate,
-			ForwardedFor: n.cfg.proxies.forwardedFor,
+			ForwardedFor: n.cfg.proxies.forwardedFor, Console: n.console(),
 		}).Run(ctx, n.cfg.proxies.listen("http", web, n.logger))
 	})
 	if n.public != nil {

@@ -31,6 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/ssh"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/sync"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/transit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/ui"
 	"github.com/conclave-secrets/conclave/internal/version"
 )
 
@@ -38,7 +39,7 @@ func main() { os.Exit(cli.Run(rootCommand(), os.Args[1:])) }
 
 func rootCommand() *cobra.Command {
 	root := cli.Group("conclave", "Manage secrets", versionCommand())
-	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), run.AgentCommand(), ssh.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), node.DevCommand())
+	cli.AddGroup(root, "Common commands", kv.Command(), run.Command(), run.AgentCommand(), ssh.Command(), access.LoginCommand(), access.LogoutCommand(), access.WhoamiCommand(), app.EnrollCommand(), operator.StatusCommand(), ui.Command(), node.DevCommand())
 	cli.AddGroup(root, cli.APIGroup, append(generic.Commands(), generic.PathHelpCommand(), generic.UnwrapCommand())...)
 	cli.AddGroup(root, "Secrets", engines.SecretsCommand(), engines.MountCommand(), engines.DatabaseCommand(), pki.Command(), transit.Command(), engines.LeaseCommand(), engines.InventoryCommand(), engines.RotationCommand(), access.ShareCommand(), kv.ImportCommand(), awsapi.Command(), sync.Command(), engines.WebhookCommand(), scan.Command(), findings.Command())
 	cli.AddGroup(root, "Access control", govern.AccessCommand(), app.Command(), access.AuthCommand(), access.PolicyCommand(), access.ApprovalCommand(), access.TokenCommand(), namespace.Command())

@@ -91,6 +91,7 @@ func (s *Store) Domain() domain.Domain {
 		engine.Handle(engine.Write, "breakglass/orders/+/accept", "accept the residual targets of an order", s.accept),
 		engine.Handle(engine.Read, "breakglass/orders/+/targets", "list the targets of an order", listTargets),
 		engine.Handle(engine.Read, "breakglass/orders/+/audit", "read this node's audit records for an order", s.audited),
+		engine.Handle(engine.Read, "breakglass/drills/last", "read the report of the last drill that passed", lastDrill),
 		engine.Handle(engine.Read, "breakglass/drills", "list the kinds of credentials in use and their drill steps", s.drillSteps),
 		engine.Handle(engine.Write, "breakglass/drills", "sign the report of a drill", s.signReport).Accepts(schema.Requiring("checks")),
 	)

@@ -93,6 +93,14 @@ func (s *Store) reportOn(tx *state.Tx, now time.Time, r *conclavev1.DrillReport)
 	return cmp.Or(err, s.hand(e))
 }
 
+func lastDrill(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.DrillReport, error) {
+	r, err := state.Read(state.Whole(call.Tx), drillPath, new(conclavev1.DrillReport))
+	if err == nil && !r.Passed {
+		return nil, fault.New(fault.NotFound, "no drill has passed yet; run 'conclave breakglass drill'")
+	}
+	return r, err
+}
+
 // drillSteps counts the credentials of all namespaces but those of drills.
 func (s *Store) drillSteps(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.DrillSteps, error) {
 	f, err := s.newSearch(state.Whole(call.Tx).View, inquiry{scope: new(peerv1.Scope), listed: usualListed})

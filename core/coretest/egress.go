@@ -187,7 +187,7 @@ var NoEgress = map[string][]string{
 		"read database/config/+", "read database/static-roles/+", "read totp/keys/+",
 		"read sys/rotation/report", "read sys/rotation/why/*", "read sys/rotation/impact/*", "write sys/rotation/pause/*",
 		"write sys/rotation/approve/*", "write sys/rotation/exceptions/*", "delete sys/rotation/exceptions/*",
-		"read sys/inventory", "write sys/inventory/dismiss/*", "write sys/rotation/cancel/*", "write sys/rotation/policies/+/preview", "read sys/breakglass/plan",
+		"read sys/search", "read sys/inventory", "write sys/inventory/dismiss/*", "write sys/rotation/cancel/*", "write sys/rotation/policies/+/preview", "read sys/breakglass/plan",
 		"write sys/breakglass/orders", "write sys/breakglass/orders/+/approve", "read sys/breakglass/drills",
 		"read sys/checklist", "job checklist", "read sys/access/who/*", "read sys/access/what", "read sys/access/crossings",
 		"write sys/access/exceptions", "write sys/access/reviews", "write sys/access/reviews/+/sign-off",

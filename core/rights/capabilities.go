@@ -47,6 +47,7 @@ func (s *Store) Domain() domain.Domain {
 		engine.Handle(engine.Write, "capabilities-self", "list the caller's capabilities on paths", s.capabilitiesOfCaller).Accepts(capabilitiesInput()).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Write, "capabilities", "list a token's capabilities on paths", s.capabilitiesOfOther).Accepts(capabilitiesInput("token")).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}),
 		engine.Handle(engine.Write, "capabilities-accessor", "list a token's capabilities on paths, by accessor", s.capabilitiesOfOther).Accepts(capabilitiesInput("accessor")).Returns(capabilitiesSchema).InVault(engine.Vault{Beside: true}),
+		s.permissionsRoute(),
 		engine.Handle(engine.Read, "internal/ui/resultant-acl", "list the paths that the caller may use, for user interfaces", s.resultantACL).Returns(resultantSchema),
 		engine.Handle(engine.List, "policies/acl", "list policies", s.listPolicies).Shaped(listPoliciesShape).InVault(engine.Vault{Also: listedBefore}),
 		engine.Handle(engine.Read, "policies/acl/*", "read a policy", s.readPolicy).Shaped(engine.Shape{Fields: engine.Without("name")}).Accepts(schema.Omitting("name")).InVault(engine.Vault{Also: before, Fold: true}),

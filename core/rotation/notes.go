@@ -197,18 +197,12 @@ func (s *Store) describe(x *secret) (*conclavev1.RotationState, error) {
 	out := &conclavev1.RotationState{
 		Path: x.Path, Kind: x.Kind, Class: x.Values()[0], Owner: x.Owner, Environment: x.Environment, Sensitivity: x.Sensitivity,
 		Expires: stamp(x.Expires), Rotated: stamp(x.Made), Generation: x.Generation, Compromised: x.Compromised,
-		Due: stamp(x.due()), Planned: stamp(x.planned()), Notes: x.notes(), Exception: x.r.Exception, Pause: x.pause(),
+		Due: stamp(x.reportedDue()), Planned: stamp(x.planned()), Notes: x.notes(), Exception: x.r.Exception, Pause: x.pause(),
 		Failure: x.failure(), Warning: x.Warning, Obstacle: x.obstacle(), Weakened: x.rules.weakening(x.Item, x.rule),
 		Step: x.r.Step, FormerUntil: stamp(engine.UnixTime(x.r.Until)), Canceled: x.r.Canceled,
 	}
 	if x.rule != nil {
 		out.Policy = x.rule.Name
-	}
-	if x.Made.IsZero() && out.Due != nil { // not a day in 1970
-		out.Due = stamp(x.now)
-	}
-	if !x.Scheduled.IsZero() && (out.Due == nil || x.Scheduled.Before(x.due())) {
-		out.Due = stamp(x.Scheduled)
 	}
 	if x.r.AcceptedUntil > x.now.Unix() {
 		out.AcceptedUntil = stamp(time.Unix(x.r.AcceptedUntil, 0))

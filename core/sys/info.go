@@ -68,7 +68,7 @@ func (s *Store) aboutRoutes() []engine.Route {
 	replicas := engine.Handle(engine.Read, "replication/status", "read the replication status", s.replication).Returns(replicationSchema)
 	version := engine.Handle(engine.Read, "internal/ui/version", "identify the server product", s.version).Returns(versionSchema)
 	api.Open, replicas.Open, version.Open = true, true, true
-	return append(routes, api, replicas, version, s.helpRoute(),
+	return append(routes, api, replicas, version, s.helpRoute(), s.formsRoute(),
 		engine.Handle(engine.Read, "internal/counters/entities", "count the entities", count("entities", identity.EntitiesPrefix)).Returns(countSchema("entities")),
 		engine.Handle(engine.Read, "internal/counters/tokens", "count the tokens", count("service_tokens", token.Prefix)).Returns(countSchema("service_tokens")),
 	)

@@ -23,11 +23,15 @@ const (
 	Snapshots
 	BatchTokens
 	AWSSessions
+	ConsoleSessions
 	NumPurposes
 )
 
 // purposeNames are inputs of the key derivation and cannot change.
-var purposeNames = [NumPurposes]string{AuditHashes: "audit", TokenNames: "tokens", PeerProofs: "forward", Snapshots: "archive", BatchTokens: "cvb_", AWSSessions: "aws-api"}
+var purposeNames = [NumPurposes]string{
+	AuditHashes: "audit", TokenNames: "tokens", PeerProofs: "forward", Snapshots: "archive", BatchTokens: "cvb_",
+	AWSSessions: "aws-api", ConsoleSessions: "console",
+}
 
 func (p Purpose) String() string { return purposeNames[p] }
 

@@ -37,16 +37,17 @@ var layers = map[string]string{
 	// The CLI imports it, so it must not import the rest of core.
 	"core/snapshot/snapfile": "core/state seal fsm crypto",
 	"transport":              "core engine audit seal cluster fsm crypto",
-	"server":                 "transport core engine auth audit seal cluster fsm crypto client",
+	"server":                 "transport core engine auth audit seal cluster fsm crypto client web",
 	"client":                 "crypto",
 	"client/clienttest":      "client server crypto",
 	"client/faketest":        "client engine transport crypto",
 	// An import asks the engines what they would take, so that it can tell before it writes.
 	"client/vaultimport":  "client core engine auth crypto",
 	"agent":               "client",
-	"cmd/conclave":        "client agent scan crypto audit server core/snapshot/snapfile",
+	"cmd/conclave":        "client agent scan web crypto audit server core/snapshot/snapfile",
 	"cmd/conclave-pkcs11": "",
 	"e2e":                 "client crypto server auth audit cmd fsm cluster core engine seal transport scan",
+	"web":                 "client",
 	"scan":                "",
 	// Evidence packs are signed with the key of the audit checkpoints.
 	"internal/evidencepack": "audit",
@@ -153,7 +154,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			}
 			to, _ := layerOf(folder)
 			switch {
-			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster" || folder == "client/awsauth" || from == "transport" && to == "auth"): // tests use the real thing
+			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "web" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster" || folder == "client/awsauth" || from == "transport" && to == "auth"): // tests use the real thing
 			case from == "cmd/conclave" && serverSide[to] != nil && !slices.Contains(serverSide[to], filepath.Base(filepath.Dir(path))):
 				t.Errorf("%s imports %s: only the command packages %v may", path, folder, serverSide[to])
 			case !forTests(path) && from != "server" && from != "client/vaultimport" && from != "internal/cloudimport" && engineOf(folder) != "" && engineOf(folder) != engineOf(path):

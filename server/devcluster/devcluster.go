@@ -94,6 +94,7 @@ func Start(ctx context.Context, o Options) (_ *Cluster, err error) {
 	for i, a := range o.Nodes {
 		listen := a.Listen
 		cfg := &server.Config{NodeID: id(i), DataDir: filepath.Join(o.Dir, id(i)), Advertise: a.Host, Peers: peers, Listen: &listen, Audit: a.Audit}
+		cfg.UI = true
 		cfg.AuditSinkDir = filepath.Join(o.Dir, "audit-sinks")
 		if err := cfg.Check(); err != nil {
 			return nil, err

@@ -150,12 +150,15 @@ func request(ctx context.Context, ops ...core.Op) (*core.Request, error) {
 	r := &core.Request{ID: state.NewID(), Edge: "grpc", Ops: ops}
 	if p, ok := peer.FromContext(ctx); ok {
 		r.Remote = p.Addr.String()
+		if _, ok := p.Addr.(browserAddress); ok {
+			r.Edge = "console"
+		}
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
 			if shown := info.State.PeerCertificates; len(shown) > 0 {
 				r.Certificate, r.Chain = shown[0], shown[1:]
 			}
 			if info.State.CurveID != tls.X25519MLKEM768 {
-				r.Edge = "grpc, classical key exchange" // who records it today may read it one day
+				r.Edge += ", classical key exchange" // who records it today may read it one day
 			}
 		}
 	}

@@ -52,6 +52,8 @@ type Server struct {
 	Certified bool
 	// ForwardedFor names the proxies whose X-Forwarded-For header is read.
 	ForwardedFor proxy.ForwardedFor
+	// Console serves /ui/. It is nil if the console is off.
+	Console http.Handler
 
 	// public is set by RunPublic.
 	public bool
@@ -140,7 +142,7 @@ func (x *exchange) answer(ctx context.Context) {
 		x.perform(ctx, x.publicRequest)
 		return
 	}
-	if x.crossOrigin() {
+	if x.console(ctx) || x.crossOrigin() {
 		return
 	}
 	if awsapi.Serves(x.r) {

@@ -10,9 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"os/exec"
-	"runtime"
 	"strings"
 	"time"
 
@@ -58,8 +55,8 @@ func loginByBrowser(c *cobra.Command, cluster *client.Client, at string, fields 
 		return nil, errors.Join(err, listener.Close())
 	}
 	fmt.Fprintf(c.ErrOrStderr(), "Complete the login in your browser. If it does not open, visit:\n\n    %s\n\n", page.Address)
-	if fields["skip_browser"] != "true" {
-		openBrowser(page.Address)
+	if fields["skip_browser"] != "true" && (strings.HasPrefix(page.Address, "https://") || strings.HasPrefix(page.Address, "http://")) {
+		cli.OpenBrowser(page.Address)
 	}
 	cli.Spinner.Start("waiting for your browser")
 	code, state, err := comeBack(c.Context(), listener, page.Address)
@@ -132,25 +129,4 @@ func comeBack(ctx context.Context, l net.Listener, address string) (code, state 
 		<-failed
 	}
 	return code, state, err
-}
-
-// openBrowser tries to; the address is on the screen as well.
-func openBrowser(address string) {
-	if !strings.HasPrefix(address, "https://") && !strings.HasPrefix(address, "http://") {
-		return
-	}
-	command := []string{"xdg-open"}
-	switch runtime.GOOS {
-	case "darwin":
-		command = []string{"open"}
-	case "windows":
-		command = []string{"rundll32", "url.dll,FileProtocolHandler"}
-	}
-	if own := strings.Fields(os.Getenv("BROWSER")); len(own) > 0 {
-		command = own
-	}
-	browser := exec.Command(command[0], append(command[1:], address)...)
-	if browser.Start() == nil {
-		go func() { _ = browser.Wait() }()
-	}
 }

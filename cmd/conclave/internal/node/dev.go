@@ -142,13 +142,16 @@ In a second terminal:
   eval "$(%s dev --env%s)"
   %[2]s kv put secret/app/db user=app password
   %[2]s kv get secret/app/db
+  %[2]s ui
 
 The first line also sets VAULT_ADDR and VAULT_CACERT. Vault clients also need a token:
 
   export VAULT_TOKEN=$(%[2]s token create --field token)
 
+"conclave ui" opens the web console. It is also at %[5]s/ui/, with a token.
+
 Data and logs are in %[4]s. Press Ctrl-C to stop.
-`, nodes, program(), choice, c.Dir)
+`, nodes, program(), choice, c.Dir, c.Vault[0])
 	return err
 }
 

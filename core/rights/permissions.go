@@ -1,0 +1,75 @@
+package rights
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func (s *Store) permissionsRoute() engine.Route {
+	r := engine.Handle(engine.Read, "internal/ui/permissions", "check which requests the caller's policies allow", s.permissions)
+	r.Open = true
+	return r
+}
+
+// permissions lets a user interface avoid requests that would be denied. Unlike capabilities-self,
+// it is a read, and knows which routes require sudo, the root namespace or no policy at all.
+func (s *Store) permissions(ctx context.Context, call *engine.Call, in *conclavev1.PermissionsRequest) (*conclavev1.PermissionsResponse, error) {
+	id, from := access.CallerOf(ctx), access.CalledBy(ctx).From
+	if id == nil {
+		return nil, access.ErrAnonymous
+	}
+	if len(in.Checks) > maxPaths {
+		return nil, fault.New(fault.Invalid, "specify at most %d checks", maxPaths)
+	}
+	out := &conclavev1.PermissionsResponse{Caller: id.Name}
+	for _, check := range in.Checks {
+		denial, err := s.denial(id, from, call, check)
+		if err != nil {
+			return nil, err
+		}
+		out.Denials = append(out.Denials, denial)
+	}
+	return out, nil
+}
+
+func (s *Store) denial(id *access.Caller, from string, call *engine.Call, check string) (string, error) {
+	word, path, _ := strings.Cut(check, " ")
+	capability, v := policy.ParseCapability(word), state.Whole(call.Tx).View
+	if !slices.Contains(ofRequests[:], capability) {
+		return "", fault.New(fault.Invalid, `a check must be a capability and a path, such as "read sys/members"`)
+	}
+	if err := engine.CheckPath(path); err != nil {
+		return fault.From(err).Msg, nil
+	}
+	needed := []string{word}
+	switch t, served := s.mounts.Resolve(v, access.VerbOf(capability), path, func(*engine.Route) bool { return true }); {
+	case !served:
+	case t.Route.RootNamespace && v.Namespace() != "":
+		return "this is available only in the root namespace", nil
+	case t.Route.Open && t.Mount.BuiltIn: // whether another mount exists is not for everybody to know
+		return "", nil
+	case t.Route.Sudo:
+		needed = append(needed, "sudo")
+	}
+	for _, word := range needed {
+		switch why, err := s.explain(id, call, &conclavev1.WhyRequest{Capability: word, Path: from + path}); {
+		case err != nil:
+			return "", err
+		case why.Allowed:
+		case id.May(policy.Read, "sys/policies/why-self", call.Now):
+			return why.Explanation, nil
+		default:
+			return fmt.Sprintf("no policy allows %s on %q", word, path), nil
+		}
+	}
+	return "", nil
+}

@@ -1,0 +1,138 @@
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+// menuRequests is the prefix of the requests with which each page builds its menus.
+const menuRequests = "sys/internal/ui/"
+
+func (r *request) auditFrame() *view.Page {
+	return &view.Page{Title: "Audit", Tabs: r.tabs([]destination{
+		{"Search", "audit", mayAudit}, {"Live", "audit/live", mayAudit}, {"Checkpoints and sinks", "audit/delivery", mayCheckpoints},
+	})}
+}
+
+func (r *request) auditFilter(more ...view.Field) *view.Form {
+	form := &view.Form{Filter: true, Buttons: []view.Submit{{Text: "Apply", Secondary: true}}, Fields: append([]view.Field{
+		{Name: "path", Label: "Path", Placeholder: "secret/app", Mono: true},
+		{Name: "by", Label: "Caller"},
+		{Control: view.Select, Name: "result", Label: "Result", Placeholder: "Any", Options: []string{"", "ok", "failed", "denied", "unauthenticated"}},
+	}, more...)}
+	form.Refill(r.query)
+	return form
+}
+
+// searchAudit adds the records that match the URL's filter to a page, the newest first.
+func (r *request) searchAudit(page *view.Page, in fields) (*conclavev1.AuditSearchResponse, *view.Table, error) {
+	for _, name := range []string{"by", "result", "kind", "incident"} {
+		in[name] = r.query.Get(name)
+	}
+	path := strings.Trim(r.query.Get("path"), "/ ")
+	out, err := read[conclavev1.AuditSearchResponse](r, strings.TrimSuffix("sys/audit-search/"+path, "/"), in)
+	t := view.NewTable("Time", "Caller", "Request", "Address", "Status")
+	for _, e := range slices.Backward(out.Entries) {
+		if path == "" && e.Result == "ok" && strings.HasPrefix(e.Path, menuRequests) {
+			continue
+		}
+		what := view.Cell{view.Muted(e.Verb), view.Mono(e.Path), view.Detail("Shared by " + e.SharedBy).If(e.SharedBy != "")}
+		for _, name := range slices.Sorted(maps.Keys(e.Details)) {
+			what = append(what, view.Detail(name+": "+e.Details[name]))
+		}
+		at, caller := view.Date(e.Time), cmp.Or(e.IdentityName, e.IdentityId)
+		at.Title = at.Text + ", request " + e.RequestId + " on " + e.Node
+		t.Add(at, view.Text(caller).To(link("audit", "by", caller)), what, view.Muted(e.Remote), view.Badge(toneOf(e.Result), e.Result))
+	}
+	for _, gap := range out.Gaps {
+		page.Add(view.Notice{Tone: view.Warn, Text: "The records of node " + gap.Node + " are incomplete: " + gap.Reason})
+	}
+	notes := view.Notes{"The console's own menu requests are shown only if you search for the path " + menuRequests + "."}
+	if n := out.NamespacesLeftOut; n > 0 {
+		notes = append(notes, "Not searched: "+plural(n, "child namespace")+".")
+	}
+	page.Add(view.NewCard("", t), notes)
+	return out, t, err
+}
+
+func auditPage(r *request) (*view.Page, error) {
+	page := r.auditFrame().Add(r.auditFilter(
+		view.Field{Control: view.Select, Name: "kind", Label: "Kind", Placeholder: "request", Options: []string{"", "event"}},
+		view.Field{Control: view.Select, Name: "since", Label: "Period", Value: "1d", Options: []string{"1h", "1d", "7d", "30d", "365d"}},
+	))
+	period, ok := span.Parse(cmp.Or(r.query.Get("since"), "1d"))
+	if !ok {
+		return nil, fault.New(fault.Invalid, "the period must be a duration such as 7d")
+	}
+	in := fields{"since": time.Now().Add(-period), "limit": 2 * pageSize}
+	if after := r.query.Get("after"); after != "" {
+		in["until"] = after
+	}
+	out, t, err := r.searchAudit(page, in)
+	next := ""
+	if out.NextUntil != nil {
+		next = out.NextUntil.AsTime().Format(time.RFC3339Nano)
+	}
+	r.paged(t, next).Or("No records on this page", "Choose a longer period, or remove a filter.", "")
+	return page, err
+}
+
+func liveAuditPage(r *request) (*view.Page, error) {
+	page := r.auditFrame().Add(r.auditFilter())
+	out, t, err := r.searchAudit(page, fields{"follow": cmp.Or(r.query.Get("follow"), "now")})
+	t.Or("Waiting for requests", "New records from all nodes appear here.", r.command("audit tail"))
+	page.Poll, page.Follow, page.Badges = r.here("follow", out.NextFollow), true, view.Cell{view.Badge(view.Good, "Live")}
+	return page, err
+}
+
+func deliveryPage(r *request) (*view.Page, error) {
+	return r.auditFrame().Add(r.card("Latest checkpoint", mayCheckpoints, r.fillCheckpoint), r.card("Sinks", maySinks, r.fillSinks)), nil
+}
+
+func (r *request) fillCheckpoint(c *view.Card) error {
+	out, err := read[conclavev1.AuditCheckpoint](r, "sys/audit-checkpoint", nil)
+	if unlessMissing(err) != nil {
+		return err
+	}
+	t := view.NewTable("Node", "Records covered", "Status").Or("No checkpoint yet", "A checkpoint signs the end of each node's log.", r.command("audit checkpoint"))
+	for _, log := range out.Logs {
+		t.Add(view.Mono(log.Node), number(log.Records), view.Cell{badge("current").If(log.Current), badge("unreachable").If(!log.Current)})
+	}
+	if c.Add(t); out.Time != nil {
+		c.Note = fmt.Sprintf("Number %d, signed at %s. Check the logs against it with conclave audit verify.", out.Sequence, span.Date(out.Time.AsTime()))
+	}
+	return nil
+}
+
+func (r *request) fillSinks(c *view.Card) error {
+	out, err := read[conclavev1.AuditSinkList](r, "sys/audit-sinks", nil)
+	if err != nil {
+		return err
+	}
+	t := view.NewTable("Sink", "Node", "Delivered", "Behind", "Rejected", "Missing", "Status").
+		Or("No sinks", "A sink delivers the audit log to a SIEM or a file.", r.command("audit sink add NAME TYPE ADDRESS"))
+	for _, sink := range out.Sinks {
+		name := view.Cell{view.Text(sink.Name), view.Tag(sink.Settings.GetType())}
+		for _, p := range sink.Nodes {
+			state := view.Cell{view.Badge(view.Good, "Delivering")}
+			if p.Failure != "" {
+				state = view.Cell{badge("failed"), view.Detail(p.Failure)}
+			}
+			t.Add(name, view.Mono(p.Node), number(p.Delivered), number(p.LagRecords), number(p.Rejected), number(p.Missing), state)
+		}
+		for _, node := range out.UnreachableNodes {
+			t.Add(name, view.Mono(node), "", "", "", "", badge("unreachable"))
+		}
+	}
+	c.Add(t)
+	return nil
+}

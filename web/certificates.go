@@ -1,0 +1,202 @@
+package web
+
+import (
+	"cmp"
+	"crypto/x509"
+	"encoding/pem"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+func (r *request) pkiMounts() (all []string, err error) {
+	listed, err := r.mounts()
+	for _, path := range slices.Sorted(maps.Keys(listed.Secret)) {
+		if listed.Secret[path].Type == "pki" {
+			all = append(all, path)
+		}
+	}
+	return all, err
+}
+
+func certificatesPage(r *request) (*view.Page, error) {
+	mounts, err := r.pkiMounts()
+	if err != nil {
+		return nil, err
+	}
+	query := r.query.Get("q")
+	found, err := r.findPage("kind:certificate,ssh-certificate "+query, "expires")
+	t := view.NewTable("Name", "Role", "Owner", "Expires", "Status").
+		Or("No certificates", "Issued certificates appear here, unless they are revoked or their role does not store them.", r.command("pki setup example.internal"))
+	for _, c := range found.Credentials {
+		status := statusOf(c.Statuses)
+		t.Add(nameOf(c), view.Muted(c.Parent), c.Owner, view.Time(c.Expires), append(status, badge("valid").If(status.IsEmpty())))
+	}
+	t.Summary = plural(found.Total, "certificate")
+	page := &view.Page{Title: "Certificates", Lead: "What expires when.", Actions: view.Cell{view.Button("Issue certificate", "certificates/issue").Primary().If(len(mounts) > 0)}}
+	return page.Add(
+		view.Columns{
+			Main: []view.Block{view.NewCard("Expirations by week", weekly("Expirations by week", found.Time.AsTime(), found.ExpiringByDay))},
+			Side: []view.Block{r.card("Issuers", "", r.fillIssuers)},
+		},
+		view.Search{Action: "certificates", Query: query, Label: "Search by name, serial number or owner"},
+		view.Results{view.NewCard("", r.paged(t, found.GetNextAfter()))},
+	), err
+}
+
+func (r *request) fillIssuers(c *view.Card) error {
+	found, err := r.find("kind:issuer", "path", pageSize)
+	children, placed := map[string][]*conclavev1.FoundCredential{}, map[string]bool{}
+	for _, issuer := range found.Credentials {
+		children[issuer.Parent] = append(children[issuer.Parent], issuer)
+	}
+	var tree func([]*conclavev1.FoundCredential) view.Items
+	tree = func(issuers []*conclavev1.FoundCredential) (items view.Items) {
+		for _, issuer := range issuers {
+			if placed[issuer.Path] { // issuers can sign each other
+				continue
+			}
+			placed[issuer.Path] = true
+			name, mount := nameOf(issuer), path.Dir(path.Dir(issuer.Path))
+			item := view.Item{Tone: view.Good, Title: view.Cell{view.Text(name.Dim + name.Text).To(name.Href)}, Detail: mount, Aside: statusOf(issuer.Statuses)}
+			if issuer.Expires != nil {
+				item.Detail += " · valid until " + issuer.Expires.AsTime().Format(time.DateOnly)
+			}
+			if item.Children = tree(children[issuer.Path]); !item.Aside.IsEmpty() {
+				item.Tone = toneOf(issuer.Statuses[0])
+			}
+			items = append(items, item)
+		}
+		return items
+	}
+	if items := append(tree(children[""]), tree(found.Credentials)...); len(items) > 0 {
+		c.Add(items).Actions = view.Cell{view.Button("All", searchFor("kind:issuer")).If(found.Total > pageSize)}
+	}
+	return err
+}
+
+// roleField offers the roles that the person can list and use, and otherwise takes a path.
+func (r *request) roleField() (view.Field, error) {
+	f := view.Field{Name: "role", Label: "Role", Placeholder: "pki/issue/web", Required: true, Mono: true}
+	mounts, err := r.pkiMounts()
+	for _, mount := range mounts {
+		if !r.may("list " + mount + "roles") {
+			return f, nil
+		}
+		roles, err := list[names](r, mount+"roles", nil)
+		if err != nil {
+			return f, err
+		}
+		f.Options = append(f.Options, prefixed(mount+"issue/", roles.Keys)...)
+	}
+	r.prefetch(prefixed("update ", f.Options)...)
+	if f.Options = slices.DeleteFunc(f.Options, func(path string) bool { return !r.may("update " + path) }); len(f.Options) > 0 {
+		f.Control = view.Select
+	}
+	return f, err
+}
+
+func issuePage(r *request) (*view.Page, error) {
+	role, err := r.roleField()
+	if err != nil {
+		return nil, err
+	}
+	form := &view.Form{
+		Fields: []view.Field{
+			role,
+			{Name: "name", Label: "Common name", Placeholder: "www.example.internal", Required: true, Mono: true},
+			{Control: view.Area, Name: "names", Label: "Other DNS names", Help: "One per line."},
+			{Name: "ttl", Label: "TTL", Placeholder: "The role's default", Help: "A duration such as 12h or 30d."},
+		},
+		Buttons: []view.Submit{{Text: "Issue"}}, Cancel: "certificates", Command: r.command("write {role} common_name={name}"),
+	}
+	page := &view.Page{Title: "Issue a certificate", Crumbs: crumb("Certificates", "certificates"), Blocks: []view.Block{view.NewCard("", form)}}
+	r.submit(form, func() error {
+		mount, _, ok := strings.Cut(r.field("role"), "/issue/")
+		if !ok {
+			return fault.New(fault.Invalid, "the role must be a path such as pki/issue/web")
+		}
+		in := fields{"common_name": r.field("name")}
+		if others := lines(r.text("names")); len(others) > 0 {
+			in["alt_names"] = others
+		}
+		if ttl := r.field("ttl"); ttl != "" {
+			in["ttl"] = ttl
+		}
+		out, err := call[conclavev1.PKICertificateBundle](r, "write", r.field("role"), in)
+		if err != nil {
+			return err
+		}
+		page.Title, page.Actions = "Issued "+r.field("name"), view.Cell{view.Button("Done", "certificates").Primary()}
+		page.Blocks = []view.Block{
+			view.Notice{Tone: view.Warn, Text: "Copy the private key now. It is not stored, and cannot be shown again."},
+			view.NewCard("", view.Facts{}.With("Serial number", view.Mono(out.SerialNumber)).With("Mount", mount),
+				view.Code{Label: "Private key", Text: out.GetPrivateKey(), Secret: true},
+				view.Code{Label: "Certificate", Text: out.Certificate}, view.Code{Label: "CA chain", Text: strings.Join(out.CaChain, "\n")}),
+		}
+		return nil
+	})
+	return page, nil
+}
+
+func certificatePage(r *request) (*view.Page, error) {
+	mounts, err := r.pkiMounts()
+	if err != nil {
+		return nil, err
+	}
+	directory, serial := path.Split(r.query.Get("path"))
+	mount := strings.TrimSuffix(directory, "cert/")
+	if !slices.Contains(mounts, mount) {
+		return nil, fault.New(fault.NotFound, "the path is not in a PKI mount that you can use")
+	}
+	stored, err := read[conclavev1.PKICertificate](r, mount+"cert/"+serial, nil)
+	if err != nil {
+		return nil, err
+	}
+	block, _ := pem.Decode([]byte(stored.Certificate))
+	c, err := x509.ParseCertificate(cmp.Or(block, new(pem.Block)).Bytes)
+	if err != nil {
+		return nil, fault.New(fault.NotFound, "there is no certificate at this path")
+	}
+	names := slices.Concat(c.DNSNames, c.EmailAddresses)
+	for _, address := range c.IPAddresses {
+		names = append(names, address.String())
+	}
+	for _, uri := range c.URIs {
+		names = append(names, uri.String())
+	}
+	facts := view.Facts{}.With("Names", each(names, view.Tag)).With("Issuer", c.Issuer.CommonName).With("Serial number", view.Mono(serial)).
+		With("Key", c.PublicKeyAlgorithm).With("Valid from", span.Date(c.NotBefore)).With("Valid until", span.Date(c.NotAfter))
+	state, columns := "valid", view.Columns{}
+	switch {
+	case stored.RevocationTime != 0:
+		state, facts = "revoked", facts.With("Revoked", span.Date(time.Unix(stored.RevocationTime, 0)))
+	case time.Now().After(c.NotAfter):
+		state = "expired"
+	default:
+		columns.Side = []view.Block{r.revocationCard(mount, serial)}
+	}
+	columns.Main = []view.Block{view.NewCard("Details", facts, view.Code{Label: "PEM", Text: stored.Certificate})}
+	page := &view.Page{Title: cmp.Or(c.Subject.CommonName, serial), Path: true, Crumbs: crumb("Certificates", "certificates"), Badges: view.Cell{badge(state)}}
+	return page.Add(columns), nil
+}
+
+func (r *request) revocationCard(mount, serial string) view.Block {
+	reasons := []string{"", "superseded", "key_compromise", "cessation_of_operation", "affiliation_changed", "privilege_withdrawn", "unspecified"}
+	form := &view.Form{
+		Fields:  []view.Field{{Control: view.Select, Name: "reason", Label: "Reason", Options: reasons, Placeholder: "Choose a reason", Required: true}},
+		Buttons: []view.Submit{{Text: "Revoke certificate", Danger: true, Denial: r.denial("update " + mount + "revoke")}},
+		Command: r.command("write %s serial_number=%s reason={reason}", mount+"revoke", serial),
+	}
+	r.submit(form, func() error {
+		return r.finish(r.write(mount+"revoke", fields{"serial_number": serial, "reason": r.field("reason")}), r.here(), "Revoked the certificate %s.", serial)
+	})
+	return view.NewCard("Revoke", view.Paragraph{view.Text("Clients that check the CRL or OCSP will reject this certificate for all its names. This cannot be undone.")}, form)
+}

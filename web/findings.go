@@ -1,0 +1,173 @@
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+// maxSummarized bounds the findings that counts and charts are made from.
+const maxSummarized = 2000
+
+func (r *request) findings() (*conclavev1.Findings, error) {
+	if r.reported != nil {
+		return r.reported, nil
+	}
+	out, err := read[conclavev1.Findings](r, "sys/findings", fields{"state": "all", "limit": maxSummarized})
+	if err == nil {
+		r.reported = out
+	}
+	return out, err
+}
+
+func isOpen(f *conclavev1.Finding) bool { return f.State != "gone" && f.State != "accepted" }
+
+func findingLink(f *conclavev1.Finding) string { return link("findings/show", "id", f.Id) }
+
+// placeOf returns the ID if the person may not know the place.
+func placeOf(f *conclavev1.Finding) string {
+	if line := f.Place.GetLine(); line > 0 {
+		return fmt.Sprintf("%s:%d", f.Place.Path, line)
+	}
+	return cmp.Or(f.Place.GetPath(), f.Id)
+}
+
+// findingItems puts the live findings first.
+func findingItems(all []*conclavev1.Finding) view.Items {
+	var live, others view.Items
+	for _, f := range all {
+		item := view.Item{Tone: toneOf(f.State), Title: view.Cell{view.Path(placeOf(f)).To(findingLink(f))}, Aside: view.Cell{view.Muted(f.Source), badge(f.State)}}
+		if f.State == "live" {
+			live = append(live, item)
+		} else {
+			others = append(others, item)
+		}
+	}
+	return append(live, others...)[:min(len(all), overviewLines)]
+}
+
+func findingsPage(r *request) (*view.Page, error) {
+	all, err := r.findings()
+	if err != nil {
+		return nil, err
+	}
+	in, chips := r.paging(), view.Chips{}
+	in["state"], in["source"] = r.query.Get("state"), r.query.Get("source")
+	for _, state := range []string{"", "live", "outdated", "unmanaged", "accepted", "gone"} {
+		chips = append(chips, view.Link{Text: labelOf(cmp.Or(state, "still present")), Href: r.here("state", state, "after", ""), Current: in["state"] == state})
+	}
+	if source := r.query.Get("source"); source != "" {
+		chips = append(chips, view.Link{Text: source + " ×", Href: r.here("source", "", "after", ""), Current: true})
+	}
+	selected, err := read[conclavev1.Findings](r, "sys/findings", in)
+	t := view.NewTable("Place", "Source", "Owner", "Class", "First seen", "Status").
+		Or("No findings", "Scanners report the secrets that they find in repositories, on hosts and in images.", r.command("scan --report SOURCE"))
+	for _, f := range selected.Findings {
+		t.Add(view.Path(placeOf(f)).To(findingLink(f)), f.Source, f.Owner, view.Muted(f.Class), view.Time(f.FirstSeen), badge(f.State))
+	}
+	page, trend := &view.Page{Title: "Findings", Lead: "Secrets that are still outside Conclave."}, view.NewCard("Findings present, by week", trendOf(all.Findings))
+	if all.GetNextAfter() != "" {
+		trend.Note = "The chart and the counts cover only the first " + plural(maxSummarized, "finding") + "."
+	}
+	if len(all.Findings) > 0 {
+		page.Add(view.Columns{Main: []view.Block{trend}, Side: []view.Block{sourcesCard(all.Findings)}})
+	}
+	return page.Add(chips, view.NewCard("", r.paged(t, selected.GetNextAfter())), view.Notes(selected.NotCovered)), err
+}
+
+func trendOf(all []*conclavev1.Finding) view.Bars {
+	chart := view.Bars{Label: "Findings present"}
+	for weeks := 12; weeks >= 0; weeks-- {
+		at := time.Now().UTC().Add(time.Minute).AddDate(0, 0, -7*weeks) // the cluster's clock can be ahead
+		bar := view.Bar{Label: at.Format("Jan 2")}
+		for _, f := range all {
+			if f.FirstSeen.AsTime().Before(at) && (f.Removed == nil || f.Removed.AsTime().After(at)) {
+				bar.Count++
+			}
+		}
+		chart.Bars = append(chart.Bars, bar)
+	}
+	return chart
+}
+
+func sourcesCard(all []*conclavev1.Finding) view.Block {
+	type source struct{ name, owner string }
+	counts := map[source]int{}
+	for _, f := range all {
+		if isOpen(f) {
+			counts[source{f.Source, f.Owner}]++
+		}
+	}
+	sources := slices.SortedFunc(maps.Keys(counts), func(a, b source) int {
+		return cmp.Or(counts[b]-counts[a], strings.Compare(a.name+a.owner, b.name+b.owner))
+	})
+	var items view.Items
+	for _, s := range sources[:min(len(sources), overviewLines)] {
+		name := view.Text(s.name).To(link("findings", "source", s.name))
+		items = append(items, view.Item{Title: view.Cell{name}, Detail: "Owned by " + s.owner, Aside: view.Cell{view.Text(number(counts[s]) + " open")}})
+	}
+	return view.NewCard("Top sources", orEmpty(items, "No open findings", ""))
+}
+
+func findingPage(r *request) (*view.Page, error) {
+	id, err := r.segment("id")
+	if err != nil {
+		return nil, err
+	}
+	f, err := read[conclavev1.Finding](r, "sys/findings/id/"+id, nil)
+	if err != nil {
+		return nil, err
+	}
+	facts := view.Facts{}.With("Source", f.Source).With("Owner", f.Owner).With("Class", f.Class).With("Scan", f.Kind).With("Target", f.Target).
+		With("Commit", view.Mono(f.Place.GetCommit())).With("Layer", view.Mono(f.Place.GetLayer())).With("Rule", f.Place.GetRule()).
+		With("File mode", view.Badge(view.Warn, "Readable by every user").If(f.Place.GetWorldReadable())).
+		With("First seen", view.Date(f.FirstSeen)).With("Last seen", view.Date(f.LastSeen)).With("Removed", view.Date(f.Removed))
+	page := &view.Page{Title: placeOf(f), Path: true, Crumbs: crumb("Findings", "findings"), Badges: view.Cell{badge(f.State)}}
+	return page.Add(view.Columns{Main: []view.Block{r.remedyCard(f), view.NewCard("Details", facts)}, Side: []view.Block{r.acceptanceCard(f)}}), nil
+}
+
+func (r *request) remedyCard(f *conclavev1.Finding) view.Block {
+	t := view.NewTable("Credential", "Field", "Status", "")
+	for _, m := range f.Matches {
+		state := view.Cell{badge("live").If(m.Live), view.Badge(view.Neutral, "Replaced").If(!m.Live)}
+		if m.TokenAccessor != "" {
+			t.Add("A Conclave token", "", state, view.Button("Revoke", link("access/token", "accessor", m.TokenAccessor)).If(m.Live))
+			continue
+		}
+		rotate := view.Button("Rotate", link("rotation/rotate", "path", m.Path, "compromised", "true")).Primary()
+		t.Add(view.Path(m.Path), m.Field, state, rotate.Unless(r.changeDenial("rotate", m.Path)).If(m.Live))
+	}
+	switch {
+	case f.MoreMatches:
+		t.Summary = "More credentials have this value."
+	case len(t.Rows) > 0:
+	case f.Place.GetPath() == "" || f.State == "gone":
+		return nil
+	default:
+		return view.NewCard("Move it into Conclave", view.Code{Label: "Run this where the file is", Text: r.command("scan adopt %s secret/PATH --owner %s", placeOf(f), f.Owner)})
+	}
+	return view.NewCard("Stored credentials with this value", t)
+}
+
+func (r *request) acceptanceCard(f *conclavev1.Finding) view.Block {
+	path := "sys/findings/accept/" + f.Id
+	if f.Acceptance != nil {
+		return r.waiverCard("acceptance", f.Acceptance, path, "sys/findings/approve/"+f.Id, r.command("findings approve %s", f.Id))
+	}
+	if !isOpen(f) || !r.may("update "+path) {
+		return nil
+	}
+	form := &view.Form{
+		Fields: waiverFields(), Buttons: []view.Submit{{Text: "Request acceptance", Secondary: true}},
+		Command: r.command("findings accept %s --reason {reason} --until {until}", f.Id),
+	}
+	return view.NewCard("Accept the risk", r.submit(form, func() error {
+		return r.finish(r.requestWaiver(path), r.here(), "Requested the acceptance. It takes effect when a second person approves it.")
+	}))
+}

@@ -1,0 +1,98 @@
+package view
+
+import (
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Form posts to its own page.
+type Form struct {
+	Fields []Field
+	// Entries edit the fields of a secret.
+	Entries []Entry
+	// More are folded away.
+	More    []Field
+	Buttons []Submit
+	// Filter makes a compact form that puts its fields in the URL.
+	Filter        bool
+	Cancel, Error string
+	// Command does the same in the CLI. A script replaces each {name} with that field's value.
+	Command string
+}
+
+// Control is the kind of a form field. The zero value is a line of text.
+type Control string
+
+// The controls. File is a text area that a file can be dropped on, and Editor one with line
+// numbers. Checks allows several of the options.
+const (
+	Hidden   Control = "hidden"
+	Password Control = "password"
+	Area     Control = "area"
+	Editor   Control = "editor"
+	File     Control = "file"
+	Select   Control = "select"
+	Checks   Control = "checks"
+)
+
+// Field is a labeled control.
+type Field struct {
+	Control                               Control
+	Name, Label, Value, Help, Placeholder string
+	Autocomplete                          string
+	Options, Checked                      []string
+	Required, Focus, Mono                 bool
+}
+
+// IsChecked reports whether an option of Checks is selected.
+func (f Field) IsChecked(option string) bool { return slices.Contains(f.Checked, option) }
+
+// Entry is a field of a secret. Mode is one of Modes.
+type Entry struct {
+	Key, Value, Mode string
+	Exists           bool
+}
+
+// What an Entry does with its value.
+const (
+	AsText  = "Text"
+	AsJSON  = "JSON"
+	AsEmpty = "Empty"
+	Removed = "Remove"
+)
+
+// Modes lists the choices for Mode.
+func (Entry) Modes() []string { return []string{AsText, AsJSON, AsEmpty, Removed} }
+
+// Submit is a button that sends Do as the field "do".
+type Submit struct {
+	Text, Do, Denial  string
+	Secondary, Danger bool
+}
+
+// Refill shows the submitted values again, except passwords.
+func (f *Form) Refill(values url.Values) {
+	for _, fields := range [][]Field{f.Fields, f.More} {
+		for i := range fields {
+			field := &fields[i]
+			if field.Checked = values[field.Name]; field.Control != Password && values.Has(field.Name) {
+				field.Value = values.Get(field.Name)
+			}
+		}
+	}
+}
+
+var placeholder = regexp.MustCompile(`\{(\w+)(\.\.\.)?\}`)
+
+// Example is Command for a browser without scripts.
+func (f *Form) Example() string {
+	return placeholder.ReplaceAllStringFunc(f.Command, func(name string) string { return strings.ToUpper(strings.Trim(name, "{}")) })
+}
+
+// Search is a search box. It sends its text as "q".
+type Search struct{ Action, Label, Query string }
+
+func (*Form) template() string  { return "form" }
+func (Search) template() string { return "search" }

@@ -1,0 +1,97 @@
+// Submits forms in the background, so that neither their values nor their responses enter the history.
+
+import { all, errorIn, on, onContent, parse, send, swap } from "./page.js";
+
+const MAX_FILE_BYTES = 1 << 20;
+
+on("submit", "form[method=post]", async (form, event) => {
+  if (!(form instanceof HTMLFormElement)) return;
+  event.preventDefault();
+  const [main] = all("main");
+  if (main.ariaBusy) return;
+  const body = new URLSearchParams([...new FormData(form, event.submitter)].map(([name, value]) => [name, String(value)]));
+  main.ariaBusy = "true";
+  try {
+    const response = await send(event.submitter?.getAttribute("formaction") ?? location.href, { method: "POST", body });
+    const page = await parse(response);
+    // An error page would discard what the person has typed.
+    if (!response.ok && !page.querySelector(".form")) throw errorIn(page);
+    swap(page.body.className === document.body.className ? "main" : "body", page);
+    all("[role=alert], main [autofocus]")[0]?.focus();
+    all("#results")[0]?.scrollIntoView({ block: "nearest" });
+  } finally {
+    main.ariaBusy = null;
+  }
+});
+
+on("click", "[data-add]", (button) => {
+  const entry = button.previousElementSibling?.cloneNode(true);
+  if (!(entry instanceof HTMLElement)) return;
+  button.before(entry);
+  for (const control of all("input, textarea", entry)) Object.assign(control, { value: "" });
+  all("input", entry)[0].focus();
+});
+
+/**
+ * Puts the text of a file in the text area of a field.
+ * @param {HTMLElement} field
+ * @param {File | undefined} file
+ */
+async function load(field, file) {
+  const area = field.querySelector("textarea");
+  if (!file || !area) return;
+  if (file.size > MAX_FILE_BYTES) throw new Error("The file is larger than 1 MiB.");
+  const bytes = new Uint8Array(await file.arrayBuffer());
+  const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[bytes.slice(0, 2).join()];
+  try {
+    const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+    if (text.includes("\0")) throw new Error();
+    area.value = text;
+  } catch {
+    throw new Error("The file is not UTF-8 or UTF-16 text. Save it as UTF-8.");
+  }
+}
+
+on("change", ".field:has(.file)", (field, { target }) => target instanceof HTMLInputElement && load(field, target.files?.[0]));
+on("dragover", ".file", (_, event) => event.preventDefault());
+on("drop", ".file", (field, event) => {
+  event.preventDefault();
+  return load(field, event.dataTransfer?.files[0]);
+});
+
+/** @param {string} word */
+function quote(word) {
+  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}
+
+/** Fills in each {name} as one word, and each {name...} as a word for each line. */
+function showCommands() {
+  for (const command of all("[data-command]")) {
+    const values = new FormData(command.closest("form") ?? undefined);
+    const template = command.dataset.command ?? "";
+    command.textContent = template.replace(/\\'|'[^']*'|\{(\w+)(\.\.\.)?\}/g, (quoted, name, several) => {
+      if (!name) return quoted;
+      const value = values.getAll(name).join().trim() || name.toUpperCase();
+      return (several ? value.split(/\s*\n\s*/) : [value]).map(quote).join(" ");
+    });
+  }
+}
+
+function numberLines() {
+  for (const area of all(".editor textarea:only-child")) {
+    if (!(area instanceof HTMLTextAreaElement)) continue;
+    const gutter = Object.assign(document.createElement("div"), { className: "gutter mono", ariaHidden: "true" });
+    const update = () => {
+      gutter.textContent = area.value.split("\n").map((_, i) => i + 1).join("\n");
+      gutter.scrollTop = area.scrollTop;
+    };
+    area.after(gutter);
+    area.addEventListener("input", update);
+    area.addEventListener("scroll", update);
+    update();
+  }
+}
+
+on("input", "form", showCommands);
+onContent(showCommands);
+onContent(numberLines);

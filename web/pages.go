@@ -1,0 +1,134 @@
+package web
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+// pages are by their URL below the base. The first segment is the section.
+var pages = map[string]handler{
+	"":        overviewPage,
+	"account": accountPage,
+	"jump":    jumpPage,
+
+	"secrets":          searchPage,
+	"secrets/browse":   browsePage,
+	"secrets/compare":  comparePage,
+	"secrets/new":      newSecretPage,
+	"secrets/import":   importPage,
+	"secrets/show":     withSecret(secretPage),
+	"secrets/versions": withSecret(versionsPage),
+	"secrets/access":   withSecret(secretAccessPage),
+	"secrets/edit":     withSecret(editPage),
+	"secrets/labels":   withSecret(labelsPage),
+	"secrets/rollback": withSecret(rollbackPage),
+	"secrets/delete":   withSecret(deletePage),
+
+	"approvals": approvalsPage,
+
+	"access":               ownAccessPage,
+	"access/policies":      policiesPage,
+	"access/policy":        policyPage,
+	"access/policy/delete": deletePolicyPage,
+	"access/entities":      entitiesPage,
+	"access/entity":        entityPage,
+	"access/groups":        groupsPage,
+	"access/group":         groupPage,
+	"access/methods":       methodsPage,
+	"access/tokens":        tokensPage,
+	"access/token":         tokenPage,
+
+	"rotation":           rotationPage,
+	"rotation/show":      rotationStatePage,
+	"rotation/rotate":    rotatePage,
+	"rotation/exception": exceptionPage,
+
+	"certificates":       certificatesPage,
+	"certificates/issue": issuePage,
+	"certificates/show":  certificatePage,
+
+	"findings":      findingsPage,
+	"findings/show": findingPage,
+
+	"audit":          auditPage,
+	"audit/live":     liveAuditPage,
+	"audit/delivery": deliveryPage,
+
+	"breakglass":       ordersPage,
+	"breakglass/new":   proposePage,
+	"breakglass/order": orderPage,
+
+	"cluster": clusterPage,
+
+	"mounts":        mountsPage,
+	"mounts/show":   mountPage,
+	"mounts/list":   listPage,
+	"mounts/object": objectPage,
+	"mounts/form":   formPage,
+}
+
+// Permissions that several pages check.
+const (
+	maySearch      = "read sys/inventory"
+	mayFindings    = "read sys/findings"
+	mayAudit       = "read sys/audit-search"
+	mayCheckpoints = "read sys/audit-checkpoint"
+	maySinks       = "read sys/audit-sinks"
+	mayOrders      = "read sys/breakglass/orders"
+	mayMembers     = "read sys/members"
+	mayAlarms      = "read sys/alarms"
+)
+
+// destination is an entry of a menu. It is shown if the person has the permission, or needs none.
+type destination struct{ name, page, permission string }
+
+var sections = []destination{
+	{"Overview", "", ""},
+	{"Secrets", "secrets", ""},
+	{"Approvals", "approvals", ""},
+	{"Access", "access", ""},
+	{"Rotation", "rotation", maySearch},
+	{"Certificates", "certificates", maySearch},
+	{"Findings", "findings", mayFindings},
+	{"Audit", "audit", mayAudit},
+	{"Break-glass", "breakglass", mayOrders},
+	{"Cluster", "cluster", mayMembers},
+	{"Mounts", "mounts", ""},
+}
+
+func permissionsOf(menu []destination) (checks []string) {
+	for _, d := range menu {
+		checks = append(checks, d.permission)
+	}
+	return checks
+}
+
+// loadNavigation also finds out whether the session's identity is still valid.
+func (r *request) loadNavigation() error {
+	if err := r.ask(permissionsOf(sections)...); err != nil {
+		return err
+	}
+	current, _, _ := strings.Cut(r.page, "/")
+	for _, d := range sections {
+		if r.may(d.permission) {
+			entry := view.Link{Text: d.name, Href: cmp.Or(d.page, "."), Icon: cmp.Or(d.page, "overview"), Current: d.page == current}
+			r.frame.Sections = append(r.frame.Sections, entry)
+		}
+	}
+	return nil
+}
+
+// tabs links to the permitted pages of a menu, with the same query for each.
+func (r *request) tabs(menu []destination, query ...string) (all []view.Link) {
+	r.prefetch(permissionsOf(menu)...)
+	for _, d := range menu {
+		if r.may(d.permission) {
+			all = append(all, view.Link{Text: d.name, Href: link(d.page, query...), Current: d.page == r.page})
+		}
+	}
+	return all
+}
+
+func crumb(text, href string) []view.Link { return []view.Link{{Text: text, Href: href}} }

@@ -1,0 +1,137 @@
+//go:build linux
+
+package web_test
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/web"
+)
+
+var screenshots = flag.String("screenshots", "", "save a screenshot of every page in this directory")
+
+// maxWeight is the limit for a page with its stylesheet, scripts and images, without compression.
+const maxWeight = 150_000
+
+// tour is where a crawl starts, so that it visits the most telling example of each page.
+var tour = []string{
+	".", "secrets", "rotation", "audit", "jump?q=billing", "secrets/compare?path=secret/payments/billing", "secrets/show?path=secret/" + database,
+	"secrets/browse?path=secret/" + billing + "prod", "access/policy?name=payments-leads", "mounts/show?path=transit",
+	"mounts/form?verb=write&path=pki/roles/web", "mounts/object?path=transit/keys/releases",
+}
+
+func TestEveryPage(t *testing.T) {
+	t.Parallel()
+	needChromium(t)
+	axe, err := os.ReadFile("node_modules/axe-core/axe.min.js")
+	if err != nil {
+		t.Skip("needs axe-core (run npm ci --ignore-scripts in web)")
+	}
+	nodes := 1
+	if *screenshots != "" {
+		nodes = 3
+	}
+	w := newWorld(t, nodes).withExampleCompany()
+	w.addPerson("admin", allow("*", everything))
+	b := inspector{w.browser(), string(axe)}
+	b.open(w.console(0))
+	b.inspect("sign-in")
+	b.signIn("admin")
+	missing := web.Pages()
+	for _, d := range w.signIn("admin").crawl(1, tour...) {
+		name := pageName(d.hasStatus(http.StatusOK).hides("notice bad").Request.URL.Path)
+		missing = slices.DeleteFunc(missing, func(page string) bool { return page == name })
+		b.open(d.Request.URL.String())
+		b.inspect(cmp.Or(strings.ReplaceAll(name, "/", "-"), "overview"))
+	}
+	if len(missing) > 0 {
+		t.Errorf("no link leads to %q", missing)
+	}
+	b.inspectStates()
+}
+
+// inspectStates covers what only an action shows.
+func (b inspector) inspectStates() {
+	base := b.console(0)
+	b.open(base + "secrets/compare?path=secret/payments/billing").click("Find identical values").sees("Same as")
+	b.inspect("state-compared")
+	b.open(base + "secrets/show?path=secret/" + database).click("Reveal").sees("db.prod")
+	b.inspect("state-revealed")
+	b.open(base+"access/policy?name=payments").fill("Rules", allow("secret/a", "read", "secret/b", "raed")).click("Save").sees("line 2")
+	b.inspect("state-policy-error")
+	b.fill("Rules", allow("secret/a", "read")).click("What if").sees("Would be denied")
+	b.inspect("state-what-if")
+	b.open(base+"breakglass/new").fill("Selector", "owner=payments\nenvironment=prod").click("Preview").sees("would affect")
+	b.inspect("state-plan")
+	b.open(base)
+	b.do(chromedp.EmulateViewport(wide, 860, chromedp.EmulateScale(1.5)))
+	b.save("readme", chromedp.CaptureScreenshot())
+	b.press("k", chromedp.ModifierCtrl).press("ledger").sees("ledger/dev/database")
+	b.inspect("state-palette")
+	b.write("sys/seal", nil)
+	testwait.Eventually(b.T, func() error {
+		if !strings.Contains(b.open(base).source(), "0 of 3 key shares") {
+			return errors.New("the node is not sealed")
+		}
+		return nil
+	})
+	b.inspect("state-sealed")
+}
+
+type inspector struct {
+	*browser
+	axe string
+}
+
+// inspect checks the page's accessibility, weight and width. It ends wide and light.
+func (b inspector) inspect(name string) {
+	b.Helper()
+	b.check(chromedp.Do(b.ctx, chromedp.Evaluate[chromedp.Void](b.axe)))
+	await[bool](b.browser, `document.querySelector("main").removeAttribute("data-poll"); scrollTo(0, 0); true`)
+	for _, width := range []int64{narrow, wide} {
+		b.do(chromedp.EmulateViewport(width, 860))
+		if actual := await[int64](b.browser, `document.documentElement.scrollWidth`); actual > width {
+			b.Errorf("%s is %d pixels wide in a window of %d", name, actual, width)
+		}
+		for _, theme := range []string{"dark", "light"} {
+			b.prefer(theme)
+			if *screenshots != "" {
+				b.save(fmt.Sprintf("%s.%s.%d", name, theme, width), chromedp.FullScreenshot(100))
+			} else if !testsize.Short() || (theme == "dark") == (width == narrow) {
+				b.checkAccessibility(fmt.Sprintf("%s (%s, %d)", name, theme, width))
+			}
+		}
+	}
+	weight := await[int](b.browser, `performance.getEntries().filter((e) => e.initiatorType !== "fetch").reduce((sum, e) => sum + (e.decodedBodySize ?? 0), 0)`)
+	if weight == 0 || weight > maxWeight {
+		b.Errorf("%s weighs %d bytes", name, weight)
+	}
+}
+
+func (b inspector) checkAccessibility(name string) {
+	for _, violation := range await[[]string](b.browser, `axe.run({resultTypes: ["violations"], preload: false}).then((result) => result.violations
+		.filter((v) => ["serious", "critical"].includes(v.impact)).map((v) => v.id + ": " + v.nodes[0].html + v.nodes[0].failureSummary))`) {
+		b.Errorf("%s: %s", name, violation)
+	}
+}
+
+func (b inspector) save(name string, capture chromedp.Action[[]byte]) {
+	if *screenshots == "" {
+		return
+	}
+	image, err := chromedp.Run(b.ctx, capture)
+	b.check(errors.Join(err, os.MkdirAll(*screenshots, 0o755), os.WriteFile(filepath.Join(*screenshots, name+".png"), image, 0o644)))
+}

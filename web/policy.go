@@ -1,0 +1,183 @@
+package web
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+const policyPath, whatIfPath = "sys/policies/acl/", "sys/policies/what-if/"
+
+func policyLink(name string) string { return link("access/policy", "name", name) }
+
+func (r *request) policyLinks(names []string) view.Cell {
+	r.prefetch(prefixed("read "+policyPath, names)...)
+	return each(names, func(name string) view.Span {
+		if name == "root" || !r.may("read "+policyPath+name) {
+			return view.Tag(name)
+		}
+		return view.Tag(name).To(policyLink(name))
+	})
+}
+
+func policiesPage(r *request) (*view.Page, error) {
+	out, err := r.auth().ListPolicies(r.ctx, &conclavev1.ListPoliciesRequest{After: r.query.Get("after"), Limit: pageSize})
+	t := view.NewTable("Name")
+	for _, name := range r.policyLinks(out.GetNames()) {
+		t.Add(view.Cell{view.Mono(name.Text).To(name.Href), view.Tag("built in").If(name.Text == "root" || name.Text == "default")})
+	}
+	create := view.Button("New policy", policyLink("")).Primary().If(r.mayUse("write", policyPath+"{name}"))
+	return r.accessPage(view.Cell{create}, view.NewCard("", r.paged(t, out.GetNextAfter()))), err
+}
+
+func (r *request) policyText(name string) (string, error) {
+	out, err := r.auth().ReadPolicy(r.ctx, &conclavev1.ReadPolicyRequest{Name: name})
+	return out.GetPolicy(), err
+}
+
+func digest(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
+
+func policyPage(r *request) (page *view.Page, err error) {
+	name, stored := r.query.Get("name"), ""
+	page = &view.Page{Title: "New policy", Crumbs: crumb("Policies", "access/policies")}
+	nameField := view.Field{Name: "name", Label: "Name", Value: name, Required: true, Mono: true}
+	if name != "" {
+		if stored, err = r.policyText(name); err != nil {
+			return nil, err
+		}
+		r.prefetch("update "+policyPath+name, "delete "+policyPath+name, "update "+whatIfPath+name)
+		page.Title, page.Path, nameField.Control = name, true, view.Hidden
+		if denial := r.denial("update " + policyPath + name); denial != "" && !r.posted() {
+			page.Actions = view.Cell{view.Button("Edit", "").Unless(denial)}
+			return page.Add(view.NewCard("Rules", numbered(stored))), nil
+		}
+		remove := view.Button("Delete", link("access/policy/delete", "name", name)).Danger()
+		page.Actions = view.Cell{remove.Unless(r.denial("delete " + policyPath + name)).If(name != "default")}
+	}
+	form := &view.Form{
+		Fields: []view.Field{{Control: view.Hidden, Name: "seen", Value: digest(stored)}, nameField, {
+			Control: view.Editor, Name: "policy", Label: "Rules", Value: stored, Required: true,
+			Placeholder: "path \"secret/data/app/*\" {\n  capabilities = [\"read\"]\n}",
+			Help:        "What if replays the requests of the last 30 days against these rules, and saves nothing.",
+		}},
+		Buttons: []view.Submit{{Text: "What if", Do: "what-if", Secondary: true, Denial: r.replayDenial(cmp.Or(name, "{name}"))}, {Text: "Save", Do: "save"}},
+		Command: r.command("policy write {name} policy.hcl"),
+	}
+	page.Add(view.NewCard("", form))
+	r.submit(form, func() error {
+		outcome, err := r.applyPolicy(&form.Fields[0])
+		if excerpt := errorLines(r.text("policy"), err); excerpt != nil {
+			outcome = view.NewCard("Error", excerpt)
+		}
+		page.Add(view.Results{outcome})
+		return err
+	})
+	return page, nil
+}
+
+func (r *request) replayDenial(name string) string {
+	return r.denial("update "+whatIfPath+name, mayAudit)
+}
+
+// applyPolicy compares the stored text with the one that the person has seen, because policies have
+// no check-and-set.
+func (r *request) applyPolicy(seen *view.Field) (view.Block, error) {
+	name, text := r.field("name"), r.text("policy")
+	if r.action() != "save" {
+		card := view.NewCard("What would change")
+		if err := r.replay(card, name, text); err != nil {
+			return nil, err
+		}
+		return card, nil
+	}
+	stored, err := r.policyText(name)
+	if unlessMissing(err) != nil {
+		return nil, err
+	}
+	if digest(stored) != seen.Value {
+		seen.Value = digest(stored)
+		return view.NewCard("The stored policy", numbered(stored)),
+			fault.New(fault.Conflict, "nothing was saved, because somebody else has written this policy. It is shown below. Save again to replace it.")
+	}
+	return nil, r.finish(r.write(policyPath+name, fields{"policy": text}), policyLink(name), "Saved the policy %s.", name)
+}
+
+func numbered(text string) (all view.Listing) {
+	for line := range strings.Lines(text) {
+		all = append(all, view.Line{Mark: strconv.Itoa(len(all) + 1), Text: strings.TrimRight(line, "\r\n")})
+	}
+	return all
+}
+
+var lineNumber = regexp.MustCompile(`\bline (\d+)`)
+
+// errorLines returns the lines around the one that an error names, or nil.
+func errorLines(text string, err error) view.Listing {
+	if !fault.Is(err, fault.Invalid) {
+		return nil
+	}
+	m, all := lineNumber.FindStringSubmatch(err.Error()), numbered(text)
+	if m == nil || len(all) == 0 {
+		return nil
+	}
+	n, _ := strconv.Atoi(m[1])
+	i := min(max(n, 1), len(all)) - 1
+	all[i].Tone, all[i].Note = view.Bad, explain(err)
+	return all[max(i-2, 0):min(i+3, len(all))]
+}
+
+// replayTime is how long a replay continues. A node allows a request one minute.
+const replayTime = 20 * time.Second
+
+// replay shows how a text would have changed the outcome of past requests.
+func (r *request) replay(c *view.Card, name, text string) (err error) {
+	out := new(conclavev1.WhatIfResponse)
+	for start, first := time.Now(), true; first || out.Continuation != "" && time.Since(start) < replayTime; first = false {
+		if out, err = call[conclavev1.WhatIfResponse](r, "write", whatIfPath+name, fields{"policy": text, "continuation": out.Continuation}); err != nil {
+			return err
+		}
+	}
+	t := view.NewTable("Caller", "Status", "Requests", "Examples", "Last").Or("No replayed request would change", "", "")
+	add := func(outcome view.Span, callers []*conclavev1.AffectedCaller) {
+		for _, a := range callers[:min(len(callers), pageSize)] {
+			t.Add(a.IdentityName, outcome, number(a.Requests), each(a.Examples, view.Detail), view.Time(a.Last))
+		}
+	}
+	add(view.Badge(view.Bad, "Would be denied"), out.Denied.GetCallers())
+	add(view.Badge(view.Warn, "Would be allowed"), out.Allowed.GetCallers())
+	c.Note = fmt.Sprintf("Of %s, %s would newly be denied and %s newly allowed.",
+		plural(out.Coverage.GetReplayed(), "replayed request"), number(out.Denied.GetRequests()), number(out.Allowed.GetRequests()))
+	if out.Continuation != "" {
+		c.Add(view.Notice{Tone: view.Warn, Text: "The replay is incomplete, because the audit log is large. Run conclave policy what-if for the full result."})
+	}
+	var gaps view.Notes
+	for _, gap := range out.Coverage.GetGaps() {
+		gaps = append(gaps, "Node "+gap.Node+": "+gap.Reason)
+	}
+	if n := out.Coverage.GetUnknown(); n > 0 {
+		gaps = append(gaps, plural(n, "request")+" could not be evaluated.")
+	}
+	c.Add(t, gaps)
+	return nil
+}
+
+func deletePolicyPage(r *request) (*view.Page, error) {
+	name := r.query.Get("name")
+	form := &view.Form{Buttons: []view.Submit{{Text: "Delete policy", Danger: true}}, Cancel: policyLink(name), Command: r.command("policy delete %s", name)}
+	r.submit(form, func() error {
+		return r.finish(r.delete(policyPath+name), "access/policies", "Deleted the policy %s.", name)
+	})
+	page := &view.Page{Title: "Delete " + name, Crumbs: crumb("Policies", "access/policies")}
+	if !r.posted() && r.replayDenial(name) == "" {
+		page.Add(r.card("What would change", "", func(c *view.Card) error { return r.replay(c, name, "") }))
+	}
+	return page.Add(view.NewCard("", view.Paragraph{view.Text("Everybody who has this policy loses its rules immediately, including its deny rules.")}, form)), nil
+}

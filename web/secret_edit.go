@@ -1,0 +1,223 @@
+package web
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+// changes are the new values of fields. Nil removes a field.
+type changes map[string]json.RawMessage
+
+// encode writes JSON without the escapes that only HTML needs.
+func encode(value any) json.RawMessage {
+	var out bytes.Buffer
+	e := json.NewEncoder(&out)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(value) // strings and valid JSON always encode
+	return bytes.TrimSpace(out.Bytes())
+}
+
+func (c changes) applyTo(object []byte) (*conclavev1.Value, error) {
+	all := changes{}
+	if json.Unmarshal(object, &all) != nil {
+		return nil, fault.New(fault.Precondition, "the secret is a raw value without fields; replace it with 'conclave kv put'")
+	}
+	maps.Copy(all, c)
+	maps.DeleteFunc(all, func(_ string, value json.RawMessage) bool { return value == nil })
+	return &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: encode(all)}}, nil
+}
+
+// isPatch reports whether a merge patch would set exactly these values.
+func (c changes) isPatch() bool {
+	for _, value := range c {
+		if bytes.HasPrefix(value, []byte("{")) || string(value) == "null" {
+			return false
+		}
+	}
+	return true
+}
+
+// versionField carries the version that the person has seen, for check-and-set.
+func versionField(version uint32) view.Field {
+	return view.Field{Control: view.Hidden, Name: "version", Value: fmt.Sprint(version)}
+}
+
+// entries returns the rows of the form: those that were posted, or one for each key.
+func (r *request) entries(keys []string) (all []view.Entry) {
+	values, modes := r.in.PostForm["value"], r.in.PostForm["mode"]
+	for i, key := range r.in.PostForm["key"] {
+		if i < min(len(values), len(modes)) && key+values[i] != "" {
+			_, exists := slices.BinarySearch(keys, key)
+			all = append(all, view.Entry{Key: key, Value: values[i], Mode: modes[i], Exists: exists})
+		}
+	}
+	if len(all) == 0 {
+		for _, key := range keys {
+			all = append(all, view.Entry{Key: key, Exists: true})
+		}
+	}
+	return append(all, view.Entry{})
+}
+
+func changesIn(entries []view.Entry) (changes, error) {
+	all := changes{}
+	for _, e := range entries {
+		switch _, twice := all[e.Key]; {
+		case e.Value == "" && e.Mode != view.Removed && e.Mode != view.AsEmpty:
+		case e.Key == "":
+			return nil, fault.New(fault.Invalid, "each value needs a name")
+		case twice:
+			return nil, fault.New(fault.Invalid, "the field %q appears twice", e.Key)
+		case e.Mode == view.Removed:
+			all[e.Key] = nil
+		case e.Mode == view.AsEmpty:
+			all[e.Key] = encode("")
+		case e.Mode != view.AsJSON:
+			all[e.Key] = encode(e.Value)
+		case !json.Valid([]byte(e.Value)):
+			return nil, fault.New(fault.Invalid, "the value of %q is not valid JSON", e.Key)
+		default:
+			all[e.Key] = json.RawMessage(strings.TrimSpace(e.Value))
+		}
+	}
+	if len(all) == 0 {
+		return nil, fault.New(fault.Invalid, "nothing was saved, because no field has a new value")
+	}
+	return all, nil
+}
+
+// save changes some fields of the version that the person has seen. Version 0 creates the secret.
+func (r *request) save(s *secret, seen uint32, c changes, labels *conclavev1.Metadata) error {
+	current := []byte("{}")
+	if seen > 0 && !s.isGone() {
+		if c.isPatch() && labels == nil && r.may(s.check("patch", "data")) {
+			out, err := r.kv().Patch(r.ctx, &conclavev1.PatchRequest{Mount: s.mount, Path: s.name, MergePatch: encode(c), CheckAndSet: &seen})
+			return r.saved(s, out, err)
+		}
+		out, err := r.get(s, 0)
+		if err != nil {
+			return err
+		}
+		current = out.Value.GetObject()
+	}
+	value, err := c.applyTo(current)
+	if err != nil {
+		return err
+	}
+	out, err := r.kv().Put(r.ctx, &conclavev1.PutRequest{Mount: s.mount, Path: s.name, Value: value, CheckAndSet: &seen, Metadata: labels})
+	return r.saved(s, out, err)
+}
+
+func (r *request) saved(s *secret, out *conclavev1.PutResponse, err error) error {
+	if warning := out.GetWarning(); warning != "" {
+		r.frame.Warnings = append(r.frame.Warnings, warning)
+	}
+	return r.finish(err, s.link("show"), "Saved version %d of %s.", out.GetVersion().GetVersion(), s.path())
+}
+
+// latest returns the current version. Without permission for the metadata, that takes a read.
+func (r *request) latest(s *secret) (*conclavev1.Version, error) {
+	if s.about == nil {
+		out, err := r.get(s, 0)
+		return out.GetVersion(), err
+	}
+	if all := s.about.Versions; len(all) > 0 {
+		return all[len(all)-1], nil
+	}
+	return nil, nil
+}
+
+func editPage(r *request, s *secret) (*view.Page, error) {
+	page := s.actionPage("Edit fields")
+	keys, err := r.keys(s)
+	if err != nil {
+		return nil, err
+	}
+	version := s.about.GetCurrentVersion()
+	if r.action() == "load" {
+		out, err := r.get(s, 0)
+		if err != nil {
+			return nil, err
+		}
+		keys, version = slices.Sorted(maps.Keys(dotenv.Fields(out.Value.GetObject()))), out.Version.GetVersion()
+	} else if !r.posted() && (s.about == nil || keys == nil && !s.isGone()) && r.may(s.check("read", "data")) {
+		load := view.Cell{view.Post("Load the fields", r.here(), "load").Primary()}
+		return page.Add(view.Notice{Tone: view.Neutral, Text: "Loading the field names is an audited read. The values stay hidden.", Actions: load}), nil
+	}
+	form := &view.Form{
+		Fields: []view.Field{versionField(version)}, Entries: r.entries(keys), Buttons: []view.Submit{{Text: "Save", Do: "save", Denial: r.editDenial(s)}},
+		Cancel: s.link("show"), Command: r.kvCommand("patch", s, " --cas {version} NAME=VALUE"),
+	}
+	if r.action() == "save" {
+		r.submit(form, func() error { return r.saveEdit(s, form) })
+	}
+	page.Lead = "Fields that you leave blank keep their values. Saving creates a new version."
+	return page.Add(view.NewCard("", form)), nil
+}
+
+func (r *request) saveEdit(s *secret, form *view.Form) error {
+	seen, err := parseVersion(r.field("version"))
+	if err != nil {
+		return err
+	}
+	changed, err := changesIn(form.Entries)
+	if err != nil {
+		return err
+	}
+	if err = r.save(s, seen, changed, nil); !fault.Is(err, fault.Conflict) {
+		return err
+	}
+	other, unknown := r.latest(s)
+	if unknown != nil || other.GetVersion() == seen {
+		return err
+	}
+	form.Fields[0] = versionField(other.GetVersion())
+	return fault.New(fault.Conflict, "nothing was saved, because %s wrote version %d while you were editing. "+
+		"Your input is still below. Save again to apply it to that version; the fields that you left blank keep their new values.",
+		cmp.Or(other.GetCreatedBy(), "somebody"), other.GetVersion())
+}
+
+func (r *request) pathField() view.Field {
+	return view.Field{Name: "path", Label: "Path", Value: r.query.Get("path"), Placeholder: "secret/team/app/prod/database", Required: true, Focus: true, Mono: true}
+}
+
+// target returns the secret in the posted pathField.
+func (r *request) target() (*secret, error) {
+	s, err := r.locate(r.field("path"))
+	if err == nil && !s.versioned {
+		err = fault.New(fault.Precondition, "the mount %s has no versions, so a write could replace a secret unnoticed; use 'conclave kv put'", s.mount)
+	}
+	return s, err
+}
+
+func newSecretPage(r *request) (*view.Page, error) {
+	form := &view.Form{
+		Fields: []view.Field{r.pathField()}, Entries: r.entries(nil), More: labelFields(nil),
+		Buttons: []view.Submit{{Text: "Create secret"}}, Cancel: "secrets", Command: r.command("kv put {path} --cas 0 NAME=VALUE"),
+	}
+	r.submit(form, func() error {
+		s, err := r.target()
+		if err != nil {
+			return err
+		}
+		values, err := changesIn(form.Entries)
+		if err != nil {
+			return err
+		}
+		if err = r.save(s, 0, values, r.changedLabels()); fault.Is(err, fault.Conflict) {
+			return fault.New(fault.AlreadyExists, "a secret already exists at this path; edit it, or choose another path")
+		}
+		return err
+	})
+	return &view.Page{Title: "New secret", Crumbs: crumb("Secrets", "secrets"), Blocks: []view.Block{view.NewCard("", form)}}, nil
+}

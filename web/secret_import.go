@@ -1,0 +1,62 @@
+package web
+
+import (
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/textfile"
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+const mergeOption, expandOption = "Update an existing secret", "Expand $NAME from earlier lines"
+
+func importPage(r *request) (*view.Page, error) {
+	form := &view.Form{
+		Fields: []view.Field{
+			r.pathField(),
+			{Control: view.File, Name: "file", Label: "Variables", Placeholder: "Paste NAME=value lines, or drop a .env file here", Required: true},
+			{
+				Control: view.Checks, Name: "options", Label: "Options", Options: []string{mergeOption, expandOption},
+				Help: "An update replaces the fields that the file names, and keeps the others.",
+			},
+		},
+		More: labelFields(nil), Buttons: []view.Submit{{Text: "Import"}}, Cancel: "secrets", Command: r.command("import env .env {path}"),
+	}
+	page := &view.Page{Title: "Import a .env file", Lead: "Each variable becomes a field of one secret.", Crumbs: crumb("Secrets", "secrets")}
+	return page.Add(view.NewCard("", r.submit(form, r.importVariables))), nil
+}
+
+func (r *request) importVariables() error {
+	options := r.in.PostForm["options"]
+	variables, err := dotenv.Parse(string(textfile.UTF8([]byte(r.text("file")))), slices.Contains(options, expandOption))
+	if err != nil {
+		return fault.New(fault.Invalid, "nothing was imported:\n%s", strings.ReplaceAll(err.Error(), "pass --expand", "select Expand"))
+	}
+	if len(variables) == 0 {
+		return fault.New(fault.Invalid, "the file has no variables")
+	}
+	values := changes{}
+	for _, v := range variables {
+		values[v.Name] = encode(v.Value)
+	}
+	s, err := r.target()
+	if err != nil {
+		return err
+	}
+	var current *conclavev1.Version
+	if slices.Contains(options, mergeOption) {
+		if err = r.describe(s); err == nil {
+			current, err = r.latest(s)
+		}
+		if unlessMissing(err) != nil {
+			return err
+		}
+	}
+	if err = r.save(s, current.GetVersion(), values, r.changedLabels()); fault.Is(err, fault.Conflict) && current == nil {
+		return fault.New(fault.AlreadyExists, "a secret already exists at this path; select %q, or choose another path", mergeOption)
+	}
+	return err
+}

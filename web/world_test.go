@@ -1,0 +1,158 @@
+//go:build linux
+
+package web_test
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/demo"
+	"github.com/conclave-secrets/conclave/server/devcluster"
+	"github.com/conclave-secrets/conclave/web"
+)
+
+type fields = map[string]any
+
+const (
+	billing  = "payments/billing/"
+	database = billing + "prod/database"
+)
+
+// world is a running cluster.
+type world struct {
+	*testing.T
+	*devcluster.Cluster
+	operator *client.Client
+	// password is that of everybody whom addPerson creates.
+	password string
+}
+
+func newWorld(t *testing.T, nodes int) *world {
+	c := clienttest.Start(t, nodes)
+	return &world{t, c, clienttest.Connect(t, c.Config), rand.Text()}
+}
+
+func (w *world) withExampleCompany() *world {
+	w.check(demo.Fill(w.Context(), w.Config))
+	return w
+}
+
+func (w *world) check(err error) {
+	w.Helper()
+	if err != nil {
+		w.Fatal(err)
+	}
+}
+
+func (w *world) callAs(c *client.Client, verb, path string, in any) (out fields) {
+	w.Helper()
+	text, err := c.Call(w.Context(), verb, path, in)
+	if err != nil {
+		w.Fatalf("%s %s: %v", verb, path, err)
+	}
+	if len(text) > 0 {
+		w.check(json.Unmarshal(text, &out))
+	}
+	return out
+}
+
+func (w *world) read(path string) fields {
+	w.Helper()
+	return w.callAs(w.operator, "read", path, nil)
+}
+
+func (w *world) write(path string, in fields) fields {
+	w.Helper()
+	return w.callAs(w.operator, "write", path, in)
+}
+
+func (w *world) secret(name string) fields {
+	w.Helper()
+	return w.read("secret/data/" + name)["data"].(fields)
+}
+
+// allow returns rules, given pairs of a path and its capabilities.
+func allow(pairs ...string) (rules string) {
+	for pair := range slices.Chunk(pairs, 2) {
+		rules += fmt.Sprintf("path %q { capabilities = [\"%s\"] }\n", pair[0], strings.ReplaceAll(pair[1], " ", `", "`))
+	}
+	return rules
+}
+
+const everything = "create read update patch delete list sudo"
+
+func (w *world) withToken(token string) *client.Client {
+	config := w.Config
+	config.Certificate, config.Key, config.Token = nil, nil, token
+	return clienttest.Connect(w.T, config)
+}
+
+// addPerson creates a user, an entity and a policy of one name, and logs in.
+func (w *world) addPerson(name, rules string) *client.Client {
+	w.Helper()
+	if w.read("sys/auth")["userpass/"] == nil {
+		w.write("sys/auth/userpass", fields{"type": "userpass"})
+	}
+	w.write("sys/policies/acl/"+name, fields{"policy": rules})
+	w.write("auth/userpass/users/"+name, fields{"password": w.password, "token_policies": name})
+	entity := w.write("identity/entity", fields{"name": name})["id"]
+	w.write("identity/entity-alias", fields{"name": name, "canonical_id": entity, "mount_accessor": w.read("sys/auth/userpass")["accessor"]})
+	c := w.withToken("")
+	w.check(c.Login(w.Context(), "auth/userpass/login/"+name, fields{"password": w.password}))
+	return c
+}
+
+func (w *world) console(node int) string { return w.Vault[node] + "/ui/" }
+
+// local is "conclave ui" for the operator, who confirms every signature.
+func (w *world) local() (entry string, ended <-chan error) {
+	l, err := web.Listen(w.operator.Conn(), "", 0)
+	w.check(err)
+	result := make(chan error, 1)
+	go func() {
+		defer close(result)
+		result <- l.Serve(w.Context(), func(ctx context.Context, id string) error {
+			o, err := w.operator.BreakGlass().Order(ctx, id)
+			if err == nil {
+				_, err = w.operator.BreakGlass().Approve(ctx, o.Statement)
+			}
+			return err
+		})
+	}()
+	w.Cleanup(func() { <-result })
+	return l.URL(), result
+}
+
+func (w *world) visitor(base string) *visitor {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(w.Config.CA)
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if _, port, ok := strings.Cut(address, ".localhost:"); ok { // as in browsers
+			address = "127.0.0.1:" + port
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	w.Cleanup(transport.CloseIdleConnections)
+	return newVisitor(w.T, base, transport)
+}
+
+func (w *world) signIn(name string) *visitor {
+	w.Helper()
+	v := w.visitor(w.console(0))
+	v.get("sign-in").submit("Sign in", "username", name, "password", w.password).shows("Overview")
+	return v
+}
+
+func (w *world) asRoot() *visitor { return w.visitor(w.console(0)).withToken(w.RootToken) }
