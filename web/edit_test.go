@@ -1,0 +1,73 @@
+//go:build linux
+
+package web_test
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+)
+
+func TestTwoEditorsLoseNothing(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.addPerson("ann", allow("*", everything))
+	w.addPerson("bob", allow("secret/data/*", "read update")) // neither patch nor metadata
+	ann, bob := w.signIn("ann"), w.signIn("bob")
+	for _, annFirst := range []bool{true, false} {
+		w.write("secret/data/app", fields{"data": fields{"a": "old", "b": "old", "port": 5432, "nested": fields{"none": nil}}})
+		first, second := ann.get("secrets/edit?path=secret/app"), bob.get("secrets/edit?path=secret/app").submit("Load the fields").hides("5432")
+		if !annFirst {
+			first, second = second, first
+		}
+		first.submit("Save", "Value of a", "first").shows("Saved version")
+		conflict := second.submit("Save", "Value of b", "\r\nsecond ").hasStatus(http.StatusConflict).shows("while you were editing")
+		w.expect(w.secret("app")["b"], "old")
+		conflict.submit("Save").shows("Saved version")
+		w.expect(w.secret("app"), fields{"a": "first", "b": "\nsecond ", "port": 5432.0, "nested": fields{"none": nil}})
+	}
+
+	rollback, labels := ann.get("secrets/rollback?path=secret/app&version=1"), ann.get("secrets/labels?path=secret/app")
+	ann.get("secrets/edit?path=secret/app").submit("Save", "Type of a", "Remove", "Type of b", "Empty", "Type of nested", "JSON", "Value of nested", `{"x": 1}`)
+	rollback.submit("Roll back").hasStatus(http.StatusConflict)
+	ann.get("secrets/new?path=secret/app").submit("Create secret", "Name", "a", "Value of the new field", "x").shows("already exists")
+	w.expect(w.secret("app"), fields{"b": "", "port": 5432.0, "nested": fields{"x": 1.0}})
+	w.write("secret/metadata/app", fields{"owner": "shop"})
+	labels.submit("Save labels", "environment", "prod").shows("Ownershop", "Environmentprod")
+
+	policy := ann.get("access/policy?name=bob")
+	w.write("sys/policies/acl/bob", fields{"policy": allow("theirs", "read")})
+	policy.submit("Save", "policy", allow("mine", "read")).hasStatus(http.StatusConflict).shows("theirs", "mine")
+}
+
+func TestImport(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	form := w.asRoot().get("secrets/import?path=secret/env")
+	form.submit("Import", "file", "\ufeffA=1\r\nB='two\r\nlines'").shows("Saved version 1")
+	for file, message := range map[string]string{
+		"A=2": "already exists", "# nothing": "no variables", "A=2\nA=3": "line 2", "A=$B": "select Expand", "A=\xff": "invalid UTF-8",
+	} {
+		form.submit("Import", "file", file).shows(message)
+	}
+	form.submit("Import", "file", "A=2\nC=3", "options", "Update an existing secret").shows("Saved version 2")
+	w.expect(w.secret("env"), fields{"A": "2", "B": "two\nlines", "C": "3"})
+}
+
+func TestNamespacesAndPaging(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.write("sys/namespaces/team", nil)
+	w.write("team/sys/mounts/apps/kv", fields{"type": "kv-v2"})
+	var paths []string
+	for i := range 60 {
+		w.write(fmt.Sprintf("team/apps/kv/data/%02d", i), fields{"data": fields{"key": "value"}})
+		paths = append(paths, fmt.Sprintf("apps/kv/%02d", i))
+	}
+	v := w.asRoot()
+	v.get("secrets").shows("No secrets yet", "not searched: team")
+	v.base = v.get("account").follow("team").Request.URL.String()
+	w.expect(v.get("secrets").hides(`href="cluster"`).column("Path"), paths)
+	w.expect(len(v.get("secrets/browse?path=apps/kv").column("Name")), len(paths))
+	v.get("secrets").follow(paths[0]).shows("kv get --mount apps/kv 00 --namespace team").follow("Edit").submit("Save", "Value of key", "new").shows("version 2")
+}
