@@ -30,6 +30,9 @@ func (c sessionConn) Invoke(ctx context.Context, method string, in, out any, opt
 	if c.r.namespace != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "conclave-namespace", c.r.namespace)
 	}
+	if reason := c.r.field(approvalReason); reason != "" {
+		ctx = client.WithApproval(ctx, reason)
+	}
 	err := c.ClientConnInterface.Invoke(ctx, method, in, out, options...)
 	if e := client.FromError(err); e != nil {
 		return fault.New(fault.ParseKind(string(e.Reason)), "%s", e.Message)
@@ -130,16 +133,23 @@ func (r *request) ask(checks ...string) error {
 // of a page disappears silently: the request itself then reports the cause.
 func (r *request) prefetch(checks ...string) { _ = r.ask(checks...) }
 
-// denial says why the person lacks one of the permissions. It is empty if they have all.
+// denial says why the person lacks one of the permissions. It is empty if they have all, or only
+// need an approval, which the action then offers to request.
 func (r *request) denial(checks ...string) (why string) {
 	r.prefetch(checks...)
 	for _, check := range checks {
-		why = cmp.Or(why, r.denials[check])
+		if !strings.Contains(r.denials[check], afterApproval) {
+			why = cmp.Or(why, r.denials[check])
+		}
 	}
 	return why
 }
 
-func (r *request) may(checks ...string) bool { return r.denial(checks...) == "" }
+// may reports whether a request would be allowed without an approval.
+func (r *request) may(check string) bool {
+	r.prefetch(check)
+	return r.denials[check] == ""
+}
 
 // segment returns a query parameter that becomes one segment of an API path. A link must not be
 // able to direct a page's requests to another route.

@@ -13,6 +13,7 @@ func (r *request) waiting() (items view.Items, problems []view.Block) {
 		list       func() (view.Items, error)
 	}{
 		{mayOrders, r.waitingOrders},
+		{"", r.waitingRequests},
 		{maySearch, r.waitingExceptions},
 		{mayFindings, r.waitingAcceptances},
 	} {
@@ -66,5 +67,5 @@ func approvalsPage(r *request) (*view.Page, error) {
 	waiting, problems := r.waiting()
 	card := view.NewCard("Waiting", problems...).
 		Add(orEmpty(waiting, "Nothing is waiting", "Requests, exceptions and break-glass orders appear here until a second person decides."))
-	return &view.Page{Title: "Approvals", Lead: "Decisions that need a second person.", Blocks: []view.Block{card}}, nil
+	return &view.Page{Title: "Approvals", Lead: "Decisions that need a second person.", Blocks: []view.Block{card, r.card("Recently decided", "", r.fillDecided)}}, nil
 }

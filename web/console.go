@@ -97,6 +97,8 @@ func (c *console) serve(r *request) (*view.Page, error) {
 		return c.reject(r, err)
 	case fault.Is(err, fault.Sealed):
 		return sealedPage(r, err)
+	case fault.Is(err, fault.Denied) && r.posted():
+		return approvalRequiredPage(r, err)
 	}
 	return page, err
 }

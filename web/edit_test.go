@@ -30,7 +30,7 @@ func TestTwoEditorsLoseNothing(t *testing.T) {
 	rollback, labels := ann.get("secrets/rollback?path=secret/app&version=1"), ann.get("secrets/labels?path=secret/app")
 	ann.get("secrets/edit?path=secret/app").submit("Save", "Type of a", "Remove", "Type of b", "Empty", "Type of nested", "JSON", "Value of nested", `{"x": 1}`)
 	rollback.submit("Roll back").hasStatus(http.StatusConflict)
-	ann.get("secrets/new?path=secret/app").submit("Create secret", "Name", "a", "Value of the new field", "x").shows("already exists")
+	ann.get("secrets/new?path=secret/app").submit("Create secret", "Name of the new field", "a", "Value of the new field", "x").shows("already exists")
 	w.expect(w.secret("app"), fields{"b": "", "port": 5432.0, "nested": fields{"x": 1.0}})
 	w.write("secret/metadata/app", fields{"owner": "shop"})
 	labels.submit("Save labels", "environment", "prod").shows("Ownershop", "Environmentprod")
@@ -70,4 +70,25 @@ func TestNamespacesAndPaging(t *testing.T) {
 	w.expect(v.get("secrets").hides(`href="cluster"`).column("Path"), paths)
 	w.expect(len(v.get("secrets/browse?path=apps/kv").column("Name")), len(paths))
 	v.get("secrets").follow(paths[0]).shows("kv get --mount apps/kv 00 --namespace team").follow("Edit").submit("Save", "Value of key", "new").shows("version 2")
+}
+
+// The write of a PKI role replaces it, although its message can tell which fields were given.
+func TestGeneratedFormsKeepOtherFields(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	v := w.asRoot()
+	for engine, role := range map[string]fields{
+		"pki": {"allowed_domains": "example.internal", "allow_localhost": false, "key_usage": []string{}},
+		"ssh": {"key_type": "ca", "allow_user_certificates": true, "allowed_users": "ann"},
+	} {
+		w.write("sys/mounts/"+engine, fields{"type": engine})
+		w.write(engine+"/roles/a", role)
+		want := w.read(engine + "/roles/a")
+		want["ttl"] = 60.0
+		v.get("mounts/form?verb=write&path="+engine+"/roles/a").submit("Write", "in_ttl", "1m").hasStatus(http.StatusOK)
+		w.expect(w.read(engine+"/roles/a"), want)
+	}
+	w.write("sys/mounts/old", fields{"type": "kv", "options": fields{"version": "1"}})
+	v.get("secrets/browse?path=old").follow("Create").submit("Write", "at_name", "app", "body", `{"key": "`+w.password+`"}`)
+	v.get("secrets").follow("old/app").hides(w.password).follow("Read").submit("Read").shows(w.password)
 }

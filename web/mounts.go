@@ -67,7 +67,7 @@ func checksOf(verb, path string) []string {
 
 func (r *request) mayUse(verb, path string) bool {
 	r.prefetch(checksOf(verb, path)...)
-	return slices.ContainsFunc(checksOf(verb, path), func(check string) bool { return r.may(check) })
+	return slices.ContainsFunc(checksOf(verb, path), func(check string) bool { return r.denial(check) == "" })
 }
 
 func (r *request) routes(at string) (*conclavev1.RoutesResponse, error) {
@@ -122,12 +122,11 @@ func mountPage(r *request) (*view.Page, error) {
 			lists.Add(view.Items{{Title: view.Cell{view.Mono(path).To(link("mounts/list", "path", path))}, Detail: capitalize(d.Summary)}})
 		}
 	}
-	columns := view.Columns{Main: []view.Block{view.NewCard("Operations", operations)}}
-	if len(lists.Blocks) > 0 {
-		columns.Side = []view.Block{lists}
-	}
 	page := &view.Page{Title: described.Mount + "/", Path: true, Lead: capitalize(described.Summary), Crumbs: crumb("Mounts", "mounts")}
-	return page.Add(columns), nil
+	if len(lists.Blocks) > 0 {
+		page.Add(lists)
+	}
+	return page.Add(view.NewCard("Operations", operations)), nil
 }
 
 func listPage(r *request) (*view.Page, error) {
@@ -196,11 +195,11 @@ func objectPage(r *request) (*view.Page, error) {
 		}
 	}
 	page := &view.Page{Title: at, Path: true, Crumbs: mountCrumbs(described.Mount)}
-	page.Add(view.NewCard("Operations", r.operations(described.Routes).Or("No operations", "Your policies allow nothing at this path.", "")))
-	if len(stored) > 0 {
-		page.Add(view.NewCard("Settings", objectFacts(stored)))
+	operations := view.NewCard("Operations", r.operations(described.Routes).Or("No operations", "Your policies allow nothing at this path.", ""))
+	if len(stored) == 0 {
+		return page.Add(operations), err
 	}
-	return page, err
+	return page.Add(view.Columns{Main: []view.Block{view.NewCard("Settings", objectFacts(stored))}, Side: []view.Block{operations}}), err
 }
 
 // displayOf returns a string as it is, a list of strings in lines, and anything else as JSON.

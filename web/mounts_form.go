@@ -42,11 +42,14 @@ func formPage(r *request) (*view.Page, error) {
 	if verb == "delete" {
 		page.Add(view.Notice{Tone: view.Warn, Text: "This deletes " + at + ". Clients that depend on it will fail."})
 	}
+	if verb == "write" && (routeFor(described, "patch") != nil || strings.Contains(route.Summary, "replace")) {
+		route.Partial = false // the schema goes by the message, which a replacing write can share
+	}
 	form := r.generatedForm(route, at, stored)
 	form.Cancel = link("mounts/show", "path", described.Mount)
 	r.submit(form, func() error {
 		path := strings.TrimSuffix(parameter.ReplaceAllStringFunc(at, func(name string) string { return r.field(parameterPrefix + strings.Trim(name, "{}")) }), "/")
-		in, err := r.inputOf(route)
+		in, err := r.inputOf(route, stored)
 		if err != nil {
 			return err
 		}
@@ -127,8 +130,8 @@ func controlFor(f *conclavev1.RouteField, stored json.RawMessage) view.Field {
 	return c
 }
 
-// inputOf returns the edited fields. For a route that replaces an object, it returns all fields.
-func (r *request) inputOf(route *conclavev1.RouteDescription) (fields, error) {
+// inputOf returns the edited fields. For a route that replaces an object, it adds the stored ones.
+func (r *request) inputOf(route *conclavev1.RouteDescription, stored changes) (fields, error) {
 	in := fields{}
 	if route.FreeInput {
 		var object changes
@@ -141,7 +144,10 @@ func (r *request) inputOf(route *conclavev1.RouteDescription) (fields, error) {
 	}
 	for _, f := range route.Fields {
 		switch text := r.text(inputPrefix + f.Name); {
-		case !r.isEdited(inputPrefix+f.Name) && (route.Partial || text == ""):
+		case !r.isEdited(inputPrefix+f.Name):
+			if value := stored[f.Name]; !route.Partial && value != nil && string(value) != "null" {
+				in[f.Name] = value
+			}
 		case f.Type == "strings":
 			in[f.Name] = lines(text)
 		case f.Type == "string" || f.Type == "duration":
@@ -155,7 +161,10 @@ func (r *request) inputOf(route *conclavev1.RouteDescription) (fields, error) {
 	return in, nil
 }
 
-func responseCard(object changes, lease *conclavev1.Lease, secret bool) *view.Card {
+func responseCard(object changes, lease *conclavev1.Lease, secret bool) view.Block {
+	if len(object) == 0 {
+		return nil
+	}
 	card := view.NewCard("Response")
 	if lease != nil {
 		card.Note = "Lease " + lease.GetId() + ". It is revoked with the token that requested it, at the latest."

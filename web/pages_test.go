@@ -46,6 +46,7 @@ func TestEveryPage(t *testing.T) {
 	}
 	w := newWorld(t, nodes).withExampleCompany()
 	w.addPerson("admin", allow("*", everything))
+	w.requestApproval()
 	b := inspector{w.browser(), string(axe)}
 	b.open(w.console(0))
 	b.inspect("sign-in")

@@ -54,7 +54,7 @@ func policyPage(r *request) (page *view.Page, err error) {
 			return nil, err
 		}
 		r.prefetch("update "+policyPath+name, "delete "+policyPath+name, "update "+whatIfPath+name)
-		page.Title, page.Path, nameField.Control = name, true, view.Hidden
+		page, nameField.Control = r.policyFrame(name), view.Hidden
 		if denial := r.denial("update " + policyPath + name); denial != "" && !r.posted() {
 			page.Actions = view.Cell{view.Button("Edit", "").Unless(denial)}
 			return page.Add(view.NewCard("Rules", numbered(stored))), nil
@@ -66,10 +66,17 @@ func policyPage(r *request) (page *view.Page, err error) {
 		Fields: []view.Field{{Control: view.Hidden, Name: "seen", Value: digest(stored)}, nameField, {
 			Control: view.Editor, Name: "policy", Label: "Rules", Value: stored, Required: true,
 			Placeholder: "path \"secret/data/app/*\" {\n  capabilities = [\"read\"]\n}",
-			Help:        "What if replays the requests of the last 30 days against these rules, and saves nothing.",
+			Help:        "“What if” replays the requests of the last 30 days against these rules, and saves nothing.",
 		}},
 		Buttons: []view.Submit{{Text: "What if", Do: "what-if", Secondary: true, Denial: r.replayDenial(cmp.Or(name, "{name}"))}, {Text: "Save", Do: "save"}},
 		Command: r.command("policy write {name} policy.hcl"),
+	}
+	if r.query.Has("version") {
+		old, err := r.policyVersion(name)
+		if err != nil {
+			return nil, err
+		}
+		form.Fields[2].Value, page.Lead = old.Policy, fmt.Sprintf("This is the text of version %d. Save it to roll back.", old.Version)
 	}
 	page.Add(view.NewCard("", form))
 	r.submit(form, func() error {

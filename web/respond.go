@@ -111,6 +111,7 @@ func (r *request) submit(f *view.Form, act func() error) *view.Form {
 		if err := act(); err != nil {
 			r.status, _ = outcomeOf(err)
 			f.Error = explain(err)
+			r.offerApproval(f, err)
 		}
 	}
 	return f

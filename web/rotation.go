@@ -16,7 +16,7 @@ var rotationLists = []struct {
 }{
 	{"Overdue", "overdue", "Past their rotation date", view.Bad},
 	{"Failed", "failed", "The last attempt failed", view.Bad},
-	{"Old value in use", "grace", "Waiting for consumers", view.Warn},
+	{"In grace period", "grace", "The old value is still valid", view.Warn},
 	{"Exceptions", "exempt,exception-requested", "Approved or requested", ""},
 }
 

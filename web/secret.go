@@ -122,7 +122,7 @@ func (r *request) keys(s *secret) ([]string, error) {
 }
 
 func (r *request) editDenial(s *secret) string {
-	if r.may(s.check("patch", "data")) {
+	if r.denial(s.check("patch", "data")) == "" {
 		return ""
 	}
 	return r.denial(s.check("update", "data"), s.check("read", "data"))

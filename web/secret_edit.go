@@ -100,7 +100,7 @@ func changesIn(entries []view.Entry) (changes, error) {
 func (r *request) save(s *secret, seen uint32, c changes, labels *conclavev1.Metadata) error {
 	current := []byte("{}")
 	if seen > 0 && !s.isGone() {
-		if c.isPatch() && labels == nil && r.may(s.check("patch", "data")) {
+		if c.isPatch() && labels == nil && r.denial(s.check("patch", "data")) == "" {
 			out, err := r.kv().Patch(r.ctx, &conclavev1.PatchRequest{Mount: s.mount, Path: s.name, MergePatch: encode(c), CheckAndSet: &seen})
 			return r.saved(s, out, err)
 		}

@@ -65,6 +65,8 @@ func (n *node) public(page string) handler {
 	switch page {
 	case "sign-in":
 		return n.signInPage
+	case codePage:
+		return n.codePage
 	case oidcCallback:
 		return n.oidcCallbackPage
 	}

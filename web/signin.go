@@ -24,11 +24,14 @@ type attempt struct {
 	// Next is the page that the person wanted.
 	Next  string
 	Nonce string
+	// MFA is set while the login waits for a second factor.
+	MFA *mfaRequirement
 }
 
 // login is the response of an auth method.
 type login struct {
-	Token string `json:"client_token"`
+	Token string          `json:"client_token"`
+	MFA   *mfaRequirement `json:"mfa_requirement"`
 }
 
 func (n *node) signInPage(r *request) (*view.Page, error) {
@@ -107,6 +110,9 @@ func (n *node) logIn(r *request, a attempt, path string, in fields) error {
 	out, err := call[login](r, "write", path, in)
 	if err != nil {
 		return err
+	}
+	if a.MFA = out.MFA; a.MFA != nil {
+		return r.finish(n.store(r, attemptCookie, a), codePage, "")
 	}
 	return n.start(r, a, out.Token, true)
 }

@@ -50,7 +50,7 @@ func TestNewEngineGetsListsAndForms(t *testing.T) {
 		return &conclavev1.Password{Password: password}, nil
 	})
 	s := coretest.New(t, coretest.Options{Engines: []engine.Engine{{
-		Type: "widget", Summary: "makes widgets", Routes: append(widgets.Routes(), issue),
+		Type: "widget", Summary: "makes widgets", Routes: append(widgets.Routes().All(), issue),
 		Records: engine.Declare(engine.RestoreNever, "widgets/*"), Credentials: engine.NoCredentials("it is a test"),
 	}}}).Unseal()
 	v := visitStage(t, s)

@@ -10,13 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/conclave-secrets/conclave/internal/testidp"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -27,17 +27,22 @@ func TestWorkflows(t *testing.T) {
 	w := newWorld(t, 1).withExampleCompany()
 	w.addPerson("admin", allow("*", everything))
 	b := w.browser().signIn("admin")
-	b.revealAndEdit()
-	b.compareAndImport()
-	b.editPolicy()
-	b.issueAndRevoke()
-	b.followAudit()
+	for i, workflow := range []func(){b.revealAndEdit, b.compareAndImport, b.editPolicy, b.issueAndRevoke, b.followAudit, b.approveOnAPhone, b.twoPeople} {
+		t.Run(strconv.Itoa(i), func(t *testing.T) {
+			w.T = t
+			workflow()
+		})
+	}
+	w.T = t
+}
+
+func (b *browser) twoPeople() {
 	b.click("Findings").click("scripts/refund.py:17").fill("Reason", "A test fixture").press(kb.Enter).sees("Requested the acceptance")
 	b.click("Approvals").click("Rotation exception").sees("vendor contract").click("Approve").sees("Approved the exception")
 	b.expect(fmt.Sprint(b.read("sys/rotation/why/secret/shop/storefront/prod/search")["state"].(fields)["notes"]), "[exempt]")
 	b.click("Sign out").sees("Signed out")
 
-	entry, ended := w.local() // another person, who arrives from another site
+	entry, ended := b.local() // another person, who arrives from another site
 	b.open(entry).sees("What needs attention")
 	b.click("Accepting a finding").sees("A test fixture").click("Approve").sees("Approved the acceptance")
 	b.expect(len(b.callAs(b.operator, "read", "sys/findings", fields{"state": "accepted"})["findings"].([]any)), 1)
@@ -66,7 +71,7 @@ func (b *browser) revealAndEdit() {
 	b.expect(strings.Contains(b.source(), password), false)
 
 	b.click("Copy").sees("Copied").click("Edit").fill("Value of password", "two\nlines")
-	b.fill("Name", "replica").press(kb.Tab).press("v", chromedp.ModifierCtrl).click("Save").sees("Saved version 3")
+	b.fill("Name of the new field", "replica").press(kb.Tab).press("v", chromedp.ModifierCtrl).click("Save").sees("Saved version 3")
 	b.expect(b.secret(database), fields{"host": before["host"], "replica": before["host"], "username": "billing", "password": "two\nlines"})
 
 	b.click("Versions").click("Compare with current").sees("Added")
@@ -125,6 +130,14 @@ func (b *browser) followAudit() {
 	b.sees("secret/data/mail/env").sees("secret/data/legacy/ftp")
 }
 
+func (b *browser) approveOnAPhone() {
+	value, requester := b.secret(guarded)["api_key"].(string), b.requestApproval()
+	b.do(chromedp.EmulateViewport(narrow, 700))
+	b.click("Approvals").click("Request to read").sees("nightly import").click("Approve").sees("Recorded your decision")
+	requester.get(requester.Request.URL.String()).hides(value).submit("Run once").shows(value)
+	b.do(chromedp.EmulateViewport(wide, 860))
+}
+
 func (b *browser) breakGlass() {
 	contractor := b.addPerson("contractor", allow("secret/*", "read"))
 	b.click("Break-glass").click("New order").fill("Selector", "entity=contractor").click("rotate").fill("Incident", "INC-1").fill("Reason", "A lost laptop")
@@ -135,21 +148,4 @@ func (b *browser) breakGlass() {
 	if _, err := contractor.KV("").Get(b.Context(), "legacy/ftp"); err == nil {
 		b.Error("the order has left the token valid")
 	}
-}
-
-func TestSingleSignOn(t *testing.T) {
-	t.Parallel()
-	needChromium(t)
-	w, provider := newWorld(t, 1), testidp.New(t)
-	provider.Person = fields{"sub": "ann"}
-	w.write("sys/auth/company", fields{"type": "oidc", "config": fields{"listing_visibility": "unauth"}})
-	w.write("auth/company/config", fields{
-		"oidc_discovery_url": provider.URL, "oidc_client_id": provider.Client, "oidc_client_secret": provider.Secret, "allow_loopback": true, "default_role": "staff",
-	})
-	w.write("auth/company/role/staff", fields{"user_claim": "sub", "allowed_redirect_uris": w.console(0) + "oidc/callback"})
-	b := w.browser(provider.URL).open(w.console(0) + "access").click("Continue to your identity provider").sees("Check a permission").sees("ann")
-	b.open(provider.URL + "/none").open(w.console(0) + "rotation").sees("Calendar") // a link on another site keeps the session
-
-	started := w.visitor(w.console(0)).get("sign-in").submit("Continue to your identity provider")
-	w.visitor(w.console(0)).get(attribute(started.control("a", "Continue"), "href")).shows("not started in this browser")
 }

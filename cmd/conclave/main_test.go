@@ -12,7 +12,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){"conclave": main, "browser": browser})
+	testscript.Main(m, map[string]func(){"conclave": main, "browser": browser, "console-browser": consoleBrowser})
 }
 
 // browser follows an address through all redirects, as the one of a person who is logged in at

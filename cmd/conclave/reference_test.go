@@ -99,7 +99,7 @@ var variables = []struct {
 		{"KUBERNETES_SERVICE_PORT", "Port of the Kubernetes API."},
 		{"VISUAL", "Editor for `conclave kv edit`."},
 		{"EDITOR", "Editor if `VISUAL` is not set. The default is `vi`."},
-		{"BROWSER", "Browser for `conclave login --method oidc`."},
+		{"BROWSER", "Browser for `conclave ui` and `conclave login --method oidc`."},
 		{"NO_COLOR", "Any value turns off colored output."},
 		{"TERM", "Output has no color if it is empty or `dumb`."},
 		{"GOGC", "If it is set, the server does not tune the garbage collector."},

@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -51,7 +52,8 @@ func (s *Store) denial(id *access.Caller, from string, call *engine.Call, check 
 		return fault.From(err).Msg, nil
 	}
 	needed := []string{word}
-	switch t, served := s.mounts.Resolve(v, access.VerbOf(capability), path, func(*engine.Route) bool { return true }); {
+	t, served := s.mounts.Resolve(v, access.VerbOf(capability), path, func(*engine.Route) bool { return true })
+	switch {
 	case !served:
 	case t.Route.RootNamespace && v.Namespace() != "":
 		return "this is available only in the root namespace", nil
@@ -70,6 +72,9 @@ func (s *Store) denial(id *access.Caller, from string, call *engine.Call, check 
 		default:
 			return fmt.Sprintf("no policy allows %s on %q", word, path), nil
 		}
+	}
+	if served && capability == policy.Read && t.Route.Pattern != "metadata/*" && required.Applies(v, t.Mount.Prefix, t.Rest) {
+		return "the secret can be read only after approval", nil
 	}
 	return "", nil
 }

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// Form posts to its own page.
+// Form posts to Action, or else to its own page.
 type Form struct {
+	Action string
 	Fields []Field
 	// Entries edit the fields of a secret.
 	Entries []Entry

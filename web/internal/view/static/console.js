@@ -45,6 +45,11 @@ setTimeout(poll, POLL_MS);
 // Phones and keyboards have no tooltips.
 on("click", "[aria-disabled], .time[title]", (element) => toast(element.title));
 
-for (const link of all("nav [aria-current]")) {
-  link.parentElement?.scrollTo({ left: link.offsetLeft - (innerWidth - link.offsetWidth) / 2 });
+function centerCurrentLinks() {
+  for (const link of all("nav [aria-current]")) {
+    link.parentElement?.scrollTo({ left: link.offsetLeft - (innerWidth - link.offsetWidth) / 2 });
+  }
 }
+
+centerCurrentLinks();
+addEventListener("resize", centerCurrentLinks);

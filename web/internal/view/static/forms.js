@@ -12,7 +12,8 @@ on("submit", "form[method=post]", async (form, event) => {
   const body = new URLSearchParams([...new FormData(form, event.submitter)].map(([name, value]) => [name, String(value)]));
   main.ariaBusy = "true";
   try {
-    const response = await send(event.submitter?.getAttribute("formaction") ?? location.href, { method: "POST", body });
+    const url = event.submitter?.getAttribute("formaction") ?? form.getAttribute("action") ?? location.href;
+    const response = await send(url, { method: "POST", body });
     const page = await parse(response);
     // An error page would discard what the person has typed.
     if (!response.ok && !page.querySelector(".form")) throw errorIn(page);

@@ -1,0 +1,145 @@
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"regexp"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/web/internal/view"
+)
+
+const (
+	approvalsPath  = "sys/approvals"
+	approvalReason = "approval_reason"
+	// afterApproval is in the denial of a request that only needs an approval.
+	afterApproval = "only after approval"
+)
+
+// The errors of a request that needs an approval, and of one that has asked for it.
+var (
+	needsApproval  = regexp.MustCompile(`^(.+ requires approval by .+); send it as a single request`)
+	awaitsApproval = regexp.MustCompile(`^the request ([\w.-]+) is waiting for approval`)
+)
+
+func requestLink(id string) string { return link("approvals/request", "id", id) }
+
+// offerApproval lets a form that was rejected for lack of an approval request one.
+func (r *request) offerApproval(f *view.Form, err error) (offered bool) {
+	if m := awaitsApproval.FindStringSubmatch(fault.From(err).Msg); m != nil {
+		return r.finish(nil, requestLink(m[1]), "Requested approval. You can run the request here after it is approved.") == nil
+	}
+	m := needsApproval.FindStringSubmatch(fault.From(err).Msg)
+	if m == nil {
+		return false
+	}
+	f.Error, f.Buttons = "", []view.Submit{{Text: "Request approval", Do: r.action()}}
+	f.Fields = append(f.Fields, view.Field{Name: approvalReason, Label: "Reason for the approvers", Help: capitalize(m[1]) + ".", Required: true, Focus: true})
+	return true
+}
+
+// approvalRequiredPage is offerApproval for an action that is only a button.
+func approvalRequiredPage(r *request, cause error) (*view.Page, error) {
+	form := &view.Form{Action: r.here(), Cancel: r.here()}
+	if !r.offerApproval(form, cause) || r.action() == "copy" {
+		return nil, cause
+	}
+	r.status = http.StatusForbidden
+	return &view.Page{Title: "Approval required", Blocks: []view.Block{view.NewCard("", form)}}, nil
+}
+
+func (r *request) waitingRequests() (items view.Items, err error) {
+	out, err := read[conclavev1.ApprovalRequests](r, approvalsPath, nil)
+	for _, a := range out.Requests {
+		if a.State == "pending" {
+			items = append(items, waitingItem("Request to "+a.Operation, requestLink(a.Id), a.Path, a.Requester.GetName()))
+		}
+	}
+	return items, err
+}
+
+func (r *request) fillDecided(c *view.Card) error {
+	out, err := read[conclavev1.ApprovalRequests](r, approvalsPath, nil)
+	t := view.NewTable("Request", "Requested by", "Created", "Status")
+	for _, a := range out.Requests {
+		if a.State != "pending" && len(t.Rows) < pageSize {
+			t.Add(view.Cell{view.Muted(a.Operation), view.Path(a.Path).To(requestLink(a.Id))}, a.Requester.GetName(), view.Time(a.Created), badge(a.State))
+		}
+	}
+	if len(t.Rows) > 0 {
+		c.Add(t)
+	}
+	return err
+}
+
+func requestPage(r *request) (*view.Page, error) {
+	id, err := r.segment("id")
+	if err != nil {
+		return nil, err
+	}
+	path, page := approvalsPath+"/"+id, &view.Page{Crumbs: crumb("Approvals", "approvals")}
+	a, err := read[conclavev1.ApprovalRequest](r, path, nil)
+	if err != nil {
+		return nil, err
+	}
+	switch r.action() {
+	case "approve", "deny":
+		return nil, r.finish(r.write(path+"/"+r.action(), fields{"comment": r.field("comment")}), r.here(), "Recorded your decision.")
+	case "cancel":
+		return nil, r.finish(r.delete(path), "approvals", "Canceled the request.")
+	case "run":
+		out, err := r.send("write", path+"/run", nil)
+		if err != nil {
+			return nil, err
+		}
+		a.State, r.frame.Flash = "used", "The request has run. Its response cannot be shown again."
+		page.Add(responseCard(responseOf(a, out.Output), out.Lease, true))
+	}
+	page.Title, page.Badges = "Request to "+a.Operation, view.Cell{badge(a.State)}
+	card := view.NewCard("", requestFacts(a))
+	if r.action() == "input" {
+		card.Add(view.Code{Label: "Input", Text: a.Input, Secret: true})
+	} else if a.Input != "" && a.Input != "{}" {
+		card.Add(view.Paragraph{view.Post("Reveal the input", r.here(), "input")})
+	}
+	switch {
+	case a.State != "pending" && a.State != "approved":
+	case a.Own:
+		page.Actions = view.Cell{view.Post("Cancel request", r.here(), "cancel"), view.Post("Run once", r.here(), "run").Primary().If(a.State == "approved")}
+		if a.State == "pending" && !r.posted() {
+			page.Poll = r.here()
+		}
+	default:
+		card.Add(&view.Form{Fields: []view.Field{{Name: "comment", Label: "Comment", Control: view.Area}}, Command: r.command("approval approve %s", id), Buttons: []view.Submit{
+			{Text: "Approve", Do: "approve", Denial: capitalize(a.CannotApprove)}, {Text: "Deny", Do: "deny", Secondary: true, Danger: true},
+		}})
+	}
+	return page.Add(card), nil
+}
+
+// responseOf returns the fields of a secret, or else those of the response.
+func responseOf(a *conclavev1.ApprovalRequest, output []byte) changes {
+	var object, data changes
+	if _ = json.Unmarshal(output, &object); a.Version > 0 && json.Unmarshal(object["data"], &data) == nil {
+		return data
+	}
+	return object
+}
+
+func requestFacts(a *conclavev1.ApprovalRequest) view.Facts {
+	facts := view.Facts{}.With("Path", view.Path(a.Path)).With("Version", view.Text(number(a.Version)).If(a.Version > 0)).
+		With("Requested by", view.Cell{view.Text(a.Requester.GetName()), view.Time(a.Created)}).With("Reason", a.Reason).With("Expires", view.Date(a.Expires))
+	for _, f := range a.Factors {
+		needed := view.CellOf(fmt.Sprintf("%d of %d from", f.Given, f.Approvals))
+		for _, approver := range f.Approvers {
+			needed = append(needed, view.Tag(approver.Name))
+		}
+		facts = facts.With("Approvals", needed)
+	}
+	for _, d := range a.Decisions {
+		facts = facts.With(d.Name, view.Cell{badge("approved").If(!d.Denied), badge("denied").If(d.Denied), view.Time(d.Time), view.Detail(d.Comment)})
+	}
+	return facts
+}
