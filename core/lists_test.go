@@ -54,6 +54,8 @@ var whole = map[string]string{
 	"sys/plugins/catalog":            "Vault's form of sys/plugins/catalog/+",
 	"sys/quotas/top":                 "a ranking",
 	"sys/rotation/impact/*":          "one secret; sys/readers has pages",
+	"sys/breakglass/drills/last":     "one report",
+	"sys/internal/ui/routes":         "the routes of one engine",
 	"sys/breakglass/drills":          "one entry for each kind of credential",
 	"sys/rotation/why/*":             "one explanation",
 	"sys/seals":                      "at most 8 seals",

@@ -17,6 +17,7 @@ var accessTabs = []destination{
 	{"Groups", "access/groups", "list identity/group/id"},
 	{"Auth methods", "access/methods", "read sys/auth"},
 	{"Tokens", "access/tokens", "list auth/token/accessors"},
+	{"Reviews", "access/reviews", "read " + reviewsPath},
 }
 
 func (r *request) accessPage(actions view.Cell, blocks ...view.Block) *view.Page {

@@ -15,6 +15,7 @@ func (r *request) waiting() (items view.Items, problems []view.Block) {
 		{mayOrders, r.waitingOrders},
 		{"", r.waitingRequests},
 		{maySearch, r.waitingExceptions},
+		{"read " + reviewsPath, r.waitingReviews},
 		{mayFindings, r.waitingAcceptances},
 	} {
 		if !r.may(source.permission) {

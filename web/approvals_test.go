@@ -4,6 +4,7 @@ package web_test
 
 import (
 	"crypto/rand"
+	"strings"
 	"testing"
 )
 
@@ -41,4 +42,27 @@ func TestWriteThatNeedsApproval(t *testing.T) {
 	w.expect(w.secret("app")["key"], "old")
 	ann.get("approvals").follow("secret/data/app").submit("Run once").shows("Used")
 	w.expect(w.secret("app")["key"], value)
+}
+
+func TestAccessReview(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.write("secret/data/app", fields{"data": fields{"key": "value"}})
+	w.write("secret/metadata/app", fields{"owner": "shop"})
+	w.addPerson("reviewer", allow("sys/access/*", "read update"))
+	w.addPerson("leaver", allow("secret/data/app", "read"))
+	root := w.asRoot()
+	root.get("secrets/access?path=secret/app").shows("leaver")
+	root.get("access/reviews").follow("Start a review").submit("Write", "in_owner", "shop", "in_reviewers", "entity:reviewer").shows("Response")
+	review := w.signIn("reviewer").get("approvals").follow("Access review")
+	for _, row := range elements(review.root, "tr")[1:] {
+		decision := "Keep"
+		if strings.Contains(textOf(row), "leaver") {
+			decision = "Remove"
+		}
+		review.root = row
+		review = review.submit(decision)
+	}
+	review.submit("Sign off and apply").shows("Signed off the review")
+	root.get("secrets/access?path=secret/app").hides("leaver")
 }

@@ -52,6 +52,10 @@ func TestImport(t *testing.T) {
 	}
 	form.submit("Import", "file", "A=2\nC=3", "options", "Update an existing secret").shows("Saved version 2")
 	w.expect(w.secret("env"), fields{"A": "2", "B": "two\nlines", "C": "3"})
+
+	original := fields{"path": "secret/env", "name": "shop/env", "id": "1", "version": "1"}
+	w.write("sys/copies/imported", fields{"store": "aws", "location": "eu-west-1", "originals": []fields{original}})
+	form.get("secrets/show?path=secret/env").shows("Copies in other stores", "shop/env")
 }
 
 func TestNamespacesAndPaging(t *testing.T) {

@@ -144,7 +144,7 @@ func (r *request) inputOf(route *conclavev1.RouteDescription, stored changes) (f
 	}
 	for _, f := range route.Fields {
 		switch text := r.text(inputPrefix + f.Name); {
-		case !r.isEdited(inputPrefix+f.Name):
+		case !r.isEdited(inputPrefix + f.Name):
 			if value := stored[f.Name]; !route.Partial && value != nil && string(value) != "null" {
 				in[f.Name] = value
 			}

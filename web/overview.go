@@ -18,6 +18,7 @@ const (
 )
 
 func overviewPage(r *request) (*view.Page, error) {
+	r.prefetch(mayAlarms, mayChecklist, "read "+reviewsPath)
 	var tiles view.Tiles
 	var columns view.Columns
 	columns.Main = append(columns.Main, r.alarmsCard(), r.card("Secrets that need attention", maySearch, func(c *view.Card) error {
@@ -51,7 +52,7 @@ func overviewPage(r *request) (*view.Page, error) {
 	}))
 	waiting, problems := r.waiting()
 	tiles = append(tiles, tile("Approvals", len(waiting), view.Warn, "Waiting for a decision", "approvals"))
-	columns.Side = append(columns.Side, view.NewCard("Waiting for approval", problems...).Add(orEmpty(waiting[:min(len(waiting), overviewLines)], "Nothing is waiting", "")))
+	columns.Side = append(columns.Side, r.checklistCard(), view.NewCard("Waiting for approval", problems...).Add(orEmpty(waiting[:min(len(waiting), overviewLines)], "Nothing is waiting", "")))
 	return &view.Page{Title: "Overview", Lead: "What needs attention today.", Blocks: []view.Block{tiles, columns}}, nil
 }
 

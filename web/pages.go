@@ -9,9 +9,10 @@ import (
 
 // pages are by their URL below the base. The first segment is the section.
 var pages = map[string]handler{
-	"":        overviewPage,
-	"account": accountPage,
-	"jump":    jumpPage,
+	"":          overviewPage,
+	"checklist": checklistPage,
+	"account":   accountPage,
+	"jump":      jumpPage,
 
 	"secrets":          searchPage,
 	"secrets/browse":   browsePage,
@@ -39,6 +40,8 @@ var pages = map[string]handler{
 	"access/groups":         groupsPage,
 	"access/group":          groupPage,
 	"access/methods":        methodsPage,
+	"access/reviews":        reviewsPage,
+	"access/review":         reviewPage,
 	"access/tokens":         tokensPage,
 	"access/token":          tokenPage,
 

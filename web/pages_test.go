@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -47,10 +48,13 @@ func TestEveryPage(t *testing.T) {
 	w := newWorld(t, nodes).withExampleCompany()
 	w.addPerson("admin", allow("*", everything))
 	w.requestApproval()
+	w.write("sys/access/reviews", fields{"owner": "shop", "reviewers": "entity:admin"})
 	b := inspector{w.browser(), string(axe)}
 	b.open(w.console(0))
 	b.inspect("sign-in")
-	b.signIn("admin")
+	b.click("Token")
+	await[bool](b.browser, `document.activeElement.name === "token" || fail("no focus")`)
+	b.press(w.tokens["admin"] + kb.Enter).sees("What needs attention")
 	missing := web.Pages()
 	for _, d := range w.signIn("admin").crawl(1, tour...) {
 		name := pageName(d.hasStatus(http.StatusOK).hides("notice bad").Request.URL.Path)
@@ -111,7 +115,8 @@ func (b inspector) inspect(name string) {
 			b.prefer(theme)
 			if *screenshots != "" {
 				b.save(fmt.Sprintf("%s.%s.%d", name, theme, width), chromedp.FullScreenshot(100))
-			} else if !testsize.Short() || (theme == "dark") == (width == narrow) {
+			}
+			if !testsize.Short() || (theme == "dark") == (width == narrow) {
 				b.checkAccessibility(fmt.Sprintf("%s (%s, %d)", name, theme, width))
 			}
 		}

@@ -76,6 +76,9 @@ func TestPagesShowWhatTheAPIShows(t *testing.T) {
 			w.expect(strings.Contains(revealed.source, w.secret(name)["password"].(string)), err == nil)
 		}
 	}
+	disabled := w.signIn("lead")
+	w.write("identity/entity/name/lead", fields{"disabled": true})
+	disabled.get("secrets").hides(all...).shows("disabled")
 	for _, d := range w.asRoot().crawl(testsize.Rounds(50, 2), ".", "mounts/object?path=secret/data/"+database, "mounts/form?verb=write&path=secret/data/"+database) {
 		d.hides(values...).hides(w.RootToken)
 	}
@@ -100,6 +103,7 @@ func (w *world) compareLists(v *visitor, api *client.Client) {
 	w.expect(v.get("certificates").column("Role"), pluck(get("read", "sys/inventory", fields{"kind": "certificate"})["credentials"], "parent"))
 	for page, path := range map[string]string{"policies": "sys/policies/acl", "entities": "identity/entity/name", "groups": "identity/group/name"} {
 		keys, _ := get("list", path, nil)["keys"].([]any)
+		slices.SortFunc(keys, func(a, b any) int { return strings.Compare(a.(string), b.(string)) })
 		w.expect(strings.ReplaceAll(fmt.Sprint(v.get("access/"+page).column("Name")), " built in", ""), fmt.Sprint(keys))
 	}
 }
@@ -127,7 +131,7 @@ func TestActionsLeaveTheAPIsAuditRecords(t *testing.T) {
 	}
 	page := v.get("secrets/show?path=secret/app/dev")
 	page.submit("Reveal").shows(w.password)
-	page.submit("Copy").shows(w.password)
+	v.send(http.MethodPost, attribute(page.control("button", "Reveal"), "formaction"), url.Values{"do": {"copy"}}).shows(w.password)
 	page.follow("Edit").submit("Save", "Value of key", "new").follow("Versions").follow("Roll back").submit("Roll back")
 	page.follow("Delete").submit("Delete").follow("Versions").submit("Undelete").shows("Undeleted")
 	page.follow("Compare environments").submit("Find identical values").shows("Same as").hides(w.password)

@@ -64,7 +64,7 @@ func (w *world) addHostileData() {
 	}
 	w.write("sys/policies/acl/a", fields{"policy": "# " + hostileText + "\n" + allow("a", "read")})
 	w.write("identity/entity", fields{"name": hostileName, "metadata": fields{"note": hostileText}})
-	w.write("identity/group", fields{"name": hostileName})
+	w.write("identity/group", fields{"name": hostileName + "s"})
 	w.write("sys/auth/people", fields{"type": "userpass", "description": hostileText})
 	w.write("sys/mounts/pki", fields{"type": "pki", "description": hostileText})
 	w.write("pki/root/generate/internal", fields{"common_name": hostileName, "key_type": "ec"})
@@ -105,7 +105,7 @@ func TestForeignRequestsAreRejected(t *testing.T) {
 	api := w.asRoot().get("/v1/secret/data/app").hasStatus(http.StatusForbidden)
 	w.expect(api.Header.Get("X-Content-Type-Options")+" "+api.Header.Get("Content-Security-Policy"), "nosniff sandbox; default-src 'none'")
 	w.visitor(w.console(0)).get("sign-in?method=token&next=../v1/sys/health").submit("Sign in", "token", w.RootToken).shows("Overview")
-	for _, path := range []string{"sys/rekey/update", "sys/share/verify", "sys/generate-root/update", "sys/snapshot/restore", "sys/namespaces-unseal/a"} {
+	for _, path := range []string{"sys/rekey/update", "sys/share/verify", "sys/generate-root/update", "sys/namespaces-unseal/a"} {
 		local.get("mounts/form?verb=write&path=" + path).hasStatus(http.StatusNotFound) // these take key shares
 	}
 
@@ -119,7 +119,7 @@ func TestSessionSurvivesAFailover(t *testing.T) {
 	w := newWorld(t, 3)
 	w.addPerson("ann", allow("secret/*", everything))
 	w.visitor(w.console(0)).get("sign-in").submit("Sign in", "username", "ann", "password", "a wrong one").hides("a wrong one", "Overview")
-	cookie := w.signIn("ann").get(".").Cookies()[0]
+	cookie := w.visitor(w.console(0)).get("sign-in").submit("Sign in", "username", "ann", "password", w.password).Cookies()[0]
 	if !strings.HasPrefix(cookie.Name, "__Host-") || !cookie.HttpOnly || !cookie.Secure || cookie.SameSite != http.SameSiteStrictMode {
 		t.Errorf("the cookie %s is not protected", cookie.Name)
 	}

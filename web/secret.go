@@ -58,7 +58,7 @@ func (r *request) locate(path string) (*secret, error) {
 
 func (r *request) describe(s *secret) (err error) {
 	r.prefetch(s.check("read", "metadata"), s.check("update", "metadata"), s.check("read", "subkeys"), "read sys/rotation/impact/"+s.path(),
-		s.check("read", "data"), s.check("update", "data"), s.check("patch", "data"), s.check("delete", "data"))
+		s.check("read", "data"), s.check("update", "data"), s.check("patch", "data"), s.check("delete", "data"), mayCopies)
 	if r.may(s.check("read", "metadata")) {
 		s.about, err = r.kv().ReadMetadata(r.ctx, &conclavev1.ReadMetadataRequest{Mount: s.mount, Path: s.name})
 	}
@@ -174,7 +174,7 @@ func secretPage(r *request, s *secret) (*view.Page, error) {
 			}
 			return unlessMissing(err)
 		}))
-		columns.Side = append(columns.Side, r.detailsCard(s))
+		columns.Main, columns.Side = append(columns.Main, r.copiesCard(s)), append(columns.Side, r.detailsCard(s))
 	}
 	columns.Side = append(columns.Side, view.NewCard("", view.Code{Label: "Read it with the CLI", Text: r.kvCommand("get", s, "")}))
 	return r.secretFrame(s).Add(columns), nil

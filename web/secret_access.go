@@ -2,18 +2,19 @@ package web
 
 import (
 	"cmp"
+	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
 func secretAccessPage(r *request, s *secret) (*view.Page, error) {
-	return r.secretFrame(s).Add(r.readersCard("Recent readers", s)), nil
+	return r.secretFrame(s).Add(r.readersCard("Recent readers", s), r.grantsCard(s)), nil
 }
 
 func (r *request) readersCard(title string, s *secret) view.Block {
 	return r.card(title, s.check("read", "metadata"), func(c *view.Card) error {
-		out, err := read[conclavev1.Readers](r, "sys/readers/"+s.path(), r.paging())
+		out, err := read[conclavev1.Readers](r, "sys/readers/"+s.mount+"/data/"+s.name, r.paging())
 		if err != nil {
 			return err
 		}
@@ -30,4 +31,39 @@ func readerTable(readers []*conclavev1.Readers_Reader, current uint32) *view.Tab
 		t.Add(cmp.Or(c.Name, c.Id), view.Muted(c.Kind), version, view.Time(c.Last))
 	}
 	return t
+}
+
+func (r *request) grantsCard(s *secret) view.Block {
+	path := "sys/access/who/" + s.path()
+	return r.card("Who has access", "read "+path, func(c *view.Card) error {
+		out, err := read[conclavev1.AccessWho](r, path, fields{"after": r.query.Get("identity"), "limit": pageSize})
+		t := view.NewTable("Identity", "Access", "Policy", "Through")
+		for _, g := range out.Grants {
+			t.Add(view.Cell{view.Mono(g.Identity), view.Tag(g.Namespace), view.Muted(g.Name).If(!strings.HasSuffix(g.Identity, g.Name))},
+				append(each(g.Access, view.Tag), badge("indirect").If(g.Indirect)), g.Policy, view.Cell{view.Muted(g.Through), view.Detail(g.Condition)})
+		}
+		if next := out.GetNextAfter(); next != "" {
+			t.Next = r.here("identity", next)
+		}
+		c.Add(t, view.Notes(append(prefixed("Also readable outside Conclave: ", out.Copies), out.NotCovered...)))
+		return err
+	})
+}
+
+const mayCopies = "read sys/copies"
+
+func (r *request) copiesCard(s *secret) view.Block {
+	return r.card("Copies in other stores", mayCopies, func(c *view.Card) error {
+		out, err := read[conclavev1.SecretCopies](r, "sys/copies", fields{"path": s.path()})
+		t := view.NewTable("Name", "Store", "Sync", "Status")
+		for _, x := range out.Copies {
+			if x.Path == s.path() { // not of a secret below it
+				t.Add(view.Mono(x.Name), view.Cell{view.Text(x.Store), view.Detail(x.Location)}, x.Sync, view.Cell{badge(x.State), view.Detail(x.Detail)})
+			}
+		}
+		if len(t.Rows) > 0 {
+			c.Add(t).Note = "Conclave does not audit reads of a copy."
+		}
+		return err
+	})
 }

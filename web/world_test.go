@@ -36,11 +36,12 @@ type world struct {
 	operator *client.Client
 	// password is that of everybody whom addPerson creates.
 	password string
+	tokens   map[string]string
 }
 
 func newWorld(t *testing.T, nodes int) *world {
 	c := clienttest.Start(t, nodes)
-	return &world{t, c, clienttest.Connect(t, c.Config), rand.Text()}
+	return &world{t, c, clienttest.Connect(t, c.Config), rand.Text(), map[string]string{}}
 }
 
 func (w *world) withExampleCompany() *world {
@@ -108,9 +109,8 @@ func (w *world) addPerson(name, rules string) *client.Client {
 	w.write("auth/userpass/users/"+name, fields{"password": w.password, "token_policies": name})
 	entity := w.write("identity/entity", fields{"name": name})["id"]
 	w.write("identity/entity-alias", fields{"name": name, "canonical_id": entity, "mount_accessor": w.read("sys/auth/userpass")["accessor"]})
-	c := w.withToken("")
-	w.check(c.Login(w.Context(), "auth/userpass/login/"+name, fields{"password": w.password}))
-	return c
+	w.tokens[name] = w.callAs(w.withToken(""), "write", "auth/userpass/login/"+name, fields{"password": w.password})["client_token"].(string)
+	return w.withToken(w.tokens[name])
 }
 
 func (w *world) console(node int) string { return w.Vault[node] + "/ui/" }
@@ -150,9 +150,7 @@ func (w *world) visitor(base string) *visitor {
 
 func (w *world) signIn(name string) *visitor {
 	w.Helper()
-	v := w.visitor(w.console(0))
-	v.get("sign-in").submit("Sign in", "username", name, "password", w.password).shows("Overview")
-	return v
+	return w.visitor(w.console(0)).withToken(w.tokens[name]) // checking a password is slow
 }
 
 func (w *world) asRoot() *visitor { return w.visitor(w.console(0)).withToken(w.RootToken) }

@@ -54,9 +54,9 @@ func (s *Store) denial(id *access.Caller, from string, call *engine.Call, check 
 	needed := []string{word}
 	t, served := s.mounts.Resolve(v, access.VerbOf(capability), path, func(*engine.Route) bool { return true })
 	switch {
+	case !served && strings.HasPrefix(path, "sys/"):
+		return "this namespace has no such endpoint", nil
 	case !served:
-	case t.Route.RootNamespace && v.Namespace() != "":
-		return "this is available only in the root namespace", nil
 	case t.Route.Open && t.Mount.BuiltIn: // whether another mount exists is not for everybody to know
 		return "", nil
 	case t.Route.Sudo:
