@@ -167,6 +167,7 @@ func (s *stage) page(verb engine.Verb, path string, input map[string]any) (items
 	_ = json.Unmarshal(shown["next_after"], &next) // absent on the last page
 	delete(fields, "policies")                     // those behind a list of paths
 	delete(fields, "not_covered")                  // repeated on each page
+	maps.DeleteFunc(fields, func(name string, _ json.RawMessage) bool { return strings.HasSuffix(name, "_by_day") })
 	for _, field := range fields {
 		var list []json.RawMessage
 		if json.Unmarshal(field, &list) == nil {

@@ -64,7 +64,7 @@ func policyPage(r *request) (page *view.Page, err error) {
 	}
 	form := &view.Form{
 		Fields: []view.Field{{Control: view.Hidden, Name: "seen", Value: digest(stored)}, nameField, {
-			Control: view.Editor, Name: "policy", Label: "Rules", Value: stored, Required: true,
+			Control: view.Editor, Name: "policy", Label: "Policy in HCL", Value: stored, Required: true,
 			Placeholder: "path \"secret/data/app/*\" {\n  capabilities = [\"read\"]\n}",
 			Help:        "“What if” replays the requests of the last 30 days against these rules, and saves nothing.",
 		}},

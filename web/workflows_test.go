@@ -99,7 +99,7 @@ func (b *browser) compareAndImport() {
 func (b *browser) editPolicy() {
 	before, rules := b.read("sys/policies/acl/payments"), allow("secret/data/payments/ledger/*", "read")
 	b.press("k", chromedp.ModifierCtrl).press("acce" + kb.Enter).click("Policies").click("payments")
-	b.fill("Rules", rules).click("What if").sees("Would be denied").sees("payments-developer")
+	b.fill("Policy in HCL", rules).click("What if").sees("Would be denied").sees("payments-developer")
 	b.expect(b.read("sys/policies/acl/payments"), before)
 	b.click("Save").sees("Saved the policy")
 	b.expect(b.read("sys/policies/acl/payments")["policy"], rules)
