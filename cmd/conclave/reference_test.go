@@ -83,10 +83,8 @@ var variables = []struct {
 		{"VAULT_NAMESPACE", "Namespace to import from. `--from-namespace` overrides it."},
 		{"VAULT_TOKEN", "Token. Without it, the command prompts for one or reads it from standard input."},
 	}},
-	{"Import from other stores", "`conclave import` reads the credentials of the source from these variables.", cli.Facts{
-		{"AWS_ACCESS_KEY_ID", "Access key ID for `conclave import aws`."},
-		{"AWS_SECRET_ACCESS_KEY", "Its secret access key."},
-		{"AWS_SESSION_TOKEN", "Its session token, for temporary credentials."},
+	{"Import from other stores", "`conclave import` reads the credentials of the source from these variables.\n" +
+		"For AWS, it reads `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`.", cli.Facts{
 		{"AZURE_CLIENT_SECRET", "Client secret for `conclave import azure --client-id`."},
 		{"INFISICAL_CLIENT_SECRET", "Client secret for `conclave import infisical --client-id`."},
 		{"INFISICAL_TOKEN", "Access token for `conclave import infisical`."},

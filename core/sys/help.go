@@ -44,7 +44,7 @@ func (s *Store) help(ctx context.Context, call *engine.Call, _ *conclavev1.Nothi
 		r := &m.Engine.Routes[i]
 		_, matches := r.Match(rest)
 		switch {
-		case r.RootNamespace && v.Namespace() != "":
+		case r.RootNamespace && v.Namespace() != "", isShadowed(m.Engine.Routes, i):
 		case matches && rest != "":
 			if !slices.ContainsFunc(here, func(first *engine.Route) bool { return first.Verb == r.Verb }) {
 				here = append(here, r)
@@ -61,6 +61,17 @@ func (s *Store) help(ctx context.Context, call *engine.Call, _ *conclavev1.Nothi
 	describeOperations(&b, at, here, s.mounts.Shapes())
 	listPaths(&b, at, below)
 	return engine.JSON(map[string]string{"help": b.String()})
+}
+
+// isShadowed reports whether an earlier route has the same verb and pattern. That route serves all
+// JSON requests.
+func isShadowed(routes []engine.Route, i int) bool {
+	for j := range i {
+		if routes[j].Verb == routes[i].Verb && routes[j].Pattern == routes[i].Pattern {
+			return true
+		}
+	}
+	return false
 }
 
 func describeOperations(b *strings.Builder, mount string, routes []*engine.Route, shapes engine.Shapes) {

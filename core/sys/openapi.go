@@ -50,7 +50,9 @@ func (s *Store) openAPI(ctx context.Context, call *engine.Call, _ *conclavev1.No
 			if r.RootNamespace && view.Namespace() != "" || !r.Anonymous && !r.Open && (id == nil || !id.ACL.Reaches(from+strings.TrimSuffix(fixed, "/"), call.Now)) {
 				continue
 			}
-			d.addRoute(path, kind, r)
+			if !isShadowed(e.Routes, i) {
+				d.addRoute(path, kind, r)
+			}
 		}
 	}
 	text, err := engine.Marshal(d.document())

@@ -189,9 +189,10 @@ func TestEveryStoreArrivesByteForByte(t *testing.T) {
 
 // metadata has the versions and update times of all secrets.
 func (to target) metadata() string {
-	out, err := to.Call(to.Context(), "scan", "secret/detailed-metadata", nil)
-	if err != nil {
-		to.Fatal(err)
+	directory := strings.Replace(to.directory, "kubernetes", "kubernetes/ns", 1)
+	out, err := to.Call(to.Context(), "list", "secret/detailed-metadata/"+directory, nil)
+	if err != nil || !strings.Contains(string(out), "updated_time") {
+		to.Fatalf("got %s, %v", out, err)
 	}
 	return string(out)
 }
