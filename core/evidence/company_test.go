@@ -79,7 +79,12 @@ func newCompany(t *testing.T) *company {
 		c.write("sys/share/verify", `{"share": %s}`, must(json.Marshal(share)))
 	}
 	c.write("sys/breakglass/settings", `{"approvers": [{"name": "alice"}, {"name": "carol"}], "threshold": 2}`)
-	must(drill.Run(t.Context(), c.cluster.Config))
+	testwait.Eventually(t, func() error { // a drill has time objectives, which a loaded machine can miss
+		if r := must(drill.Run(t.Context(), c.cluster.Config)).Report; !r.Passed {
+			return fmt.Errorf("the drill has failed: %v", r.Checks)
+		}
+		return nil
+	})
 	c.addSecrets()
 	c.addSink("siem")
 	c.write("sys/snapshots/schedule", `{"directory": %q, "interval": "1d", "keep": 7}`, c.snapshots)

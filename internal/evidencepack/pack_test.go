@@ -156,7 +156,7 @@ func elementsOf(page []byte) (elements []string, text string) {
 
 func TestUsersTextStaysText(t *testing.T) {
 	t.Parallel()
-	const harmless = "a long and harmless text"
+	const harmless = "a harmless text that is long enough to wrap"
 	_, plain := archiveOf(t, samplePack(harmless))
 	_, files := archiveOf(t, samplePack(hostile))
 	formula := regexp.MustCompile(`(^|[;\n])[=+\-@]`)

@@ -17,6 +17,8 @@ const (
 	printedRows       = 25
 	printedViolations = 100
 	printedCell       = 300
+	// lineWidth is about how many characters fit across a page.
+	lineWidth = 150
 )
 
 //go:embed report.html
@@ -28,6 +30,8 @@ var templates = sync.OnceValue(func() *template.Template {
 		"class":      func(result string) string { return strings.ReplaceAll(result, " ", "-") },
 		"violations": func(all []Violation) []Violation { return all[:min(len(all), printedViolations)] },
 		"gaps":       func(all []string) []string { return all[:min(len(all), printedRows)] },
+		"words":      func(command string) []string { return strings.SplitAfter(command, " ") },
+		"isFlag":     func(word string) bool { return strings.HasPrefix(word, "--") },
 		"file":       (*Item).fileOf,
 		"excerpt":    excerptOf,
 		"runs":       runsOf,
@@ -64,20 +68,20 @@ func excerptOf(t *Table, file string) excerpt {
 		}
 		e.Columns = append(e.Columns, strings.ReplaceAll(name, "_", " "))
 		for j, row := range rows {
-			e.Rows[j] = append(e.Rows[j], cellOf(row[i]))
+			e.Rows[j] = append(e.Rows[j], cellOf(row[i], lineWidth/len(t.Columns)))
 		}
 	}
 	return e
 }
 
-func cellOf(text string) cell {
+func cellOf(text string, width int) cell {
 	if t, err := time.Parse(time.RFC3339, text); err == nil {
 		return cell{t.UTC().Format(time.DateTime), true}
 	}
 	if len(text) > printedCell {
 		text = strings.ToValidUTF8(text[:printedCell], "") + "…"
 	}
-	return cell{text, len(text) <= 16}
+	return cell{text, len(text) <= min(max(width, 16), 32)}
 }
 
 // run is consecutive days with the same result.

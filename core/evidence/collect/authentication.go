@@ -70,15 +70,18 @@ func (it *item) checkMethod(m method, methods, users *evidencepack.Table) {
 	it.checkLockout(m, failures, lasts)
 	factor := it.enforcedFactor(m, "")
 	switch {
-	case factor != "":
 	case m.Engine.Type == "userpass":
-		factor = "by user"
+		factor = cmp.Or(factor, "by user")
 		it.checkUsers(m, users)
-	default: // any user of the directory can log in
+	case factor == "": // any user of the directory can log in
 		it.violation(m.namespace, m.path+"/login", "No login enforcement requires a second factor of all its users.",
 			"write identity/mfa/login-enforcement/NAME mfa_method_ids=ID auth_method_accessors="+m.Accessor)
 	}
-	methods.Add(m.namespace, m.path, m.Engine.Type, count(int(failures), "failure"), span.String(lasts), cmp.Or(factor, "none"))
+	after := "never"
+	if failures > 0 {
+		after = count(int(failures), "failure")
+	}
+	methods.Add(m.namespace, m.path, m.Engine.Type, after, duration(uint64(lasts.Seconds())), cmp.Or(factor, "none"))
 }
 
 func (it *item) checkLockout(m method, failures uint32, lasts time.Duration) {

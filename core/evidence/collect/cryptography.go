@@ -13,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/authority"
 	"github.com/conclave-secrets/conclave/core/inventory"
+	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
 )
@@ -149,7 +150,7 @@ func (it *item) clusterKeys() (keys []evidencepack.Key) {
 	}
 	if trusted, _, err := authority.Of(it.Host.State()); !it.failed("", "the cluster CA", err) {
 		c := trusted.Current
-		add("cluster CA", engine.AlgorithmOf(c.PublicKey), inKeyring, c.NotBefore, c.NotAfter)
+		add("cluster CA", engine.AlgorithmOf(c.PublicKey), inKeyring, ca.Made(c), c.NotAfter)
 	}
 	add("audit signing key, classical", "ed25519", inKeyring, none, none)
 	add("audit signing key, post-quantum", "mldsa-65", inKeyring, none, none)

@@ -37,7 +37,7 @@ func (it *item) seals() []*conclavev1.AutoSeal {
 }
 
 func (it *item) custodians() {
-	ways := it.table("root-key", "Ways to the keys", "way", "name", "detail", "added", "added_by")
+	ways := it.table("root-key", "What can decrypt the data", "kind", "name", "detail", "added", "added_by")
 	if p, known := it.shares(); known {
 		ways.Add("key shares", fmt.Sprintf("generation %d", p.Generation), fmt.Sprintf("%d of %d", p.Threshold, p.Shares), "", "")
 		it.checkShares(p)

@@ -53,7 +53,11 @@ func (it *item) checkRotation(namespace string, s *conclavev1.RotationState) {
 	report := func(problem, command string, e *exception) {
 		it.risk(namespace, s.Path, problem, command+quote(s.Path), e)
 	}
-	const rotate, explain, cover = "rotation now ", "rotation why ", "rotation policy NAME max_age=90d path="
+	const explain, cover = "rotation why ", "rotation policy NAME max_age=90d path="
+	rotate := "rotation now "
+	if s.Kind == engine.KindSecret && s.Planned == nil { // no rotator replaces it
+		rotate = "kv edit "
+	}
 	e, limit := rotationException(s), it.maxAge(s.Class, s.Kind)
 	switch {
 	case has("compromised"):
