@@ -105,7 +105,7 @@ func TestApprovalWorksOnce(t *testing.T) {
 		for _, r := range []struct {
 			verb         string
 			input, other any
-		}{{"write", value(round), value(-1)}, {"read", nil, map[string]int{"version": 1}}} {
+		}{{"write", value(round), value(-1)}, {"read", nil, map[string]int{"version": round + 1}}} {
 			path := a.ask(a.alice[round%len(a.alice)], r.verb, r.input)
 			a.call(a.bob, "write", path+"/approve", nil)
 			if round == rounds-1 && r.verb == "write" {
