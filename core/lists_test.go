@@ -70,6 +70,9 @@ var short = []string{"sys/leases", "sys/leases/lookup/*", "sys/members", "sys/re
 
 // isList errs on the side of too many, so that a new list cannot do without pages unnoticed.
 func isList(r *engine.Route) bool {
+	if r.Raw != nil { // its response is a document of another protocol
+		return false
+	}
 	if r.Verb != engine.Read {
 		return r.Verb.Lists()
 	}
@@ -116,6 +119,8 @@ func fillLists(r *response) map[string]string {
 		r.op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, group, r.accessor(name)))
 		entity := r.op(engine.Write, "identity/entity", fmt.Sprintf(`{"name": %q}`, name)).text("id")
 		r.op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, entity, r.accessor(name)))
+		r.op(engine.Write, "identity/oidc/key/"+name, `{"algorithm": "ES256"}`)
+		r.op(engine.Write, "identity/oidc/role/"+name, `{"key": "b"}`)
 		r.op(engine.Write, "auth/approle/role/b/secret-id", `{}`)
 		r.op(engine.Write, "sys/sharing/secret/ci/prod", fmt.Sprintf(`{"with": %q, "ttl": "8h"}`, entity))
 		token := r.token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}})
