@@ -20,7 +20,7 @@ conclave kv metadata put secret/payments/shop/prod/db --sensitivity high
 echo 'path "secret/*" { capabilities = ["read"] }' | conclave policy write wide -
 conclave write auth/approle/role/wide token_policies=wide
 undone 3
-conclave delete auth/approle/role/wide
+conclave delete auth/approle/role/wide --yes
 conclave kv metadata put secret/payments/shop/prod/db --env dev
 undone 3
 conclave kv metadata put secret/payments/shop/prod/db --env prod
@@ -52,5 +52,6 @@ conclave --context alice evidence create --framework soc2 --since 90d --signer e
 undone 9
 conclave --context bob evidence sign-off next.zip --yes
 
-conclave breakglass setup --approvers alice,bob --threshold 2 --drill-every 1s --force
+conclave --context alice breakglass setup --drill-every 1s --incident INC-1 --reason test --yes
+conclave --context bob breakglass approve INC-1 --yes
 undone 8
