@@ -27,6 +27,9 @@ import (
 var whole = map[string]string{
 	"secret/metadata/*":              "the versions are a part of one secret",
 	"secret/data/*":                  "one version, in the form for the AWS API",
+	"sys/access/crossings":           "one report, with at most one entry for each identity",
+	"sys/access/reviews/+":           "one review",
+	"sys/checklist":                  "nine steps",
 	"sys/alarms":                     "one status",
 	"sys/upgrade-check":              "one verdict on all nodes",
 	"sys/apps/+/+/+":                 "one app",
@@ -133,6 +136,11 @@ func fillLists(r *response) map[string]string {
 		r.op(engine.Write, "sys/evidence/schedules/"+name, `{"interval": "30d"}`)
 		r.op(engine.Write, "sys/evidence/packs", fmt.Sprintf(`{"framework": %q, "since": %q}`, name, time.Now().Add(-time.Hour).Format(time.RFC3339)))
 	}
+	for _, owner := range []string{"a", "b"} {
+		r.op(engine.Write, "secret/data/reviewed", `{"data": {"k": "v"}}`)
+		r.op(engine.Write, "secret/metadata/reviewed", fmt.Sprintf(`{"owner": %q}`, owner))
+		r.op(engine.Write, "sys/access/reviews", fmt.Sprintf(`{"owner": %q, "reviewers": ["a"]}`, owner))
+	}
 	r.source("a", "web")
 	r.source("b", "web")
 	r.report("a", files(found("x", "one"), found("y", "two")))
@@ -207,6 +215,8 @@ func TestEveryListHasPages(t *testing.T) {
 				s.TB = t
 				switch name {
 				case "sys/dr/unreplicated": // takes a fenced cluster: e2e/follower reads its pages
+					return
+				case "sys/access/who/*", "sys/access/what": // an item can have several grants: core/effective reads their pages
 					return
 				case "sys/policies/paths":
 					input["accessor"] = stars["accessor"]
