@@ -5,22 +5,19 @@ package sync
 import (
 	"crypto/rand"
 	"fmt"
-	"os"
 	"os/exec"
-	"syscall"
 	"testing"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	sm "github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
 	toaws "github.com/conclave-secrets/conclave/internal/destination/aws"
 	"github.com/conclave-secrets/conclave/internal/destination/destinationtest"
-	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 func TestStandInWithTheSDK(t *testing.T) {
@@ -43,12 +40,8 @@ func TestStandInWithTheSDK(t *testing.T) {
 func TestMoto(t *testing.T) {
 	testsize.FullOnly(t, "it needs moto")
 	t.Parallel()
-	endpoint, keys := startMoto(t), aws.Credentials{AccessKeyID: rand.Text(), SecretAccessKey: rand.Text()}
+	endpoint, keys := harness.StartMoto(t), aws.Credentials{AccessKeyID: rand.Text(), SecretAccessKey: rand.Text()}
 	api := sm.New(cloud.Direct(), aws.Static(keys), smtest.Region, endpoint)
-	testwait.Within(t, 3*time.Minute, func() error {
-		_, _, err := api.List(t.Context(), "")
-		return err
-	})
 	destinationtest.Run(t, toaws.Kind, func(t testing.TB) *destinationtest.Store {
 		return &destinationtest.Store{
 			Settings: &conclavev1.SyncDestination{Url: endpoint, Region: smtest.Region, ClientId: keys.AccessKeyID, Secret: keys.SecretAccessKey, AllowLoopback: true},
@@ -68,18 +61,4 @@ func TestMoto(t *testing.T) {
 			},
 		}
 	})
-}
-
-func startMoto(t *testing.T) (endpoint string) {
-	if _, err := exec.LookPath("moto_server"); err != nil {
-		t.Skip("needs moto_server (conda-forge package moto=5.1.22)")
-	}
-	host := testnet.Reserve() + ".1"
-	moto := exec.Command("moto_server", "-H", host, "-p", "5000")
-	moto.Env, moto.SysProcAttr = append(os.Environ(), "AWS_EC2_METADATA_DISABLED=true"), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := moto.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = moto.Process.Kill(); _ = moto.Wait() })
-	return "http://" + host + ":5000"
 }
