@@ -37,6 +37,7 @@ func Fill(ctx context.Context, config client.Config) error {
 		{"encryption keys", c.addKeys},
 		{"findings", c.addFindings},
 		{"drill", c.runDrill},
+		{"approval requests", c.addApprovals},
 		{"audit trail", c.addAuditTrail},
 	} {
 		if step.run(); c.err != nil {

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -78,15 +79,30 @@ func (c *company) addAuditTrail() {
 	c.as("shop-lead", func(lead *client.Client) { c.get(lead, "shop/storefront/prod/database", "") })
 	c.as("payments-developer", func(developer *client.Client) {
 		c.get(developer, "payments/billing/dev/database", "")
-		c.do(func() error {
-			if _, err := developer.KV("").Get(c.ctx, "payments/billing/prod/database"); !errors.Is(err, client.ErrDenied) {
-				return fmt.Errorf("a developer's read in production was not denied: %v", err)
-			}
-			return nil
-		})
+		c.deniedRead(c.ctx, developer, "payments/billing/prod/database")
 	})
 	c.do(func() error {
 		_, err := c.operator.SignAuditCheckpoint(c.ctx)
 		return err
+	})
+}
+
+func (c *company) addApprovals() {
+	const name = "platform/cloud/prod/root-account"
+	c.put(name, "password", fields{"password": rand.Text()}, 3*day,
+		client.SetOwner("platform"), client.SetEnvironment("prod"), client.SetSensitivity("high"))
+	c.write("sys/approval-requirements/secret/"+name, fields{"approvers": []string{"group:auditors"}})
+	c.as("platform-lead", func(lead *client.Client) {
+		c.deniedRead(client.WithApproval(c.ctx, "Update the billing contact"), lead, name)
+	})
+	c.write("sys/access/reviews", fields{"owner": "platform", "reviewers": []string{"group:auditors"}})
+}
+
+func (c *company) deniedRead(ctx context.Context, caller *client.Client, name string) {
+	c.do(func() error {
+		if _, err := caller.KV("").Get(ctx, name); !errors.Is(err, client.ErrDenied) {
+			return fmt.Errorf("reading %s was not denied: %v", name, err)
+		}
+		return nil
 	})
 }
