@@ -3,12 +3,15 @@ package aws
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
 // The link-local addresses at which AWS serves the credentials of machines and ECS tasks.
@@ -63,13 +66,12 @@ func (a Ambient) First(ctx context.Context) (Source, error) {
 		return a.Named("environment")
 	case a.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
 		return a.Named("web_identity")
-	case cmp.Or(a.Getenv("AWS_PROFILE"), "default") != "default": // the next source would be another identity
-		return nil, fault.New(fault.Denied, "AWS_PROFILE is not supported; %s", export)
 	}
-	home := cmp.Or(a.Getenv("HOME"), a.Getenv("USERPROFILE"), "/")
-	shared, err := File(cmp.Or(a.Getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(home, ".aws", "credentials")))(ctx)
-	switch {
-	case err == nil || a.Getenv("AWS_SHARED_CREDENTIALS_FILE") != "":
+	switch file, err := a.profileFile(); {
+	case err != nil:
+		return nil, fault.New(fault.Denied, "%v; %s", err, export)
+	case file != "":
+		shared, err := File(file)(ctx)
 		return Static(shared), err
 	case a.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")+a.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "":
 		return a.Named("container")
@@ -77,4 +79,39 @@ func (a Ambient) First(ctx context.Context) (Source, error) {
 		return nil, fault.New(fault.Denied, "no AWS credentials were found; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or %s", export)
 	}
 	return a.Named("instance")
+}
+
+// profileFile returns the file with the keys of the default profile, or "". A profile that cannot
+// be used is an error, because the next source would be another identity.
+func (a Ambient) profileFile() (found string, _ error) {
+	for _, name := range []string{"AWS_PROFILE", "AWS_DEFAULT_PROFILE"} {
+		if cmp.Or(a.Getenv(name), "default") != "default" {
+			return "", fmt.Errorf("%s is not supported", name)
+		}
+	}
+	directory := filepath.Join(cmp.Or(a.Getenv("HOME"), a.Getenv("USERPROFILE"), "/"), ".aws")
+	named := a.Getenv("AWS_SHARED_CREDENTIALS_FILE")
+	for _, file := range []string{
+		cmp.Or(named, filepath.Join(directory, "credentials")),
+		cmp.Or(a.Getenv("AWS_CONFIG_FILE"), filepath.Join(directory, "config")),
+	} {
+		if _, err := os.Stat(file); err != nil { // a service often cannot enter its home directory
+			continue
+		}
+		text, err := textfile.Read(file)
+		if err != nil {
+			return "", err
+		}
+		profile := defaultProfile(string(text))
+		if found == "" && profile["aws_access_key_id"]+profile["aws_secret_access_key"] != "" {
+			found = file
+		}
+		for _, setting := range []string{"role_arn", "sso_role_name", "credential_process", "login_session"} {
+			// Only a role takes precedence over keys in all of AWS's SDKs.
+			if profile[setting] != "" && (found == "" || setting == "role_arn") {
+				return "", fmt.Errorf("the profile [default] in %s has %s, which is not supported", file, setting)
+			}
+		}
+	}
+	return cmp.Or(found, named), nil
 }

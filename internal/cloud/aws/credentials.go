@@ -53,19 +53,25 @@ func File(path string) Source {
 }
 
 func parseCredentials(text string) Credentials {
+	values := defaultProfile(text)
+	return Credentials{values["aws_access_key_id"], values["aws_secret_access_key"], values["aws_session_token"]}
+}
+
+// defaultProfile returns the first word of each setting in a credentials or config file.
+func defaultProfile(text string) map[string]string {
 	values, inDefault := map[string]string{}, false
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if section, ok := strings.CutPrefix(line, "["); ok {
 			section, _, _ = strings.Cut(section, "]")
 			inDefault = strings.TrimSpace(section) == "default"
-		} else if name, value, _ := strings.Cut(line, "="); inDefault {
-			if words := strings.Fields(value); len(words) > 0 { // a comment can follow
-				values[strings.ToLower(strings.TrimSpace(name))] = strings.Trim(words[0], `"'`)
+		} else if i := strings.IndexAny(line, "=:"); inDefault && i > 0 {
+			if words := strings.Fields(line[i+1:]); len(words) > 0 { // a comment can follow
+				values[strings.ToLower(strings.TrimSpace(line[:i]))] = strings.Trim(words[0], `"'`)
 			}
 		}
 	}
-	return Credentials{values["aws_access_key_id"], values["aws_secret_access_key"], values["aws_session_token"]}
+	return values
 }
 
 // Environment reads the standard variables through getenv.
