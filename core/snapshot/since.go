@@ -14,6 +14,11 @@ import (
 // A snapshot knows nothing of what has changed after it. The audit logs of its cluster do: whoever
 // was shut out since stays out, and the rest is named for the operator who confirms.
 
+const (
+	restoredAsSaved = "changed after the snapshot and is restored to its earlier state"
+	notRestored     = "changed after the snapshot and is not restored"
+)
+
 // since disables the entities and removes the roles and users that were changed since.
 func (b *restoration) since(ctx context.Context) error {
 	if len(b.request.Changes) == 0 {
@@ -51,12 +56,16 @@ func (b *restoration) undo(ctx context.Context, c *conclavev1.SnapshotChange) (n
 		return b.disable(ctx, c, strings.Split(rest, "/"))
 	case kind == "identity" && strings.HasPrefix(rest, "group"):
 		return c.Path + " changed after the snapshot: review its members", nil
+	case kind == "identity" && strings.HasPrefix(rest, "mfa/"):
+		return b.undoMFA(ctx, c)
+	case kind == "identity" && strings.HasPrefix(rest, "oidc/"):
+		return b.undoIdentityTokens(ctx, c)
 	case kind == "auth":
 		return b.remove(ctx, c)
 	case strings.HasPrefix(c.Path, "sys/auth/") && engine.Verb(c.Verb) == engine.Delete:
 		return b.try(ctx, c, c.Path, "was disabled after the snapshot and is disabled again")
 	case kind == "sys" && rest != "":
-		return c.Path + " changed after the snapshot and is restored to its earlier state", nil
+		return c.Path + " " + restoredAsSaved, nil
 	}
 	return "", nil
 }
@@ -114,10 +123,12 @@ func (b *restoration) remove(ctx context.Context, c *conclavev1.SnapshotChange) 
 		m.BuiltIn && parts[0] != "roles", // tokens, which have ended
 		len(parts) > 2 && slices.Contains([]string{"secret-id", "custom-secret-id", "secret-id-accessor"}, parts[2]): // as these have
 		return "", nil
-	case len(parts) < 2:
-		return c.Path + " changed after the snapshot and is restored to its earlier state", nil
+	case len(parts) > 1 && parts[0] == "config" && engine.Verb(c.Verb) == engine.Delete:
+		return b.try(ctx, c, c.Path, notRestored)
+	case len(parts) < 2, parts[0] == "config":
+		return c.Path + " " + restoredAsSaved, nil
 	}
-	return b.try(ctx, c, strings.TrimSuffix(c.Path, rest)+parts[0]+"/"+parts[1], "changed after the snapshot and is not restored")
+	return b.try(ctx, c, strings.TrimSuffix(c.Path, rest)+parts[0]+"/"+parts[1], notRestored)
 }
 
 // try deletes what is at a path.
@@ -127,7 +138,7 @@ func (b *restoration) try(ctx context.Context, c *conclavev1.SnapshotChange, pat
 	}
 	err := b.request.Do(ctx, c.Namespace, engine.Delete, path, new(conclavev1.CallRequest), nil)
 	if fault.Is(err, fault.NotFound) || fault.Is(err, fault.Unimplemented) {
-		return path + " changed after the snapshot and is restored to its earlier state", nil
+		return path + " " + restoredAsSaved, nil
 	}
 	return path + " " + done, err
 }

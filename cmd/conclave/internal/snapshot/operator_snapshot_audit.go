@@ -16,6 +16,7 @@ import (
 // about begin the paths that decide who may do what.
 var about = []string{
 	"identity/entity", "identity/group", "auth/", "sys/auth/", "sys/policies/", "sys/policy/", "sys/mounts/auth/", "sys/namespaces", "sys/quotas/",
+	"identity/mfa/", "identity/oidc/config", "identity/oidc/key/", "identity/oidc/plugins/key", "identity/oidc/role/",
 }
 
 // naming are the fields of their inputs that say whom they are about.

@@ -1,0 +1,86 @@
+package snapshot
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/auth/aws"
+	"github.com/conclave-secrets/conclave/core/coretest"
+	coresnapshot "github.com/conclave-secrets/conclave/core/snapshot"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// restoreAfter saves a snapshot, makes changes, and restores it into s with the audit log.
+func restoreAfter(s, old *coretest.Stage, change func()) (notes string) {
+	changes := func() []*conclavev1.SnapshotChange {
+		all, err := readChanges(new(cobra.Command), []string{old.AuditDir}, time.Time{})
+		if err != nil {
+			s.Fatal(err)
+		}
+		return all
+	}
+	var saved bytes.Buffer
+	if err := old.Core.SaveSnapshot(s.Context(), old.Request(engine.Read, coresnapshot.SavePath, new(conclavev1.Nothing)), &saved); err != nil {
+		s.Fatal(err)
+	}
+	before := len(changes())
+	change()
+	request := &coresnapshot.Request{Archive: bytes.NewReader(saved.Bytes()), Shares: old.Init.Shares, Changes: changes()[before:]}
+	out, err := s.Core.RestoreSnapshot(s.Context(), s.Request(engine.Write, coresnapshot.RestorePath, new(conclavev1.Nothing)), request)
+	if err != nil {
+		s.Fatal(err)
+	}
+	s.JSON(engine.Write, "sys/hold/confirm", "")
+	return strings.Join(out.Notes, "\n")
+}
+
+func TestRestoreKeepsSecondFactorsAndSigningKeysRevoked(t *testing.T) {
+	methods := []engine.Engine{aws.Engine()}
+	old := coretest.New(t, coretest.Options{Cluster: "oldcluster", Methods: methods}).Unseal()
+	s := coretest.New(t, coretest.Options{Methods: methods}).Unseal()
+	old.Write("identity/oidc/config", `{"issuer": "https://conclave.example"}`)
+	tokens, bob := map[string]any{}, old.Person("bob")
+	for _, name := range []string{"kept", "leaked", "deleted"} {
+		old.Write("identity/oidc/key/"+name, `{"algorithm": "ES256", "allowed_client_ids": "*"}`)
+		old.Write("identity/oidc/role/"+name, `{"key": %q}`, name)
+		tokens[name] = bob.JSON(engine.Read, "identity/oidc/token/"+name, "")["token"]
+	}
+	method := old.Write("identity/mfa/method/totp", `{"issuer": "Example"}`)["method_id"]
+	enrollment := fmt.Sprintf(`{"method_id": %q, "entity_id": %q}`, method, old.Write("identity/entity", `{"name": "ann"}`)["id"])
+	old.JSON(engine.Write, "identity/mfa/method/totp/admin-generate", enrollment)
+	old.Write("sys/auth/aws", `{"type": "aws"}`)
+	old.Write("auth/aws/config/sts/123456789012", `{"sts_role": "arn:aws:iam::123456789012:role/a"}`)
+
+	notes := restoreAfter(s, old, func() {
+		old.Write("identity/oidc/key/leaked/rotate", `{"verification_ttl": 0}`)
+		old.Write("identity/oidc/plugins/key/rotate", `{"verification_ttl": 0}`)
+		for _, path := range []string{"identity/oidc/role/deleted", "identity/oidc/key/deleted", "auth/aws/config/sts/123456789012"} {
+			old.JSON(engine.Delete, path, "")
+		}
+		old.JSON(engine.Write, "identity/mfa/method/totp/admin-destroy", enrollment)
+		old.Write("identity/mfa/login-enforcement/all", `{"mfa_method_ids": %q, "auth_method_types": "aws"}`, method)
+		old.Write("auth/aws/config/client", `{"iam_server_id_header_value": "conclave.example"}`)
+	})
+	for name, token := range tokens {
+		if status := s.Write("identity/oidc/introspect", `{"token": %q}`, token); status["active"] != (name == "kept") {
+			t.Errorf("the token of the %s key: %v", name, status)
+		}
+	}
+	if s.JSON(engine.Read, "identity/entity/name/ann", "")["disabled"] != true {
+		t.Error("the destroyed second factor can be used again")
+	}
+	for _, want := range []string{
+		"plugins/key was rotated", "login-enforcement/all changed", "role/deleted changed after the snapshot and is not restored",
+		"config/client changed after the snapshot and is restored", "config/sts/123456789012 changed after the snapshot and is not restored",
+	} {
+		if !strings.Contains(notes, want) {
+			t.Errorf("the notes lack %q:\n%s", want, notes)
+		}
+	}
+}
