@@ -93,15 +93,24 @@ func (e *editor) checkFree(records []record) error {
 // logsIn reports whether the account's password works. The connection is not bound as binddn
 // afterward.
 func (e *editor) logsIn() (bool, error) {
-	for _, dn := range e.change.Logins {
-		if works, err := e.conn.Accepts(dn, e.change.Password); works || err != nil {
-			return works, err
+	dn, err := e.bindsAs(e.change.Logins)
+	return dn != "", err
+}
+
+// bindsAs returns the first DN that has the account's password, or "".
+func (e *editor) bindsAs(dns []string) (string, error) {
+	for _, dn := range dns {
+		if works, err := e.conn.Accepts(dn, e.change.Password); err != nil {
+			return "", err
+		} else if works {
+			return dn, nil
 		}
 	}
-	return false, nil
+	return "", nil
 }
 
 func (e *editor) delete(records []record) error {
+	logins := e.presentLogins()
 	if err := e.remove("deletion_ldif", records); err != nil {
 		return err
 	}
@@ -109,9 +118,9 @@ func (e *editor) delete(records []record) error {
 		e.warn("The revocation was not verified, because url or the TLS settings have changed since the account was created")
 		return nil
 	}
-	works, err := e.logsIn()
-	if works {
-		return engine.Reject(fault.New(fault.Precondition, "deletion_ldif was applied, but the account can still bind; delete or disable %s in the directory", e.change.Logins[0]))
+	dn, err := e.bindsAs(logins)
+	if dn != "" {
+		return engine.Reject(fault.New(fault.Precondition, "deletion_ldif was applied, but the account can still bind; delete or disable %s in the directory", dn))
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	goldap "github.com/go-ldap/ldap/v3"
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -68,7 +69,7 @@ func TestActiveDirectory(t *testing.T) {
 var cases = map[string]func(*world){
 	"static role": staticRole, "schedule": scheduled, "compromised": compromised, "password rules": passwordRules, "root": rootRotation,
 	"dynamic account": dynamicAccount, "failed creation": failedCreation, "foreign entry": foreignEntry, "ineffective deletion": ineffectiveDeletion,
-	"repeated effects": repeatedEffects, "restore": restoredState,
+	"repeated effects": repeatedEffects, "restore": restoredState, "moved account": movedAccount,
 }
 
 func run(t *testing.T, d *ldaptest.Directory, all ...map[string]func(*world)) {
@@ -249,6 +250,17 @@ func ineffectiveDeletion(w *world) {
 	role["deletion_ldif"] = "dn: cn={{.Username}}," + ldaptest.People + "\nchangetype: modify\nreplace: description\ndescription: revoked"
 	_, _, lease := w.issue(role)
 	w.FailsWith("can still bind", write, "sys/leases/revoke", lease)
+}
+
+func movedAccount(w *world) {
+	dn, _, lease := w.issue(w.DynamicRole())
+	name, _, _ := strings.Cut(dn, ",")
+	w.Admin(func(conn *goldap.Conn) error {
+		return conn.ModifyDN(goldap.NewModifyDNRequest(dn, name, true, ldaptest.Groups))
+	})
+	w.FailsWith("can still bind", write, "sys/leases/revoke", lease)
+	w.Delete(name + "," + ldaptest.Groups)
+	w.Succeeds(write, "sys/leases/revoke", lease)
 }
 
 func hashedPasswords(w *world) {
