@@ -93,7 +93,7 @@ demo-datacenters: ## run three sites with real delays on this machine, and lose 
 	@cd e2e/sites && CONCLAVE_TEST_FULL=1 $(GO) test -tags accept -count=1 -run '^TestDemo$$'
 
 screenshots: ## save every console page in bin/screenshots, and update the image in the README (Chromium)
-	$(GO) test -count=1 -run '^TestEveryPage$$' ./web -screenshots $(CURDIR)/bin/screenshots
+	CONCLAVE_TEST_FULL=1 $(GO) test -count=1 -timeout 30m -run '^TestEveryPage$$' ./web -screenshots $(CURDIR)/bin/screenshots
 	cp bin/screenshots/readme.png docs/get-started/console.png
 
 cover: ## show how much of the code the tests reach

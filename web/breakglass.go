@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -12,7 +13,11 @@ import (
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
-const ordersPath = "sys/breakglass/orders"
+const (
+	ordersPath = "sys/breakglass/orders"
+	// approvalTime is how long the approvers have to sign a new order.
+	approvalTime = time.Hour
+)
 
 func orderLink(id string) string { return link("breakglass/order", "id", id) }
 
@@ -112,6 +117,7 @@ func proposePage(r *request) (*view.Page, error) {
 			return fault.New(fault.Conflict, "the selector or the actions have changed; check the new preview, and propose again")
 		}
 		in["incident"], in["reason"] = r.field("incident"), r.field("reason")
+		in["expires"] = time.Now().Add(approvalTime).Truncate(time.Second)
 		o, err := call[conclavev1.Order](r, "write", ordersPath, in)
 		return r.finish(err, orderLink(o.Statement.GetId()), "Proposed the order. It requires %s.", plural(o.Required, "approval"))
 	})

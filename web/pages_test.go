@@ -29,9 +29,9 @@ const maxWeight = 150_000
 
 // tour is where a crawl starts, so that it visits the most telling example of each page.
 var tour = []string{
-	".", "secrets", "rotation", "audit", "jump?q=billing", "secrets/compare?path=secret/payments/billing", "secrets/show?path=secret/" + database,
-	"secrets/browse?path=secret/" + billing + "prod", "access/policy?name=payments-leads", "mounts/show?path=transit",
-	"mounts/form?verb=write&path=pki/roles/web", "mounts/object?path=transit/keys/releases",
+	".", "secrets?q=billing", "rotation", "audit?path=secret/legacy", "jump?q=billing", "secrets/compare?path=secret/payments/billing", "secrets/show?path=secret/" + database,
+	"secrets/browse?path=secret/" + billing + "prod", "access/policy?name=payments-leads", "mounts/show?path=auth/userpass",
+	"mounts/form?verb=write&path=transit/keys/releases/config", "mounts/object?path=transit/keys/releases",
 }
 
 func TestEveryPage(t *testing.T) {
@@ -55,6 +55,8 @@ func TestEveryPage(t *testing.T) {
 	b.click("Token")
 	await[bool](b.browser, `document.activeElement.name === "token" || fail("no focus")`)
 	b.press(w.tokens["admin"] + kb.Enter).sees("What needs attention")
+	b.do(chromedp.EmulateViewport(wide, 960, chromedp.EmulateScale(1.5)))
+	b.save("readme", chromedp.CaptureScreenshot())
 	missing := web.Pages()
 	for _, d := range w.signIn("admin").crawl(1, tour...) {
 		name := pageName(d.hasStatus(http.StatusOK).hides("notice bad").Request.URL.Path)
@@ -82,8 +84,6 @@ func (b inspector) inspectStates() {
 	b.open(base+"breakglass/new").fill("Selector", "owner=payments\nenvironment=prod").click("Preview").sees("would affect")
 	b.inspect("state-plan")
 	b.open(base)
-	b.do(chromedp.EmulateViewport(wide, 860, chromedp.EmulateScale(1.5)))
-	b.save("readme", chromedp.CaptureScreenshot())
 	b.press("k", chromedp.ModifierCtrl).press("ledger").sees("ledger/dev/database")
 	b.inspect("state-palette")
 	b.write("sys/seal", nil)
@@ -112,11 +112,9 @@ func (b inspector) inspect(name string) {
 			b.Errorf("%s is %d pixels wide in a window of %d", name, actual, width)
 		}
 		for _, theme := range []string{"dark", "light"} {
-			b.prefer(theme)
-			if *screenshots != "" {
-				b.save(fmt.Sprintf("%s.%s.%d", name, theme, width), chromedp.FullScreenshot(100))
-			}
 			if !testsize.Short() || (theme == "dark") == (width == narrow) {
+				b.prefer(theme)
+				b.save(fmt.Sprintf("%s.%s.%d", name, theme, width), chromedp.FullScreenshot(100))
 				b.checkAccessibility(fmt.Sprintf("%s (%s, %d)", name, theme, width))
 			}
 		}

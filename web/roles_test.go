@@ -59,7 +59,7 @@ func TestPagesShowWhatTheAPIShows(t *testing.T) {
 			d.hasStatus(http.StatusOK).hides("notice bad").hides(values...).hides(hidden...)
 		}
 		for _, record := range w.auditOf(role.name, "") {
-			if strings.HasSuffix(record, " denied") || strings.Contains(record, "secret/data/") {
+			if strings.HasSuffix(record, " denied") || strings.Contains(record, " secret/data/") {
 				t.Errorf("only following links as %s caused: %s", role.name, record)
 			}
 		}

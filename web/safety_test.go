@@ -69,10 +69,12 @@ func (w *world) addHostileData() {
 	w.write("sys/mounts/pki", fields{"type": "pki", "description": hostileText})
 	w.write("pki/root/generate/internal", fields{"common_name": hostileName, "key_type": "ec"})
 	w.write("sys/findings/sources/repo", fields{"owner": hostileName})
-	w.write("sys/findings/report/repo", fields{"kind": "host", "target": hostileText, "findings": []fields{{"place": fields{"path": hostileText}}}})
+	w.write("sys/findings/report/repo", fields{"kind": "host", "target": hostileText, "findings": []fields{{"class": "password", "place": fields{"path": hostileText}}}})
 	approver := pluck(w.read("sys/certificates")["certificates"], "name")[0]
 	w.write("sys/breakglass/settings", fields{"threshold": 1, "approvers": []fields{{"name": approver}}})
-	w.write("sys/breakglass/orders", fields{"incident": "INC-1", "reason": hostileText, "selector": []string{"owner=" + hostileName}, "actions": []string{"quarantine"}})
+	w.write("sys/breakglass/orders", fields{
+		"expires": until, "incident": "INC-1", "reason": hostileText, "selector": []string{"owner=" + hostileName}, "actions": []string{"quarantine"},
+	})
 }
 
 func TestForeignRequestsAreRejected(t *testing.T) {

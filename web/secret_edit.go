@@ -210,6 +210,9 @@ func newSecretPage(r *request) (*view.Page, error) {
 		if err != nil {
 			return err
 		}
+		if slices.ContainsFunc(form.Entries, func(e view.Entry) bool { return e.Key != "" && e.Value == "" && e.Mode == view.AsText }) {
+			return fault.New(fault.Invalid, "a field has no value; enter one, or choose the type Empty")
+		}
 		values, err := changesIn(form.Entries)
 		if err != nil {
 			return err

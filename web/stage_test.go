@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -76,7 +77,7 @@ func TestNewEngineGetsListsAndForms(t *testing.T) {
 }
 
 func TestIdleSessionExpires(t *testing.T) {
-	coretest.InVirtualTime(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		v := visitStage(t, coretest.New(t, coretest.Options{}).Unseal())
 		for range 2 {
 			time.Sleep(14 * time.Minute)

@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"slices"
@@ -40,7 +41,13 @@ type world struct {
 }
 
 func newWorld(t *testing.T, nodes int) *world {
-	c := clienttest.Start(t, nodes)
+	c, err := devcluster.Start(t.Context(), devcluster.Options{
+		Dir: t.TempDir(), Nodes: clienttest.Addresses(nodes), UI: true, Logger: slog.New(slog.NewJSONHandler(t.Output(), nil)),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Stop() })
 	return &world{t, c, clienttest.Connect(t, c.Config), rand.Text(), map[string]string{}}
 }
 

@@ -46,6 +46,7 @@ var notFuzzed = map[string]string{
 	"internal/checks.parseRow":      "a file of this repository",
 	"internal/checks.parseTable":    "a file of this repository",
 	"internal/fault.ParseKind":      "compares",
+	"web.parseVersion":              "the standard library does the parsing",
 	"seal.parseShare":               "FuzzShare reaches it",
 }
 

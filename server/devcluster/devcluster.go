@@ -32,6 +32,8 @@ type Options struct {
 	// them by.
 	Nodes  []Address
 	Logger *slog.Logger
+	// UI serves the web console on every node.
+	UI bool
 }
 
 // Address is where a node runs.
@@ -94,7 +96,7 @@ func Start(ctx context.Context, o Options) (_ *Cluster, err error) {
 	for i, a := range o.Nodes {
 		listen := a.Listen
 		cfg := &server.Config{NodeID: id(i), DataDir: filepath.Join(o.Dir, id(i)), Advertise: a.Host, Peers: peers, Listen: &listen, Audit: a.Audit}
-		cfg.UI = true
+		cfg.UI = o.UI
 		cfg.AuditSinkDir = filepath.Join(o.Dir, "audit-sinks")
 		if err := cfg.Check(); err != nil {
 			return nil, err

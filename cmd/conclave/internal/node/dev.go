@@ -92,7 +92,7 @@ func dev(c *cobra.Command, dir string, example bool) (err error) {
 	cli.Spinner.Start("initializing, unsealing and joining")
 	starting, cancel := context.WithTimeout(ctx, time.Minute)
 	cluster, err := devcluster.Start(starting, devcluster.Options{
-		Dir: dir, Nodes: addresses, Logger: slog.New(slog.NewJSONHandler(log, nil)),
+		Dir: dir, Nodes: addresses, UI: true, Logger: slog.New(slog.NewJSONHandler(log, nil)),
 	})
 	cancel()
 	cli.Spinner.Stop()
