@@ -55,7 +55,7 @@ func TestEveryPage(t *testing.T) {
 	b.click("Token")
 	await[bool](b.browser, `document.activeElement.name === "token" || fail("no focus")`)
 	b.press(w.tokens["admin"] + kb.Enter).sees("What needs attention")
-	b.do(chromedp.EmulateViewport(wide, 960, chromedp.EmulateScale(1.5)))
+	b.do(chromedp.EmulateViewport(wide, 742, chromedp.EmulateScale(1.5)))
 	b.save("readme", chromedp.CaptureScreenshot())
 	missing := web.Pages()
 	for _, d := range w.signIn("admin").crawl(1, tour...) {

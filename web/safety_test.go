@@ -70,6 +70,7 @@ func (w *world) addHostileData() {
 	w.write("pki/root/generate/internal", fields{"common_name": hostileName, "key_type": "ec"})
 	w.write("sys/findings/sources/repo", fields{"owner": hostileName})
 	w.write("sys/findings/report/repo", fields{"kind": "host", "target": hostileText, "findings": []fields{{"class": "password", "place": fields{"path": hostileText}}}})
+	w.awaitFindings(1)
 	approver := pluck(w.read("sys/certificates")["certificates"], "name")[0]
 	w.write("sys/breakglass/settings", fields{"threshold": 1, "approvers": []fields{{"name": approver}}})
 	w.write("sys/breakglass/orders", fields{

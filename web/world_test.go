@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/demo"
+	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 	"github.com/conclave-secrets/conclave/web"
 )
@@ -53,7 +54,18 @@ func newWorld(t *testing.T, nodes int) *world {
 
 func (w *world) withExampleCompany() *world {
 	w.check(demo.Fill(w.Context(), w.Config))
+	w.awaitFindings(4)
 	return w
+}
+
+// awaitFindings waits for the leader, which files reports in the background.
+func (w *world) awaitFindings(want int) {
+	testwait.Eventually(w.T, func() error {
+		if n := len(pluck(w.read("sys/findings")["findings"], "id")); n < want {
+			return fmt.Errorf("%d of %d findings are filed", n, want)
+		}
+		return nil
+	})
 }
 
 func (w *world) check(err error) {
