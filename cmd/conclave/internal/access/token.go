@@ -323,6 +323,9 @@ func revokeTokens(c *cobra.Command, cluster *client.Client, accessors []string, 
 			}
 			r.Accessor, r.Token = "", string(token)
 		}
+		if r.Accessor == "" && r.Token == "" { // the API would revoke the caller's token
+			return cli.Usagef("the accessor or token is empty; to revoke your own token, use --self")
+		}
 		requests = append(requests, r)
 	}
 	if len(accessors) == 0 {

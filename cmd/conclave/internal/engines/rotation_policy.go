@@ -45,6 +45,7 @@ New values:
                     webhook: your service sets the value in the target system
                     database: accounts and connections of a database mount
                     pki: a new key and certificate, for the class tls-cert
+                    aws, ldap, transit: keys and accounts of such a mount
                     (empty): manual rotation, with alerts
   webhook           name of the webhook, for rotator=webhook
   role              where to issue, for rotator=pki, such as pki/issue/web
