@@ -53,6 +53,8 @@ lint: contract generated ## check format, modules, generated code and common mis
 lint-other: ## check the example clients, the console's scripts, the release scripts and the workflows
 	cd examples/python && ./generate && ruff check && ruff format --check && mypy
 	cd examples/node && npm ci --ignore-scripts --no-audit --no-fund && npm run -s lint
+	ruff check --no-cache --config examples/python/pyproject.toml e2e/stores/testdata
+	examples/node/node_modules/.bin/eslint --config examples/node/eslint.config.mjs e2e/stores/testdata
 	cd web && npm ci --ignore-scripts --no-audit --no-fund && npm run -s lint
 	cd deploy/package && shellcheck -x build image release postinst prerm postrm ../../e2e/harness/kube/node.sh ../../examples/python/generate ../../.ci/portable-tests
 	actionlint

@@ -9,15 +9,11 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
-	"net"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/e2e/harness"
@@ -27,7 +23,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/awskms"
 	"github.com/conclave-secrets/conclave/seal/azurekeyvault"
@@ -128,23 +123,7 @@ func TestConclaveTransit(t *testing.T) {
 func TestAWSKMS(t *testing.T) {
 	testsize.FullOnly(t, "it needs moto")
 	t.Parallel()
-	if _, err := exec.LookPath("moto_server"); err != nil {
-		t.Skip("needs moto_server (conda-forge package moto=5.1.22)")
-	}
-	host := testnet.Reserve() + ".1"
-	moto, endpoint := exec.Command("moto_server", "-H", host, "-p", "5000"), "http://"+host+":5000"
-	moto.Env, moto.SysProcAttr = append(os.Environ(), "AWS_EC2_METADATA_DISABLED=true"), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := moto.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = moto.Process.Kill(); _ = moto.Wait() })
-	testwait.Within(t, 3*time.Minute, func() error {
-		c, err := net.Dial("tcp", host+":5000")
-		if err == nil {
-			err = c.Close()
-		}
-		return err
-	})
+	endpoint := harness.StartMoto(t)
 	post := func(path, contentType, body string) string {
 		r, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, endpoint+path, strings.NewReader(body))
 		r.Header.Set("Content-Type", contentType)

@@ -6,7 +6,6 @@ package stores
 
 import (
 	"encoding/json"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -15,18 +14,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/testidp"
-	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testsize"
-	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 const (
@@ -119,24 +114,9 @@ func TestResponsesEqualTheRecordedOnes(t *testing.T) {
 }
 
 func TestMoto(t *testing.T) {
-	host := testnet.Reserve() + ".1"
-	moto := exec.Command(motoProgram(t, "moto_server"), "-H", host, "-p", "5000")
-	env := awsEnvironment(t, "http://"+host+":5000", "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test")
-	moto.Env, moto.SysProcAttr = env, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := moto.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = moto.Process.Kill(); _ = moto.Wait() })
-	testwait.Within(t, 3*time.Minute, func() error {
-		c, err := net.Dial("tcp", host+":5000")
-		if err == nil {
-			err = c.Close()
-		}
-		return err
-	})
-	replay(t, *rewrite, func(requests string) string {
-		return run(t, env, requests, motoProgram(t, "python"), "testdata/boto.py")
-	})
+	python := motoProgram(t, "python")
+	env := awsEnvironment(t, harness.StartMoto(t), "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test")
+	replay(t, *rewrite, func(requests string) string { return run(t, env, requests, python, "testdata/boto.py") })
 }
 
 func TestBoto3(t *testing.T) {
