@@ -110,6 +110,20 @@ func TestOrderReplacesCopiesAndNamesTheRest(t *testing.T) {
 	})
 }
 
+func TestCopyOfAnUnchangedFieldIsNotDone(t *testing.T) {
+	t.Parallel()
+	store := startStore(t)
+	inVirtualTime(t, func(t *testing.T) {
+		r := setUpResponse(t)
+		r.must(engine.Write, "sys/sync/a", &conclavev1.SecretSync{Path: "secret/ci", Environment: "prod", PerField: true, Destination: store.Settings})
+		r.pass(0)
+		r.pass(time.Minute)
+		said := r.give(statement("path=secret/ci/*", order.Rotate))
+		r.pass(0)
+		r.expectCopies(said, "prod/password:done", "prod/user:skipped")
+	})
+}
+
 func TestCopyOfASecretWithoutARotatorIsNotDone(t *testing.T) {
 	t.Parallel()
 	store := startStore(t)

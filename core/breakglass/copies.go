@@ -93,6 +93,8 @@ func (s *Store) followCopy(e *entry, tx *state.Tx, t *target) (status, detail st
 		return awaitSecret(e, tx.View, r.Key)
 	case status == copies.Current && !inventory.IsMarked(tx.View, r.Key):
 		return order.Skipped, "its secret is no longer marked as compromised", nil
+	case status == copies.Current && r.Field != "" && r.Written < e.Activated:
+		return order.Skipped, "not replaced: its field has not changed during this order; if it is a credential, replace it manually", nil
 	case status == copies.Current:
 		return order.Done, "replaced; the store may keep earlier versions", nil
 	case e.age() < copyPatience:

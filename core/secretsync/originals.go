@@ -111,11 +111,16 @@ func (s *Store) importedSecret(ctx context.Context, call *engine.Call, o *concla
 	return m.Prefix + name, nil
 }
 
-// recordOriginal leaves alone an original that is unchanged, or that a sync has written to.
+// recordOriginal leaves alone an original that is unchanged, or that a sync has written to. One
+// without a version only fills a gap in the records.
 func recordOriginal(tx *state.Tx, r copies.Record) error {
 	before, err := copies.Load(tx, r.ID)
-	if err != nil || before.Exists && before.RemoteVersion == r.RemoteVersion || before.Sync != "" && (before.Owner != "" || before.Unsettled != 0) {
+	known := before.Exists && (r.RemoteVersion == before.RemoteVersion || r.RemoteVersion == "")
+	if err != nil || known || before.Sync != "" && (before.Owner != "" || before.Unsettled != 0) {
 		return err
+	}
+	if r.RemoteVersion == "" {
+		r.Version = 0
 	}
 	r.Sequence = advanceSequence(tx)
 	if before.Sync != "" { // it stays in conflict until the take-over is repeated

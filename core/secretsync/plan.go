@@ -3,6 +3,7 @@ package secretsync
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -69,10 +70,31 @@ func (s *Store) planned(ctx context.Context, call *engine.Call, in *conclavev1.S
 		return c, out, err
 	}
 	found, err := c.review()
-	if err == nil {
-		out.NotCovered = c.notCovered(found)
+	if err != nil {
+		return nil, nil, err
+	}
+	left, err := c.leftUnmanaged(found.selected)
+	if out.NotCovered = c.notCovered(found); left > 0 {
+		const format = "Unmanaged copies that will not be updated (see 'conclave sync copies' and --take-over): %d."
+		out.NotCovered = append(out.NotCovered, fmt.Sprintf(format, left))
 	}
 	return c, out, err
+}
+
+// leftUnmanaged counts the copies of these secrets, in any store, that stay without a sync.
+func (c *scope) leftUnmanaged(names []string) (n int, _ error) {
+	for _, name := range names {
+		records, err := copies.RecordsOf(c.tx, c.Mount+name)
+		if err != nil {
+			return 0, err
+		}
+		for _, r := range records {
+			if r.Exists && r.Sync == "" && !c.adopts(r) {
+				n++
+			}
+		}
+	}
+	return n, nil
 }
 
 // cursor can end a page within a secret, which may have more fields than a store lets one read.

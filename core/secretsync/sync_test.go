@@ -171,6 +171,31 @@ func TestTakeOverReachesOnlyWhatThePlanShowed(t *testing.T) {
 	})
 }
 
+func TestOriginalStringFollowsRawBytes(t *testing.T) {
+	eachStore(t, func(f *fixture) {
+		f.imported("a", "legacy", "1")
+		in := f.settings()
+		_, in.TakeOver = f.plan(&conclavev1.SyncPlanRequest{Sync: in, TakeOver: true})
+		f.add(in)
+		f.await("current current:1")
+		f.Must(engine.Write, "secret/data/app/a", &conclavev1.PutRequest{Value: content.Value{Data: []byte("2"), Binary: true}.KV()})
+		f.await("current current:1")
+		f.expect("legacy", "2", "a", "")
+	})
+}
+
+func TestPlanCountsOriginalsThatStayUnmanaged(t *testing.T) {
+	t.Parallel()
+	f := setUp(t, destinationtest.AWS(t))
+	f.imported("a", "legacy", "1")
+	for _, takeOver := range []bool{false, true} {
+		plan := f.Must(engine.Write, "sys/sync/out/plan", &conclavev1.SyncPlanRequest{Sync: f.settings(), TakeOver: takeOver}).(*conclavev1.SyncPlan)
+		if strings.Contains(strings.Join(plan.NotCovered, ""), "--take-over): 1.") == takeOver {
+			t.Errorf("with take-over %t, the plan is %v", takeOver, plan)
+		}
+	}
+}
+
 func TestOriginalOutlivesItsSecret(t *testing.T) {
 	t.Parallel()
 	f := setUp(t, destinationtest.AWS(t))

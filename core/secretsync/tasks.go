@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
@@ -44,7 +45,7 @@ func (c *scope) tasks(name string) ([]*task, error) {
 	for _, r := range records {
 		if r.Sync == c.Name {
 			own = append(own, c.newTask(name, r, proto.CloneOf(r.CopyRecord)))
-		} else if c.takesOver(r) || r.Sync == "" && r.Owner == c.Owner {
+		} else if c.adopts(r) {
 			adopted = append(adopted, c.newTask(name, r, proto.CloneOf(r.CopyRecord)))
 		}
 	}
@@ -81,6 +82,11 @@ func (c *scope) newTask(name string, r copies.Record, stored *peerv1.CopyRecord)
 	return &task{Record: r, stored: stored, secret: name, path: c.mountPath + "/" + name}
 }
 
+// adopts reports whether the sync starts to manage an unmanaged copy.
+func (y Sync) adopts(r copies.Record) bool {
+	return y.takesOver(r) || r.Sync == "" && r.Owner == y.Owner
+}
+
 // takesOver reports whether a copy is unmanaged, and was so when the author saw the plan.
 func (y Sync) takesOver(r copies.Record) bool {
 	return r.Sync == "" && r.Exists && r.Sequence <= y.Settings.TakeOver &&
@@ -93,7 +99,7 @@ func (c *scope) assign(name string, value *conclavev1.Value, known []*task) []*t
 	parts, covered := partsOf(value), map[string]bool{}
 	var obsolete, wanted []*task
 	for _, t := range known {
-		_, hasField := parts[t.Field]
+		_, hasField := t.partIn(parts)
 		gainedFields := t.Field == "" && len(parts) > 1 && t.Sequence == 0
 		switch unwanted := c.Settings.PerField && (!hasField || gainedFields); {
 		case !unwanted && (t.Exists || t.Sequence > 0):
@@ -137,6 +143,16 @@ func partsOf(value *conclavev1.Value) map[string]content.Value {
 	return parts
 }
 
+// partIn returns the value of a copy. An imported string must be rewritten as raw bytes to get a
+// class, and its original stays a string.
+func (t *task) partIn(parts map[string]content.Value) (value content.Value, ok bool) {
+	if whole := parts[""]; t.Sequence > 0 && t.Field == content.Field && whole.Binary && utf8.Valid(whole.Data) {
+		return content.Value{Data: whole.Data}, true
+	}
+	value, ok = parts[t.Field]
+	return value, ok
+}
+
 // missingFields returns the parts that need a new copy. A value without fields is copied whole.
 func (y Sync) missingFields(parts map[string]content.Value, covered map[string]bool) []string {
 	switch {
@@ -157,7 +173,7 @@ func (y Sync) nameOf(secret, field string) string {
 }
 
 func (c *scope) fill(t *task, parts map[string]content.Value) {
-	value, hasField := parts[t.Field]
+	value, hasField := t.partIn(parts)
 	value.Binary = value.Binary || t.Binary
 	t.value, t.digest, t.version = &value, c.digestOf(value.Data), c.tx.View.Index(t.Key).Version
 	if !hasField {

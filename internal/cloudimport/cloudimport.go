@@ -141,7 +141,8 @@ func Run(ctx context.Context, from *Source, to *client.Client, o Options) (*Repo
 	}
 	err = i.importAll(ctx, withoutCollisions(entries))
 	for originals := range slices.Chunk(i.originals, maxOriginals) {
-		if failed := i.record(ctx, originals); failed != nil {
+		// Also after an interruption, or break-glass orders would miss these originals.
+		if failed := i.record(context.WithoutCancel(ctx), originals); failed != nil {
 			err = cmp.Or(err, failed)
 			break
 		}
@@ -174,6 +175,8 @@ func (i *importer) record(ctx context.Context, originals []original) error {
 	if i.DryRun {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	input := map[string]any{"store": i.from.store, "location": i.from.location, "originals": originals}
 	if _, err := i.to.Call(ctx, "write", "sys/copies/imported", input); err != nil {
 		return fmt.Errorf("cannot record the originals in the inventory: %w", err)

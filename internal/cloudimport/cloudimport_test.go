@@ -311,6 +311,32 @@ func testRepeated(to target) {
 	to.has("unrelated", "ours")
 }
 
+func TestOriginalOfAChangedSecretIsRecorded(t *testing.T) {
+	t.Parallel()
+	to, s := target{t, clienttest.New(t), "app"}, smtest.Start(t)
+	from, left := cloudimport.AWS(s.Client(), smtest.Region, ""), map[string]string{"db": "has changed"}
+	s.Set("db", sm.Text("imported"))
+	to.imports(from, false, 1, 0, 0, nil)
+	if _, err := to.KV("secret").Put(t.Context(), "app/db", client.Bytes([]byte("rotated"))); err != nil {
+		t.Fatal(err)
+	}
+	before := to.read("sys/copies")
+	if to.imports(from, false, 0, 0, 0, left); to.read("sys/copies") != before {
+		t.Error("the existing record has changed")
+	}
+	var listed struct{ Copies []struct{ ID string } }
+	if err := json.Unmarshal([]byte(before), &listed); err != nil {
+		t.Fatal(err)
+	}
+	id := listed.Copies[0].ID
+	if _, err := to.Call(t.Context(), "delete", "sys/copies/"+id, nil); err != nil {
+		t.Fatal(err)
+	}
+	if to.imports(from, false, 0, 0, 0, left); !strings.Contains(to.read("sys/copies"), id) {
+		t.Error("the missing record was not added")
+	}
+}
+
 func testInterrupted(to target) {
 	s := smtest.Start(to.T)
 	for i := range 40 {
@@ -320,8 +346,12 @@ func testInterrupted(to target) {
 	ctx, cancel := context.WithCancel(to.Context())
 	defer cancel()
 	o.Progress = func(int, int) { cancel() }
-	if _, err := cloudimport.Run(ctx, from, to.Client, o); err == nil {
+	partial, err := cloudimport.Run(ctx, from, to.Client, o)
+	if err == nil {
 		to.Fatal("the interrupted import reports success")
+	}
+	if n := strings.Count(to.read("sys/copies"), `"partial-`); n != partial.Copied["secrets"] {
+		to.Errorf("%d originals are recorded after %+v", n, partial)
 	}
 	// A write of the interrupted import can still arrive, and cause a conflict.
 	testwait.Eventually(to.T, func() error {

@@ -59,14 +59,23 @@ func (i *importer) importOne(ctx context.Context, e entry) error {
 	if len(unfit) > 0 {
 		i.leave(Left{e.name, "the value is imported, but not this metadata, which is empty or exceeds a limit: " + strings.Join(unfit, ", ")})
 	}
+	i.addOriginals(path, s, true)
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	counts[Secrets]++
+	return nil
+}
+
+// addOriginals omits a version that was not imported, so that no take-over overwrites it.
+func (i *importer) addOriginals(path string, s *secret, imported bool) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
 	for _, o := range s.originals {
-		o.Path = i.mount + "/" + path
+		if o.Path = i.mount + "/" + path; !imported {
+			o.Version = ""
+		}
 		i.originals = append(i.originals, o)
 	}
-	return nil
 }
 
 // check rejects what the cluster would, so that a dry run reports it too.
@@ -102,7 +111,8 @@ func (i *importer) compare(ctx context.Context, path string, s *secret) (current
 	case custom[content.OriginKey] != s.marker():
 		err = skipped("%s/%s exists with another value; import to another directory", i.mount, path)
 	case custom[versionKey] != strconv.Itoa(int(current)):
-		err = skipped("%s/%s has changed since it was imported, and is not overwritten", i.mount, path)
+		i.addOriginals(path, s, false) // the earlier import may have failed before it recorded them
+		err = skipped("%s/%s has changed since it was imported, and is not overwritten; to import it again, give both the same value", i.mount, path)
 	case len(s.omitted) > 0 && !hasAllFields(s.value, stored.Value):
 		err = skipped("%s/%s would lose fields, and is not overwritten", i.mount, path)
 	}

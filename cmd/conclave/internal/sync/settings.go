@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -61,14 +62,15 @@ func (s *settings) read(c *cobra.Command) (_ *conclavev1.SecretSync, err error) 
 		err = cli.Usagef("--path, --env and --store are required")
 	case s.secretFile == "-":
 		secret, err = cli.ReadSecret(c, "Secret")
+		d.Secret = strings.TrimSpace(string(secret))
 	case s.secretFile != "":
-		secret, err = textfile.Read(s.secretFile)
+		d.Secret, err = cloud.ReadToken(s.secretFile)
 	case !d.IdentityToken && d.TokenFile == "":
 		err = cli.Usagef("specify the credential with --secret-file, --identity-token or --token-file")
 	}
 	if err == nil && s.caFile != "" {
 		authorities, err = textfile.Read(s.caFile)
 	}
-	d.Secret, d.Ca = strings.TrimSpace(string(secret)), string(authorities)
+	d.Ca = string(authorities)
 	return s.sync, err
 }
