@@ -36,6 +36,8 @@ type delivery struct {
 	stop    context.CancelFunc
 	done    chan struct{}
 	retired atomic.Bool
+	// incomplete mirrors cursor.Lost for other goroutines.
+	incomplete atomic.Bool
 
 	// cursor is newer than the saved one while dirty is set.
 	cursor audit.Cursor
@@ -76,6 +78,7 @@ func stalled(p sink.Progress) bool { return !p.Waiting.IsZero() && time.Since(p.
 // open prepares a delivery from a cursor. Nothing is sent before start.
 func (s *Store) open(id, name string, settings *sink.Settings, cursor audit.Cursor) *delivery {
 	d := &delivery{id: id, name: name, settings: settings, cursor: cursor, dirty: true, done: make(chan struct{})}
+	d.incomplete.Store(cursor.Lost != "")
 	scope := s.scope()
 	scope.Trusted = d.configured()
 	if to, err := sink.Open(settings, scope, s.source()); err != nil {

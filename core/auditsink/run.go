@@ -315,6 +315,7 @@ func (v *supervisor) watch() {
 		if at, ok := v.acknowledged[d.name]; ok && d.cursor.Lost != "" && !d.cursor.LostAt.After(time.Unix(0, at)) {
 			d.cursor.Lost, d.cursor.LostAt, d.dirty = "", time.Time{}, true
 		}
+		d.incomplete.Store(d.cursor.Lost != "")
 		v.alarms(d, alarms)
 	}
 	for _, r := range v.all {

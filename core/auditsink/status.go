@@ -28,6 +28,10 @@ const (
 	testTimeout  = 10 * time.Second
 )
 
+// Incomplete is the failure in the list of sinks while a loss of records is not acknowledged.
+// Unlike the counters, it outlasts a restart.
+const Incomplete = "records were lost; send them with 'conclave audit ship', then acknowledge the alarm"
+
 // inUse returns this node's deliveries to the sinks in use, by name.
 func (s *Store) inUse() []*delivery {
 	s.mu.Lock()
@@ -84,8 +88,12 @@ func (s *Store) answer(ctx context.Context, message proto.Message) proto.Message
 	}
 	out := new(conclavev1.AuditSinkList)
 	for _, d := range s.inUse() {
+		p := s.progressOf(d)
+		if p.Failure == "" && d.incomplete.Load() {
+			p.Failure = Incomplete
+		}
 		out.Sinks = append(out.Sinks, &conclavev1.AuditSinkStatus{
-			Name: d.name, Settings: sink.Redacted(d.settings), InConfiguration: d.configured(), Nodes: []*conclavev1.AuditSinkProgress{s.progressOf(d)},
+			Name: d.name, Settings: sink.Redacted(d.settings), InConfiguration: d.configured(), Nodes: []*conclavev1.AuditSinkProgress{p},
 		})
 	}
 	return out

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/approle"
 	"github.com/conclave-secrets/conclave/core/coretest"
@@ -158,4 +160,20 @@ func TestNamespacesAndQuotedCommands(t *testing.T) {
 	}
 	s.Write("sys/namespaces-lock/team", "{}")
 	expect(s, "classify", "team is sealed or locked")
+}
+
+func TestScheduleAloneDoesNotCompleteTheRotation(t *testing.T) {
+	t.Parallel()
+	s := setUp(t)
+	s.Secret("db", "web", "prod")
+	s.Write("sys/rotation/policies/all", `{"path": "secret/*", "max_age": "240h", "paused": true}`)
+	expect(s, "rotation", "secret/db has its rotation paused")
+	s.Write("sys/rotation/policies/all", `{"paused": false}`)
+	s.Must(engine.Write, "secret/data/key", &conclavev1.PutRequest{
+		Value:    &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte(`{"k": "v"}`)}},
+		Metadata: &conclavev1.Metadata{Expires: timestamppb.New(s.Node.Clock.Add(day))},
+	})
+	expect(s, "rotation", "")
+	s.Node.Clock = s.Node.Clock.Add(2 * day)
+	expect(s, "rotation", "secret/key has expired")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/cutoff"
 	"github.com/conclave-secrets/conclave/core/evidence/packs"
 	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/internal/evidencepack"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -20,6 +21,8 @@ const (
 	maxLag = time.Minute
 	// A drill interval that is not set is usualDrillInterval, and a longer one maxDrillInterval.
 	usualDrillInterval, maxDrillInterval = 90 * day, 366 * day
+	// maxPackAge is how long an evidence pack is current.
+	maxPackAge = 366 * day
 
 	nodeStatus = "conclave operator status"
 )
@@ -52,7 +55,7 @@ func (c *check) siem(s step) error {
 			continue
 		}
 		for _, p := range status.Nodes {
-			delivers := p.Failure == "" && p.Delivered > p.Rejected && p.LagSeconds <= uint64(maxLag/time.Second)
+			delivers := p.Failure == "" && p.Delivered > 0 && p.LagSeconds <= uint64(maxLag/time.Second)
 			caughtUp[p.Node] = caughtUp[p.Node] || delivers
 		}
 	}
@@ -64,7 +67,7 @@ func (c *check) siem(s step) error {
 		case !configured:
 			s.fail("conclave audit sink add --help", "the node %s has no unfiltered network sink", node)
 		case !ok:
-			s.fail("conclave audit sink list", "the sink of the node %s has not caught up", node)
+			s.fail("conclave audit sink list", "the sink of the node %s fails, lags or lacks records", node)
 		default:
 			s.pass(1)
 		}
@@ -102,10 +105,22 @@ func (c *check) drill(s step) error {
 }
 
 func (c *check) signOff(s step) error {
+	const create = "conclave evidence create --framework soc2 --since 90d --out pack.zip"
 	pack, err := packs.Newest(c.root)
+	unmet := 0
+	for _, item := range pack.GetItems() {
+		if item.Result == evidencepack.NotMet || item.Result == evidencepack.NoEvidence {
+			unmet++
+		}
+	}
+	if unmet > 0 {
+		s.note("In the newest pack, %d of %d items are not met or have no evidence.", unmet, len(pack.Items))
+	}
 	switch {
 	case pack == nil:
-		s.fail("conclave evidence create --framework soc2 --since 90d --out pack.zip", "no evidence pack exists")
+		s.fail(create, "no evidence pack exists")
+	case c.Now.Sub(pack.Created.AsTime()) > maxPackAge:
+		s.fail(create, "the newest evidence pack, %s, is older than %s", pack.Id, span.String(maxPackAge))
 	case pack.SignOff == nil:
 		s.fail("conclave evidence sign-off FILE", "the newest evidence pack, %s, is not signed off", pack.Id)
 	default:

@@ -103,8 +103,12 @@ func (c *check) rotation(s step) error {
 func (s step) checkRotation(x rotation.Standing) {
 	const why = "conclave rotation why "
 	switch limit := cmp.Or(maxAges[x.Class], usualMaxAge); {
+	case x.Unusable != "":
+		s.fail(why+word(x.Path), "%s %s", x.Path, x.Unusable)
 	case x.Exempt:
 		s.pass(1)
+	case x.Stuck != "":
+		s.fail(why+word(x.Path), "%s %s", x.Path, x.Stuck)
 	case x.MaxAge == 0 && x.Made.IsZero() && x.Can&engine.Rotate == 0:
 		s.fail(why+word(x.Path), "%s has no known age, so it needs an exception", x.Path)
 	case x.MaxAge == 0:

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -94,22 +93,13 @@ func (c *company) checkPermissions() {
 }
 
 func (c *company) checkNodeDown() {
-	follower := 2
-	if must(c.Sys().Status(c.Context(), new(conclavev1.StatusRequest))).LeaderId == "n3" {
-		follower = 1
-	}
+	follower := c.follower()
 	c.cluster.StopNode(follower)
 	p := c.awaitPack(c.actor, nil, []string{"rotation", "custodians", "authentication", "audit"})
 	if want := fmt.Sprintf("The node n%d is not covered", follower+1); !strings.Contains(p.file("report.html"), want) {
 		c.Errorf("the report lacks %q", want)
 	}
-	var running sync.WaitGroup
-	c.Cleanup(running.Wait)
-	running.Go(func() {
-		if err := c.cluster.RunNode(c.Context(), follower); err != nil {
-			c.Error(err)
-		}
-	})
+	c.restart(follower)
 	c.awaitPack(c.actor, nil, nil)
 }
 

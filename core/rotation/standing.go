@@ -2,6 +2,7 @@ package rotation
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/inventory"
@@ -14,6 +15,9 @@ type Standing struct {
 	// MaxAge is how old its policy or engine lets the value become, 0 without a limit.
 	MaxAge          time.Duration
 	Overdue, Exempt bool
+	// Unusable says why the value must be replaced, and Stuck why its schedule does not work. Both
+	// continue a sentence that begins with the path.
+	Unusable, Stuck string
 }
 
 // Standings visits the secrets of a namespace that need rotation.
@@ -41,6 +45,16 @@ func (s *Store) Standings(v *state.View, now time.Time, visit func(Standing)) er
 		if !due.IsZero() {
 			standing.MaxAge = max(due.Sub(cmp.Or(x.Made, now)), time.Second)
 			standing.Overdue = standing.Overdue || now.After(due.Add(lateness))
+		}
+		switch notes := x.notes(); {
+		case slices.Contains(notes, compromised):
+			standing.Unusable = "was declared compromised"
+		case slices.Contains(notes, expired):
+			standing.Unusable = "has expired"
+		case slices.Contains(notes, failed):
+			standing.Stuck = "has failed to rotate"
+		case slices.Contains(notes, paused):
+			standing.Stuck = "has its rotation paused"
 		}
 		visit(standing)
 	}

@@ -16,6 +16,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/auditsearch"
+	"github.com/conclave-secrets/conclave/core/auditsink"
 	"github.com/conclave-secrets/conclave/core/member"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
@@ -117,7 +118,8 @@ func (it *item) audit() {
 	}
 	it.checkSinks()
 	it.notCovered("Records before the verified range, and the logs of removed nodes. Verify them with 'conclave audit verify' and the checkpoints in this pack.",
-		"Retention and review in the SIEM, and whether the leader's clock is correct.")
+		"Retention and review in the SIEM, and whether the leader's clock is correct.",
+		"Whether a sink's receiver is on another machine, and whether lost records were sent again before their alarm was acknowledged.")
 }
 
 func (it *item) checkLog(l nodeLog, t *evidencepack.Table) {
@@ -196,12 +198,12 @@ func leavesMachine(s *conclavev1.AuditSink) bool {
 
 func (it *item) deliveryProblem(n *conclavev1.AuditSinkProgress) string {
 	switch {
+	case n.Failure == auditsink.Incomplete:
+		return "It lacks records of " + n.Node + ". Send them again, then acknowledge the alarm."
 	case n.Failure != "":
 		return "Delivery from " + n.Node + " fails."
 	case n.LagSeconds > it.want.MaxDeliveryLagSeconds:
 		return "Delivery from " + n.Node + " is " + duration(n.LagSeconds) + " behind."
-	case n.Rejected+n.Missing > 0:
-		return fmt.Sprintf("It lacks %s of %s.", count(int(n.Rejected+n.Missing), "record"), n.Node)
 	}
 	return ""
 }

@@ -6,10 +6,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/copies"
+	"github.com/conclave-secrets/conclave/core/findings"
 	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -26,7 +28,7 @@ var inventoryItem = definition{
 func (it *item) inventory() {
 	stored := it.table("credentials", "Credentials", "namespace", "path", "kind", "class", "owner", "environment", "sensitivity", "changed", "expires")
 	outside := it.table("copies", "Copies in other stores, readable outside and not audited here", "namespace", "path", "store", "location", "name", "sync", "state")
-	sources := it.table("sources", "Scanned sources", "namespace", "source", "owner", "last_scan", "by", "complete")
+	sources := it.table("sources", "Scanned sources", "namespace", "source", "owner", "last_scan", "by", "last_complete_scan")
 	found := it.table("findings", "Secrets found outside the cluster", "namespace", "finding", "state", "class", "source", "place", "first_seen")
 	for _, namespace := range it.namespaces() {
 		for _, c := range it.credentials(namespace) {
@@ -45,7 +47,8 @@ func (it *item) inventory() {
 			it.gap("", "No source is registered, so secrets outside the cluster are unknown; see 'conclave findings source create'.")
 		}
 	}
-	it.notCovered("Leases, tokens, deleted secrets, cubbyholes and the credentials of auth methods.", "Repositories, hosts and images that are not registered as sources.")
+	it.notCovered("Leases, tokens, deleted secrets, cubbyholes and the credentials of auth methods.", "Repositories, hosts and images that are not registered as sources.",
+		"Whether the issuer of an outdated finding still accepts its value.")
 }
 
 // listing is the inventory of a namespace, as far as the author sees it.
@@ -126,15 +129,22 @@ func (it *item) checkLabels(namespace string, c *inventory.Item) {
 func (it *item) checkSources(namespace string, t *evidencepack.Table) {
 	const at = "sys/findings/sources"
 	all, err := request[*conclavev1.FindingSources](it, namespace, engine.List, at, nil)
-	it.failed(namespace, at, err)
+	if it.failed(namespace, at, err) {
+		return
+	}
+	coverage, err := viewOnce(it, "coverage", namespace, func(v *state.View) ([]*findings.Coverage, error) { return findings.CoverageOf(v, it.Now) })
+	if it.failed(namespace, at, err) {
+		return
+	}
+	complete := map[string]time.Time{}
+	for _, c := range coverage {
+		complete[c.Source] = c.Complete
+	}
 	for _, s := range all.GetSources() {
 		last := s.LastReport
-		t.Add(namespace, s.Name, s.Owner, stamp(last.GetTime()), last.GetBy(), yesNo(last.GetComplete()))
-		switch {
-		case it.olderThan(timeOf(last.GetTime()), it.want.ScanIntervalSeconds):
-			it.violation(namespace, at+"/"+s.Name, "No scan has reported within "+duration(it.want.ScanIntervalSeconds)+".", "scan --report "+quote(s.Name))
-		case !last.Complete:
-			it.gap(namespace, "The last scan of the source %s was incomplete.", s.Name)
+		t.Add(namespace, s.Name, s.Owner, stamp(last.GetTime()), last.GetBy(), evidencepack.Stamp(complete[s.Name]))
+		if limit := it.want.ScanIntervalSeconds; it.olderThan(complete[s.Name], limit) {
+			it.violation(namespace, at+"/"+s.Name, "No complete scan has reported within "+duration(limit)+".", "scan --report "+quote(s.Name))
 		}
 	}
 }
