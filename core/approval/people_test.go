@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/state"
 )
@@ -88,4 +89,31 @@ func TestExceptionsNeedASecondPerson(t *testing.T) {
 
 	o.JSON(write, "sys/rotation/exceptions/secret/prod/root", exception)
 	o.alice.Rejects(write, approve, "", "that the requester created")
+}
+
+func (o *office) unbound(name string) *coretest.Stage {
+	return o.Certified(&conclavev1.IssueCertificateRequest{Name: name, Role: conclavev1.Role_ROLE_OPERATOR})
+}
+
+func TestUnboundCertificateIsNotAnotherPerson(t *testing.T) {
+	o := newOffice(t)
+	r := ask(o.unbound("bob"), read, secretPath, "")
+	o.bob.Rejects(write, r.path+"/approve", "", "their own request")
+	r.approvedBy(o.carol).unwrap()
+}
+
+func TestUnboundCertificateReplacesNoBoundOne(t *testing.T) {
+	o := newOffice(t)
+	o.unbound("dave")
+	o.JSON(write, "sys/ca/rotate", "{}")
+	o.unbound("alice")
+	o.Person("dave")
+	renewed := map[any]any{}
+	for _, item := range o.JSON(read, "sys/ca", "")["former"].(map[string]any)["certificates"].([]any) {
+		certificate := item.(map[string]any)
+		renewed[certificate["name"]] = certificate["renewed"]
+	}
+	if renewed["alice"] != false || renewed["dave"] != true {
+		t.Errorf("got %v, want only dave's certificate to be replaced", renewed)
+	}
 }

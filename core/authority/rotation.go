@@ -330,20 +330,23 @@ func (s *Store) hanging(v *state.View, now time.Time) ([]hangingCertificate, err
 	}
 	certificates, err := s.ownCertificates(v, now)
 	type holder struct {
-		name string
-		role conclavev1.Role
+		name  string
+		role  conclavev1.Role
+		bound bool
 	}
 	renewed := map[holder]bool{}
 	for _, cert := range certificates {
 		if cert.Authority == serial {
-			renewed[holder{cert.Name, cert.Role}] = true
+			// A bound certificate replaces an unbound one, but not the reverse.
+			renewed[holder{cert.Name, cert.Role, false}] = true
+			renewed[holder{cert.Name, cert.Role, cert.EntityId != ""}] = true
 		}
 	}
 	for _, cert := range certificates {
 		if cert.Authority != serial {
 			role := strings.ToLower(strings.TrimPrefix(cert.Role.String(), "ROLE_"))
 			// Enrolled servers share names, and each renews for itself.
-			replaced := cert.RenewalTtlSeconds == 0 && renewed[holder{cert.Name, cert.Role}]
+			replaced := cert.RenewalTtlSeconds == 0 && renewed[holder{cert.Name, cert.Role, cert.EntityId != ""}]
 			found = append(found, hangingCertificate{cert.Name, role, cert.Serial, cert.Expires.AsTime(), replaced})
 		}
 	}

@@ -71,13 +71,24 @@ func Check(author *conclavev1.Actor, c *access.Caller) error {
 		return err
 	}
 	switch {
-	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return has(c, id) }):
+	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return has(c, id) || isNamesake(c, id) }):
 		return denied("the requester cannot approve their own request; ask another person")
 	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return slices.Contains(c.Creators, id) }):
 		return denied("a credential that the requester created cannot approve; " +
 			"ask another approver, or get your certificate, password or alias from another administrator")
 	}
 	return nil
+}
+
+// isNamesake reports whether an identity is an unbound certificate with one of a person's names.
+// People keep such a certificate when they get an entity.
+func isNamesake(person *access.Caller, identity string) bool {
+	name, unbound := strings.CutPrefix(identity, "certificate:")
+	names := []string{person.Name, person.Entity.Subject.Entity.Name}
+	for _, alias := range person.Entity.Subject.Aliases {
+		names = append(names, alias.Name)
+	}
+	return unbound && slices.ContainsFunc(names, func(own string) bool { return strings.EqualFold(own, name) })
 }
 
 // Is reports whether the caller is the author.
