@@ -136,10 +136,37 @@ func (e *entry) apply(g *effective.Graph) error {
 			return fault.New(fault.Precondition, "%s still has the grant %s (%s), which an operator must remove before the sign-off", a.Identity, a.Id, a.Through)
 		}
 	}
+	if err := e.checkReplaced(current, removed); err != nil {
+		return err
+	}
 	if added > 0 {
 		e.Review.NotCovered = append(e.Review.NotCovered, fmt.Sprintf("Grants that were added after the review started: %d.", added))
 	}
 	return g.Remove(e.tx, removed)
+}
+
+// checkReplaced rejects a removal that would have no effect, because the identity has received the
+// same policy again since the start. A reissued certificate is the usual cause.
+func (e *entry) checkReplaced(current []*effective.Assignment, removed map[string]bool) error {
+	type holding struct{ namespace, identity, policy string }
+	decisions := map[holding]string{}
+	for _, g := range e.grants {
+		for _, name := range g.Policies {
+			if h := (holding{g.Namespace, g.Identity, name}); decisions[h] != keep {
+				decisions[h] = g.Decision
+			}
+		}
+	}
+	for _, a := range current {
+		_, reviewed := removed[a.Id]
+		for _, name := range a.Policies {
+			if !reviewed && decisions[holding{a.Namespace, a.Identity, name}] == remove {
+				return fault.New(fault.Precondition, "%s would keep the policy %s through a grant that is newer than the review (%s); "+
+					"have an operator remove that grant, or change the decision", a.Identity, name, a.Through)
+			}
+		}
+	}
+	return nil
 }
 
 // auditRemovals writes an event for each, because the sign-off's own record names no role or group.

@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/approle"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -219,4 +220,16 @@ func TestOverdueReviewRaisesOneEventADay(t *testing.T) {
 			t.Errorf("the state is %s", got)
 		}
 	})
+}
+
+func TestSignOffNoticesAReissuedCertificate(t *testing.T) {
+	t.Parallel()
+	s := setUp(t)
+	s.Person("carol", "db")
+	s.start()
+	s.expect(s.decide(s.bob, withPolicy("db")), "")
+	reissued := s.Person("carol", "db")
+	s.expect(s.signOff(s.bob), "certificate:carol would keep the policy db")
+	s.JSON(engine.Delete, "sys/certificates/"+ca.Serial(reissued.Operator), "")
+	s.expect(s.signOff(s.bob), "")
 }
