@@ -57,3 +57,20 @@ func TestDroppedVersionsAreReported(t *testing.T) {
 		t.Errorf("got %v", h)
 	}
 }
+
+func TestRestrictionsOfAPolicyCoverItsHistory(t *testing.T) {
+	t.Parallel()
+	s := coretest.New(t, coretest.Options{}).Unseal()
+	s.Policy("auditor", `path "sys/policies/*" { capabilities = ["read"] }
+		path "sys/policies/acl/denied" { capabilities = ["deny"] }
+		path "sys/policies/acl/controlled" {
+			capabilities = ["read"]
+			control_group { factor "f" { identity { group_names = ["g"] approvals = 1 } } }
+		}`)
+	auditor := s.Person("ann", "auditor")
+	history(auditor, "auditor", 1)
+	for _, name := range []string{"denied", "controlled"} {
+		write(s, name, "one")
+		auditor.Rejects(engine.Read, "sys/policies/history/"+name, `{"version": 1}`, "includes its history")
+	}
+}

@@ -11,7 +11,9 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -27,7 +29,22 @@ func Domain() domain.Domain {
 	}
 }
 
-func read(_ context.Context, call *engine.Call, in *conclavev1.PolicyHistoryRequest) (*conclavev1.PolicyHistory, error) {
+// checkReadable applies the restrictions on reading a policy to its history, which has the same
+// text. Rules such as "sys/policies/*" match both paths.
+func checkReadable(ctx context.Context, call *engine.Call) error {
+	path := access.CalledBy(ctx).From + "sys/policies/acl/" + call.Path
+	caller := access.CallerOf(ctx)
+	d := caller.ACL.Decide(&policy.Question{Path: path, Capability: policy.Read, Now: call.Now})
+	if d.Reason == policy.Denied || d.Reason == policy.ApprovalRequired && caller.Approved == nil {
+		return fault.New(fault.Denied, "a policy restricts reading %s, which includes its history; see 'conclave policy why'", path)
+	}
+	return nil
+}
+
+func read(ctx context.Context, call *engine.Call, in *conclavev1.PolicyHistoryRequest) (*conclavev1.PolicyHistory, error) {
+	if err := checkReadable(ctx, call); err != nil {
+		return nil, err
+	}
 	h, err := of(state.Whole(call.Tx).View, call.Path)
 	switch {
 	case err != nil:
