@@ -116,9 +116,18 @@ func (s *Store) requirementsOf(tx *state.Tx, caller *access.Caller, t mount.Targ
 	if tx.Guard(required.Fence); tx.View.RevisionOf(required.Fence) == 0 {
 		return nil
 	}
-	records := required.Covering(tx.View, t.Mount.Prefix, credentialOf(t))
+	return covering(tx.View, t)
+}
+
+// IsRequired reports whether a requirement applies to an operation in a secrets engine.
+func IsRequired(v *state.View, t mount.Target) bool {
+	return t.Mount.Secrets() && exposes(t) && len(covering(v, t)) > 0
+}
+
+func covering(v *state.View, t mount.Target) []string {
+	records := required.Covering(v, t.Mount.Prefix, credentialOf(t))
 	if t.Route.Verb.Changes() && strings.HasPrefix(t.Route.Pattern, "config") { // it can redirect every password of the mount
-		for record := range tx.View.Scan(required.Prefix+t.Mount.Prefix, "") {
+		for record := range v.Scan(required.Prefix+t.Mount.Prefix, "") {
 			records = append(records, record)
 		}
 	}

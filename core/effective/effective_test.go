@@ -176,6 +176,14 @@ func TestCopiesAndApprovals(t *testing.T) {
 	s.Person("bob")
 	s.Write("sys/approval-requirements/secret/db", `{"approvers": ["bob"]}`)
 	expect(s, "secret/db", `app \[read] role; with approval`)
+
+	s.Write("sys/mounts/transit", `{"type": "transit"}`)
+	s.Write("transit/keys/k", "{}")
+	role(s, "user", allow("transit/decrypt/*", "update")+allow("transit/sign/*", "update")+allow("secret/data/db", "update"))
+	s.Write("sys/approval-requirements/transit", `{"approvers": ["bob"]}`)
+	expect(s, "transit/keys/k", `user \[use] role; with approval`, `user \[use] role; with approval`)
+	expect(s, "transit/decrypt/k", `user \[change] role; with approval`)
+	expect(s, "secret/db", `app \[read] role; with approval`, `user \[change] role; $`)
 }
 
 func TestTenantsDoNotSeeIdentitiesAboveThem(t *testing.T) {

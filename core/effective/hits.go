@@ -2,6 +2,7 @@ package effective
 
 import (
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/sharing"
@@ -55,7 +56,7 @@ func (g *Graph) direct(s *Secret, ways []way) (all []hit) {
 			if d.Reason == policy.OtherEnvironment {
 				elsewhere[acl] |= w.access &^ relabel
 			}
-			h := hit{access: w.access, question: q, acl: acl, condition: joined(conditionOf(d), approvalOf(s, w, acl, q))}
+			h := hit{access: w.access, question: q, acl: acl, condition: joined(conditionOf(d), g.approvalOf(s, w, acl, q))}
 			if w.access == relabel {
 				h = hit{access: elsewhere[acl], indirect: "can change the secret's environment"}
 			}
@@ -84,8 +85,17 @@ func (s *Secret) needsApproval() bool {
 	return s.mount != nil && required.Applies(s.in.View, s.mount.Prefix, s.name)
 }
 
-func approvalOf(s *Secret, w way, acl *policy.ACL, q *policy.Question) string {
-	if len(acl.Controls(q)) > 0 || w.access == read && s.needsApproval() {
+// isRequired reports whether the requirement of a secret or mount covers a request.
+func (g *Graph) isRequired(s *Secret, w way) bool {
+	if s.in.RevisionOf(required.Fence) == 0 {
+		return false
+	}
+	t, ok := g.store.Mounts.Resolve(s.in.View, access.VerbOf(w.capability), w.path, func(*engine.Route) bool { return true })
+	return ok && approval.IsRequired(s.in.View, t)
+}
+
+func (g *Graph) approvalOf(s *Secret, w way, acl *policy.ACL, q *policy.Question) string {
+	if len(acl.Controls(q)) > 0 || g.isRequired(s, w) {
 		return "with approval"
 	}
 	return ""
