@@ -75,6 +75,7 @@ var variables = []struct {
 		{"CONCLAVE_ROLE", "Role of the auth method in `CONCLAVE_AUTH`."},
 		{"CONCLAVE_AWS_SERVER_ID", "Server ID of the AWS auth method. With `CONCLAVE_AUTH`, each request is authenticated by the IAM identity of the process."},
 		{"CONCLAVE_AWS_REGION", "Region of STS that AWS logins are signed for. The default is the global endpoint."},
+		{"AWS_REGION", "Region of STS at which an AWS login exchanges a web identity token for credentials."},
 		{"CONCLAVE_JWT_FILE", "File with the JWT for `CONCLAVE_AUTH`. It is read again, so it can be replaced at run time."},
 	}},
 	{"Import from Vault", "Only `conclave import vault` reads these variables. They describe the source server.", cli.Facts{
