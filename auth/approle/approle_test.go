@@ -85,6 +85,9 @@ func TestLoginGivesWhatRoleAndSecretIDSay(t *testing.T) {
 		AnyType: true, Role: "role/app", Alias: w.id, CaseSensitive: true, Name: "app", Metadata: map[string]string{"host": "a", "role_name": "app"}, Policies: []string{"app"},
 		TTL: time.Minute, MaxTTL: 10 * time.Minute, Uses: 9, CIDRs: []string{"10.1.2.3/32"},
 	}
+	if want.Proof = got.Proof; !strings.HasSuffix(got.Proof, "/"+s.SecretIdAccessor) {
+		t.Errorf("the proof %q does not name the SecretID's accessor", got.Proof)
+	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}

@@ -331,7 +331,7 @@ type AuditSinkProgress struct {
 	Rejected uint64 `protobuf:"varint,6,opt,name=rejected,proto3" json:"rejected,omitempty"`
 	// The number of records that were missing from the log since then.
 	Missing uint64 `protobuf:"varint,7,opt,name=missing,proto3" json:"missing,omitempty"`
-	// The error of the last attempt. Empty if it succeeded.
+	// The error of the last attempt, or a loss of records that is not acknowledged. Empty otherwise.
 	Failure string `protobuf:"bytes,8,opt,name=failure,proto3" json:"failure,omitempty"`
 	// When the receiver last accepted an event.
 	LastDelivery  *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_delivery,json=lastDelivery,proto3" json:"last_delivery,omitempty"`

@@ -436,7 +436,7 @@ type OrderTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind of target: webhook, rotation-policy, lease, wrapped-answer, secret-id, enrollment-token, token, certificate,
 	// issued-certificate, unstored-certificates, acme-credential, issuer, entity, role, mount, static-credential, secret,
-	// node, key-term, authority or root-key.
+	// sync, copy, unexpired-credential, node, key-term, authority or root-key.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The namespace of the target.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -547,7 +547,7 @@ func (x *OrderTarget) GetResidualUntil() *timestamppb.Timestamp {
 type OrderExclusion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The reason: missing-label, not-selected, no-access, no-action, unreadable, sealed-namespace, not-covered, no-entity,
-	// unknown-author, incomplete-readers, older-nodes or still-sending.
+	// unknown-author, incomplete-readers, older-nodes, copied or still-sending.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// An explanation of the reason.
 	Detail string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
