@@ -112,7 +112,7 @@ func TestPinHoldsForWhatAWriteMakes(t *testing.T) {
 	for _, r := range kv.Engine().Routes {
 		in := r.Input()
 		metadata := in.ProtoReflect().Descriptor().Fields().ByName("metadata")
-		if metadata == nil || !r.Verb.Changes() {
+		if metadata == nil || metadata.Message().Fields().ByName("environment") == nil || !r.Verb.Changes() {
 			continue
 		}
 		in.ProtoReflect().Set(metadata, protoreflect.ValueOfMessage(label("", "prod").Metadata.ProtoReflect()))

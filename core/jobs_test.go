@@ -180,9 +180,10 @@ func jobCases(t *testing.T) map[string]jobCase {
 			r.op(engine.Write, "auth/approle/role/app/secret-id", "")
 			r.later(time.Hour)
 		}},
-		"sweep": {1, record("nomount/x", engine.Index{})},
-		"tidy":  {1, record("core/answers/x/y", engine.Index{Expires: 1})},
-		"sync":  {2, func(r *response) { r.addSync(state.NewID(), store) }},
+		"sweep":     {1, record("nomount/x", engine.Index{})},
+		"retention": {1, record("core/access-review-grants/x/y", engine.Index{})},
+		"tidy":      {1, record("core/answers/x/y", engine.Index{Expires: 1})},
+		"sync":      {2, func(r *response) { r.addSync(state.NewID(), store) }},
 		"tokens": {1, func(r *response) {
 			parent := r.token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}}).Token
 			r.by(parent).token(&conclavev1.CreateTokenRequest{Policies: []string{"ci"}})

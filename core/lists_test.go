@@ -122,6 +122,8 @@ func fillLists(r *response) map[string]string {
 		r.op(engine.Write, "identity/group-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, group, r.accessor(name)))
 		entity := r.op(engine.Write, "identity/entity", fmt.Sprintf(`{"name": %q}`, name)).text("id")
 		r.op(engine.Write, "identity/entity-alias", fmt.Sprintf(`{"name": %q, "canonical_id": %q, "mount_accessor": %q}`, name, entity, r.accessor(name)))
+		method := r.op(engine.Write, "identity/mfa/method/totp", fmt.Sprintf(`{"issuer": %q}`, name)).text("method_id")
+		r.op(engine.Write, "identity/mfa/login-enforcement/"+name, fmt.Sprintf(`{"mfa_method_ids": [%q], "identity_entity_ids": [%q]}`, method, entity))
 		r.op(engine.Write, "identity/oidc/key/"+name, `{"algorithm": "ES256"}`)
 		r.op(engine.Write, "identity/oidc/role/"+name, `{"key": "b"}`)
 		r.op(engine.Write, "auth/approle/role/b/secret-id", `{}`)

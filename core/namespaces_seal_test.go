@@ -188,7 +188,8 @@ func TestSealedNamespaceIsNotSwept(t *testing.T) {
 		s.tenant("gone")
 		s.must(engine.Delete, "sys/namespaces/gone", new(conclavev1.EndNamespaceRequest))
 
-		defer s.runJobs()()
+		// Only the jobs that remove records: others, such as audit checkpoints, add some.
+		defer s.RunJobs("clear", "deletions", "namespaces", "readers", "retention", "stale", "sweep", "tidy", "tokens")()
 		swept := func() error {
 			if n := s.node.fsm.State().Len(); n > most {
 				return fault.New(fault.Internal, "%d records remain, and not %d", n, most)

@@ -300,8 +300,10 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 	}
 	if r.tx.View.RevisionOf(access.PoliciesPrefix+a.Role) != 0 {
 		r.note(remove, "policy", a.Role, "")
-		if err := policyhistory.Record(r.ctx, r.call, a.Role, ""); err != nil {
-			return nil, err
+		if !in.DryRun {
+			if err := policyhistory.Record(r.ctx, r.call, a.Role, ""); err != nil {
+				return nil, err
+			}
 		}
 		r.tx.Delete(access.PoliciesPrefix + a.Role)
 	}

@@ -52,7 +52,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Declare(engine.RestoreWithCluster, settingsPath, enrollmentsPrefix+"*"),
 			engine.Declare(engine.RestoreNever, pendingPrefix+"*"),
 		),
-		Tidy: []domain.Search{{Job: "tidy", Every: time.Minute, Find: orphanedEnrollments}},
+		Tidy: []domain.Search{{Job: "retention", Every: time.Minute, Find: orphanedEnrollments}},
 	}
 }
 

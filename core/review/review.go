@@ -62,7 +62,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*", grantsPrefix+"*", fence),
 		Jobs:    []cluster.Job{{Name: "access-reviews", Run: s.run}},
-		Tidy:    []domain.Search{{Job: "tidy", Every: time.Minute, Find: orphans}},
+		Tidy:    []domain.Search{{Job: "retention", Every: time.Minute, Find: orphans}},
 		Sys: []engine.Route{
 			start, cancel,
 			engine.Handle(engine.Read, "access/reviews", "list access reviews", list),
