@@ -188,3 +188,22 @@ func TestLeaderWithAFullDiskHandsOver(t *testing.T) {
 		next(true)
 	})
 }
+
+// Each transfer request restarted the timer of the leader's health checks. A client that retried
+// more often than that made every member look unreachable, so its retries never succeeded.
+func TestRetriedTransfersDoNotPostponeHealthChecks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 3)
+		leader, follower := c.Leader(), c.Followers()[0]
+		for range 100 {
+			if _, err := leader.Transfer(t.Context(), "missing"); !fault.Is(err, fault.NotFound) {
+				t.Fatal(err)
+			}
+			<-time.After(50 * time.Millisecond)
+		}
+		if _, err := leader.Transfer(t.Context(), follower.ID); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -92,6 +92,7 @@ func (t *leadership) govern(ctx context.Context) (err error) {
 			t.inquire()
 		case <-t.instance.LeaderCh():
 		case req := <-t.transfers:
+			t.inquire() // each request restarts the timer above
 			err = t.serveTransfer(ctx, req)
 		case <-ctx.Done():
 			return nil
