@@ -224,7 +224,7 @@ func (d *drill) await(ctx context.Context, since time.Time, accounts int) (o *co
 			}
 		}
 	}
-	done, all := order.Count(o.Counts, order.Done), order.Count(o.Counts)-len(d.steps)-len(d.authorities) // checkSteps has the others, and issuers are left to people
+	done, all := order.Count(o.Counts, order.Done), order.Count(o.Counts)-d.manualSteps()-len(d.authorities) // checkSteps has the others, and issuers are left to people
 	d.check("Order", "all targets are done within "+span.String(doneWithin), o.State == order.Done && done == all, "%d of %d completed in %v", done, all, rounded(time.Since(since)))
 	if accounts == 0 {
 		d.omit("No database was specified, so no dynamic credentials were revoked.")

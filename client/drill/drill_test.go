@@ -111,6 +111,19 @@ func TestDrillExercisesEnginesAndApprovers(t *testing.T) {
 	}
 }
 
+// Every drill failed in a cluster with a transit key, which an order rotates without a person.
+func TestDrillRotatesTransitKeys(t *testing.T) {
+	t.Parallel()
+	config := clienttest.Start(t, 1).Config
+	c := clienttest.Connect(t, config)
+	must[json.RawMessage](t)(c.Call(t.Context(), "write", "sys/mounts/transit", map[string]any{"type": "transit"}))
+	must[json.RawMessage](t)(c.Call(t.Context(), "write", "transit/keys/a", nil))
+	r := must[*conclavev1.SignedDrillReport](t)(drill.Run(t.Context(), config)).Report
+	if verdicts(r) != "Approvers false, "+basics+", Recovery true, Engine transit true" {
+		t.Errorf("the checks are %v", r.Checks)
+	}
+}
+
 func TestDrillChecksRevocationLists(t *testing.T) {
 	t.Parallel()
 	config := clienttest.Start(t, 1).Config

@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -60,13 +61,25 @@ func (d *drill) chooseSteps(ctx context.Context) error {
 
 func mountOf(step *conclavev1.DrillSteps_Step) string { return mountPrefix + step.Engine }
 
+// rotatesItself reports whether an order replaces the step's credential without a person.
+func rotatesItself(step *conclavev1.DrillSteps_Step) bool { return step.Kind == "transit-key" }
+
+func (d *drill) manualSteps() int {
+	return len(slices.DeleteFunc(slices.Clone(d.steps), rotatesItself))
+}
+
 // plant mounts each engine, and creates a credential that the callers of the scope can read.
 func (s *scope) plant(ctx context.Context) error {
+	s.planted = map[string][]byte{}
 	for _, step := range s.drill.steps {
 		if _, err := s.operator.Call(ctx, "write", "sys/mounts/"+mountOf(step), mountInput(step.Engine)); err != nil {
 			return fmt.Errorf("mounting %s in %s: %w", step.Engine, s.name, err)
 		}
-		if err := cmp.Or(s.replace(ctx, step), s.readStep(ctx, step, s.callers["token"])); err != nil {
+		err := s.replace(ctx, step)
+		if err == nil {
+			s.planted[step.Engine], err = s.readStep(ctx, step, s.callers["token"])
+		}
+		if err != nil {
 			return fmt.Errorf("the drill step of %s: %w", step.Engine, err)
 		}
 	}
@@ -88,16 +101,24 @@ func (s *scope) replace(ctx context.Context, step *conclavev1.DrillSteps_Step) e
 	return err
 }
 
-func (s *scope) readStep(ctx context.Context, step *conclavev1.DrillSteps_Step, as client.Config) error {
+func (s *scope) readStep(ctx context.Context, step *conclavev1.DrillSteps_Step, as client.Config) ([]byte, error) {
 	c, err := s.drill.connect(as)
-	if err == nil {
-		_, err = c.Call(ctx, "read", mountOf(step)+"/"+step.Read, nil)
+	if err != nil {
+		return nil, err
+	}
+	return c.Call(ctx, "read", mountOf(step)+"/"+step.Read, nil)
+}
+
+func (s *scope) checkRotated(ctx context.Context, step *conclavev1.DrillSteps_Step) error {
+	value, err := s.operator.Call(ctx, "read", mountOf(step)+"/"+step.Read, nil)
+	if err == nil && bytes.Equal(value, s.planted[step.Engine]) {
+		return errors.New("the credential still has its old value")
 	}
 	return err
 }
 
-// checkSteps follows the undo. It replaces each credential as an operator would, and wants the
-// order to notice that, and not earlier.
+// checkSteps follows the undo. It replaces each credential that the order cannot rotate, as an
+// operator would, and wants the order to notice that, and not earlier.
 func (d *drill) checkSteps(ctx context.Context, canary *scope) error {
 	if len(d.steps) == 0 {
 		return nil
@@ -110,12 +131,19 @@ func (d *drill) checkSteps(ctx context.Context, canary *scope) error {
 	}
 	problems := make([]error, len(d.steps))
 	for i, step := range d.steps {
-		if problems[i] = hasStatus(before, step, order.Manual); !isRefusal(canary.readStep(ctx, step, canary.callers["token"])) {
+		if _, err := canary.readStep(ctx, step, canary.callers["token"]); !isRefusal(err) {
 			problems[i] = errors.New("the revoked token was not rejected")
 		}
-		problems[i] = cmp.Or(problems[i], canary.replace(ctx, step))
+		if rotatesItself(step) {
+			problems[i] = cmp.Or(problems[i], canary.checkRotated(ctx, step))
+		} else {
+			problems[i] = cmp.Or(problems[i], hasStatus(before, step, order.Manual), canary.replace(ctx, step))
+		}
 	}
-	o, err := d.operator.BreakGlass().Resume(ctx, d.report.Order)
+	o, err := d.operator.BreakGlass().Order(ctx, d.report.Order)
+	if d.manualSteps() > 0 {
+		o, err = d.operator.BreakGlass().Resume(ctx, d.report.Order)
+	}
 	for err == nil && o.State != order.Done && sleep.For(ctx, poll) {
 		o, err = d.operator.BreakGlass().Order(ctx, d.report.Order)
 	}

@@ -35,6 +35,8 @@ type scope struct {
 	secretID string
 	callers  map[string]client.Config
 	leases   []string
+	// planted has the first value of each step's credential, by engine.
+	planted map[string][]byte
 }
 
 func (d *drill) connect(config client.Config) (*client.Client, error) {
