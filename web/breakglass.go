@@ -33,7 +33,8 @@ func ordersPage(r *request) (*view.Page, error) {
 	t := view.NewTable("Incident", "Order", "Proposed by", "Status").
 		Or("No orders", "An order revokes, disables and rotates everything that a selector matches.", r.command("breakglass plan environment=prod"))
 	for _, o := range out.Orders {
-		t.Add(view.Text(o.Statement.Incident).To(orderLink(o.Statement.Id)), order.Summary(o.Statement), o.Statement.Proposer, orderBadges(o))
+		proposer, _, _ := strings.Cut(o.Statement.Proposer, " (certificate ") // the order's page has the serial number
+		t.Add(view.Text(o.Statement.Incident).To(orderLink(o.Statement.Id)), view.Mono(order.Summary(o.Statement)), proposer, orderBadges(o))
 	}
 	page := &view.Page{Title: "Break-glass", Lead: "Contain an incident with one approved order."}
 	page.Actions = view.Cell{view.Button("New order", "breakglass/new").Primary().Unless(r.denial("read sys/breakglass/plan"))}

@@ -40,6 +40,30 @@ func TestTwoEditorsLoseNothing(t *testing.T) {
 	policy.submit("Save", "policy", allow("mine", "read")).hasStatus(http.StatusConflict).shows("theirs", "mine")
 }
 
+func TestEditsChangeNothingUnnoticed(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.write("secret/data/app", fields{"data": fields{"port": 1, "pin": "1", "pool": fields{"size": 1}}})
+	w.addPerson("blind", allow("secret/data/*", "patch", "secret/metadata/*", "read", "secret/subkeys/*", "read"))
+	const edit, remove = "secrets/edit?path=secret/app", "secrets/delete?path=secret/app"
+	v := w.asRoot()
+	form, deletion := v.get(edit), v.get(remove)
+
+	w.signIn("blind").get(edit).submit("Save", "Value of port", "2").shows("choose Text or JSON")
+	form.submit("Save", "Value of pool", `{"size": 2`).shows("not valid JSON")
+	form.submit("Save", "Value of pin", "2", "Type of pin", "Empty").shows("would discard")
+	form.submit("Save", "Value of port", "2", "Value of pin", "2\r\n", "Value of pool", `{"size": 2}`).shows("Saved version 2", `"pin" starts or ends`)
+	deletion.submit("Delete").hasStatus(http.StatusConflict)
+	w.expect(w.secret("app"), fields{"port": 2.0, "pin": "2\n", "pool": fields{"size": 2.0}})
+
+	form = v.get(edit)
+	v.get(remove).submit("Delete").shows("Deleted the latest")
+	form.submit("Save", "Value of pin", "new").shows("would be lost").submit("Save").shows("would be lost")
+	v.get("secrets/import?path=secret/app").submit("Import", "file", "A=1", "options", "Update an existing secret").shows("would be lost")
+	v.get(edit).shows("only the fields that you enter").submit("Save", "Name of the new field", "a", "Value of the new field", "1").shows("Saved version 3")
+	w.expect(w.secret("app"), fields{"a": "1"})
+}
+
 func TestImport(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -90,6 +114,8 @@ func TestGeneratedFormsKeepOtherFields(t *testing.T) {
 		want := w.read(engine + "/roles/a")
 		want["ttl"] = 60.0
 		v.get("mounts/form?verb=write&path="+engine+"/roles/a").submit("Write", "in_ttl", "1m").hasStatus(http.StatusOK)
+		w.expect(w.read(engine+"/roles/a"), want)
+		v.get("mounts/list?path="+engine+"/roles").follow("Create").submit("Write", "at_name", "a", "in_ttl", "1m")
 		w.expect(w.read(engine+"/roles/a"), want)
 	}
 	w.write("sys/mounts/old", fields{"type": "kv", "options": fields{"version": "1"}})

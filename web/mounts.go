@@ -95,7 +95,11 @@ func (r *request) operations(routes []*conclavev1.RouteDescription) *view.Table 
 	buttons, summaries := map[string]view.Cell{}, map[string]string{}
 	for _, d := range routes {
 		if r.mayUse(d.Verb, d.Template) {
-			buttons[d.Template] = append(buttons[d.Template], view.Button(capitalize(d.Verb), formLink(d.Verb, d.Template)))
+			button := view.Button(capitalize(d.Verb), formLink(d.Verb, d.Template))
+			if d.Verb == "delete" {
+				button = button.Danger()
+			}
+			buttons[d.Template] = append(buttons[d.Template], button)
 			summaries[d.Template] = cmp.Or(summaries[d.Template], d.Summary)
 		}
 	}

@@ -53,6 +53,13 @@ func formPage(r *request) (*view.Page, error) {
 		if err != nil {
 			return err
 		}
+		if verb == "write" && !route.Partial && parameter.MatchString(at) {
+			// Engines report a missing object in different ways, so only a successful read counts.
+			if existing, _ := r.settings(path, described); len(existing) > 0 {
+				page.Actions = view.Cell{view.Button("Edit its settings", formLink(verb, path))}
+				return fault.New(fault.AlreadyExists, "%s already exists, and this form would reset its other settings; edit them, or choose another name", path)
+			}
+		}
 		out, err := r.send(verb, path, in)
 		if err != nil {
 			return err
@@ -85,7 +92,7 @@ func (r *request) generatedForm(route *conclavev1.RouteDescription, at string, s
 		form.Fields = append(form.Fields, view.Field{Control: view.Area, Name: bodyField, Label: "JSON object", Help: "It replaces any stored object.", Required: true})
 	}
 	for i, f := range route.Fields {
-		if control := controlFor(f, stored[f.Name]); f.Required || i < foldedAfter {
+		if control := controlFor(f, stored[f.Name]); f.Required || i < foldedAfter && !strings.Contains(at, "{"+f.Name+"}") {
 			form.Fields = append(form.Fields, control)
 		} else {
 			form.More = append(form.More, control)
@@ -123,7 +130,7 @@ func controlFor(f *conclavev1.RouteField, stored json.RawMessage) view.Field {
 		c.Control = view.Area // a line of text would drop the line breaks of a pasted certificate
 	}
 	if c.Control == view.Select {
-		if c.Placeholder = "Default"; !slices.Contains(c.Options, c.Value) {
+		if c.Placeholder = "Not specified"; !slices.Contains(c.Options, c.Value) {
 			c.Options = append(c.Options, c.Value)
 		}
 	}

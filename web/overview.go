@@ -52,7 +52,8 @@ func overviewPage(r *request) (*view.Page, error) {
 	}))
 	waiting, problems := r.waiting()
 	tiles = append(tiles, tile("Approvals", len(waiting), view.Warn, "Waiting for a decision", "approvals"))
-	columns.Side = append(columns.Side, r.checklistCard(), view.NewCard("Waiting for approval", problems...).Add(orEmpty(waiting[:min(len(waiting), overviewLines)], "Nothing is waiting", "")))
+	approvals := view.NewCard("Waiting for approval", problems...).Add(orEmpty(waiting[:min(len(waiting), overviewLines)], "Nothing is waiting", ""))
+	columns.Side = []view.Block{approvals, r.checklistCard()}
 	return &view.Page{Title: "Overview", Lead: "What needs attention today.", Blocks: []view.Block{tiles, columns}}, nil
 }
 

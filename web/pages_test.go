@@ -22,7 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/web"
 )
 
-var screenshots = flag.String("screenshots", "", "save a screenshot of every page in this directory")
+var screenshots = flag.String("screenshots", "", "save a screenshot of every page in this directory, in place of the accessibility check")
 
 // maxWeight is the limit for a page with its stylesheet, scripts and images, without compression.
 const maxWeight = 150_000
@@ -104,7 +104,9 @@ type inspector struct {
 // inspect checks the page's accessibility, weight and width. It ends wide and light.
 func (b inspector) inspect(name string) {
 	b.Helper()
-	b.check(chromedp.Do(b.ctx, chromedp.Evaluate[chromedp.Void](b.axe)))
+	if *screenshots == "" {
+		b.check(chromedp.Do(b.ctx, chromedp.Evaluate[chromedp.Void](b.axe)))
+	}
 	await[bool](b.browser, `document.querySelector("main").removeAttribute("data-poll"); scrollTo(0, 0); true`)
 	for _, width := range []int64{narrow, wide} {
 		b.do(chromedp.EmulateViewport(width, 860))
@@ -126,6 +128,9 @@ func (b inspector) inspect(name string) {
 }
 
 func (b inspector) checkAccessibility(name string) {
+	if *screenshots != "" {
+		return
+	}
 	for _, violation := range await[[]string](b.browser, `axe.run({resultTypes: ["violations"], preload: false}).then((result) => result.violations
 		.filter((v) => ["serious", "critical"].includes(v.impact)).map((v) => v.id + ": " + v.nodes[0].html + v.nodes[0].failureSummary))`) {
 		b.Errorf("%s: %s", name, violation)

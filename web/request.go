@@ -171,5 +171,8 @@ func (r *request) setCookie(name string, value []byte) {
 	if value == nil {
 		c.MaxAge = -1
 	}
+	// Clients disagree on which of two headers for one cookie applies.
+	header := r.w.Header()
+	header["Set-Cookie"] = slices.DeleteFunc(header["Set-Cookie"], func(line string) bool { return strings.HasPrefix(line, c.Name+"=") })
 	http.SetCookie(r.w, c)
 }

@@ -78,6 +78,8 @@ func changesIn(entries []view.Entry) (changes, error) {
 			return nil, fault.New(fault.Invalid, "each value needs a name")
 		case twice:
 			return nil, fault.New(fault.Invalid, "the field %q appears twice", e.Key)
+		case e.Value != "" && (e.Mode == view.Removed || e.Mode == view.AsEmpty):
+			return nil, fault.New(fault.Invalid, "the type %s would discard the value of %q; clear the value, or choose another type", e.Mode, e.Key)
 		case e.Mode == view.Removed:
 			all[e.Key] = nil
 		case e.Mode == view.AsEmpty:
@@ -96,19 +98,69 @@ func changesIn(entries []view.Entry) (changes, error) {
 	return all, nil
 }
 
+// resemblesJSON reports whether a text could be meant as a number, boolean, null, array or object.
+func resemblesJSON(text string) bool {
+	text = strings.TrimSpace(text)
+	return strings.IndexAny(text, "{[") == 0 || json.Valid([]byte(text)) && text[0] != '"'
+}
+
+// keepTypes chooses JSON for the automatic entries of fields that are not strings. It reads the
+// secret only if a new value is ambiguous.
+func (r *request) keepTypes(s *secret, entries []view.Entry) error {
+	var stored changes
+	for i, e := range entries {
+		if e.Mode != view.Auto || !resemblesJSON(e.Value) {
+			continue
+		}
+		if stored == nil && r.may(s.check("read", "data")) {
+			out, err := r.get(s, 0)
+			if unlessMissing(err) != nil {
+				return err
+			}
+			_ = json.Unmarshal(out.GetValue().GetObject(), &stored) // a raw or deleted value has no fields
+		}
+		switch old := stored[e.Key]; {
+		case old == nil || string(old) == "null":
+			return fault.New(fault.Invalid, "the type of %q is unknown; choose Text or JSON", e.Key)
+		case old[0] != '"':
+			entries[i].Mode = view.AsJSON
+		}
+	}
+	return nil
+}
+
+// warnOfSpaces reports what a paste or the Enter key adds unnoticed to a name or a one-line value.
+func (r *request) warnOfSpaces(entries []view.Entry) {
+	for _, e := range entries {
+		value := strings.TrimSpace(e.Value)
+		padded := value != e.Value && e.Mode != view.AsJSON && !strings.Contains(value, "\n")
+		if padded || e.Value != "" && e.Key != strings.TrimSpace(e.Key) {
+			warning := fmt.Sprintf("The name or value of %q starts or ends with a space or line break, which is stored as you entered it.", e.Key)
+			r.frame.Warnings = append(r.frame.Warnings, warning)
+		}
+	}
+}
+
+// knownDeleted is a form field. It is set if the person was told that there are no fields to keep.
+const knownDeleted = "deleted"
+
 // save changes some fields of the version that the person has seen. Version 0 creates the secret.
 func (r *request) save(s *secret, seen uint32, c changes, labels *conclavev1.Metadata) error {
 	current := []byte("{}")
-	if seen > 0 && !s.isGone() {
-		if c.isPatch() && labels == nil && r.denial(s.check("patch", "data")) == "" {
+	if seen > 0 {
+		if c.isPatch() && labels == nil && !s.isGone() && r.denial(s.check("patch", "data")) == "" {
 			out, err := r.kv().Patch(r.ctx, &conclavev1.PatchRequest{Mount: s.mount, Path: s.name, MergePatch: encode(c), CheckAndSet: &seen})
 			return r.saved(s, out, err)
 		}
-		out, err := r.get(s, 0)
-		if err != nil {
+		switch out, err := r.get(s, 0); {
+		case err == nil:
+			current = out.Value.GetObject()
+		case !fault.Is(err, fault.NotFound):
 			return err
+		case r.field(knownDeleted) == "":
+			return fault.New(fault.Precondition, "nothing was saved, because the latest version is deleted and its other fields would be lost. "+
+				"Undelete it under Versions, or open Edit to start without fields.")
 		}
-		current = out.Value.GetObject()
 	}
 	value, err := c.applyTo(current)
 	if err != nil {
@@ -158,10 +210,14 @@ func editPage(r *request, s *secret) (*view.Page, error) {
 		Fields: []view.Field{versionField(version)}, Entries: r.entries(keys), Buttons: []view.Submit{{Text: "Save", Do: "save", Denial: r.editDenial(s)}},
 		Cancel: s.link("show"), Command: r.kvCommand("patch", s, " --cas {version} NAME=VALUE"),
 	}
+	page.Lead = "Fields that you leave blank keep their values. Saving creates a new version."
+	if s.isGone() && !r.posted() || r.field(knownDeleted) != "" {
+		page.Lead = "The latest version has no value, so the new version will have only the fields that you enter."
+		form.Fields = append(form.Fields, view.Field{Control: view.Hidden, Name: knownDeleted, Value: "true"})
+	}
 	if r.action() == "save" {
 		r.submit(form, func() error { return r.saveEdit(s, form) })
 	}
-	page.Lead = "Fields that you leave blank keep their values. Saving creates a new version."
 	return page.Add(view.NewCard("", form)), nil
 }
 
@@ -170,6 +226,10 @@ func (r *request) saveEdit(s *secret, form *view.Form) error {
 	if err != nil {
 		return err
 	}
+	if err := r.keepTypes(s, form.Entries); err != nil {
+		return err
+	}
+	r.warnOfSpaces(form.Entries)
 	changed, err := changesIn(form.Entries)
 	if err != nil {
 		return err
@@ -213,6 +273,7 @@ func newSecretPage(r *request) (*view.Page, error) {
 		if slices.ContainsFunc(form.Entries, func(e view.Entry) bool { return e.Key != "" && e.Value == "" && e.Mode == view.AsText }) {
 			return fault.New(fault.Invalid, "a field has no value; enter one, or choose the type Empty")
 		}
+		r.warnOfSpaces(form.Entries)
 		values, err := changesIn(form.Entries)
 		if err != nil {
 			return err

@@ -17,7 +17,7 @@ func stateOf(v *conclavev1.Version) string {
 	switch {
 	case v.Destroyed:
 		return "destroyed"
-	case v.Deleted != nil && v.Deleted.AsTime().Before(time.Now().Add(time.Minute)): // clocks differ
+	case v.Deleted != nil && v.Deleted.AsTime().Before(time.Now().Add(5*time.Second)): // clocks differ
 		return "deleted"
 	}
 	return ""
@@ -140,7 +140,12 @@ func rollbackPage(r *request, s *secret) (*view.Page, error) {
 
 func deletePage(r *request, s *secret) (*view.Page, error) {
 	form := &view.Form{Buttons: []view.Submit{{Text: "Delete", Danger: true}}, Cancel: s.link("show"), Command: r.kvCommand("delete", s, "")}
+	current := versionField(s.about.GetCurrentVersion())
+	form.Fields = []view.Field{current}
 	r.submit(form, func() error {
+		if r.field(current.Name) != current.Value {
+			return fault.New(fault.Conflict, "nothing was deleted, because version %s was written after you opened this page; check it first", current.Value)
+		}
 		_, err := r.kv().Delete(r.ctx, &conclavev1.VersionsRequest{Mount: s.mount, Path: s.name})
 		return r.finish(err, s.link("show"), "Deleted the latest version of %s.", s.path())
 	})

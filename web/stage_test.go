@@ -91,3 +91,14 @@ func TestIdleSessionExpires(t *testing.T) {
 		v.get("mounts").shows("Your session has expired")
 	})
 }
+
+func TestSigningOutDoesNotRenewTheSession(t *testing.T) {
+	t.Parallel()
+	v := visitStage(t, coretest.New(t, coretest.Options{}).Unseal())
+	redirect := v.send(http.MethodPost, "sign-out", nil).shows("Signed out").Request.Response
+	for _, cookie := range redirect.Cookies() {
+		if cookie.Name == "conclave-session" && cookie.Value != "" {
+			t.Error("the response has a valid session cookie")
+		}
+	}
+}

@@ -56,8 +56,9 @@ type Entry struct {
 	Exists           bool
 }
 
-// What an Entry does with its value.
+// What an Entry does with its value. Auto chooses AsText or AsJSON by the stored value.
 const (
+	Auto    = "Auto"
 	AsText  = "Text"
 	AsJSON  = "JSON"
 	AsEmpty = "Empty"
@@ -65,7 +66,12 @@ const (
 )
 
 // Modes lists the choices for Mode.
-func (Entry) Modes() []string { return []string{AsText, AsJSON, AsEmpty, Removed} }
+func (e Entry) Modes() []string {
+	if e.Exists || e.Mode == Auto {
+		return []string{Auto, AsText, AsJSON, AsEmpty, Removed}
+	}
+	return []string{AsText, AsJSON, AsEmpty, Removed}
+}
 
 // Submit is a button that sends Do as the field "do".
 type Submit struct {
