@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/awssession"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testwait"
@@ -18,7 +19,7 @@ import (
 // keeps are the fields of core that hold something on a sealed node as well: what it is made of,
 // and what is counted for quotas and for unauthenticated callers. The window of changes for a
 // follower cluster has only what the disk has too.
-var keeps = []string{"cfg", "domains", "inventory.domains", "metrics", "mounts.Kinds", "mounts.Engines", "mounts.Methods", "mounts.BuiltIn", "mounts.readOnly", "shapes", "quotas.meter", "quotas.pool", "anonymous", "Replication.changes"}
+var keeps = []string{"cfg", "domains", "inventory.domains", "metrics", "mounts.Kinds", "mounts.Engines", "mounts.Methods", "mounts.BuiltIn", "mounts.readOnly", "shapes", "quotas.meter", "quotas.pool", "anonymous", "Replication.changes", "AWSSessions.mounts"}
 
 type part struct {
 	at uintptr
@@ -68,6 +69,7 @@ func (w *workload) useCaches(in *stage) {
 	r.Certificate, r.Token = pair.Certificate, ""
 	_, _ = in.do(r)
 	w.core.ParseMountTable()
+	w.core.AWSSessions.RememberLogin(awssession.LoginID{}, token)
 }
 
 // Policies, quotas and the holders of certificates stayed in the memory of a sealed node, because

@@ -175,7 +175,7 @@ func TestSealedNamespaceIsNotSwept(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		s := setUp(t).unseal()
-		empty := s.node.fsm.State().Len() + 2 // with the fence, and the order to forget keys
+		empty := s.node.fsm.State().Len() + 4 // with the fence, the order to forget keys, and two receipts for evidence
 		team := s.tenant("team")
 		api, old := team.tenant("api"), team.tenant("old")
 		inner := api.tenant("inner")
@@ -188,8 +188,7 @@ func TestSealedNamespaceIsNotSwept(t *testing.T) {
 		s.tenant("gone")
 		s.must(engine.Delete, "sys/namespaces/gone", new(conclavev1.EndNamespaceRequest))
 
-		// Only the jobs that remove records: others, such as audit checkpoints, add some.
-		defer s.RunJobs("clear", "deletions", "namespaces", "readers", "retention", "stale", "sweep", "tidy", "tokens")()
+		defer s.runJobs()()
 		swept := func() error {
 			if n := s.node.fsm.State().Len(); n > most {
 				return fault.New(fault.Internal, "%d records remain, and not %d", n, most)

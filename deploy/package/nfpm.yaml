@@ -29,7 +29,7 @@ contents:
   # The manual keeps the folders of the repository, so that its links work.
   - {src: "*.md", dst: /usr/share/doc/conclave/, file_info: {mode: 0644}}
   - {src: "docs/*.md", dst: /usr/share/doc/conclave/docs/, file_info: {mode: 0644}}
-  - {src: "docs/get-started/*.md", dst: /usr/share/doc/conclave/docs/get-started/, file_info: {mode: 0644}}
+  - {src: "docs/get-started/*", dst: /usr/share/doc/conclave/docs/get-started/, file_info: {mode: 0644}}
   - {src: "docs/secrets/*.md", dst: /usr/share/doc/conclave/docs/secrets/, file_info: {mode: 0644}}
   - {src: "docs/access/*.md", dst: /usr/share/doc/conclave/docs/access/, file_info: {mode: 0644}}
   - {src: "docs/deliver/*.md", dst: /usr/share/doc/conclave/docs/deliver/, file_info: {mode: 0644}}

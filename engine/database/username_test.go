@@ -43,9 +43,6 @@ func FuzzUserName(f *testing.F) {
 	f.Add(`{{printf "v-%s" (random 20) | truncate 63}}`)
 	f.Add(`{{if .RoleName}}{{end}}{{/* */}}`)
 	f.Fuzz(func(t *testing.T, text string) {
-		if _, err := parseTemplate(text, time.Unix(0, 0)); err != nil {
-			return
-		}
 		if name, err := username(text, subjectOfName{"a", "b"}, 63, time.Unix(0, 0)); err == nil && (name == "" || len(name) > 63) {
 			t.Errorf("%q makes a name of %d bytes", text, len(name))
 		}
