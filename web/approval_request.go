@@ -130,7 +130,7 @@ func responseOf(a *conclavev1.ApprovalRequest, output []byte) changes {
 
 func requestFacts(a *conclavev1.ApprovalRequest) view.Facts {
 	facts := view.Facts{}.With("Path", view.Path(a.Path)).With("Version", view.Text(number(a.Version)).If(a.Version > 0)).
-		With("Requested by", view.Cell{view.Text(a.Requester.GetName()), view.Time(a.Created)}).With("Reason", a.Reason).With("Expires", view.Date(a.Expires))
+		With("Requested by", view.Cell{view.Text(a.Requester.GetName() + ","), view.Time(a.Created)}).With("Reason", a.Reason).With("Expires", view.Date(a.Expires))
 	for _, f := range a.Factors {
 		needed := view.CellOf(fmt.Sprintf("%d of %d from", f.Given, f.Approvals))
 		for _, approver := range f.Approvers {

@@ -77,7 +77,7 @@ func (r *request) grantTable(grants []*conclavev1.ReviewedGrant, decidable bool)
 	}
 	for _, g := range grants {
 		who := view.Cell{
-			view.Mono(g.Identity), view.Tag(g.Namespace), view.Detail(strings.Join(g.Access, ", ") + " on " + plural(g.Secrets, "secret") + " through " + g.Through),
+			view.Path(g.Identity), view.Tag(g.Namespace), view.Detail(strings.Join(g.Access, ", ") + " on " + plural(g.Secrets, "secret") + " · " + g.Through),
 			view.Detail("Removal: " + g.Removal).If(g.Decision == "remove"),
 		}
 		target := r.here("grant", g.Id)

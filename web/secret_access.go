@@ -39,7 +39,7 @@ func (r *request) grantsCard(s *secret) view.Block {
 		out, err := read[conclavev1.AccessWho](r, path, fields{"after": r.query.Get("identity"), "limit": pageSize})
 		t := view.NewTable("Identity", "Access", "Policy", "Through")
 		for _, g := range out.Grants {
-			t.Add(view.Cell{view.Mono(g.Identity), view.Tag(g.Namespace), view.Muted(g.Name).If(!strings.HasSuffix(g.Identity, g.Name))},
+			t.Add(view.Cell{view.Path(g.Identity), view.Tag(g.Namespace), view.Muted(g.Name).If(!strings.HasSuffix(g.Identity, g.Name))},
 				append(each(g.Access, view.Tag), badge("indirect").If(g.Indirect)), g.Policy, view.Cell{view.Muted(g.Through), view.Detail(g.Condition)})
 		}
 		if next := out.GetNextAfter(); next != "" {

@@ -125,10 +125,12 @@ func allowed(from, to string) bool {
 	return false
 }
 
+var sharedByEngines = []string{"engine/awsaccount", "engine/nametemplate", "engine/schema"}
+
 // engineOf returns the engine or auth method that a file or folder belongs to, or nothing.
 func engineOf(path string) string {
 	parts := strings.Split(path, "/")
-	if path != "engine/schema" && path != "engine/awsaccount" && (parts[0] == "engine" || parts[0] == "auth") && len(parts) > 1 && !strings.HasSuffix(parts[1], ".go") {
+	if !slices.Contains(sharedByEngines, path) && (parts[0] == "engine" || parts[0] == "auth") && len(parts) > 1 && !strings.HasSuffix(parts[1], ".go") {
 		return parts[0] + "/" + parts[1]
 	}
 	return ""
@@ -155,6 +157,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			to, _ := layerOf(folder)
 			switch {
 			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "web" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster" || folder == "client/awsauth" || from == "transport" && to == "auth"): // tests use the real thing
+			case strings.HasSuffix(path, "_test.go") && strings.HasSuffix(engineOf(path), "/ldap") && (to == "core" || to == "fsm"): // lockouts and leases on real directories
 			case from == "cmd/conclave" && serverSide[to] != nil && !slices.Contains(serverSide[to], filepath.Base(filepath.Dir(path))):
 				t.Errorf("%s imports %s: only the command packages %v may", path, folder, serverSide[to])
 			case !forTests(path) && from != "server" && from != "client/vaultimport" && from != "internal/cloudimport" && engineOf(folder) != "" && engineOf(folder) != engineOf(path):
