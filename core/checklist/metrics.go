@@ -6,14 +6,13 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
-func gauge(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc(name, help+"; reported by the leader, 0 on other nodes", []string{"step"}, nil)
-}
-
 var (
-	doneMetric    = gauge("conclave_checklist_done", "1 if a step of the rollout checklist is done")
-	passingMetric = gauge("conclave_checklist_passing", "objects that pass a step of the rollout checklist")
-	checkedMetric = gauge("conclave_checklist_checked", "objects that a step of the rollout checklist has checked")
+	doneMetric = prometheus.NewDesc("conclave_checklist_done",
+		"1 if a step of the rollout checklist is done; reported by the leader, 0 on other nodes", []string{"step"}, nil)
+	passingMetric = prometheus.NewDesc("conclave_checklist_passing",
+		"objects that pass a step of the rollout checklist; reported by the leader, 0 on other nodes", []string{"step"}, nil)
+	checkedMetric = prometheus.NewDesc("conclave_checklist_checked",
+		"objects that a step of the rollout checklist has checked; reported by the leader, 0 on other nodes", []string{"step"}, nil)
 )
 
 // Describe implements prometheus.Collector.

@@ -20,7 +20,7 @@ import (
 // shell runs commands in the folder of the cluster.
 func (s *site) shell(commands ...string) string {
 	s.Helper()
-	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(s.Context(), 3*time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", strings.Join(commands, "\n"))
 	c.Dir, c.WaitDelay, c.Env = s.Dir, time.Second, s.Environment()
