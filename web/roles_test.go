@@ -45,6 +45,9 @@ func TestPagesShowWhatTheAPIShows(t *testing.T) {
 	}
 	all, values := secretsOf(w.operator), []string{}
 	for _, path := range all {
+		if strings.HasSuffix(path, "/root-account") { // reading it requires approval
+			continue
+		}
 		for name, value := range w.secret(strings.TrimPrefix(path, "secret/")) {
 			if name != "username" {
 				values = append(values, value.(string))

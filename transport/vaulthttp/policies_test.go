@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/auth/approle"
+	awsauth "github.com/conclave-secrets/conclave/auth/aws"
 	"github.com/conclave-secrets/conclave/auth/cert"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/auth/kubernetes"
@@ -20,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/aws"
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv1"
@@ -79,6 +81,7 @@ func mountedProbes(root *user) (all []probe) {
 		"pki":     acme.Extend(pki.Engine()),
 		"transit": transit.Engine(),
 		"ldap":    ldap.Engine(), "auth/ldap": ldapauth.Engine(),
+		"aws": aws.Engine(), "auth/aws": awsauth.Engine(),
 		"ssh":    ssh.Engine(),
 		"secret": kv.Engine(), "kv": kv1.Engine(), "database": database.Engine(), "totp": totp.Engine(), "auth/approle": approle.Engine(), "auth/cert": cert.Engine(),
 		"auth/jwt": jwt.Engine(), "auth/kubernetes": kubernetes.Engine(), "auth/userpass": userpass.Engine(),

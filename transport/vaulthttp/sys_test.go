@@ -221,7 +221,7 @@ func TestNamespacesAreHiddenOverHTTP(t *testing.T) {
 				return strings.ReplaceAll(text, namespace, "NAME")
 			}
 			for _, inPath := range []bool{false, true} {
-				if is, not := ask("acme", inPath), ask("none", inPath); is != not {
+				if is, not := ask("acme", inPath), ask("void", inPath); is != not {
 					t.Errorf("%s by %.6q, the namespace in the path %t:\n%s\nand where there is none:\n%s", call, token, inPath, is, not)
 				}
 			}
