@@ -84,7 +84,7 @@ func (b inspector) inspectStates() {
 	b.open(base+"breakglass/new").fill("Selector", "owner=payments\nenvironment=prod").click("Preview").sees("would affect")
 	b.inspect("state-plan")
 	b.open(base)
-	b.press("k", chromedp.ModifierCtrl).press("ledger").sees("ledger/dev/database")
+	b.press("k", chromedp.ModifierCtrl).press("ledger").sees("payments/ledger/dev/")
 	b.inspect("state-palette")
 	b.write("sys/seal", nil)
 	testwait.Eventually(b.T, func() error {

@@ -58,6 +58,7 @@ func (s *Store) Domain() domain.Domain {
 	credentials.Open, caller.Open = true, true
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, configPath),
+		Keep:    s.logins.Keep,
 		Sys: []engine.Route{
 			engine.Handle(engine.Read, "aws-api/config", "read the settings of the AWS Secrets Manager API", readConfig), enable, disable, credentials, caller,
 		},
