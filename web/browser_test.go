@@ -64,6 +64,13 @@ func (w *world) browser(otherOrigins ...string) *browser {
 	return b
 }
 
+// resize returns once the page has the new width.
+func (b *browser) resize(width, height int64) {
+	b.Helper()
+	b.do(chromedp.EmulateViewport(width, height))
+	await[bool](b, `innerWidth === %d || fail("the old width")`, width)
+}
+
 const wide, narrow = 1360, 380
 
 var localOrigin = regexp.MustCompile(`^(data:|file:|http://\w+\.localhost:)`)
@@ -121,6 +128,7 @@ func (b *browser) sees(text string) *browser {
 func (b *browser) source() string { return await[string](b, `document.documentElement.outerHTML`) }
 
 // click presses the mouse on the first control with a text or label, preferably in the main part.
+// It waits until the control stands still: the handlers of a resize run only in the next frame.
 func (b *browser) click(text string) *browser {
 	b.Helper()
 	at := await[[2]float64](b, `
@@ -128,8 +136,10 @@ func (b *browser) click(text string) *browser {
 		const control = [...document.querySelectorAll("main " + controls), ...document.querySelectorAll(controls)]
 			.find((c) => c.checkVisibility() && (c.innerText?.trim() === %[1]q || c.ariaLabel === %[1]q)) ?? fail("no control " + %[1]q);
 		control.scrollIntoView({block: "center"});
-		const [box] = control.getClientRects();
-		new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(() => drawn([box.x + box.width / 2, box.y + box.height / 2]))))`, text)
+		const center = () => { const [box] = control.getClientRects(); return [box.x + box.width / 2, box.y + box.height / 2]; };
+		const before = center();
+		new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)))
+			.then(() => !window.leaving && String(center()) === String(before) ? before : fail(%[1]q + " has moved"))`, text)
 	b.do(chromedp.MouseClickXY(at[0], at[1]))
 	return b
 }

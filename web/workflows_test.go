@@ -132,10 +132,10 @@ func (b *browser) followAudit() {
 
 func (b *browser) approveOnAPhone() {
 	value, requester := b.secret(guarded)["api_key"].(string), b.requestApproval()
-	b.do(chromedp.EmulateViewport(narrow, 700))
+	b.resize(narrow, 700)
 	b.click("Approvals").click("Request to read").sees("nightly import").click("Approve").sees("Recorded your decision")
 	requester.get(requester.Request.URL.String()).hides(value).submit("Run once").shows(value)
-	b.do(chromedp.EmulateViewport(wide, 860))
+	b.resize(wide, 860)
 }
 
 func (b *browser) breakGlass() {

@@ -22,7 +22,8 @@ function keepRows(page) {
 
 async function poll() {
   const [main] = all("main[data-poll]");
-  const busy = () => !main.isConnected || main.matches("[aria-busy], :has(.field :focus)") || String(getSelection());
+  // Replacing a button while it is pressed would lose the click.
+  const busy = () => !main.isConnected || main.matches("[aria-busy], :active, :has(.field :focus)") || String(getSelection());
   try {
     if (!main || document.hidden || busy()) return;
     const response = await send(main.dataset.poll ?? "", {}, "poll");
