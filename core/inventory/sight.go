@@ -59,8 +59,24 @@ func (s *Sight) Prefixes() []string {
 	return disjoint
 }
 
-// Sees is Viewer.Sees for a name and its Exact environment.
-func (s *Sight) Sees(name, environment string) bool {
+// Below returns Viewer.Sees for a name that has the prefix, and its Exact environment. If no rule
+// distinguishes those names, it evaluates the policies only once for each environment.
+func (s *Sight) Below(prefix string) func(name, environment string) bool {
+	if s.all || !s.isTree || s.viewer.acl.Distinguishes(s.viewer.from+s.prefix+prefix) {
+		return s.sees
+	}
+	decided := map[string]bool{}
+	return func(name, environment string) bool {
+		allowed, known := decided[environment]
+		if !known {
+			allowed = s.sees(name, environment)
+			decided[environment] = allowed
+		}
+		return allowed
+	}
+}
+
+func (s *Sight) sees(name, environment string) bool {
 	if s.all {
 		return true
 	}

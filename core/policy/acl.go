@@ -2,6 +2,7 @@ package policy
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -85,6 +86,17 @@ func (a *ACL) add(r *Rule, s *Subject) {
 	} else {
 		p.special = append(p.special, r)
 	}
+}
+
+// Distinguishes reports whether a rule could match some paths with the prefix, but not all.
+func (a *ACL) Distinguishes(prefix string) bool {
+	return slices.ContainsFunc(a.places, func(p *place) bool {
+		fixed := p.path[:min(p.firstWild(), len(p.path))]
+		if strings.HasPrefix(prefix, fixed) {
+			return len(p.wild) > 0 || !p.open && fixed == prefix
+		}
+		return strings.HasPrefix(fixed, prefix)
+	})
 }
 
 // holds reports whether the rule still counts. When nobody has said the time, only what never ends

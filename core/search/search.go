@@ -105,7 +105,7 @@ func (s *Store) search(ctx context.Context, call *engine.Call, in *conclavev1.Fi
 			return nil, err
 		}
 		for _, prefix := range prefixes {
-			collect(found, below(rows, path+"/"+prefix), len(path)+1, q, sight)
+			collect(found, rows, path, prefix, q, sight)
 		}
 	}
 	scope, err := s.inventory.ScopeOf(v, viewer, false)
@@ -119,12 +119,13 @@ func (s *Store) search(ctx context.Context, call *engine.Call, in *conclavev1.Fi
 	return out, nil
 }
 
-func collect(found *results, rows []*row, nameAt int, q *query, sight *inventory.Sight) {
-	for _, r := range rows {
+func collect(found *results, rows []*row, mount, prefix string, q *query, sight *inventory.Sight) {
+	sees := sight.Below(prefix)
+	for _, r := range below(rows, mount+"/"+prefix) {
 		if !q.matches(r) {
 			continue
 		}
-		if name := r.path[nameAt:]; sight.Sees(name, r.pinned) {
+		if name := r.path[len(mount)+1:]; sees(name, r.pinned) {
 			found.add(r)
 		} else if !q.needsStatus && sight.Lists(name) {
 			found.add(&row{path: r.path, labels: r.labels})

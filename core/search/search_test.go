@@ -106,6 +106,32 @@ func TestQueriesAndPermissions(t *testing.T) {
 	lister.rejects(new(conclavev1.FindRequest), fault.Unauthenticated)
 }
 
+func TestPermissionsAgreeWithTheInventory(t *testing.T) {
+	t.Parallel()
+	s, random := newStage(t), rand.New(rand.NewPCG(testsize.Seed(t), 0))
+	pick := func(words ...string) string { return words[random.IntN(len(words))] }
+	for _, name := range []string{"a", "a/a", "a/b", "a/b/a", "ab", "b", "b/a", "b/b"} {
+		s.put(name, "", pick("", "dev", "prod"))
+	}
+	for range testsize.Rounds(3000, 300) {
+		rules := pick("", "", "environment = \"dev\"\n")
+		for _, capability := range []string{"read", pick("read", "update", "deny")} {
+			path := pick("secret/metadata/", "secret/metadata/", "secret/+/") + pick("*", "a", "a*", "a/*", "a/b", "a/b*", "+", "+/a", "a/+")
+			rules += fmt.Sprintf("path %q { capabilities = [%q] }\n", path, capability)
+		}
+		caller := s.as(rules)
+		var want []string
+		visible, _ := caller.JSON(engine.Read, "sys/inventory", `{"kind": "secret"}`)["credentials"].([]any)
+		for _, c := range visible {
+			want = append(want, strings.TrimPrefix(c.(map[string]any)["path"].(string), "secret/"))
+		}
+		slices.Sort(want)
+		if caller.finds("", "", strings.Join(want, " ")); t.Failed() {
+			t.Fatal(rules)
+		}
+	}
+}
+
 func TestIndexAgreesWithTheReport(t *testing.T) {
 	t.Parallel()
 	s, random := newStage(t), rand.New(rand.NewPCG(testsize.Seed(t), 0))
