@@ -76,8 +76,12 @@ type alias struct {
 	Mount string `json:"mount_path"`
 }
 
+func (l *identityList) nameOf(id string) string {
+	return displayName(id, l.Info[id].Name, l.Info[id].Aliases)
+}
+
 func (l *identityList) byName() []string {
-	return slices.SortedFunc(slices.Values(l.Keys), func(a, b string) int { return strings.Compare(l.Info[a].Name, l.Info[b].Name) })
+	return slices.SortedFunc(slices.Values(l.Keys), func(a, b string) int { return strings.Compare(l.nameOf(a), l.nameOf(b)) })
 }
 
 // identity is an entity or a group.
@@ -99,11 +103,19 @@ func logins(aliases []alias) (all view.Cell) {
 	return all
 }
 
+// displayName prefers a login name to the name that was generated from an entity's ID.
+func displayName(id, name string, aliases []alias) string {
+	if name == "entity_"+id && len(aliases) > 0 {
+		return aliases[0].Name
+	}
+	return cmp.Or(name, id)
+}
+
 func entitiesPage(r *request) (*view.Page, error) {
 	out, err := list[identityList](r, "identity/entity/id", r.paging())
 	t := view.NewTable("Name", "Logins").Or("No entities", "An entity is created at a person's or service's first login.", r.command("auth enable userpass"))
 	for _, id := range out.byName() {
-		t.Add(view.Text(out.Info[id].Name).To(link("access/entity", "id", id)), logins(out.Info[id].Aliases))
+		t.Add(view.Text(out.nameOf(id)).To(link("access/entity", "id", id)), logins(out.Info[id].Aliases))
 	}
 	return r.accessPage(r.creating("New entity", "identity/entity"), view.NewCard("", r.paged(t, out.Next))), err
 }
@@ -138,14 +150,14 @@ func (r *request) identityPage(kind string, crumbs []view.Link) (*view.Page, err
 	}
 	path := identityPath(kind, id)
 	e, err := read[identity](r, path, nil)
-	facts := view.Facts{}.With("ID", view.Mono(id)).With("Type", e.Type).With("Policies", r.policyLinks(e.Policies)).With("Logins", logins(e.Aliases)).
+	facts := view.Facts{}.With("Name", view.Mono(e.Name)).With("ID", view.Mono(id)).With("Type", e.Type).With("Policies", r.policyLinks(e.Policies)).With("Logins", logins(e.Aliases)).
 		With("Groups", r.identityLinks("group", e.Groups)).With("Members", r.identityLinks("entity", e.Members)).
 		With("Member groups", r.identityLinks("group", e.Subgroups))
 	for _, name := range slices.Sorted(maps.Keys(e.Metadata)) {
 		facts = facts.With(name, e.Metadata[name])
 	}
 	return &view.Page{
-		Title: e.Name, Crumbs: crumbs, Badges: view.Cell{badge("disabled").If(e.Disabled)}, Blocks: []view.Block{view.NewCard("Details", facts)},
+		Title: displayName(id, e.Name, e.Aliases), Crumbs: crumbs, Badges: view.Cell{badge("disabled").If(e.Disabled)}, Blocks: []view.Block{view.NewCard("Details", facts)},
 		Actions: view.Cell{
 			view.Button("Audit log", link("audit", "by", id)).If(kind == "entity" && r.may(mayAudit)),
 			view.Button("Edit", formLink("write", path)).Primary().Unless(r.denial("update " + path)),
@@ -162,7 +174,7 @@ func (r *request) identityLinks(kind string, ids []string) view.Cell {
 			return view.Tag(id)
 		}
 		e, _ := read[identity](r, identityPath(kind, id), nil)
-		return view.Tag(cmp.Or(e.Name, id)).To(link("access/"+kind, "id", id))
+		return view.Tag(displayName(id, e.Name, e.Aliases)).To(link("access/"+kind, "id", id))
 	})
 	return append(links, view.Muted("and "+number(len(ids)-len(shown))+" more").If(len(ids) > len(shown)))
 }

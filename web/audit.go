@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -16,6 +17,8 @@ import (
 
 // menuRequests is the prefix of the requests with which each page builds its menus.
 const menuRequests = "sys/internal/ui/"
+
+const auditPageSize = 2 * pageSize
 
 func (r *request) auditFrame() *view.Page {
 	return &view.Page{Title: "Audit", Tabs: r.tabs([]destination{
@@ -33,16 +36,22 @@ func (r *request) auditFilter(more ...view.Field) *view.Form {
 	return form
 }
 
-// searchAudit adds the records that match the URL's filter to a page, the newest first.
-func (r *request) searchAudit(page *view.Page, in fields) (*conclavev1.AuditSearchResponse, *view.Table, error) {
+func (r *request) auditPath() string { return strings.Trim(r.query.Get("path"), "/ ") }
+
+// searchAudit returns the records that match the URL's filter, the newest first.
+func (r *request) searchAudit(in fields) (*conclavev1.AuditSearchResponse, error) {
 	for _, name := range []string{"by", "result", "kind", "incident"} {
 		in[name] = r.query.Get(name)
 	}
-	path := strings.Trim(r.query.Get("path"), "/ ")
-	out, err := read[conclavev1.AuditSearchResponse](r, strings.TrimSuffix("sys/audit-search/"+path, "/"), in)
+	out, err := read[conclavev1.AuditSearchResponse](r, strings.TrimSuffix("sys/audit-search/"+r.auditPath(), "/"), in)
+	slices.Reverse(out.Entries)
+	return out, err
+}
+
+func (r *request) addAuditTable(page *view.Page, out *conclavev1.AuditSearchResponse) *view.Table {
 	t := view.NewTable("Time", "Caller", "Request", "Address", "Status")
-	for _, e := range slices.Backward(out.Entries) {
-		if path == "" && e.Result == "ok" && strings.HasPrefix(e.Path, menuRequests) {
+	for _, e := range out.Entries {
+		if r.auditPath() == "" && e.Result == "ok" && strings.HasPrefix(e.Path, menuRequests) {
 			continue
 		}
 		what := view.Cell{view.Muted(e.Verb), view.Mono(e.Path), view.Detail("Shared by " + e.SharedBy).If(e.SharedBy != "")}
@@ -61,7 +70,24 @@ func (r *request) searchAudit(page *view.Page, in fields) (*conclavev1.AuditSear
 		notes = append(notes, "Not searched: "+plural(n, "child namespace")+".")
 	}
 	page.Add(view.NewCard("", t), notes)
-	return out, t, err
+	return t
+}
+
+// cutToPage keeps one page of entries after those skipped, and returns the position of the next
+// page as "UNTIL" or "UNTIL_SKIP". A response can exceed its limit, because it never divides the
+// records of one instant, such as those of a batch.
+func cutToPage(out *conclavev1.AuditSearchResponse, skip int) (next string) {
+	all, end := out.Entries, skip+auditPageSize
+	out.Entries = all[min(skip, len(all)):min(end, len(all))]
+	switch {
+	case end < len(all):
+		at := all[end].Time.AsTime()
+		first := slices.IndexFunc(all, func(e *conclavev1.AuditEntry) bool { return e.Time.AsTime().Equal(at) })
+		return fmt.Sprint(at.Add(time.Nanosecond).Format(time.RFC3339Nano), "_", end-first)
+	case out.NextUntil != nil:
+		return out.NextUntil.AsTime().Format(time.RFC3339Nano)
+	}
+	return ""
 }
 
 func auditPage(r *request) (*view.Page, error) {
@@ -73,23 +99,25 @@ func auditPage(r *request) (*view.Page, error) {
 	if !ok {
 		return nil, fault.New(fault.Invalid, "the period must be a duration such as 7d")
 	}
-	in := fields{"since": time.Now().Add(-period), "limit": 2 * pageSize}
-	if after := r.query.Get("after"); after != "" {
-		in["until"] = after
+	in := fields{"since": time.Now().Add(-period), "limit": auditPageSize}
+	until, shown, _ := strings.Cut(r.query.Get("after"), "_")
+	if until != "" {
+		in["until"] = until
 	}
-	out, t, err := r.searchAudit(page, in)
-	next := ""
-	if out.NextUntil != nil {
-		next = out.NextUntil.AsTime().Format(time.RFC3339Nano)
+	skip, err := strconv.ParseUint(cmp.Or(shown, "0"), 10, 24)
+	if err != nil {
+		return nil, fault.New(fault.Invalid, "the address has no valid position; start at the first page")
 	}
-	r.paged(t, next).Or("No records on this page", "Choose a longer period, or remove a filter.", "")
+	out, err := r.searchAudit(in)
+	next := cutToPage(out, int(skip))
+	r.paged(r.addAuditTable(page, out), next).Or("No records on this page", "Choose a longer period, or remove a filter.", "")
 	return page, err
 }
 
 func liveAuditPage(r *request) (*view.Page, error) {
 	page := r.auditFrame().Add(r.auditFilter())
-	out, t, err := r.searchAudit(page, fields{"follow": cmp.Or(r.query.Get("follow"), "now")})
-	t.Or("Waiting for requests", "New records from all nodes appear here.", r.command("audit tail"))
+	out, err := r.searchAudit(fields{"follow": cmp.Or(r.query.Get("follow"), "now")})
+	r.addAuditTable(page, out).Or("Waiting for requests", "New records from all nodes appear here.", r.command("audit tail"))
 	page.Poll, page.Follow, page.Badges = r.here("follow", out.NextFollow), true, view.Cell{view.Badge(view.Good, "Live")}
 	return page, err
 }

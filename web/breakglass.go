@@ -38,10 +38,11 @@ func ordersPage(r *request) (*view.Page, error) {
 	}
 	page := &view.Page{Title: "Break-glass", Lead: "Contain an incident with one approved order."}
 	page.Actions = view.Cell{view.Button("New order", "breakglass/new").Primary().Unless(r.denial("read sys/breakglass/plan"))}
-	return page.Add(view.NewCard("Orders", r.paged(t, out.GetNextAfter())), view.Columns{
-		Main: []view.Block{r.card("Last passed drill", "read sys/breakglass/drills/last", r.fillDrill)},
-		Side: []view.Block{r.card("Readiness", "read sys/breakglass/settings", r.fillReadiness)},
-	}), err
+	return page.Add(
+		r.card("Readiness", "read sys/breakglass/settings", r.fillReadiness),
+		view.NewCard("Orders", r.paged(t, out.GetNextAfter())),
+		r.card("Last passed drill", "read sys/breakglass/drills/last", r.fillDrill),
+	), err
 }
 
 func (r *request) fillReadiness(c *view.Card) error {

@@ -181,11 +181,23 @@ func certificatePage(r *request) (*view.Page, error) {
 	case time.Now().After(c.NotAfter):
 		state = "expired"
 	default:
+		if r.isExpiring(directory, serial) {
+			state = "expiring"
+		}
 		columns.Side = []view.Block{r.revocationCard(mount, serial)}
 	}
 	columns.Main = []view.Block{view.NewCard("Details", facts, view.Code{Label: "PEM", Text: stored.Certificate})}
 	page := &view.Page{Title: cmp.Or(c.Subject.CommonName, serial), Path: true, Crumbs: crumb("Certificates", "certificates"), Badges: view.Cell{badge(state)}}
 	return page.Add(columns), nil
+}
+
+// isExpiring asks the search, so that a certificate has the same status here as in the lists.
+func (r *request) isExpiring(directory, serial string) bool {
+	if !r.may(maySearch) {
+		return false
+	}
+	found, _ := r.find("kind:certificate is:expiring "+term("in", directory)+" "+serial, "path", 1) // the page shows the dates anyway
+	return found.Total > 0
 }
 
 func (r *request) revocationCard(mount, serial string) view.Block {

@@ -24,16 +24,19 @@ func clusterPage(r *request) (*view.Page, error) {
 	r.prefetch(mayAlarms, "read sys/upgrade-check", "read sys/snapshots/schedule")
 	facts := view.Facts{}.With("Cluster ID", view.Mono(status.ClusterId)).With("Version", status.Version).With("Storage format", status.Format).
 		With("Key shares", fmt.Sprintf("%d of %d unseal it", status.Threshold, status.Shares))
-	advice := r.card("Advice", "", func(c *view.Card) error {
+	backups := r.card("Backups", "", func(c *view.Card) error {
 		for _, text := range status.Advice {
 			c.Add(view.Items{{Tone: view.Warn, Title: view.CellOf(capitalize(text))}})
 		}
 		return nil
 	})
+	if r.may("read sys/snapshots/schedule") { // all advice is about the schedule
+		backups = r.card("Backups", "", r.fillBackups)
+	}
 	nodes := r.card("Nodes", "", func(c *view.Card) error { return r.fillNodes(c, members) })
 	page := &view.Page{Title: "Cluster", Lead: "Nodes, datacenters and backups."}
 	return page.Add(r.alarmsCard(), nodes, view.Columns{
-		Main: []view.Block{r.card("Backups", "read sys/snapshots/schedule", r.fillBackups), advice}, Side: []view.Block{view.NewCard("Details", facts)},
+		Main: []view.Block{backups}, Side: []view.Block{view.NewCard("Details", facts)},
 	}), nil
 }
 

@@ -219,9 +219,18 @@ func displayOf(value json.RawMessage) string {
 	return string(value)
 }
 
-func objectFacts(object changes) (facts view.Facts) {
+func objectFacts(object changes) view.Facts { return appendFacts(nil, nil, object) }
+
+// appendFacts gives each field of a nested object its own line, down to a fixed depth.
+func appendFacts(facts view.Facts, parents []string, object changes) view.Facts {
+	const maxDepth = 3
 	for _, name := range slices.Sorted(maps.Keys(object)) {
-		facts = facts.With(name, view.Mono(displayOf(object[name])))
+		var nested changes
+		if names := append(slices.Clip(parents), name); len(names) < maxDepth && json.Unmarshal(object[name], &nested) == nil {
+			facts = appendFacts(facts, names, nested)
+		} else {
+			facts = facts.With(strings.Join(names, " › "), view.Mono(displayOf(object[name])))
+		}
 	}
 	return facts
 }

@@ -109,7 +109,7 @@ func (b inspector) inspect(name string) {
 	}
 	await[bool](b.browser, `document.querySelector("main").removeAttribute("data-poll"); scrollTo(0, 0); true`)
 	for _, width := range []int64{narrow, wide} {
-		b.do(chromedp.EmulateViewport(width, 860))
+		b.resize(width, 860)
 		if actual := await[int64](b.browser, `document.documentElement.scrollWidth`); actual > width {
 			b.Errorf("%s is %d pixels wide in a window of %d", name, actual, width)
 		}

@@ -104,7 +104,13 @@ func (w *world) compareLists(v *visitor, api *client.Client) {
 	w.expect(v.get("findings").column("Source"), pluck(get("read", "sys/findings", nil)["findings"], "source"))
 	w.expect(v.get("access").column("Path"), pluck(get("read", "sys/policies/paths-self", nil)["paths"], "path"))
 	w.expect(v.get("certificates").column("Role"), pluck(get("read", "sys/inventory", fields{"kind": "certificate"})["credentials"], "parent"))
-	for page, path := range map[string]string{"policies": "sys/policies/acl", "entities": "identity/entity/name", "groups": "identity/group/name"} {
+	entities, _ := get("list", "identity/entity/id", nil)["keys"].([]any)
+	listed := v.get("access/entities").hides(">entity_")
+	w.expect(len(listed.column("Name")), len(entities))
+	for _, id := range entities {
+		w.expect(strings.Contains(listed.source, fmt.Sprint("access/entity?id=", id)), true)
+	}
+	for page, path := range map[string]string{"policies": "sys/policies/acl", "groups": "identity/group/name"} {
 		keys, _ := get("list", path, nil)["keys"].([]any)
 		slices.SortFunc(keys, func(a, b any) int { return strings.Compare(a.(string), b.(string)) })
 		w.expect(strings.ReplaceAll(fmt.Sprint(v.get("access/"+page).column("Name")), " built in", ""), fmt.Sprint(keys))

@@ -134,9 +134,12 @@ func rotationStatePage(r *request) (*view.Page, error) {
 		exception.Text, exception.Denial = "Request an exception", r.changeDenial("exceptions", s.Path)
 	}
 	denial := r.changeDenial("rotate", s.Path)
-	page.Actions = view.Cell{
-		exception, view.Button("Enter a new value", link("secrets/edit", "path", s.Path)).If(s.Kind == "secret" && denial == ""),
-		view.Button("Rotate now", link("rotation/rotate", "path", s.Path)).Primary().Unless(denial),
+	enter := view.Button("Enter a new value", link("secrets/edit", "path", s.Path)).If(s.Kind == "secret" && denial == "")
+	rotate := view.Button("Rotate now", link("rotation/rotate", "path", s.Path)).Unless(denial)
+	if s.Kind == "secret" && s.Planned == nil {
+		page.Actions = view.Cell{exception, rotate, enter.Primary()}
+	} else {
+		page.Actions = view.Cell{exception, enter, rotate.Primary()}
 	}
 	return page.Add(view.Columns{Main: []view.Block{r.consumersCard(impact)}, Side: []view.Block{view.NewCard("Schedule", rotationFacts(s))}}), nil
 }
@@ -163,7 +166,7 @@ func rotatePage(r *request) (*view.Page, error) {
 	for _, advice := range impact.Advice {
 		card.Add(view.Paragraph{view.Text(capitalize(advice))})
 	}
-	return page.Add(card.Add(form), r.consumersCard(impact)), nil
+	return page.Add(r.consumersCard(impact), card.Add(form)), nil
 }
 
 func exceptionPage(r *request) (*view.Page, error) {

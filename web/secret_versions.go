@@ -135,7 +135,7 @@ func rollbackPage(r *request, s *secret) (*view.Page, error) {
 		return r.saved(s, out, err)
 	})
 	effect := view.Paragraph{view.Text("This writes the earlier value as a new version. It does not change the credential in the system that accepts it.")}
-	return s.actionPage(fmt.Sprint("Roll back to version ", version)).Add(view.NewCard("", effect, form), r.readersCard("Affected readers", s)), nil
+	return s.actionPage(fmt.Sprint("Roll back to version ", version)).Add(r.readersCard("Affected readers", s), view.NewCard("", effect, form)), nil
 }
 
 func deletePage(r *request, s *secret) (*view.Page, error) {
@@ -150,7 +150,7 @@ func deletePage(r *request, s *secret) (*view.Page, error) {
 		return r.finish(err, s.link("show"), "Deleted the latest version of %s.", s.path())
 	})
 	effect := view.Paragraph{view.Text("Reads of this secret will fail until you undelete the version or write a new one.")}
-	return s.actionPage("Delete the latest version").Add(view.NewCard("", effect, form), r.readersCard("Affected readers", s)), nil
+	return s.actionPage("Delete the latest version").Add(r.readersCard("Affected readers", s), view.NewCard("", effect, form)), nil
 }
 
 func (s *secret) actionPage(title string) *view.Page {
