@@ -414,8 +414,8 @@ type Login struct {
 	// Groups are names of external groups that the method vouches for.
 	Groups   []string
 	Policies []string
-	// Creators is the Call.Lineage of whoever set the credential. The login cannot approve their
-	// requests.
+	// Creators is the Call.Lineage of the caller that set the credential. The login cannot approve
+	// their requests.
 	Creators []string
 	// NoDefaultPolicy leaves out the policy "default".
 	NoDefaultPolicy bool

@@ -1,6 +1,6 @@
 package engine
 
-// Lineage identifies the caller, and whoever created the caller's credential. An auth method stores
+// Lineage identifies the caller, and the creators of the caller's credential. An auth method stores
 // it with a password that the caller sets for a person, and returns it in Login.Creators.
 func (c *Call) Lineage() []string {
 	if known, ok := c.Identity.(interface{ Lineage() []string }); ok {

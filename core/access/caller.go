@@ -43,8 +43,8 @@ type Caller struct {
 	Term uint32
 	// Entity is nil without one.
 	Entity *Entity
-	// Creators are the identities that could have a copy of the caller's credential: whoever
-	// created it, preceded by the creators of that caller's credential.
+	// Creators are the identities that could have a copy of the caller's credential: its
+	// creator, preceded by the creators of that caller's credential.
 	Creators []string
 	// Approved is the request that is running with an approval, or nil.
 	Approved *policy.Question

@@ -64,7 +64,7 @@ func (s *Store) describeAliases(v *state.View, id string, r *peerv1.EntityRecord
 	return all
 }
 
-// AliasCreators returns the lineage of whoever attached an entity's alias for an auth method.
+// AliasCreators returns the lineage of the caller that attached an entity's alias for a method.
 func AliasCreators(tx *state.Tx, id, accessor string) ([]string, error) {
 	_, record, err := entity(tx, id)
 	if err != nil {

@@ -26,7 +26,7 @@ type Question struct {
 	Parameters func() []engine.Parameter
 	// Limit is how many names a list asks for at most; 0 when it does not say.
 	Limit int
-	// Approvable allows what requires approval. Whoever sets it must enforce or report
+	// Approvable allows what requires approval. The caller must then enforce or report
 	// ACL.Controls.
 	Approvable bool
 }

@@ -25,7 +25,7 @@ func Of(c *access.Caller) *conclavev1.Actor {
 	if isPerson(c) {
 		return a
 	}
-	for _, creator := range slices.Backward(c.Creators) { // whoever created a token can use it
+	for _, creator := range slices.Backward(c.Creators) { // the creator of a token can use it
 		if strings.HasPrefix(creator, access.EntityIdentity) {
 			a.Identities = slices.Compact(append(a.Identities, creator))
 			break

@@ -64,7 +64,7 @@ func (t Terms) Check(address string) error {
 	return err
 }
 
-var errPlace = fault.New(fault.Invalid, "this address is blocked: it is a local or cloud metadata address; allow_loopback permits loopback")
+var errPlace = fault.New(fault.Invalid, "this address is blocked: it is a local or cloud metadata address; allow_loopback (--allow-loopback) permits loopback")
 
 func (t Terms) roots() (*x509.CertPool, error) {
 	if t.CA == "" {
