@@ -74,20 +74,27 @@ func (r *request) addAuditTable(page *view.Page, out *conclavev1.AuditSearchResp
 }
 
 // cutToPage keeps one page of entries after those skipped, and returns the position of the next
-// page as "UNTIL" or "UNTIL_SKIP". A response can exceed its limit, because it never divides the
+// page as "UNTIL_SKIP". A response can exceed its limit, because it never divides the
 // records of one instant, such as those of a batch.
-func cutToPage(out *conclavev1.AuditSearchResponse, skip int) (next string) {
-	all, end := out.Entries, skip+auditPageSize
-	out.Entries = all[min(skip, len(all)):min(end, len(all))]
+func cutToPage(out *conclavev1.AuditSearchResponse, until time.Time, skip int) (next string) {
+	position := func(until time.Time, skip int) string { return fmt.Sprint(until.Format(time.RFC3339Nano), "_", skip) }
+	all, start := out.Entries, 0
+	for start < min(skip, len(all)) && until.Sub(all[start].Time.AsTime()) == time.Nanosecond { // their node can be down by now
+		start++
+	}
+	end := min(start+auditPageSize, len(all))
+	out.Entries = all[start:end]
 	switch {
 	case end < len(all):
 		at := all[end].Time.AsTime()
 		first := slices.IndexFunc(all, func(e *conclavev1.AuditEntry) bool { return e.Time.AsTime().Equal(at) })
-		return fmt.Sprint(at.Add(time.Nanosecond).Format(time.RFC3339Nano), "_", end-first)
-	case out.NextUntil != nil:
-		return out.NextUntil.AsTime().Format(time.RFC3339Nano)
+		return position(at.Add(time.Nanosecond), end-first)
+	case out.NextUntil == nil:
+		return ""
+	case skip > 0 && !out.NextUntil.AsTime().Before(until): // the search ran out of time
+		return position(until, skip)
 	}
-	return ""
+	return position(out.NextUntil.AsTime(), 0)
 }
 
 func auditPage(r *request) (*view.Page, error) {
@@ -100,16 +107,17 @@ func auditPage(r *request) (*view.Page, error) {
 		return nil, fault.New(fault.Invalid, "the period must be a duration such as 7d")
 	}
 	in := fields{"since": time.Now().Add(-period), "limit": auditPageSize}
-	until, shown, _ := strings.Cut(r.query.Get("after"), "_")
-	if until != "" {
+	at, shown, _ := strings.Cut(r.query.Get("after"), "_")
+	until, badTime := time.Parse(time.RFC3339Nano, at)
+	skip, badSkip := strconv.Atoi(shown)
+	if at != "" {
+		if badTime != nil || badSkip != nil {
+			return nil, fault.New(fault.Invalid, "the address has no valid position; start at the first page")
+		}
 		in["until"] = until
 	}
-	skip, err := strconv.ParseUint(cmp.Or(shown, "0"), 10, 24)
-	if err != nil {
-		return nil, fault.New(fault.Invalid, "the address has no valid position; start at the first page")
-	}
 	out, err := r.searchAudit(in)
-	next := cutToPage(out, int(skip))
+	next := cutToPage(out, until, skip)
 	r.paged(r.addAuditTable(page, out), next).Or("No records on this page", "Choose a longer period, or remove a filter.", "")
 	return page, err
 }
