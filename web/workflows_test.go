@@ -61,7 +61,9 @@ func (w *world) expect(got, want any) {
 func (b *browser) revealAndEdit() {
 	before := b.secret(database)
 	password := before["password"].(string)
-	b.click("Secrets").sees("results").press("/").press("billing env:prod datab").sees("\n1 result").press(kb.ArrowDown + kb.Enter).sees("Reveal all")
+	b.click("Secrets").sees("results").press("/").press("billing env:prod datab")
+	await[bool](b, `location.search.endsWith("datab") || fail("a pending search")`)
+	b.sees("\n1 result").press(kb.ArrowDown + kb.Enter).sees("Reveal all")
 	b.click("Reveal").sees("db.prod")
 	b.expect(strings.Contains(b.source(), password), false)
 

@@ -23,12 +23,11 @@ func (noFSM) Restore(r io.ReadCloser) error       { return r.Close() }
 
 // lead starts a Raft node over a, whose fellow members b and c the test plays, and waits until it
 // leads.
-func lead(t *testing.T, a *wire.Transport) (*raft.Raft, *raft.InmemStore) {
+func lead(t *testing.T, a *wire.Transport, timeout time.Duration) (*raft.Raft, *raft.InmemStore) {
 	t.Helper()
 	config := raft.DefaultConfig()
 	config.LocalID, config.Logger = "a", hclog.NewNullLogger()
-	config.HeartbeatTimeout, config.ElectionTimeout = 200*time.Millisecond, 200*time.Millisecond
-	config.LeaderLeaseTimeout = 200 * time.Millisecond
+	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = timeout, timeout, timeout
 	logs, snapshots := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 	var members raft.Configuration
 	for _, id := range []string{"a", "b", "c"} {
@@ -79,7 +78,7 @@ func forge(t *testing.T) {
 	play(t, b, follow)
 	play(t, c, follow)
 
-	node, logs := lead(t, a)
+	node, logs := lead(t, a, 200*time.Millisecond)
 	gone.Store(true)
 	next := node.CurrentTerm() + 1
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: header("b"), Term: next}
@@ -120,7 +119,7 @@ func TestRefusingFollowerCatchesUp(t *testing.T) {
 		}
 		reply(c, rpc)
 	})
-	node, _ := lead(t, a)
+	node, _ := lead(t, a, 3*time.Second) // a stalled machine must not end the term
 	for range 3000 {
 		if err := node.Apply([]byte("x"), time.Second).Error(); err != nil {
 			t.Fatal(err)

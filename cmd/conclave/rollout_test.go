@@ -22,5 +22,7 @@ func TestRolloutGuide(t *testing.T) {
 		t.Fatal(err)
 	}
 	runGuide(t, "govern/rollout.md", fmt.Sprintf("exec bash -euo pipefail '%s' %s\n", after, receiver.URL),
-		"https://siem.example.com/ingest", receiver.URL+" --allow-loopback")
+		"https://siem.example.com/ingest", receiver.URL+" --allow-loopback",
+		// The drill measures real time, and a loaded machine can miss its objective of 1s.
+		"conclave breakglass drill\n", "conclave breakglass drill >drill.txt || { grep 'blocked only after' drill.txt; conclave breakglass drill; }\n")
 }

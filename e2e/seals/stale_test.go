@@ -64,11 +64,14 @@ func TestMajorityThatWasRecoveredWithoutStaysSealed(t *testing.T) {
 		n.Start()
 	}
 	c.awaitNoFiles("*", lost...)
+	c.eventually(func() error { // a node logs the reason after it removes its files
+		if !strings.Contains(string(c.read(lost[0].Log)), "was recovered without this node") {
+			return errors.New("the log does not say why")
+		}
+		return nil
+	})
 	survivor.Kill()
 	c.Nodes = lost
 	c.restartAll()
 	c.staysSealed(map[string]string{"file": "no copy of the current root key"})
-	if log := string(c.read(lost[0].Log)); !strings.Contains(log, "was recovered without this node") {
-		t.Error("the log does not say why")
-	}
 }

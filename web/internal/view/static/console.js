@@ -23,7 +23,7 @@ function keepRows(page) {
 async function poll() {
   const [main] = all("main[data-poll]");
   // Replacing a button while it is pressed would lose the click.
-  const busy = () => !main.isConnected || main.matches("[aria-busy], :active, :has(.field :focus)") || String(getSelection());
+  const busy = () => !main.isConnected || main.matches(":not([data-poll]), [aria-busy], :active, :has(.field :focus)") || String(getSelection());
   try {
     if (!main || document.hidden || busy()) return;
     const response = await send(main.dataset.poll ?? "", {}, "poll");
