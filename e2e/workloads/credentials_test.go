@@ -43,8 +43,11 @@ func (s site) credentials() {
 		token = "create token -n prod --duration 10m "
 		patch = "patch -n prod deployment/billing --dry-run=server --type merge -p "
 		apply = "apply -n prod --server-side --dry-run=server -f -"
-		owned = `{apiVersion: v1, kind: Secret, type: TYPE, metadata: {name: spare, annotations: {kubernetes.io/service-account.name: default},
-  ownerReferences: [{apiVersion: conclave-secrets.io/v1alpha1, kind: SyncedSecret, name: spare, uid: "1"}]}}`
+		owned = `apiVersion: v1
+kind: Secret
+type: TYPE
+metadata: {name: spare, annotations: {kubernetes.io/service-account.name: default},
+  ownerReferences: [{apiVersion: conclave-secrets.io/v1alpha1, kind: SyncedSecret, name: spare, uid: "1"}]}`
 	)
 	s.node.Wait(s, func() error {
 		_, err := try(strings.Replace(owned, "TYPE", "Opaque", 1), apply+controller)
@@ -62,7 +65,7 @@ func (s site) credentials() {
 		{words: patch + `{"spec":{"template":{"spec":{"serviceAccountName":"other"}}}}`, denial: "only its own annotations"},
 		{words: patch + `{"spec":{"replicas":0}}`, denial: "only its own annotations"},
 		{words: apply, stdin: strings.Replace(owned, "TYPE", "kubernetes.io/service-account-token", 1), denial: "no service account token"},
-		{words: apply, stdin: "{apiVersion: v1, kind: Secret, metadata: {name: spare}}", denial: "only the Secret of a SyncedSecret"},
+		{words: apply, stdin: "apiVersion: v1\nkind: Secret\nmetadata: {name: spare}", denial: "only the Secret of a SyncedSecret"},
 		{words: "get -n prod secrets", denial: "cannot list"},
 	} {
 		if _, err := try(c.stdin, c.words+controller); (err == nil) != (c.denial == "") || err != nil && !strings.Contains(err.Error(), c.denial) {

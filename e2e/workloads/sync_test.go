@@ -125,8 +125,10 @@ func (s site) anotherNamespace() {
 	const ready = "kubectl get -n dev syncedsecret/billing-db -o jsonpath={.status.conditions[0].message}"
 	s.node.Namespace(s, "dev")
 	s.kubectl("create serviceaccount -n dev billing")
-	s.node.Apply(s, `{apiVersion: conclave-secrets.io/v1alpha1, kind: SyncedSecret, metadata: {name: billing-db, namespace: dev},
-  spec: {serviceAccountName: billing, role: billing, path: secret/billing/db}}`)
+	s.node.Apply(s, `apiVersion: conclave-secrets.io/v1alpha1
+kind: SyncedSecret
+metadata: {name: billing-db, namespace: dev}
+spec: {serviceAccountName: billing, role: billing, path: secret/billing/db}`)
 	s.await("must grant", ready)
 	s.synced("dev", "billing-db", "role: billing, path: secret/billing/db")
 	s.await("bound_service_account_namespaces", ready)
