@@ -72,8 +72,21 @@ type identityList struct {
 }
 
 type alias struct {
-	Name  string
-	Mount string `json:"mount_path"`
+	Name     string
+	Mount    string `json:"mount_path"`
+	Type     string `json:"mount_type"`
+	Metadata map[string]string
+}
+
+// label replaces the names that are random IDs.
+func (a alias) label() string {
+	switch account := a.Metadata["service_account_name"]; {
+	case a.Type == "approle":
+		return cmp.Or(a.Metadata["role_name"], a.Name)
+	case a.Type == "kubernetes" && account != "":
+		return a.Metadata["service_account_namespace"] + "/" + account
+	}
+	return a.Name
 }
 
 func (l *identityList) nameOf(id string) string {
@@ -106,7 +119,7 @@ func logins(aliases []alias) (all view.Cell) {
 // displayName prefers a login name to the name that was generated from an entity's ID.
 func displayName(id, name string, aliases []alias) string {
 	if name == "entity_"+id && len(aliases) > 0 {
-		return aliases[0].Name
+		return aliases[0].label()
 	}
 	return cmp.Or(name, id)
 }

@@ -79,6 +79,7 @@ func TestPagesShowWhatTheAPIShows(t *testing.T) {
 			w.expect(strings.Contains(revealed.source, w.secret(name)["password"].(string)), err == nil)
 		}
 	}
+	w.asRoot().get("access/entities").shows("app.payments.billing.prod")
 	disabled := w.signIn("lead")
 	w.write("identity/entity/name/lead", fields{"disabled": true})
 	disabled.get("secrets").hides(all...).shows("disabled")
