@@ -18,6 +18,7 @@ import (
 type row struct {
 	// text is what words are matched against, in lowercase. It starts with the path.
 	path, text string
+	signature  uint64
 	// statuses has a bit for each of rotation.Statuses.
 	statuses              uint32
 	unreadable            bool
@@ -165,6 +166,7 @@ func newRow(item *inventory.Item, a rotation.Assessment, shared map[labels]*labe
 		changed: seconds(item.Made), due: seconds(a.Due), expires: seconds(item.Expires), validUntil: a.ValidUntil,
 		text: strings.ToLower(strings.Join(append([]string{item.Path, l.class, l.owner, l.environment}, item.Names...), "\n")),
 	}
+	r.signature = signatureOf(r.text)
 	if strings.HasPrefix(r.text, r.path) {
 		r.path = r.text[:len(r.path)] // one copy for both
 	}
@@ -172,6 +174,15 @@ func newRow(item *inventory.Item, a rotation.Assessment, shared map[labels]*labe
 		r.statuses |= statusBit(status)
 	}
 	return r
+}
+
+// signatureOf sets a bit for each pair of adjacent bytes, so a text has all the bits of a word that
+// it contains. That rules out most rows without a cache miss for their text.
+func signatureOf(text string) (bits uint64) {
+	for i := 1; i < len(text); i++ {
+		bits |= 1 << ((31*text[i-1] + text[i]) % 64)
+	}
+	return bits
 }
 
 // statusBit returns 0 for an unknown status.

@@ -14,7 +14,8 @@ const maxQuery, maxValues = 1024, 32
 
 // query is a parsed FindRequest.Query.
 type query struct {
-	words []string
+	words     []string
+	signature uint64
 	// Each filter has alternatives, one of which must match.
 	filters [][]func(*row) bool
 	kinds   []string
@@ -48,7 +49,8 @@ func parseQuery(text string) (*query, error) {
 	for _, term := range split(text, ' ') {
 		key, list, qualified := strings.Cut(term, ":")
 		if key = strings.ToLower(key); !qualified || !slices.Contains([]string{"owner", "class", "env", "environment", "kind", "in", "is", "due"}, key) {
-			q.words = append(q.words, strings.ToLower(unquote(term)))
+			word := strings.ToLower(unquote(term))
+			q.words, q.signature = append(q.words, word), q.signature|signatureOf(word)
 			continue
 		}
 		var alternatives []func(*row) bool
@@ -103,6 +105,9 @@ func (q *query) concerns(kinds []string) bool {
 }
 
 func (q *query) matches(r *row) bool {
+	if r.signature&q.signature != q.signature {
+		return false
+	}
 	for _, alternatives := range q.filters {
 		if !r.unreadable && !slices.ContainsFunc(alternatives, func(test func(*row) bool) bool { return test(r) }) {
 			return false
