@@ -44,7 +44,7 @@ func TestInvalidSettingsNameTheCause(t *testing.T) {
 		"set audit_sink_dir":            {Type: "file", Address: "audit.log"},
 		"UDP is not supported":          {Type: "syslog", Address: "udp://siem.example.com:514"},
 		"tls://HOST:PORT":               {Type: "socket", Address: "siem.example.com:514"},
-		"allow_loopback permits":        {Type: "socket", Address: "tcp://127.0.0.1:1"},
+		"(--allow-loopback) permits":    {Type: "socket", Address: "tcp://127.0.0.1:1"},
 		"must start with https://":      {Type: "http", Address: "http://siem.example.com"},
 		"needs the HEC token":           {Type: "splunk", Address: url},
 		"without /_bulk":                {Type: "opensearch", Address: url + "/_bulk"},
