@@ -173,9 +173,17 @@ func probeRestore(t *testing.T) {
 	earlier := s.archive()
 	s.requireApproval("secret/app/db")
 	later := s.archive()
-	s.op(engine.Delete, "sys/mounts/secret", "")
+	disable := s.Person("dave").Request(engine.Delete, "sys/mounts/secret", new(conclavev1.DisableMountRequest))
+	disable.Approval.Mode = approval.Wrap
+	out, err := s.do(disable)
+	if err != nil {
+		t.Fatal(err)
+	}
+	held := out.(*conclavev1.WrapInfo)
+	s.Person("approver").JSON(engine.Write, "sys/approvals/"+held.Accessor+"/approve", "")
+	s.Must(engine.Write, "sys/wrapping/unwrap", &conclavev1.WrappingRequest{Token: held.Token})
 	s.op(engine.Write, "sys/mounts/secret", `{"type": "kv-v2"}`)
-	_, err := s.restoring(&snapshot.Request{Secret: "secret/app/db"}, earlier)
+	_, err = s.restoring(&snapshot.Request{Secret: "secret/app/db"}, earlier)
 	needsApproval(t, "into another mount", err)
 
 	s.op(engine.Delete, "sys/mounts/secret", "")

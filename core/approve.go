@@ -45,7 +45,7 @@ func (c *call) noteControls(op *Op, own, decided policy.Question) {
 // the response.
 func (c *call) approve(ctx context.Context, a *attempt, op *Op, call *engine.Call) (out proto.Message, proceed bool, err error) {
 	r := c.request
-	need, err := c.core.approvals.Needs(a.tx, c.identity, op.target, op.controls)
+	need, err := c.core.approvals.Needs(a.tx, c.identity, op.target, op.message(), op.controls)
 	switch {
 	case err != nil:
 		return nil, false, err

@@ -116,7 +116,7 @@ func TestRequirements(t *testing.T) {
 	r := ask(o.alice, read, "old/prod/db", "").approvedBy(o.bob)
 	o.JSON(write, "old/prod/db", `{"a": "c"}`)
 	r.fails("only one version")
-	o.JSON(write, "sys/remount", `{"from": "old", "to": "moved"}`)
+	ask(o.alice, write, "sys/remount", `{"from": "old", "to": "moved"}`).approvedBy(o.bob).unwrap()
 	o.JSON(write, "sys/mounts/moved/tune", `{"options": {"version": "2"}}`)
 	o.Rejects(read, "moved/data/prod/db", "", "requires approval")
 }

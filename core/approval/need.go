@@ -59,7 +59,7 @@ func describeFactors(factors []*conclavev1.ApprovalFactor) string {
 
 // Needs returns the approval that an authorized operation needs, or nil. Controls are the factors
 // of the caller's policies.
-func (s *Store) Needs(tx *state.Tx, caller *access.Caller, t mount.Target, controls []*policy.Factor) (need *Need, err error) {
+func (s *Store) Needs(tx *state.Tx, caller *access.Caller, t mount.Target, input proto.Message, controls []*policy.Factor) (need *Need, err error) {
 	for _, control := range controls {
 		f, err := s.resolve(caller.Home(tx).View, control)
 		if err != nil {
@@ -67,12 +67,19 @@ func (s *Store) Needs(tx *state.Tx, caller *access.Caller, t mount.Target, contr
 		}
 		need = need.add(f, control.TTL)
 	}
-	for _, record := range s.requirementsOf(tx, caller, t) {
+	records := s.requirementsOf(tx, caller, t)
+	vacated, mountPath := s.vacated(tx.View, t, input)
+	if vacated != nil {
+		tx.Guard(required.Fence)
+		records = required.InMount(tx.View, vacated.Prefix)
+	}
+	for _, record := range records {
 		r, err := state.Read(tx, record, new(peerv1.ApprovalRequirementRecord))
 		if err != nil {
 			return nil, err
 		}
 		if r.Factor != nil {
+			r.Factor.Name = cmp.Or(mountPath, r.Factor.Name) // equal requirements of a mount become one factor
 			need = need.add(r.Factor, time.Duration(r.TtlSeconds)*time.Second)
 		}
 	}
@@ -125,13 +132,10 @@ func IsRequired(v *state.View, t mount.Target) bool {
 }
 
 func covering(v *state.View, t mount.Target) []string {
-	records := required.Covering(v, t.Mount.Prefix, credentialOf(t))
 	if t.Route.Verb.Changes() && strings.HasPrefix(t.Route.Pattern, "config") { // it can redirect every password of the mount
-		for record := range v.Scan(required.Prefix+t.Mount.Prefix, "") {
-			records = append(records, record)
-		}
+		return required.InMount(v, t.Mount.Prefix)
 	}
-	return records
+	return required.Covering(v, t.Mount.Prefix, credentialOf(t))
 }
 
 // isKV reports whether a mount only stores values under the names that callers choose.

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -97,4 +98,12 @@ func (r request) unwrap() proto.Message {
 func (r request) fails(message string) {
 	r.Helper()
 	r.WithToken("").Rejects(write, "sys/wrapping/unwrap", r.token, message)
+}
+
+// newUser logs in through a new auth method, which creates a new entity.
+func newUser(creator *coretest.Stage, name string) *coretest.Stage {
+	method, password := "auth/"+state.NewID(), fmt.Sprintf(`{"password": %q}`, state.NewID())
+	creator.JSON(write, "sys/"+method, `{"type": "userpass"}`)
+	creator.JSON(write, method+"/users/"+name, password)
+	return login(creator, method+"/login/"+name, password)
 }

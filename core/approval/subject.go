@@ -32,6 +32,9 @@ func (s *Store) subjectOf(op *Operation) (*subject, error) {
 		delete(shown, "mount")
 		delete(shown, "path")
 	}
+	if m, _ := s.vacated(op.Tx.View, op.Target, op.Input); m != nil {
+		_, _ = fmt.Fprintln(h, m.Prefix)
+	}
 	var err error
 	if op.Target.Route.Pattern == requirementPattern {
 		err = s.pinRequirement(h, op, shown)

@@ -8,6 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -104,6 +105,41 @@ func outOfReach(above *state.View, r *peerv1.NamespaceRecord) (n uint64, err err
 		n += more
 	}
 	return n, nil
+}
+
+// checkUnprotected rejects the deletion of a namespace if it or a descendant has an approval
+// requirement. The deletion itself cannot be approved, because the approvers have no access to the
+// parent namespace. The requirements of a sealed namespace are unreadable.
+func (s *Store) checkUnprotected(tx *state.Tx, path, id string) error {
+	v, open := tx.View.In(id)
+	switch {
+	case tx.View.Opening(id):
+		return state.ErrNamespaceOpening
+	case !open:
+		return nil
+	}
+	tx.In(v).Guard(required.Fence)
+	table, err := s.mounts.Table(v)
+	if err != nil {
+		return err
+	}
+	for _, m := range table.ByPath {
+		if len(required.InMount(v, m.Prefix)) > 0 {
+			return fault.New(fault.Precondition, "the namespace %s has secrets that require approval; "+
+				"run 'conclave approval requirements' there, and disable their mounts or lift the requirements first", path)
+		}
+	}
+	for record := range v.Scan(state.NamespacesPrefix, "") {
+		name := strings.TrimPrefix(record, state.NamespacesPrefix)
+		child, err := namespaceOf(v.Begin(false), name)
+		if err != nil {
+			return err
+		}
+		if err := s.checkUnprotected(tx, path+"/"+name, child.Id); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // guardPromises makes the commit depend on nothing being given meanwhile in a namespace and those

@@ -179,6 +179,9 @@ func (s *Store) deleteNamespace(_ context.Context, call *engine.Call, in *concla
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkUnprotected(tx, call.Path, record.Id); err != nil {
+		return nil, err
+	}
 	if n, err := outOfReach(tx.View, record); err != nil || n > 0 && !in.Force {
 		return nil, fault.Wrap(err, fault.Precondition, "the namespace or a child namespace was sealed with %d leases whose credentials still exist; "+
 			"unseal it first so that they are revoked, or use --force to leave them in place", n)

@@ -41,6 +41,15 @@ func Covering(v *state.View, mountPrefix, name string) []string {
 	return slices.DeleteFunc(Candidates(mountPrefix, name), func(record string) bool { return v.RevisionOf(record) == 0 })
 }
 
+// InMount returns the records of a mount's own requirement and of all requirements inside it.
+func InMount(v *state.View, mountPrefix string) []string {
+	records := Covering(v, mountPrefix, "")
+	for record := range v.Scan(Prefix+mountPrefix, "") {
+		records = append(records, record)
+	}
+	return records
+}
+
 // Applies reports whether the credential with a name in the inventory requires approval.
 func Applies(v *state.View, mountPrefix, name string) bool {
 	return len(Covering(v, mountPrefix, name)) > 0
