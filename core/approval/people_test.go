@@ -2,6 +2,7 @@ package approval_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -115,5 +116,50 @@ func TestUnboundCertificateReplacesNoBoundOne(t *testing.T) {
 	}
 	if renewed["alice"] != false || renewed["dave"] != true {
 		t.Errorf("got %v, want only dave's certificate to be replaced", renewed)
+	}
+}
+
+// A request remembered only its own identity and the nearest entity behind a token.
+func TestSecondCredentialIsNotAnotherPerson(t *testing.T) {
+	const own, creator, created = "their own request", "you created the requester's", "that the requester created"
+	o := newOffice(t)
+	o.policy("default", `path "secret/*" { capabilities = ["read"] } path "auth/token/create" { capabilities = ["update"] }`)
+	token := func(s *coretest.Stage) *coretest.Stage { return login(s, "auth/token/create", "{}") }
+	spare := &conclavev1.IssueCertificateRequest{Name: "spare", Role: conclavev1.Role_ROLE_OPERATOR}
+	bob := o.Person("bob")
+	byFormerAlice := o.Person("former").Person("bob")
+	o.JSON(write, "identity/entity/merge", fmt.Sprintf(`{"to_entity_id": %q, "from_entity_ids": [%q]}`, o.entity("alice"), o.entity("former")))
+
+	for name, c := range map[string]struct {
+		requester, approver *coretest.Stage
+		why                 string
+	}{
+		"token of an unbound certificate":       {token(token(o.unbound("bob"))), bob, creator},
+		"certificate from an unbound one":       {o.unbound("bob").Certified(spare), bob, creator},
+		"certificate for another entity":        {bob.Person("dave"), bob, creator},
+		"password of another entity":            {token(newUser(bob, "erin")), bob, creator},
+		"unmerged entity":                       {newUser(o.Stage, "bob"), bob, own},
+		"token of an unmerged entity":           {token(newUser(o.Stage, "bob")), bob, own},
+		"approver's creator before their merge": {o.alice, byFormerAlice, created},
+	} {
+		r := ask(c.requester, read, secretPath, "")
+		_, err := o.Do(c.approver.Request(write, r.path+"/approve", text("")))
+		if err == nil || !strings.Contains(err.Error(), c.why) {
+			t.Errorf("%s: got %v, want %q", name, err, c.why)
+		}
+		r.approvedBy(o.carol).unwrap()
+	}
+}
+
+// Approvers were compared with the requester, but not with each other.
+func TestSecondCredentialGivesNoSecondApproval(t *testing.T) {
+	o := newOffice(t)
+	ask(o.alice, write, requirementPath, `{"approvers": ["bob", "carol"], "approvals": 2}`).approvedBy(o.bob).unwrap()
+	byBob := o.Person("bob").Person("carol")
+	for first, second := range map[*coretest.Stage]*coretest.Stage{o.bob: byBob, byBob: o.bob} {
+		r := ask(o.alice, read, secretPath, "").approvedBy(first)
+		second.Rejects(write, r.path+"/approve", "", "earlier approver")
+		r.fails("needs further approval")
+		r.approvedBy(o.carol, o.bob).unwrap()
 	}
 }

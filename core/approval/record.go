@@ -119,7 +119,7 @@ func (e *entry) validVotes() (valid []vote, err error) {
 		}
 		e.tx.In(home).GuardRights()
 		c.Kind, c.ID, c.Name, c.Record = v.Caller.Kind, v.Caller.Id, v.Decision.Name, v.Caller.Record
-		if c.Ended || c.IsDisabled() || e.checkApprover(c) != nil {
+		if c.Ended || c.IsDisabled() || e.checkApprover(c) != nil || checkIndependent(valid, c) != nil {
 			continue
 		}
 		if e.store.Cutoffs.Admit(cutoff.Call{View: e.tx.View, Now: e.now, Caller: c, Verb: engine.Read}) == nil {
@@ -127,6 +127,17 @@ func (e *entry) validVotes() (valid []vote, err error) {
 		}
 	}
 	return valid, nil
+}
+
+// checkIndependent rejects an approver who could have given one of the votes as another entity.
+func checkIndependent(votes []vote, c *access.Caller) error {
+	for _, v := range votes {
+		if v.EntityId != c.Entity.ID && twoperson.Check(twoperson.Of(v.approver), c) != nil {
+			return fault.New(fault.Denied, "permission denied: you and the earlier approver %s share a name or alias, "+
+				"or one of you created the other's credential; ask another approver", v.Name)
+		}
+	}
+	return nil
 }
 
 func (e *entry) names(c *access.Caller) bool {

@@ -88,7 +88,15 @@ func (e *entry) statusFor(c *access.Caller) (*conclavev1.ApprovalRequest, error)
 	if err != nil {
 		return nil, err
 	}
-	if obstacle := cmp.Or(e.checkOpen(), e.checkApprover(c)); obstacle != nil {
+	earlier, err := e.validVotes()
+	if err != nil {
+		return nil, err
+	}
+	obstacle := cmp.Or(e.checkOpen(), e.checkApprover(c))
+	if obstacle == nil {
+		obstacle = checkIndependent(earlier, c)
+	}
+	if obstacle != nil {
 		r.CannotApprove = strings.TrimPrefix(obstacle.Error(), "permission denied: ")
 	} else if slices.ContainsFunc(r.Decisions, func(d *conclavev1.ApprovalDecision) bool { return d.EntityId == c.Entity.ID }) {
 		r.CannotApprove = "you have already approved this request"
@@ -174,6 +182,12 @@ func (s *Store) decide(ctx context.Context, call *engine.Call, id string, d *con
 	if err = cmp.Or(err, checkDecision(ctx, call.Now, id, d), e.checkApprover(c), e.checkOpen()); err != nil {
 		return nil, err
 	}
+	if !d.Denied {
+		earlier, err := e.validVotes()
+		if err = cmp.Or(err, checkIndependent(earlier, c)); err != nil {
+			return nil, err
+		}
+	}
 	e.addVote(c, d)
 	r, err := e.statusFor(c)
 	if err == nil && r.State != before.State && r.State != pending {
@@ -187,7 +201,7 @@ func (e *entry) addVote(c *access.Caller, d *conclavev1.ApprovalDecision) {
 	d.Name, d.EntityId, d.Time = twoperson.Of(c).Name, c.Entity.ID, timestamppb.New(e.now.Truncate(time.Second))
 	v := &peerv1.ApprovalVote{Decision: d, Caller: remember(c)}
 	if c.Token == nil { // a certificate is evaluated like a login of its entity
-		v.Caller.Token = &peerv1.TokenRecord{EntityId: c.Entity.ID, Epoch: e.tx.View.Revision().Epoch, Issued: e.tx.View.Position()}
+		v.Caller.Token = &peerv1.TokenRecord{EntityId: c.Entity.ID, Creators: c.Creators, Epoch: e.tx.View.Revision().Epoch, Issued: e.tx.View.Position()}
 	}
 	e.Votes = append(slices.DeleteFunc(e.Votes, func(old *peerv1.ApprovalVote) bool { return old.Decision.EntityId == d.EntityId }), v)
 	if d.Denied {

@@ -4,12 +4,25 @@ package twoperson
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// Prefixes of an Actor's identities, besides access.EntityIdentity.
+const (
+	certificatePrefix = "certificate:"
+	// namePrefix begins the digest of an entity's name or alias. An alias can be a role ID, which
+	// approvers must not see.
+	namePrefix = "name:"
+	// creatorPrefix precedes an identity that could have a copy of the author's credential. That
+	// identity cannot approve, but the other people whose credentials it created can.
+	creatorPrefix = "creator:"
 )
 
 // Of describes the author of something that a second person must approve.
@@ -21,17 +34,40 @@ func Of(c *access.Caller) *conclavev1.Actor {
 		if name := c.Entity.Subject.Entity.Name; !strings.HasPrefix(name, "entity_") {
 			a.Name = cmp.Or(name, a.Name)
 		}
+		for _, id := range c.Entity.Merged {
+			a.Identities = append(a.Identities, access.EntityIdentity+id)
+		}
+		a.Identities = append(a.Identities, namesOf(c.Entity)...)
+	}
+	for _, creator := range c.Creators {
+		// An unbound certificate that has set up all people does not exclude its namesake.
+		if c.Entity == nil || strings.HasPrefix(creator, access.EntityIdentity) {
+			a.Identities = append(a.Identities, creatorPrefix+creator)
+		}
 	}
 	if isPerson(c) {
 		return a
 	}
 	for _, creator := range slices.Backward(c.Creators) { // the creator of a token can use it
 		if strings.HasPrefix(creator, access.EntityIdentity) {
-			a.Identities = slices.Compact(append(a.Identities, creator))
+			a.Identities = append(a.Identities, creator)
 			break
 		}
 	}
 	return a
+}
+
+func nameIdentity(name string) string {
+	sum := sha256.Sum256([]byte(strings.ToLower(name)))
+	return namePrefix + hex.EncodeToString(sum[:16])
+}
+
+func namesOf(e *access.Entity) []string {
+	names := []string{nameIdentity(cmp.Or(e.Subject.Entity.Name, e.ID))}
+	for _, alias := range e.Subject.Aliases {
+		names = append(names, nameIdentity(alias.Name))
+	}
+	return access.Sorted(names)
 }
 
 // IsBound reports whether the caller uses a certificate that is bound to an entity, or a token that
@@ -71,24 +107,31 @@ func Check(author *conclavev1.Actor, c *access.Caller) error {
 		return err
 	}
 	switch {
-	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return has(c, id) || isNamesake(c, id) }):
+	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return has(c, id) }):
 		return denied("the requester cannot approve their own request; ask another person")
+	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return isNamesake(c, id) }):
+		return denied("the requester has your name or alias, and nobody can approve their own request; ask another person")
 	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return slices.Contains(c.Creators, id) }):
 		return denied("a credential that the requester created cannot approve; " +
 			"ask another approver, or get your certificate, password or alias from another administrator")
+	case slices.ContainsFunc(author.GetIdentities(), func(id string) bool { return isCreator(c, id) }):
+		return denied("you created the requester's credential, directly or through another credential; ask another approver")
 	}
 	return nil
 }
 
-// isNamesake reports whether an identity is an unbound certificate with one of a person's names.
-// People keep such a certificate when they get an entity.
+func isCreator(person *access.Caller, identity string) bool {
+	creator, ok := strings.CutPrefix(identity, creatorPrefix)
+	return ok && (has(person, creator) || isNamesake(person, creator))
+}
+
+// isNamesake reports whether an identity has one of a person's names. People keep their unbound
+// certificate when they get an entity, and each auth method creates its own entity for them.
 func isNamesake(person *access.Caller, identity string) bool {
-	name, unbound := strings.CutPrefix(identity, "certificate:")
-	names := []string{person.Name, person.Entity.Subject.Entity.Name}
-	for _, alias := range person.Entity.Subject.Aliases {
-		names = append(names, alias.Name)
+	if name, unbound := strings.CutPrefix(identity, certificatePrefix); unbound {
+		return strings.EqualFold(name, person.Name) || isNamesake(person, nameIdentity(name))
 	}
-	return unbound && slices.ContainsFunc(names, func(own string) bool { return strings.EqualFold(own, name) })
+	return slices.Contains(namesOf(person.Entity), identity)
 }
 
 // Is reports whether the caller is the author.

@@ -29,7 +29,7 @@ type Actor struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The ID of the caller's entity, if there is one.
 	EntityId string `protobuf:"bytes,2,opt,name=entity_id,json=entityId,proto3" json:"entity_id,omitempty"`
-	// The caller's own identity, followed by the entity that created the caller's token or unbound certificate.
+	// The caller's own identity, followed by opaque identifiers of its merged entities, names and creators.
 	Identities    []string `protobuf:"bytes,3,rep,name=identities,proto3" json:"identities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
