@@ -104,6 +104,8 @@ type Entry struct {
 	// Made is when the secret part last changed; the zero time means that nobody knows. Writing
 	// the same value again, or another field, changes neither Made nor Generation.
 	Made time.Time
+	// Staged says that clients could read the value from Made on, before it got its Generation.
+	Staged bool
 	// Starts and Expires are the validity of the value, as far as it is known. In a mount, Expires
 	// is also the Index.Expires of the record.
 	Starts, Expires time.Time

@@ -35,7 +35,8 @@ func (item *Item) isCoveredBy(r *peerv1.CompromiseRecord) bool {
 	if r.Engine != item.engineType() { // the mount was upgraded, and the marked value became the first generation
 		return item.Generation <= 1
 	}
-	return bytes.Equal(r.Identity, item.Identity) && item.Generation <= r.Generation
+	stagedBefore := item.Staged && item.Made.Unix() <= r.Mark.GetTime().GetSeconds() // it was readable next to the marked value
+	return bytes.Equal(r.Identity, item.Identity) && (item.Generation <= r.Generation || stagedBefore)
 }
 
 // Mark buffers that the present value of a credential has leaked, and raises secret.compromised

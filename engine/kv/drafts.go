@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/kv/class"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -35,6 +36,25 @@ func (e *edit) loadDrafts() (map[string]*conclavev1.Value, error) {
 		return nil, errDamaged
 	}
 	return drafts.Values, nil
+}
+
+// draftOf returns the oldest draft with the same secret part as a value, or nil.
+func (e *edit) draftOf(value class.Value) (*conclavev1.StagedVersion, error) {
+	drafts, err := e.loadDrafts()
+	if err != nil || len(drafts) == 0 {
+		return nil, err
+	}
+	record, err := e.stagingRecord()
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range record.Versions {
+		kind, data := contentOf(drafts[v.Id])
+		if isDraft(v) && class.Same(e.class(), class.Value{Object: kind == object, Data: e.trim(kind, data)}, value) {
+			return v, nil
+		}
+	}
+	return nil, nil
 }
 
 // saveDrafts keeps the values of the drafts that the secret lists.

@@ -54,6 +54,7 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 	out := &engine.Entry{
 		Kind: engine.KindSecret, Labels: e.index.Labels(), Made: time.UnixMilli(newest.made), Expires: engine.UnixTime(e.index.Expires),
 		Generation: uint64(newest.generation), Identity: strconv.AppendInt(nil, e.created, 10), Version: e.index.Version, Deleted: e.index.Gone,
+		Staged:       newest.by&drafted != 0,
 		NotGenerable: class.NotGenerable(c, value),
 		Foreign:      newest.by&generated == 0 && (c == conclavev1.Class_CLASS_API_KEY || c == conclavev1.Class_CLASS_TOKEN),
 	}

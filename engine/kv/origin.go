@@ -27,6 +27,7 @@ type maker uint8
 const (
 	generated maker = 1 << iota // no other system has issued the value
 	rotated
+	drafted // the value was a draft first, and made is when that draft was written
 )
 
 // maxOpened limits how many older versions are opened only because they have no origin or print.
@@ -161,6 +162,13 @@ func (e *edit) originOf(v version, data []byte) (origin, error) {
 	}
 	value := class.Value{Object: v.kind == object, Data: data}
 	o.print = class.Print(e.class(), value)
+	draft, err := e.draftOf(value)
+	if err != nil {
+		return o, err
+	}
+	if draft != nil {
+		o.made, o.by = min(o.made, draft.Created.AsTime().UnixMilli()), o.by|drafted
+	}
 	i, found, err := e.earlier(value)
 	if err == nil && i >= 0 {
 		o = o.repeating(e.versions[i].origin, class.Renewed(e.class(), found, value))
