@@ -37,6 +37,9 @@ var (
 	// ErrForeign rejects the credentials of AWS itself, and those of another namespace or cluster.
 	ErrForeign = fault.New(fault.Unauthenticated,
 		"the credentials were not issued for this endpoint; use a web identity token or 'conclave aws-api credentials', not the keys of an AWS account")
+
+	errNoMount = fault.New(fault.Precondition,
+		"the KV mount of the AWS Secrets Manager API was moved or disabled; an operator can run 'conclave aws-api enable MOUNT'")
 )
 
 // callerOf returns the caller of an open route. No policy has to allow such a route, but one can
@@ -140,6 +143,9 @@ func (s *Store) Open(ctx context.Context, namespace, token string) (*Endpoint, e
 	e := new(Endpoint)
 	if e.Config, err = configOf(at.View().Begin(false)); err == nil && token != "" {
 		e.Session, err = decrypt(at.View(), token, now)
+	}
+	if e.Session != nil && !s.isMounted(at.View(), e.Config.KvMount, "kv") { // clients would take NotFound for a missing secret
+		return nil, errNoMount
 	}
 	return e, err
 }

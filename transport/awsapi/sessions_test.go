@@ -112,6 +112,24 @@ func TestNamespaces(t *testing.T) {
 	outer.fails(unknown, "GetSecretValue", getDB)
 	inner.endpoint = outer.endpoint
 	inner.has("db", "", "team")
+
+	s.Namespace = ""
+	s.JSON(engine.Write, "sys/namespaces-lock/team", ``)
+	inner.fails("locked", "GetSecretValue", getDB)
+	s.JSON(engine.Write, "sys/namespaces-unlock/team", ``)
+	inner.has("db", "", "team")
+	s.JSON(engine.Delete, "sys/namespaces/team", ``)
+	inner.fails("not enabled", "GetSecretValue", getDB)
+}
+
+// A missing mount looked like a missing secret, so a forced deletion reported success.
+func TestMovedMountIsNotAMissingSecret(t *testing.T) {
+	t.Parallel()
+	s := newStage(t).session(everything)
+	s.put("db", "x")
+	s.JSON(engine.Write, "sys/remount", `{"from": "secret", "to": "moved"}`)
+	s.fails("moved or disabled", "DeleteSecret", `{"SecretId": "db", "ForceDeleteWithoutRecovery": true}`)
+	s.fails("InvalidRequestException", "GetSecretValue", getDB)
 }
 
 func TestWebIdentity(t *testing.T) {
