@@ -61,6 +61,8 @@ type secret struct {
 	originals           []original
 	// omitted are the parts that value lacks.
 	omitted []Left
+	// prepared is the metadata that the destination has before its first version, or nil.
+	prepared *conclavev1.Metadata
 }
 
 // original is an element of sys/copies/imported.
@@ -156,6 +158,9 @@ func Run(ctx context.Context, from *Source, to *client.Client, o Options) (*Repo
 func (i *importer) findMount(ctx context.Context) error {
 	destination := strings.Trim(i.Destination, "/")
 	text, err := i.to.Call(ctx, "read", "sys/internal/ui/mounts/"+destination, nil)
+	if errors.Is(err, client.ErrDenied) { // the cluster does not reveal which mounts exist
+		return fmt.Errorf("%q is not in a mount that you can access; check the path with `conclave mount list`: %w", destination, err)
+	}
 	if err != nil {
 		return fmt.Errorf("cannot find the mount of %q: %w", destination, err)
 	}

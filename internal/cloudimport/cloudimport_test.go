@@ -202,6 +202,7 @@ func TestImports(t *testing.T) {
 	cluster := clienttest.New(t)
 	for name, test := range map[string]func(target){
 		"aws": testAWS, "azure": testAzure, "infisical": testInfisical, "kubernetes": testKubernetes, "repeated": testRepeated, "interrupted": testInterrupted,
+		"labels": testLabels, "mistyped": testMistypedMount,
 	} {
 		t.Run(name, func(t *testing.T) { test(target{t, cluster, name}) })
 	}
@@ -362,5 +363,32 @@ func testInterrupted(to target) {
 	})
 	if n := strings.Count(to.read("sys/copies"), `"partial-`); n != 40 {
 		to.Errorf("%d originals are recorded", n)
+	}
+}
+
+// A secret with only metadata counted as new, so an import moved it to another environment.
+func testLabels(to target) {
+	s := smtest.Start(to.T)
+	s.Set("prepared", sm.Text("x"))
+	s.Set("new", sm.Text("x"))
+	if _, err := to.Call(to.Context(), "write", "secret/metadata/labels/prepared", object{"environment": "prod"}); err != nil {
+		to.Fatal(err)
+	}
+	o := cloudimport.Options{Destination: "secret/labels", Owner: "shop", Environment: "dev"}
+	if _, err := cloudimport.Run(to.Context(), cloudimport.AWS(s.Client(), smtest.Region, ""), to.Client, o); err != nil {
+		to.Fatal(err)
+	}
+	for name, want := range map[string]string{"prepared": "prod", "new": "dev"} {
+		if m := to.get(name).Metadata; m.GetEnvironment() != want || m.GetOwner() != "shop" {
+			to.Errorf("%s has the metadata %v", name, m)
+		}
+	}
+}
+
+// The cluster denies the lookup of a missing mount, so a typo looked like a missing permission.
+func testMistypedMount(to target) {
+	_, err := cloudimport.Run(to.Context(), kubernetes(to.T, 0), to.Client, cloudimport.Options{Destination: "secrt"})
+	if !strings.Contains(fmt.Sprint(err), "conclave mount list") {
+		to.Errorf("got %v", err)
 	}
 }

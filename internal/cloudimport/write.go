@@ -99,7 +99,8 @@ func (i *importer) check(path string, value *conclavev1.Value) error {
 func (i *importer) compare(ctx context.Context, path string, s *secret) (current uint32, same bool, err error) {
 	stored, err := i.kv.Get(ctx, &conclavev1.GetRequest{Mount: i.mount, Path: path})
 	if errors.Is(err, client.ErrNotFound) {
-		return 0, false, i.checkUnused(ctx, path)
+		s.prepared, err = i.checkUnused(ctx, path)
+		return 0, false, err
 	}
 	if err != nil {
 		return 0, false, err
@@ -135,16 +136,17 @@ func hasAllFields(value, stored *conclavev1.Value) bool {
 	return true
 }
 
-// checkUnused keeps an import from undoing a deletion.
-func (i *importer) checkUnused(ctx context.Context, path string) error {
+// checkUnused keeps an import from undoing a deletion. It returns the metadata of a secret that has
+// no version yet.
+func (i *importer) checkUnused(ctx context.Context, path string) (*conclavev1.Metadata, error) {
 	about, err := i.kv.ReadMetadata(ctx, &conclavev1.ReadMetadataRequest{Mount: i.mount, Path: path})
 	switch {
 	case errors.Is(err, client.ErrNotFound):
-		return nil
+		return nil, nil
 	case about.GetCurrentVersion() > 0:
-		return skipped("%s/%s was deleted here; undelete or purge it first", i.mount, path)
+		return nil, skipped("%s/%s was deleted here; undelete or purge it first", i.mount, path)
 	}
-	return err
+	return about.GetMetadata(), err
 }
 
 // marker is the origin, or its digest if custom metadata cannot hold it.
@@ -176,8 +178,11 @@ func (i *importer) metadataOf(s *secret, current uint32) (m *conclavev1.Metadata
 	if !s.expires.IsZero() {
 		m.Expires = timestamppb.New(s.expires)
 	}
-	if current == 0 {
-		m.Owner, m.Environment = unlessEmpty(i.Owner), unlessEmpty(i.Environment)
+	if current == 0 && s.prepared.GetOwner() == "" {
+		m.Owner = unlessEmpty(i.Owner)
+	}
+	if current == 0 && s.prepared.GetEnvironment() == "" {
+		m.Environment = unlessEmpty(i.Environment)
 	}
 	return m, unfit
 }
