@@ -124,6 +124,39 @@ func TestCopyOfAnUnchangedFieldIsNotDone(t *testing.T) {
 	})
 }
 
+// An order reported a plain "done" while a second credential in the secret kept its leaked value.
+func TestOrderNamesSecretsWithOtherFields(t *testing.T) {
+	t.Parallel()
+	store := startStore(t)
+	inVirtualTime(t, func(t *testing.T) {
+		r := setUpResponse(t)
+		in := classed("", conclavev1.Class_CLASS_PASSWORD)
+		in.Value.Kind = &conclavev1.Value_Object{Object: []byte(`{"password":"first","pin":"leaked"}`)}
+		r.must(engine.Write, "secret/data/ci/prod", in)
+		r.op(engine.Write, "sys/mounts/old", `{"type": "kv-v1"}`)
+		r.op(engine.Write, "old/db", `{"password": "first", "pin": "leaked"}`)
+		r.must(engine.Write, "sys/sync/a", &conclavev1.SecretSync{Path: "secret/ci", Environment: "prod", Destination: store.Settings})
+		r.pass(0)
+		const selector = "path=secret/ci/* path=old/db"
+		plan := r.planOf(selector, order.Rotate)
+		said := r.give(statement(selector, order.Rotate))
+		r.pass(0)
+		r.op(engine.Write, "old/db", `{"password": "second", "pin": "leaked"}`)
+		r.resume(said)
+		r.expectCopies(said, "prod:done")
+		for _, warnings := range []any{plan.Warnings, r.alice.op(engine.Read, ordersPath+"/"+said.Id, "")["warnings"]} {
+			if !strings.Contains(fmt.Sprint(warnings), "does not cover: 2 (old/db, secret/ci/prod)") {
+				t.Errorf("the warnings are %q", warnings)
+			}
+		}
+		for _, target := range r.targetsOf(said) {
+			if strings.Contains(target.Detail, "other fields") == (target.Id == "secret/ci/dev") {
+				t.Errorf("the report has %v", target)
+			}
+		}
+	})
+}
+
 func TestCopyOfASecretWithoutARotatorIsNotDone(t *testing.T) {
 	t.Parallel()
 	store := startStore(t)

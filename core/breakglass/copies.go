@@ -78,7 +78,7 @@ func (s *Store) followCopy(e *entry, tx *state.Tx, t *target) (status, detail st
 	reads := tx.View.Begin(false) // a busy sync must not fail the commit of a page
 	r, err := copies.Load(reads, strings.TrimPrefix(t.Record, copies.Prefix))
 	if err != nil || !r.Exists {
-		return order.Done, "its sync deleted it, or an operator declared it deleted", err
+		return order.Done, "its sync deleted it, or an operator declared it deleted; the store may still be able to recover it", err
 	}
 	item, err := s.Inventory.FindKey(reads, e.now, r.Key)
 	if err != nil {
@@ -96,7 +96,7 @@ func (s *Store) followCopy(e *entry, tx *state.Tx, t *target) (status, detail st
 	case status == copies.Current && r.Field != "" && r.Written < e.Activated:
 		return order.Skipped, "not replaced: its field has not changed during this order; if it is a credential, replace it manually", nil
 	case status == copies.Current:
-		return order.Done, "replaced; the store may keep earlier versions", nil
+		return order.Done, "replaced; the store may keep earlier versions" + fieldsCaveat(tx.View, e.now, item), nil
 	case e.age() < copyPatience:
 		return order.Waiting, detail, nil
 	default:

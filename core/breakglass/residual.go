@@ -21,7 +21,10 @@ func (e *entry) settleResidual(t *target) (status, detail string) {
 	case until != nil && !e.now.Before(until.AsTime()) && slices.Contains([]string{kindUnstored, kindUnexpired, kindLease}, t.Shown.Kind):
 		return order.Done, "expired"
 	case until != nil && !e.now.Before(until.AsTime()):
-		return order.Done, "rotated, and the previous value has expired"
+		if detail = "rotated, and the previous value has expired"; strings.HasSuffix(t.Shown.Detail, otherFields) {
+			detail += otherFields
+		}
+		return order.Done, detail
 	case e.AcceptedBy != "":
 		return order.Accepted, t.Shown.Detail + "; accepted by " + e.AcceptedBy
 	}

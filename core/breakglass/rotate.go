@@ -108,7 +108,7 @@ func (s *Store) obstacleOf(v *state.View, item *inventory.Item, r rotation.Rotat
 // finishManual handles a value that somebody else has replaced, which leaves its sessions open.
 func (s *Store) finishManual(e *entry, tx *state.Tx, t *target, item *inventory.Item) (status, detail string, err error) {
 	if item.Can&engine.EndSessions == 0 {
-		return order.Done, "replaced manually; make sure that the previous value is revoked at its target", nil
+		return order.Done, "replaced manually; make sure that the previous value is revoked at its target" + fieldsCaveat(tx.View, e.now, item), nil
 	}
 	t.Marked, t.Begun = true, false
 	return order.Waiting, closing, s.Inventory.Act(tx, e.now, item, engine.EndSessions)
@@ -136,9 +136,10 @@ func (s *Store) follow(e *entry, tx *state.Tx, t *target, item *inventory.Item, 
 		return order.Failed, "the rotation ended, but the value is still the compromised one", nil
 	case r.AcceptedUntil.After(e.now):
 		e.residualUntil(t, r.AcceptedUntil)
-		return order.Residual, "rotated; its target accepts the previous value until " + r.AcceptedUntil.UTC().Format(time.RFC3339), nil
+		until := r.AcceptedUntil.UTC().Format(time.RFC3339)
+		return order.Residual, "rotated; its target accepts the previous value until " + until + fieldsCaveat(tx.View, e.now, item), nil
 	case item.Kind == engine.KindTransitKey:
 		return order.Done, "rotated; earlier versions still decrypt and verify until you raise min_decryption_version", nil
 	}
-	return order.Done, "rotated", nil
+	return order.Done, "rotated" + fieldsCaveat(tx.View, e.now, item), nil
 }

@@ -87,6 +87,8 @@ type search struct {
 
 	targets  []*target
 	excluded map[string]*excluded
+	// withOtherFields are the paths of the secrets that the order replaces only in part.
+	withOtherFields []string
 	// rotatesKeys and rotatesPasswords say what the static credentials among the targets are.
 	rotatesKeys, rotatesPasswords bool
 	// selected says of the tokens and certificates that were looked at whether they are.

@@ -146,6 +146,9 @@ func (f *search) mismatchLabels(in *space, m *mount.Mount, name string) (reason,
 // addSecret adds a target. Its detail says why it will be left to people.
 func (s *secretSearch) addSecret(item *inventory.Item) (err error) {
 	t := s.add(s.in, kindOf(item), item.Key, item.Path, item.Owner)
+	if (s.has(order.Rotate) || s.scope.Node != "") && hasOtherFields(s.in.View, s.now, item) {
+		s.withOtherFields = append(s.withOtherFields, path.Join(s.in.path, item.Path))
+	}
 	if err := s.addCopies(t); err != nil || !s.has(order.Rotate) {
 		return err
 	}

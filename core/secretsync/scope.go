@@ -1,14 +1,12 @@
 package secretsync
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/copies"
 	"github.com/conclave-secrets/conclave/core/inventory"
@@ -75,18 +73,6 @@ func (c *scope) environmentOf(name string) (environment string, exists bool, err
 	}
 	labels, err := inventory.LabelsOf(c.tx.View, c.mount, name)
 	return labels.Environment, true, err
-}
-
-func (c *scope) value(name string) (*conclavev1.Value, error) {
-	contract := c.mount.Engine.Credentials
-	if contract.Values != nil {
-		return contract.Values.Value(c.call(name), 0)
-	}
-	held, err := contract.Held(c.call(name))
-	if len(held) == 0 {
-		return nil, cmp.Or(err, error(engine.ErrNoSecret))
-	}
-	return &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: held[0].Data}}, nil
 }
 
 // survey sorts the secrets below the path.

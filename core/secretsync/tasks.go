@@ -16,6 +16,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/copies"
+	"github.com/conclave-secrets/conclave/core/inventory"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
@@ -63,7 +64,7 @@ func (c *scope) tasks(name string) ([]*task, error) {
 	if why, err := c.withheld(name); err != nil || why != "" {
 		return decided(own, verdict{copies.Blocked, why}), err
 	}
-	value, err := c.value(name)
+	value, err := inventory.ValueOf(c.mount, c.call(name))
 	if err != nil {
 		return nil, err
 	}
