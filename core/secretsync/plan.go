@@ -88,8 +88,16 @@ func (c *scope) leftUnmanaged(names []string) (n int, _ error) {
 		if err != nil {
 			return 0, err
 		}
+		records = slices.DeleteFunc(records, func(r copies.Record) bool { return !r.Exists || r.Sync != "" })
+		if len(records) == 0 {
+			continue
+		}
+		tasks, err := c.tasks(name)
+		if err != nil {
+			return 0, err
+		}
 		for _, r := range records {
-			if r.Exists && r.Sync == "" && !c.adopts(r) {
+			if !slices.ContainsFunc(tasks, func(t *task) bool { return t.ID == r.ID }) {
 				n++
 			}
 		}
@@ -175,6 +183,9 @@ func (y Sync) step(ctx context.Context, l link, t *task) (step *conclavev1.SyncP
 		}
 	}
 	step = &conclavev1.SyncPlan_Step{Action: v.action, Path: t.path, Name: t.Name, Detail: v.detail}
+	if v.action == takeOver && y.Settings.Field != "" && t.Field != y.Settings.Field {
+		step.Detail = strings.TrimPrefix(step.Detail+"; --field does not apply, so it receives the same fields as before", "; ")
+	}
 	if v.action == copies.Current || v.action == forget || v.action == release {
 		step.Action = "none"
 	}

@@ -166,6 +166,9 @@ func (c *scope) review() (*survey, error) {
 	sources := map[string]string{}
 	for _, name := range found.selected {
 		tasks, err := c.tasks(name)
+		if err == nil {
+			err = c.checkFormerFields(name, tasks)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -181,4 +184,18 @@ func (c *scope) review() (*survey, error) {
 		}
 	}
 	return found, nil
+}
+
+// checkFormerFields rejects field settings that would overwrite the copy that a removed sync made
+// of other fields. Its readers expect those.
+func (c *scope) checkFormerFields(name string, tasks []*task) error {
+	records, err := copies.RecordsOf(c.tx, c.Mount+name)
+	for _, r := range records {
+		replaces := func(t *task) bool { return t.Name == r.Name && t.ID != r.ID }
+		if r.Exists && c.created(r) && slices.ContainsFunc(tasks, replaces) {
+			return fault.New(fault.Precondition, "a removed sync created %s with other field settings; choose another prefix, "+
+				"or run 'conclave sync forget %s' to let this sync overwrite it", r.Place(), r.ID)
+		}
+	}
+	return err
 }

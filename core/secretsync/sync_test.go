@@ -274,3 +274,36 @@ func TestInvalidSettings(t *testing.T) {
 		t.Errorf("the sync has changed: %v", f.status())
 	}
 }
+
+// A sync that was removed and added with --field kept sending the whole secret.
+func TestFieldSettingsApplyAfterARemoval(t *testing.T) {
+	t.Parallel()
+	f := setUp(t, destinationtest.AWS(t))
+	f.put("db", `{"user":"app","pin":"1"}`)
+	f.add(f.settings())
+	f.await("current current:1")
+	f.remove(false)
+	whole, one, each := f.copies("")[0], f.settings(), f.settings()
+	one.Field, each.PerField = "user", true
+	if f.rejects("sys/sync/out", one, "other field settings"); t.Failed() {
+		return
+	}
+	plan := f.Must(engine.Write, "sys/sync/other/plan", &conclavev1.SyncPlanRequest{Sync: one, TakeOver: true}).(*conclavev1.SyncPlan)
+	if !strings.Contains(plan.Steps[0].Detail, "--field does not apply") {
+		t.Errorf("the plan of a take-over is %v", plan)
+	}
+
+	plan = f.Must(engine.Write, "sys/sync/out/plan", &conclavev1.SyncPlanRequest{Sync: each}).(*conclavev1.SyncPlan)
+	if !strings.Contains(strings.Join(plan.NotCovered, ""), "--take-over): 1.") {
+		t.Errorf("the plan does not count the former copy: %v", plan)
+	}
+	f.add(each)
+	f.await("current current:2")
+	f.remove(false)
+
+	f.JSON(engine.Delete, "sys/copies/"+whole.Id, "")
+	f.put("db", `{"user":"app","pin":"2"}`)
+	f.add(one)
+	f.await("current current:1")
+	f.expect("db", "app", "db/pin", "1")
+}

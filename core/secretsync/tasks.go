@@ -85,7 +85,27 @@ func (c *scope) newTask(name string, r copies.Record, stored *peerv1.CopyRecord)
 
 // adopts reports whether the sync starts to manage an unmanaged copy.
 func (y Sync) adopts(r copies.Record) bool {
+	if y.created(r) && !y.selects(r) {
+		return false
+	}
 	return y.takesOver(r) || r.Sync == "" && r.Owner == y.Owner
+}
+
+// created reports whether a copy was created by this sync or by a removed one with the same tag. A
+// copy that was taken over has an ID that is not derived from the tag.
+func (y Sync) created(r copies.Record) bool {
+	return r.ID == y.newCopy(r.Key, r.Name, r.Field).ID
+}
+
+// selects reports whether the field settings produce a copy with this name and field.
+func (y Sync) selects(r copies.Record) bool {
+	return (y.Settings.PerField || r.Field == y.Settings.Field) && r.Name == y.nameOf(r.Key[len(y.Mount):], r.Field)
+}
+
+func (y Sync) newCopy(key, name, field string) copies.Record {
+	return copies.New(&peerv1.CopyRecord{
+		Key: key, Sync: y.Name, Owner: y.Owner, Store: y.Settings.Destination.Store, Location: y.Location(), Name: name, Field: field,
+	})
 }
 
 // takesOver reports whether a copy is unmanaged, and was so when the author saw the plan.
@@ -101,7 +121,7 @@ func (c *scope) assign(name string, value *conclavev1.Value, known []*task) []*t
 	var obsolete, wanted []*task
 	for _, t := range known {
 		_, hasField := t.partIn(parts)
-		gainedFields := t.Field == "" && len(parts) > 1 && t.Sequence == 0
+		gainedFields := t.Field == "" && len(parts) > 1 && c.created(t.Record)
 		switch unwanted := c.Settings.PerField && (!hasField || gainedFields); {
 		case !unwanted && (t.Exists || t.Sequence > 0):
 			wanted, covered[t.Field] = append(wanted, t), true
@@ -110,10 +130,7 @@ func (c *scope) assign(name string, value *conclavev1.Value, known []*task) []*t
 		}
 	}
 	for _, field := range c.missingFields(parts, covered) {
-		r := copies.New(&peerv1.CopyRecord{
-			Key: c.Mount + name, Sync: c.Name, Owner: c.Owner,
-			Store: c.Settings.Destination.Store, Location: c.Location(), Name: c.nameOf(name, field), Field: field,
-		})
+		r := c.newCopy(c.Mount+name, c.nameOf(name, field), field)
 		t := c.newTask(name, r, new(peerv1.CopyRecord))
 		if i := slices.IndexFunc(obsolete, func(o *task) bool { return o.ID == r.ID }); i >= 0 {
 			t = obsolete[i]
