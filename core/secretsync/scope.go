@@ -97,7 +97,7 @@ func (c *scope) survey() (*survey, error) {
 			continue
 		case environment == "":
 			why = "they have no environment label (see 'conclave mount labels')"
-		case environment != c.Settings.Environment:
+		case !strings.EqualFold(environment, c.Settings.Environment):
 			why = "they are in another environment"
 		default:
 			why, err = c.withheld(name)

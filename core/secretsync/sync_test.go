@@ -307,3 +307,20 @@ func TestFieldSettingsApplyAfterARemoval(t *testing.T) {
 	f.await("current current:1")
 	f.expect("db", "app", "db/pin", "1")
 }
+
+// One change of a mount's label deleted all copies, which Infisical cannot recover.
+func TestMountLabelDeletesNoCopy(t *testing.T) {
+	t.Parallel()
+	f := setUp(t, destinationtest.Infisical(t))
+	f.JSON(engine.Write, "sys/labels/secret", `{"environment": "prod"}`)
+	f.putIn("", "app/a", "1")
+	f.add(f.settings())
+	f.await("current current:1")
+	f.JSON(engine.Write, "sys/labels/secret", `{"environment": "prd"}`)
+	f.putIn("", "app/a", "2")
+	f.await("degraded blocked:1")
+	f.expect("a", "1")
+	f.JSON(engine.Write, "sys/labels/secret", `{"environment": "Prod"}`)
+	f.await("current current:1")
+	f.expect("a", "2")
+}

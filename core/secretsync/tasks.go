@@ -36,6 +36,8 @@ type task struct {
 	verdict *verdict
 }
 
+const whyLabel = "the secret no longer has or inherits the environment of the sync; label it or its mount"
+
 // tasks returns those of one secret. Deletions come first, because they can free a name.
 func (c *scope) tasks(name string) ([]*task, error) {
 	records, err := copies.RecordsOf(c.tx, c.Mount+name)
@@ -58,8 +60,14 @@ func (c *scope) tasks(name string) ([]*task, error) {
 	case c.stopped != "":
 		return decided(own, verdict{copies.Blocked, c.stopped}), nil
 	}
-	if environment, _, err := c.environmentOf(name); err != nil || environment != c.Settings.Environment {
+	switch environment, exists, err := c.environmentOf(name); {
+	case err != nil || !exists:
 		return own, err
+	case strings.EqualFold(environment, c.Settings.Environment):
+	case c.tx.View.Index(c.Mount+name).Environment == "": // or a typo in a mount's label would delete all copies
+		return decided(own, verdict{copies.Blocked, whyLabel}), nil
+	default:
+		return own, nil
 	}
 	if why, err := c.withheld(name); err != nil || why != "" {
 		return decided(own, verdict{copies.Blocked, why}), err
