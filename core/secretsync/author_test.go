@@ -28,13 +28,13 @@ import (
 
 func TestConfiguringIsNotReading(t *testing.T) {
 	t.Parallel()
-	f, theirs := setUp(t, destinationtest.AWS(t)), destinationtest.AWS(t)
+	f := setUp(t, destinationtest.AWS(t))
 	f.put("open", "1")
 	f.put("closed", "1")
 	f.add(f.settings())
 	f.await("current current:2")
-	redirected := f.settings()
-	redirected.Destination = theirs.Settings
+	f.store.Intercept(t, func(_ http.ResponseWriter, _ *http.Request, forward func()) { forward() })
+	redirected := f.settings() // through the caller's proxy
 	for name, rules := range map[string]string{
 		"nothing":  "",
 		"metadata": `path "secret/metadata/*" { capabilities = ["read", "list"] }`,
@@ -55,8 +55,7 @@ func TestConfiguringIsNotReading(t *testing.T) {
 	}
 	f.JSON(engine.Write, "sys/sync/out/check", `{"repair": true}`)
 	f.settle("degraded blocked:1 current:1")
-	f.store = theirs
-	f.expect("open", "2", "closed", "", "closed-later", "")
+	f.expect("open", "2", "closed", "1", "closed-later", "")
 }
 
 func TestSyncStopsWithItsAuthor(t *testing.T) {

@@ -48,6 +48,9 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Sec
 	if _, err := c.review(); err != nil {
 		return nil, err
 	}
+	if err := c.checkAccount(ctx, call); err != nil {
+		return nil, err
+	}
 	return new(conclavev1.Nothing), y.restart(state.Whole(call.Tx))
 }
 

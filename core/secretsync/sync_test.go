@@ -2,6 +2,7 @@ package secretsync_test
 
 import (
 	"crypto/rand"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -323,4 +324,23 @@ func TestMountLabelDeletesNoCopy(t *testing.T) {
 	f.JSON(engine.Write, "sys/labels/secret", `{"environment": "Prod"}`)
 	f.await("current current:1")
 	f.expect("a", "2")
+}
+
+// With the key of another account, copies seemed deleted, and a removal reported that none
+// remained.
+func TestCredentialsOfAnotherAccountAreRejected(t *testing.T) {
+	t.Parallel()
+	f := setUp(t, destinationtest.AWS(t))
+	f.put("a", "1")
+	f.add(f.settings())
+	f.await("current current:1")
+	other := f.settings()
+	other.Destination = destinationtest.AWS(t).Settings
+	f.rejects("sys/sync/out", other, "do not find the existing copies")
+
+	f.store.Intercept(t, func(_ http.ResponseWriter, _ *http.Request, forward func()) { forward() })
+	f.add(f.settings()) // another endpoint of the same account
+	f.await("current current:1")
+	f.remove(false)
+	f.rejects("sys/sync/out", other, "do not find the existing copies")
 }

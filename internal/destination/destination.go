@@ -23,6 +23,8 @@ type Kind struct {
 	Audience string
 	// Locate validates the settings, and returns the location as an import records it.
 	Locate func(*conclavev1.SyncDestination) (string, error)
+	// PerAccount says that the credentials decide which secrets a location has.
+	PerAccount bool
 	// Name converts a path with slashes to a name in the store.
 	Name func(path string) string
 	// IgnoresCase says that names that differ only in case are the same.

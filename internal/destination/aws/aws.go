@@ -19,13 +19,14 @@ const stage = "CONCLAVE"
 
 // Kind describes the store.
 var Kind = &destination.Kind{
-	Required: []string{"region"},
-	Optional: []string{"url", "login_url", "client_id", "role_arn", "identity_token", "token_file"},
-	Audience: "sts.amazonaws.com",
-	Locate:   locate,
-	Name:     func(path string) string { return path },
-	Check:    check,
-	Open:     open,
+	Required:   []string{"region"},
+	Optional:   []string{"url", "login_url", "client_id", "role_arn", "identity_token", "token_file"},
+	Audience:   "sts.amazonaws.com",
+	Locate:     locate,
+	PerAccount: true,
+	Name:       func(path string) string { return path },
+	Check:      check,
+	Open:       open,
 }
 
 func locate(d *conclavev1.SyncDestination) (string, error) {
