@@ -48,6 +48,8 @@ type outcome struct {
 	// failed asks for another attempt after a pause, and unsettled for one at that time.
 	failed    bool
 	unsettled int64
+	// rejected says that all copies failed with an error that is likely to persist.
+	rejected bool
 	// behind says that a copy is not current.
 	behind bool
 }
@@ -72,12 +74,14 @@ func (w *worker) reconcile(ctx context.Context, name string, l *line) (o outcome
 		w.warn(ctx, err)
 		return outcome{failed: true, behind: true}
 	}
+	o.rejected = len(tasks) > 0
 	for _, t := range tasks {
 		err := w.perform(ctx, t, l)
 		if err == errOutdated {
 			return outcome{failed: true}
 		}
 		o.failed = o.failed || err != nil
+		o.rejected = o.rejected && err != nil && !fault.Is(err, fault.Unavailable)
 		o.behind = o.behind || err != nil || t.stored.Sync != "" && t.State != copies.Current
 		if t.verdict == nil {
 			o.unsettled = max(o.unsettled, t.stored.Unsettled)

@@ -136,3 +136,39 @@ func TestFailingDestinationIsPacedAndDelaysNoOther(t *testing.T) {
 		}
 	})
 }
+
+// Secrets that the store denies were ahead of all others in every sweep, check and retry.
+func TestDeniedSecretsDelayNoOthers(t *testing.T) {
+	t.Parallel()
+	var failOnce atomic.Bool
+	store, denied := destinationtest.AWS(t), strings.Repeat("d", 200)
+	store.Intercept(t, func(w http.ResponseWriter, r *http.Request, forward func()) {
+		switch {
+		case is("DescribeSecret")(r) && r.ContentLength > int64(len(denied)):
+			http.Error(w, `{"__type": "AccessDeniedException"}`, http.StatusBadRequest)
+		case failOnce.Swap(false):
+			w.WriteHeader(http.StatusBadGateway)
+		default:
+			forward()
+		}
+	})
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		f := setUp(t, store)
+		for i := range 30 {
+			f.put(denied+strconv.Itoa(i), "x")
+		}
+		f.put("z", "1")
+		f.add(f.settings())
+		<-time.After(8 * time.Minute)
+		failOnce.Store(true)
+		f.put("z", "2")
+		<-time.After(time.Minute)
+		f.expect("z", "2")
+
+		store.Set("z", "hotfix")
+		f.later(time.Hour)
+		if <-time.After(time.Minute); f.status().Copies[copies.Drifted] != 1 {
+			t.Errorf("the drift is not reported: %v", f.status())
+		}
+	})
+}

@@ -90,10 +90,10 @@ type worker struct {
 	behind  atomic.Int64
 
 	// Only the goroutine of run uses the rest.
-	changed, sweep, check, retry line
-	busy                         map[string]bool
-	troubles                     map[string]*trouble
-	followed                     engine.Revision
+	changed, sweep, check, retry, rejected line
+	busy                                   map[string]bool
+	troubles                               map[string]*trouble
+	followed                               engine.Revision
 	// permissions is what the last sweep depended on.
 	permissions      string
 	swept, evaluated time.Time
@@ -103,10 +103,11 @@ type worker struct {
 func (s *Store) newWorker(in *state.View, y Sync) (w *worker, err error) {
 	w = &worker{
 		Sync: y, store: s, namespace: in.Namespace(), followed: in.Revision(), busy: map[string]bool{}, troubles: map[string]*trouble{},
-		changed: line{class: queue.Awaited, limit: 8},
-		sweep:   line{class: queue.Background, limit: 4},
-		check:   line{class: queue.Background, limit: 2, checks: true},
-		retry:   line{class: queue.Unsettled, limit: 2},
+		changed:  line{class: queue.Awaited, limit: 8},
+		sweep:    line{class: queue.Background, limit: 4},
+		check:    line{class: queue.Background, limit: 2, checks: true},
+		retry:    line{class: queue.Unsettled, limit: 2},
+		rejected: line{class: queue.Declined, limit: 2},
 	}
 	w.current.Store(&y)
 	if w.namespacePath, err = in.Path(); err != nil {
@@ -123,7 +124,7 @@ func (w *worker) run(ctx context.Context) {
 	ticker, results := time.NewTicker(ticks), make(chan result)
 	defer ticker.Stop()
 	for w.tick(ctx); ctx.Err() == nil; {
-		for _, l := range []*line{&w.changed, &w.sweep, &w.check, &w.retry} {
+		for _, l := range []*line{&w.changed, &w.sweep, &w.check, &w.retry, &w.rejected} {
 			for name, ok := l.next(w.busy); ok; name, ok = l.next(w.busy) {
 				w.busy[name] = true
 				l.running++
@@ -175,7 +176,7 @@ func (w *worker) tick(ctx context.Context) {
 	case !w.sweep.idle():
 	case permissions != w.permissions || time.Since(w.swept) >= sweeps:
 		w.permissions, w.swept = permissions, time.Now()
-		w.sweep.add(w.names(c.tx.View)...)
+		w.sweep.add(w.notFailing(c.tx.View)...)
 	case w.Removal != nil:
 		w.warn(ctx, w.write(ctx, (*scope).finishRemoval))
 	case w.checking && w.check.idle():
@@ -184,8 +185,14 @@ func (w *worker) tick(ctx context.Context) {
 		w.warn(ctx, err)
 	case !w.checking && c.now.Sub(time.Unix(c.Checked, 0)).Abs() >= checks:
 		w.checking = true
-		w.check.add(w.names(c.tx.View)...)
+		w.check.add(w.notFailing(c.tx.View)...)
 	}
+}
+
+// notFailing is names without the secrets that the store rejects. Each of those takes seconds, so
+// with them a sweep could outlast its interval, and no check would ever start.
+func (w *worker) notFailing(v *state.View) []string {
+	return slices.DeleteFunc(w.names(v), func(name string) bool { return w.troubles[name] != nil && w.troubles[name].rejected })
 }
 
 func (w *worker) follow(v *state.View) {
@@ -207,7 +214,11 @@ func (w *worker) retryDue(now time.Time) {
 			behind++
 		}
 		if (t.failed || t.unsettled != 0 && t.unsettled <= now.Unix()) && t.pause.Ready(monotonic) && !w.busy[name] {
-			w.retry.add(name)
+			if t.rejected {
+				w.rejected.add(name)
+			} else {
+				w.retry.add(name)
+			}
 		}
 	}
 	w.behind.Store(behind)
