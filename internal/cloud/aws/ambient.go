@@ -53,7 +53,7 @@ func (a Ambient) Named(name string) (Source, error) {
 		if address == "" {
 			return nil, fault.New(fault.Denied, "neither AWS_CONTAINER_CREDENTIALS_FULL_URI nor AWS_CONTAINER_CREDENTIALS_RELATIVE_URI is set")
 		}
-		return Container(cloud.Direct(), address, a.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")), nil
+		return Container(cloud.Direct(), address, a.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN"), a.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")), nil
 	}
 	return nil, fault.New(fault.Invalid, "unknown source of AWS credentials")
 }

@@ -73,3 +73,36 @@ func TestDefaultProfileIsUsedOrRejected(t *testing.T) {
 		}
 	}
 }
+
+// Some credentials endpoints provide their token in a variable instead of a file.
+func TestContainerAuthorization(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = fmt.Fprintf(w, `{"AccessKeyId": "[%s]", "SecretAccessKey": "s"}`, r.Header.Get("Authorization"))
+	}))
+	t.Cleanup(server.Close)
+	file := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(file, []byte("from file\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ token, file, want string }{
+		{"", "", "[]"},
+		{"from variable", "", "[from variable]"},
+		{"from variable", file, "[from file]"},
+		{"two\nlines", "", "AWS_CONTAINER_AUTHORIZATION_TOKEN must"},
+	} {
+		env := map[string]string{
+			"AWS_CONTAINER_CREDENTIALS_FULL_URI":     server.URL,
+			"AWS_CONTAINER_AUTHORIZATION_TOKEN":      c.token,
+			"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": c.file,
+		}
+		source, err := Ambient{Getenv: func(name string) string { return env[name] }}.Named("container")
+		if err != nil {
+			t.Fatal(err)
+		}
+		keys, err := source(t.Context())
+		if got := fmt.Sprintln(keys.AccessKeyID, err); !strings.Contains(got, c.want) {
+			t.Errorf("%q: %s", c, got)
+		}
+	}
+}

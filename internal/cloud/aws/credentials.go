@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"unicode"
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -115,14 +116,17 @@ func Federated(transport http.RoundTripper, endpoint, role string, identity func
 	}
 }
 
-// Container asks the credentials endpoint of ECS or EKS Pod Identity. TokenFile is optional.
-func Container(transport http.RoundTripper, address, tokenFile string) Source {
+// Container asks the credentials endpoint of ECS or EKS Pod Identity. Its authorization token is
+// optional, and tokenFile takes precedence over fixedToken.
+func Container(transport http.RoundTripper, address, fixedToken, tokenFile string) Source {
 	return func(ctx context.Context) (c Credentials, err error) {
-		token := ""
+		token := strings.TrimSpace(fixedToken)
 		if tokenFile != "" {
 			if token, err = cloud.ReadToken(tokenFile); err != nil {
 				return c, err
 			}
+		} else if strings.ContainsFunc(token, unicode.IsControl) {
+			return c, fault.New(fault.Denied, "AWS_CONTAINER_AUTHORIZATION_TOKEN must be one line without control characters")
 		}
 		return decode(fetch(ctx, transport, http.MethodGet, address, "", "Authorization", token))
 	}
