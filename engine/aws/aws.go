@@ -26,6 +26,8 @@ const (
 	staticPrefix = "static-roles/"
 	// managedPrefix has the name of the static role for each lowercase username.
 	managedPrefix = engine.Private + "managed/"
+	// userIDPrefix has the unique ID of each leased IAM user, by its original name.
+	userIDPrefix = engine.Private + "user-id/"
 )
 
 // The kinds of intents. Those of a rotation are in rotation.go.
@@ -48,7 +50,7 @@ func New(network awsaccount.Network) engine.Engine {
 		Type: "aws", Summary: "short-lived AWS credentials and access key rotation",
 		Routes: slices.Concat(b.configRoutes(), roles.Routes().All(), b.issueRoutes(), b.staticRoutes()),
 		Effects: map[string]engine.Effect{
-			createUser: b.leaseEffect((*leased).createUser), deleteUser: b.leaseEffect((*leased).deleteUser),
+			createUser: b.leaseEffect((*leased).createUser), deleteUser: b.deleteUser,
 			denySession: b.denySession, tidyDenials: b.leaseEffect((*leased).tidyDenials),
 			createKey: b.keyEffect(createKey, (*keyChange).create), verifyKey: b.keyEffect(verifyKey, (*keyChange).verify),
 			retireKey: b.keyEffect(retireKey, (*keyChange).retire), removeKeys: b.keyEffect(removeKeys, (*keyChange).remove),
@@ -56,6 +58,7 @@ func New(network awsaccount.Network) engine.Engine {
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreWithMount, leasePath, rolePrefix+"*", managedPrefix+"*", engine.DuePattern, engine.RemainderPattern),
 			engine.Declare(engine.RestoreCredential, rootPath, staticPrefix+"*"),
+			engine.Declare(engine.RestoreNever, userIDPrefix+"*"),
 		),
 		Target: queueOf, Settled: settled, Withdrawn: withdrawn, Renewal: renewal, Due: due, Compare: b.compare,
 		Credentials: b.inventory(),
@@ -77,9 +80,16 @@ func queueOf(in *engine.Intent) engine.Target {
 
 func settled(call *engine.Call, in *engine.Intent, last bool) error {
 	switch in.Kind {
-	case createUser, tidyDenials:
+	case tidyDenials:
 		return nil
-	case deleteUser, denySession:
+	case createUser:
+		return storeUserID(call, in.Subject)
+	case deleteUser:
+		if last {
+			call.Tx.Delete(userIDPrefix + in.Subject)
+		}
+		return settledRevocation(call, in)
+	case denySession:
 		return settledRevocation(call, in)
 	}
 	return settledKey(call, in, last)

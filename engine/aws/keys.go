@@ -94,15 +94,41 @@ func (c *keyChange) verify(ctx context.Context) error {
 }
 
 func (c *keyChange) retire(ctx context.Context) error {
-	if _, err := c.keepOnly(ctx, c.Current.GetId()); err != nil && !aws.HasCode(err, aws.NoSuchEntity) {
+	_, err := c.keepOnly(ctx, c.Current.GetId())
+	if aws.HasCode(err, aws.NoSuchEntity) {
+		err = c.deleteFromRenamed(ctx, c.Previous)
+	}
+	if err != nil {
 		return retried(err)
 	}
 	return nil
 }
 
 func (c *keyChange) remove(ctx context.Context) error {
-	if _, err := c.keepOnly(ctx, c.OriginalKey); !aws.HasCode(err, aws.NoSuchEntity) {
-		return classify(err)
+	_, err := c.keepOnly(ctx, c.OriginalKey)
+	if aws.HasCode(err, aws.NoSuchEntity) {
+		err = c.deleteFromRenamed(ctx, c.Previous, c.Pending, c.Current)
+	}
+	return classify(err)
+}
+
+// deleteFromRenamed deletes the stored keys that still work although their user is missing. It
+// keeps the user's other keys, because another static role can manage the new name.
+func (c *keyChange) deleteFromRenamed(ctx context.Context, stored ...*peerv1.AWSEngineKey) error {
+	for _, key := range stored {
+		if key == nil || key.Id == c.engineKey {
+			continue
+		}
+		user, err := withKey(c.Clients, key).STS.Caller(ctx)
+		if aws.HasCode(err, "InvalidClientTokenId") {
+			continue
+		}
+		if err == nil {
+			err = c.IAM.Remove(ctx, "DeleteAccessKey", "UserName", user.Name(), "AccessKeyId", key.Id)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }

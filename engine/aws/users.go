@@ -3,6 +3,7 @@ package aws
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -19,6 +20,12 @@ import (
 // keyPatience is how long a request waits for a new key to work.
 const keyPatience = 25 * time.Second
 
+// createdUser is the result of a creation.
+type createdUser struct {
+	ID  string          `xml:"CreateUserResult>User>UserId"`
+	Key aws.Credentials `xml:"-"`
+}
+
 func (l *leased) issueUser(r *role, in *request) (*credentials, error) {
 	if in.RoleArn+in.RoleSessionName != "" {
 		return nil, invalid("role_arn and role_session_name require a role with credential_type assumed_role")
@@ -32,10 +39,11 @@ func (l *leased) issueUser(r *role, in *request) (*credentials, error) {
 	l.Role = r
 	l.call.Intent = l.intent(createUser, l.Name)
 	l.call.Finish = func(ctx context.Context, result []byte, _ func(func(engine.Tx) error) error) (proto.Message, error) {
-		key := new(peerv1.AWSEngineKey)
-		if err := proto.Unmarshal(result, key); err != nil || key.Id == "" {
+		var created createdUser
+		if json.Unmarshal(result, &created) != nil {
 			return nil, fault.New(fault.Precondition, "the lease ended before the IAM user was created; try again")
 		}
+		key := &peerv1.AWSEngineKey{Id: created.Key.AccessKeyID, Secret: created.Key.SecretAccessKey}
 		user, err := awaitKey(ctx, l.Clients, key, keyPatience)
 		if err != nil {
 			return nil, fault.Wrap(err, fault.Precondition, "the new access key did not start to work, so its IAM user is being deleted: %s", fault.From(err).Msg)
@@ -67,10 +75,11 @@ func awaitKey(ctx context.Context, c *awsaccount.Clients, key *peerv1.AWSEngineK
 
 // createUser is never repeated: without a stored response, core undoes a creation that was
 // interrupted. The key comes last, so it never works with only some of its policies.
-func (l *leased) createUser(ctx context.Context) error {
+func (l *leased) createUser(ctx context.Context) (err error) {
+	var created createdUser
 	r := l.Role
 	user := aws.Parameters("UserName", l.Name, "Path", r.UserPath, "PermissionsBoundary", r.PermissionsBoundaryArn)
-	switch err := l.IAM.Query(ctx, "CreateUser", aws.WithTags(user, r.IamTags), nil); {
+	switch err := l.IAM.Query(ctx, "CreateUser", aws.WithTags(user, r.IamTags), &created); {
 	case aws.HasCode(err, "EntityAlreadyExists"):
 		return fault.New(fault.AlreadyExists, "the IAM user %s already exists; add more random characters to username_template", l.Name)
 	case engine.IsRejected(classify(err)):
@@ -94,8 +103,21 @@ func (l *leased) createUser(ctx context.Context) error {
 			return err
 		}
 	}
-	key, err := l.IAM.CreateKey(ctx, l.Name)
-	l.call.Result = encode(&peerv1.AWSEngineKey{Id: key.AccessKeyID, Secret: key.SecretAccessKey})
+	if created.Key, err = l.IAM.CreateKey(ctx, l.Name); err == nil {
+		l.call.Result, err = json.Marshal(created)
+	}
+	return err
+}
+
+func storeUserID(call *engine.Call, name string) error {
+	if call.Result == nil {
+		return nil
+	}
+	var created createdUser
+	err := json.Unmarshal(call.Result, &created)
+	if created.ID != "" {
+		call.Tx.Put(userIDPrefix+name, &engine.Record{Value: []byte(created.ID)})
+	}
 	return err
 }
 
@@ -119,7 +141,47 @@ var (
 	}
 )
 
-func (l *leased) deleteUser(ctx context.Context) error {
+// deleteUser follows a user that was renamed. A user whose creation was interrupted has no stored
+// ID.
+func (b *backend) deleteUser(call *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
+	user, err := decodeLeased(call, data)
+	if err != nil {
+		return nil, err
+	}
+	id, hasID, err := call.Tx.Get(userIDPrefix + user.Name)
+	if err != nil {
+		return nil, err
+	}
+	if !hasID {
+		return b.leaseEffect((*leased).deleteByName)(call, data)
+	}
+	uniqueID := string(id.Value)
+	return b.leaseEffect(func(l *leased, ctx context.Context) error { return l.deleteByID(ctx, uniqueID) })(call, data)
+}
+
+func (l *leased) deleteByID(ctx context.Context, id string) error {
+	switch user, err := l.IAM.Principal(ctx, "user", l.Name); {
+	case user.ID == id:
+		return l.deleteByName(ctx)
+	case aws.HasCode(err, "AccessDenied"): // also for a missing user, if the engine is limited to a path
+		if _, err := l.IAM.Keys(ctx, l.Name); err == nil {
+			return l.deleteByName(ctx)
+		}
+	case err != nil && !aws.HasCode(err, aws.NoSuchEntity):
+		return err
+	}
+	name, err := l.IAM.UserName(ctx, id)
+	if err != nil {
+		return fault.Wrap(err, fault.KindOf(err), "cannot check whether the IAM user %s was deleted or renamed, which requires iam:ListUsers: %s", l.Name, fault.From(err).Msg)
+	}
+	if name == "" {
+		return nil
+	}
+	l.Name = name
+	return l.deleteByName(ctx)
+}
+
+func (l *leased) deleteByName(ctx context.Context) error {
 	err := l.removeAll(ctx, granted)
 	if err == nil {
 		err = l.IAM.Do(ctx, "DeleteUser", "UserName", l.Name)

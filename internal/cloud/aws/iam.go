@@ -92,13 +92,33 @@ const maxListed = 20_000
 
 // List returns one field of each item from all pages of a list. The field of a list of strings is
 // "member".
-func (c *IAM) List(ctx context.Context, action, field string, pairs ...string) (all []string, err error) {
+func (c *IAM) List(ctx context.Context, action, field string, pairs ...string) ([]string, error) {
+	return c.collect(ctx, action, pairs, func(page *element) []string { return page.texts(field) })
+}
+
+// UserName returns the present name of the user with a unique ID, or "" if there is none.
+func (c *IAM) UserName(ctx context.Context, id string) (string, error) {
+	var ids []string
+	names, err := c.collect(ctx, "ListUsers", nil, func(page *element) []string {
+		ids = append(ids, page.texts("UserId")...)
+		return page.texts("UserName")
+	})
+	if err != nil || len(ids) != len(names) {
+		return "", cmp.Or[error](err, cloud.Malformed("AWS IAM"))
+	}
+	if i := slices.Index(ids, id); i >= 0 {
+		return names[i], nil
+	}
+	return "", nil
+}
+
+func (c *IAM) collect(ctx context.Context, action string, pairs []string, items func(page *element) []string) (all []string, err error) {
 	for form := Parameters(pairs...); ; {
 		var page element
 		if err := c.Query(ctx, action, form, &page); err != nil {
 			return nil, err
 		}
-		if all = append(all, page.texts(field)...); page.text("IsTruncated") != "true" {
+		if all = append(all, items(&page)...); page.text("IsTruncated") != "true" {
 			return all, nil
 		}
 		if page.text("Marker") == form.Get("Marker") || len(all) > maxListed {

@@ -28,7 +28,11 @@ func (s *Server) iam(action string, form url.Values) (result, code string) {
 	}
 	switch e := s.entities[owner]; {
 	case action == "ListUsers":
-		return page(form, "UserName", s.users()), ""
+		users := s.users()
+		for i, name := range users {
+			users[i] = tag("UserName", name) + tag("UserId", s.entities["user/"+name].id)
+		}
+		return page(form, "", users), ""
 	case action == "CreateUser" && e != nil:
 		return "", "EntityAlreadyExists"
 	case action == "CreateUser":
@@ -100,7 +104,7 @@ func page(form url.Values, field string, all []string) string {
 		return tag("IsTruncated", "false")
 	}
 	item := all[i]
-	if field != "PolicyName" {
+	if field != "" && field != "PolicyName" {
 		item = tag(field, item)
 	}
 	return tag("Items", tag("member", item)) + tag("IsTruncated", strconv.FormatBool(i+1 < len(all))) + tag("Marker", strconv.Itoa(i+1))

@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -121,6 +122,17 @@ func (s *Server) add(kind, path, name string) *entity {
 	e := &entity{"arn:aws:iam::" + Account + ":" + kind + path + name, rand.Text(), map[string]map[string]string{"PolicyName": {}, "PolicyArn": {}, "GroupName": {}}}
 	s.entities[kind+"/"+name] = e
 	return e
+}
+
+// Rename changes the name of a user, which keeps its ID, keys and policies.
+func (s *Server) Rename(user, name string) {
+	defer s.lock()()
+	e := s.entities["user/"+user]
+	delete(s.entities, "user/"+user)
+	s.entities["user/"+name], e.arn = e, strings.TrimSuffix(e.arn, user)+name
+	for _, id := range s.keysOf("user/" + user) {
+		s.keys[id].owner, s.keys[id].arn = "user/"+name, e.arn
+	}
 }
 
 // AddKey gives a user a key.
