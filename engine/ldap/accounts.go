@@ -24,20 +24,31 @@ type editor struct {
 	target *target
 	conn   *directory.Conn
 	change *peerv1.LDAPAccountChange
-	warn   func(format string, args ...any)
+	call   *engine.Call
+	// ids has the stored filters for the IDs of the account's entries, by folded DN.
+	ids map[string]string
+}
+
+func decodeChange(data []byte) (*peerv1.LDAPAccountChange, []record, error) {
+	change := new(peerv1.LDAPAccountChange)
+	if err := proto.Unmarshal(data, change); err != nil {
+		return nil, nil, err
+	}
+	records, err := parseLDIF(change.Ldif)
+	return change, records, err
 }
 
 func accountEffect(call *engine.Call, data []byte, run func(*editor, []record) error) (func(context.Context, engine.Fence) error, error) {
-	change := new(peerv1.LDAPAccountChange)
-	if err := proto.Unmarshal(data, change); err != nil {
+	change, records, err := decodeChange(data)
+	if err != nil {
 		return nil, err
 	}
-	records, err := parseLDIF(change.Ldif)
+	ids, err := loadIDs(call.Tx, foldedDNs(change.Logins, records))
 	if err != nil {
 		return nil, err
 	}
 	t, err := lastTarget(call)
-	return t.effect(func(conn *directory.Conn) error { return run(&editor{t, conn, change, call.Warn}, records) }), err
+	return t.effect(func(conn *directory.Conn) error { return run(&editor{t, conn, change, call, ids}, records) }), err
 }
 
 func createEffect(call *engine.Call, data []byte) (func(context.Context, engine.Fence) error, error) {
@@ -59,9 +70,12 @@ func (e *editor) create(records []record) error {
 			return e.failure("creation_ldif", i, err)
 		}
 	}
+	if err := e.readIDs(records); err != nil {
+		return err
+	}
 	works, err := e.logsIn()
 	if err == nil && !works {
-		e.warn("The account was created, but the directory rejects a bind with its password; check that creation_ldif sets the password and enables the account")
+		e.call.Warn("The account was created, but the directory rejects a bind with its password; check that creation_ldif sets the password and enables the account")
 	}
 	return err
 }
@@ -110,12 +124,13 @@ func (e *editor) bindsAs(dns []string) (string, error) {
 }
 
 func (e *editor) delete(records []record) error {
-	logins := e.presentLogins()
-	if err := e.remove("deletion_ldif", records); err != nil {
+	moved, searchErr := e.findMoved() // a failed search must not keep the other entries alive
+	logins := e.presentLogins(moved)
+	if err := cmp.Or(e.remove("deletion_ldif", moved.redirect(records)), searchErr); err != nil {
 		return err
 	}
 	if e.change.Destination != e.target.destination() { // other servers must not learn the password
-		e.warn("The revocation was not verified, because url or the TLS settings have changed since the account was created")
+		e.call.Warn("The revocation was not verified, because url or the TLS settings have changed since the account was created")
 		return nil
 	}
 	dn, err := e.bindsAs(logins)
@@ -261,5 +276,9 @@ func (e *editor) isApplied(dn string, c goldap.Change, failure error) bool {
 		return false
 	}
 	has, err := e.conn.Compare(dn, c.Modification.Type, c.Modification.Vals[0])
+	if goldap.IsErrorWithCode(err, goldap.LDAPResultOperationsError) { // Samba cannot compare a value with parentheses
+		found, err := e.conn.FindTwo(dn, directory.Equals(c.Modification.Type, c.Modification.Vals[0]))
+		return err == nil && (len(found) > 0) != deletes
+	}
 	return (err == nil || goldap.IsErrorWithCode(err, goldap.LDAPResultNoSuchAttribute)) && has != deletes
 }

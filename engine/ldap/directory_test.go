@@ -70,6 +70,7 @@ var cases = map[string]func(*world){
 	"static role": staticRole, "schedule": scheduled, "compromised": compromised, "password rules": passwordRules, "root": rootRotation,
 	"dynamic account": dynamicAccount, "failed creation": failedCreation, "foreign entry": foreignEntry, "ineffective deletion": ineffectiveDeletion,
 	"repeated effects": repeatedEffects, "restore": restoredState, "moved account": movedAccount,
+	"renamed account": renamedAccount, "copied account": copiedAccount,
 }
 
 func run(t *testing.T, d *ldaptest.Directory, all ...map[string]func(*world)) {
@@ -250,14 +251,44 @@ func ineffectiveDeletion(w *world) {
 	role["deletion_ldif"] = "dn: cn={{.Username}}," + ldaptest.People + "\nchangetype: modify\nreplace: description\ndescription: revoked"
 	_, _, lease := w.issue(role)
 	w.FailsWith("can still bind", write, "sys/leases/revoke", lease)
+	dn, _, lease := w.issue(role)
+	w.move(dn, "cn=r"+w.name, ldaptest.People)
+	w.FailsWith("=r"+w.name, write, "sys/leases/revoke", lease)
 }
 
-func movedAccount(w *world) {
-	dn, _, lease := w.issue(w.DynamicRole())
-	name, _, _ := strings.Cut(dn, ",")
+func (w *world) move(dn, name, parent string) string {
 	w.Admin(func(conn *goldap.Conn) error {
-		return conn.ModifyDN(goldap.NewModifyDNRequest(dn, name, true, ldaptest.Groups))
+		return conn.ModifyDN(goldap.NewModifyDNRequest(dn, name, true, parent))
 	})
+	return name + "," + parent
+}
+
+// movedAccount has nothing at its original DN, so it looks like a deleted account.
+func movedAccount(w *world) {
+	group := w.AddGroup("g"+w.name, w.dn)
+	dn, _, lease := w.issue(w.dynamic(group))
+	moved := w.move(dn, `cn=Doe\, (`+w.name+")", ldaptest.Groups)
+	if !w.AD { // Active Directory updates its groups
+		w.Set(group, "member", w.dn, dn, moved)
+	}
+	w.Succeeds(write, "sys/leases/revoke", lease)
+	w.expect("the account and its membership are removed", !w.Exists(moved) && len(w.Values(group, "member")) == 1)
+}
+
+func renamedAccount(w *world) {
+	dn, _, lease := w.issue(w.DynamicRole())
+	renamed := w.move(dn, "cn=r"+w.name, ldaptest.People)
+	w.AddUserAt(dn, "n"+w.name, w.password)
+	w.Succeeds(write, "sys/leases/revoke", lease)
+	w.expect("the account is removed, and not the entry that took its DN", !w.Exists(renamed) && w.Exists(dn))
+}
+
+// copiedAccount has a new ID, so only its name and password identify it.
+func copiedAccount(w *world) {
+	dn, password, lease := w.issue(w.DynamicRole())
+	name, _, _ := strings.Cut(dn, ",")
+	w.Delete(dn)
+	w.AddUserAt(name+","+ldaptest.Groups, "c"+w.name, password)
 	w.FailsWith("can still bind", write, "sys/leases/revoke", lease)
 	w.Delete(name + "," + ldaptest.Groups)
 	w.Succeeds(write, "sys/leases/revoke", lease)

@@ -25,6 +25,8 @@ const (
 	deletedConfigPath = engine.Private + "deleted-config"
 	// ownerPrefix maps the DN of an account to the name of its static role.
 	ownerPrefix = engine.Private + "owner/"
+	// entryPrefix maps the original DN of a dynamic account's entry to the filter for its ID.
+	entryPrefix = engine.Private + "entry/"
 )
 
 // The kinds of intents.
@@ -46,6 +48,7 @@ func Engine() engine.Engine {
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreCredential, configPath, staticPrefix+"*"),
 			engine.Declare(engine.RestoreWithMount, rolePrefix+"*", deletedConfigPath, ownerPrefix+"*", engine.DuePattern, engine.RemainderPattern),
+			engine.Declare(engine.RestoreNever, entryPrefix+"*"),
 		),
 	}
 }
@@ -75,11 +78,18 @@ func routes() []engine.Route {
 	)
 }
 
-func settled(call *engine.Call, in *engine.Intent, _ bool) error {
+func settled(call *engine.Call, in *engine.Intent, last bool) error {
 	switch in.Kind {
 	case setPassword:
 		return promotePassword(call, in)
+	case createAccount:
+		return storeIDs(call)
 	case deleteAccount:
+		if last {
+			if err := deleteIDs(call, in); err != nil {
+				return err
+			}
+		}
 		return noteRemainder(call, in)
 	}
 	return nil

@@ -33,6 +33,7 @@ var notFuzzed = map[string]string{
 	"engine.parse":                  "FuzzDecode reaches it",
 	"engine/aws.decodeLeased":       "the cluster's own record",
 	"engine/kv.UnmarshalJSON":       "FuzzShapes reaches it",
+	"engine/ldap.decodeChange":      "the cluster's own record",
 	"engine/ldap.parseLine":         "FuzzLDIF reaches it",
 	"engine/transit.decodeBatch":    "FuzzDecode reaches it",
 	"engine/transit.decodeObject":   "FuzzDecode reaches it",
