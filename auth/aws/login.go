@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -53,6 +54,9 @@ func (m *method) authenticate(ctx context.Context, call *engine.Call, in *concla
 	call.Audit("client_arn", caller.String())
 	if caller.Type != "user" && caller.Type != "assumed-role" {
 		return nil, rejected("only IAM users and assumed roles can log in")
+	}
+	if revoked, err := awsaccount.IsRevoked(call, request.accessKeyID); revoked || err != nil {
+		return nil, cmp.Or(err, rejected("the lease of this AWS session was revoked; request new AWS credentials"))
 	}
 	name := strings.ToLower(cmp.Or(in.Role, caller.Name()))
 	r, _, err := roles.Find(call.Tx, name)

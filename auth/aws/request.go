@@ -36,7 +36,7 @@ var knownHeaders = []string{
 var (
 	bodies        = []string{"Action=GetCallerIdentity&Version=2011-06-15", "Version=2011-06-15&Action=GetCallerIdentity"}
 	formType      = regexp.MustCompile(`(?i)^application/x-www-form-urlencoded(; ?charset=utf-8)?$`)
-	authorization = regexp.MustCompile(`^AWS4-HMAC-SHA256 Credential=\w+/\d{8}/([a-z0-9-]+)/sts/aws4_request, ?SignedHeaders=([a-z0-9;-]+), ?Signature=[0-9a-f]{64}$`)
+	authorization = regexp.MustCompile(`^AWS4-HMAC-SHA256 Credential=(\w+)/\d{8}/([a-z0-9-]+)/sts/aws4_request, ?SignedHeaders=([a-z0-9;-]+), ?Signature=[0-9a-f]{64}$`)
 )
 
 // signedRequest is a login that is safe to send to STS.
@@ -45,6 +45,7 @@ type signedRequest struct {
 	endpoint, host string
 	header         http.Header
 	body           string
+	accessKeyID    string
 	expires        time.Time
 }
 
@@ -65,16 +66,16 @@ func parseRequest(c *config, in *conclavev1.AWSAuthLoginRequest, now time.Time) 
 	signature := authorization.FindStringSubmatch(r.header.Get("Authorization"))
 	signedAt, err := time.Parse("20060102T150405Z", r.header.Get("X-Amz-Date"))
 	switch {
-	case signature == nil || err != nil || !aws.IsRegion(signature[1]) || !formType.MatchString(r.header.Get("Content-Type")):
+	case signature == nil || err != nil || !aws.IsRegion(signature[2]) || !formType.MatchString(r.header.Get("Content-Type")):
 		return nil, invalid("the request must be a form with the header X-Amz-Date and a Signature Version 4 for STS")
 	case r.header.Get(aws.ServerIDHeader) != c.IamServerIdHeaderValue,
-		!slices.Contains(strings.Split(signature[2], ";"), strings.ToLower(aws.ServerIDHeader)):
+		!slices.Contains(strings.Split(signature[3], ";"), strings.ToLower(aws.ServerIDHeader)):
 		return nil, rejected("the signature must cover the header X-Vault-AWS-IAM-Server-ID with the server ID of this cluster; specify header_value")
 	case now.Sub(signedAt).Abs() > validity:
 		return nil, rejected("the request was not signed within the last 15 minutes; check the client's clock")
 	}
-	r.expires = signedAt.Add(validity)
-	return r, r.route(c, unbase64(in.IamRequestUrl), signature[1])
+	r.accessKeyID, r.expires = signature[1], signedAt.Add(validity)
+	return r, r.route(c, unbase64(in.IamRequestUrl), signature[2])
 }
 
 // unbase64 returns "" for invalid input.

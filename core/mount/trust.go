@@ -56,6 +56,25 @@ func (s trust) Revoked(call *engine.Call, c *x509.Certificate) (bool, error) {
 	return false, held
 }
 
+// HasRecord reports whether a mount of a type in the call's namespace has a record, for
+// awsaccount.IsRevoked. The reads are guarded, so that a cached identity expires with a new record.
+func (s trust) HasRecord(call *engine.Call, mountType, path string) (bool, error) {
+	tx := state.Whole(call.Tx)
+	table, err := s.Table(tx.View)
+	if err != nil {
+		return false, err
+	}
+	for _, m := range table.ByPath {
+		if m.Engine.Type != mountType {
+			continue
+		}
+		if _, found, err := tx.Below(m.Prefix).Get(path); found || err != nil {
+			return found, err
+		}
+	}
+	return false, nil
+}
+
 // each visits the mounts of the call's namespace in order.
 func (s trust) each(call *engine.Call, visit func(path string, m *Mount, call *engine.Call) error) error {
 	v := state.Whole(call.Tx).View

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	awsmethod "github.com/conclave-secrets/conclave/auth/aws"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/domain"
@@ -57,7 +58,7 @@ func (n node) Propose(ctx context.Context, txn fsm.Txn) (verdict fsm.Verdict, er
 func newStage(t *testing.T, more ...engine.Engine) *stage {
 	s := &stage{aws: iamtest.Unstarted(), life: new(life)}
 	s.Stage = coretest.New(t, coretest.Options{
-		Engines: append(more, aws.New(s.aws.Network)), Methods: []engine.Engine{coretest.Directory("directory", false)},
+		Engines: append(more, aws.New(s.aws.Network)), Methods: []engine.Engine{coretest.Directory("directory", false), awsmethod.New(s.aws.Network)},
 		Wrap: func(n *coretest.Node) (domain.Node, core.Peers) { return node{n, s.life}, nil },
 	}).Unseal()
 	s.aws.Add("role", "/ci/", "deploy")

@@ -6,6 +6,7 @@
 package aws
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -57,6 +58,7 @@ func New(network awsaccount.Network) engine.Engine {
 		},
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreWithMount, leasePath, rolePrefix+"*", managedPrefix+"*", engine.DuePattern, engine.RemainderPattern),
+			engine.Declare(engine.RestoreWithMount, awsaccount.RevokedPattern),
 			engine.Declare(engine.RestoreCredential, rootPath, staticPrefix+"*"),
 			engine.Declare(engine.RestoreNever, userIDPrefix+"*"),
 		),
@@ -90,7 +92,7 @@ func settled(call *engine.Call, in *engine.Intent, last bool) error {
 		}
 		return settledRevocation(call, in)
 	case denySession:
-		return settledRevocation(call, in)
+		return cmp.Or(rejectLogins(call, in), settledRevocation(call, in))
 	}
 	return settledKey(call, in, last)
 }

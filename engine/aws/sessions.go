@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -42,12 +43,23 @@ func (l *leased) issueSession(ctx context.Context, r *role, in *request) (*crede
 	l.Issued, l.Expires = session.Keys.Expiration.Add(-ttl).Unix(), l.call.Now.Add(ttl).Unix()
 	l.Role, l.Holder = &role{SessionRevocation: r.SessionRevocation}, l.call.Holder().Encode()
 	l.call.Audit("aws_session", session.ARN)
-	l.call.Lease = &engine.Lease{TTL: ttl, End: *l.intent(denySession, l.RoleArn+" "+l.Id)}
+	subject := l.RoleArn + " " + l.Id + " " + awsaccount.Fingerprint(session.Keys.AccessKeyID)
+	l.call.Lease = &engine.Lease{TTL: ttl, End: *l.intent(denySession, subject)}
 	keys := session.Keys
 	return &credentials{
 		AccessKey: keys.AccessKeyID, SecretKey: keys.SecretAccessKey, SessionToken: &keys.SessionToken, SecurityToken: &keys.SessionToken,
 		Arn: session.ARN, Ttl: new(uint64(ttl.Seconds())), SessionRevocation: new(l.revocation(r)),
 	}, nil
+}
+
+// rejectLogins tells the AWS auth method of a revoked session, whether or not AWS denies it.
+func rejectLogins(call *engine.Call, in *engine.Intent) error {
+	l, err := decodeLeased(call, in.Data)
+	if err == nil && call.Now.Unix() < l.Expires {
+		fingerprint := in.Subject[strings.LastIndexByte(in.Subject, ' ')+1:]
+		awsaccount.NoteRevoked(call.Tx, fingerprint, time.Unix(l.Expires, 0))
+	}
+	return err
 }
 
 func sessionTTL(call *engine.Call, r *role, in *request) (time.Duration, error) {
