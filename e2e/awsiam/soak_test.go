@@ -83,8 +83,16 @@ func TestWithMoto(t *testing.T) {
 	if out, err := vaultCLI(t, cluster, session)("login -method=aws header_value=" + serverID); err != nil {
 		t.Error(out)
 	}
+	second := keysOf(c.do("read", "aws/creds/user", nil))
+	owner, err := aws.NewSTS(cloud.Direct(), aws.Static(second), endpoint, "").Caller(ctx)
+	check(err)
+	check(iam.Do(ctx, "UpdateUser", "UserName", owner.Name(), "NewUserName", "renamed"))
 	c.write("sys/leases/revoke-prefix/aws/creds", nil)
 	works(user, false)
+	works(second, false)
+	if out, _ := vaultCLI(t, cluster, session)("login -method=aws header_value=" + serverID); !strings.Contains(out, "was revoked") {
+		t.Errorf("the login of a revoked session: %s", out)
+	}
 	users, _ := iam.List(ctx, "ListUsers", "UserName")
 	if policies, err := iam.List(ctx, "ListRolePolicies", "member", "RoleName", "web"); len(users) != 3 || len(policies) != 2 {
 		t.Errorf("after the revocations, AWS has the users %v, and the role has %v (%v)", users, policies, err)
