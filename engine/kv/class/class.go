@@ -42,7 +42,7 @@ func Check(c conclavev1.Class, v Value) (expires int64, err error) {
 	if err := Known(c); err != nil {
 		return 0, err
 	}
-	return checks[c](v)
+	return checks[c](v.plain())
 }
 
 // Known returns an error for a number that stands for no class.

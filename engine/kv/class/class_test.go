@@ -18,6 +18,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/crypto/ssh"
 
@@ -53,6 +54,11 @@ type sample struct {
 
 func check(t *testing.T, c conclavev1.Class, samples []sample) {
 	t.Helper()
+	for _, s := range samples { // a plain string has the format of raw bytes
+		if !s.value.Object && utf8.Valid(s.value.Data) {
+			samples = append(samples, sample{s.name + " as a plain string", fields("value", string(s.value.Data)), s.expires, s.bad})
+		}
+	}
 	for _, s := range samples {
 		t.Run(s.name, func(t *testing.T) {
 			if s.value.Object {
@@ -82,6 +88,7 @@ func TestWords(t *testing.T) {
 		{name: "line break", value: text("s3cret\n"), bad: true},
 		{name: "binary", value: text("\xff\xfe"), bad: true},
 		{name: "no field", value: fields("pass", "x"), bad: true},
+		{name: "value among other fields", value: fields("value", "x", "pass", "y"), bad: true},
 		{name: "number", value: fields("password", 5), bad: true},
 		{name: "empty field", value: fields("password", ""), bad: true},
 	})
@@ -119,7 +126,7 @@ func TestToken(t *testing.T) {
 		{name: "no header", value: text(jwt(`{}`, `{"exp":1900000000}`))},
 		{name: "dots", value: text("a.b.c")},
 		{name: "two lines", value: text("a\nb"), bad: true},
-		{name: "no field", value: fields("value", "x"), bad: true},
+		{name: "no field", value: fields("other", "x"), bad: true},
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
 
@@ -60,7 +61,11 @@ func Trim(c conclavev1.Class, v Value) []byte {
 	if !v.Object {
 		return bytes.TrimRight(v.Data, "\r\n")
 	}
-	for _, name := range stringFields {
+	names := stringFields
+	if !v.plain().Object {
+		names = []string{content.Field}
+	}
+	for _, name := range names {
 		text, _ := v.text(name)
 		if line := bytes.TrimRight(text, "\r\n"); len(line) < len(text) {
 			v, _ = v.with(map[string]string{name: string(line)}) // texts always encode

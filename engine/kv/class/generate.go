@@ -22,18 +22,20 @@ func Generate(c conclavev1.Class, present Value, password func() (string, error)
 	if why := NotGenerable(c, present); why != "" {
 		return Value{}, invalid("%s", why)
 	}
-	switch c {
-	case conclavev1.Class_CLASS_ENCRYPTION_KEY:
-		return present.replace(func() (string, error) { return newKey(present) }, secretFields[c]...)
-	case conclavev1.Class_CLASS_SSH_KEY:
-		return newSSH(present)
-	}
-	return present.replace(password, secretFields[c]...)
+	return present.rewrite(func(v Value) (Value, error) {
+		switch c {
+		case conclavev1.Class_CLASS_ENCRYPTION_KEY:
+			return v.replace(func() (string, error) { return newKey(present) }, secretFields[c]...)
+		case conclavev1.Class_CLASS_SSH_KEY:
+			return newSSH(v)
+		}
+		return v.replace(password, secretFields[c]...)
+	})
 }
 
 // NotGenerable says why Generate cannot replace a value, and is empty if it can.
 func NotGenerable(c conclavev1.Class, v Value) string {
-	switch c {
+	switch v = v.plain(); c {
 	case conclavev1.Class_CLASS_PASSWORD, conclavev1.Class_CLASS_API_KEY, conclavev1.Class_CLASS_TOKEN, conclavev1.Class_CLASS_ENCRYPTION_KEY:
 		return ""
 	case conclavev1.Class_CLASS_SSH_KEY:
@@ -70,7 +72,7 @@ func (v Value) with(fields map[string]string) (Value, error) {
 
 // newKey makes a key of the size and in the spelling of the present one.
 func newKey(present Value) (string, error) {
-	old, _ := present.word("key")
+	old, _ := present.plain().word("key")
 	if isKeySize(len(old)) && !isKeyText(old) {
 		if present.Object {
 			return "", invalid("a JSON object cannot hold raw key bytes: store the key in hex or base64")

@@ -7,7 +7,7 @@ import (
 // Starts returns when a value became valid that expires at the given time. Both are Unix seconds.
 // It returns 0 if the value does not say.
 func Starts(c conclavev1.Class, v Value, expires int64) int64 {
-	switch c {
+	switch v = v.plain(); c {
 	case conclavev1.Class_CLASS_TLS_CERT:
 		all, _, _ := certificatesAndKey(v)
 		for _, cert := range all {

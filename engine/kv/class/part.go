@@ -24,6 +24,9 @@ var secretFields = map[conclavev1.Class][]string{
 
 // part returns the secret part if it is one string, and nil for an object whose class names none.
 func part(c conclavev1.Class, v Value) []byte {
+	if c != conclavev1.Class_CLASS_UNSPECIFIED { // the stored checksums of other secrets stay valid
+		v = v.plain()
+	}
 	if c == conclavev1.Class_CLASS_TLS_CERT {
 		found, _ := pemOf(v)
 		if i := max(slices.IndexFunc(found, isPrivate), 0); i < len(found) {

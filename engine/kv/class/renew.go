@@ -32,6 +32,10 @@ func Leaf(v Value) (*x509.Certificate, error) {
 
 // WithKeyPair returns a tls-cert in the form of the present one. Other fields of an object stay.
 func WithKeyPair(present Value, pair *engine.KeyPair) (Value, error) {
+	return present.rewrite(func(v Value) (Value, error) { return withKeyPair(v, pair) })
+}
+
+func withKeyPair(present Value, pair *engine.KeyPair) (Value, error) {
 	join := func(parts ...string) (text string) {
 		for _, part := range parts {
 			if part = strings.TrimSpace(part); part != "" {

@@ -42,6 +42,7 @@ func Warning(c conclavev1.Class, v Value) string {
 }
 
 func pemOf(v Value) ([]*pem.Block, error) {
+	v = v.plain()
 	data := v.Data
 	if v.Object {
 		data = nil

@@ -36,7 +36,7 @@ func (v Value) InField() bool {
 	if object.Check(v.Data) != nil {
 		return true
 	}
-	_, ambiguous := unwrap(v.Data)
+	_, ambiguous := Unwrap(v.Data)
 	return ambiguous
 }
 
@@ -67,15 +67,15 @@ func Of(stored *conclavev1.Value) Value {
 		return Value{Data: stored.GetBinary(), Binary: true}
 	}
 	if object.Check(doc) == nil {
-		if text, ok := unwrap(doc); ok {
+		if text, ok := Unwrap(doc); ok {
 			return Value{Data: text}
 		}
 	}
 	return Value{Data: doc}
 }
 
-// unwrap returns the string of a checked object whose only field is Field.
-func unwrap(doc []byte) (text []byte, ok bool) {
+// Unwrap returns the string of a checked object whose only field is Field.
+func Unwrap(doc []byte) (text []byte, ok bool) {
 	for f := range object.Fields(doc) {
 		if f.Name() != Field {
 			return nil, false
