@@ -65,7 +65,7 @@ type TrustRule struct {
 	Accepts func(*x509.Certificate) bool
 }
 
-// Trust connects the auth methods and the certificate authorities of a cluster. Core implements it.
+// Trust connects the auth methods with the engines that issue their credentials. Core implements it.
 type Trust interface {
 	// Revoked reports whether an issuer of this cluster has revoked a certificate. It fails while
 	// that issuer may have lost revocations.
@@ -75,6 +75,8 @@ type Trust interface {
 	Satisfying(call *Call, rule *TrustRule) ([]string, error)
 	// Rules returns those of the auth methods in the namespace. Their Role is a whole path.
 	Rules(call *Call) ([]*TrustRule, error)
+	// HasRecord reports whether a mount of a type in the namespace has a record.
+	HasRecord(call *Call, mountType, path string) (bool, error)
 }
 
 // MatchName reports whether a name of a certificate is selected by a name, or by "*." and a domain.

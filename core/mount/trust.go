@@ -56,8 +56,7 @@ func (s trust) Revoked(call *engine.Call, c *x509.Certificate) (bool, error) {
 	return false, held
 }
 
-// HasRecord reports whether a mount of a type in the call's namespace has a record, for
-// awsaccount.IsRevoked. The reads are guarded, so that a cached identity expires with a new record.
+// HasRecord guards its reads, so that a cached identity expires with a new record.
 func (s trust) HasRecord(call *engine.Call, mountType, path string) (bool, error) {
 	tx := state.Whole(call.Tx)
 	table, err := s.Table(tx.View)

@@ -28,16 +28,10 @@ func NoteRevoked(tx engine.Tx, fingerprint string, expires time.Time) {
 	tx.Put(revokedPrefix+fingerprint, &engine.Record{Index: engine.Index{}.DeletedAt(expires.Add(time.Hour))})
 }
 
-// recordFinder is implemented by the engine.Trust of core.
-type recordFinder interface {
-	HasRecord(call *engine.Call, mountType, path string) (bool, error)
-}
-
 // IsRevoked reports whether an AWS secrets engine in the call's namespace has revoked a session.
 func IsRevoked(call *engine.Call, accessKeyID string) (bool, error) {
-	mounts, inCore := call.Options.Trust.(recordFinder)
-	if !inCore {
+	if call.Options.Trust == nil {
 		return false, nil
 	}
-	return mounts.HasRecord(call, "aws", revokedPrefix+Fingerprint(accessKeyID))
+	return call.Options.Trust.HasRecord(call, "aws", revokedPrefix+Fingerprint(accessKeyID))
 }
