@@ -55,6 +55,9 @@ func (t Terms) Check(address string) error {
 		return fault.New(fault.Invalid, "a server address must have the form https://host/path")
 	}
 	if u.Scheme != "https" && !(u.Scheme == "http" && (t.Loopback || t.Signed)) {
+		if ip, _ := netip.ParseAddr(u.Hostname()); u.Scheme == "http" && (ip.IsLoopback() || u.Hostname() == "localhost") {
+			return fault.New(fault.Invalid, "a server address must start with https://; allow_loopback (--allow-loopback) permits http:// for loopback")
+		}
 		return fault.New(fault.Invalid, "a server address must start with https://; without TLS the server cannot be authenticated")
 	}
 	if ip, err := netip.ParseAddr(strings.Trim(u.Hostname(), "[]")); err == nil && !t.permits(ip, u.Scheme == "https") {

@@ -92,6 +92,7 @@ func TestServers(t *testing.T) {
 		{"unknown authority", server.URL + "/good", "certificate", Terms{Loopback: true}},
 		{"loopback", server.URL + "/good", "blocked", Terms{CA: ca}},
 		{"loopback by name", strings.Replace(server.URL, "127.0.0.1", "localhost", 1) + "/good", "blocked", Terms{CA: ca}},
+		{"loopback without TLS", strings.Replace(server.URL, "https", "http", 1), "--allow-loopback", Terms{}},
 		{"no TLS", "http://example.com/", "must start with https", Terms{}},
 		{"file", "file:///etc/passwd", "must have the form", Terms{Loopback: true}},
 		{"credentials", "https://a:b@example.com/", "must have the form", Terms{}},
