@@ -245,6 +245,31 @@ func TestRotationWaitsForCopies(t *testing.T) {
 	})
 }
 
+func TestRotationWaitsForTheCopyOfAPurgedSecret(t *testing.T) {
+	t.Parallel()
+	store := startStore(t)
+	inVirtualTime(t, func(t *testing.T) {
+		r := setUpResponse(t)
+		put := func(password string) {
+			r.must(engine.Write, "secret/data/ci/prod", classed(password, conclavev1.Class_CLASS_PASSWORD))
+		}
+		put("second")
+		r.addSync("a", store)
+		r.pass(0)
+		r.op(engine.Write, "sys/sync/a/pause", "")
+		r.pass(time.Minute)
+		r.op(engine.Delete, "secret/metadata/ci/prod", "")
+		put("second")
+		r.op(engine.Write, "secret/metadata/ci/prod", `{"environment": "prod"}`)
+		r.op(engine.Write, "sys/rotation/rotate/secret/ci/prod", "")
+		r.pass(0)
+		r.pass(25 * time.Hour)
+		if got, err := r.stageOf("ci/prod", "previous"); err != nil || got != store.password("a") {
+			t.Errorf("the value of the copy is no longer readable: %v", err)
+		}
+	})
+}
+
 func TestRestoredSyncIsPaused(t *testing.T) {
 	t.Parallel()
 	store := startStore(t)

@@ -22,9 +22,12 @@ func asReader(c copies.Record) readers.Reader {
 	return readers.Reader{Kind: copies.Kind, ID: c.ID, Name: c.Place(), First: written, Last: written, Version: c.Version}
 }
 
-// lags reports whether a copy may lack the new value.
+// lags reports whether a copy may lack the new value. Its version is not enough, because a secret
+// that is purged and created again repeats the numbers.
 func (t *turn) lags(c copies.Record) bool {
-	return c.Version < t.r.Version || c.Unsettled != 0 || c.State == copies.Drifted
+	status, _ := c.Status(t.tx.View)
+	older := status != copies.Current && c.Written < t.Made.Unix()
+	return older || c.Version < t.r.Version || c.Unsettled != 0 || c.State == copies.Drifted
 }
 
 // heldByCopies reports whether the former value outlasts its grace period, because a synced copy
