@@ -131,6 +131,10 @@ func TestAWSCLI(t *testing.T) {
 	capital, code := regexp.MustCompile(`\B[A-Z]`), regexp.MustCompile(`An error occurred \((\w+)\)`)
 	replay(t, false, oneByOne(func(action, input string) string {
 		command := exec.Command(program, "secretsmanager", strings.ToLower(capital.ReplaceAllString(action, "-$0")), "--cli-input-json", input)
+		var request struct{ SecretBinary []byte }
+		if json.Unmarshal([]byte(input), &request) == nil && request.SecretBinary != nil { // version 1 does not decode base64
+			command.Args = append(command.Args, "--secret-binary", "fileb://"+file(t, string(request.SecretBinary)))
+		}
 		command.Env = env
 		out, err := command.CombinedOutput()
 		if rejected := code.FindSubmatch(out); rejected != nil {
