@@ -60,7 +60,7 @@ func (s *Store) Domain() domain.Domain {
 		Records: engine.Declare(engine.RestoreWithCluster, configPath),
 		Keep:    s.logins.Keep,
 		Sys: []engine.Route{
-			engine.Handle(engine.Read, "aws-api/config", "read the settings of the AWS Secrets Manager API", readConfig), enable, disable, credentials, caller,
+			engine.Handle(engine.Read, "aws-api/config", "read the settings of the AWS Secrets Manager API", s.readConfig), enable, disable, credentials, caller,
 		},
 	}
 }
@@ -73,8 +73,12 @@ func configOf(tx *state.Tx) (*conclavev1.AwsApiConfig, error) {
 	return config, err
 }
 
-func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.AwsApiConfig, error) {
-	config, err := configOf(state.Whole(call.Tx))
+func (s *Store) readConfig(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.AwsApiConfig, error) {
+	tx := state.Whole(call.Tx)
+	config, err := configOf(tx)
+	if err == nil && s.checkMounts(tx.View, config) != nil {
+		call.Warn("The KV mount or the auth method was moved or disabled; run 'conclave aws-api enable' again")
+	}
 	if err == errDisabled {
 		err = fault.New(fault.NotFound, "%s", err)
 	}
@@ -84,15 +88,23 @@ func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*c
 func (s *Store) writeConfig(_ context.Context, call *engine.Call, in *conclavev1.AwsApiConfig) (*conclavev1.Nothing, error) {
 	tx := state.Whole(call.Tx)
 	config := &conclavev1.AwsApiConfig{KvMount: strings.Trim(in.KvMount, "/"), AuthMethod: strings.TrimPrefix(strings.Trim(in.AuthMethod, "/"), mount.Auth)}
-	switch {
-	case state.FormatOf(tx.View) < 3:
+	if state.FormatOf(tx.View) < 3 {
 		return nil, fault.New(fault.Precondition, "the AWS Secrets Manager API requires all nodes to be upgraded; see 'conclave operator members'")
-	case !s.isMounted(tx.View, config.KvMount, "kv"):
-		return nil, fault.New(fault.Invalid, "kv_mount must be the path of a versioned KV mount; see 'conclave mount list'")
-	case config.AuthMethod != "" && !s.isMounted(tx.View, mount.Auth+config.AuthMethod, "jwt", "oidc", "kubernetes"):
-		return nil, fault.New(fault.Invalid, "auth_method must be the path of a JWT or Kubernetes auth method; see 'conclave auth list'")
+	}
+	if err := s.checkMounts(tx.View, config); err != nil {
+		return nil, err
 	}
 	return new(conclavev1.Nothing), state.Write(tx, configPath, config, 0)
+}
+
+func (s *Store) checkMounts(v *state.View, config *conclavev1.AwsApiConfig) error {
+	switch {
+	case !s.isMounted(v, config.KvMount, "kv"):
+		return fault.New(fault.Invalid, "kv_mount must be the path of a versioned KV mount; see 'conclave mount list'")
+	case config.AuthMethod != "" && !s.isMounted(v, mount.Auth+config.AuthMethod, "jwt", "oidc", "kubernetes"):
+		return fault.New(fault.Invalid, "auth_method must be the path of a JWT or Kubernetes auth method; see 'conclave auth list'")
+	}
+	return nil
 }
 
 func (s *Store) isMounted(v *state.View, path string, types ...string) bool {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
@@ -27,11 +28,17 @@ func call(c *cobra.Command, verb, path string, in, out any) error {
 	if err != nil {
 		return err
 	}
-	response, err := cluster.Call(c.Context(), verb, path, in)
-	if err != nil || out == nil {
+	request := &conclavev1.CallRequest{Verb: verb, Path: path}
+	if in != nil {
+		if request.Input, err = json.Marshal(in); err != nil {
+			return err
+		}
+	}
+	response, err := cluster.Generic().Call(c.Context(), request)
+	if cli.ShowWarnings(c, response); err != nil || out == nil {
 		return err
 	}
-	return json.Unmarshal(response, out)
+	return json.Unmarshal(response.Output, out)
 }
 
 func enableCommand() *cobra.Command {
