@@ -58,6 +58,12 @@ func New(r *peerv1.CopyRecord) Record {
 	return Record{Digest(r.Key) + Digest(r.Owner, r.Store, r.Location, r.Name, r.Field, r.RemoteId), r}
 }
 
+// original reports whether the ID is not one that the owner gives to the copies that it creates.
+func (r Record) original() bool {
+	created := New(&peerv1.CopyRecord{Key: r.Key, Owner: r.Owner, Store: r.Store, Location: r.Location, Name: r.Name, Field: r.Field})
+	return r.Owner == "" || r.ID != created.ID
+}
+
 // Load returns a record whose Key is empty if there is none.
 func Load(tx *state.Tx, id string) (Record, error) {
 	r, err := state.Read(tx, Prefix+id, new(peerv1.CopyRecord))

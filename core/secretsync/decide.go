@@ -98,7 +98,7 @@ func (y Sync) decideTakeOver(t *task, remote *destination.Remote) verdict {
 	case !remote.Has(*t.value):
 		return verdict{takeOver, "its value will change"}
 	}
-	return verdict{action: takeOver}
+	return verdict{takeOver, "its value stays the same"}
 }
 
 // decideUntagged is for a secret in the store that lacks the sync's tag. In Azure, any write
@@ -114,5 +114,5 @@ func (y Sync) decideUntagged(t *task, remote *destination.Remote) verdict {
 	case remote.Deleted:
 		return verdict{copies.Conflict, "a deleted secret that the sync did not create blocks the name"}
 	}
-	return verdict{copies.Conflict, "the sync did not create the secret with this name; import it and use --take-over, or choose another prefix"}
+	return verdict{copies.Conflict, "the sync did not create the secret with this name; once it is imported, use --take-over; or choose another prefix"}
 }

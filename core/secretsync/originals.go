@@ -46,7 +46,11 @@ func (s *Store) copyRoutes() []engine.Route {
 
 func listCopies(_ context.Context, call *engine.Call, in *conclavev1.SecretCopiesRequest) (*conclavev1.SecretCopies, error) {
 	out, limit := new(conclavev1.SecretCopies), int(min(cmp.Or(in.Limit, maxListed), maxListed))
-	for c, err := range copies.Select(state.Whole(call.Tx).View, in) {
+	v := state.Whole(call.Tx).View
+	if in.Sync != "" && v.Index(copies.SyncsPrefix+in.Sync) == nil {
+		return nil, errNone
+	}
+	for c, err := range copies.Select(v, in) {
 		if err != nil {
 			return nil, err
 		}

@@ -62,7 +62,7 @@ func (s *Store) planned(ctx context.Context, call *engine.Call, in *conclavev1.S
 		return nil, nil, err
 	}
 	if in.TakeOver {
-		y.Settings.TakeOver = sequenceOf(tx.View)
+		y.Settings.TakeOver, y.TakeOverEnded = sequenceOf(tx.View), false
 	}
 	out := &conclavev1.SyncPlan{TakeOver: y.Settings.TakeOver}
 	c, err := s.inspect(call, y)
@@ -70,6 +70,9 @@ func (s *Store) planned(ctx context.Context, call *engine.Call, in *conclavev1.S
 		return c, out, err
 	}
 	found, err := c.review()
+	if err == nil {
+		err = c.checkAccount(ctx, call)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -184,7 +187,7 @@ func (y Sync) step(ctx context.Context, l link, t *task) (step *conclavev1.SyncP
 	}
 	step = &conclavev1.SyncPlan_Step{Action: v.action, Path: t.path, Name: t.Name, Detail: v.detail}
 	if v.action == takeOver && y.Settings.Field != "" && t.Field != y.Settings.Field {
-		step.Detail = strings.TrimPrefix(step.Detail+"; --field does not apply, so it receives the same fields as before", "; ")
+		step.Detail += "; --field does not apply, so it receives the same fields as before"
 	}
 	if v.action == copies.Current || v.action == forget || v.action == release {
 		step.Action = "none"

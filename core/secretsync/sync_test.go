@@ -172,6 +172,31 @@ func TestTakeOverReachesOnlyWhatThePlanShowed(t *testing.T) {
 	})
 }
 
+func TestTakeOverSkipsASecretThatIsSelectedLater(t *testing.T) {
+	t.Parallel()
+	f := setUp(t, destinationtest.AWS(t))
+	f.imported("a", "a", "1")
+	f.imported("unlabeled", "unlabeled", "1")
+	f.putIn("", "app/unlabeled", "1")
+	in, actions := f.settings(), ""
+	if actions, in.TakeOver = f.plan(&conclavev1.SyncPlanRequest{Sync: in, TakeOver: true}); actions != "take-over" {
+		t.Errorf("the plan is %q", actions)
+	}
+	f.add(in)
+	f.await("current current:1")
+	f.failOver()
+	f.put("unlabeled", "2")
+	f.await("degraded conflict:1 current:1")
+	f.expect("unlabeled", "1")
+
+	if actions, in.TakeOver = f.plan(&conclavev1.SyncPlanRequest{TakeOver: true}); !strings.Contains(actions, "take-over") {
+		t.Errorf("the second plan is %q", actions)
+	}
+	f.add(in)
+	f.await("current current:2")
+	f.expect("unlabeled", "2")
+}
+
 func TestOriginalStringFollowsRawBytes(t *testing.T) {
 	eachStore(t, func(f *fixture) {
 		f.imported("a", "legacy", "1")
@@ -337,6 +362,7 @@ func TestCredentialsOfAnotherAccountAreRejected(t *testing.T) {
 	other := f.settings()
 	other.Destination = destinationtest.AWS(t).Settings
 	f.rejects("sys/sync/out", other, "do not find the existing copies")
+	f.rejects("sys/sync/out/plan", &conclavev1.SyncPlanRequest{Sync: other}, "do not find the existing copies")
 
 	f.store.Intercept(t, func(_ http.ResponseWriter, _ *http.Request, forward func()) { forward() })
 	f.add(f.settings()) // another endpoint of the same account

@@ -116,9 +116,13 @@ func (y Sync) newCopy(key, name, field string) copies.Record {
 	})
 }
 
+// takingOver is true during the first pass only. A secret that is selected later, such as by a new
+// label, was not in the plan.
+func (y Sync) takingOver() bool { return y.Settings.TakeOver != 0 && !y.TakeOverEnded }
+
 // takesOver reports whether a copy is unmanaged, and was so when the author saw the plan.
 func (y Sync) takesOver(r copies.Record) bool {
-	return r.Sync == "" && r.Exists && r.Sequence <= y.Settings.TakeOver &&
+	return y.takingOver() && r.Sync == "" && r.Exists && r.Sequence <= y.Settings.TakeOver &&
 		r.Store == y.Settings.Destination.Store && strings.EqualFold(r.Location, y.Location())
 }
 
@@ -169,8 +173,8 @@ func partsOf(value *conclavev1.Value) map[string]content.Value {
 	return parts
 }
 
-// partIn returns the value of a copy. An imported string must be rewritten as raw bytes to get a
-// class, and its original stays a string.
+// partIn returns the value of a copy. If an imported string is rewritten as raw bytes, its original
+// stays a string.
 func (t *task) partIn(parts map[string]content.Value) (value content.Value, ok bool) {
 	if whole := parts[""]; t.Sequence > 0 && t.Field == content.Field && whole.Binary && utf8.Valid(whole.Data) {
 		return content.Value{Data: whole.Data}, true

@@ -694,7 +694,9 @@ type SecretCopy struct {
 	// The version of the secret that was last copied or imported. It is 0 for KV version 1.
 	Version uint32 `protobuf:"varint,10,opt,name=version,proto3" json:"version,omitempty"`
 	// When the value was last copied or imported.
-	Written       *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=written,proto3" json:"written,omitempty"`
+	Written *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=written,proto3" json:"written,omitempty"`
+	// Whether the copy was imported or taken over, and not created by its sync.
+	Original      bool `protobuf:"varint,12,opt,name=original,proto3" json:"original,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -804,6 +806,13 @@ func (x *SecretCopy) GetWritten() *timestamppb.Timestamp {
 		return x.Written
 	}
 	return nil
+}
+
+func (x *SecretCopy) GetOriginal() bool {
+	if x != nil {
+		return x.Original
+	}
+	return false
 }
 
 // SecretCopiesRequest selects copies.
@@ -1235,7 +1244,7 @@ const file_conclave_v1_sync_proto_rawDesc = "" +
 	"\x10SyncCheckRequest\x12\x16\n" +
 	"\x06repair\x18\x01 \x01(\bR\x06repair\"8\n" +
 	"\x11SyncRemoveRequest\x12#\n" +
-	"\rdelete_copies\x18\x01 \x01(\bR\fdeleteCopies\"\xd4\x02\n" +
+	"\rdelete_copies\x18\x01 \x01(\bR\fdeleteCopies\"\xf0\x02\n" +
 	"\n" +
 	"SecretCopy\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
@@ -1249,7 +1258,8 @@ const file_conclave_v1_sync_proto_rawDesc = "" +
 	"\x06detail\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x12\x18\n" +
 	"\aversion\x18\n" +
 	" \x01(\rR\aversion\x124\n" +
-	"\awritten\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\awritten\"{\n" +
+	"\awritten\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\awritten\x12\x1a\n" +
+	"\boriginal\x18\f \x01(\bR\boriginal\"{\n" +
 	"\x13SecretCopiesRequest\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +
 	"\x04sync\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04sync\x12\x1a\n" +

@@ -47,9 +47,11 @@ type SyncRecord struct {
 	Paused      string `protobuf:"bytes,12,opt,name=paused,proto3" json:"paused,omitempty"`
 	SuspendedBy string `protobuf:"bytes,13,opt,name=suspended_by,json=suspendedBy,proto3" json:"suspended_by,omitempty"`
 	// When the last check for drift ended; 0 requests one.
-	Checked       int64                 `protobuf:"varint,14,opt,name=checked,proto3" json:"checked,omitempty"`
-	Repair        bool                  `protobuf:"varint,15,opt,name=repair,proto3" json:"repair,omitempty"`
-	Removal       *v1.SyncRemoveRequest `protobuf:"bytes,16,opt,name=removal,proto3" json:"removal,omitempty"`
+	Checked int64                 `protobuf:"varint,14,opt,name=checked,proto3" json:"checked,omitempty"`
+	Repair  bool                  `protobuf:"varint,15,opt,name=repair,proto3" json:"repair,omitempty"`
+	Removal *v1.SyncRemoveRequest `protobuf:"bytes,16,opt,name=removal,proto3" json:"removal,omitempty"`
+	// The first pass is complete, so the take-over adopts no more originals.
+	TakeOverEnded bool `protobuf:"varint,17,opt,name=take_over_ended,json=takeOverEnded,proto3" json:"take_over_ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -194,6 +196,13 @@ func (x *SyncRecord) GetRemoval() *v1.SyncRemoveRequest {
 		return x.Removal
 	}
 	return nil
+}
+
+func (x *SyncRecord) GetTakeOverEnded() bool {
+	if x != nil {
+		return x.TakeOverEnded
+	}
+	return false
 }
 
 // CopyRecord is a copy of a secret in another store. Times are in Unix seconds.
@@ -396,7 +405,7 @@ var File_peer_v1_sync_proto protoreflect.FileDescriptor
 
 const file_peer_v1_sync_proto_rawDesc = "" +
 	"\n" +
-	"\x12peer/v1/sync.proto\x12\apeer.v1\x1a\x16conclave/v1/sync.proto\x1a\x14peer/v1/author.proto\x1a\x15peer/v1/records.proto\"\x83\x04\n" +
+	"\x12peer/v1/sync.proto\x12\apeer.v1\x1a\x16conclave/v1/sync.proto\x1a\x14peer/v1/author.proto\x1a\x15peer/v1/records.proto\"\xab\x04\n" +
 	"\n" +
 	"SyncRecord\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.conclave.v1.SecretSyncR\bsettings\x12\x14\n" +
@@ -419,7 +428,8 @@ const file_peer_v1_sync_proto_rawDesc = "" +
 	"\fsuspended_by\x18\r \x01(\tR\vsuspendedBy\x12\x18\n" +
 	"\achecked\x18\x0e \x01(\x03R\achecked\x12\x16\n" +
 	"\x06repair\x18\x0f \x01(\bR\x06repair\x128\n" +
-	"\aremoval\x18\x10 \x01(\v2\x1e.conclave.v1.SyncRemoveRequestR\aremoval\"\xe8\x03\n" +
+	"\aremoval\x18\x10 \x01(\v2\x1e.conclave.v1.SyncRemoveRequestR\aremoval\x12&\n" +
+	"\x0ftake_over_ended\x18\x11 \x01(\bR\rtakeOverEnded\"\xe8\x03\n" +
 	"\n" +
 	"CopyRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

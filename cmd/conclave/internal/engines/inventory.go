@@ -76,7 +76,7 @@ func inventoryTable(all *conclavev1.Inventory) cli.Table {
 		}
 		return cli.FormatTime(t.AsTime())
 	}
-	t := cli.NewTable("PATH", "KIND", "CLASS", "OWNER", "ENVIRONMENT", "SENSITIVITY", "CHANGED", "EXPIRES", "STATE")
+	t := cli.NewTable("PATH", "KIND", "CLASS", "OWNER", "ENVIRONMENT", "SENSITIVITY", "CHANGED", "EXPIRES", "STATE", "COPY")
 	for _, e := range all.Credentials {
 		var state []string
 		if e.Compromised != nil {
@@ -88,7 +88,11 @@ func inventoryTable(all *conclavev1.Inventory) cli.Table {
 		if e.Deleted && !e.Revoked {
 			state = append(state, "deleted")
 		}
-		t.Add(e.Path, e.Kind, e.Class, e.Owner, e.Environment, e.Sensitivity, when(e.Changed), when(e.Expires), strings.Join(state, ", "))
+		place := ""
+		if e.Kind == "copy" { // its path is only an ID
+			place = e.Holder
+		}
+		t.Add(e.Path, e.Kind, e.Class, e.Owner, e.Environment, e.Sensitivity, when(e.Changed), when(e.Expires), strings.Join(state, ", "), place)
 	}
 	return t
 }

@@ -3,6 +3,7 @@ package sync
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -53,6 +54,8 @@ func (c invocation) copies(in *conclavev1.SecretCopiesRequest) (all []*conclavev
 	return all, nil
 }
 
+var copyID = regexp.MustCompile(`^[0-9a-f]{48}$`)
+
 func forgetCommand() *cobra.Command {
 	return cli.WithYes(&cobra.Command{
 		Use: "forget ID...", Short: "Remove the records of copies that you have deleted", Args: cli.Positional("ID..."),
@@ -60,6 +63,11 @@ func forgetCommand() *cobra.Command {
 does not contact a store. "conclave sync copies" shows the IDs.`,
 		Example: `  conclave sync forget "$ID"`,
 		RunE: func(c *cobra.Command, ids []string) error {
+			for _, id := range ids {
+				if !copyID.MatchString(id) {
+					return cli.Usagef("%q is not the ID of a copy; see the column ID of `conclave sync copies`", id)
+				}
+			}
 			if err := cli.Confirm(c, "Rotations, break-glass orders and reports will no longer include these copies."); err != nil {
 				return err
 			}

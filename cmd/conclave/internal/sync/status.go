@@ -100,6 +100,12 @@ func (c invocation) showStatus(name string, wait bool) error {
 	if s.State == "degraded" || s.State == "removing" {
 		text = append(text, c.troubles(name))
 	}
+	switch {
+	case s.State == "paused":
+		text = append(text, cli.Linef("Run `conclave sync resume %s` to continue.", s.Name))
+	case s.State == "degraded" && s.Copies["drifted"] > 0:
+		text = append(text, cli.Linef("Run `conclave sync check %s --repair` to overwrite the drifted copies.", s.Name))
+	}
 	if len(s.NotCovered) > 0 {
 		text = append(text, cli.Line(strings.Join(s.NotCovered, "\n")))
 	}

@@ -138,6 +138,7 @@ func (c invocation) remove(name string, in *conclavev1.SyncRemoveRequest) error 
 	effect := "stops updating"
 	if in.DeleteCopies {
 		effect = "deletes"
+		c.warnOfDeletion(status.Sync.Destination.Store, before)
 	}
 	if err := cli.Confirm(c.Command, "This removes the sync %s, and %s its copies in %s (%d).", name, effect, status.Location, len(before)); err != nil {
 		return err
@@ -158,4 +159,22 @@ func (c invocation) remove(name string, in *conclavev1.SyncRemoveRequest) error 
 	}
 	left := len(slices.DeleteFunc(after, func(x *conclavev1.SecretCopy) bool { return !managed[x.Id] }))
 	return cli.Show(c.Command, map[string]any{"name": name, "unmanaged": left}, cli.Linef("Removed the sync %s. Copies that remain in the store: %d.", name, left))
+}
+
+var recovery = map[string]string{
+	"aws":       "AWS can restore a deleted secret for 30 days.",
+	"azure":     "Azure can recover a deleted secret during the retention period of the key vault.",
+	"infisical": "Infisical deletes secrets immediately.",
+}
+
+// warnOfDeletion names the originals, because their readers may not know about the sync.
+func (c invocation) warnOfDeletion(store string, all []*conclavev1.SecretCopy) {
+	originals := slices.DeleteFunc(slices.Clone(all), func(x *conclavev1.SecretCopy) bool { return !x.Original || x.State == "conflict" })
+	if len(originals) > 0 {
+		c.PrintErrf("This also deletes %s that the sync took over:\n", cli.Plural(len(originals), "original"))
+	}
+	for _, x := range originals {
+		c.PrintErrf("  %s\n", cli.Printable(x.Name))
+	}
+	c.PrintErrln(recovery[store])
 }
