@@ -61,8 +61,8 @@ type secret struct {
 	originals           []original
 	// omitted are the parts that value lacks.
 	omitted []Left
-	// prepared is the metadata that the destination has before its first version, or nil.
-	prepared *conclavev1.Metadata
+	// existing is the metadata that the destination already has, or nil.
+	existing *conclavev1.Metadata
 }
 
 // original is an element of sys/copies/imported.
@@ -87,7 +87,7 @@ func single(value content.Value, o original) *secret {
 type Options struct {
 	// Destination is a mount or a directory in it, such as "secret/aws".
 	Destination string
-	// Owner and Environment label new secrets.
+	// Owner and Environment label the imported secrets that lack these labels.
 	Owner, Environment string
 	DryRun             bool
 	// Progress, if set, is called after each entry, by one goroutine at a time.
@@ -100,8 +100,21 @@ type Report struct {
 	Updated map[string]int `json:"updated"`
 	Present map[string]int `json:"present"`
 	Left    []Left         `json:"left"`
+	// Changes are the secrets that Copied and Updated count.
+	Changes []Change `json:"changes"`
+	// LabelsKept counts the secrets that did not get a label of the options.
+	LabelsKept int `json:"labels_kept"`
 	// NotCovered is what the import does not look at.
 	NotCovered string `json:"not_covered"`
+}
+
+// Change is a write to a secret.
+type Change struct {
+	// Action is "create", "update" or "label".
+	Action string `json:"action"`
+	// Name is that in the store, and Path that in the cluster.
+	Name string `json:"name"`
+	Path string `json:"path"`
 }
 
 // Secrets is the only kind that a report counts.
@@ -130,7 +143,10 @@ type importer struct {
 // has not begun.
 func Run(ctx context.Context, from *Source, to *client.Client, o Options) (*Report, error) {
 	i := &importer{Options: o, from: from, to: to, kv: conclavev1.NewKVClient(to.Conn())}
-	i.report = Report{Copied: map[string]int{}, Updated: map[string]int{}, Present: map[string]int{}, Left: []Left{}, NotCovered: from.notCovered}
+	i.report = Report{
+		Copied: map[string]int{}, Updated: map[string]int{}, Present: map[string]int{},
+		Left: []Left{}, Changes: []Change{}, NotCovered: from.notCovered,
+	}
 	if err := i.findMount(ctx); err != nil {
 		return nil, err
 	}
@@ -152,6 +168,7 @@ func Run(ctx context.Context, from *Source, to *client.Client, o Options) (*Repo
 	slices.SortFunc(i.report.Left, func(a, b Left) int {
 		return cmp.Or(strings.Compare(a.Path, b.Path), strings.Compare(a.Reason, b.Reason))
 	})
+	slices.SortFunc(i.report.Changes, func(a, b Change) int { return strings.Compare(a.Path, b.Path) })
 	return &i.report, err
 }
 

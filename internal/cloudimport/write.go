@@ -47,23 +47,54 @@ func (i *importer) importOne(ctx context.Context, e entry) error {
 		return err
 	}
 	metadata, unfit := i.metadataOf(s, current)
-	counts := i.report.Present
-	if !same {
-		if err := i.put(ctx, path, s, metadata, current); err != nil {
-			return err
-		}
-		if counts = i.report.Copied; current > 0 {
-			counts = i.report.Updated
-		}
+	action, err := i.write(ctx, path, s, metadata, current, same)
+	if err != nil {
+		return err
 	}
 	if len(unfit) > 0 {
 		i.leave(Left{e.name, "the value is imported, but not this metadata, which is empty or exceeds a limit: " + strings.Join(unfit, ", ")})
 	}
 	i.addOriginals(path, s, true)
+	kept := func(given, existing, written string) bool {
+		return given != written && !strings.EqualFold(given, existing)
+	}
+	i.count(Change{action, e.name, i.mount + "/" + path},
+		kept(i.Owner, s.existing.GetOwner(), metadata.GetOwner()) || kept(i.Environment, s.existing.GetEnvironment(), metadata.GetEnvironment()))
+	return nil
+}
+
+// write returns the action of a Change, which is empty if there is nothing to write.
+func (i *importer) write(ctx context.Context, path string, s *secret, m *conclavev1.Metadata, current uint32, same bool) (action string, err error) {
+	switch {
+	case current == 0:
+		return "create", i.put(ctx, path, s, m, current)
+	case !same:
+		return "update", i.put(ctx, path, s, m, current)
+	case m.Owner == nil && m.Environment == nil:
+		return "", nil
+	case !i.DryRun:
+		labels := &conclavev1.Metadata{Owner: m.Owner, Environment: m.Environment}
+		_, err = i.kv.WriteMetadata(ctx, &conclavev1.WriteMetadataRequest{Mount: i.mount, Path: path, Metadata: labels})
+	}
+	return "label", err
+}
+
+func (i *importer) count(c Change, labelsKept bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	counts[Secrets]++
-	return nil
+	if labelsKept {
+		i.report.LabelsKept++
+	}
+	switch c.Action {
+	case "":
+		i.report.Present[Secrets]++
+		return
+	case "create":
+		i.report.Copied[Secrets]++
+	default:
+		i.report.Updated[Secrets]++
+	}
+	i.report.Changes = append(i.report.Changes, c)
 }
 
 // addOriginals omits a version that was not imported, so that no take-over overwrites it.
@@ -99,12 +130,13 @@ func (i *importer) check(path string, value *conclavev1.Value) error {
 func (i *importer) compare(ctx context.Context, path string, s *secret) (current uint32, same bool, err error) {
 	stored, err := i.kv.Get(ctx, &conclavev1.GetRequest{Mount: i.mount, Path: path})
 	if errors.Is(err, client.ErrNotFound) {
-		s.prepared, err = i.checkUnused(ctx, path)
+		s.existing, err = i.checkUnused(ctx, path)
 		return 0, false, err
 	}
 	if err != nil {
 		return 0, false, err
 	}
+	s.existing = stored.Metadata
 	current, custom := stored.Version.Version, stored.Metadata.GetCustomMetadata().GetFields()
 	switch {
 	case proto.Equal(stored.Value, s.value):
@@ -178,10 +210,11 @@ func (i *importer) metadataOf(s *secret, current uint32) (m *conclavev1.Metadata
 	if !s.expires.IsZero() {
 		m.Expires = timestamppb.New(s.expires)
 	}
-	if current == 0 && s.prepared.GetOwner() == "" {
+	imported := current == 0 || s.existing.GetCustomMetadata().GetFields()[content.OriginKey] == s.marker()
+	if imported && s.existing.GetOwner() == "" {
 		m.Owner = unlessEmpty(i.Owner)
 	}
-	if current == 0 && s.prepared.GetEnvironment() == "" {
+	if imported && s.existing.GetEnvironment() == "" {
 		m.Environment = unlessEmpty(i.Environment)
 	}
 	return m, unfit
