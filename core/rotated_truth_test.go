@@ -156,6 +156,21 @@ func TestAResponseThatCannotBeReadPromotesNothing(t *testing.T) {
 	}
 }
 
+// Clients of AWS would get raw bytes as SecretBinary.
+func TestWebhookKeepsAPlainString(t *testing.T) {
+	t.Parallel()
+	s, service := rotatedBy(t, "", func(w http.ResponseWriter, _ stepRequest) { _, _ = io.WriteString(w, `{"pending": "issued"}`) })
+	s.must(engine.Write, "secret/data/key", &conclavev1.PutRequest{Value: &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte(`{"value":"old"}`)}}})
+	s.op(engine.Write, "sys/rotation/rotate/secret/key", "")
+	s.awaitStep("key", "grace")
+	if got := s.must(engine.Read, "secret/data/key", new(conclavev1.GetRequest)).(*conclavev1.GetResponse).Value; string(got.GetObject()) != `{"value":"issued"}` {
+		t.Errorf("the new value is %v", got)
+	}
+	if set := service.all()[1].body; !strings.Contains(set, `"current":"old","pending":"issued"`) {
+		t.Errorf("the service got %s", set)
+	}
+}
+
 // A repeated create step had the same webhook-id and another value, and steps had no type.
 func TestARepeatedStepIsTheSameRequest(t *testing.T) {
 	t.Parallel()

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/object"
 	"github.com/conclave-secrets/conclave/internal/queue"
@@ -84,7 +85,8 @@ func (t *turn) ask(o *order) error {
 	if err != nil {
 		return err
 	}
-	r := request{ID: t.r.Id, Sequence: t.r.Sequence, Step: t.requestStep(), Namespace: namespace, Path: t.Path, Compromised: t.r.Compromised, Current: textOf(current)}
+	o.plain = t.Class != conclavev1.Class_CLASS_UNSPECIFIED && isPlain(current.GetObject())
+	r := request{ID: t.r.Id, Sequence: t.r.Sequence, Step: t.requestStep(), Namespace: namespace, Path: t.Path, Compromised: t.r.Compromised, Current: o.textOf(current)}
 	if epoch := t.tx.View.Revision().Epoch; r.Sequence == 0 || r.Sequence>>40 != epoch {
 		r.Sequence = epoch<<40 + t.tx.View.RevisionOf(t.record())
 	}
@@ -101,7 +103,7 @@ func (t *turn) ask(o *order) error {
 			o.webhook = ""
 			return nil
 		}
-		r.Former = textOf(former)
+		r.Former = o.textOf(former)
 	} else {
 		if o.result.value, err = values.Pending(call); err != nil {
 			return err
@@ -109,7 +111,7 @@ func (t *turn) ask(o *order) error {
 		if o.result.value == nil && (t.r.Step == stepSet || t.r.Step == stepTest) {
 			o.failure = fault.New(fault.Precondition, "the new value was lost: the secret was removed and written again during the rotation")
 		}
-		r.Pending = textOf(o.result.value)
+		r.Pending = o.textOf(o.result.value)
 	}
 	// Requests with the same ID have the same body.
 	r.Type, o.key = "rotation.step."+r.Step, fmt.Sprintf("%s-%s-%x-%d", r.ID, r.Step, r.Sequence, t.Version)
@@ -192,6 +194,8 @@ func (o *order) readValue(body []byte) (response, error) {
 		Base64 []byte `json:"base64"`
 	}
 	switch text, isText := object.Text(made); {
+	case isText && o.plain:
+		return response{value: content.Object(map[string]string{content.Field: string(text)})}, nil
 	case isText:
 		return response{value: &conclavev1.Value{Kind: &conclavev1.Value_Binary{Binary: text}}}, nil
 	case made[0] != '{':
@@ -215,10 +219,20 @@ func (o *order) readResidue(body []byte) (response, error) {
 	return response{acceptedUntil: until.Unix()}, nil
 }
 
+func isPlain(doc []byte) (ok bool) {
+	if object.Check(doc) == nil {
+		_, ok = content.Unwrap(doc)
+	}
+	return ok
+}
+
 // textOf writes a value as JSON.
-func textOf(v *conclavev1.Value) json.RawMessage {
+func (o *order) textOf(v *conclavev1.Value) json.RawMessage {
 	switch v := v.GetKind().(type) {
 	case *conclavev1.Value_Object:
+		if o.plain && isPlain(v.Object) {
+			return object.Get(v.Object, content.Field)
+		}
 		return v.Object
 	case *conclavev1.Value_Binary:
 		var text any = string(v.Binary)

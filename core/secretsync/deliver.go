@@ -52,8 +52,6 @@ type outcome struct {
 	rejected bool
 	// behind says that a copy is not current.
 	behind bool
-	// unrecorded says that a copy may not be on record as one of the sync yet.
-	unrecorded bool
 }
 
 // reconcile makes the copies of one secret agree with it.
@@ -74,16 +72,15 @@ func (w *worker) reconcile(ctx context.Context, name string, l *line) (o outcome
 	}
 	if err != nil {
 		w.warn(ctx, err)
-		return outcome{failed: true, behind: true, unrecorded: true}
+		return outcome{failed: true, behind: true}
 	}
 	o.rejected = len(tasks) > 0
 	for _, t := range tasks {
 		err := w.perform(ctx, t, l)
 		if err == errOutdated {
-			return outcome{failed: true, unrecorded: true}
+			return outcome{failed: true}
 		}
 		o.failed = o.failed || err != nil
-		o.unrecorded = o.unrecorded || err != nil && t.stored.Sync == ""
 		o.rejected = o.rejected && err != nil && !fault.Is(err, fault.Unavailable)
 		o.behind = o.behind || err != nil || t.stored.Sync != "" && t.State != copies.Current
 		if t.verdict == nil {

@@ -79,7 +79,7 @@ func (c *scope) summarize(found *survey, counts map[string]uint32) (summary, det
 		return "paused", c.Paused
 	case counts[copies.Blocked]+counts[copies.Drifted]+counts[copies.Conflict]+counts[copies.Failed] > 0:
 		return "degraded", ""
-	case counts[copies.Pending] > 0 || c.Checked == 0 || c.takingOver():
+	case counts[copies.Pending] > 0 || c.Checked == 0:
 		return "syncing", ""
 	}
 	return "current", ""

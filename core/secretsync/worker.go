@@ -174,8 +174,6 @@ func (w *worker) tick(ctx context.Context) {
 	w.retryDue(c.now)
 	switch permissions := c.permissions(); {
 	case !w.sweep.idle():
-	case c.takingOver() && !w.swept.IsZero() && w.allRecorded():
-		w.warn(ctx, w.write(ctx, (*scope).finishTakeOver))
 	case permissions != w.permissions || time.Since(w.swept) >= sweeps:
 		w.permissions, w.swept = permissions, time.Now()
 		w.sweep.add(w.notFailing(c.tx.View)...)
@@ -236,20 +234,6 @@ func (c *scope) permissions() string {
 		}
 	}
 	return fmt.Sprint(parts)
-}
-
-func (w *worker) allRecorded() bool {
-	for _, t := range w.troubles {
-		if t.unrecorded {
-			return false
-		}
-	}
-	return true
-}
-
-func (c *scope) finishTakeOver() error {
-	c.TakeOverEnded = true
-	return c.save(c.tx)
 }
 
 func (c *scope) finishCheck() error {

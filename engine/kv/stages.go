@@ -160,6 +160,9 @@ func propose(call *engine.Call, value *conclavev1.Value, r engine.Rotation) erro
 	if err != nil {
 		return err
 	}
+	if err := e.checkPlain(e.class(), class.Value{Object: kind == object, Data: b}); err != nil {
+		return err
+	}
 	b = e.trim(kind, b)
 	if err := e.classify(kind, b, false); err != nil {
 		return err

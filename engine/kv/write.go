@@ -105,9 +105,25 @@ func (e *edit) trim(kind kind, value []byte) []byte {
 	return class.Trim(conclavev1.Class(e.index.Class), class.Value{Object: kind == object, Data: value})
 }
 
+// checkPlain rejects a write after which rotations would no longer replace a plain string.
+func (e *edit) checkPlain(before conclavev1.Class, value class.Value) error {
+	if before == conclavev1.Class_CLASS_UNSPECIFIED || len(e.versions) == 0 {
+		return nil
+	}
+	current, err := e.valueAt(len(e.versions) - 1)
+	if err == nil && class.Extends(e.class(), current, value) {
+		return fault.New(fault.Invalid, `this secret is a plain string in the field "value"; replace that field instead of adding another`)
+	}
+	return err
+}
+
 // write adds a version once it fits the secret's metadata, as changed by meta.
 func (e *edit) write(kind kind, value []byte, meta *conclavev1.Metadata) (*conclavev1.PutResponse, error) {
+	before := e.class()
 	if err := e.describe(meta); err != nil {
+		return nil, err
+	}
+	if err := e.checkPlain(before, class.Value{Object: kind == object, Data: value}); err != nil {
 		return nil, err
 	}
 	value = e.trim(kind, value)

@@ -75,7 +75,7 @@ func newKey(present Value) (string, error) {
 	old, _ := present.plain().word("key")
 	if isKeySize(len(old)) && !isKeyText(old) {
 		if present.Object {
-			return "", invalid("a JSON object cannot hold raw key bytes: store the key in hex or base64")
+			return "", invalid("a string cannot hold random key bytes: store the key in hex or base64")
 		}
 		return string(random(len(old))), nil
 	}

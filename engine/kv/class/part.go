@@ -43,6 +43,9 @@ func part(c conclavev1.Class, v Value) []byte {
 // Same reports whether a value has the secret part of an earlier one. Adding a field to an object
 // replaces nothing.
 func Same(c conclavev1.Class, earlier, v Value) bool {
+	if Extends(c, earlier, v) {
+		return true
+	}
 	if a, b := part(c, earlier), part(c, v); a != nil || b != nil || !earlier.Object || !v.Object {
 		return bytes.Equal(a, b) && (a != nil || earlier.Object == v.Object)
 	}

@@ -1,6 +1,10 @@
 package class
 
-import "github.com/conclave-secrets/conclave/internal/cloud/content"
+import (
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/cloud/content"
+	"github.com/conclave-secrets/conclave/internal/object"
+)
 
 // plain returns a plain string, as imports and AWS clients store it, as raw bytes. It returns any
 // other value unchanged.
@@ -21,4 +25,11 @@ func (v Value) rewrite(change func(Value) (Value, error)) (Value, error) {
 		return changed, err
 	}
 	return v.with(map[string]string{content.Field: string(changed.Data)})
+}
+
+// Extends reports whether a value keeps an earlier plain string, and adds fields. Its class would
+// then look at another field, while the string stays in use.
+func Extends(c conclavev1.Class, earlier, v Value) bool {
+	return c != conclavev1.Class_CLASS_UNSPECIFIED && earlier.Object && !earlier.plain().Object &&
+		v.plain().Object && object.Keeps(earlier.Data, v.Data)
 }

@@ -45,6 +45,15 @@ func TestRotatedPlainStringStaysOne(t *testing.T) {
 	}
 }
 
+func TestAddedFieldDoesNotReplaceAPlainString(t *testing.T) {
+	t.Parallel()
+	for doc, want := range map[string]bool{`{"value":"old","password":"new"}`: true, `{"password":"old"}`: true, `{"password":"new"}`: false} {
+		if got := Same(conclavev1.Class_CLASS_PASSWORD, plainString("old"), Value{Object: true, Data: []byte(doc)}); got != want {
+			t.Errorf("%s: got %t", doc, got)
+		}
+	}
+}
+
 func TestPlainConnectionStringIsTrimmed(t *testing.T) {
 	t.Parallel()
 	if got := Trim(conclavev1.Class_CLASS_DB_CREDENTIAL, plainString("postgres://db\n")); string(got) != `{"value":"postgres://db"}` {
