@@ -87,7 +87,7 @@ func single(value content.Value, o original) *secret {
 type Options struct {
 	// Destination is a mount or a directory in it, such as "secret/aws".
 	Destination string
-	// Owner and Environment label the imported secrets that lack these labels.
+	// Owner and Environment label new secrets.
 	Owner, Environment string
 	DryRun             bool
 	// Progress, if set, is called after each entry, by one goroutine at a time.
@@ -110,7 +110,7 @@ type Report struct {
 
 // Change is a write to a secret.
 type Change struct {
-	// Action is "create", "update" or "label".
+	// Action is "create" or "update".
 	Action string `json:"action"`
 	// Name is that in the store, and Path that in the cluster.
 	Name string `json:"name"`

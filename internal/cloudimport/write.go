@@ -47,9 +47,14 @@ func (i *importer) importOne(ctx context.Context, e entry) error {
 		return err
 	}
 	metadata, unfit := i.metadataOf(s, current)
-	action, err := i.write(ctx, path, s, metadata, current, same)
-	if err != nil {
-		return err
+	action := ""
+	if !same {
+		if err := i.put(ctx, path, s, metadata, current); err != nil {
+			return err
+		}
+		if action = "create"; current > 0 {
+			action = "update"
+		}
 	}
 	if len(unfit) > 0 {
 		i.leave(Left{e.name, "the value is imported, but not this metadata, which is empty or exceeds a limit: " + strings.Join(unfit, ", ")})
@@ -63,22 +68,7 @@ func (i *importer) importOne(ctx context.Context, e entry) error {
 	return nil
 }
 
-// write returns the action of a Change, which is empty if there is nothing to write.
-func (i *importer) write(ctx context.Context, path string, s *secret, m *conclavev1.Metadata, current uint32, same bool) (action string, err error) {
-	switch {
-	case current == 0:
-		return "create", i.put(ctx, path, s, m, current)
-	case !same:
-		return "update", i.put(ctx, path, s, m, current)
-	case m.Owner == nil && m.Environment == nil:
-		return "", nil
-	case !i.DryRun:
-		labels := &conclavev1.Metadata{Owner: m.Owner, Environment: m.Environment}
-		_, err = i.kv.WriteMetadata(ctx, &conclavev1.WriteMetadataRequest{Mount: i.mount, Path: path, Metadata: labels})
-	}
-	return "label", err
-}
-
+// count takes a change without an action for a secret that is already present.
 func (i *importer) count(c Change, labelsKept bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -210,11 +200,10 @@ func (i *importer) metadataOf(s *secret, current uint32) (m *conclavev1.Metadata
 	if !s.expires.IsZero() {
 		m.Expires = timestamppb.New(s.expires)
 	}
-	imported := current == 0 || s.existing.GetCustomMetadata().GetFields()[content.OriginKey] == s.marker()
-	if imported && s.existing.GetOwner() == "" {
+	if current == 0 && s.existing.GetOwner() == "" {
 		m.Owner = unlessEmpty(i.Owner)
 	}
-	if imported && s.existing.GetEnvironment() == "" {
+	if current == 0 && s.existing.GetEnvironment() == "" {
 		m.Environment = unlessEmpty(i.Environment)
 	}
 	return m, unfit

@@ -43,8 +43,8 @@ func importing(c *cobra.Command, open func(http.RoundTripper) (*cloudimport.Sour
 	}
 	flags := c.Flags()
 	flags.StringVar(&caFile, "ca-cert", "", "CA certificate `file` of the source")
-	flags.StringVar(&o.Owner, "owner", "", "owner label for secrets that have none, such as a team name")
-	flags.StringVar(&o.Environment, "env", "", "environment label for secrets that have none, such as production")
+	flags.StringVar(&o.Owner, "owner", "", "owner label of new secrets, such as a team name")
+	flags.StringVar(&o.Environment, "env", "", "environment label of new secrets, such as production")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be imported, and change nothing")
 	return c
 }
@@ -98,7 +98,7 @@ func describeStoreImport(r *cloudimport.Report, dry bool) fmt.Stringer {
 		}
 	}
 	if r.LabelsKept > 0 {
-		fmt.Fprintf(&b, "Existing labels kept: %s; change them with `conclave kv metadata put`\n", cli.Plural(r.LabelsKept, "secret"))
+		fmt.Fprintf(&b, "Labels not applied: %s; run `conclave kv metadata put PATH --recursive`\n", cli.Plural(r.LabelsKept, "existing secret"))
 	}
 	fmt.Fprintf(&b, "Not covered: %s\n", r.NotCovered)
 	if len(r.Left) > 0 {
