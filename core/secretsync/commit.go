@@ -26,6 +26,7 @@ func (w *worker) enter(tx *state.Tx) (*scope, error) {
 	if err != nil {
 		return nil, err
 	}
+	y.consent = w.consent
 	return w.store.scopeOf(tx, w.store.Host.Node().Now(), y)
 }
 
@@ -172,13 +173,13 @@ func (w *worker) record(ctx context.Context, t *task, v verdict) error {
 // name of a deleted original, which returns with its secret.
 func (w *worker) drop(ctx context.Context, t *task, remains bool) error {
 	err := w.commit(ctx, t, func(c *scope) error {
-		if c.freeName(c.tx, t.Record); !remains && (t.Sequence == 0 || t.Owner != c.Owner || c.Removal != nil) {
+		if c.freeName(c.tx, t.Record); !remains && (!t.WasUnmanaged || t.Owner != c.Owner || c.Removal != nil) {
 			c.tx.Delete(copies.Prefix + t.ID)
 			return nil
 		}
 		r := copies.Record{ID: t.ID, CopyRecord: proto.CloneOf(t.CopyRecord)}
 		r.Sync, r.State, r.Detail, r.Digest, r.Unsettled = "", "", "", nil, 0
-		r.Exists, r.Sequence = remains, sequenceOf(c.tx.View)+1
+		r.Exists, r.WasUnmanaged = remains, true
 		return r.Save(c.tx)
 	})
 	if err == nil {

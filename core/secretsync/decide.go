@@ -93,8 +93,8 @@ func (y Sync) decideTakeOver(t *task, remote *destination.Remote) verdict {
 		return verdict{copies.Conflict, "another sync manages it"}
 	case remote.Version != t.RemoteVersion:
 		return verdict{copies.Conflict, "the original has changed since it was recorded; import it again, and repeat the take-over"}
-	case t.Sequence > y.Settings.TakeOver:
-		return verdict{copies.Conflict, "no preview has covered this original; run 'conclave sync add' with --take-over"}
+	case !y.mayTakeOver(t.Record):
+		return verdict{copies.Conflict, "no plan has shown this original; run 'conclave sync add' with --take-over"}
 	case !remote.Has(*t.value):
 		return verdict{takeOver, "its value will change"}
 	}

@@ -194,15 +194,16 @@ func (f *fixture) expect(pairs ...string) {
 }
 
 // plan returns the actions in pages of one.
-func (f *fixture) plan(in *conclavev1.SyncPlanRequest) (actions string, takeOver uint32) {
+func (f *fixture) plan(in *conclavev1.SyncPlanRequest) (actions, takeOver string) {
 	f.Helper()
 	for in.Limit = 1; ; {
 		page := f.Must(engine.Write, "sys/sync/out/plan", in).(*conclavev1.SyncPlan)
+		takeOver += page.TakeOver
 		for _, step := range page.Steps {
 			actions += " " + step.Action
 		}
 		if in.After = page.GetNextAfter(); in.After == "" {
-			return strings.TrimSpace(actions), page.TakeOver
+			return strings.TrimSpace(actions), takeOver
 		}
 	}
 }

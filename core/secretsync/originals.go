@@ -16,23 +16,9 @@ import (
 )
 
 const (
-	// sequencePath counts, as the Version of its index, the times that copies became unmanaged. A
-	// take-over names a count, so it cannot reach an original that was recorded after the plan.
-	sequencePath = "core/copies-sequence"
 	maxOriginals = 500
 	maxListed    = 1000
 )
-
-func sequenceOf(v *state.View) uint32 {
-	return cmp.Or(v.Index(sequencePath), new(engine.Index)).Version
-}
-
-func advanceSequence(tx *state.Tx) uint32 {
-	next := sequenceOf(tx.View) + 1
-	tx.Guard(sequencePath)
-	tx.Put(sequencePath, &engine.Record{Index: engine.Index{Version: next}})
-	return next
-}
 
 func (s *Store) copyRoutes() []engine.Route {
 	forget := engine.Handle(engine.Delete, "copies/+", "forget a copy that was deleted in its store", forgetCopy)
@@ -126,7 +112,7 @@ func recordOriginal(tx *state.Tx, r copies.Record) error {
 	if r.RemoteVersion == "" {
 		r.Version = 0
 	}
-	r.Sequence = advanceSequence(tx)
+	r.WasUnmanaged = true
 	if before.Sync != "" { // it stays in conflict until the take-over is repeated
 		r.Sync, r.State, r.Detail, r.Position = before.Sync, before.State, before.Detail, before.Position
 	}

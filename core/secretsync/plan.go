@@ -61,10 +61,8 @@ func (s *Store) planned(ctx context.Context, call *engine.Call, in *conclavev1.S
 	if err != nil {
 		return nil, nil, err
 	}
-	if in.TakeOver {
-		y.Settings.TakeOver, y.TakeOverEnded = sequenceOf(tx.View), false
-	}
-	out := &conclavev1.SyncPlan{TakeOver: y.Settings.TakeOver}
+	y.previewing = y.previewing || in.TakeOver
+	out := new(conclavev1.SyncPlan)
 	c, err := s.inspect(call, y)
 	if err != nil || in.After != "" {
 		return c, out, err
@@ -75,6 +73,13 @@ func (s *Store) planned(ctx context.Context, call *engine.Call, in *conclavev1.S
 	}
 	if err != nil {
 		return nil, nil, err
+	}
+	if y.previewing {
+		shown, err := c.offered(found.selected)
+		if err != nil {
+			return nil, nil, err
+		}
+		out.TakeOver = shown.token()
 	}
 	left, err := c.leftUnmanaged(found.selected)
 	if out.NotCovered = c.notCovered(found); left > 0 {

@@ -32,8 +32,12 @@ func list(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*c
 }
 
 // inspect returns a scope whose reads, which can be many, do not guard the request.
-func (s *Store) inspect(call *engine.Call, y Sync) (*scope, error) {
-	return s.scopeOf(state.Whole(call.Tx).View.Begin(false), call.Now, y)
+func (s *Store) inspect(call *engine.Call, y Sync) (_ *scope, err error) {
+	tx := state.Whole(call.Tx).View.Begin(false)
+	if y.consent, err = loadConsent(tx, y.Name); err != nil {
+		return nil, err
+	}
+	return s.scopeOf(tx, call.Now, y)
 }
 
 func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.SecretSync) (*conclavev1.Nothing, error) {
@@ -45,11 +49,18 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Sec
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.review(); err != nil {
+	found, err := c.review()
+	if err != nil {
 		return nil, err
 	}
 	if err := c.checkAccount(ctx, call); err != nil {
 		return nil, err
+	}
+	if in.TakeOver != "" {
+		if err := c.confirmTakeOver(state.Whole(call.Tx), found.selected); err != nil {
+			return nil, err
+		}
+		y.Settings.TakeOver = "" // so that settings that are read can be written again
 	}
 	return new(conclavev1.Nothing), y.restart(state.Whole(call.Tx))
 }

@@ -59,7 +59,7 @@ func New(parts Parts) *Store { return &Store{Parts: parts} }
 func (s *Store) Domain() domain.Domain {
 	syncs := engine.Kind{Pattern: copies.SyncsPrefix + "*", Restore: engine.RestoreWithCluster, Promotion: engine.Replicated, Adapt: pauseRestored}
 	return domain.Domain{
-		Records:     append(engine.Declare(engine.RestoreWithCluster, copies.Prefix+"*", namesPrefix+"*", sequencePath), syncs),
+		Records:     append(engine.Declare(engine.RestoreWithCluster, copies.Prefix+"*", namesPrefix+"*", takeOversPrefix+"*"), syncs),
 		Sys:         append(s.routes(), s.copyRoutes()...),
 		Credentials: s.credentials(),
 		Tidy:        []domain.Search{{Job: "readers", Every: time.Minute, Find: copies.Orphans}},
@@ -83,6 +83,9 @@ func pauseRestored(saved, _ *engine.Record) (*engine.Record, error) {
 type Sync struct {
 	Name string
 	*peerv1.SyncRecord
+	// consent is loaded once for a worker or request. While previewing, it extends to all originals.
+	consent    consent
+	previewing bool
 }
 
 var errNone = fault.New(fault.NotFound, "there is no such sync; see 'conclave sync status'")
@@ -92,7 +95,7 @@ func load(tx *state.Tx, name string) (Sync, error) {
 	if err == nil && r.Settings == nil {
 		err = errNone
 	}
-	return Sync{name, r}, err
+	return Sync{Name: name, SyncRecord: r}, err
 }
 
 func (y Sync) save(tx *state.Tx) error {

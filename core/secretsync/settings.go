@@ -34,7 +34,7 @@ func invalid(format string, args ...any) error { return fault.New(fault.Invalid,
 // propose returns the sync that a write of the settings would store.
 func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.SecretSync) (Sync, error) {
 	tx := state.Whole(call.Tx)
-	y := Sync{call.Path, &peerv1.SyncRecord{Settings: proto.CloneOf(in), Salt: []byte(rand.Text()), Checked: call.Now.Unix()}}
+	y := Sync{Name: call.Path, SyncRecord: &peerv1.SyncRecord{Settings: proto.CloneOf(in), Salt: []byte(rand.Text()), Checked: call.Now.Unix()}}
 	if err := cmp.Or(engine.CheckName("the name of a sync", y.Name), checkFormat(tx.View), checkSelection(in)); err != nil {
 		return y, err
 	}
@@ -43,10 +43,9 @@ func (s *Store) propose(ctx context.Context, call *engine.Call, in *conclavev1.S
 	}
 	// A sync that is removed and added again recognizes its copies, also the deleted ones.
 	y.Owner = copies.Digest(state.Cluster(s.Host.State()), tx.View.Namespace(), y.Name, y.Mount, y.Directory, in.Environment, y.Location(), in.Prefix)
+	y.previewing = in.TakeOver != ""
 	before, err := load(tx, y.Name)
 	switch {
-	case in.TakeOver > sequenceOf(tx.View):
-		return y, invalid("take_over must be the value that a plan has returned")
 	case err == errNone && tx.View.Count(copies.SyncsPrefix) >= maxSyncs:
 		return y, fault.New(fault.Exhausted, "a namespace can have at most %d syncs", maxSyncs)
 	case err == errNone:

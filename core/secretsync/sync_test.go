@@ -146,8 +146,8 @@ func TestTakeOverReachesOnlyWhatThePlanShowed(t *testing.T) {
 		if actions, in.TakeOver = f.plan(&conclavev1.SyncPlanRequest{Sync: in, TakeOver: true}); actions != "take-over conflict" {
 			f.Errorf("the plan is %q", actions)
 		}
-		f.imported("late", "late", "1")
 		f.add(in)
+		f.imported("late", "late", "1")
 		for _, name := range []string{"a", "b", "late"} {
 			f.put(name, "2")
 		}
@@ -170,31 +170,6 @@ func TestTakeOverReachesOnlyWhatThePlanShowed(t *testing.T) {
 		f.await("current current:3")
 		f.expect("legacy/A", "2", "a", "")
 	})
-}
-
-func TestTakeOverSkipsASecretThatIsSelectedLater(t *testing.T) {
-	t.Parallel()
-	f := setUp(t, destinationtest.AWS(t))
-	f.imported("a", "a", "1")
-	f.imported("unlabeled", "unlabeled", "1")
-	f.putIn("", "app/unlabeled", "1")
-	in, actions := f.settings(), ""
-	if actions, in.TakeOver = f.plan(&conclavev1.SyncPlanRequest{Sync: in, TakeOver: true}); actions != "take-over" {
-		t.Errorf("the plan is %q", actions)
-	}
-	f.add(in)
-	f.await("current current:1")
-	f.failOver()
-	f.put("unlabeled", "2")
-	f.await("degraded conflict:1 current:1")
-	f.expect("unlabeled", "1")
-
-	if actions, in.TakeOver = f.plan(&conclavev1.SyncPlanRequest{TakeOver: true}); !strings.Contains(actions, "take-over") {
-		t.Errorf("the second plan is %q", actions)
-	}
-	f.add(in)
-	f.await("current current:2")
-	f.expect("unlabeled", "2")
 }
 
 func TestOriginalStringFollowsRawBytes(t *testing.T) {
@@ -288,7 +263,7 @@ func TestInvalidSettings(t *testing.T) {
 		"does not apply":     func(in *conclavev1.SecretSync) { in.Destination.TenantId = "x" },
 		"prefix is not":      func(in *conclavev1.SecretSync) { in.Prefix = "a b" },
 		"cannot be changed":  func(in *conclavev1.SecretSync) { in.Prefix = "other/" },
-		"take_over":          func(in *conclavev1.SecretSync) { in.TakeOver = 1 },
+		"take_over":          func(in *conclavev1.SecretSync) { in.TakeOver = "1" },
 	} {
 		in := f.settings()
 		change(in)

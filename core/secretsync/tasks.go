@@ -76,7 +76,7 @@ func (c *scope) tasks(name string) ([]*task, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.assign(name, value, append(own, adopted...)), nil
+	return c.holdBack(c.assign(name, value, append(own, adopted...)), records), nil
 }
 
 func decided(all []*task, v verdict) []*task {
@@ -96,7 +96,7 @@ func (y Sync) adopts(r copies.Record) bool {
 	if y.created(r) && !y.selects(r) {
 		return false
 	}
-	return y.takesOver(r) || r.Sync == "" && r.Owner == y.Owner
+	return r.Sync == "" && (r.Owner == y.Owner || y.inStore(r) && y.mayTakeOver(r))
 }
 
 // created reports whether a copy was created by this sync or by a removed one with the same tag. A
@@ -116,16 +116,6 @@ func (y Sync) newCopy(key, name, field string) copies.Record {
 	})
 }
 
-// takingOver is true during the first pass only. A secret that is selected later, such as by a new
-// label, was not in the plan.
-func (y Sync) takingOver() bool { return y.Settings.TakeOver != 0 && !y.TakeOverEnded }
-
-// takesOver reports whether a copy is unmanaged, and was so when the author saw the plan.
-func (y Sync) takesOver(r copies.Record) bool {
-	return y.takingOver() && r.Sync == "" && r.Exists && r.Sequence <= y.Settings.TakeOver &&
-		r.Store == y.Settings.Destination.Store && strings.EqualFold(r.Location, y.Location())
-}
-
 // assign gives each copy its value, and adds the copies that are missing. A copy that was taken
 // over keeps its name and field, and replaces the one that the sync would create.
 func (c *scope) assign(name string, value *conclavev1.Value, known []*task) []*task {
@@ -135,7 +125,7 @@ func (c *scope) assign(name string, value *conclavev1.Value, known []*task) []*t
 		_, hasField := t.partIn(parts)
 		gainedFields := t.Field == "" && len(parts) > 1 && c.created(t.Record)
 		switch unwanted := c.Settings.PerField && (!hasField || gainedFields); {
-		case !unwanted && (t.Exists || t.Sequence > 0):
+		case !unwanted && (t.Exists || t.WasUnmanaged):
 			wanted, covered[t.Field] = append(wanted, t), true
 		case t.stored.Sync != "":
 			obsolete = append(obsolete, t)
@@ -176,7 +166,7 @@ func partsOf(value *conclavev1.Value) map[string]content.Value {
 // partIn returns the value of a copy. If an imported string is rewritten as raw bytes, its original
 // stays a string.
 func (t *task) partIn(parts map[string]content.Value) (value content.Value, ok bool) {
-	if whole := parts[""]; t.Sequence > 0 && t.Field == content.Field && whole.Binary && utf8.Valid(whole.Data) {
+	if whole := parts[""]; t.WasUnmanaged && t.Field == content.Field && whole.Binary && utf8.Valid(whole.Data) {
 		return content.Value{Data: whole.Data}, true
 	}
 	value, ok = parts[t.Field]

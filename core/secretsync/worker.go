@@ -101,6 +101,9 @@ type worker struct {
 }
 
 func (s *Store) newWorker(in *state.View, y Sync) (w *worker, err error) {
+	if y.consent, err = loadConsent(in.Begin(false), y.Name); err != nil {
+		return nil, err
+	}
 	w = &worker{
 		Sync: y, store: s, namespace: in.Namespace(), followed: in.Revision(), busy: map[string]bool{}, troubles: map[string]*trouble{},
 		changed:  line{class: queue.Awaited, limit: 8},
@@ -247,6 +250,8 @@ func (c *scope) finishRemoval() error {
 		return nil
 	}
 	c.tx.Delete(copies.SyncsPrefix + c.Name)
-	advanceSequence(c.tx) // so that a plan offers the released copies
+	if c.consent != nil {
+		c.tx.Delete(takeOversPrefix + c.Name)
+	}
 	return nil
 }

@@ -39,7 +39,8 @@ type SecretSync struct {
 	// Creates one copy for each field. It cannot be changed.
 	PerField bool `protobuf:"varint,6,opt,name=per_field,json=perField,proto3" json:"per_field,omitempty"`
 	// Takes over the unmanaged copies that a plan has shown. The value is the plan's "take_over".
-	TakeOver      uint32 `protobuf:"varint,7,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	// Without it, an earlier take-over continues.
+	TakeOver      string `protobuf:"bytes,7,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -116,11 +117,11 @@ func (x *SecretSync) GetPerField() bool {
 	return false
 }
 
-func (x *SecretSync) GetTakeOver() uint32 {
+func (x *SecretSync) GetTakeOver() string {
 	if x != nil {
 		return x.TakeOver
 	}
-	return 0
+	return ""
 }
 
 // SyncDestination is a store. It needs exactly one of "secret", "identity_token" and "token_file".
@@ -514,8 +515,8 @@ type SyncPlan struct {
 	NextAfter *string `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3,oneof" json:"next_after,omitempty"`
 	// Sentences about the secrets below the path that would not be copied. Only the first page has them.
 	NotCovered []string `protobuf:"bytes,3,rep,name=not_covered,json=notCovered,proto3" json:"not_covered,omitempty"`
-	// The value for the setting "take_over". Use that of the first page.
-	TakeOver      uint32 `protobuf:"varint,4,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	// The value for the setting "take_over". Only the first page has it.
+	TakeOver      string `protobuf:"bytes,4,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -571,11 +572,11 @@ func (x *SyncPlan) GetNotCovered() []string {
 	return nil
 }
 
-func (x *SyncPlan) GetTakeOver() uint32 {
+func (x *SyncPlan) GetTakeOver() string {
 	if x != nil {
 		return x.TakeOver
 	}
-	return 0
+	return ""
 }
 
 // SyncCheckRequest starts a check for drift.
@@ -1175,7 +1176,7 @@ var File_conclave_v1_sync_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_sync_proto_rawDesc = "" +
 	"\n" +
-	"\x16conclave/v1/sync.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x90\x02\n" +
+	"\x16conclave/v1/sync.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x96\x02\n" +
 	"\n" +
 	"SecretSync\x12\x1c\n" +
 	"\x04path\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04path\x12*\n" +
@@ -1183,8 +1184,8 @@ const file_conclave_v1_sync_proto_rawDesc = "" +
 	"\vdestination\x18\x03 \x01(\v2\x1c.conclave.v1.SyncDestinationB\x04\xb0\xb2\x19\x01R\vdestination\x12\x1c\n" +
 	"\x06prefix\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\x06prefix\x12\x1a\n" +
 	"\x05field\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x05field\x12\x1b\n" +
-	"\tper_field\x18\x06 \x01(\bR\bperField\x12\x1b\n" +
-	"\ttake_over\x18\a \x01(\rR\btakeOver\"\x8f\x04\n" +
+	"\tper_field\x18\x06 \x01(\bR\bperField\x12!\n" +
+	"\ttake_over\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\btakeOver\"\x8f\x04\n" +
 	"\x0fSyncDestination\x125\n" +
 	"\x05store\x18\x01 \x01(\tB\x1f\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19\x13aws azure infisicalR\x05store\x12\x16\n" +
 	"\x03url\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x03url\x12!\n" +
@@ -1227,14 +1228,14 @@ const file_conclave_v1_sync_proto_rawDesc = "" +
 	"\x04sync\x18\x01 \x01(\v2\x17.conclave.v1.SecretSyncR\x04sync\x12\x1b\n" +
 	"\ttake_over\x18\x02 \x01(\bR\btakeOver\x12\x1a\n" +
 	"\x05after\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\x05after\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"\xb1\x02\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\"\xb7\x02\n" +
 	"\bSyncPlan\x120\n" +
 	"\x05steps\x18\x01 \x03(\v2\x1a.conclave.v1.SyncPlan.StepR\x05steps\x12(\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\tnextAfter\x88\x01\x01\x12%\n" +
 	"\vnot_covered\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
-	"notCovered\x12\x1b\n" +
-	"\ttake_over\x18\x04 \x01(\rR\btakeOver\x1av\n" +
+	"notCovered\x12!\n" +
+	"\ttake_over\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\btakeOver\x1av\n" +
 	"\x04Step\x12\x1c\n" +
 	"\x06action\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06action\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x18\n" +

@@ -47,11 +47,9 @@ type SyncRecord struct {
 	Paused      string `protobuf:"bytes,12,opt,name=paused,proto3" json:"paused,omitempty"`
 	SuspendedBy string `protobuf:"bytes,13,opt,name=suspended_by,json=suspendedBy,proto3" json:"suspended_by,omitempty"`
 	// When the last check for drift ended; 0 requests one.
-	Checked int64                 `protobuf:"varint,14,opt,name=checked,proto3" json:"checked,omitempty"`
-	Repair  bool                  `protobuf:"varint,15,opt,name=repair,proto3" json:"repair,omitempty"`
-	Removal *v1.SyncRemoveRequest `protobuf:"bytes,16,opt,name=removal,proto3" json:"removal,omitempty"`
-	// The first pass is complete, so the take-over adopts no more originals.
-	TakeOverEnded bool `protobuf:"varint,17,opt,name=take_over_ended,json=takeOverEnded,proto3" json:"take_over_ended,omitempty"`
+	Checked       int64                 `protobuf:"varint,14,opt,name=checked,proto3" json:"checked,omitempty"`
+	Repair        bool                  `protobuf:"varint,15,opt,name=repair,proto3" json:"repair,omitempty"`
+	Removal       *v1.SyncRemoveRequest `protobuf:"bytes,16,opt,name=removal,proto3" json:"removal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,13 +196,6 @@ func (x *SyncRecord) GetRemoval() *v1.SyncRemoveRequest {
 	return nil
 }
 
-func (x *SyncRecord) GetTakeOverEnded() bool {
-	if x != nil {
-		return x.TakeOverEnded
-	}
-	return false
-}
-
 // CopyRecord is a copy of a secret in another store. Times are in Unix seconds.
 type CopyRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -220,8 +211,8 @@ type CopyRecord struct {
 	Owner string `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`
 	// The store has it, or may have it.
 	Exists bool `protobuf:"varint,9,opt,name=exists,proto3" json:"exists,omitempty"`
-	// Orders the moments at which copies became unmanaged. It is 0 if the copy never was.
-	Sequence      uint32 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// It was imported, or a sync has released it.
+	WasUnmanaged  bool   `protobuf:"varint,10,opt,name=was_unmanaged,json=wasUnmanaged,proto3" json:"was_unmanaged,omitempty"`
 	RemoteId      string `protobuf:"bytes,11,opt,name=remote_id,json=remoteId,proto3" json:"remote_id,omitempty"`
 	RemoteVersion string `protobuf:"bytes,12,opt,name=remote_version,json=remoteVersion,proto3" json:"remote_version,omitempty"`
 	// What was last delivered. The digest is empty until the sync has delivered a value.
@@ -331,11 +322,11 @@ func (x *CopyRecord) GetExists() bool {
 	return false
 }
 
-func (x *CopyRecord) GetSequence() uint32 {
+func (x *CopyRecord) GetWasUnmanaged() bool {
 	if x != nil {
-		return x.Sequence
+		return x.WasUnmanaged
 	}
-	return 0
+	return false
 }
 
 func (x *CopyRecord) GetRemoteId() string {
@@ -405,7 +396,7 @@ var File_peer_v1_sync_proto protoreflect.FileDescriptor
 
 const file_peer_v1_sync_proto_rawDesc = "" +
 	"\n" +
-	"\x12peer/v1/sync.proto\x12\apeer.v1\x1a\x16conclave/v1/sync.proto\x1a\x14peer/v1/author.proto\x1a\x15peer/v1/records.proto\"\xab\x04\n" +
+	"\x12peer/v1/sync.proto\x12\apeer.v1\x1a\x16conclave/v1/sync.proto\x1a\x14peer/v1/author.proto\x1a\x15peer/v1/records.proto\"\x83\x04\n" +
 	"\n" +
 	"SyncRecord\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.conclave.v1.SecretSyncR\bsettings\x12\x14\n" +
@@ -428,8 +419,7 @@ const file_peer_v1_sync_proto_rawDesc = "" +
 	"\fsuspended_by\x18\r \x01(\tR\vsuspendedBy\x12\x18\n" +
 	"\achecked\x18\x0e \x01(\x03R\achecked\x12\x16\n" +
 	"\x06repair\x18\x0f \x01(\bR\x06repair\x128\n" +
-	"\aremoval\x18\x10 \x01(\v2\x1e.conclave.v1.SyncRemoveRequestR\aremoval\x12&\n" +
-	"\x0ftake_over_ended\x18\x11 \x01(\bR\rtakeOverEnded\"\xe8\x03\n" +
+	"\aremoval\x18\x10 \x01(\v2\x1e.conclave.v1.SyncRemoveRequestR\aremoval\"\xf1\x03\n" +
 	"\n" +
 	"CopyRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -440,9 +430,9 @@ const file_peer_v1_sync_proto_rawDesc = "" +
 	"\x06binary\x18\x06 \x01(\bR\x06binary\x12\x12\n" +
 	"\x04sync\x18\a \x01(\tR\x04sync\x12\x14\n" +
 	"\x05owner\x18\b \x01(\tR\x05owner\x12\x16\n" +
-	"\x06exists\x18\t \x01(\bR\x06exists\x12\x1a\n" +
-	"\bsequence\x18\n" +
-	" \x01(\rR\bsequence\x12\x1b\n" +
+	"\x06exists\x18\t \x01(\bR\x06exists\x12#\n" +
+	"\rwas_unmanaged\x18\n" +
+	" \x01(\bR\fwasUnmanaged\x12\x1b\n" +
 	"\tremote_id\x18\v \x01(\tR\bremoteId\x12%\n" +
 	"\x0eremote_version\x18\f \x01(\tR\rremoteVersion\x12\x16\n" +
 	"\x06digest\x18\r \x01(\fR\x06digest\x12\x18\n" +
