@@ -83,7 +83,8 @@ func pauseRestored(saved, _ *engine.Record) (*engine.Record, error) {
 type Sync struct {
 	Name string
 	*peerv1.SyncRecord
-	// consent is loaded once for a worker or request. While previewing, it extends to all originals.
+	// consent is loaded once for a worker or request. While previewing, it extends to all
+	// originals.
 	consent    consent
 	previewing bool
 }

@@ -263,7 +263,7 @@ func TestInvalidSettings(t *testing.T) {
 		"does not apply":     func(in *conclavev1.SecretSync) { in.Destination.TenantId = "x" },
 		"prefix is not":      func(in *conclavev1.SecretSync) { in.Prefix = "a b" },
 		"cannot be changed":  func(in *conclavev1.SecretSync) { in.Prefix = "other/" },
-		"take_over":          func(in *conclavev1.SecretSync) { in.TakeOver = "1" },
+		"since the plan":     func(in *conclavev1.SecretSync) { in.TakeOver = "1" },
 	} {
 		in := f.settings()
 		change(in)

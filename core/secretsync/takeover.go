@@ -81,14 +81,14 @@ func (c *scope) confirmTakeOver(tx *state.Tx, selected []string) error {
 		return err
 	}
 	if shown.token() != c.Settings.TakeOver {
-		return fault.New(fault.Precondition, "the originals have changed since the plan that returned this take_over; run 'conclave sync add' again")
+		return fault.New(fault.Precondition, "the originals have changed since the plan; run 'conclave sync add' with --take-over again")
 	}
 	tx.Put(takeOversPrefix+c.Name, &engine.Record{Value: []byte(shown.encode())})
 	return nil
 }
 
-// holdBack keeps a sync with a take-over from creating a second copy next to an imported original
-// that no plan has shown. The sync would appear current while the original's readers get no updates.
+// holdBack keeps a sync with a take-over from creating a second copy next to an original that no
+// plan has shown. The sync would appear current while the original's readers get no updates.
 func (y Sync) holdBack(tasks []*task, records []copies.Record) []*task {
 	if y.consent == nil {
 		return tasks
@@ -101,12 +101,12 @@ func (y Sync) holdBack(tasks []*task, records []copies.Record) []*task {
 	}
 	unplanned := map[string]string{}
 	for _, r := range records {
-		if r.Sync == "" && r.Owner == "" && y.inStore(r) && !y.mayTakeOver(r) {
+		if r.Sync == "" && r.Owner != y.Owner && y.inStore(r) && !y.mayTakeOver(r) {
 			unplanned[slot(r)] = r.Name
 		}
 	}
 	for _, t := range tasks {
-		if name := unplanned[slot(t.Record)]; name != "" && t.value != nil && !t.Exists {
+		if name := cmp.Or(unplanned[slot(t.Record)], unplanned[""]); name != "" && t.value != nil && !t.Exists {
 			t.verdict = &verdict{copies.Conflict, "no plan has shown the original " + name + "; run 'conclave sync add' with --take-over"}
 		}
 	}

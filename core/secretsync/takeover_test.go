@@ -81,3 +81,22 @@ func TestTakeOverEndsWithItsSync(t *testing.T) {
 	f.await("current current:1")
 	f.expect("legacy", "1", "a", "2")
 }
+
+func TestTakeOverHoldsBackFieldsOfAFormerCopy(t *testing.T) {
+	t.Parallel()
+	f := setUp(t, destinationtest.AWS(t))
+	const value = `{"user":"app","pin":"1"}`
+	f.put("db", value)
+	former := f.settings()
+	former.Prefix = "former/"
+	f.add(former)
+	f.await("current current:1")
+	f.remove(false)
+	f.putIn("dev", "app/db", value)
+	in := f.planTakeOver("")
+	in.PerField = true
+	f.add(in)
+	f.put("db", value)
+	f.await("degraded conflict:2")
+	f.expect("db/pin", "")
+}
