@@ -171,6 +171,16 @@ func TestWebhookKeepsAPlainString(t *testing.T) {
 	}
 }
 
+func TestWebhookCannotChangeTheFormOfAPlainString(t *testing.T) {
+	t.Parallel()
+	for _, response := range []string{`{"pending": {"password": "issued"}}`, `{"pending": {"base64": "bmV3"}}`} {
+		s, _ := rotatedBy(t, "", func(w http.ResponseWriter, _ stepRequest) { _, _ = io.WriteString(w, response) })
+		s.must(engine.Write, "secret/data/key", &conclavev1.PutRequest{Value: &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte(`{"value":"old"}`)}}})
+		s.op(engine.Write, "sys/rotation/rotate/secret/key", "")
+		s.awaitState("key", "failure", "must return a string")
+	}
+}
+
 // A repeated create step had the same webhook-id and another value, and steps had no type.
 func TestARepeatedStepIsTheSameRequest(t *testing.T) {
 	t.Parallel()

@@ -65,7 +65,8 @@ type TrustRule struct {
 	Accepts func(*x509.Certificate) bool
 }
 
-// Trust connects the auth methods with the engines that issue their credentials. Core implements it.
+// Trust connects the auth methods with the engines that issue their credentials. Core implements
+// it.
 type Trust interface {
 	// Revoked reports whether an issuer of this cluster has revoked a certificate. It fails while
 	// that issuer may have lost revocations.

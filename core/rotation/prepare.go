@@ -22,8 +22,8 @@ type order struct {
 	webhook, key string
 	body         []byte
 	strict       bool
-	// plain says that the service gets and returns the string in the field "value". A secret without
-	// a class stays an object, as services written for 0.2.0 expect.
+	// plain says that the service gets and returns the string in the field "value". A secret
+	// without a class stays an object, as services written for 0.2.0 expect.
 	plain bool
 
 	result  response

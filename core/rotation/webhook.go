@@ -198,6 +198,8 @@ func (o *order) readValue(body []byte) (response, error) {
 		return response{value: content.Object(map[string]string{content.Field: string(text)})}, nil
 	case isText:
 		return response{value: &conclavev1.Value{Kind: &conclavev1.Value_Binary{Binary: text}}}, nil
+	case o.plain && !isPlain(made):
+		return o.result, fault.New(fault.Precondition, `the secret is a plain string, so the webhook must return a string in "pending"`)
 	case made[0] != '{':
 		return o.result, fault.New(fault.Precondition, `the webhook returned no usable value: "pending" must be a JSON object or a string`)
 	case object.Get(made, "base64") != nil && json.Unmarshal(made, &encoded) == nil:

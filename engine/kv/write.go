@@ -6,6 +6,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv/class"
+	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	jsonobject "github.com/conclave-secrets/conclave/internal/object"
 )
@@ -105,16 +106,22 @@ func (e *edit) trim(kind kind, value []byte) []byte {
 	return class.Trim(conclavev1.Class(e.index.Class), class.Value{Object: kind == object, Data: value})
 }
 
-// checkPlain rejects a write after which rotations would no longer replace a plain string.
+// checkPlain rejects a write after which rotations would no longer replace a plain string. Version
+// 0.2.0 accepted it for secrets that had no class and were not imported.
 func (e *edit) checkPlain(before conclavev1.Class, value class.Value) error {
-	if before == conclavev1.Class_CLASS_UNSPECIFIED || len(e.versions) == 0 {
+	const noClass = conclavev1.Class_CLASS_UNSPECIFIED
+	if e.class() == noClass && e.maker&generated == 0 || len(e.versions) == 0 {
 		return nil
 	}
 	current, err := e.valueAt(len(e.versions) - 1)
-	if err == nil && class.Extends(e.class(), current, value) {
-		return fault.New(fault.Invalid, `this secret is a plain string in the field "value"; replace that field instead of adding another`)
+	if err != nil || !class.Extends(current, value) {
+		return err
 	}
-	return err
+	custom, err := decodeCustom(e.custom)
+	if err != nil || before == noClass && custom.GetFields()[content.OriginKey] == "" {
+		return err
+	}
+	return fault.New(fault.Invalid, `this secret is a plain string in the field "value"; replace that field instead of adding another`)
 }
 
 // write adds a version once it fits the secret's metadata, as changed by meta.

@@ -1,7 +1,6 @@
 package class
 
 import (
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/object"
 )
@@ -27,9 +26,8 @@ func (v Value) rewrite(change func(Value) (Value, error)) (Value, error) {
 	return v.with(map[string]string{content.Field: string(changed.Data)})
 }
 
-// Extends reports whether a value keeps an earlier plain string, and adds fields. Its class would
+// Extends reports whether a value keeps an earlier plain string, and adds fields. A class would
 // then look at another field, while the string stays in use.
-func Extends(c conclavev1.Class, earlier, v Value) bool {
-	return c != conclavev1.Class_CLASS_UNSPECIFIED && earlier.Object && !earlier.plain().Object &&
-		v.plain().Object && object.Keeps(earlier.Data, v.Data)
+func Extends(earlier, v Value) bool {
+	return earlier.Object && !earlier.plain().Object && v.plain().Object && object.Keeps(earlier.Data, v.Data)
 }
