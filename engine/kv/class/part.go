@@ -43,7 +43,7 @@ func part(c conclavev1.Class, v Value) []byte {
 // Same reports whether a value has the secret part of an earlier one. Adding a field to an object
 // replaces nothing.
 func Same(c conclavev1.Class, earlier, v Value) bool {
-	if c != conclavev1.Class_CLASS_UNSPECIFIED && Extends(earlier, v) {
+	if c != conclavev1.Class_CLASS_UNSPECIFIED && Extends(earlier, v) && object.Keeps(earlier.Data, v.Data) {
 		return true
 	}
 	if a, b := part(c, earlier), part(c, v); a != nil || b != nil || !earlier.Object || !v.Object {

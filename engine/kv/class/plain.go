@@ -1,9 +1,6 @@
 package class
 
-import (
-	"github.com/conclave-secrets/conclave/internal/cloud/content"
-	"github.com/conclave-secrets/conclave/internal/object"
-)
+import "github.com/conclave-secrets/conclave/internal/cloud/content"
 
 // plain returns a plain string, as imports and AWS clients store it, as raw bytes. It returns any
 // other value unchanged.
@@ -26,8 +23,9 @@ func (v Value) rewrite(change func(Value) (Value, error)) (Value, error) {
 	return v.with(map[string]string{content.Field: string(changed.Data)})
 }
 
-// Extends reports whether a value keeps an earlier plain string, and adds fields. A class would
-// then look at another field, while the string stays in use.
+// Extends reports whether a value adds fields next to that of an earlier plain string. A class
+// would then look at another field, while the string stays in use. It does not compare the strings,
+// so that a rejected write cannot confirm a guess.
 func Extends(earlier, v Value) bool {
-	return earlier.Object && !earlier.plain().Object && v.plain().Object && object.Keeps(earlier.Data, v.Data)
+	return earlier.Object && !earlier.plain().Object && v.plain().Object && v.has(content.Field)
 }
