@@ -169,6 +169,15 @@ func TestWebhookKeepsAPlainString(t *testing.T) {
 	if set := service.all()[1].body; !strings.Contains(set, `"current":"old","pending":"issued"`) {
 		t.Errorf("the service got %s", set)
 	}
+	s.op(engine.Delete, "secret/data/key", "")
+	s.later(25 * time.Hour)
+	defer s.RunJobs("rotation-steps")()
+	testwait.Eventually(t, func() error {
+		if all := service.all(); !strings.Contains(all[len(all)-1].body, `"former":"old"`) {
+			return fmt.Errorf("after a deletion, the service got %s", all[len(all)-1].body)
+		}
+		return nil
+	})
 }
 
 func TestWebhookCannotChangeTheFormOfAPlainString(t *testing.T) {

@@ -85,7 +85,8 @@ func (t *turn) ask(o *order) error {
 	if err != nil {
 		return err
 	}
-	o.plain = t.Class != conclavev1.Class_CLASS_UNSPECIFIED && isPlain(current.GetObject())
+	// Only the step create returns a value. In later steps, the current one can be deleted.
+	o.plain = t.Class != conclavev1.Class_CLASS_UNSPECIFIED && (t.r.Step != stepCreate || isPlain(current.GetObject()))
 	r := request{ID: t.r.Id, Sequence: t.r.Sequence, Step: t.requestStep(), Namespace: namespace, Path: t.Path, Compromised: t.r.Compromised, Current: o.textOf(current)}
 	if epoch := t.tx.View.Revision().Epoch; r.Sequence == 0 || r.Sequence>>40 != epoch {
 		r.Sequence = epoch<<40 + t.tx.View.RevisionOf(t.record())
