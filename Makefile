@@ -5,25 +5,37 @@ TOOL  := $(GO) tool -modfile=internal/tools/go.mod
 # Building buf takes minutes, so one that is installed goes first.
 BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/internal/tools/buf/go.mod github.com/bufbuild/buf/cmd/buf)
 RELEASES := 197258b 5b0ef9c
-OURS  := $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
+OURS   = $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
 CHECKS := $(GO) run ./internal/checks
 
 # All targets, and the builds that tests start, use the same settings and so share one build cache.
+# They omit debug information, and let the compiler and the linker collect garbage only near 2 GiB.
 export CGO_ENABLED := 0
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -ldflags=-w '-toolexec=env GOGC=off GOMEMLIMIT=2GiB'
 
-.PHONY: help build test accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated lint-other package image release demo-datacenters screenshots
+.PHONY: help dev build portable test test-changed accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated lint-other package image release demo-datacenters screenshots
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
+dev: build ## build bin/conclave, and run a development cluster until Ctrl-C
+	@exec bin/conclave dev
+
 build: ## build bin/conclave
+	@test -e bin/conclave || echo 'The first build takes a few minutes.'
 	$(GO) build -o bin/conclave ./cmd/conclave
 
-test: ## run the package tests
+portable: ## check that the CLI, the SDK and their tests compile for macOS and Windows
+	for os in darwin windows; do export GOOS=$$os; \
+	  $(GO) build -o /dev/null ./cmd/conclave && $(GO) vet ./client ./crypto/... && .ci/portable-tests vet || exit 1; done
+
+test: ## run the package tests, except those that start several nodes or a browser
 	@$(CHECKS) test
 
-accept: ## run the end-to-end tests, or all tests of a topic in e2e/promises.tsv [T=topic]
+test-changed: ## like make test, but only for packages that changed since they last passed
+	@$(CHECKS) test-changed
+
+accept: ## run all other tests, or all tests of a topic in e2e/promises.tsv [T=topic]
 	@$(CHECKS) accept $(T)
 
 compat: ## check this version against the data, programs and nodes of the releases

@@ -13,7 +13,8 @@ trap 'rm -rf "$STAGE"' EXIT
 # For dpkg and rpm, 0.3.0~dev precedes 0.3.0, whereas 0.3.0-dev would follow it.
 export PACKAGE_VERSION=${VERSION/-/\~} STAGE CGO_ENABLED=0 LC_ALL=C TZ=UTC
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
-GOFLAGS="$(go env GOFLAGS) -trimpath" # also for the SBOM tool, which records its own checksum
+# The binary records these flags, so they are the same with and without make. They also apply to the SBOM tool, which records its own checksum.
+GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -ldflags=-w"
 export GOFLAGS
 umask 022
 

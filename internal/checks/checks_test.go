@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // project makes a module with two packages and changes into it. The bodies are those of
@@ -53,7 +55,7 @@ func TestPassingProject(t *testing.T) {
 	project(t, "", "", nil)
 	expect(t, "verdicts", false, "run make test and make accept first")
 	expect(t, "test", true, "1 passed, 0 failed, 0 skipped")
-	expect(t, "accept", true, "PASS    a/both  Both work. (Without its 1 package tests.)")
+	expect(t, "accept", true, "PASS    a/both  Both work. (Without its 1 tests in make test.)")
 	expect(t, "verdicts", true, "PASS    a/both  Both work.\n", "a/long  Runs only in make soak.", "2 passed, 0 failed, 1 skipped")
 	expect(t, "soak a/long", true, "PASS    a/long", "figure: 3 s")
 	if out := expect(t, "bench", true, "FIGURE  b/speed", "figure: 3 s"); strings.Contains(out, "PASS") {
@@ -68,6 +70,66 @@ func TestSkippedTestsFailOnlyInCI(t *testing.T) {
 	expect(t, "accept", true)
 	expect(t, "verdicts", false, "SKIP    a/both", "FAIL  unit.TestUnit/part was skipped: needs x")
 	expect(t, "soak G1", false, "incomplete")
+}
+
+// heavyProject adds a package with the real testsize.Heavy and a test with the given body.
+func heavyProject(t *testing.T, body string) {
+	source, err := os.ReadFile("../testsize/testsize.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	project(t, "", "", map[string]string{
+		"internal/testsize/testsize.go": string(source),
+		"nodes/nodes_test.go": "package nodes\nimport (\"testing\"; \"" + module + "internal/testsize\")\n" +
+			"func TestNodes(t *testing.T) {\n" + body + "\n}\n",
+	})
+}
+
+func TestHeavyTestsRunInAccept(t *testing.T) {
+	heavyProject(t, `testsize.Heavy(t); t.Error("no quorum")`)
+	expect(t, "test", true, "Skipped: runs in make accept", "1 in nodes", "1 passed, 0 failed, 1 skipped")
+	expect(t, "accept", false, "--- FAIL: nodes.TestNodes", "no quorum", "[1/2] FAIL")
+	expect(t, "verdicts", false, "nodes.TestNodes failed")
+}
+
+func TestMisplacedHeavyMarkFailsInCI(t *testing.T) {
+	heavyProject(t, `t.Parallel(); testsize.Heavy(t)`)
+	expect(t, "test", true)
+	expect(t, "accept", true)
+	expect(t, "verdicts", false, "FAIL  nodes.TestNodes was skipped")
+}
+
+func TestOnlyChangedPackagesRunAgain(t *testing.T) {
+	const other = "package other\nimport \"testing\"\nfunc TestOther(t *testing.T) { %s }\n"
+	project(t, "", "", map[string]string{"other/other_test.go": fmt.Sprintf(other, "")})
+	for range 2 {
+		if out := expect(t, "test", true, "[2/2] ok"); strings.Contains(out, "unchanged") {
+			t.Errorf("make test used a cached result:\n%s", out)
+		}
+	}
+	if err := os.WriteFile("other/other_test.go", fmt.Appendf(nil, other, "t.Fail()"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, "test-changed", false, "unit  unchanged", "--- FAIL: other.TestOther")
+}
+
+func TestProgressWhileNothingEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		p := startProgress(&out, 2)
+		pass := func() { <-time.After(quietPeriod + time.Second) }
+		pass()
+		p.started("a")
+		p.started("b")
+		p.ended("a", "ok", "1.0s")
+		pass()
+		p.stop()
+		const want = "Testing 2 packages. Compiling them for the first time takes minutes.\n" +
+			"[0/2] compiling\n[1/2] ok    a  1.0s\n[1/2] in progress: b\n"
+		if out.String() != want {
+			t.Errorf("printed:\n%s\nwant:\n%s", &out, want)
+		}
+	})
 }
 
 func TestTestThatNoRunCompilesFails(t *testing.T) {
@@ -113,7 +175,7 @@ func TestWrongRowsAreNamed(t *testing.T) {
 
 func TestEveryGuaranteeIsCheckedInCI(t *testing.T) {
 	root := filepath.Join("..", "..")
-	all, err := findTests(os.DirFS(root))
+	all, _, err := findTests(os.DirFS(root))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,9 +1,10 @@
 // Command checks runs the tests behind the Makefile's targets and prints the verdicts of
 // e2e/promises.tsv from their JSON output. Run it in the root of the repository.
 //
-//	checks test            the package tests
-//	checks accept [TOPIC]  the end-to-end tests, or all tests of a topic
-//	checks verdicts        judge the last two together; a missing or skipped test fails
+//	checks test            the package tests, except the heavy ones
+//	checks test-changed    the same, except in packages whose result Go has cached
+//	checks accept [TOPIC]  the heavy and the end-to-end tests, or all tests of a topic
+//	checks verdicts        judge test and accept together; a missing or skipped test fails
 //	checks soak [TOPIC]    the gates at full size
 //	checks bench [TOPIC]   the measurements
 package main
@@ -28,9 +29,9 @@ func main() {
 
 func run(out io.Writer, args []string) error {
 	if len(args) == 0 || len(args) > 2 {
-		return errors.New("usage: checks test|accept|verdicts|soak|bench [TOPIC]")
+		return errors.New("usage: checks test|test-changed|accept|verdicts|soak|bench [TOPIC]")
 	}
-	all, err := findTests(os.DirFS("."))
+	all, heavy, err := findTests(os.DirFS("."))
 	if err != nil {
 		return err
 	}
@@ -44,15 +45,15 @@ func run(out io.Writer, args []string) error {
 	}
 	command, topic := args[0], strings.Join(args[1:], "")
 	switch command {
-	case "test":
-		r, err := runSuite(out, packageSuite, all)
+	case "test", "test-changed":
+		r, err := runPackageTests(out, command, all)
 		return errors.Join(err, r.finish(out))
 	case "accept":
 		if topic != "" {
 			return runTopic(out, table, topic, short, inCI)
 		}
-		r, err := runSuite(out, endToEndSuite, all)
-		printVerdicts(out, endToEnd(table), r, false)
+		r, err := runAcceptanceTests(out, all, heavy)
+		printVerdicts(out, withoutLightTests(table, heavy), r, false)
 		return errors.Join(err, r.finish(out))
 	case "verdicts":
 		return judgeSuites(out, table, all)
@@ -61,15 +62,15 @@ func run(out io.Writer, args []string) error {
 	case "bench":
 		return runTopic(out, table, topic, full, inBench)
 	}
-	return fmt.Errorf("unknown command %q; use test, accept, verdicts, soak or bench", command)
+	return fmt.Errorf("unknown command %q; use test, test-changed, accept, verdicts, soak or bench", command)
 }
 
-// endToEnd narrows the promises to their end-to-end tests.
-func endToEnd(table []promise) (narrowed []promise) {
+// withoutLightTests narrows the promises to the tests that make accept runs.
+func withoutLightTests(table []promise, heavy []test) (narrowed []promise) {
 	for _, p := range table {
-		tests := slices.DeleteFunc(slices.Clone(p.tests), func(t test) bool { return !t.endToEnd() })
+		tests := slices.DeleteFunc(slices.Clone(p.tests), func(t test) bool { return !t.endToEnd() && !slices.Contains(heavy, t) })
 		if others := len(p.tests) - len(tests); others > 0 {
-			p.text += fmt.Sprintf(" (Without its %d package tests.)", others)
+			p.text += fmt.Sprintf(" (Without its %d tests in make test.)", others)
 		}
 		if p.tests = tests; len(tests) > 0 && p.runs == inCI {
 			narrowed = append(narrowed, p)
@@ -99,12 +100,12 @@ func runTopic(out io.Writer, table []promise, topic string, s size, when ...sche
 // table leaves it to make soak or make bench.
 func judgeSuites(out io.Writer, table []promise, all []test) error {
 	r := newResults()
-	for _, s := range []suite{packageSuite, endToEndSuite} {
-		f, err := os.Open(s.log())
+	for _, target := range []string{"test", "accept"} {
+		f, err := os.Open(logFile(target))
 		if err != nil {
 			return fmt.Errorf("%w; run make test and make accept first", err)
 		}
-		if err := errors.Join(r.read(f, io.Discard), f.Close()); err != nil {
+		if err := errors.Join(r.read(f, &progress{out: io.Discard}), f.Close()); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 func printFailure(out io.Writer, x *result) {
@@ -87,7 +89,7 @@ func printSlowest(out io.Writer, r *results) {
 
 // finish lists the failed tests, and the skipped ones by what they need.
 func (r *results) finish(out io.Writer) error {
-	skips := map[string][]string{}
+	skips, heavy := map[string][]string{}, map[string]int{}
 	var failures []string
 	for _, x := range r.inOrder {
 		switch {
@@ -95,9 +97,14 @@ func (r *results) finish(out io.Writer) error {
 			failures = append(failures, "package "+x.dir)
 		case x.outcome == failed:
 			failures = append(failures, "  "+x.String())
+		case x.outcome == skipped && x.skipReason() == testsize.HeavyReason:
+			heavy[x.dir]++
 		case x.outcome == skipped && x.name != "":
 			skips[x.skipReason()] = append(skips[x.skipReason()], x.String())
 		}
+	}
+	for _, dir := range slices.Sorted(maps.Keys(heavy)) {
+		skips[testsize.HeavyReason] = append(skips[testsize.HeavyReason], fmt.Sprintf("%d in %s", heavy[dir], dir))
 	}
 	for _, reason := range slices.Sorted(maps.Keys(skips)) {
 		fmt.Fprintf(out, "\nSkipped: %s\n  %s\n", reason, strings.Join(skips[reason], "\n  "))

@@ -68,8 +68,10 @@ type event struct {
 // framing matches the lines that go test prints around the output of a test.
 var framing = regexp.MustCompile(`^(=== |\s*--- (PASS|FAIL|SKIP):)`)
 
+var cachedLine = regexp.MustCompile(`^ok\s.*\(cached\)`)
+
 // read adds events, and prints failures and the end of each package as they come.
-func (r *results) read(events io.Reader, out io.Writer) error {
+func (r *results) read(events io.Reader, out *progress) error {
 	for d := json.NewDecoder(events); ; {
 		var e event
 		if err := d.Decode(&e); errors.Is(err, io.EOF) {
@@ -83,6 +85,12 @@ func (r *results) read(events io.Reader, out io.Writer) error {
 		}
 		x := r.of(test{strings.TrimPrefix(e.Package, module), e.Test})
 		switch {
+		case x.outcome == failed: // a package that both make test and make accept run stays failed
+		case e.Action == "start":
+			x.output = nil
+			out.started(x.dir)
+		case e.Action == "run":
+			x.outcome, x.output = 0, nil
 		case e.Action == "output" && !framing.MatchString(e.Output):
 			x.output = append(x.output, e.Output)
 		case e.Action == "attr":
@@ -94,7 +102,7 @@ func (r *results) read(events io.Reader, out io.Writer) error {
 	}
 }
 
-func (r *results) ended(x *result, out io.Writer) {
+func (r *results) ended(x *result, out *progress) {
 	if x.name == "" {
 		for _, t := range r.inOrder {
 			if t.dir == x.dir && t.outcome == 0 { // cut short by a panic or the timeout
@@ -106,10 +114,13 @@ func (r *results) ended(x *result, out io.Writer) {
 	switch {
 	case x.outcome == failed && x.name == "":
 		fmt.Fprint(out, excerpt(x.output))
+		out.ended(x.dir, "FAIL", fmt.Sprintf("%.1fs", x.seconds))
 	case x.outcome == failed:
 		printFailure(out, x)
+	case x.name == "" && slices.ContainsFunc(x.output, cachedLine.MatchString):
+		out.ended(x.dir, "ok", "unchanged")
 	case x.name == "":
-		fmt.Fprintf(out, "ok  \t%s\t%.1fs\n", x.dir, x.seconds)
+		out.ended(x.dir, "ok", fmt.Sprintf("%.1fs", x.seconds))
 	case x.outcome == passed:
 		x.output = nil
 	}

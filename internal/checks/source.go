@@ -25,11 +25,12 @@ func (t test) top() test {
 	return t
 }
 
-var testFunction = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w*)\(\w* ?\*testing\.[TFB]\)`)
+var testFunction = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w*)\(\w* ?\*testing\.[TFB]\)( \{\s*testsize\.Heavy\()?`)
 
-// findTests lists the tests of the module from its sources. It ignores build constraints on
-// purpose: a test that no run compiles must show up as missing.
-func findTests(root fs.FS) (all []test, err error) {
+// findTests lists the tests of the module from its sources, and those of them that call
+// testsize.Heavy. It ignores build constraints on purpose: a test that no run compiles must show up
+// as missing.
+func findTests(root fs.FS) (all, heavy []test, err error) {
 	err = fs.WalkDir(root, ".", func(file string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil || file == ".":
@@ -46,10 +47,13 @@ func findTests(root fs.FS) (all []test, err error) {
 				return fmt.Errorf("two tests are named %s, so one would hide the other's result; rename one", t)
 			}
 			all = append(all, t)
+			if m[2] != nil {
+				heavy = append(heavy, t)
+			}
 		}
 		return err
 	})
-	return all, err
+	return all, heavy, err
 }
 
 func outsideModule(root fs.FS, dir string) bool {

@@ -33,6 +33,22 @@ func FullOnly(t testing.TB, reason string) {
 	}
 }
 
+// LightVariable is the environment variable with which make test skips the heavy tests.
+const LightVariable = "CONCLAVE_TEST_LIGHT"
+
+// Heavy marks a package test that starts several nodes or a browser. make test leaves it to make
+// accept, which runs fewer tests at once. The call must be the first line of the test function,
+// where internal/checks looks for it.
+func Heavy(t testing.TB) {
+	t.Helper()
+	if os.Getenv(LightVariable) != "" {
+		t.Skip(HeavyReason)
+	}
+}
+
+// HeavyReason is the message with which Heavy skips a test.
+const HeavyReason = "runs in make accept: it starts several nodes or a browser"
+
 // Deadline returns a promised time bound at full size. A short test shares its machine with other
 // tests, so it gets half a minute more.
 func Deadline(bound time.Duration) time.Duration {
