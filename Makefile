@@ -9,9 +9,10 @@ OURS   = $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.p
 CHECKS := $(GO) run ./internal/checks
 
 # All targets, and the builds that tests start, use the same settings and so share one build cache.
-# They omit debug information, and let the compiler and the linker collect garbage only near 2 GiB.
+# To save CPU time, they omit debug information, compile each package in one thread, and let the
+# compiler and the linker collect garbage only near 2 GiB.
 export CGO_ENABLED := 0
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -ldflags=-w '-toolexec=env GOGC=off GOMEMLIMIT=2GiB'
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath '-gcflags=all=-dwarf=false -c=1' -ldflags=-w '-toolexec=env GOGC=off GOMEMLIMIT=2GiB'
 
 .PHONY: help dev build portable test test-changed accept compat verdicts soak bench fuzz race cover lint fmt contract generate generated lint-other package image release demo-datacenters screenshots
 

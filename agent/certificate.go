@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent/internal/render"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/sshkey"
 )
@@ -34,7 +35,7 @@ var (
 	issuingPath = regexp.MustCompile(`^[^?#]+/(issue|sign)/[^/?#]+$`)
 	// insideMount matches the endpoints of the PKI and SSH engines that issue leaf certificates.
 	insideMount     = regexp.MustCompile(`^(issuer/[^/]+/)?(issue/|sign/|sign-verbatim(/|$))`)
-	certificateName = regexp.MustCompile(`^\w[\w.-]{0,127}$`)
+	certificateName = lazyregexp.New(`^\w[\w.-]{0,127}$`)
 )
 
 func issuesCertificates(mountType, path string) bool {

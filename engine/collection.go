@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Collection declares named settings, such as roles or connections. Each item is one record of type
@@ -119,7 +119,7 @@ func (c *Collection[T]) missing(name string) error {
 	return fault.New(fault.NotFound, "there is no such %s", c.Kind)
 }
 
-var itemName = regexp.MustCompile(`^\w([\w.-]{0,126}\w)?$`)
+var itemName = lazyregexp.New(`^\w([\w.-]{0,126}\w)?$`)
 
 // CheckItemName rejects an invalid name of a role, a key or a connection. Without Roles.AnyCase,
 // names that differ in case are two items, so another case does not evade a policy for one.

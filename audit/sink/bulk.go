@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/audit/format"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // DefaultIndex is the index of an Elasticsearch or OpenSearch sink that names none.
@@ -22,7 +23,7 @@ const DefaultIndex = "conclave-audit"
 var indexTemplate string
 
 var (
-	indexName = regexp.MustCompile(`^[a-z0-9][a-z0-9._+-]{0,254}$`)
+	indexName = lazyregexp.New(`^[a-z0-9][a-z0-9._+-]{0,254}$`)
 	errIndex  = invalid("the index must have lowercase letters, digits, dots, hyphens and underscores, and start with a letter or digit")
 	// errorType is the part of an item's error that has nothing of the event.
 	errorType = regexp.MustCompile(`^[a-z_]{1,64}$`)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"regexp"
 	"slices"
 
 	"golang.org/x/net/http/httpguts"
@@ -16,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 func configRoutes() []engine.Route {
@@ -29,7 +29,7 @@ func configRoutes() []engine.Route {
 }
 
 // serverID has no spaces or commas, which signatures do not tell from other spellings.
-var serverID = regexp.MustCompile(`^[!-+\--~]{1,255}$`)
+var serverID = lazyregexp.New(`^[!-+\--~]{1,255}$`)
 
 // unsafeHeaders could change the action, or the format of the response.
 var unsafeHeaders = []string{"Accept", "Content-Encoding", "Transfer-Encoding", "X-Amz-Target"}

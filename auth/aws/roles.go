@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/awsaccount"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const maxPrincipals = 200
@@ -59,7 +59,7 @@ func (m *method) writeRole(ctx context.Context, call *engine.Call, in *role) (*c
 }
 
 // wildcardARN names its account, because anybody can create a role with any name in their own.
-var wildcardARN = regexp.MustCompile(`^arn:aws[a-z-]*:iam::\d{12}:((?:role|user)/([!-)+-~]{0,600}))?\*$`)
+var wildcardARN = lazyregexp.New(`^arn:aws[a-z-]*:iam::\d{12}:((?:role|user)/([!-)+-~]{0,600}))?\*$`)
 
 func checkPrincipals(arns []string) error {
 	if len(arns) == 0 || len(arns) > maxPrincipals {

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/enrollment"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // The kinds of identity.
@@ -64,7 +65,7 @@ var kinds = map[string]kind{
 var (
 	nameForm   = regexp.MustCompile(`^` + dnsLabel + `$`)
 	pathForm   = regexp.MustCompile(`^\w[\w.-]*(/\w[\w.-]*)*$`)
-	branchForm = regexp.MustCompile(`^[\w*][\w.*/-]{0,199}$`)
+	branchForm = lazyregexp.New(`^[\w*][\w.*/-]{0,199}$`)
 )
 
 const (

@@ -2,7 +2,6 @@ package readers
 
 import (
 	"net/netip"
-	"regexp"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -12,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // describe keeps what selects a caller after its token is gone. The view is any of the state.
@@ -55,7 +55,7 @@ func idOf(id string, address netip.Addr) string {
 	return id + "@" + address.String()
 }
 
-var instanceName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,127}$`)
+var instanceName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,127}$`)
 
 // rename replaces the address in the ID of an instance with a name, and returns the reader as it
 // was. Without a name, it returns nil.

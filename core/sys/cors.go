@@ -3,7 +3,6 @@ package sys
 import (
 	"context"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // corsPath is the record of the root namespace with the CORS settings. Without it CORS is off.
@@ -29,7 +29,7 @@ var vaultHeaders = []string{
 	"X-Vault-Wrap-TTL", "X-Vault-Policy-Override", "Authorization", "X-Vault-Token",
 }
 
-var headerName = regexp.MustCompile(`^[\w-]{1,128}$`)
+var headerName = lazyregexp.New(`^[\w-]{1,128}$`)
 
 func corsRoutes() []engine.Route {
 	return domain.ForOperators(

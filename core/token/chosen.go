@@ -1,12 +1,12 @@
 package token
 
 import (
-	"regexp"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // A token whose text was chosen has the record of a random one, and below chosenPrefix its keyed
@@ -15,7 +15,7 @@ import (
 const chosenPrefix = "core/chosen-tokens/"
 
 // choosable texts fit into a header, and cannot be taken for a JWT.
-var choosable = regexp.MustCompile(`^[!-\-/-~]{1,256}$`)
+var choosable = lazyregexp.New(`^[!-\-/-~]{1,256}$`)
 
 // isGenerated reports whether a text begins like the tokens that the cluster makes.
 func isGenerated(token string) bool {

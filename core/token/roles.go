@@ -2,7 +2,6 @@ package token
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // rolesPrefix holds token roles, at auth/token/roles/NAME.
@@ -22,7 +22,7 @@ const rolesPrefix = created + "roles/"
 
 var (
 	errNoRole = fault.New(fault.NotFound, "unknown role: there is no such token role; see 'conclave list auth/token/roles'")
-	suffix    = regexp.MustCompile(`^\w[\w.-]{1,126}\w$`)
+	suffix    = lazyregexp.New(`^\w[\w.-]{1,126}\w$`)
 )
 
 // Role returns a token role.

@@ -3,7 +3,6 @@ package webhook
 import (
 	"cmp"
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 	maxPatterns = 50
 )
 
-var pattern = regexp.MustCompile(`^(\*|[a-z0-9_-]{1,64}(\.[a-z0-9_-]{1,64}){0,4}(\.\*)?)$`)
+var pattern = lazyregexp.New(`^(\*|[a-z0-9_-]{1,64}(\.[a-z0-9_-]{1,64}){0,4}(\.\*)?)$`)
 
 func (s *Store) routes() []engine.Route {
 	all := []engine.Route{

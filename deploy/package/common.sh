@@ -14,7 +14,7 @@ trap 'rm -rf "$STAGE"' EXIT
 export PACKAGE_VERSION=${VERSION/-/\~} STAGE CGO_ENABLED=0 LC_ALL=C TZ=UTC
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 # The binary records these flags, so they are the same with and without make. They also apply to the SBOM tool, which records its own checksum.
-GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -ldflags=-w"
+GOFLAGS="$(go env GOFLAGS) -trimpath '-gcflags=all=-dwarf=false -c=1' -ldflags=-w"
 export GOFLAGS
 umask 022
 

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // The credential types.
@@ -84,7 +84,7 @@ func checkSessionRole(r *role) error {
 	return checkARNs("role_arns", "role", r.RoleArns...)
 }
 
-var userPath = regexp.MustCompile(`^(/|/[!-~]{1,510}/)?$`)
+var userPath = lazyregexp.New(`^(/|/[!-~]{1,510}/)?$`)
 
 func checkUserRole(r *role) error {
 	switch {

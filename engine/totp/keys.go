@@ -5,12 +5,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/base32"
-	"regexp"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/otp"
 )
 
@@ -21,7 +21,7 @@ const (
 )
 
 // keyName allows "@", as Vault does, because keys are often named after email addresses.
-var keyName = regexp.MustCompile(`^\w([\w.@-]{0,254}\w)?$`)
+var keyName = lazyregexp.New(`^\w([\w.@-]{0,254}\w)?$`)
 
 var unpadded = base32.StdEncoding.WithPadding(base32.NoPadding)
 

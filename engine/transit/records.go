@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"regexp"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -15,6 +14,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // The records of a mount. ID is that of a key, and VERSION has ten digits.
@@ -33,7 +33,7 @@ const (
 const idSize = 8
 
 // keyName is Vault's rule. The length leaves room in an audit fact, see restrict.
-var keyName = regexp.MustCompile(`^\w([\w.-]{0,198}\w)?$`)
+var keyName = lazyregexp.New(`^\w([\w.-]{0,198}\w)?$`)
 
 // key is a parsed record of settings. One from findKey is shared, so change only a result of edit.
 type key struct {

@@ -12,13 +12,13 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
 	goldap "github.com/go-ldap/ldap/v3"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Settings are the connection fields that both configurations have.
@@ -162,7 +162,7 @@ func Fold(dn string) string {
 	return strings.ToLower(dn)
 }
 
-var attributeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9;.-]{0,127}$`)
+var attributeName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9;.-]{0,127}$`)
 
 // CheckAttribute rejects a field that is not the name of an attribute.
 func CheckAttribute(field, name string) error {

@@ -14,10 +14,11 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Client is a client of one API server.
@@ -38,7 +39,7 @@ func Own() *Client {
 	return c
 }
 
-var dnsName = regexp.MustCompile(`^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$`)
+var dnsName = lazyregexp.New(`^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$`)
 
 // IsName reports whether a Kubernetes object can have the name.
 func IsName(name string) bool { return dnsName.MatchString(name) }

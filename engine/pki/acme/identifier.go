@@ -5,11 +5,11 @@ import (
 	"crypto/x509"
 	"net/http"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine/pki"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const typeDNS, typeIP = "dns", "ip"
@@ -21,7 +21,7 @@ type identifier struct {
 
 // hostname is stricter than any role, because the name becomes part of a URL and of a DNS query.
 // Its last label starts with a letter, so that no resolver reads the name as an IP address.
-var hostname = regexp.MustCompile(`^(\*\.)?([a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?\.)*[a-zA-Z]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?$`)
+var hostname = lazyregexp.New(`^(\*\.)?([a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?\.)*[a-zA-Z]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?$`)
 
 // canonical returns the one spelling of an identifier.
 func (id identifier) canonical() (identifier, error) {

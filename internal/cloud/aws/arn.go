@@ -4,6 +4,8 @@ import (
 	"path"
 	"regexp"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // ARN names a resource of IAM or STS.
@@ -14,7 +16,7 @@ type ARN struct {
 	Type, Rest string
 }
 
-var iamARN = regexp.MustCompile(`^arn:(aws[a-z-]*):(iam|sts)::(\d{12}|aws):([a-z-]+)((?:/[!-~]{0,700})?/[\w+=,.@-]{1,128})?$`)
+var iamARN = lazyregexp.New(`^arn:(aws[a-z-]*):(iam|sts)::(\d{12}|aws):([a-z-]+)((?:/[!-~]{0,700})?/[\w+=,.@-]{1,128})?$`)
 
 // ParseARN reports false for anything but the ARN of one resource of IAM or STS.
 func ParseARN(text string) (ARN, bool) {

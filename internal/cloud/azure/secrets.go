@@ -4,12 +4,12 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // MaxValue is the size limit of a secret, in bytes.
@@ -64,7 +64,7 @@ func (s Secret) Version() string {
 	return version
 }
 
-var validName = regexp.MustCompile(`^[0-9A-Za-z-]{1,127}$`)
+var validName = lazyregexp.New(`^[0-9A-Za-z-]{1,127}$`)
 
 // CheckName rejects a name that Key Vault does not accept. Names are not case-sensitive.
 func CheckName(name string) error {

@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/internal/kubernetes/kubeapi"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const (
@@ -60,7 +60,7 @@ func (s *spec) source() string {
 // maxSecret is the limit of Kubernetes for the data of a Secret.
 const maxSecret = 1 << 20
 
-var secretKey = regexp.MustCompile(`^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]{0,251}$`)
+var secretKey = lazyregexp.New(`^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]{0,251}$`)
 
 // render returns the data of the Secret.
 func (s *spec) render(v *agent.Value) (map[string][]byte, error) {

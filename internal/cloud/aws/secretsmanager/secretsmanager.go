@@ -6,12 +6,12 @@ import (
 	"errors"
 	"math"
 	"net/http"
-	"regexp"
 	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // The limits of the service. MaxValue is in bytes.
@@ -35,7 +35,7 @@ const (
 	InvalidRequest   = "InvalidRequestException"
 )
 
-var validName = regexp.MustCompile(`^[A-Za-z0-9/_+=.@-]{1,512}$`)
+var validName = lazyregexp.New(`^[A-Za-z0-9/_+=.@-]{1,512}$`)
 
 // CheckName rejects a name that the service does not accept.
 func CheckName(name string) error {
