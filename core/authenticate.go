@@ -36,6 +36,7 @@ func (c *call) authenticate(ctx context.Context, at *state.Chain, now time.Time)
 	if at.Closed != nil {
 		err = c.refuseClosed(at, id, from, err, now)
 	}
+	c.request.authenticated = err == nil
 	return id, from, err
 }
 
@@ -43,31 +44,44 @@ func (c *call) authenticate(ctx context.Context, at *state.Chain, now time.Time)
 // as it is, so that the rejection needs no quorum. The caller is not admitted by it: no quota is
 // charged for such a request, so its records remain limited like those of anonymous ones.
 func (c *call) attribute() {
-	r := c.request
-	if r.stranger() || r.isInline() {
-		return
+	if id := c.core.localCaller(c.request); id != nil {
+		c.recorded.caller = id.Identity
 	}
-	_, done, err := c.core.use()
+}
+
+// Authenticated reports whether a request that has run has valid credentials. It authorizes
+// nothing.
+func (c *Core) Authenticated(r *Request) bool { return r.authenticated || c.localCaller(r) != nil }
+
+// localCaller authenticates a token or certificate by this node's state as it is. It returns nil if
+// that fails.
+func (c *Core) localCaller(r *Request) *access.Caller {
+	if r.stranger() || r.isInline() {
+		return nil
+	}
+	_, done, err := c.use()
 	if err != nil {
-		return
+		return nil
 	}
 	defer done()
-	root, err := c.core.servable(c.core.cfg.FSM.State())
+	root, err := c.servable(c.cfg.FSM.State())
 	if err != nil {
-		return
+		return nil
 	}
-	// The namespace of the request may be the malformed part, so the token is looked up in all.
-	home, err := c.core.tokens.Below(root, r.Token)
+	// The namespace of the request may be malformed, so the token is looked up in all.
+	home, err := c.tokens.Below(root, r.Token)
 	if err != nil {
-		return
+		return nil
 	}
 	at, err := state.Within(root, home)
 	if err != nil {
-		return
+		return nil
 	}
-	if id, _, err := c.core.authenticate(at, r, c.core.node.Now()); err == nil {
-		c.recorded.caller = id.Identity
+	id, _, err := c.authenticate(at, r, c.node.Now())
+	if err != nil {
+		return nil
 	}
+	return id
 }
 
 // refuseClosed tells callers who belong to a closed namespace, or have any right there, why they

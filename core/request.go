@@ -61,6 +61,8 @@ type Request struct {
 	// forwarded says that a member passed the call on to us as the leader, and register that only
 	// its caller is to be made known.
 	forwarded, register bool
+	// authenticated says that this node has accepted the caller's credentials.
+	authenticated bool
 	// charged says that a member has charged the quotas for the call.
 	charged bool
 	// readOnly says that the request is a write that is served like a read.

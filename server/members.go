@@ -33,6 +33,15 @@ func (n *node) addresses(server string) (found []string) {
 	return slices.Compact(found)
 }
 
+// apiAddresses returns where clients reach the members, in order.
+func (n *node) apiAddresses() (all []string) {
+	for _, m := range member.All(n.state.State()) {
+		all = append(all, m.ApiAddress)
+	}
+	slices.Sort(all)
+	return all
+}
+
 // distant reports whether a member is in another datacenter. Nodes of format 1 know no compressed
 // streams, so all count as near while one of them may be a member.
 func (n *node) distant(server string) bool {

@@ -268,7 +268,9 @@ func (n *node) run(ctx context.Context, api, web net.Listener, settle func(conte
 func (n *node) serve(ctx context.Context, api, web net.Listener) error {
 	edges, ctx := errgroup.WithContext(ctx)
 	edges.Go(func() error {
-		return (&grpcapi.Server{Core: n.core, Identity: n.tls, Ready: n.ready, Confirm: n.confirm, Logger: n.logger}).Run(ctx, n.cfg.proxies.listen("api", api, n.logger))
+		return (&grpcapi.Server{
+			Core: n.core, Identity: n.tls, Ready: n.ready, Confirm: n.confirm, Nodes: n.apiAddresses, Logger: n.logger,
+		}).Run(ctx, n.cfg.proxies.listen("api", api, n.logger))
 	})
 	edges.Go(func() error {
 		return (&vaulthttp.Server{

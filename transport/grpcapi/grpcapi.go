@@ -56,7 +56,9 @@ type Server struct {
 	Ready func() bool
 	// Confirm returns nil once this node has shown that it could serve a linearizable read.
 	Confirm func(context.Context) error
-	Logger  *slog.Logger
+	// Nodes, if set, returns the API addresses of the cluster's nodes.
+	Nodes  func() []string
+	Logger *slog.Logger
 }
 
 // Run serves until ctx ends. Calls in progress get a moment to finish.
@@ -219,6 +221,7 @@ func (s *Server) answer(ctx context.Context, r *core.Request) ([]core.Result, er
 	if r.Age > 0 {
 		_ = grpc.SetHeader(ctx, metadata.Pairs("conclave-stale-age", stale.Seconds(r.Age)))
 	}
+	s.listNodes(ctx, r)
 	return results, err
 }
 

@@ -194,7 +194,12 @@ const patience = 30 * time.Second
 // pump holds one event, which may have a value of 1 MiB. A watcher that is behind waits in the
 // node's window of changes, which is there for all.
 func (s *kv) pump(out grpc.ServerStreamingServer[conclavev1.WatchEvent], w *core.Watch) error {
+	first := true
 	return s.Core.Watch(out.Context(), w, func(c *core.Change) error {
+		if first {
+			first = false
+			s.listNodes(out.Context(), w.Request)
+		}
 		e := &conclavev1.WatchEvent{
 			Path: c.Path, CurrentVersion: c.Version, Deleted: c.Deleted,
 			Revision: &conclavev1.Revision{Epoch: c.Revision.Epoch, Index: c.Revision.Index},

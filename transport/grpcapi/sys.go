@@ -15,6 +15,7 @@ func (s *sys) Status(ctx context.Context, in *conclavev1.StatusRequest) (*concla
 	if err != nil {
 		return nil, err
 	}
+	defer s.listNodes(ctx, r)
 	return s.Core.Status(ctx, r)
 }
 
