@@ -131,6 +131,11 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 		t = new(trace)
 		options = append(options[:len(options):len(options)], grpc.Header(&t.header), grpc.Peer(&t.peer))
 	}
+	var listing *metadata.MD
+	if n.learned.due() {
+		ctx, listing = askForNodes(ctx), new(metadata.MD)
+		options = append(options[:len(options):len(options)], grpc.Header(listing))
+	}
 	r := retry{nodes: n, way: w, login: w == login || isLogin(in), limited: limited}
 	for {
 		if t != nil {
@@ -143,7 +148,12 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 		node := stale.choose(n, w)
 		r.shown = node.link.generation.Load()
 		err = node.attempt(attempt, r.patience(), r.whileBusy(ctx), method, in, out, options)
+		if listing != nil {
+			n.learned.take(*listing)
+			*listing = nil
+		}
 		if stale.answered(ctx, node, err); err == nil {
+			n.learned.served(node)
 			if t != nil && len(t.header[leaderHeader]) > 0 {
 				n.lead(t.header[leaderHeader][0])
 			}

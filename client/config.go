@@ -17,6 +17,9 @@ type Config struct {
 	// Addresses are the nodes to talk to, host:port each. One is enough; more keep calls going when
 	// a node is lost. A name of SRV records, such as _conclave._tcp.example.com, stands for the
 	// nodes that DNS lists there.
+	//
+	// A client of a saved context also learns the cluster's other nodes, and uses them while none of
+	// these addresses works. Assigning to Addresses turns that off.
 	Addresses []string `json:"addresses"`
 	// InOrder prefers the first address, for lists that begin with the nearest node. Otherwise each
 	// client prefers a random one of the nearest, so that many clients spread over them.
@@ -38,6 +41,9 @@ type Config struct {
 	// OnRenewal, if set, is called after each renewal with the new expiration time, and after each
 	// failed attempt with its error. Without it, failures go to the default slog logger.
 	OnRenewal func(expires time.Time, err error) `json:"-"`
+	// OnFallback, if set, is called the first time that a learned node serves a request in place of
+	// Addresses.
+	OnFallback func(address string) `json:"-"`
 	// Token is the caller's identity if it has no certificate.
 	Token string `json:"token,omitempty"`
 	// TokenSource is asked for the token at each call, for one that another program renews and
@@ -73,6 +79,8 @@ type Config struct {
 	// FailFast returns as soon as all nodes are sealed or cannot be reached. Otherwise calls wait
 	// for them to come back.
 	FailFast bool `json:"-"`
+
+	saved *savedContext
 }
 
 // PEM is text in PEM.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -55,6 +56,16 @@ func ReadContext(name string) (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
+	config, err := readContextFile(file)
+	if err != nil {
+		return Config{}, err
+	}
+	config.Context = cmp.Or(name, defaultContext)
+	config.savedAs(file)
+	return config, nil
+}
+
+func readContextFile(file string) (Config, error) {
 	text, err := textfile.Read(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Config{}, &Error{Reason: ErrNotFound, Message: "the context " + file + " does not exist: run `conclave login`"}
@@ -65,10 +76,6 @@ func ReadContext(name string) (Config, error) {
 	var config Config
 	if json.Unmarshal(text, &config) != nil {
 		return Config{}, invalid("%s is corrupt: run `conclave login` again", file)
-	}
-	config.Context = name
-	if name == "" {
-		config.Context = defaultContext
 	}
 	return config, nil
 }
@@ -112,7 +119,14 @@ func WriteContext(name string, config Config) (string, error) {
 	if err := private.MkdirAll(filepath.Dir(file)); err != nil {
 		return "", err
 	}
-	return file, replaceFile(file, append(text, '\n'))
+	if err := replaceFile(file, append(text, '\n')); err != nil {
+		return file, err
+	}
+	if from := config.learning(); from != nil && from.file != file { // its addresses may be down already
+		config.savedAs(file)
+		config.saved.saveNodes(from.nodes())
+	}
+	return file, nil
 }
 
 // RemoveContext forgets a context; one that does not exist is no error.
@@ -124,6 +138,7 @@ func RemoveContext(name string) error {
 	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	_ = os.Remove(file + nodesSuffix) // it has no credentials
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
@@ -33,6 +34,8 @@ func peerName(ctx context.Context) string {
 	}
 	return subject.Name
 }
+
+var exported = cmpopts.IgnoreUnexported(client.Config{})
 
 func TestContexts(t *testing.T) {
 	clearEnvironment(t)
@@ -62,7 +65,7 @@ func TestContexts(t *testing.T) {
 		t.Fatal(err)
 	}
 	want.Context = "default"
-	if diff := cmp.Diff(want, got); diff != "" {
+	if diff := cmp.Diff(want, got, exported); diff != "" {
 		t.Error(diff)
 	}
 	t.Setenv("CONCLAVE_CONTEXT", "absent")
@@ -90,7 +93,7 @@ func TestEnvironmentOverContext(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := client.Config{Addresses: []string{"n2", "n3"}, CA: []byte("ca"), Token: "t", Namespace: "a", Context: "default"}
-	if diff := cmp.Diff(want, got); diff != "" {
+	if diff := cmp.Diff(want, got, exported); diff != "" {
 		t.Errorf("an identity is replaced as a whole: %s", diff)
 	}
 
@@ -103,7 +106,7 @@ func TestEnvironmentOverContext(t *testing.T) {
 	if got, err = client.FromEnvironment(); err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(client.Config{Addresses: []string{"n2", "n3"}, CA: []byte("other")}, got); diff != "" {
+	if diff := cmp.Diff(client.Config{Addresses: []string{"n2", "n3"}, CA: []byte("other")}, got, exported); diff != "" {
 		t.Errorf("with another CA nothing of the context is left: %s", diff)
 	}
 	t.Setenv("CONCLAVE_CLIENT_CERT", file)

@@ -45,7 +45,7 @@ func Enroll(ctx context.Context, token string, config Config) (Config, error) {
 		config.Addresses = invitation.Addresses
 	}
 	config.CA, config.Cluster = ca.EncodeCertificates(invitation.Ca), authority.URIs[0].Host
-	stranger := config.withoutIdentity()
+	stranger := config.WithoutIdentity()
 	stranger.Context, stranger.Namespace = "", ""
 	c, err := New(stranger)
 	if err != nil {
@@ -62,17 +62,30 @@ func Enroll(ctx context.Context, token string, config Config) (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
-	config = config.withoutIdentity()
+	config = config.WithoutIdentity()
 	config.Certificate, config.Key, config.Enrollment = PEM(r.Certificate), key, id
 	if config.Context != "" {
-		if _, err := WriteContext(config.Context, config); err != nil {
+		file, err := WriteContext(config.Context, config)
+		if err != nil {
 			return Config{}, fmt.Errorf("the token is used up, but the certificate could not be saved; create a new token: %w", err)
 		}
+		config.savedAs(file)
+		learnNodes(ctx, config)
 	}
 	return config, nil
 }
 
-func (c Config) withoutIdentity() Config {
+// learnNodes sends the first request of a new context, whose addresses may fail before it is used.
+func learnNodes(ctx context.Context, config Config) {
+	config.Enrollment, config.FailFast, config.Timeout = "", true, patience
+	if c, err := New(config); err == nil {
+		_, _ = c.Sys().Status(ctx, new(conclavev1.StatusRequest))
+		_ = c.Close()
+	}
+}
+
+// WithoutIdentity returns the config without its credentials, to connect as another caller.
+func (c Config) WithoutIdentity() Config {
 	c.Certificate, c.Key, c.Identity, c.Enrollment = nil, nil, nil, ""
 	c.Token, c.TokenSource, c.Method, c.Role, c.Proof = "", nil, "", "", nil
 	return c

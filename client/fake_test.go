@@ -128,7 +128,8 @@ type fakeNode struct {
 	handle  func(ctx context.Context, c call) (any, error)
 	watch   func(*conclavev1.WatchRequest, grpc.ServerStreamingServer[conclavev1.WatchEvent]) error
 
-	cutOff atomic.Bool // checks of quorumService get no response
+	cutOff   atomic.Bool // checks of quorumService get no response
+	restores atomic.Int32
 
 	forget bool // keep no calls
 	mu     sync.Mutex
@@ -204,6 +205,7 @@ func (n *fakeNode) RestoreSnapshot(s grpc.ClientStreamingServer[conclavev1.Resto
 			break
 		}
 	}
+	n.restores.Add(1)
 	<-time.After(6 * time.Second)
 	return s.SendAndClose(&conclavev1.RestoreSnapshotResponse{Records: 1})
 }

@@ -51,7 +51,7 @@ func (n *nodes) search() *firstChoice {
 	first := &firstChoice{done: make(chan struct{})}
 	started := n.spawn(func() {
 		defer close(first.done)
-		if err := n.awaitDNS(); len(n.all()) == 0 {
+		if err := n.awaitDNS(); len(n.all()) == 0 && !n.learned.await(n.ctx, 0) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			first.err, n.first = err, nil

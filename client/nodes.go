@@ -27,6 +27,8 @@ type nodes struct {
 	headers []string // key, value, ... of every call
 	token   atomic.Pointer[string]
 
+	learned *learned // nil unless the addresses are those of a saved context
+
 	names   []srvName            // of the SRV records among the addresses
 	current atomic.Pointer[node] // in list; nil until the first call has chosen
 	leader  atomic.Pointer[node]
@@ -56,6 +58,7 @@ const (
 func newNodes(config *Config) (*nodes, error) {
 	n := &nodes{config: config, start: time.Now()}
 	n.ctx, n.end = context.WithCancel(context.Background())
+	n.learned = newLearned(n)
 	var problems []error
 	if certificates, err := ca.ParseCertificates(config.CA); err != nil || len(certificates) == 0 {
 		problems = append(problems, invalid("the cluster's CA (CONCLAVE_CACERT) is not a PEM certificate"))
@@ -146,11 +149,14 @@ func (n *nodes) leave(failed *node) {
 		n.current.Store(n.best())
 		n.due.Store(n.after(homeAfter))
 	}
+	if n.learned != nil && n.best().condition(time.Now()) != well {
+		n.learned.dial()
+	}
 	n.mu.Unlock()
 	n.survey(nil)
 }
 
-// all returns the nodes of the config.
+// all returns the nodes of the config, and the learned nodes that are in use.
 func (n *nodes) all() []*node {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -221,7 +227,8 @@ type node struct {
 	address string
 	conn    *grpc.ClientConn
 	link    link
-	extra   bool // not in the config
+	extra   bool // a leader that is not in list
+	learned bool // in list, but not in the config
 	nodes   *nodes
 	standing
 }

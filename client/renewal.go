@@ -132,8 +132,9 @@ func (r *renewal) check(ctx context.Context) (next time.Duration, err error) {
 	if err != nil {
 		return 0, err
 	}
-	config := r.config.withoutIdentity()
+	config := r.config.WithoutIdentity()
 	config.CA, config.Certificate, config.Key, config.Namespace, config.FailFast = kept.CA, kept.Certificate, kept.Key, "", true
+	config.OnFallback = nil // it is about the program's own requests
 	c, err := New(config)
 	if err != nil {
 		return 0, err

@@ -97,13 +97,14 @@ func (r *retry) judge(ctx context.Context, at *node, e *Error, sent bool) error 
 		return ended(ctx, r.last, r.unknown || uncertain && !r.login)
 	}
 	r.note(at, e, uncertain)
+	r.nodes.leave(at)
+	r.awaitLearned(ctx, e)
 	count := len(r.nodes.all())
 	if e.down && r.down < count && r.answer != nil {
 		e = r.answer // tells more than that another node is down
 	}
 	e = r.withSealed(e)
 	r.last = e
-	r.nodes.leave(at)
 	switch {
 	case r.nodes.closed.Load():
 		return ended(ctx, errClosed, r.unknown)
@@ -113,6 +114,17 @@ func (r *retry) judge(ctx context.Context, at *node, e *Error, sent bool) error 
 		return ended(ctx, e, r.unknown)
 	}
 	return nil
+}
+
+// awaitLearned waits for a learned node if the request would otherwise give up, or wait for a
+// frozen node again. Other requests retry without delay, and use such a node once it has connected.
+func (r *retry) awaitLearned(ctx context.Context, e *Error) {
+	switch count := len(r.nodes.all()); {
+	case e.down && r.nodes.config.FailFast:
+		r.nodes.learned.await(ctx, min(r.down, count))
+	case e.silent && !e.down:
+		r.nodes.learned.await(ctx, min(r.failures, count))
+	}
 }
 
 // withSealed adds the response of a sealed node to the error of a node that did not respond. The

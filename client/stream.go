@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"google.golang.org/grpc"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
 // stream notices that a node froze before its first message, and gives errors their type.
@@ -16,6 +18,7 @@ type stream struct {
 	node   *node
 	token  string
 	shown  uint64 // the generation of the certificate when the stream began
+	asks   bool   // for the list of nodes
 	cancel context.CancelFunc
 	first  *silenceTimer // cancels; nil once something has arrived
 }
@@ -25,11 +28,20 @@ func (n *nodes) NewStream(ctx context.Context, desc *grpc.StreamDesc, method str
 	if err := n.prepare(ctx); err != nil {
 		return nil, err
 	}
+	watch := method == conclavev1.KV_Watch_FullMethodName
+	if n.learned != nil && !watch { // only a request that is retried finds a learned node that serves
+		if _, err := conclavev1.NewSysClient(n).Status(ctx, new(conclavev1.StatusRequest)); errors.Is(err, ErrUnavailable) {
+			return nil, err
+		}
+	}
 	inner, token, err := n.withToken(n.outgoing(ctx, read))
 	if err != nil {
 		return nil, err
 	}
 	s := &stream{ctx: ctx, nodes: n, node: n.choose(read), token: token}
+	if s.asks = n.learned != nil && watch; s.asks {
+		inner = askForNodes(inner)
+	}
 	s.shown = s.node.link.generation.Load()
 	inner, cancel := context.WithCancel(inner)
 	s.cancel = cancel
@@ -49,7 +61,13 @@ func (s *stream) RecvMsg(m any) error {
 	if s.first != nil {
 		s.first.stop()
 		s.first = nil
+		if s.asks {
+			header, _ := s.Header() // it precedes the first message
+			s.nodes.learned.take(header)
+		}
+		s.nodes.learned.served(s.node)
 	}
+	s.nodes.learned.keepFresh()
 	return nil
 }
 

@@ -122,8 +122,9 @@ func (s *scope) loginAgain(ctx context.Context) (token string, err error) {
 
 // bearing is the way into the scope with a token, and nothing of the operator's identity.
 func (s *scope) bearing(token string) client.Config {
-	c := s.drill.config
-	return client.Config{Addresses: c.Addresses, Cluster: c.Cluster, CA: c.CA, Timeout: c.Timeout, RequestTimeout: c.RequestTimeout, FailFast: true, Namespace: s.name, Token: token}
+	c := s.drill.config.WithoutIdentity()
+	c.Context, c.FailFast, c.Namespace, c.Token = "", true, s.name, token
+	return c
 }
 
 func (s *scope) certify(ctx context.Context) (config client.Config, err error) {

@@ -113,7 +113,7 @@ func TestRunbooks(t *testing.T) {
 		}
 		t.Run(title, func(t *testing.T) {
 			s := newSite(t, harness.Options{}).withCI()
-			s.shell("conclave login --addr "+strings.Join(s.Config().Addresses, ","), prepare)
+			s.shell(prepare)
 			incidents[title](s, func() { s.shell(testguide.Scripts(section)...) })
 		})
 	}

@@ -30,7 +30,6 @@ func TestRestoreLeavesAccounts(t *testing.T) {
 	t.Parallel()
 	pg := dbtest.PostgreSQL(t)
 	a := harness.Start(t, harness.Options{Nodes: 1})
-	a.Run("", "login", "--addr", strings.Join(a.Config().Addresses, ","))
 	a.Run("", "mount", "enable", "database", "--type", "database")
 	a.Run(pg.Password, "write", "database/config/pg", "plugin_name=postgresql-database-plugin", "allowed_roles=*", "username="+pg.User, "password=-",
 		fmt.Sprintf("connection_url=postgresql://{{username}}:{{password}}@%s/postgres", pg.Address()))
@@ -69,7 +68,6 @@ func TestRestoreLeavesAccounts(t *testing.T) {
 	}
 	newest := slices.Max(files)
 	b := harness.Start(t, harness.Options{Nodes: 1})
-	b.Run("", "login", "--addr", strings.Join(b.Config().Addresses, ","))
 	b.Run(strings.Join(a.Shares, "\n"), "operator", "snapshot", "restore", monday)
 	differences := func() string { return b.Run("", "read", "sys/hold", "-o", "json") }
 	if out := differences(); !strings.Contains(out, "pg") {

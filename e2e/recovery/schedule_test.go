@@ -56,7 +56,6 @@ func TestSchedule(t *testing.T) {
 	if err := os.Mkdir(directory, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	c.Run("", "login", "--addr", strings.Join(c.Config().Addresses, ","))
 	c.Run("", "mount", "enable", "load")
 	writers := c.Client().KV("load")
 	l := load.Start(4, paced(func(ctx context.Context, worker, i int) error {

@@ -24,7 +24,6 @@ import (
 func TestSnapshot(t *testing.T) {
 	t.Parallel()
 	a := harness.Start(t, harness.Options{})
-	a.Run("", "login", "--addr", strings.Join(a.Config().Addresses, ","))
 	a.Run(`path "secret/data/*" { capabilities = ["read"] }`, "policy", "write", "dev", "-")
 	a.Run("", "auth", "enable", "userpass")
 	for _, name := range []string{"ann", "bob"} {
@@ -54,7 +53,6 @@ func TestSnapshot(t *testing.T) {
 	a.Run(token, "token", "revoke", "-")
 
 	b := harness.Start(t, harness.Options{Nodes: 1})
-	b.Run("", "login", "--addr", strings.Join(b.Config().Addresses, ","))
 	refuse(t, b, archive, strings.Join(a.Shares, "\n"))
 	restore := []string{"operator", "snapshot", "restore", archive}
 	for _, node := range a.Nodes {

@@ -116,15 +116,6 @@ func (c *cluster) says(command string, texts ...string) {
 	})
 }
 
-// useLeader directs the CLI to the leader, so that any other node can be stopped. Init has given it
-// only the address of the first node.
-func (c *cluster) useLeader() *harness.Node {
-	c.t.Helper()
-	leader := c.Leader()
-	c.Run("", "login", "--addr", leader.API())
-	return leader
-}
-
 func (c *cluster) killAll() {
 	var all sync.WaitGroup
 	for _, n := range c.Nodes {

@@ -114,7 +114,7 @@ func TestAllSealsGone(t *testing.T) {
 func TestOrderToSealWins(t *testing.T) {
 	t.Parallel()
 	c := start(t, 3, map[string]string{"file": keyFile(t, "file")})
-	absent := c.Others(c.useLeader())[0]
+	absent := c.Others(c.Leader())[0]
 	absent.Kill() // it keeps its file, and its own log lacks the order
 	c.Run("", "operator", "seal", "--yes")
 	c.awaitNoFiles("*", c.Others(absent)...)
@@ -133,7 +133,7 @@ func TestRemovedNodeStaysSealed(t *testing.T) {
 	t.Parallel()
 	kms := sealtest.NewKMS(t)
 	c := start(t, 3, map[string]string{"kms": kms.Block("kms")})
-	leader := c.useLeader()
+	leader := c.Leader()
 	running, down := c.Others(leader)[0], c.Others(leader)[1]
 	down.Kill()
 	c.Run("", "operator", "remove", down.ID, "--yes")
@@ -199,7 +199,7 @@ func TestSealsChangeUnderLoad(t *testing.T) {
 	c.coldStart()
 
 	// A node that has missed a removal does not use the file that it still has.
-	absent := c.Others(c.useLeader())[0]
+	absent := c.Others(c.Leader())[0]
 	absent.Kill()
 	c.Run("", "operator", "seals", "remove", "kms", "--yes")
 	c.restartAll()

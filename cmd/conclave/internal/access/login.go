@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/ca"
@@ -20,7 +21,8 @@ func LoginCommand() *cobra.Command {
 		Use:   "login [VALUE]...",
 		Short: "Log in and save a context",
 		Long: `Log in and save a context. A context is a private file that stores the cluster
-addresses, the CA and your credentials for other commands.
+addresses, the CA and your credentials for other commands. It learns the
+cluster's other nodes, and uses them while its own addresses are unavailable.
 
 Log in with a client certificate (--cert and --key), with an auth method
 (--method), or with a token, which the command prompts for. The oidc method
@@ -34,7 +36,7 @@ cluster. Passing only --addr or --namespace keeps your credentials.`,
 		Example: `  conclave login --addr n1.example,n2.example --ca ca.crt --cert alice.crt --key alice.key
   conclave login --context staging --addr s1.example --ca staging.crt    # prompts for a token
   conclave login --context emergency < root-token                        # same cluster, different identity
-  conclave login --addr n1.example,n2.example,n3.example                 # same identity, more nodes
+  conclave login --addr n2.example                                       # same identity, new address
   conclave login --method aws role=web header_value=conclave.example.com # uses the IAM identity
   conclave login --method oidc role=developer                            # opens a browser
   conclave login --method ldap username=alice                            # prompts for the password
@@ -108,7 +110,24 @@ func keepLogin(c *cobra.Command, name string, config client.Config) (file string
 	if err := cli.CheckContext(c, config); err != nil {
 		return "", err
 	}
-	return client.WriteContext(name, config)
+	if file, err = client.WriteContext(name, config); err != nil {
+		return "", err
+	}
+	learnNodes(c, file)
+	return file, nil
+}
+
+// learnNodes sends the first request of a new context, whose addresses may fail before it is used.
+func learnNodes(c *cobra.Command, file string) {
+	config, err := client.ReadContext(file)
+	if err != nil {
+		return
+	}
+	cli.ApplyTimeout(c, &config)
+	if cluster, err := client.New(config); err == nil {
+		_, _ = cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
+		_ = cluster.Close()
+	}
 }
 
 // spareKey asks before somebody else takes the place of a key that may exist nowhere else, such as

@@ -119,8 +119,8 @@ func (t *trial) login(c *cobra.Command, operator *client.Client, path string, d 
 		return err
 	}
 	a, credential := d.App, string(t.secretID)
-	config := client.Config{Addresses: own.Addresses, CA: own.CA, Cluster: own.Cluster, Namespace: own.Namespace}
-	cli.ApplyTimeout(c, &config)
+	config := own.WithoutIdentity()
+	config.Context = "" // or Enroll would replace the user's context
 	if issuesCredentials(a.Identity) && credential == "" {
 		r, err := issue(c, operator, path, trialSeconds)
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,8 +44,15 @@ func Config(c *cobra.Command) (client.Config, error) {
 			Warn(c, "cannot check or renew the client certificate: "+err.Error())
 		}
 	}
+	configured := strings.Join(config.Addresses, ", ")
+	config.OnFallback = func(address string) {
+		fallbackWarning.Do(func() { Warn(c, "using the node "+address+", because "+configured+" is unavailable") })
+	}
 	return config, nil
 }
+
+// fallbackWarning is shared by the clients of a command.
+var fallbackWarning sync.Once
 
 // ApplyTimeout bounds each request by --timeout, and makes requests fail as soon as no node is
 // available, because a person is waiting. The default bounds only the retries, so that a slow

@@ -1,0 +1,74 @@
+package client
+
+import (
+	"encoding/json"
+	"os"
+	"slices"
+)
+
+// nodesSuffix follows the name of a context file in the name of the file with its learned nodes.
+// Learning never writes the context itself, so it cannot undo a concurrent login, logout or
+// renewal.
+const nodesSuffix = ".nodes"
+
+// savedContext identifies the context file that a config was read from, and the cluster in it.
+type savedContext struct {
+	file      string
+	cluster   string
+	addresses []string
+	first     *string // in the slice that the config got
+}
+
+// nodesFile names the context that it belongs to, because older releases replace only the context.
+type nodesFile struct {
+	Cluster   string   `json:"cluster,omitempty"`
+	Addresses []string `json:"addresses"`
+	Learned   []string `json:"learned"`
+}
+
+// savedAs makes clients of the config learn nodes for a context file.
+func (c *Config) savedAs(file string) {
+	if len(c.Addresses) > 0 {
+		c.saved = &savedContext{file: file, cluster: c.Cluster, addresses: slices.Clone(c.Addresses), first: &c.Addresses[0]}
+	}
+}
+
+// learning returns nil unless the config still has the addresses of its context. A caller that
+// assigns another slice means exactly those addresses, even if the context has the same.
+func (c *Config) learning() *savedContext {
+	s := c.saved
+	if s == nil || !s.is(c.Cluster, c.Addresses) || &c.Addresses[0] != s.first {
+		return nil
+	}
+	return s
+}
+
+func (s *savedContext) is(cluster string, addresses []string) bool {
+	return s.cluster == cluster && slices.Equal(s.addresses, addresses)
+}
+
+// nodes returns the saved nodes. A missing or damaged file has none.
+func (s *savedContext) nodes() []string {
+	var f nodesFile
+	text, err := os.ReadFile(s.file + nodesSuffix)
+	if err != nil || json.Unmarshal(text, &f) != nil || !s.is(f.Cluster, f.Addresses) {
+		return nil
+	}
+	return f.Learned[:min(len(f.Learned), maxListed)]
+}
+
+// saveNodes need not succeed: the client remembers the nodes, and the next one learns them again.
+func (s *savedContext) saveNodes(learned []string) {
+	if slices.Equal(learned, s.nodes()) {
+		return
+	}
+	if info, err := os.Stat(s.file); err != nil || !info.Mode().IsRegular() || !isOwn(info) {
+		return // root must not leave a file that the context's owner cannot read
+	}
+	if kept, err := readContextFile(s.file); err != nil || !s.is(kept.Cluster, kept.Addresses) {
+		return
+	}
+	if text, err := json.MarshalIndent(nodesFile{Cluster: s.cluster, Addresses: s.addresses, Learned: learned}, "", "  "); err == nil {
+		_ = replaceFile(s.file+nodesSuffix, append(text, '\n'))
+	}
+}
