@@ -89,6 +89,7 @@ type Config struct {
 	certificateTTL, electionTimeout time.Duration
 	proxies                         proxies
 	audit                           auditSettings
+	reserved                        *reservedPorts // nil unless ports were reserved
 }
 
 // Listen configures the ports of a node.

@@ -16,15 +16,19 @@ import (
 func (n *node) runGossip(ctx context.Context) error {
 	id, cfg := n.identity, n.cfg
 	for {
+		port := cfg.reserved.takeGossip()
 		g, err := gossip.New(gossip.Options{
 			Name: member.ServerID(id.ID, id.Incarnation), Bind: cfg.Listen.Gossip, Advertise: cfg.reach(cfg.Listen.Gossip), Key: id.GossipKey, Seeds: n.seeds,
 			Meta:   gossip.Meta{ID: id.ID, Incarnation: id.Incarnation, Peer: cfg.reach(cfg.Listen.Peer), API: cfg.reach(cfg.Listen.API)},
-			Logger: n.logger,
+			Logger: n.logger, Port: port,
 		})
 		if err == nil {
 			n.cluster.Alarm("gossip", "")
 			n.gossip.Store(g)
 			return g.Run(ctx)
+		}
+		if port != nil {
+			_ = port.Close()
 		}
 		n.cluster.Alarm("gossip", "gossip on "+id.ID+" is not running, so nodes that change their address may not be found: "+fault.Detail(err)+"; free the port, or change listen.gossip")
 		select {

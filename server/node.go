@@ -140,7 +140,7 @@ func newNode(cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slo
 			_ = opened.Close()
 		}
 	}(n.audit)
-	listener, err := openPort(cfg.Listen.Peer)
+	listener, err := cfg.reserved.open(cfg.Listen.Peer)
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,7 @@ func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 
 	var current atomic.Pointer[node]
 	registry := newRegistry(&current)
-	stopTelemetry, err := serveTelemetry(cfg.Listen.Telemetry, registry, &current)
+	stopTelemetry, err := serveTelemetry(cfg, registry, &current)
 	if err != nil {
 		return err
 	}
@@ -54,16 +54,16 @@ func Run(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 	if err != nil {
 		return b.fail(err)
 	}
-	api, err := openPort(cfg.Listen.API)
+	api, err := cfg.reserved.open(cfg.Listen.API)
 	if err != nil {
 		return b.fail(err)
 	}
-	web, err := openPort(cfg.Listen.HTTP)
+	web, err := cfg.reserved.open(cfg.Listen.HTTP)
 	if err != nil {
 		return b.fail(err)
 	}
 	if cfg.Listen.Public != "" {
-		if n.public, err = openPort(cfg.Listen.Public); err != nil {
+		if n.public, err = cfg.reserved.open(cfg.Listen.Public); err != nil {
 			return b.fail(err)
 		}
 	}

@@ -24,8 +24,8 @@ func newRegistry(current *atomic.Pointer[node]) *prometheus.Registry {
 
 // serveTelemetry answers /healthz (the process lives), /readyz (the node answers requests; with
 // ?stale=10m, or at least stale reads of that age) and /metrics.
-func serveTelemetry(address string, registry prometheus.Gatherer, current *atomic.Pointer[node]) (stop func(), err error) {
-	l, err := openPort(address)
+func serveTelemetry(cfg *Config, registry prometheus.Gatherer, current *atomic.Pointer[node]) (stop func(), err error) {
+	l, err := cfg.reserved.open(cfg.Listen.Telemetry)
 	if err != nil {
 		return nil, err
 	}

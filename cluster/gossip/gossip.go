@@ -39,6 +39,7 @@ type Options struct {
 	Advertise string          // host:port by which others reach it; default: as Bind
 	Key       []byte          // 32 bytes, required
 	Seeds     func() []string // host:port of the gossip of other members
+	Port      *Port           // if set, Bind is open already; the Gossip that New returns closes it
 	Meta      Meta
 	Logger    *slog.Logger
 
@@ -111,6 +112,9 @@ func New(o Options) (*Gossip, error) {
 	}
 	g := &Gossip{chatter: chatter, keys: conf.Keyring, settle: cmp.Or(o.settle, 3*time.Second), seeds: o.Seeds, log: o.Logger, alive: directory{members: map[string]Member{}}}
 	conf.Delegate, conf.Events = delegate(meta), &g.alive
+	if o.Port != nil {
+		conf.Transport = o.Port.transport
+	}
 	if g.list, err = memberlist.Create(conf); err != nil {
 		return nil, fault.Wrap(err, fault.Precondition, "gossip cannot listen on %s", o.Bind)
 	}

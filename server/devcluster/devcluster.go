@@ -34,6 +34,12 @@ type Options struct {
 	Logger *slog.Logger
 	// UI serves the web console on every node.
 	UI bool
+	// FreePorts gives a node a free port in place of each one that is in use. Cluster has the
+	// resulting addresses.
+	FreePorts bool
+	// Profile is the profile of a new cluster, as for "conclave operator init". A cluster that
+	// exists in Dir keeps its own.
+	Profile string
 }
 
 // Address is where a node runs.
@@ -55,12 +61,13 @@ type Cluster struct {
 	// Shares unseal the cluster; three of them are needed.
 	Shares [][]byte
 	// Dir holds a folder for each node: n1, n2 and so on.
-	Dir     string
-	nodes   *errgroup.Group
-	stop    context.CancelFunc
-	configs []*server.Config
-	ends    []func()
-	logger  *slog.Logger
+	Dir      string
+	nodes    *errgroup.Group
+	stop     context.CancelFunc
+	configs  []*server.Config
+	ends     []func()
+	releases []func() // of reserved ports
+	logger   *slog.Logger
 }
 
 // keys are what the cluster is opened with when it starts again.
@@ -90,22 +97,29 @@ func Start(ctx context.Context, o Options) (_ *Cluster, err error) {
 	defer context.AfterFunc(running, func() { cancel(context.Cause(running)) })()
 
 	var api, peers []string
-	for _, a := range o.Nodes {
-		peers = append(peers, a.Listen.Gossip)
-	}
 	for i, a := range o.Nodes {
 		listen := a.Listen
-		cfg := &server.Config{NodeID: id(i), DataDir: filepath.Join(o.Dir, id(i)), Advertise: a.Host, Peers: peers, Listen: &listen, Audit: a.Audit}
+		cfg := &server.Config{NodeID: id(i), DataDir: filepath.Join(o.Dir, id(i)), Advertise: a.Host, Listen: &listen, Audit: a.Audit}
 		cfg.UI = o.UI
 		cfg.AuditSinkDir = filepath.Join(o.Dir, "audit-sinks")
 		if err := cfg.Check(); err != nil {
 			return nil, err
 		}
-		api = append(api, cfg.APIAddress())
-		c.Vault = append(c.Vault, cfg.VaultURL())
+		if o.FreePorts {
+			release, err := cfg.ReservePorts()
+			if err != nil {
+				return nil, err
+			}
+			c.releases = append(c.releases, release)
+		}
+		api, peers = append(api, cfg.APIAddress()), append(peers, cfg.Listen.Gossip)
+		c.configs, c.Vault = append(c.configs, cfg), append(c.Vault, cfg.VaultURL())
+	}
+	for _, cfg := range c.configs {
+		cfg.Peers = peers
 		alone, end := context.WithCancel(running)
 		ended := make(chan struct{})
-		c.configs, c.ends = append(c.configs, cfg), append(c.ends, func() { end(); <-ended })
+		c.ends = append(c.ends, func() { end(); <-ended })
 		nodes.Go(func() error {
 			defer close(ended)
 			defer end()
@@ -123,7 +137,11 @@ func id(i int) string { return fmt.Sprintf("n%d", i+1) }
 // Stop ends all nodes.
 func (c *Cluster) Stop() error {
 	c.stop()
-	return c.nodes.Wait()
+	err := c.nodes.Wait()
+	for _, release := range c.releases {
+		release()
+	}
+	return err
 }
 
 // Telemetry is the address of a node's metrics and health, counted from 0.
@@ -147,7 +165,7 @@ func (c *Cluster) open(ctx context.Context, o Options, api []string) error {
 	fresh := errors.Is(err, fs.ErrNotExist)
 	switch {
 	case fresh:
-		k, err = initialise(ctx, filepath.Join(o.Dir, id(0)), api, func(k *keys) error {
+		k, err = initialise(ctx, filepath.Join(o.Dir, id(0)), o.Profile, api, func(k *keys) error {
 			b, err := json.Marshal(k)
 			if err != nil {
 				return err
@@ -162,7 +180,11 @@ func (c *Cluster) open(ctx context.Context, o Options, api []string) error {
 	}
 	k.Config.Addresses = api
 	c.Config, c.RootToken, c.Shares = k.Config, k.RootToken, k.Shares
-	operator, err := client.New(c.Config)
+	members := c.Config
+	if fresh {
+		members.Addresses = api[:1] // a reserved port does not respond before its node has joined
+	}
+	operator, err := client.New(members)
 	if err != nil {
 		return err
 	}
@@ -185,7 +207,7 @@ func (c *Cluster) open(ctx context.Context, o Options, api []string) error {
 }
 
 // initialise makes the cluster, which lasts if its keys can be kept.
-func initialise(ctx context.Context, dir string, api []string, keep func(*keys) error) (*keys, error) {
+func initialise(ctx context.Context, dir, profile string, api []string, keep func(*keys) error) (*keys, error) {
 	key, err := ca.NewKey()
 	if err != nil {
 		return nil, err
@@ -199,7 +221,7 @@ func initialise(ctx context.Context, dir string, api []string, keep func(*keys) 
 		return nil, err
 	}
 	defer done()
-	r, err := setup.Init(ctx, &conclavev1.InitRequest{CertificateRequest: request})
+	r, err := setup.Init(ctx, &conclavev1.InitRequest{CertificateRequest: request, Profile: profile})
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ import (
 // ServerCommand returns "conclave server".
 func ServerCommand() *cobra.Command {
 	var file string
-	var check bool
+	var check, rehearsal bool
 	c := &cobra.Command{
 		Use:   "server",
 		Short: "Start a Conclave server",
@@ -55,6 +55,15 @@ standard error, one JSON object per line.`,
 			if err := harden(); err != nil {
 				return err
 			}
+			if rehearsal {
+				const free = "127.0.0.1:0"
+				cfg.Listen = &server.Listen{HTTP: free, API: free, Peer: free, Gossip: free, Telemetry: free}
+				release, err := cfg.ReservePorts()
+				if err != nil {
+					return err
+				}
+				defer release()
+			}
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGTERM, syscall.SIGINT)
 			var beside sync.WaitGroup
 			defer beside.Wait()
@@ -74,6 +83,8 @@ standard error, one JSON object per line.`,
 	}
 	c.Flags().StringVar(&file, "config", "/etc/conclave/conclave.hcl", "configuration `file`")
 	c.Flags().BoolVar(&check, "check-config", false, "validate the configuration and exit")
+	c.Flags().BoolVar(&rehearsal, "rehearsal", false, "listen on free loopback ports, for a snapshot rehearsal")
+	cli.Must(c.Flags().MarkHidden("rehearsal"))
 	return c
 }
 

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -244,27 +243,11 @@ func startSandbox(ctx context.Context) (s *sandbox, err error) {
 }
 
 func (s *sandbox) startNode() error {
-	var ports [5]string
-	for i := range ports {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return err
-		}
-		defer func() { _ = l.Close() }() // all at the end, so that no two are the same
-		ports[i] = l.Addr().String()
-	}
 	config := filepath.Join(s.dir, "node.hcl")
 	err := os.WriteFile(config, fmt.Appendf(nil, `node_id   = "rehearsal"
 data_dir  = %q
 advertise = "127.0.0.1"
-listen {
-  http      = %q
-  api       = %q
-  peer      = %q
-  gossip    = %q
-  telemetry = %q
-}
-`, filepath.Join(s.dir, "data"), ports[0], ports[1], ports[2], ports[3], ports[4]), 0o600)
+`, filepath.Join(s.dir, "data")), 0o600)
 	if err != nil {
 		return err
 	}
@@ -273,7 +256,7 @@ listen {
 		return err
 	}
 	defer func() { _ = log.Close() }()
-	s.node = s.command("server", "--config", config)
+	s.node = s.command("server", "--config", config, "--rehearsal")
 	s.node.Stderr = log
 	return nil
 }
