@@ -4,70 +4,18 @@ package manual
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
-	"os"
-	"runtime"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// newDevShell returns a shell for `conclave dev`, which chooses its ports before it binds them. As
-// root, the calling goroutine and its commands get a network namespace in which no other test can
-// take a port in between. The test must therefore run no commands in subtests.
-func newDevShell(t *testing.T) *shell {
-	t.Helper()
-	s := newShell(t)
-	runtime.LockOSThread()
-	machine, err := os.Open("/proc/thread-self/ns/net")
-	if err != nil {
-		t.Fatal(err)
-	}
-	unshared := unix.Unshare(unix.CLONE_NEWNET)
-	// A thread that stays locked exits with the test, and Pdeathsig then kills the processes that
-	// other tests have started from it.
-	t.Cleanup(func() {
-		defer machine.Close()
-		if unshared == nil {
-			if err := unix.Setns(int(machine.Fd()), unix.CLONE_NEWNET); err != nil {
-				t.Fatal(err)
-			}
-		}
-		runtime.UnlockOSThread()
-	})
-	if unshared != nil {
-		t.Logf("using the network of the machine: %v", unshared)
-		return s
-	}
-	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	loopback, err := unix.NewIfreq("lo")
-	if err != nil {
-		t.Fatal(err)
-	}
-	loopback.SetUint16(unix.IFF_UP)
-	if err := errors.Join(unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, loopback), unix.Close(socket)); err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
-
-// starting keeps dev clusters on the network of the machine from choosing the same ports.
-var starting sync.Mutex
-
 // dev starts a dev cluster and waits until it tells how to use it.
 func (s *shell) dev(command string) *job {
 	s.t.Helper()
-	starting.Lock()
-	defer starting.Unlock()
 	j := s.start(command)
 	j.await("dev --env")
 	return j
@@ -104,7 +52,7 @@ func (s *shell) addresses() (all []string) {
 
 func TestDevServesAtEachNode(t *testing.T) {
 	t.Parallel()
-	s := newDevShell(t)
+	s := newShell(t)
 	s.dev("conclave dev")
 	s = s.attach("")
 	for i, address := range s.addresses() {
@@ -137,7 +85,7 @@ func TestDevServesAtEachNode(t *testing.T) {
 
 func TestSecondDevClusterRestartsOnOtherPorts(t *testing.T) {
 	t.Parallel()
-	s := newDevShell(t)
+	s := newShell(t)
 	s.dev("conclave dev")
 	first := s.attach("")
 
@@ -160,4 +108,59 @@ func TestSecondDevClusterRestartsOnOtherPorts(t *testing.T) {
 	s.dev(command).await(flags)
 	s.attach(flags).prints("conclave kv get secret/second --field key", "value")
 	first.fails("conclave kv get secret/second")
+}
+
+// Both clusters chose the same ports and the same context.
+func TestDevClustersStartTogether(t *testing.T) {
+	t.Parallel()
+	s := newShell(t)
+	jobs := []*job{s.start("conclave dev"), s.start("conclave dev")}
+	for i, j := range jobs {
+		j.await("Press Ctrl-C")
+		s.run(suggested(j, "eval") + fmt.Sprintf("conclave kv put secret/only cluster=%d", i))
+	}
+	for i, j := range jobs {
+		s.prints(suggested(j, "eval")+"conclave kv get secret/only --field cluster", fmt.Sprint(i))
+	}
+	if strings.Contains(jobs[0].output(), "--context") {
+		slices.Reverse(jobs)
+	}
+	jobs[0].stop()
+	s.mentions("conclave dev --env 2>&1 || true", "--context conclave-dev-2")
+	s.run(suggested(jobs[1], "eval") + "conclave kv get secret/only")
+}
+
+// suggested returns the commands in a dev cluster's output that begin with one of the prefixes.
+func suggested(j *job, prefixes ...string) (script string) {
+	for line := range strings.Lines(j.output()) {
+		if slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(line, "  "+p) }) {
+			script += line
+		}
+	}
+	return script
+}
+
+func TestDevWithTheProductionProfile(t *testing.T) {
+	t.Parallel()
+	s := newShell(t)
+	for _, flags := range []string{"--profile staging --data-dir new", "--profile production --demo"} {
+		if _, stderr, code := s.try("conclave dev " + flags); code != 1 {
+			t.Errorf("dev %s exited with code %d:\n%s", flags, code, stderr)
+		}
+	}
+	s.run("test ! -e new")
+
+	for _, flags := range []string{"--profile production", ""} {
+		cluster := s.dev("conclave dev --data-dir strict " + flags)
+		cluster.await("Press Ctrl-C")
+		script := strings.Replace(suggested(cluster, "eval", "conclave kv", "export"), " password --class", " password=- <<<example --class", 1)
+		s.mentions(script+"conclave operator profile show", "The cluster has the production profile.")
+		s.attach("").fails("conclave kv put secret/unlabeled user=app")
+		cluster.stop()
+	}
+
+	s.dev("conclave dev --data-dir plain").stop()
+	if _, stderr, code := s.try("conclave dev --data-dir plain --profile production"); code != 2 || !strings.Contains(stderr, "profile adopt") {
+		t.Errorf("a cluster without the profile: code %d:\n%s", code, stderr)
+	}
 }

@@ -17,7 +17,7 @@ import (
 // of `go install`.
 func TestReadmeCommands(t *testing.T) {
 	t.Parallel()
-	followReadme(t, newDevShell(t))
+	followReadme(t, newShell(t))
 }
 
 func followReadme(t *testing.T, s *shell) {

@@ -34,7 +34,7 @@ func TestRelease(t *testing.T) {
 		t.Skip("needs zip (Debian package zip)")
 	}
 	first, second := release(t, "umask 022"), release(t, "umask 077; export TZ=Asia/Tokyo")
-	s := newDevShell(t).with("FIRST="+first, "SECOND="+second)
+	s := newShell(t).with("FIRST="+first, "SECOND="+second)
 	s.run(`diff "$FIRST/SHA256SUMS" "$SECOND/SHA256SUMS" >&2; cd "$FIRST"; sha256sum --check SHA256SUMS`)
 	sums := s.run(`cat "$FIRST/SHA256SUMS"`)
 	for suffix, want := range map[string]int{".tar.gz": 4, ".zip": 3, ".deb": 2, ".rpm": 2, ".cdx.json": 6, "_image.tar": 1, "_image.digest": 1, ".tgz": 1} {

@@ -167,7 +167,7 @@ exits() { local code=0; "${@:2}" || code=$?; [[ $code == "$1" ]]; }
 
 func TestEverydayTasks(t *testing.T) {
 	t.Parallel()
-	s := newDevShell(t)
+	s := newShell(t)
 	s.dev("conclave dev")
 	s = s.attach("")
 	s.run(`

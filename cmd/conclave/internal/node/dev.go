@@ -4,28 +4,31 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/demo"
+	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
+const productionProfile = "production"
+
 // DevCommand returns "conclave dev".
 func DevCommand() *cobra.Command {
-	var dir string
+	var dir, profile string
 	var env, example bool
 	c := &cobra.Command{
 		Use:   "dev",
@@ -36,30 +39,43 @@ initialized and unsealed, and runs until you press Ctrl-C.
 The keys are stored next to the data. Never use this cluster for real secrets.
 
 If the default ports are in use, the cluster picks free ports. A second dev
-cluster gets its own context and prints the context name.`,
+cluster gets its own context and prints the context name.
+
+With --profile production, the cluster has the same rules as one from "conclave
+operator init --profile production". For example, new secrets need a class, an
+owner and an environment. A cluster in --data-dir keeps its profile.`,
 		Example: `  conclave dev
   eval "$(conclave dev --env)"      # in a second terminal
   conclave dev --demo
+  conclave dev --profile production
   conclave dev --data-dir ~/conclave-dev`,
 		Args: cli.Positional(),
 		RunE: func(c *cobra.Command, _ []string) error {
+			if profile != "" && profile != productionProfile {
+				return cli.Usagef("the only profile is %s", productionProfile)
+			}
 			if env {
 				return devEnv(c)
 			}
 			if example && dir != "" {
 				return cli.Usagef("--demo needs a new cluster, and cannot be combined with --data-dir")
 			}
-			return dev(c, dir, example)
+			if example && profile != "" {
+				return cli.Usagef("--demo includes secrets without labels, and cannot be combined with --profile; " +
+					"start the demo, then run `conclave operator profile adopt production`")
+			}
+			return dev(c, dir, profile, example)
 		},
 	}
 	c.Flags().StringVar(&dir, "data-dir", "", "keep the data in this `directory` (default: a temporary one, deleted on exit)")
 	c.Flags().BoolVar(&example, "demo", false, "fill the cluster with the data of an example company")
+	c.Flags().StringVar(&profile, "profile", "", "`name` of a set of safe defaults: production")
 	c.Flags().BoolVar(&env, "env", false, "print the environment variables for the running dev cluster")
 	return c
 }
 
 // dev keeps the data of a cluster that has failed, because its log tells why.
-func dev(c *cobra.Command, dir string, example bool) (err error) {
+func dev(c *cobra.Command, dir, profile string, example bool) (err error) {
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	c.PrintErrln("Starting a three-node cluster...")
@@ -85,14 +101,10 @@ func dev(c *cobra.Command, dir string, example bool) (err error) {
 	}
 	defer func() { _ = log.Close() }()
 
-	addresses, err := devAddresses(3)
-	if err != nil {
-		return err
-	}
 	cli.Spinner.Start("initializing, unsealing and joining")
 	starting, cancel := context.WithTimeout(ctx, time.Minute)
 	cluster, err := devcluster.Start(starting, devcluster.Options{
-		Dir: dir, Nodes: addresses, UI: true, Logger: slog.New(slog.NewJSONHandler(log, nil)),
+		Dir: dir, Nodes: devAddresses(3), FreePorts: true, Profile: profile, UI: true, Logger: slog.New(slog.NewJSONHandler(log, nil)),
 	})
 	cancel()
 	cli.Spinner.Stop()
@@ -100,6 +112,14 @@ func dev(c *cobra.Command, dir string, example bool) (err error) {
 		return fmt.Errorf("the cluster failed to start: %w\nSee the log at %s", err, log.Name())
 	}
 	defer func() { _ = cluster.Stop() }()
+	adopted, err := devProfile(ctx, cluster.Config)
+	switch {
+	case err != nil && profile != "": // otherwise it only chooses the example commands
+		return fmt.Errorf("cannot read the cluster's profile: %w\nSee the log at %s", err, log.Name())
+	case profile != "" && adopted != profile:
+		return fmt.Errorf("the cluster in %s does not have the %s profile; use a new directory, "+
+			"or start it without --profile and run `conclave operator profile adopt %[2]s`", dir, profile)
+	}
 	if example {
 		cli.Spinner.Start("creating the example company and running a drill")
 		err := demo.Fill(ctx, cluster.Config)
@@ -107,12 +127,15 @@ func dev(c *cobra.Command, dir string, example bool) (err error) {
 			return fmt.Errorf("%w\nSee the log at %s", err, log.Name())
 		}
 	}
-	name := freeDevContext(c, cluster.Config.Cluster)
-	defer forgetDev(name)
+	name, forget, err := claimDevContext(c, cluster.Config.Cluster)
+	if err != nil {
+		return err
+	}
+	defer forget()
 	if err := publishDev(name, cluster.Config, dir, cluster.Vault[0]); err != nil {
 		return err
 	}
-	if err := greet(c.OutOrStdout(), cluster, name); err != nil {
+	if err := greet(c.OutOrStdout(), cluster, name, adopted); err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
@@ -125,7 +148,7 @@ func dev(c *cobra.Command, dir string, example bool) (err error) {
 	}
 }
 
-func greet(out io.Writer, c *devcluster.Cluster, context string) error {
+func greet(out io.Writer, c *devcluster.Cluster, context, profile string) error {
 	nodes, choice := cli.NewTable("  NODE", "GRPC", "HTTP"), ""
 	for i, address := range c.Config.Addresses {
 		nodes.Add(fmt.Sprintf("  n%d", i+1), address, c.Vault[i])
@@ -133,14 +156,19 @@ func greet(out io.Writer, c *devcluster.Cluster, context string) error {
 	if context != devContext {
 		choice = " --context " + context
 	}
+	rules, labels := "", ""
+	if profile != "" {
+		rules = "It has the " + profile + " profile, so give each secret a class, an owner and an environment.\n\n"
+		labels = " --class password --owner platform --env dev"
+	}
 	_, err := fmt.Fprintf(out, `
 A three-node cluster is ready, with a KV mount at "secret/":
 
-%s
-In a second terminal:
+%[1]s
+%[6]sIn a second terminal:
 
-  eval "$(%s dev --env%s)"
-  %[2]s kv put secret/app/db user=app password
+  eval "$(%[2]s dev --env%[3]s)"
+  %[2]s kv put secret/app/db user=app password%[7]s
   %[2]s kv get secret/app/db
   %[2]s ui
 
@@ -151,7 +179,7 @@ The first line also sets VAULT_ADDR and VAULT_CACERT. Vault clients also need a 
 "conclave ui" opens the web console. It is also at %[5]s/ui/, with a token.
 
 Data and logs are in %[4]s. Press Ctrl-C to stop.
-`, nodes, program(), choice, c.Dir, c.Vault[0])
+`, nodes, program(), choice, c.Dir, c.Vault[0], rules, labels)
 	return err
 }
 
@@ -163,36 +191,31 @@ func program() string {
 	return os.Args[0]
 }
 
-// devAddresses are the usual ports for the first node and those 20 higher for each further one;
-// where they are taken, free ones. Each is held until all are chosen, so that none comes twice.
-func devAddresses(n int) ([]devcluster.Address, error) {
+// devAddresses are the usual ports for the first node, and those 20 higher for each further one.
+func devAddresses(n int) []devcluster.Address {
 	out := make([]devcluster.Address, n)
 	for i := range out {
-		out[i].Host = "127.0.0.1"
-		l := &out[i].Listen
-		for port, address := range map[int]*string{8200: &l.HTTP, 8210: &l.API, 8211: &l.Peer, 8212: &l.Gossip, 8213: &l.Telemetry} {
-			held, err := holdPort(port + 20*i)
-			if err != nil {
-				return nil, err
-			}
-			defer held.Close()
-			*address = held.Addr().String()
-		}
+		at := func(port int) string { return fmt.Sprintf("127.0.0.1:%d", port+20*i) }
+		out[i] = devcluster.Address{Host: "127.0.0.1", Listen: server.Listen{
+			HTTP: at(8200), API: at(8210), Peer: at(8211), Gossip: at(8212), Telemetry: at(8213),
+		}}
 	}
-	return out, nil
+	return out
 }
 
-// holdPort listens at the wanted port or another. Gossip needs it to be free for UDP as well.
-func holdPort(wanted int) (l net.Listener, err error) {
-	for _, port := range []int{wanted, 0, 0, 0} {
-		if l, err = net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port))); err != nil {
-			continue
-		}
-		var udp net.PacketConn
-		if udp, err = net.ListenPacket("udp", l.Addr().String()); err == nil {
-			return l, udp.Close()
-		}
-		_ = l.Close()
+// devProfile returns the profile of the cluster. One in a data directory may have adopted it since
+// it was created.
+func devProfile(ctx context.Context, config client.Config) (string, error) {
+	operator, err := client.New(config)
+	if err != nil {
+		return "", err
 	}
-	return nil, fmt.Errorf("no port is free: %w", err)
+	defer operator.Close()
+	text, err := operator.Call(ctx, "read", "sys/profile", nil)
+	if err != nil {
+		return "", err
+	}
+	var status struct{ Name string }
+	err = json.Unmarshal(text, &status)
+	return status.Name, err
 }

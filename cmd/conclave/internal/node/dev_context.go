@@ -4,10 +4,12 @@ package node
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -24,22 +26,13 @@ func publishDev(name string, config client.Config, dir, vault string) error {
 	if err := os.WriteFile(authority, config.CA, 0o644); err != nil {
 		return err
 	}
-	file := exportsFile(name)
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return err
-	}
 	exports := fmt.Sprintf("export CONCLAVE_CONTEXT=%s\nexport VAULT_ADDR=%s\nexport VAULT_CACERT='%s'\n",
 		name, vault, strings.ReplaceAll(authority, "'", `'\''`))
-	if err := os.WriteFile(file, []byte(exports), 0o600); err != nil {
+	if err := os.WriteFile(exportsFile(name), []byte(exports), 0o600); err != nil {
 		return err
 	}
 	_, err := client.WriteContext(name, config)
 	return err
-}
-
-func forgetDev(name string) {
-	_ = client.RemoveContext(name)
-	_ = os.Remove(exportsFile(name))
 }
 
 func exportsFile(name string) string {
@@ -51,6 +44,12 @@ func devEnv(c *cobra.Command) error {
 	name := cmp.Or(c.Flag("context").Value.String(), devContext)
 	exports, err := os.ReadFile(exportsFile(name))
 	if err != nil || !devRuns(c, name) {
+		others, _ := client.ListContexts()
+		for _, other := range others {
+			if other != name && strings.HasPrefix(other, devContext) && devRuns(c, other) {
+				return fmt.Errorf("no dev cluster has the context %s; for the one that is running, add --context %s", name, other)
+			}
+		}
 		return fmt.Errorf("no dev cluster is running; start one with `%s dev`", program())
 	}
 	_, err = c.OutOrStdout().Write(exports)
@@ -63,12 +62,57 @@ func devRuns(c *cobra.Command, name string) bool {
 	return err == nil && cli.CheckContext(c, config) == nil
 }
 
-// freeDevContext returns the first name that no other running dev cluster has. A context of the
-// cluster's own is one that it left behind when it was killed.
-func freeDevContext(c *cobra.Command, cluster string) string {
-	for name, n := devContext, 2; ; name, n = fmt.Sprintf("%s-%d", devContext, n), n+1 {
-		if config, _ := client.ReadContext(name); config.Cluster == cluster || !devRuns(c, name) {
-			return name
+// claimDevContext takes the first name that no other running dev cluster has, until forget.
+func claimDevContext(c *cobra.Command, cluster string) (name string, forget func(), err error) {
+	for n := 1; ; n++ {
+		if name = devContext; n > 1 {
+			name = fmt.Sprintf("%s-%d", devContext, n)
 		}
+		if _, err := client.ContextFile(name); err != nil {
+			return "", nil, err
+		}
+		lock, err := lockFile(exportsFile(name))
+		if errors.Is(err, syscall.EWOULDBLOCK) {
+			continue
+		}
+		if err != nil {
+			return "", nil, fmt.Errorf("cannot save the context %s: %w", name, err)
+		}
+		// Older releases hold no lock. A context of this cluster is one that it left behind when it
+		// was killed.
+		if config, _ := client.ReadContext(name); config.Cluster != cluster && devRuns(c, name) {
+			_ = lock.Close()
+			continue
+		}
+		return name, func() {
+			_ = client.RemoveContext(name)
+			_ = os.Remove(lock.Name())
+			_ = lock.Close()
+		}, nil
+	}
+}
+
+// lockFile creates and locks a file, which its holder may delete.
+func lockFile(name string) (*os.File, error) {
+	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+		return nil, err
+	}
+	for {
+		f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
+		if err != nil {
+			return nil, err
+		}
+		locked, err := f.Stat()
+		if err == nil {
+			err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		}
+		if err != nil {
+			_ = f.Close()
+			return nil, err
+		}
+		if current, err := os.Stat(name); err == nil && os.SameFile(locked, current) {
+			return f, nil
+		}
+		_ = f.Close() // the previous holder has deleted it
 	}
 }
