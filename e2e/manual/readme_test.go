@@ -6,15 +6,16 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
 )
 
-// The README's commands run as written and print what it shows. The built binary takes the place
-// of `go install`.
+// The README's commands run as written and print what it shows.
 func TestReadmeCommands(t *testing.T) {
 	t.Parallel()
 	followReadme(t, newShell(t))
@@ -26,11 +27,15 @@ func followReadme(t *testing.T, s *shell) {
 	if len(all) != 2 {
 		t.Fatalf("README.md has %d command blocks, want one for each of two terminals", len(all))
 	}
-	first := strings.Split(strings.TrimSpace(regexp.MustCompile(` *#.*`).ReplaceAllString(all[0], "")), "\n")
-	if len(first) != 2 || first[0] != "go install ./cmd/conclave" {
-		t.Fatalf("README.md begins with %q, want `go install` and one more command", first)
+	if first := strings.TrimSpace(all[0]); strings.Contains(first, "\n") {
+		t.Fatalf("README.md begins with %q, want one command", first)
 	}
-	s.dev(first[1])
+	// The shell's directory stands for the clone. Its Makefile is the real one, but the compiler does
+	// nothing, because the binary is there already. Only the README's own line puts it in the PATH.
+	s = &shell{s.t, s.dir, append(slices.Clone(s.env), "GO=true", "ROOT="+harness.Root())}
+	s.run(`mkdir bin; ln -s "$(command -v conclave)" bin; ln -s "$ROOT/Makefile" .`)
+	s.env = append(s.env, "PATH="+os.Getenv("PATH"))
+	s.dev(all[0])
 
 	// The script fails unless the output matches, including the password that is typed here.
 	if stdout := s.interact(all[1], "correct-horse\n"); !strings.Contains(stdout, "correct-horse") {
