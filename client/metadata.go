@@ -22,10 +22,11 @@ const (
 	DBCredential  Class = "db-credential"
 	EncryptionKey Class = "encryption-key"
 	OAuthClient   Class = "oauth-client"
+	Variables     Class = "variables"
 )
 
 // Classes are all of them.
-var Classes = []Class{Password, APIKey, Token, TLSCert, SSHKey, DBCredential, EncryptionKey, OAuthClient}
+var Classes = []Class{Password, APIKey, Token, TLSCert, SSHKey, DBCredential, EncryptionKey, OAuthClient, Variables}
 
 func (c Class) proto() conclavev1.Class {
 	return conclavev1.Class(conclavev1.Class_value["CLASS_"+strings.ToUpper(strings.ReplaceAll(string(c), "-", "_"))])

@@ -7,6 +7,13 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
+// VariablesFormat is the storage format that the class variables needs.
+const VariablesFormat = 4
+
+// ErrVariablesFormat rejects the class variables in a cluster with an earlier format.
+var ErrVariablesFormat = fault.New(fault.Precondition,
+	"the class variables requires storage format %d: finish the upgrade of all nodes; 'conclave operator members' lists their versions", VariablesFormat)
+
 // ClassName is how people write the class of a secret, such as "tls-cert".
 func ClassName(c conclavev1.Class) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(c.String(), "CLASS_"), "_", "-"))

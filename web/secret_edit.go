@@ -167,7 +167,7 @@ func (r *request) save(s *secret, seen uint32, c changes, labels *conclavev1.Met
 		return err
 	}
 	out, err := r.kv().Put(r.ctx, &conclavev1.PutRequest{Mount: s.mount, Path: s.name, Value: value, CheckAndSet: &seen, Metadata: labels})
-	return r.saved(s, out, err)
+	return r.saved(s, out, withClassAdvice(err))
 }
 
 func (r *request) saved(s *secret, out *conclavev1.PutResponse, err error) error {

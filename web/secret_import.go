@@ -1,6 +1,8 @@
 package web
 
 import (
+	"cmp"
+	"errors"
 	"slices"
 	"strings"
 
@@ -55,7 +57,13 @@ func (r *request) importVariables() error {
 			return err
 		}
 	}
-	if err = r.save(s, current.GetVersion(), values, r.changedLabels()); fault.Is(err, fault.Conflict) && current == nil {
+	labels := r.changedLabels()
+	if err = r.save(s, current.GetVersion(), values, labels); errors.Is(err, errNoClass) {
+		labels = cmp.Or(labels, new(conclavev1.Metadata))
+		labels.Class = conclavev1.Class_CLASS_VARIABLES.Enum()
+		err = r.save(s, current.GetVersion(), values, labels)
+	}
+	if fault.Is(err, fault.Conflict) && current == nil {
 		return fault.New(fault.AlreadyExists, "a secret already exists at this path; select %q, or choose another path", mergeOption)
 	}
 	return err

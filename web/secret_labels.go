@@ -1,6 +1,7 @@
 package web
 
 import (
+	"errors"
 	"slices"
 	"strings"
 
@@ -8,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -24,6 +26,16 @@ func classNames() (all []string) {
 		all = append(all, className(c))
 	}
 	return all
+}
+
+// errNoClass is the cause of a write that failed because the mount requires a class.
+var errNoClass = errors.New("the class is missing")
+
+func withClassAdvice(err error) error {
+	if err == nil || !slices.Contains(phrase.MissingLabels(err.Error()), "class") {
+		return err
+	}
+	return fault.Wrap(errNoClass, fault.Invalid, "%s. The class variables fits any set of names and values.", err)
 }
 
 func labelFields(m *conclavev1.Metadata) []view.Field {

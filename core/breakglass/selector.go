@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/cutoff"
@@ -220,6 +221,9 @@ func (r *resolver) class(name string) error {
 	class, err := engine.ClassNamed(name)
 	if r.scope.Class = int32(class); err == nil && class == 0 {
 		return invalid("specify a class, such as api-key")
+	}
+	if class == conclavev1.Class_CLASS_VARIABLES && state.FormatOf(r.v) < engine.VariablesFormat {
+		return engine.ErrVariablesFormat
 	}
 	return err
 }

@@ -1,11 +1,6 @@
 package findings
 
-import (
-	"github.com/prometheus/client_golang/prometheus"
-
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/engine"
-)
+import "github.com/prometheus/client_golang/prometheus"
 
 // The metric does not tell live findings from unmanaged ones, because anybody on a node can read
 // it.
@@ -32,9 +27,8 @@ func (s *Store) Describe(out chan<- *prometheus.Desc) { out <- findingsMetric }
 func (s *Store) Collect(out chan<- prometheus.Metric) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for c := conclavev1.Class(1); conclavev1.Class_name[int32(c)] != ""; c++ {
+	for _, class := range classes {
 		for _, state := range []string{stateOpen, stateAccepted, stateGone} {
-			class := engine.ClassName(c)
 			out <- prometheus.MustNewConstMetric(findingsMetric, prometheus.GaugeValue, float64(s.counts[count{class, state}]), class, state)
 		}
 	}

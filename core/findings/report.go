@@ -103,7 +103,7 @@ func checkReport(in *conclavev1.FindingReport) error {
 	}
 	texts := slices.Concat([]string{in.Target, in.Settings, in.ScanId}, in.Paths, in.Excluded)
 	for i, f := range in.Findings {
-		if _, err := engine.ClassNamed(f.Class); err != nil {
+		if err := checkClass(f.Class); err != nil {
 			return fault.Wrap(err, fault.Invalid, "finding %d: %s", i+1, err)
 		}
 		if n := len(f.Digest); n != 0 && n != fingerprint.Size || f.Place.GetPath() == "" {

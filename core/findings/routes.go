@@ -43,7 +43,7 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Find
 	if in.State != "" && in.State != "all" && !slices.Contains(states, in.State) {
 		return nil, fault.New(fault.Invalid, "the state must be all, or one of %s", strings.Join(states, ", "))
 	}
-	if _, err := engine.ClassNamed(in.Class); in.Class != "" && err != nil {
+	if err := checkClass(in.Class); in.Class != "" && err != nil {
 		return nil, err
 	}
 	w, out := s.viewerOf(ctx, call), new(conclavev1.Findings)

@@ -27,7 +27,8 @@ import (
 //	   consent for pairing; followers that retain their former data until a copy is complete
 //	   enrolled certificates and their renewals; answers of forwarded writes in reusable slots
 //	   the origins of KV versions; label settings of mounts; strict rotation policies
-const NewestFormat = 3
+//	4  the class variables, in KV secrets, rotation policies and break-glass orders
+const NewestFormat = 4
 
 // CheckFormat refuses a node that would misread what is stored here. Versions of format 1 do not
 // say what they know.

@@ -37,15 +37,20 @@ func (s *Store) checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy, sentEver
 			return fault.New(fault.Invalid, `"*" is allowed only as the last segment of a rotation policy path`)
 		}
 	}
-	if err := newRule(p).broken; err != nil {
-		return err
+	r := newRule(p)
+	if r.broken != nil {
+		return r.broken
 	}
 	for _, n := range append([]uint64{p.MaxAgeSeconds, p.RenewBeforeSeconds, p.WindowSeconds, p.GraceSeconds}, p.AlertsSeconds...) {
 		if n > engine.Century {
 			return fault.New(fault.Invalid, "durations in a rotation policy are in seconds and must be at most 100 years")
 		}
 	}
-	switch {
+	switch variables := r.wants.Class == conclavev1.Class_CLASS_VARIABLES; {
+	case variables && state.FormatOf(tx.View) < engine.VariablesFormat:
+		return engine.ErrVariablesFormat
+	case variables && p.Rotator != "":
+		return fault.New(fault.Invalid, "no rotator applies to a set of variables; omit rotator for manual rotation with warnings")
 	case p.MaxAgeSeconds == 0 && p.RenewBeforeSeconds == 0:
 		return fault.New(fault.Invalid, "a rotation policy requires max_age, such as 90d, or renew_before, such as 30d, or both")
 	case p.MaxAgeSeconds != 0 && seconds(p.MaxAgeSeconds) < 15*time.Minute:

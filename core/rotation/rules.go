@@ -289,6 +289,8 @@ func (r *rule) obstacle(item *inventory.Item) string {
 		return "the secret is deleted"
 	case !own && (item.Mount == nil || item.Leased || item.Mount.Engine.Credentials.Values == nil):
 		return "Conclave cannot rotate this kind of credential: replace the value manually"
+	case item.Class == conclavev1.Class_CLASS_VARIABLES:
+		return item.NotGenerable
 	case !r.rotates():
 		return "no rotation policy specifies a rotator: replace the value manually"
 	case r.suspended != "":

@@ -59,6 +59,9 @@ func (s *Store) Restore(ctx context.Context, r *Request) (*conclavev1.RestoreSna
 		if b.out.RetiredKeys && !r.AllowRetiredKeys && len(r.Shares) == 0 {
 			return nil, errRetired
 		}
+		if err := b.checkFormat(file); err != nil {
+			return nil, err
+		}
 		if !s.restoring.TryLock() {
 			return nil, fault.New(fault.Unavailable, "another restore is in progress; try again after it")
 		}
@@ -111,6 +114,16 @@ func (b *restoration) authenticate(file *snapfile.Summary) (*keyring.Keyring, er
 		return nil, nil
 	}
 	return nil, errForeign
+}
+
+// checkFormat rejects records that a node of this cluster would misread.
+func (b *restoration) checkFormat(file *snapfile.Summary) error {
+	root, err := b.Host.View()
+	if err == nil && file.Format > state.FormatOf(root) {
+		return fault.New(fault.Precondition, "the snapshot has storage format %d, and this cluster has format %d: finish the upgrade of all nodes, then restore it",
+			file.Format, state.FormatOf(root))
+	}
+	return err
 }
 
 func (b *restoration) run(ctx context.Context, file *snapfile.Summary, root *namespace) error {

@@ -10,7 +10,7 @@ else
 fi
 STAGE=$(mktemp -d)
 trap 'rm -rf "$STAGE"' EXIT
-# For dpkg and rpm, 0.3.0~dev precedes 0.3.0, whereas 0.3.0-dev would follow it.
+# For dpkg and rpm, 0.4.0~dev precedes 0.4.0, whereas 0.4.0-dev would follow it.
 export PACKAGE_VERSION=${VERSION/-/\~} STAGE CGO_ENABLED=0 LC_ALL=C TZ=UTC
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 GOFLAGS="$(go env GOFLAGS) -trimpath" # also for the SBOM tool, which records its own checksum

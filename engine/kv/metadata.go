@@ -71,6 +71,9 @@ func (e *edit) setIndex(m *conclavev1.Metadata) error {
 		if err := class.Known(*m.Class); err != nil {
 			return err
 		}
+		if *m.Class == conclavev1.Class_CLASS_VARIABLES && engine.FormatBelow(e.call.Tx, engine.VariablesFormat) {
+			return engine.ErrVariablesFormat
+		}
 		if x.Class != int32(*m.Class) { // the secret part is another one now
 			if err := e.trace(); err != nil {
 				return err

@@ -109,8 +109,7 @@ func (e *edit) trim(kind kind, value []byte) []byte {
 // checkPlain rejects a write after which rotations would no longer replace a plain string. Version
 // 0.2.0 accepted it for secrets that had no class and were not imported.
 func (e *edit) checkPlain(before conclavev1.Class, value class.Value) error {
-	const noClass = conclavev1.Class_CLASS_UNSPECIFIED
-	if e.class() == noClass && e.maker&generated == 0 || len(e.versions) == 0 {
+	if !class.IsSingle(e.class()) && e.maker&generated == 0 || len(e.versions) == 0 {
 		return nil
 	}
 	current, err := e.valueAt(len(e.versions) - 1)
@@ -118,7 +117,7 @@ func (e *edit) checkPlain(before conclavev1.Class, value class.Value) error {
 		return err
 	}
 	custom, err := decodeCustom(e.custom)
-	if err != nil || before == noClass && custom.GetFields()[content.OriginKey] == "" {
+	if err != nil || !class.IsSingle(before) && custom.GetFields()[content.OriginKey] == "" {
 		return err
 	}
 	return fault.New(fault.Invalid, `this secret is a plain string in the field "value"; replace that field instead of adding another`)

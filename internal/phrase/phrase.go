@@ -3,7 +3,11 @@
 // words and released CLIs look for them, so they must not change.
 package phrase
 
+import "strings"
+
 const (
+	// LabelsMissing precedes the names of the required labels, which end the error.
+	LabelsMissing = "requires metadata that is missing: "
 	// PairedFollower is in the alarm that reports a recent pairing.
 	PairedFollower = " was paired as a follower "
 	// LeasesEnding follows the number that starts the error of an unfinished bulk revocation.
@@ -11,3 +15,11 @@ const (
 	// UnconfirmedShares is in the alarm of a rekey whose new shares are not verified.
 	UnconfirmedShares = "the key shares of generation "
 )
+
+// MissingLabels returns the required labels that an error message asks for.
+func MissingLabels(message string) []string {
+	if _, names, found := strings.Cut(message, LabelsMissing); found {
+		return strings.Split(names, ", ")
+	}
+	return nil
+}

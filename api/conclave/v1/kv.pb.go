@@ -35,6 +35,7 @@ const (
 	Class_CLASS_DB_CREDENTIAL  Class = 6
 	Class_CLASS_ENCRYPTION_KEY Class = 7
 	Class_CLASS_OAUTH_CLIENT   Class = 8
+	Class_CLASS_VARIABLES      Class = 9
 )
 
 // Enum value maps for Class.
@@ -49,6 +50,7 @@ var (
 		6: "CLASS_DB_CREDENTIAL",
 		7: "CLASS_ENCRYPTION_KEY",
 		8: "CLASS_OAUTH_CLIENT",
+		9: "CLASS_VARIABLES",
 	}
 	Class_value = map[string]int32{
 		"CLASS_UNSPECIFIED":    0,
@@ -60,6 +62,7 @@ var (
 		"CLASS_DB_CREDENTIAL":  6,
 		"CLASS_ENCRYPTION_KEY": 7,
 		"CLASS_OAUTH_CLIENT":   8,
+		"CLASS_VARIABLES":      9,
 	}
 )
 
@@ -2549,7 +2552,7 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\v2\x15.conclave.v1.RevisionR\brevision\x12'\n" +
 	"\x0fcurrent_version\x18\x03 \x01(\rR\x0ecurrentVersion\x12\x18\n" +
 	"\adeleted\x18\x04 \x01(\bR\adeleted\x120\n" +
-	"\x06secret\x18\x05 \x01(\v2\x18.conclave.v1.GetResponseR\x06secret*\xc8\x01\n" +
+	"\x06secret\x18\x05 \x01(\v2\x18.conclave.v1.GetResponseR\x06secret*\xdd\x01\n" +
 	"\x05Class\x12\x15\n" +
 	"\x11CLASS_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCLASS_PASSWORD\x10\x01\x12\x11\n" +
@@ -2559,7 +2562,8 @@ const file_conclave_v1_kv_proto_rawDesc = "" +
 	"\rCLASS_SSH_KEY\x10\x05\x12\x17\n" +
 	"\x13CLASS_DB_CREDENTIAL\x10\x06\x12\x18\n" +
 	"\x14CLASS_ENCRYPTION_KEY\x10\a\x12\x16\n" +
-	"\x12CLASS_OAUTH_CLIENT\x10\b2\xd0\a\n" +
+	"\x12CLASS_OAUTH_CLIENT\x10\b\x12\x13\n" +
+	"\x0fCLASS_VARIABLES\x10\t2\xd0\a\n" +
 	"\x02KV\x128\n" +
 	"\x03Put\x12\x17.conclave.v1.PutRequest\x1a\x18.conclave.v1.PutResponse\x12<\n" +
 	"\x05Patch\x12\x19.conclave.v1.PatchRequest\x1a\x18.conclave.v1.PutResponse\x128\n" +

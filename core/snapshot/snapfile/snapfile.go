@@ -71,6 +71,8 @@ type Summary struct {
 	Cluster string
 	Params  seal.Params
 	Records uint64
+	// Format is the storage format of the records.
+	Format uint32
 	// Sum is the SHA-256 of the file without its MAC.
 	Sum          []byte
 	keyring, mac []byte
@@ -110,6 +112,8 @@ func scanPlain(r io.Reader, visit func(fsm.Name, []byte) error) (*Summary, error
 			failed = visit(name, r.Value)
 		case path == state.OpenCluster:
 			s.Cluster = string(r.Value)
+		case path == state.OpenFormat:
+			s.Format = state.FormatIn(r.Value)
 		case path == state.OpenParams:
 			params = bytes.Clone(r.Value)
 		case path == state.OpenKeyring:

@@ -31,6 +31,7 @@ var checks = map[conclavev1.Class]check{
 	conclavev1.Class_CLASS_DB_CREDENTIAL:  dbCredential,
 	conclavev1.Class_CLASS_ENCRYPTION_KEY: encryptionKey,
 	conclavev1.Class_CLASS_OAUTH_CLIENT:   oauthClient,
+	conclavev1.Class_CLASS_VARIABLES:      variables,
 }
 
 // Check returns an error unless the value is one of the class, and when the value says by itself
@@ -42,7 +43,15 @@ func Check(c conclavev1.Class, v Value) (expires int64, err error) {
 	if err := Known(c); err != nil {
 		return 0, err
 	}
-	return checks[c](v.plain())
+	if IsSingle(c) {
+		v = v.plain()
+	}
+	return checks[c](v)
+}
+
+// IsSingle reports whether a class describes one credential, which can be a plain string.
+func IsSingle(c conclavev1.Class) bool {
+	return c != conclavev1.Class_CLASS_UNSPECIFIED && c != conclavev1.Class_CLASS_VARIABLES
 }
 
 // Known returns an error for a number that stands for no class.

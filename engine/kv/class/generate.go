@@ -45,6 +45,8 @@ func NotGenerable(c conclavev1.Class, v Value) string {
 		return "the secret is only a public key, so its owner must create the new key pair"
 	case conclavev1.Class_CLASS_TLS_CERT:
 		return "a new tls-cert must come from its issuer: rotate it with a webhook, or with rotator=pki"
+	case conclavev1.Class_CLASS_VARIABLES:
+		return NoRotator
 	case conclavev1.Class_CLASS_UNSPECIFIED:
 		return "the secret has no class: set one, as with 'conclave kv metadata put PATH --class password', or rotate it with a webhook"
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/object"
 )
 
-// The secret part of a value is what grants access: the field of its class, or else all fields but
-// the remarks. A secret is as old as its secret part.
+// The secret part of a value is what grants access: the field of its class, the credentials among
+// a set of variables, or else all fields but the remarks. A secret is as old as its secret part.
 
 var secretFields = map[conclavev1.Class][]string{
 	conclavev1.Class_CLASS_PASSWORD:       {"password"},
@@ -24,7 +24,7 @@ var secretFields = map[conclavev1.Class][]string{
 
 // part returns the secret part if it is one string, and nil for an object whose class names none.
 func part(c conclavev1.Class, v Value) []byte {
-	if c != conclavev1.Class_CLASS_UNSPECIFIED { // the stored checksums of other secrets stay valid
+	if IsSingle(c) { // the stored checksums of other secrets stay valid
 		v = v.plain()
 	}
 	if c == conclavev1.Class_CLASS_TLS_CERT {
@@ -43,7 +43,10 @@ func part(c conclavev1.Class, v Value) []byte {
 // Same reports whether a value has the secret part of an earlier one. Adding a field to an object
 // replaces nothing.
 func Same(c conclavev1.Class, earlier, v Value) bool {
-	if c != conclavev1.Class_CLASS_UNSPECIFIED && Extends(earlier, v) && object.Keeps(earlier.Data, v.Data) {
+	if c == conclavev1.Class_CLASS_VARIABLES {
+		earlier = credentialsOf(earlier)
+	}
+	if IsSingle(c) && Extends(earlier, v) && object.Keeps(earlier.Data, v.Data) {
 		return true
 	}
 	if a, b := part(c, earlier), part(c, v); a != nil || b != nil || !earlier.Object || !v.Object {
@@ -65,6 +68,9 @@ func Renewed(c conclavev1.Class, earlier, v Value) bool {
 // Print is a checksum of the secret part that is never 0. It is short, so that it rules out most
 // comparisons without identifying a value.
 func Print(c conclavev1.Class, v Value) uint16 {
+	if c == conclavev1.Class_CLASS_VARIABLES {
+		v = credentialsOf(v)
+	}
 	var sum uint32
 	if p := part(c, v); p != nil || !v.Object {
 		sum = crc32.ChecksumIEEE(p)

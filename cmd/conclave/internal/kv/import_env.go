@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 func importEnvCommand() *cobra.Command {
@@ -21,7 +23,8 @@ func importEnvCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "env FILE PATH", Short: "Import a .env file as a new version of a secret", Args: cli.Positional("FILE", "PATH"),
 		Long: `Import a .env file as a new version of a secret. The variables replace all
-fields of the secret. Use - as FILE to read standard input.
+fields of the secret. Use - as FILE to read standard input. If the mount
+requires a class, a new secret gets the class variables.
 
 Nothing is expanded by default. With --expand, $NAME and ${NAME} are replaced by
 the value from an earlier line of the file. In double quotes, \n and \r are line
@@ -57,7 +60,7 @@ outside of single quotes, is rejected.`,
 			if err != nil {
 				return err
 			}
-			version, err := kv.Put(c.Context(), path, client.Object(all), metadata.put(c)...)
+			version, err := putVariables(c.Context(), kv, path, client.Object(all), metadata.put(c))
 			if err == nil {
 				warnOfNames(c, variables)
 			}
@@ -67,6 +70,19 @@ outside of single quotes, is rejected.`,
 	c.Flags().BoolVar(&expand, "expand", false, "replace $NAME and ${NAME} with the value from an earlier line")
 	metadata.register(c)
 	return c
+}
+
+// putVariables sets the class only if the mount asks for one, so that an existing class is kept.
+func putVariables(ctx context.Context, kv *client.KV, path string, value client.Value, options []client.PutOption) (client.Version, error) {
+	version, err := kv.Put(ctx, path, value, options...)
+	if err == nil || !slices.Contains(phrase.MissingLabels(err.Error()), "class") {
+		return version, err
+	}
+	version, err = kv.Put(ctx, path, value, append(options, client.SetClass(client.Variables))...)
+	if errors.Is(err, client.ErrInvalid) && strings.Contains(err.Error(), "unknown class") {
+		err = fmt.Errorf("this mount requires a class, and the server is too old for the class variables: upgrade the cluster, or add --class (%w)", err)
+	}
+	return version, err
 }
 
 // warnOfNames lists the variables that would be renamed or rejected when they are exported.

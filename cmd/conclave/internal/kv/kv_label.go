@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // labelSecret updates the metadata of one secret. As in Vault, that creates a missing secret.
@@ -34,11 +36,15 @@ func labelSecret(c *cobra.Command, name string, fields []client.SetMetadata) err
 
 // withLabelFlags adds the flags to the error of a mount that requires labels.
 func withLabelFlags(err error) error {
-	_, names, found := strings.Cut(err.Error(), "requires metadata that is missing: ")
-	if !found {
+	missing := phrase.MissingLabels(err.Error())
+	if missing == nil {
 		return err
 	}
-	return fmt.Errorf("%w; add --%s", err, strings.NewReplacer("environment", "env", ", ", " and --").Replace(names))
+	err = fmt.Errorf("%w; add --%s", err, strings.Replace(strings.Join(missing, " and --"), "environment", "env", 1))
+	if slices.Contains(missing, "class") {
+		return fmt.Errorf("%w. The class variables fits any set of names and values; --help lists the classes for single credentials", err)
+	}
+	return err
 }
 
 // relabeled is a secret in the preview of a recursive update.
