@@ -47,6 +47,9 @@ func (e *edit) writeMetadata(in *conclavev1.WriteMetadataRequest) (*conclavev1.W
 // describe changes the fields that are present. A text that is present and empty is removed, as is
 // a zero time.
 func (e *edit) describe(m *conclavev1.Metadata) error {
+	if m.GetClass() == conclavev1.Class_CLASS_VARIABLES && engine.FormatBelow(e.call.Tx, engine.VariablesFormat) {
+		return engine.ErrVariablesFormat
+	}
 	before := e.index.Labels()
 	if m != nil {
 		if err := e.setIndex(m); err != nil {
@@ -70,9 +73,6 @@ func (e *edit) setIndex(m *conclavev1.Metadata) error {
 	if m.Class != nil {
 		if err := class.Known(*m.Class); err != nil {
 			return err
-		}
-		if *m.Class == conclavev1.Class_CLASS_VARIABLES && engine.FormatBelow(e.call.Tx, engine.VariablesFormat) {
-			return engine.ErrVariablesFormat
 		}
 		if x.Class != int32(*m.Class) { // the secret part is another one now
 			if err := e.trace(); err != nil {
