@@ -13,7 +13,7 @@ import (
 // Finding is a secret and its place.
 type Finding struct {
 	Rule string `json:"rule"`
-	// Class is one of Conclave's eight classes of secrets, such as "db-credential".
+	// Class is one of Conclave's classes for a single credential, such as "db-credential".
 	Class string `json:"class"`
 	// Path has forward slashes. It is relative to the root of a repository, and absolute elsewhere.
 	// An exclamation mark separates an archive from its member.

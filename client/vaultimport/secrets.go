@@ -54,9 +54,11 @@ var (
 func (i *importer) engines(ctx context.Context, theirs, ours map[string]mount) error {
 	for _, path := range slices.Sorted(maps.Keys(theirs)) {
 		if m := theirs[path]; i.wants(path, m) {
-			if err := i.engine(ctx, strings.TrimSuffix(path, "/"), m, ours[path]); err != nil {
+			name, reported := strings.TrimSuffix(path, "/"), len(i.report.Left)
+			if err := i.engine(ctx, name, m, ours[path]); err != nil {
 				return err
 			}
+			i.adviseOnLabels(ctx, name, reported)
 		}
 	}
 	return nil
@@ -125,6 +127,9 @@ func (i *importer) engine(ctx context.Context, path string, m, ours mount) error
 	}
 	if m.version() == "1" {
 		return i.each(ctx, path+"/", func(ctx context.Context, name string) error { return i.object(ctx, path, name) })
+	}
+	if i.DryRun && ours.Type == "" {
+		ours.Required = i.profileLabels(ctx)
 	}
 	v := &versionedMount{importer: i, mount: path, options: engine.Options{RequiredMetadata: ours.Required}}
 	if err := v.configure(ctx); err != nil {

@@ -22,7 +22,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/phrase"
 )
 
 // Options say what is copied.
@@ -158,13 +157,9 @@ func (i *importer) count(into map[string]int, kind string, n int) {
 }
 
 func (i *importer) left(path, format string, args ...any) {
-	reason := fmt.Sprintf(format, args...)
-	if phrase.MissingLabels(reason) != nil {
-		reason += "; Vault has no labels, so run `conclave mount labels MOUNT --require ''`, import again, and then restore the requirement"
-	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.report.Left = append(i.report.Left, Left{Path: path, Reason: reason})
+	i.report.Left = append(i.report.Left, Left{Path: path, Reason: fmt.Sprintf(format, args...)})
 }
 
 // open notes that somebody whom the source has disabled can log in.

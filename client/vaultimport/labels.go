@@ -1,0 +1,37 @@
+package vaultimport
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/phrase"
+)
+
+// profileLabels returns the labels that the cluster will require in a new mount. Only an operator
+// in the root namespace can read the profile, so it returns none for other callers.
+func (i *importer) profileLabels(ctx context.Context) []string {
+	var profile struct{ Name string }
+	data, err := i.to.Call(ctx, "read", "sys/profile", nil)
+	if err != nil || json.Unmarshal(data, &profile) != nil || profile.Name == "" {
+		return nil
+	}
+	return []string{"class", "owner", "environment"}
+}
+
+// adviseOnLabels reports how to import the items that a mount has rejected for missing labels. The
+// report had the given length before the mount was imported.
+func (i *importer) adviseOnLabels(ctx context.Context, mount string, reported int) {
+	rejected := i.report.Left[reported:]
+	n := slices.IndexFunc(rejected, func(l Left) bool { return phrase.MissingLabels(l.Reason) != nil })
+	if n < 0 {
+		return
+	}
+	required := phrase.MissingLabels(rejected[n].Reason)
+	if labels, err := i.to.MountLabels(ctx, mount); err == nil { // a dry run has not created the mount
+		required = labels.Required
+	}
+	i.left(mount, "the mount requires labels, and Vault has none: once the mount exists, run `conclave mount labels %[1]s --require ''`, "+
+		"import again, and then run `conclave mount labels %[1]s --require %[2]s`", mount, strings.Join(required, ","))
+}

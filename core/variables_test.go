@@ -1,0 +1,99 @@
+package core_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func variableSet() *conclavev1.PutRequest {
+	return &conclavev1.PutRequest{
+		Value:    &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte(`{"PORT":"3000","password":"first"}`)}},
+		Metadata: &conclavev1.Metadata{Class: conclavev1.Class_CLASS_VARIABLES.Enum()},
+	}
+}
+
+func TestVariablesWaitForFormat4(t *testing.T) {
+	t.Parallel()
+	s := setUpResponse(t)
+	operation := func(verb engine.Verb, path, input string) func() error {
+		return func() error { _, err := s.as("", verb, path, input); return err }
+	}
+	team := s.tenant("team")
+	writes := map[string]func() error{
+		"in a namespace": func() error {
+			_, err := team.do(team.request(engine.Write, "secret/data/env", variableSet()))
+			return err
+		},
+		"a version":        func() error { _, err := s.do(s.request(engine.Write, "secret/data/env", variableSet())); return err },
+		"metadata":         operation(engine.Write, "secret/metadata/new", `{"class": "variables"}`),
+		"patched metadata": operation(engine.Patch, "secret/metadata/web/dev", `{"class": "variables"}`),
+		"a history": operation(engine.Write, "secret/history/old",
+			`{"metadata": {"class": "CLASS_VARIABLES"}, "versions": [{"version": {"version": 1, "created": "2020-01-01T00:00:00Z", "destroyed": true}}]}`),
+		"a rotation policy": operation(engine.Write, "sys/rotation/policies/env", `{"class": "variables", "max_age": "90d"}`),
+		"an order":          func() error { _, err := s.tryPropose(statement("class=variables", "rotate")); return err },
+	}
+	s.setFormat(3)
+	for name, write := range writes {
+		if err := write(); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "finish the upgrade") {
+			t.Errorf("%s in format 3: %v", name, err)
+		}
+	}
+	s.setFormat(4)
+	for name, write := range writes {
+		if err := write(); err != nil {
+			t.Errorf("%s in format 4: %v", name, err)
+		}
+	}
+}
+
+func TestRestoreWaitsForTheFormatOfTheSnapshot(t *testing.T) {
+	t.Parallel()
+	old, archive := saved(t)
+	s := setUp(t).unseal()
+	s.setFormat(3)
+	if _, err := s.restore(archive, false, old.init.Shares...); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "finish the upgrade") {
+		t.Errorf("a cluster with older nodes restores a newer snapshot: %v", err)
+	}
+	if _, err := s.get("app/db"); !fault.Is(err, fault.NotFound) {
+		t.Errorf("the rejected restore has written a secret: %v", err)
+	}
+}
+
+func TestNoRotatorChangesVariables(t *testing.T) {
+	t.Parallel()
+	s, _ := setUpKeeper(t)
+	s.op(engine.Write, "sys/rotation/policies/random", `{"path": "secret/random/*", "max_age": "30d", "rotator": "generate"}`)
+	s.Rejects(engine.Write, "sys/rotation/policies/env", `{"class": "variables", "max_age": "30d", "rotator": "generate"}`, "no rotator applies")
+	for _, name := range []string{"random/env", "hooked/env"} {
+		s.must(engine.Write, "secret/data/"+name, variableSet())
+		s.Rejects(engine.Write, "sys/rotation/rotate/secret/"+name, `{"compromised": true}`, "no rotator applies to a set of variables")
+		s.node.clock = s.node.clock.Add(31 * 24 * time.Hour)
+		for _, step := range []struct {
+			patch   string
+			exposed bool
+		}{{`{"PORT": "4000"}`, true}, {`{"password": "second"}`, false}} {
+			s.op(engine.Patch, "secret/data/"+name, `{"data": `+step.patch+`}`)
+			notes := fmt.Sprint(s.why(name)["notes"])
+			if !strings.Contains(notes, "no-rotator") || strings.Contains(notes, "compromised") != step.exposed || strings.Contains(notes, "overdue") != step.exposed {
+				t.Errorf("%s after %s: %s", name, step.patch, notes)
+			}
+		}
+	}
+}
+
+func TestFindingIsNeverASetOfVariables(t *testing.T) {
+	t.Parallel()
+	s := setUp(t).unseal()
+	s.source("shop", "web")
+	f := found(".env", "made up")
+	f.Class = "variables"
+	if _, err := s.do(s.request(engine.Write, "sys/findings/report/shop", files(f))); !fault.Is(err, fault.Invalid) {
+		t.Errorf("the report was accepted: %v", err)
+	}
+}

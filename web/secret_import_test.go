@@ -1,0 +1,27 @@
+//go:build linux
+
+package web_test
+
+import "testing"
+
+// Every class described one credential, so a mount that requires a class rejected a .env file.
+func TestImportIntoAMountThatRequiresAClass(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	v, file := w.asRoot(), "PORT=3000\nDB_PASSWORD=made-up\nEMPTY="
+	classOf := func(name string) string {
+		about, err := w.operator.KV("secret").Describe(t.Context(), name)
+		w.check(err)
+		return string(about.Metadata.Class)
+	}
+	v.get("secrets/import?path=secret/before").submit("Import", "file", file).shows("Saved version 1")
+	w.write("sys/labels/secret", fields{"required": []string{"class", "owner"}})
+	v.get("secrets/import?path=secret/before").submit("Import", "file", "A=1", "options", "Update an existing secret").shows("Saved version 2")
+	w.expect(classOf("before"), "")
+
+	form := v.get("secrets/import?path=secret/env")
+	form.submit("Import", "file", file).shows("missing: owner")
+	form.submit("Import", "file", file, "owner", "shop").shows("Saved version 1")
+	w.expect(classOf("env"), "variables")
+	w.expect(w.secret("env"), fields{"PORT": "3000", "DB_PASSWORD": "made-up", "EMPTY": ""})
+}
