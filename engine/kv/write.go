@@ -109,7 +109,8 @@ func (e *edit) trim(kind kind, value []byte) []byte {
 // checkPlain rejects a write after which rotations would no longer replace a plain string. Version
 // 0.2.0 accepted it for secrets that had no class and were not imported.
 func (e *edit) checkPlain(before conclavev1.Class, value class.Value) error {
-	if !class.IsSingle(e.class()) && e.maker&generated == 0 || len(e.versions) == 0 {
+	const noClass, variables = conclavev1.Class_CLASS_UNSPECIFIED, conclavev1.Class_CLASS_VARIABLES
+	if e.class() == variables || e.class() == noClass && e.maker&generated == 0 || len(e.versions) == 0 {
 		return nil
 	}
 	current, err := e.valueAt(len(e.versions) - 1)
