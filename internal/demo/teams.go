@@ -2,7 +2,7 @@ package demo
 
 import (
 	"crypto/rand"
-	"fmt"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/client"
 )
@@ -14,17 +14,26 @@ type person struct {
 	password string
 }
 
+// The policies of a team are those of docs/get-started/onboard.md, with its name for "payments".
 const (
-	leadPolicy = `path "secret/data/%[1]s/*" {
-  capabilities = ["create", "read", "update", "delete"]
-}
-
-path "secret/metadata/%[1]s/*" {
-  capabilities = ["read", "list"]
-}
+	leadPolicy = `path "secret/data/payments/*"           { capabilities = ["create", "read", "update", "patch", "delete"] }
+path "secret/metadata/payments/*"       { capabilities = ["create", "read", "update", "patch", "list"] }
+path "secret/subkeys/payments/*"        { capabilities = ["read"] }
+path "secret/delete/payments/*"         { capabilities = ["update"] }
+path "secret/undelete/payments/*"       { capabilities = ["update"] }
+path "sys/apps/payments/*"              { capabilities = ["create", "read", "update", "delete"] }
+path "sys/sharing/secret/payments/*"    { capabilities = ["update", "delete", "list"] }
+path "sys/access/who/secret/payments/*" { capabilities = ["read"] }
 `
-	developerPolicy = "environment = \"dev\"\n\n" + leadPolicy
-	auditorPolicy   = `path "secret/metadata/*" {
+	developerPolicy = `environment = "dev"
+
+path "secret/data/payments/+/dev/*"     { capabilities = ["create", "read", "update", "patch", "delete"] }
+path "secret/metadata/payments/*"       { capabilities = ["read", "list"] }
+path "secret/subkeys/payments/+/dev/*"  { capabilities = ["read"] }
+path "secret/delete/payments/+/dev/*"   { capabilities = ["update"] }
+path "secret/undelete/payments/+/dev/*" { capabilities = ["update"] }
+`
+	auditorPolicy = `path "secret/metadata/*" {
   capabilities = ["read", "list"]
 }
 
@@ -39,8 +48,8 @@ func (c *company) addTeams() {
 	accessor := c.read("sys/auth/userpass")["accessor"]
 	for _, team := range teams {
 		lead, developer := c.addPerson(team+"-lead", accessor), c.addPerson(team+"-developer", accessor)
-		c.addGroup(team, fmt.Sprintf(developerPolicy, team), lead, developer)
-		c.addGroup(team+"-leads", fmt.Sprintf(leadPolicy, team), lead)
+		c.addGroup(team, strings.ReplaceAll(developerPolicy, "payments", team), lead, developer)
+		c.addGroup(team+"-leads", strings.ReplaceAll(leadPolicy, "payments", team), lead)
 	}
 	c.addGroup("auditors", auditorPolicy, c.addPerson("auditor", accessor))
 }
