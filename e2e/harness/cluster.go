@@ -48,6 +48,8 @@ type Options struct {
 	Env []string
 	// Places has an entry for each node of a cluster that spans sites; Nodes is then left out.
 	Places []Place
+	// Configure, if set, is called for each node before its first start.
+	Configure func(*Node)
 }
 
 // Place is where a node runs. The name of the site is its datacenter.
@@ -132,6 +134,9 @@ func (c *Cluster) addNode(id, address string) {
 	}
 	if err == nil && n.Replica {
 		n.Configure("replica = true")
+	}
+	if err == nil && c.options.Configure != nil {
+		c.options.Configure(n)
 	}
 	if err == nil && c.options.Build.Instrumented {
 		n.clock = filepath.Join(c.Dir, id+".clock")

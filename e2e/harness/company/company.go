@@ -1,0 +1,120 @@
+//go:build linux
+
+// Package company sets up a cluster and its users as the manual says, for tests of whole tasks.
+//
+//	c := company.Start(t)
+//	c.Lead.Input("PORT=3000").Run("import", "env", "-", company.Prod+"/config")
+//	service := c.Server.Start("run", "--path", company.Prod+"/config", "--", "./service")
+//	c.KillLeader()
+//
+// The three nodes have the production profile, an audit sink and a snapshot schedule, and the
+// initial root token is revoked. Do not grant anybody more in a test: if a task is denied, the
+// manual or the product has a fault.
+package company
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/audit/sink/sinktest"
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testidp"
+)
+
+// The directories of the team's apps. They have no secrets yet.
+const (
+	Dev    = "secret/payments/billing/dev"
+	Prod   = "secret/payments/billing/prod"
+	Deploy = "secret/payments/deploy/prod"
+)
+
+// Company is a running cluster with the team "payments".
+type Company struct {
+	// Alice and Bob are operators with entities of their own, and the break-glass approvers.
+	Alice, Bob *User
+	// Lead and Developer log in with passwords, and have the policies of docs/get-started/onboard.md.
+	Lead, Developer *User
+	// Server is enrolled as the app of Prod, and CI is a GitHub job that logs in as the app of Deploy.
+	Server, CI *User
+
+	// Cluster has the nodes and the key shares. Its commands run as the first operator, who only
+	// creates the credentials of people.
+	Cluster *harness.Cluster
+	// Sink is the syslog receiver of every node.
+	Sink *sinktest.Receiver
+	// Backups is the directory of the snapshot schedule.
+	Backups string
+	// GitHub issues the tokens that auth/github accepts.
+	GitHub *testidp.Provider
+
+	t testing.TB
+	// ca is the file with the cluster's CA, and addresses are those of all nodes.
+	ca, addresses string
+}
+
+// Start returns a company whose users are logged in. Everything stops with the test.
+func Start(t testing.TB) *Company {
+	t.Helper()
+	c := &Company{t: t, Sink: sinktest.Start(t, "syslog"), GitHub: testidp.New(t), Backups: t.TempDir()}
+	c.deploy()
+	c.Alice, c.Bob = c.addOperator("alice"), c.addOperator("bob")
+	c.secure()
+	c.addTeam()
+	c.addApps()
+	return c
+}
+
+// KillLeader kills the leader's process, and returns its node. Call Restart before the next kill.
+func (c *Company) KillLeader() *harness.Node {
+	c.t.Helper()
+	leader := c.Cluster.Leader()
+	leader.Kill()
+	return leader
+}
+
+// Restart starts a stopped node, and waits until it serves requests.
+func (c *Company) Restart(n *harness.Node) {
+	c.t.Helper()
+	n.Start()
+	n.AwaitReady()
+}
+
+// deploy follows docs/operate/deploy.md.
+func (c *Company) deploy() {
+	sinkCA := c.write(filepath.Join(c.t.TempDir(), "logs-ca.crt"), c.Sink.Settings.Ca)
+	c.Cluster = harness.New(c.t, harness.Options{Configure: func(n *harness.Node) {
+		n.Configure(fmt.Sprintf(`zone = "zone-%s"
+audit_sink "soc" {
+  type    = "syslog"
+  address = %q
+  ca_file = %q
+  format  = "native"
+}`, n.ID, c.Sink.Settings.Address, sinkCA))
+	}})
+	c.Cluster.Init("--profile", "production")
+	c.Cluster.Unseal()
+	c.Cluster.Join()
+	config := c.Cluster.Config()
+	c.ca, c.addresses = c.write(filepath.Join(c.Cluster.Dir, "ca.crt"), string(config.CA)), strings.Join(config.Addresses, ",")
+}
+
+// secure follows docs/operate/production-checklist.md, as far as one machine allows.
+func (c *Company) secure() {
+	c.Alice.Run("operator", "snapshot", "schedule", "set", "--every", "6h", "--keep", "28", "--dir", c.Backups)
+	for _, share := range c.Cluster.Shares {
+		c.Alice.Input(share).Run("operator", "share", "verify")
+	}
+	c.Alice.Run("breakglass", "setup", "--approvers", "alice,bob", "--threshold", "2")
+	c.Alice.Input(c.Cluster.RootToken).Run("token", "revoke", "-")
+}
+
+func (c *Company) write(path, content string) string {
+	c.t.Helper()
+	if err := os.WriteFile(path, []byte(content), 0o700); err != nil {
+		c.t.Fatal(err)
+	}
+	return path
+}

@@ -1,0 +1,56 @@
+//go:build linux
+
+package company
+
+import (
+	"crypto/rand"
+	"path/filepath"
+
+	"github.com/conclave-secrets/conclave/internal/testguide"
+)
+
+// addOperator follows docs/govern/rollout.md. Neither operator creates the other's credential, so
+// each can approve the other's requests.
+func (c *Company) addOperator(name string) *User {
+	u := c.NewUser(name)
+	out := filepath.Join(u.Home, "certificate")
+	c.Cluster.Run("", "write", "identity/entity", "name="+name)
+	c.Cluster.Run("", "operator", "cert", "issue", name, "--operator", "--entity", name, "--out", out)
+	u.Run("login", "--addr", c.addresses, "--ca", c.ca, "--cert", out+"/client.crt", "--key", out+"/client.key")
+	return u
+}
+
+// addTeam follows docs/get-started/onboard.md and docs/access/userpass.md.
+func (c *Company) addTeam() {
+	c.Alice.Run("auth", "enable", "userpass")
+	c.Lead, c.Developer = c.addPerson("lead", "payments"), c.addPerson("developer", "payments-dev")
+}
+
+func (c *Company) addPerson(name, policy string) *User {
+	c.Alice.Input(testguide.Policy(c.t, "get-started/onboard.md", policy)).Run("policy", "write", policy, "-")
+	u := c.NewUser(name)
+	u.Password = rand.Text()
+	c.Cluster.Run(u.Password, "write", "auth/userpass/users/"+name, "token_policies="+policy, "password=-")
+	u.Input(u.Password).Run("login", "--addr", c.addresses, "--ca", c.ca, "--method", "userpass", "username="+name, "password=-")
+	return u
+}
+
+// addApps follows docs/get-started/onboard.md and docs/access/jwt.md.
+func (c *Company) addApps() {
+	c.Alice.Run("auth", "enable", "jwt", "--path", "github")
+	c.Alice.Run("write", "auth/github/config", "oidc_discovery_url="+c.GitHub.URL, "allow_loopback=true")
+
+	c.Server = c.NewUser("server")
+	token := filepath.Join(c.Server.Home, "billing.token")
+	c.Lead.Run("app", "create", "billing", "--owner", "payments", "--env", "prod", "--identity", "cert", "--out", token)
+	c.Lead.Run("app", "create", "billing", "--owner", "payments", "--env", "dev", "--identity", "cert", "--out", "billing-dev.token")
+	c.Server.Run("enroll", "--token-file", token)
+
+	c.Lead.Run("app", "create", "deploy", "--owner", "payments", "--env", "prod", "--identity", "github", "--subject", "acme/billing")
+	c.CI = c.NewUser("ci")
+	jwt := c.CI.WriteFile("id-token", c.GitHub.Sign(map[string]any{
+		"aud": "conclave", "sub": "repo:acme/billing:environment:prod", "repository": "acme/billing", "ref": "refs/heads/main", "environment": "prod",
+	}))
+	c.CI = c.CI.With("CONCLAVE_ADDR="+c.addresses, "CONCLAVE_CACERT="+c.ca, "CONCLAVE_AUTH=auth/github",
+		"CONCLAVE_ROLE=app.payments.deploy.prod", "CONCLAVE_JWT_FILE="+jwt)
+}

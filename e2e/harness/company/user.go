@@ -1,0 +1,104 @@
+//go:build linux
+
+package company
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+)
+
+// User is a person or a machine that runs the CLI.
+type User struct {
+	Name string
+	// Home has the user's context, and is the working directory of the user's commands.
+	Home string
+	// Password is set for a userpass user.
+	Password string
+
+	company *Company
+	env     []string
+	input   string
+}
+
+// NewUser returns a user who has no login yet.
+func (c *Company) NewUser(name string) *User {
+	c.t.Helper()
+	u := &User{Name: name, Home: filepath.Join(c.Cluster.Dir, "home", name), company: c}
+	if err := os.MkdirAll(u.Home, 0o700); err != nil {
+		c.t.Fatal(err)
+	}
+	inherited := slices.DeleteFunc(c.Cluster.Environment(), func(v string) bool { return strings.HasPrefix(v, "VAULT_") })
+	u.env = append(inherited, "HOME="+u.Home)
+	return u
+}
+
+// With returns the user with more environment variables, each as NAME=VALUE.
+func (u *User) With(variables ...string) *User {
+	other := *u
+	other.env = slices.Concat(u.env, variables)
+	return &other
+}
+
+// Input returns the user with a text as the standard input of commands.
+func (u *User) Input(text string) *User {
+	other := *u
+	other.input = text
+	return &other
+}
+
+// WriteFile writes an executable file in Home, and returns its path.
+func (u *User) WriteFile(name, content string) string {
+	u.company.t.Helper()
+	return u.company.write(filepath.Join(u.Home, name), content)
+}
+
+// Try runs conclave and returns its standard output. The error has its standard error, and wraps an
+// *exec.ExitError.
+func (u *User) Try(args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	defer cancel()
+	var stdout, stderr bytes.Buffer
+	x := u.command(ctx, args)
+	x.Stdout, x.Stderr = &stdout, &stderr
+	err := x.Run()
+	if err != nil {
+		err = fmt.Errorf("%s: conclave %s: %w\n%s", u.Name, strings.Join(args, " "), err, stderr.Bytes())
+	}
+	return stdout.String(), err
+}
+
+// Run is Try for a command that must succeed. It stops the test that started the company, so use
+// Try in a subtest.
+func (u *User) Run(args ...string) string {
+	u.company.t.Helper()
+	out, err := u.Try(args...)
+	if err != nil {
+		u.company.t.Fatal(err)
+	}
+	return out
+}
+
+// Denied fails the test unless a command fails for lack of a permission.
+func (u *User) Denied(args ...string) {
+	u.company.t.Helper()
+	if _, err := u.Try(args...); err == nil || !strings.Contains(err.Error(), "permission denied") {
+		u.company.t.Errorf("%s: conclave %s was not denied: %v", u.Name, strings.Join(args, " "), err)
+	}
+}
+
+func (u *User) command(ctx context.Context, args []string) *exec.Cmd {
+	x := exec.CommandContext(ctx, harness.Binary(u.company.t, harness.Build{}), args...)
+	x.Dir, x.Env, x.Stdin = u.Home, u.env, strings.NewReader(u.input)
+	x.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return x
+}
