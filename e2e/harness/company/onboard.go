@@ -3,7 +3,6 @@
 package company
 
 import (
-	"crypto/rand"
 	"path/filepath"
 
 	"github.com/conclave-secrets/conclave/internal/testguide"
@@ -23,13 +22,14 @@ func (c *Company) addOperator(name string) *User {
 // addTeam follows docs/get-started/onboard.md and docs/access/userpass.md.
 func (c *Company) addTeam() {
 	c.Alice.Run("auth", "enable", "userpass")
-	c.Lead, c.Developer = c.addPerson("lead", "payments"), c.addPerson("developer", "payments-dev")
+	c.Lead = c.addPerson("lead", "violet sofa in the rain", "payments")
+	c.Developer = c.addPerson("developer", "green kettle on the roof", "payments-dev")
 }
 
-func (c *Company) addPerson(name, policy string) *User {
+func (c *Company) addPerson(name, password, policy string) *User {
 	c.Alice.Input(testguide.Policy(c.t, "get-started/onboard.md", policy)).Run("policy", "write", policy, "-")
 	u := c.NewUser(name)
-	u.Password = rand.Text()
+	u.Password = password
 	c.Cluster.Run(u.Password, "write", "auth/userpass/users/"+name, "token_policies="+policy, "password=-")
 	u.Input(u.Password).Run("login", "--addr", c.addresses, "--ca", c.ca, "--method", "userpass", "username="+name, "password=-")
 	return u
