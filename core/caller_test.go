@@ -2,7 +2,6 @@ package core_test
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"strconv"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/randpass"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -30,7 +30,7 @@ func TestEnginesKnowTheCaller(t *testing.T) {
 	s.JSON(engine.Write, "sys/mounts/x", `{"type":"x"}`)
 	s.JSON(engine.Write, "sys/auth/userpass", `{"type":"userpass"}`)
 	s.JSON(engine.Write, "sys/policies/acl/x", `{"policy":"path \"x/*\" { capabilities = [\"read\"] }"}`)
-	password := rand.Text()
+	password := randpass.New()
 	s.JSON(engine.Write, "auth/userpass/users/ada", `{"token_policies":["x"],"password":"`+password+`"}`)
 	if s.JSON(engine.Read, "x/who", ""); holder.Kind != "certificate" || holder.Alias != holder.Name || holder.FirstSerial == "" || rendered != "" {
 		t.Errorf("an operator is %+v, and renders %q", holder, rendered)

@@ -4,7 +4,6 @@ package web_test
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/demo"
+	"github.com/conclave-secrets/conclave/internal/randpass"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 	"github.com/conclave-secrets/conclave/web"
@@ -49,7 +49,7 @@ func newWorld(t *testing.T, nodes int) *world {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Stop() })
-	return &world{t, c, clienttest.Connect(t, c.Config), rand.Text(), map[string]string{}}
+	return &world{t, c, clienttest.Connect(t, c.Config), randpass.New(), map[string]string{}}
 }
 
 func (w *world) withExampleCompany() *world {

@@ -1,7 +1,6 @@
 package clienttest_test
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -15,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/randpass"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -37,7 +37,7 @@ func (a *approving) call(c *client.Client, verb, path string, input any) json.Ra
 }
 
 func (a *approving) login(name string) *conclavev1.LoginResponse {
-	password := rand.Text()
+	password := randpass.New()
 	a.call(a.operator, "write", "auth/userpass/users/"+name, map[string]any{"password": password, "token_policies": "controlled"})
 	var out struct {
 		Token  string `json:"client_token"`

@@ -52,6 +52,23 @@ func TestImportAgain(t *testing.T) {
 	}
 }
 
+// A user was not imported if the placeholder password happened to contain the username.
+func TestImportAcceptsEveryUsername(t *testing.T) {
+	t.Parallel()
+	answers := map[string]string{
+		"sys/mounts":                  `{}`,
+		"sys/auth":                    `{"people/": {"type": "userpass"}}`,
+		"sys/mounts/auth/people/tune": tuned,
+	}
+	for _, name := range []string{"aa1", "a1-", "aa1-"} { // the fixed characters of the placeholder
+		answers["auth/people/users/"+name] = `{"token_type": "default"}`
+	}
+	r := run(t, vault(t, answers), clienttest.New(t))
+	if d := cmp.Diff([]string{"auth/people/users"}, paths(r)); d != "" || r.Copied["roles"] != 3 {
+		t.Errorf("the import has copied %v and skipped %v", r.Copied, r.Left)
+	}
+}
+
 // The copy of an entity without aliases was taken for another one as soon as the cluster had its
 // group, if that denies something. So both were listed as different.
 func TestImportKnowsEntitiesWithoutAliasesAgain(t *testing.T) {

@@ -2,7 +2,6 @@ package vaultimport
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/randpass"
 )
 
 // roles copies the roles and users of all auth methods, and what the methods need to know them.
@@ -157,7 +157,7 @@ func (t *thing) user(factor bool) {
 		t.fields["totp_required"] = json.RawMessage("true")
 	}
 	delete(t.fields, "totp_enabled")
-	t.hidden = object{"password": json.RawMessage(`"aA1-` + rand.Text() + `"`), "password_unset": json.RawMessage("true")}
+	t.hidden = object{"password": json.RawMessage(`"` + randpass.New() + `"`), "password_unset": json.RawMessage("true")}
 }
 
 // keptSecret are the fields that say of another one only that it is set.

@@ -1,7 +1,6 @@
 package secretsync_test
 
 import (
-	"crypto/rand"
 	"encoding/base64"
 	"fmt"
 	"net/http"
@@ -24,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud/azure"
 	"github.com/conclave-secrets/conclave/internal/destination/destinationtest"
 	"github.com/conclave-secrets/conclave/internal/outbound"
+	"github.com/conclave-secrets/conclave/internal/randpass"
 )
 
 func TestConfiguringIsNotReading(t *testing.T) {
@@ -86,7 +86,7 @@ func TestSyncStopsWithItsAuthor(t *testing.T) {
 func TestSyncOutlivesALoginByItsEntity(t *testing.T) {
 	t.Parallel()
 	f := setUp(t, destinationtest.AWS(t), coretest.Options{Methods: []engine.Engine{userpass.WeakEngine()}})
-	password := rand.Text()
+	password := randpass.New()
 	f.policy("author", mayConfigure+mayRead)
 	f.JSON(engine.Write, "sys/auth/userpass", `{"type": "userpass"}`)
 	f.JSON(engine.Write, "auth/userpass/users/ann", `{"token_policies": "author", "token_ttl": "1h", "password": "`+password+`"}`)

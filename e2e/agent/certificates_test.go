@@ -3,7 +3,6 @@
 package agent
 
 import (
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -22,6 +21,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/randpass"
 	"github.com/conclave-secrets/conclave/internal/sshkey"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testsize"
@@ -56,7 +56,7 @@ func (s *site) mountPKI() *x509.CertPool {
 
 // addUser creates a user who can get certificates, and a context of the same name.
 func (s *site) addUser(name string) {
-	password := s.save(name+".password", rand.Text())
+	password := s.save(name+".password", randpass.New())
 	s.run("write auth/userpass/users/%s password=@%s token_policies=ssh-user,web", name, password)
 	s.run("login --context %s --method userpass username=%[1]s password=@%s", name, password)
 }

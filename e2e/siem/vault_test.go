@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/randpass"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -62,7 +63,7 @@ var requests = []request{
 
 // send makes all requests, and returns the secret values that they had.
 func send(t *testing.T, web *http.Client, address, root string, all []request) (secrets []string) {
-	password, tokens := rand.Text(), map[string]string{"root": root, "wrong": rand.Text()}
+	password, tokens := randpass.New(), map[string]string{"root": root, "wrong": rand.Text()}
 	secrets = []string{password, tokens["wrong"]}
 	for _, r := range all {
 		x := must(http.NewRequestWithContext(t.Context(), r.method, address+"/v1/"+r.path, strings.NewReader(strings.ReplaceAll(r.body, "PASSWORD", password))))(t)

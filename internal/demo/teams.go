@@ -1,10 +1,10 @@
 package demo
 
 import (
-	"crypto/rand"
 	"fmt"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/randpass"
 )
 
 var teams = []string{"payments", "shop", "platform"}
@@ -46,7 +46,7 @@ func (c *company) addTeams() {
 }
 
 func (c *company) addPerson(name string, accessor any) (entity any) {
-	p := person{entity: c.write("identity/entity", fields{"name": name})["id"], password: rand.Text()}
+	p := person{entity: c.write("identity/entity", fields{"name": name})["id"], password: randpass.New()}
 	c.write("auth/userpass/users/"+name, fields{"password": p.password})
 	c.write("identity/entity-alias", fields{"name": name, "canonical_id": p.entity, "mount_accessor": accessor})
 	c.people[name] = p
