@@ -129,9 +129,11 @@ func TestRollbackOfAllDisksIsNoticed(t *testing.T) {
 	c.stop()
 	c.copy(c.Dir, backup, all...)
 
-	// A restart is no rollback.
+	// A restart is no rollback. Each read gives its node signed records that the backup lacks.
 	c.start()
-	c.check(read(0))
+	for node := range all {
+		c.check(read(node))
+	}
 	c.sign()
 	if found := c.findings(); found != "" {
 		t.Fatalf("untouched logs are flagged: %s", found)
