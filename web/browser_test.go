@@ -18,6 +18,7 @@ import (
 	cdpinput "github.com/chromedp/cdproto/input"
 	cdplog "github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/cdproto/page"
 	cdpruntime "github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
@@ -60,15 +61,27 @@ func (w *world) browser(otherOrigins ...string) *browser {
 			w.Error(problem)
 		}
 	})
-	b.do(chromedp.EmulateViewport(wide, 860))
+	b.check(chromedp.Do(b.ctx, chromedp.EmulateViewport(wide, 860)))
+	_, err := chromedp.Call(b.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: holdLongTimers})
+	b.check(err)
 	return b
 }
+
+// holdLongTimers keeps toasts and revealed values on the page, however slow a test is. A timer that
+// is longer than the poll interval fires only when the test calls elapse.
+const holdLongTimers = `{
+	const set = setTimeout, clear = clearTimeout, held = new Map();
+	let last = 0;
+	window.setTimeout = (f, ms, ...args) => ms > 2000 ? (held.set(--last, {f, ms}), last) : set(f, ms, ...args);
+	window.clearTimeout = (id) => held.delete(id) || clear(id);
+	window.elapse = (ms) => held.forEach((timer, id) => timer.ms <= ms && held.delete(id) && timer.f());
+}`
 
 // resize returns once the page has the new width.
 func (b *browser) resize(width, height int64) {
 	b.Helper()
 	b.do(chromedp.EmulateViewport(width, height))
-	await[bool](b, `innerWidth === %d || fail("the old width")`, width)
+	await[bool](b, `return innerWidth === %d || fail("the old width")`, width)
 }
 
 const wide, narrow = 1360, 380
@@ -93,19 +106,23 @@ func (b *browser) observe(event any, otherOrigins []string) {
 	}
 }
 
-func (b *browser) do(steps ...chromedp.Action[chromedp.Void]) {
+// do performs an action on an idle page.
+func (b *browser) do(action chromedp.Action[chromedp.Void]) {
 	b.Helper()
-	b.check(chromedp.Do(b.ctx, steps...))
+	b.awaitIdle()
+	b.check(chromedp.Do(b.ctx, action))
 }
 
-// await evaluates an expression until it no longer throws on a page that is at rest.
+// await runs the body of a function on an idle page, again and again until it does not throw. The
+// browser delivers a resize and moves the focus only with a frame, so await first waits for one.
 func await[T any](b *browser, format string, args ...any) (result T) {
 	b.Helper()
-	script := `{
+	script := `(async () => {
 		const fail = (what) => { throw new Error(what + " in " + location + ": " + document.body?.innerText); };
-		if (document.readyState !== "complete" || window.leaving || document.querySelector("[aria-busy]")) fail("busy");
-		navigation.onnavigate = (event) => { window.leaving = !event.destination.sameDocument; };
-		` + fmt.Sprintf(format, args...) + "}"
+		const idle = () => document.readyState === "complete" && !document.documentElement.hasAttribute("data-updating") || fail("an update");
+		const frame = () => idle() && new Promise(requestAnimationFrame).then(idle);
+		await frame();
+		` + fmt.Sprintf(format, args...) + "})()"
 	testwait.Eventually(b.T, func() (err error) {
 		result, err = chromedp.Run(b.ctx, chromedp.Evaluate[T](script, chromedp.EvalAwaitPromise))
 		return err
@@ -113,22 +130,31 @@ func await[T any](b *browser, format string, args ...any) (result T) {
 	return result
 }
 
+func (b *browser) awaitIdle() {
+	b.Helper()
+	await[bool](b, `return true`)
+}
+
+// open marks the current page itself, because it may belong to another site.
 func (b *browser) open(address string) *browser {
 	b.Helper()
-	await[string](b, `window.leaving = true; location.href = %q`, address)
-	return b.sees("")
+	await[string](b, `document.documentElement.setAttribute("data-updating", ""); return location.href = %q`, address)
+	b.awaitIdle()
+	return b
 }
 
 func (b *browser) sees(text string) *browser {
 	b.Helper()
-	await[bool](b, `document.body.innerText.includes(%[1]q) || fail("no " + %[1]q)`, text)
+	await[bool](b, `return document.body.innerText.includes(%[1]q) || fail("no " + %[1]q)`, text)
 	return b
 }
 
-func (b *browser) source() string { return await[string](b, `document.documentElement.outerHTML`) }
+func (b *browser) source() string {
+	return await[string](b, `return document.documentElement.outerHTML`)
+}
 
 // click presses the mouse on the first control with a text or label, preferably in the main part.
-// It waits until the control stands still: the handlers of a resize run only in the next frame.
+// The page does not poll until the click arrives, so the control stays where it was found.
 func (b *browser) click(text string) *browser {
 	b.Helper()
 	at := await[[2]float64](b, `
@@ -136,11 +162,13 @@ func (b *browser) click(text string) *browser {
 		const control = [...document.querySelectorAll("main " + controls), ...document.querySelectorAll(controls)]
 			.find((c) => c.checkVisibility() && (c.innerText?.trim() === %[1]q || c.ariaLabel === %[1]q)) ?? fail("no control " + %[1]q);
 		control.scrollIntoView({block: "center"});
-		const center = () => { const [box] = control.getClientRects(); return [box.x + box.width / 2, box.y + box.height / 2]; };
-		const before = center();
-		new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)))
-			.then(() => !window.leaving && String(center()) === String(before) ? before : fail(%[1]q + " has moved"))`, text)
-	b.do(chromedp.MouseClickXY(at[0], at[1]))
+		await frame();
+		const box = control.getClientRects()[0] ?? fail("a replaced control " + %[1]q);
+		const main = document.querySelector("main[data-poll]"), poll = main?.dataset.poll;
+		main?.removeAttribute("data-poll");
+		addEventListener("click", () => main?.setAttribute("data-poll", poll), {capture: true, once: true});
+		return [box.x + box.width / 2, box.y + box.height / 2]`, text)
+	b.check(chromedp.Do(b.ctx, chromedp.MouseClickXY(at[0], at[1])))
 	return b
 }
 
@@ -153,7 +181,7 @@ func (b *browser) press(keys string, modifiers ...chromedp.Modifier) *browser {
 // fill replaces the text of a field, as a paste does.
 func (b *browser) fill(label, text string) *browser {
 	b.Helper()
-	b.click(label).press("a", chromedp.ModifierCtrl)
+	b.click(label).press("a", chromedp.ModifierCtrl).awaitIdle()
 	_, err := chromedp.Call(b.ctx, cdpinput.InsertText, cdpinput.InsertTextParams{Text: text})
 	b.check(err)
 	return b

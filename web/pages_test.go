@@ -52,9 +52,7 @@ func TestEveryPage(t *testing.T) {
 	b := inspector{w.browser(), string(axe)}
 	b.open(w.console(0))
 	b.inspect("sign-in")
-	b.click("Token")
-	await[bool](b.browser, `document.activeElement.name === "token" || fail("no focus")`)
-	b.press(w.tokens["admin"] + kb.Enter).sees("What needs attention")
+	b.click("Token").press(w.tokens["admin"] + kb.Enter).sees("What needs attention")
 	b.do(chromedp.EmulateViewport(wide, 742, chromedp.EmulateScale(1.5)))
 	b.save("readme", chromedp.CaptureScreenshot())
 	missing := web.Pages()
@@ -105,12 +103,12 @@ type inspector struct {
 func (b inspector) inspect(name string) {
 	b.Helper()
 	if *screenshots == "" {
-		b.check(chromedp.Do(b.ctx, chromedp.Evaluate[chromedp.Void](b.axe)))
+		b.do(chromedp.Evaluate[chromedp.Void](b.axe))
 	}
-	await[bool](b.browser, `document.querySelector("main").removeAttribute("data-poll"); scrollTo(0, 0); true`)
+	await[bool](b.browser, `document.querySelector("main").removeAttribute("data-poll"); scrollTo(0, 0); return true`)
 	for _, width := range []int64{narrow, wide} {
 		b.resize(width, 860)
-		if actual := await[int64](b.browser, `document.documentElement.scrollWidth`); actual > width {
+		if actual := await[int64](b.browser, `return document.documentElement.scrollWidth`); actual > width {
 			b.Errorf("%s is %d pixels wide in a window of %d", name, actual, width)
 		}
 		for _, theme := range []string{"dark", "light"} {
@@ -121,7 +119,7 @@ func (b inspector) inspect(name string) {
 			}
 		}
 	}
-	weight := await[int](b.browser, `performance.getEntries().filter((e) => e.initiatorType !== "fetch").reduce((sum, e) => sum + (e.decodedBodySize ?? 0), 0)`)
+	weight := await[int](b.browser, `return performance.getEntries().filter((e) => e.initiatorType !== "fetch").reduce((sum, e) => sum + (e.decodedBodySize ?? 0), 0)`)
 	if weight == 0 || weight > maxWeight {
 		b.Errorf("%s weighs %d bytes", name, weight)
 	}
@@ -131,7 +129,7 @@ func (b inspector) checkAccessibility(name string) {
 	if *screenshots != "" {
 		return
 	}
-	for _, violation := range await[[]string](b.browser, `axe.run({resultTypes: ["violations"], preload: false}).then((result) => result.violations
+	for _, violation := range await[[]string](b.browser, `return axe.run({resultTypes: ["violations"], preload: false}).then((result) => result.violations
 		.filter((v) => ["serious", "critical"].includes(v.impact)).map((v) => v.id + ": " + v.nodes[0].html + v.nodes[0].failureSummary))`) {
 		b.Errorf("%s: %s", name, violation)
 	}

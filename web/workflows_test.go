@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -27,13 +26,39 @@ func TestWorkflows(t *testing.T) {
 	w := newWorld(t, 1).withExampleCompany()
 	w.addPerson("admin", allow("*", everything))
 	b := w.browser().signIn("admin")
-	for i, workflow := range []func(){b.revealAndEdit, b.compareAndImport, b.editPolicy, b.issueAndRevoke, b.followAudit, b.approveOnAPhone, b.twoPeople} {
-		t.Run(strconv.Itoa(i), func(t *testing.T) {
+	for _, workflow := range []struct {
+		name string
+		run  func()
+	}{
+		{"idle", b.reportsUpdates},
+		{"edit", b.revealAndEdit},
+		{"import", b.compareAndImport},
+		{"policy", b.editPolicy},
+		{"certificate", b.issueAndRevoke},
+		{"audit", b.followAudit},
+		{"phone", b.approveOnAPhone},
+		{"two_people", b.twoPeople},
+	} {
+		t.Run(workflow.name, func(t *testing.T) {
 			w.T = t
-			workflow()
+			workflow.run()
 		})
 	}
 	w.T = t
+}
+
+// Input that arrived during an update of the page was lost.
+func (b *browser) reportsUpdates() {
+	b.click("Secrets").sees("results")
+	for what, start := range map[string]string{
+		"a search":     `document.querySelector(".search input").dispatchEvent(new Event("input", {bubbles: true})); await new Promise((next) => setTimeout(next))`,
+		"a navigation": `location.reload()`,
+	} {
+		if !await[bool](b, `%s; return document.documentElement.hasAttribute("data-updating")`, start) {
+			b.Errorf("the page is idle during %s", what)
+		}
+	}
+	b.click("Overview").sees("What needs attention")
 }
 
 func (b *browser) twoPeople() {
@@ -61,15 +86,13 @@ func (w *world) expect(got, want any) {
 func (b *browser) revealAndEdit() {
 	before := b.secret(database)
 	password := before["password"].(string)
-	b.click("Secrets").sees("results").press("/").press("billing env:prod datab")
-	await[bool](b, `location.search.endsWith("datab") || fail("a pending search")`)
-	b.sees("\n1 result").press(kb.ArrowDown + kb.Enter).sees("Reveal all")
+	b.click("Secrets").sees("results").press("/").press("billing env:prod datab").sees("\n1 result").press(kb.ArrowDown + kb.Enter).sees("Reveal all")
 	b.click("Reveal").sees("db.prod")
 	b.expect(strings.Contains(b.source(), password), false)
 
-	await[bool](b, `const wait = setTimeout; window.setTimeout = (f, ms) => ms === 30000 ? (window.elapse = f, 0) : wait(f, ms); true`)
 	b.click("Reveal all").sees(password)
-	b.expect(await[int](b, `elapse(); localStorage.length + sessionStorage.length + document.cookie.length`), 0)
+	b.expect(await[bool](b, `elapse(29_999); return document.querySelector(".revealed") !== null`), true)
+	b.expect(await[int](b, `elapse(30_000); return localStorage.length + sessionStorage.length + document.cookie.length`), 0)
 	b.expect(strings.Contains(b.source(), password), false)
 
 	b.click("Copy").sees("Copied").click("Edit").fill("Value of password", "two\nlines")
@@ -84,7 +107,7 @@ func (b *browser) revealAndEdit() {
 
 func (b *browser) compareAndImport() {
 	b.click("Compare environments").sees("Missing").click("Find identical values").sees("Same as staging")
-	b.expect(await[string](b, `document.querySelector("tbody tr").innerText`), "card-processor › api_key\tDistinct\tSame as prod\tSame as staging")
+	b.expect(await[string](b, `return document.querySelector("tbody tr").innerText`), "card-processor › api_key\tDistinct\tSame as prod\tSame as staging")
 
 	// PowerShell writes UTF-16.
 	file, text := filepath.Join(b.TempDir(), ".env"), []byte{0xff, 0xfe}
@@ -93,7 +116,6 @@ func (b *browser) compareAndImport() {
 	}
 	b.check(os.WriteFile(file, text, 0o600))
 	b.click("Import .env").fill("Path", "secret/mail/env").do(chromedp.SetUploadFiles("input[type=file]", []string{file}))
-	await[string](b, `document.querySelector("textarea").value || fail("no file")`)
 	b.click("CLI command").sees("conclave import env .env secret/mail/env").click("Import").sees("Saved version 1")
 	b.expect(b.secret("mail/env"), fields{"HOST": "mail", "GREETING": "grüß $you"})
 }
@@ -109,7 +131,7 @@ func (b *browser) editPolicy() {
 
 func (b *browser) issueAndRevoke() {
 	b.click("Certificates").click("Issue certificate").fill("Common name", "new.example.internal").press(kb.Enter).sees("Copy the private key")
-	shown := await[[]string](b, `[...document.querySelectorAll("pre")].map((pre) => pre.textContent)`)
+	shown := await[[]string](b, `return [...document.querySelectorAll("pre")].map((pre) => pre.textContent)`)
 	pair, err := tls.X509KeyPair([]byte(shown[1]), []byte(shown[0]))
 	b.check(err)
 	b.click("Done").click("new.example.internal").click("Reason").press("s").click("Revoke certificate").sees("Revoked the certificate")
@@ -146,7 +168,7 @@ func (b *browser) breakGlass() {
 	b.click("Preview").sees("would affect").click("Propose order").sees("Proposed the order")
 	b.callAs(contractor, "read", "secret/data/legacy/ftp", nil)
 	b.click("Approve")
-	await[bool](b, `document.querySelector(".title .badge").innerText === "Done" || fail("not done")`)
+	await[bool](b, `return document.querySelector(".title .badge").innerText === "Done" || fail("not done")`)
 	if _, err := contractor.KV("").Get(b.Context(), "legacy/ftp"); err == nil {
 		b.Error("the order has left the token valid")
 	}

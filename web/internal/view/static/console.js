@@ -4,6 +4,7 @@ import "./forms.js";
 import "./search.js";
 import "./tables.js";
 import "./values.js";
+import { update } from "./idle.js";
 import { all, on, parse, send, swap, toast } from "./page.js";
 
 const POLL_MS = 2000;
@@ -37,11 +38,15 @@ async function poll() {
   } catch {
     toast("This page could not be updated. Trying again.");
   } finally {
-    setTimeout(poll, POLL_MS);
+    pollLater();
   }
 }
 
-setTimeout(poll, POLL_MS);
+function pollLater() {
+  setTimeout(update, POLL_MS, poll);
+}
+
+pollLater();
 
 // Phones and keyboards have no tooltips.
 on("click", "[aria-disabled], .time[title]", (element) => toast(element.title));
@@ -53,4 +58,4 @@ function centerCurrentLinks() {
 }
 
 centerCurrentLinks();
-addEventListener("resize", centerCurrentLinks);
+addEventListener("resize", () => update(centerCurrentLinks));

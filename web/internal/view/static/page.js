@@ -1,5 +1,7 @@
 // Loads pages in the background, and puts them in place.
 
+import { update } from "./idle.js";
+
 /**
  * Listens for an event on the elements that match a selector, now or later.
  * @template {keyof DocumentEventMap} K
@@ -12,7 +14,7 @@ export function on(type, selector, handle) {
     const element = event.target instanceof Element && event.target.closest(selector);
     if (!(element instanceof HTMLElement)) return;
     try {
-      await handle(element, event);
+      await update(() => handle(element, event));
     } catch (error) {
       if (error instanceof Error && error.name !== "AbortError") toast(error.message);
     }
