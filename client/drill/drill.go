@@ -18,6 +18,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/drilltime"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -27,9 +28,12 @@ import (
 const (
 	planWithin    = 2 * time.Second
 	cutOffWithin  = time.Second
+	auditWithin   = 3 * time.Second
 	doneWithin    = time.Minute
 	recoverWithin = time.Minute
 )
+
+func allowed(objective time.Duration) time.Duration { return objective + drilltime.Allowance }
 
 var actions = []string{order.Revoke, order.Disable, order.Rotate}
 
@@ -131,7 +135,7 @@ func (d *drill) plan(ctx context.Context, selector []string) (*conclavev1.Plan, 
 	began := time.Now()
 	plan, err := d.operator.BreakGlass().Plan(ctx, &conclavev1.PlanRequest{Selector: selector})
 	took, n := time.Since(began), order.Count(plan.GetCounts())
-	d.check("Plan", "finds targets within "+span.String(planWithin), n > 0 && took <= planWithin, "%d targets found in %v", n, rounded(took))
+	d.check("Plan", "finds targets within "+span.String(allowed(planWithin)), n > 0 && took <= allowed(planWithin), "%d targets found in %v", n, rounded(took))
 	return plan, err
 }
 
@@ -187,16 +191,19 @@ func (d *drill) rehearse(ctx context.Context) error {
 		return err
 	}
 	sleep.For(ctx, time.Until(acknowledged.Add(2*cutOffWithin)))
+	for _, n := range nodes {
+		n.awaitCutOff(ctx, acknowledged)
+	}
 	stop()
 	for _, n := range nodes {
 		calls, watches, problem := n.cutOff(acknowledged)
-		d.judge("Cut-off on "+n.id, "no later request succeeds, and all access is blocked within "+span.String(cutOffWithin), problem, "requests blocked in %v, watch closed in %v", calls, watches)
+		d.judge("Cut-off on "+n.id, "no later request succeeds, and all access is blocked within "+span.String(allowed(cutOffWithin)), problem, "requests blocked in %v, watch closed in %v", calls, watches)
 	}
 	d.checkLists(ctx, nodes, certificates)
 	d.judge("Logins", "are rejected", canary.refusesLogin(ctx), "login rejected")
 	d.judge("Outside the scope", "nothing is affected", errors.Join(d.checkTargets(ctx, canary), control.untouched(ctx)), "all targets belong to the drill, and the control namespace still works")
 	problem := checkAudit(ctx, nodes, o)
-	for again := 0; problem != nil && again < 3 && sleep.For(ctx, time.Second); again++ { // the last event follows its commit
+	for left := allowed(auditWithin); problem != nil && left > 0 && sleep.For(ctx, time.Second); left -= time.Second { // the last event follows its commit
 		problem = checkAudit(ctx, nodes, o)
 	}
 	d.judge("Audit", "records every event, target and read", problem, "%d events and %d targets recorded", len(o.Timeline), order.Count(o.Counts))

@@ -15,7 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/client/drill"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/drilltime"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
+
+func init() { drilltime.Allowance = testsize.Deadline(0) }
 
 func must[T any](t *testing.T) func(T, error) T {
 	return func(v T, err error) T {
@@ -28,11 +32,11 @@ func must[T any](t *testing.T) func(T, error) T {
 
 const basics = "Order true, Logins true, Outside the scope true"
 
-// verdicts leaves the checks with tight time limits to the end-to-end test.
+// verdicts lists the checks, except for the measurements that have passed.
 func verdicts(r *conclavev1.DrillReport) string {
 	var all []string
 	for _, c := range r.Checks {
-		if c.Name != "Plan" && c.Name != "Audit" && !strings.HasPrefix(c.Name, "Cut-off") {
+		if !c.Passed || c.Name != "Plan" && c.Name != "Audit" && !strings.HasPrefix(c.Name, "Cut-off") {
 			all = append(all, fmt.Sprint(c.Name, " ", c.Passed))
 		}
 	}

@@ -27,6 +27,8 @@ type probe struct {
 	served, refused time.Time
 	// failure is the last error that was no refusal.
 	failure error
+	// mu guards the fields above while the probe runs.
+	mu sync.Mutex
 }
 
 // node is one that is probed. Its probes are looked at once they have stopped.
@@ -69,7 +71,7 @@ func (d *drill) probe(ctx context.Context, s *scope) (nodes []*node, stop func()
 		running.Go(func() {
 			tried := sync.OnceFunc(ready.Done)
 			defer tried()
-			defer time.AfterFunc(10*time.Second, tried).Stop() // a node that is silent fails its check
+			defer time.AfterFunc(allowed(10*time.Second), tried).Stop() // a node that is silent fails its check
 			run(ctx, tried)
 		})
 	}
@@ -98,6 +100,8 @@ func (p *probe) follow(ctx context.Context, c *client.Client, tried func()) {
 }
 
 func (p *probe) note(began time.Time, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	switch {
 	case err == nil:
 		p.reads, p.served, p.refused = p.reads+1, began, time.Time{}
@@ -118,7 +122,7 @@ func (p *probe) cutOff(acknowledged time.Time) (time.Duration, error) {
 		return 0, fmt.Errorf("the %s was not served before the order: %w", p.kind, cmp.Or(p.failure, errors.New("no response, or access was denied")))
 	case p.refused.IsZero():
 		return 0, fmt.Errorf("the %s was never blocked", p.kind)
-	case after > cutOffWithin:
+	case after > allowed(cutOffWithin):
 		return 0, fmt.Errorf("the %s was blocked only after %v", p.kind, after)
 	}
 	return after, nil
@@ -131,6 +135,32 @@ func (n *node) cutOff(acknowledged time.Time) (calls, watch time.Duration, probl
 	}
 	watch, err := n.watch.cutOff(acknowledged)
 	return calls, watch, cmp.Or(problem, err)
+}
+
+// progress reports whether the probe has been rejected, and whether it was served after the order.
+func (p *probe) progress(acknowledged time.Time) (blocked, failed bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.refused.IsZero(), p.served.After(acknowledged)
+}
+
+// awaitCutOff returns when all probes are blocked, one has failed, or the objective is missed.
+func (n *node) awaitCutOff(ctx context.Context, acknowledged time.Time) {
+	ctx, cancel := context.WithDeadline(ctx, acknowledged.Add(allowed(cutOffWithin)))
+	defer cancel()
+	for {
+		all := true
+		for _, p := range append([]*probe{&n.watch}, n.calls...) {
+			blocked, failed := p.progress(acknowledged)
+			if failed {
+				return
+			}
+			all = all && blocked
+		}
+		if all || !sleep.For(ctx, pace) {
+			return
+		}
+	}
 }
 
 func (n *node) reads() (sum int) {

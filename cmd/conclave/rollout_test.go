@@ -9,7 +9,13 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/drilltime"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
+
+// Scripts run this binary as conclave, so their drills get the allowance too.
+func init() { drilltime.Allowance = testsize.Deadline(0) }
 
 // The script in testdata/manual/govern/rollout.after.sh then undoes each step, and tries the
 // shortcuts.
@@ -22,7 +28,5 @@ func TestRolloutGuide(t *testing.T) {
 		t.Fatal(err)
 	}
 	runGuide(t, "govern/rollout.md", fmt.Sprintf("exec bash -euo pipefail '%s' %s\n", after, receiver.URL),
-		"https://siem.example.com/ingest", receiver.URL+" --allow-loopback",
-		// The drill measures real time, and a loaded machine can miss its objective of 1s.
-		"conclave breakglass drill\n", "conclave breakglass drill >drill.txt || { grep 'blocked only after' drill.txt; conclave breakglass drill; }\n")
+		"https://siem.example.com/ingest", receiver.URL+" --allow-loopback")
 }

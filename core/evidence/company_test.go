@@ -22,11 +22,16 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/client/drill"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/drilltime"
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
 	"github.com/conclave-secrets/conclave/internal/fingerprint"
+	"github.com/conclave-secrets/conclave/internal/randpass"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
+
+func init() { drilltime.Allowance = testsize.Deadline(0) }
 
 // actor is a caller of a running cluster.
 type actor struct {
@@ -79,12 +84,9 @@ func newCompany(t *testing.T) *company {
 		c.write("sys/share/verify", `{"share": %s}`, must(json.Marshal(share)))
 	}
 	c.write("sys/breakglass/settings", `{"approvers": [{"name": "alice"}, {"name": "carol"}], "threshold": 2}`)
-	testwait.Eventually(t, func() error { // a drill has time objectives, which a loaded machine can miss
-		if r := must(drill.Run(t.Context(), c.cluster.Config)).Report; !r.Passed {
-			return fmt.Errorf("the drill has failed: %v", r.Checks)
-		}
-		return nil
-	})
+	if r := must(drill.Run(t.Context(), c.cluster.Config)).Report; !r.Passed {
+		t.Fatalf("the drill has failed: %v", r.Checks)
+	}
 	c.addSecrets()
 	c.addSink("siem")
 	c.write("sys/snapshots/schedule", `{"directory": %q, "interval": "1d", "keep": 7}`, c.snapshots)
@@ -122,6 +124,11 @@ func (c *company) newValue() string {
 	return c.values[len(c.values)-1]
 }
 
+func (c *company) newPassword() string {
+	c.values = append(c.values, randpass.New())
+	return c.values[len(c.values)-1]
+}
+
 // put writes a secret that passes all checks, unless a change says otherwise. It returns the value.
 func (c *company) put(name string, changes ...func(*conclavev1.PutRequest)) string {
 	value := c.newValue()
@@ -149,7 +156,7 @@ func (c *company) addSecrets() {
 	c.mount("transit")
 	c.write("transit/keys/orders", `{"auto_rotate_period": "365d"}`)
 	c.write("sys/auth/userpass", `{"type": "userpass"}`)
-	c.write("auth/userpass/users/dana", `{"password": %q, "totp_required": true}`, c.newValue())
+	c.write("auth/userpass/users/dana", `{"password": %q, "totp_required": true}`, c.newPassword())
 	c.write("sys/namespaces/closed-early", `{}`)
 	c.call("delete", "sys/namespaces/closed-early", `{}`)
 }

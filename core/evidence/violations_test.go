@@ -160,7 +160,7 @@ func (c *company) plantInAccess() []string {
 	late := c.carol.write("sys/access/reviews", `{"owner": "shop", "reviewers": ["bob"], "due": "1s"}`)
 	_, crossing := c.holderOf("everywhere", `path "secret/data/app/*" { capabilities = ["read"] }`)
 	forever := must(c.Auth().CreateToken(c.Context(), &conclavev1.CreateTokenRequest{Policies: []string{"default"}, PeriodSeconds: 3600}))
-	c.write("auth/userpass/users/erin", `{"password": %q}`, c.newValue())
+	c.write("auth/userpass/users/erin", `{"password": %q}`, c.newPassword())
 	c.write("sys/auth/contractors", `{"type": "userpass"}`)
 	c.write("sys/auth/contractors/tune", `{"user_lockout_config": {"lockout_disable": true}}`)
 	c.write("sys/auth/directory", `{"type": "ldap"}`)

@@ -38,7 +38,7 @@ func (s *site) holder(folder string) (as client.Config) {
 
 func TestProcedure(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, harness.Options{})
+	s := newSite(t, harness.Options{Build: faults}) // for the allowance of its drill
 	output := s.shell(testguide.Scripts(document(t, "docs/govern/break-glass.md"))...)
 	if t.Log(output); !strings.Contains(output, "exit code 2") {
 		t.Error("status --wait succeeds although a secret is left to replace")

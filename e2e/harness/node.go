@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness/lossyfs"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -127,7 +128,7 @@ func (n *Node) Start() {
 func environment() []string {
 	var env []string
 	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "CONCLAVE_") && !strings.HasPrefix(v, "XDG_") {
+		if strings.HasPrefix(v, testsize.Variable+"=") || !strings.HasPrefix(v, "CONCLAVE_") && !strings.HasPrefix(v, "XDG_") {
 			env = append(env, v)
 		}
 	}
@@ -227,7 +228,7 @@ func (n *Node) Dial(ctx context.Context, _, address string) (net.Conn, error) {
 
 // Get reads a page of the telemetry listener, such as "/readyz".
 func (n *Node) Get(path string) (status int, body string, err error) {
-	c := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}
+	c := http.Client{Timeout: testsize.Deadline(5 * time.Second), Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}
 	r, err := c.Get(n.Telemetry() + path)
 	if err != nil {
 		return 0, "", err
