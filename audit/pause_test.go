@@ -17,7 +17,8 @@ const pausedDir = "CONCLAVE_TEST_PAUSED_DIR"
 
 // A pause of the whole process counted as time that the disk took, and ended a healthy node.
 func TestPauseIsNoHungDisk(t *testing.T) {
-	const limit = 500 * time.Millisecond
+	t.Parallel()
+	const limit = 5 * time.Second // a real fsync must fit into it
 	if dir := os.Getenv(pausedDir); dir != "" {
 		writePaused(t, dir, limit)
 		return
@@ -49,7 +50,7 @@ func TestPauseIsNoHungDisk(t *testing.T) {
 		}
 	}
 	signal(syscall.SIGSTOP)
-	<-time.After(2 * limit)
+	<-time.After(limit + time.Second)
 	_, _ = resume.Write([]byte("\n"))
 	signal(syscall.SIGCONT)
 	if lines.Scan(); lines.Text() != "synced" {
@@ -64,7 +65,7 @@ func writePaused(t *testing.T, dir string, limit time.Duration) {
 		if pause.CompareAndSwap(true, false) {
 			fmt.Println("syncing")
 			_, _ = os.Stdin.Read(make([]byte, 1))
-			<-time.After(limit / 5) // for timers that are overdue
+			<-time.After(100 * time.Millisecond) // for timers that are overdue
 		}
 		return nil
 	})})

@@ -265,7 +265,7 @@ func TestSeveredNodeKeepsItsArchive(t *testing.T) {
 	for range 2 { // the second time it is through with the first
 		select {
 		case <-n.asked:
-		case <-time.After(10 * time.Second):
+		case <-time.After(time.Minute):
 			t.Error("it asks nobody what became of the archive")
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -122,23 +123,25 @@ func TestEndOfRightOvertakesWrite(t *testing.T) {
 // at once: in a row, as those who change one record do, each would wait for the commit of the last.
 func TestWritesAreNotHeldUpByEachOtherAfterAPolicy(t *testing.T) {
 	t.Parallel()
-	s := setUp(t).unseal()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	write := func(path string) {
-		if _, _, err := s.core.Do(ctx, s.request(engine.Write, "secret/data/"+path, put(path, "v"))); err != nil {
-			t.Errorf("%s: %v", path, err)
+	synctest.Test(t, func(t *testing.T) {
+		s := setUp(t).unseal()
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		write := func(path string) {
+			if _, _, err := s.core.Do(ctx, s.request(engine.Write, "secret/data/"+path, put(path, "v"))); err != nil {
+				t.Errorf("%s: %v", path, err)
+			}
 		}
-	}
-	change := func() { s.policy("app", `path "x" { capabilities = ["read"] }`) }
-	s.node.before = func() {
-		change()
-		s.node.before = func() { // the first write is on its way again
-			s.node.before = change
-			write("second")
+		change := func() { s.policy("app", `path "x" { capabilities = ["read"] }`) }
+		s.node.before = func() {
+			change()
+			s.node.before = func() { // the first write is on its way again
+				s.node.before = change
+				write("second")
+			}
 		}
-	}
-	write("first")
+		write("first")
+	})
 }
 
 // Tokens looked for the records of their makers' tokens, which are there until they are swept, and

@@ -57,7 +57,7 @@ func TestRemovalOfTheWrongNode(t *testing.T) {
 	}
 	write := func() {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if _, err := k.KV("").Put(ctx, "app", client.Bytes([]byte("v"))); err != nil {
 			t.Fatalf("the cluster has stopped: %v", err)

@@ -22,12 +22,13 @@ func (noFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none
 func (noFSM) Restore(r io.ReadCloser) error       { return r.Close() }
 
 // lead starts a Raft node over a, whose fellow members b and c the test plays, and waits until it
-// leads.
-func lead(t *testing.T, a *wire.Transport, timeout time.Duration) (*raft.Raft, *raft.InmemStore) {
+// leads. Member b asks it to start the election, so the timeouts can outlast any stall of the
+// machine.
+func lead(t *testing.T, a, b *wire.Transport) (*raft.Raft, *raft.InmemStore) {
 	t.Helper()
 	config := raft.DefaultConfig()
 	config.LocalID, config.Logger = "a", hclog.NewNullLogger()
-	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = timeout, timeout, timeout
+	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = time.Hour, time.Hour, time.Hour
 	logs, snapshots := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 	var members raft.Configuration
 	for _, id := range []string{"a", "b", "c"} {
@@ -50,7 +51,10 @@ func lead(t *testing.T, a *wire.Transport, timeout time.Duration) (*raft.Raft, *
 			t.Error("Raft does not end")
 		}
 	})
-	testwait.Eventually(t, func() error { return node.Apply([]byte("honest"), time.Second).Error() })
+	if err := b.TimeoutNow("a", "a", &raft.TimeoutNowRequest{RPCHeader: header("b")}, new(raft.TimeoutNowResponse)); err != nil {
+		t.Fatal(err)
+	}
+	testwait.Eventually(t, func() error { return node.Apply([]byte("honest"), time.Minute).Error() })
 	return node, logs
 }
 
@@ -78,14 +82,14 @@ func forge(t *testing.T) {
 	play(t, b, follow)
 	play(t, c, follow)
 
-	node, logs := lead(t, a, 200*time.Millisecond)
+	node, logs := lead(t, a, b)
 	gone.Store(true)
 	next := node.CurrentTerm() + 1
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: header("b"), Term: next}
 	if err := b.AppendEntries("a", "a", heartbeat, new(raft.AppendEntriesResponse)); err != nil {
 		t.Fatal(err)
 	}
-	if err := node.Apply([]byte("forged"), time.Second).Error(); err == nil {
+	if err := node.Apply([]byte("forged"), time.Minute).Error(); err == nil {
 		t.Error("a deposed leader acknowledged a write")
 	}
 	last, _ := logs.LastIndex()
@@ -119,9 +123,9 @@ func TestRefusingFollowerCatchesUp(t *testing.T) {
 		}
 		reply(c, rpc)
 	})
-	node, _ := lead(t, a, 3*time.Second) // a stalled machine must not end the term
+	node, _ := lead(t, a, b)
 	for range 3000 {
-		if err := node.Apply([]byte("x"), time.Second).Error(); err != nil {
+		if err := node.Apply([]byte("x"), time.Minute).Error(); err != nil {
 			t.Fatal(err)
 		}
 	}

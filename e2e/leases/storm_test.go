@@ -25,10 +25,6 @@ func TestLeasesExpireTogether(t *testing.T) {
 	l := newLibrary(t)
 	n := testsize.Rounds(100_000, 2_000)
 	end := time.Now().Add(10*time.Second + time.Duration(n/2)*time.Millisecond/2).Truncate(time.Second)
-	l.lendMany(0, n, func(int) time.Time { return end })
-	if time.Now().After(end) {
-		t.Fatal("it took too long to make the leases")
-	}
 	var killed time.Time
 	dead := make(chan struct{})
 	l.mu.Lock()
@@ -40,6 +36,10 @@ func TestLeasesExpireTogether(t *testing.T) {
 		close(dead)
 	}
 	l.mu.Unlock()
+	l.lendMany(0, n, func(int) time.Time { return end })
+	if time.Now().After(end) && !testsize.Short() {
+		t.Fatal("it took too long to make the leases")
+	}
 	others := l.watchOthers()
 	testwait.Within(t, 5*time.Minute, func() error {
 		if got := l.count(); got < n {

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -169,23 +170,25 @@ func TestReadOfALostLeaderGivesOneLease(t *testing.T) {
 // first.
 func TestUnknownOutcomeIsNotRepeated(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	_, a := e.write(time.Minute, "auth/token/create", `{"num_uses":1}`)
-	e.node.peers.away = true
-	for _, c := range []struct {
-		token string
-		wait  time.Duration
-		after error
-	}{
-		{at(a, "auth.client_token"), time.Minute, nil},
-		{e.token, 200 * time.Millisecond, fault.New(fault.Unavailable, "there is no leader")},
-	} {
-		e.token, e.node.lost, e.node.after = c.token, true, c.after
-		status, a := e.write(c.wait, "secret/data/app", `{"data":{"a":"b"}}`)
-		if status != http.StatusConflict || !strings.Contains(at(a, "errors.0"), "check before you retry it") {
-			t.Errorf("a write without a known outcome answers %d %v", status, a)
+	synctest.Test(t, func(t *testing.T) {
+		e := newEdge(t)
+		_, a := e.write(time.Minute, "auth/token/create", `{"num_uses":1}`)
+		e.node.peers.away = true
+		for _, c := range []struct {
+			token string
+			wait  time.Duration
+			after error
+		}{
+			{at(a, "auth.client_token"), time.Minute, nil},
+			{e.token, 200 * time.Millisecond, fault.New(fault.Unavailable, "there is no leader")},
+		} {
+			e.token, e.node.lost, e.node.after = c.token, true, c.after
+			status, a := e.write(c.wait, "secret/data/app", `{"data":{"a":"b"}}`)
+			if status != http.StatusConflict || !strings.Contains(at(a, "errors.0"), "check before you retry it") {
+				t.Errorf("a write without a known outcome answers %d %v", status, a)
+			}
 		}
-	}
+	})
 }
 
 // Each attempt to find out what has become of a write costs audit records and quota, of all the
@@ -193,17 +196,19 @@ func TestUnknownOutcomeIsNotRepeated(t *testing.T) {
 // to come back.
 func TestUnknownOutcomeIsSeldomAskedFor(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		after *fault.Error
-		most  int
-	}{
-		{fault.New(fault.Sealed, "the cluster is sealed"), 14},
-		{&fault.Error{Kind: fault.Exhausted, Msg: "too many requests", After: 800 * time.Millisecond}, 7},
-	} {
-		e := newEdge(t)
-		e.node.lost, e.node.after, e.node.peers.away = true, c.after, true
-		if status, a := e.write(1500*time.Millisecond, "secret/data/app", `{"data":{"a":"b"}}`); status != http.StatusConflict || e.node.asked > c.most {
-			t.Errorf("%v: the node was asked %d times, and answers %d %v", c.after, e.node.asked, status, a)
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			after *fault.Error
+			most  int
+		}{
+			{fault.New(fault.Sealed, "the cluster is sealed"), 14},
+			{&fault.Error{Kind: fault.Exhausted, Msg: "too many requests", After: 800 * time.Millisecond}, 7},
+		} {
+			e := newEdge(t)
+			e.node.lost, e.node.after, e.node.peers.away = true, c.after, true
+			if status, a := e.write(1500*time.Millisecond, "secret/data/app", `{"data":{"a":"b"}}`); status != http.StatusConflict || e.node.asked > c.most {
+				t.Errorf("%v: the node was asked %d times, and answers %d %v", c.after, e.node.asked, status, a)
+			}
 		}
-	}
+	})
 }

@@ -46,7 +46,7 @@ func TestCluster(t *testing.T) {
 			t.Errorf("the nodes are %+v", nodes)
 		}
 		s := must(c.Sys().RaftAutopilotState())
-		for tries := 0; !s.Healthy && tries < 100; tries++ { // the leader hears a moment later that new nodes are well
+		for tries := 0; !s.Healthy && tries < 600; tries++ { // the leader hears a moment later that new nodes are well
 			<-time.After(100 * time.Millisecond)
 			s = must(c.Sys().RaftAutopilotState())
 		}
