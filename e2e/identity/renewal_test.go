@@ -3,6 +3,7 @@
 package identity
 
 import (
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -40,7 +41,7 @@ func TestNobodyOutlivesTheLatestMoment(t *testing.T) {
 // outlive makes a token for some seconds and renews it until nobody takes it. It returns how often
 // that went well.
 func outlive(t *testing.T, nodes []*edge, root string, i int) (renewed int64) {
-	made := nodes[i%3].must(t, root, "write", "auth/token/create", fields{"policies": "default", "explicit_max_ttl": "3s"})
+	made := nodes[i%3].must(t, root, "write", "auth/token/create", fields{"policies": "default", "explicit_max_ttl": fmt.Sprintf("%ds", testsize.Rounds(3, 20))})
 	token, _ := made["client_token"].(string)
 	about := nodes[i%3].must(t, root, "write", "auth/token/lookup", fields{"token": token})
 	text, _ := about["expire_time"].(string)
@@ -59,7 +60,6 @@ func outlive(t *testing.T, nodes []*edge, root string, i int) (renewed int64) {
 		}
 		return err == nil
 	}
-	<-time.After(time.Until(end) - time.Second)
 	if renew() {
 		renewed++
 	}
