@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/cluster/wire"
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 func ageOf(t *testing.T, n *clustertest.Node) time.Duration {
@@ -30,6 +31,7 @@ func withReplica(t *testing.T, options ...func(*cluster.Config)) (c *clustertest
 }
 
 func TestIdleNodesStayFresh(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := withReplica(t)
@@ -47,6 +49,7 @@ func TestIdleNodesStayFresh(t *testing.T) {
 // A leader without a majority goes on sending heartbeats until its lease ends, and they reach the
 // replica. Neither may count as fresh by them.
 func TestLeaderWithoutMajorityRefreshesNobody(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, replica := withReplica(t)
@@ -68,6 +71,7 @@ func TestLeaderWithoutMajorityRefreshesNobody(t *testing.T) {
 }
 
 func TestAgeCountsFromWhatIsApplied(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, replica := withReplica(t)
@@ -89,6 +93,7 @@ func TestAgeCountsFromWhatIsApplied(t *testing.T) {
 }
 
 func TestLateHeartbeatMakesNoNodeFresh(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, replica := withReplica(t)
@@ -105,6 +110,7 @@ func TestLateHeartbeatMakesNoNodeFresh(t *testing.T) {
 }
 
 func TestAgeIsUnknownAfterARestart(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, replica := withReplica(t)
@@ -123,6 +129,7 @@ func TestAgeIsUnknownAfterARestart(t *testing.T) {
 
 // Go's monotonic clock stands still while a machine is suspended. Tokens must expire all the same.
 func TestSuspensionCountsForAgeAndTime(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var suspended atomic.Int64
@@ -144,6 +151,7 @@ func TestSuspensionCountsForAgeAndTime(t *testing.T) {
 // The time to open a stream for the read index followed the distance between the voters, so a
 // replica that was much farther away never had one.
 func TestDistantReplicaOfNearVotersReads(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, replica := withReplica(t)

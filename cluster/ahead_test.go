@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // A write waited until the last message to the followers was answered, though that only told of a
 // commit; and with several writers, until one of two entries under way was committed.
 func TestWriteTakesOneRoundTrip(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	atDistances(t, func(t *testing.T, c *clustertest.Cluster, trip time.Duration) {
 		leader := c.Leader()

@@ -7,12 +7,14 @@ import (
 	"testing/synctest"
 
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 // Operators ask one node how the cluster is. It shall not hide that the disk of another one is
 // full. Commands take the name that the alarm has; it was the ID, which no command knows.
 func TestLeaderKnowsOfOthersAlarms(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)

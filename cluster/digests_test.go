@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -43,6 +44,7 @@ func refuses(n *clustertest.Node) error {
 }
 
 func TestStatesThatDifferAreNotServed(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
@@ -82,6 +84,7 @@ func TestStatesThatDifferAreNotServed(t *testing.T) {
 // Members that were restored from a newer snapshot have no digest for a checkpoint. A leader that
 // had begun with it waited for them for the whole term, and compared nothing.
 func TestStatesAreComparedAfterSnapshots(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -79,6 +80,7 @@ func recovery(t *testing.T, nodes []*clustertest.Node) time.Duration {
 // A new stream between members had a second, and needs three round trips: from 334 ms on a new
 // leader reached nobody.
 func TestDistantSitesOutliveTheirLeader(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	atDistances(t, func(t *testing.T, c *clustertest.Cluster, trip time.Duration) {
 		for range 3 {
@@ -98,6 +100,7 @@ func TestDistantSitesOutliveTheirLeader(t *testing.T) {
 // The election timeout was 1 s whatever the distance, so links that stalled for a moment cost an
 // election.
 func TestShortStallsCostNoElection(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	atDistances(t, func(t *testing.T, c *clustertest.Cluster, _ time.Duration) {
 		term := c.Leader().Term()
@@ -115,6 +118,7 @@ func TestShortStallsCostNoElection(t *testing.T) {
 
 // Each step of a hand-over opened a new stream, which made it twice as long.
 func TestDistantSitesHandOver(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	atDistances(t, func(t *testing.T, c *clustertest.Cluster, trip time.Duration) {
 		for range 3 {
@@ -135,6 +139,7 @@ func TestDistantSitesHandOver(t *testing.T) {
 
 // Nothing said that the links were too slow.
 func TestSlowLinksRaiseAnAlarm(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const trip = 2 * time.Second
@@ -162,6 +167,7 @@ func TestSlowLinksRaiseAnAlarm(t *testing.T) {
 // One member that answered slowly, such as one on a busy machine, made all others wait as if
 // everybody was so far away.
 func TestOneSlowMemberIsNoDistance(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 5)
@@ -179,6 +185,7 @@ func TestOneSlowMemberIsNoDistance(t *testing.T) {
 // turns for nothing, and the one whose turn it was could lack the last entry and be refused: then
 // nobody stood again for an election timeout or two.
 func TestDistantSitesOutliveASilentSite(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const trip = 80 * time.Millisecond
@@ -204,6 +211,7 @@ func TestDistantSitesOutliveASilentSite(t *testing.T) {
 // A follower waited for the answer of a silent leader until its question timed out, although it
 // knew the successor by then.
 func TestReadsMoveToTheNewLeaderAtOnce(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
@@ -224,6 +232,7 @@ func TestReadsMoveToTheNewLeaderAtOnce(t *testing.T) {
 // One answer that had waited out a stall counted as distance, and a new leader kept that figure for
 // 15 s. When it fell silent meanwhile, the turns of the candidates took seconds.
 func TestStallIsNoDistance(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const trip = 80 * time.Millisecond

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/cluster/wire"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // countingNetwork counts the messages of Raft that a node sends.
@@ -40,6 +41,7 @@ func (c countingConn) Write(b []byte) (int, error) {
 // Raft repeated the commit index to each member 13 times a second. Without that, members must still
 // learn of a commit at once, also after a restart.
 func TestIdleLeaderSendsLittle(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var sent atomic.Int64

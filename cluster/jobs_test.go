@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -46,6 +47,7 @@ func (w *watched) where() (id string, term uint64) {
 }
 
 func TestJobsFollowTheLeader(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var w watched
@@ -99,6 +101,7 @@ func TestFailingJobIsRepeatedAndReported(t *testing.T) {
 }
 
 func TestJobThatDoesNotEndStopsTheProcess(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		release, fatal := make(chan struct{}), make(chan error, 1)

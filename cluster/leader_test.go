@@ -12,11 +12,13 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 // The times here are virtual: what the timeouts cost, without processor and disk.
 func TestWritesGoOnWithoutTheLeader(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	for name, test := range map[string]struct {
 		leave func(*clustertest.Cluster, *clustertest.Node)
@@ -55,6 +57,7 @@ func TestWritesGoOnWithoutTheLeader(t *testing.T) {
 // The answer can be lost with the old leader. Clients then ask again, so a transfer to the leader
 // is no error.
 func TestTransfer(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
@@ -81,6 +84,7 @@ func TestTransfer(t *testing.T) {
 // Clients repeat what had no effect, and must ask a person about the rest. A transfer leaves no
 // such rest. A stream that ended with an earlier term is no sign of death in the next.
 func TestTransferUnderLoad(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 5)
@@ -118,6 +122,7 @@ func (s *sealed) option(cfg *cluster.Config) {
 }
 
 func TestSealedLeaderHandsOver(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var s sealed
@@ -154,6 +159,7 @@ func TestSealedLeaderHandsOver(t *testing.T) {
 // A leader whose disk was full refused the writes of all clients and went on leading, though others
 // had room.
 func TestLeaderWithAFullDiskHandsOver(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var full sync.Map
@@ -192,6 +198,7 @@ func TestLeaderWithAFullDiskHandsOver(t *testing.T) {
 // Each transfer request restarted the timer of the leader's health checks. A client that retried
 // more often than that made every member look unreachable, so its retries never succeeded.
 func TestRetriedTransfersDoNotPostponeHealthChecks(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)

@@ -14,9 +14,11 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 func TestFormerLeaderLearnsTheOutcomeFromItsLog(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	for name, want := range map[string]struct{ delivered, compacted bool }{
 		"the entry reached the followers": {delivered: true},

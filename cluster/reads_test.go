@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -42,6 +43,7 @@ func expect(t testing.TB, n *clustertest.Node, name, want string) {
 }
 
 func TestEveryNodeReadsWhatWasWritten(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 5)
@@ -92,6 +94,7 @@ func TestReadsWaitForANodeThatStarts(t *testing.T) {
 // before. They say that it leads, and were true when they were sent. A read that begins now must
 // not believe them.
 func TestDeposedLeaderDoesNotBelieveLateAnswers(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3, func(cfg *cluster.Config) { cfg.Election = 10 * time.Second })
@@ -119,6 +122,7 @@ func TestDeposedLeaderDoesNotBelieveLateAnswers(t *testing.T) {
 
 // By G3, a node that reaches no majority answers nothing, whoever it is.
 func TestNodeCutOffAnswersNothing(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)

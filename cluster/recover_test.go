@@ -8,10 +8,12 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // The last node of a cluster goes on alone, with all that it has, and takes in others again.
 func TestRecoverALostMajority(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/cluster/wire"
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -21,6 +22,7 @@ import (
 // time here is real. A check of the log that each snapshot puts off never comes, so the first one
 // sets its time.
 func TestDivergentTailIsDropped(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	// A tail that does not reach the index of the snapshot is harmless, as in every second round.
 	for dropped, round := false, 0; !dropped && !t.Failed(); round++ {
@@ -74,6 +76,7 @@ func returnWithATail(t *testing.T) (dropped bool) {
 // transfer is still under way. Raft gets stuck at random, in every second round, so the test goes
 // on until it has. That leaves a goroutine behind, so the time here is real.
 func TestInterruptedTransferIsForgotten(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	const election = 300 * time.Millisecond
 	c := clustertest.New(t, 3, func(cfg *cluster.Config) { cfg.Election = election })

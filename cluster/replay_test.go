@@ -8,9 +8,11 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 func TestReplayReadsWhatIsNotApplied(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 2)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -56,6 +57,7 @@ func TestFollowerWithAnOlderDiskCatchesUp(t *testing.T) {
 // Raft doubles its pause after each failed request, up to 10 s, and a node that was back waited for
 // the rest of that pause. All times are virtual.
 func TestReturningNodeDoesNotWaitForBackoff(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		silent bool

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -30,6 +31,7 @@ func await(t *testing.T, c *clustertest.Cluster, want ...string) {
 }
 
 func TestRaftFollowsTheRoster(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
@@ -59,6 +61,7 @@ func TestRaftFollowsTheRoster(t *testing.T) {
 }
 
 func TestLostNodeIsReplaced(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)

@@ -10,12 +10,14 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 // A node took writes from the moment of its election. What its predecessor had acknowledged was in
 // its log by then, but not yet in the state by which writes are judged, such as the end of a token.
 func TestNewLeaderKnowsWhatWasAcknowledged(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
@@ -47,6 +49,7 @@ func TestNewLeaderKnowsWhatWasAcknowledged(t *testing.T) {
 // What waits in a queue while its node loses the lead and wins it again was computed on a state
 // that may lack what others have acknowledged meanwhile.
 func TestWritesEndWithTheirTerm(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	for name, change := range map[string]func(*testing.T, *clustertest.Cluster, *clustertest.Node) error{
 		"another node led": func(t *testing.T, c *clustertest.Cluster, n *clustertest.Node) error {

@@ -19,6 +19,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -42,6 +43,7 @@ func gossipKey(t *testing.T, dir, node string) []byte {
 // A removed node keeps its disk, and with it the key of the gossip. So the others change theirs,
 // and who was down does so when it is back.
 func TestRemovalChangesTheKeyOfTheGossip(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 5)

@@ -9,10 +9,12 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 func TestUpgradeCheckQueriesEveryNode(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	k := clienttest.Connect(t, start(t, t.TempDir(), 2).Config)
 	testwait.Eventually(t, func() error {

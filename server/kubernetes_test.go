@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/internal/kubepod"
 	"github.com/conclave-secrets/conclave/internal/kubepod/kubepodtest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
@@ -117,6 +118,7 @@ func (s *statefulSet) publishedCA(namespace string, certificates int) (text stri
 }
 
 func TestPodsJoinLeaveAndReturn(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	s := &statefulSet{T: t, api: kubepodtest.Start(t), dir: t.TempDir(), addresses: clienttest.Addresses(5)}
 	s.api.Replicas.Store(4)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -55,6 +56,7 @@ func TestReservedPortsStayTaken(t *testing.T) {
 
 // After the restart, another cluster has all former ports, so the nodes need gossip to meet.
 func TestClustersThatWantTheSamePorts(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/socket"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/server"
 )
@@ -23,6 +24,7 @@ import (
 // A node that restarts without a leader applies nothing, and recovery read only the applied state.
 // Before the first Raft snapshot that state is empty.
 func TestRecoverAfterRestart(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 3)

@@ -15,10 +15,12 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
 func TestReplicaAnswersStaleReadsAlone(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	c := start(t, t.TempDir(), 2)
 	k := clienttest.Connect(t, c.Config)

@@ -14,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -110,6 +111,7 @@ func TestFullDisk(t *testing.T) {
 
 // The cluster refused all writes when the disk of its leader was full.
 func TestLeadersFullDisk(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	fill := smallDisk(t, filepath.Join(dir, "n1"))

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/socket"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
@@ -46,6 +47,7 @@ func start(t *testing.T, dir string, nodes int) *devcluster.Cluster {
 // too late to refuse, since it takes a while to miss a node; then it must go on with the removed
 // one until the lost one is gone.
 func TestRemovalOfTheWrongNode(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	c := start(t, t.TempDir(), 3)
 	k := clienttest.Connect(t, c.Config)
@@ -76,6 +78,7 @@ func TestRemovalOfTheWrongNode(t *testing.T) {
 // could elect a leader that lacks it too. Its identity is in another file, which has to say that
 // there was a log.
 func TestNodeWithoutItsLog(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := start(t, dir, 3)

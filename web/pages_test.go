@@ -35,6 +35,7 @@ var tour = []string{
 }
 
 func TestEveryPage(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	needChromium(t)
 	axe, err := os.ReadFile("node_modules/axe-core/axe.min.js")

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 	"github.com/conclave-secrets/conclave/web"
 )
@@ -118,6 +119,7 @@ func TestForeignRequestsAreRejected(t *testing.T) {
 }
 
 func TestSessionSurvivesAFailover(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	w := newWorld(t, 3)
 	w.addPerson("ann", allow("secret/*", everything))

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/ldaptest"
 	"github.com/conclave-secrets/conclave/internal/otp/otptest"
 	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 func TestLDAPSignInWithASecondFactor(t *testing.T) {
@@ -28,6 +29,7 @@ func TestLDAPSignInWithASecondFactor(t *testing.T) {
 }
 
 func TestSingleSignOn(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	needChromium(t)
 	w, provider := newWorld(t, 1), testidp.New(t)

@@ -10,9 +10,11 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 func TestEveryNodeAnswers(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	for i, address := range cluster.Config.Addresses {

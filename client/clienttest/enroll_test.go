@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -38,6 +39,7 @@ func enrollmentToken(t *testing.T, operator *client.Client) string {
 }
 
 func TestEnrollmentTokenWorksOnce(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	token, nodes := enrollmentToken(t, clienttest.Connect(t, cluster.Config)), cluster.Config.Addresses

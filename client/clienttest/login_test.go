@@ -16,6 +16,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
@@ -81,6 +82,7 @@ func failOver(t *testing.T, cluster *devcluster.Cluster, operator *client.Client
 }
 
 func TestAppRoleAndLockoutSurviveFailover(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator, nodes := clienttest.Connect(t, cluster.Config), strangers(t, cluster)
@@ -146,6 +148,7 @@ func passcode(t *testing.T, secret string, steps int64) string {
 }
 
 func TestPasscodeCountsOnceOnAllNodesAndAfterFailover(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator, nodes := clienttest.Connect(t, cluster.Config), strangers(t, cluster)

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/testca"
 	"github.com/conclave-secrets/conclave/internal/testidp"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // call writes what an operator would with 'conclave write'.
@@ -51,6 +52,7 @@ func svid(t *testing.T, authority *testca.Pair, id string) func() (certificate, 
 // token is made. One of the development environment is denied what belongs to production, and the
 // audit log tells why.
 func TestWorkloadsNeedNoToken(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	cluster := clienttest.Start(t, 3)
 	operator := clienttest.Connect(t, cluster.Config)

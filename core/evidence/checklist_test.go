@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -40,6 +41,7 @@ func (a actor) awaitStep(name, missing string) {
 }
 
 func TestLostRecordsOutlastARestart(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	c := &company{cluster: clienttest.Start(t, 3)}
 	c.actor = actor{t, clienttest.Connect(t, c.cluster.Config)}

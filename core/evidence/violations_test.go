@@ -22,6 +22,7 @@ import (
 
 // The steps share one cluster, which first passes every check.
 func TestPackNamesPlantedViolations(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	c := newCompany(t)
 	clean := c.awaitPack(c.actor, nil, nil)

@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/internal/testca"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
@@ -137,6 +138,7 @@ func TestMergedEntityIsGone(t *testing.T) {
 
 // Unseal scripts send every share to every node.
 func TestRepeatedUnsealShare(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 2)
 	u, sdk := newUser(t, c, c.RootToken), clienttest.Connect(t, c.Config)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client/clienttest"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/server/devcluster"
 )
 
@@ -84,6 +85,7 @@ func at(answer any, path string) string {
 }
 
 func TestSecretsOverHTTP(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
@@ -135,6 +137,7 @@ func TestEveryAnswerHasAnID(t *testing.T) {
 
 // A follower passes writes on to the leader, and its answers are as whole as the leader's.
 func TestForwardedAnswersAreWhole(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
@@ -161,6 +164,7 @@ func TestForwardedAnswersAreWhole(t *testing.T) {
 // A path may begin with a namespace. Endpoints that are spelt differently here are found there,
 // too, and every node answers the same.
 func TestNamespacesInPaths(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
@@ -193,6 +197,7 @@ func TestNamespacesInPaths(t *testing.T) {
 // What is not there is no failure to Vault's clients, but a namespace that is not there is: nothing
 // was revoked or deleted in it.
 func TestMissingNamespaces(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
@@ -212,6 +217,7 @@ func TestMissingNamespaces(t *testing.T) {
 // Who asks for a wrapped answer never gets it open, however long it is to last and whichever node
 // they ask. Times went to the leader in whole seconds, and 0 means not to wrap.
 func TestWrappedForOddTimes(t *testing.T) {
+	testsize.Heavy(t)
 	t.Parallel()
 	c := clienttest.Start(t, 3)
 	u := newUser(t, c, c.RootToken)
