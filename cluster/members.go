@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -17,6 +18,8 @@ import (
 // is what the roster says.
 func (n *Node) keepMembers(ctx context.Context, _ uint64) error {
 	past, troubles := history{}, troubles{}
+	var planned change
+	var plannedAt time.Time
 	for pause := beat; ctx.Err() == nil; sleep.About(ctx, pause) {
 		pause = beat
 		t := n.leadership.Load()
@@ -32,11 +35,17 @@ func (n *Node) keepMembers(ctx context.Context, _ uint64) error {
 		} else {
 			t.alarms.clear("members")
 		}
+		if c != planned {
+			planned, plannedAt = c, time.Now()
+		}
 		if c.what == "" {
 			t.leadWherePreferred(ctx, nodes)
 			continue
 		}
 		pause = beat / 2 // more changes may follow
+		if c.takesVote(members) && !majorityWithout(members, c.id, plannedAt) {
+			continue // a voter that has just stopped still has a fresh report
+		}
 		n.log.Info("changing cluster membership", "change", c.what, "member", c.id)
 		if err := n.change(ctx, c); err != nil && ctx.Err() == nil {
 			n.log.Warn("the membership change failed; retrying", "change", c.what, "member", c.id, "error", fault.Detail(err))
@@ -60,6 +69,10 @@ const (
 	resign  = "resign"
 )
 
+func (c change) takesVote(members []member) bool {
+	return (c.what == remove || c.what == demote) && slices.ContainsFunc(members, func(m member) bool { return m.ID == c.id && m.votes() })
+}
+
 // roster returns the members that the state asks for.
 func (n *Node) roster() []Member {
 	if n.cfg.Roster == nil {
@@ -74,10 +87,16 @@ func nextChange(members []member, wanted []Member, nodes []placement.Node) chang
 	if len(wanted) == 0 {
 		return change{}
 	}
+	var hindered change
 	for i := range members {
-		if c := departure(members, &members[i], wanted); c.id != "" {
+		c := departure(members, &members[i], wanted)
+		if c.what != "" {
 			return c
 		}
+		hindered = cmp.Or(hindered, c)
+	}
+	if hindered.id != "" {
+		return hindered
 	}
 	for _, w := range wanted {
 		if !slices.ContainsFunc(members, func(m member) bool { return string(m.ID) == w.ID }) {
@@ -106,7 +125,7 @@ func departure(members []member, m *member, wanted []Member) change {
 			return change{id: m.ID, hindered: err.Error()}
 		}
 		return change{what: resign, id: m.ID}
-	case m.votes() && !majorityWithout(members, m.ID):
+	case m.votes() && !majorityWithout(members, m.ID, time.Time{}):
 		return change{id: m.ID, hindered: "the remaining voters would have no quorum; restart or remove the unreachable voters first"}
 	case stays:
 		return change{what: demote, id: m.ID}
@@ -114,14 +133,15 @@ func departure(members []member, m *member, wanted []Member) change {
 	return change{what: remove, id: m.ID}
 }
 
-// majorityWithout reports whether the other voters could go on without a member. A change that they
-// cannot commit would stop the cluster for good.
-func majorityWithout(members []member, id raft.ServerID) bool {
+// majorityWithout reports whether the other voters could go on without a member, counting those that
+// have answered a heartbeat sent since a time. A change that they cannot commit would stop the
+// cluster for good.
+func majorityWithout(members []member, id raft.ServerID, since time.Time) bool {
 	voters, alive := 0, 0
 	for _, m := range members {
 		if m.votes() && m.ID != id {
 			voters++
-			if m.self || m.fresh() {
+			if m.self || m.fresh() && !m.asked.Before(since) {
 				alive++
 			}
 		}

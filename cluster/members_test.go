@@ -30,6 +30,7 @@ func TestNextChange(t *testing.T) {
 		{"1L 2V 3V", "1 2", "remove 3"},
 		{"1L 2V 3Vx", "1 2", "remove 3"},
 		{"1L 2V 3Vx", "1 3", "2 is stuck"},
+		{"1L 2V 3Vx", "1", "remove 3"},
 		{"1L 2V 3nx", "1 2", "remove 3"},
 		{"1L 2V 3Vx", "1 2 4", "remove 3"},
 		{"1L 2V 3V", "2 3", "resign 1"},

@@ -39,6 +39,7 @@ const longSilence = 15 * time.Second
 // report is how a member was when it last said so.
 type report struct {
 	heard time.Time // zero: never
+	asked time.Time // when the heartbeat that it answered was sent
 	gone  bool      // its machine says since that no process listens
 	ready bool
 	// alarmed says that it has alarms of its own.
@@ -158,7 +159,7 @@ func (p *peer) note(c *clock, a *frame, sent time.Time) {
 	now := time.Now()
 	slack := now.Sub(sent) / 2
 	r := report{
-		heard: now, ready: a.flags&flagReady != 0, alarmed: a.flags&flagAlarmed != 0,
+		heard: now, asked: sent, ready: a.flags&flagReady != 0, alarmed: a.flags&flagAlarmed != 0,
 		full: a.flags&flagFull != 0, index: a.index,
 		wall: c.ahead(a.wall, sent.Add(slack)), slack: slack,
 		// The moment of arrival makes the time of the member a little early, never late.

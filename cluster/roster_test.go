@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/cluster/wire/wiretest"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
@@ -89,5 +90,26 @@ func TestLostNodeIsReplaced(t *testing.T) {
 			return nil
 		})
 		expect(t, n, "x", "1")
+	})
+}
+
+// The last report of a voter that had just stopped still counted. So the leader removed the other
+// voter, and was left with a configuration that had no quorum.
+func TestRemovalRightAfterAVoterIsLost(t *testing.T) {
+	testsize.Heavy(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 3)
+		leader, other, lost := c.Leader(), c.Followers()[0], c.Followers()[1]
+		c.Net.Hold(wiretest.Lane{From: lost.ID})
+		c.Remove(other.ID)
+		<-time.After(30 * time.Second)
+		c.Write(put("x", "1"))
+		await(t, c, "n1.1", "n2.1", "n3.1")
+
+		// The alarm advises to remove the unreachable voter. The other removal must not block that.
+		c.Remove(lost.ID)
+		await(t, c, leader.ID)
+		c.Write(put("x", "2"))
 	})
 }
