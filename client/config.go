@@ -18,8 +18,8 @@ type Config struct {
 	// a node is lost. A name of SRV records, such as _conclave._tcp.example.com, stands for the
 	// nodes that DNS lists there.
 	//
-	// A client of a saved context also learns the cluster's other nodes, and uses them while none of
-	// these addresses works. Assigning to Addresses turns that off.
+	// A client of a saved context also learns the cluster's other nodes, and uses them while none
+	// of these addresses works. Assigning to Addresses turns that off.
 	Addresses []string `json:"addresses"`
 	// InOrder prefers the first address, for lists that begin with the nearest node. Otherwise each
 	// client prefers a random one of the nearest, so that many clients spread over them.

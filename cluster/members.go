@@ -133,8 +133,8 @@ func departure(members []member, m *member, wanted []Member) change {
 	return change{what: remove, id: m.ID}
 }
 
-// majorityWithout reports whether the other voters could go on without a member, counting those that
-// have answered a heartbeat sent since a time. A change that they cannot commit would stop the
+// majorityWithout reports whether the other voters could go on without a member, counting those
+// that have answered a heartbeat sent since a time. A change that they cannot commit would stop the
 // cluster for good.
 func majorityWithout(members []member, id raft.ServerID, since time.Time) bool {
 	voters, alive := 0, 0

@@ -61,7 +61,8 @@ func TestTeamPolicies(t *testing.T) {
 		}
 	}
 
-	// The name of this team begins with that of the other, and its secret claims the other as owner.
+	// The name of this team begins with that of the other, and its secret claims the other as
+	// owner.
 	const foreign = "secret/payments-eu/billing/dev/config"
 	c.Alice.Run("kv", "put", foreign, "PORT=1", "--class", "variables", "--owner", "payments", "--env", "dev")
 	for _, args := range slices.Concat(everyday(foreign), management(foreign)) {

@@ -30,8 +30,9 @@ func followReadme(t *testing.T, s *shell) {
 	if first := strings.TrimSpace(all[0]); strings.Contains(first, "\n") {
 		t.Fatalf("README.md begins with %q, want one command", first)
 	}
-	// The shell's directory stands for the clone. Its Makefile is the real one, but the compiler does
-	// nothing, because the binary is there already. Only the README's own line puts it in the PATH.
+	// The shell's directory stands for the clone. Its Makefile is the real one, but the compiler
+	// does nothing, because the binary is there already. Only the README's own line puts it in the
+	// PATH.
 	s = &shell{s.t, s.dir, append(slices.Clone(s.env), "GO=true", "ROOT="+harness.Root())}
 	s.run(`mkdir bin; ln -s "$(command -v conclave)" bin; ln -s "$ROOT/Makefile" .`)
 	s.env = append(s.env, "PATH="+os.Getenv("PATH"))

@@ -35,9 +35,11 @@ const (
 type Company struct {
 	// Alice and Bob are operators with entities of their own, and the break-glass approvers.
 	Alice, Bob *User
-	// Lead and Developer log in with passwords, and have the policies of docs/get-started/onboard.md.
+	// Lead and Developer log in with passwords, and have the policies of
+	// docs/get-started/onboard.md.
 	Lead, Developer *User
-	// Server is enrolled as the app of Prod, and CI is a GitHub job that logs in as the app of Deploy.
+	// Server is enrolled as the app of Prod, and CI is a GitHub job that logs in as the app of
+	// Deploy.
 	Server, CI *User
 
 	// Cluster has the nodes and the key shares. Its commands run as the first operator, who only
