@@ -3,14 +3,16 @@
 package compat
 
 import (
+	"bytes"
+	"encoding/json"
+	"fmt"
 	"go/ast"
-	"go/importer"
 	"go/parser"
 	"go/token"
 	"go/types"
-	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,15 +32,17 @@ var public = regexp.MustCompile(`^` + regexp.QuoteMeta(module) + `/((api|client)
 // Go programs that compile with a release compile with this version.
 func TestGoAPI(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, func(t *testing.T, r release) {
-		old := exported(t, r.source(t))
+	known := checkedPackages{}
+	today := known.exported(t, harness.Root())
+	for _, r := range releases {
+		old := known.exported(t, harness.Source(t, r.commit))
 		if !slices.ContainsFunc(old.Packages, func(p *types.Package) bool { return p.Path() == module+"/client" }) {
-			t.Fatalf("the packages of the release lack the SDK: %v", old.Packages)
+			t.Fatalf("the packages of %s lack the SDK: %v", r.commit, old.Packages)
 		}
-		for _, change := range incompatible(t, old, exported(t, harness.Root())) {
-			t.Error(change)
+		for _, change := range incompatible(t, old, today) {
+			t.Errorf("since %s: %s", r.commit, change)
 		}
-	})
+	}
 }
 
 // The exceptions in testdata/api.tsv let no other break pass.
@@ -88,47 +92,85 @@ func incompatible(t *testing.T, old, today *apidiff.Module) (messages []string) 
 	return messages
 }
 
-// source returns a directory with the files of the release.
-func (r release) source(t *testing.T) string {
-	harness.Binary(t, r.build()) // skips in a shallow clone, and compiles the packages once for all tests
-	dir := t.TempDir()
-	c := exec.CommandContext(t.Context(), "bash", "-o", "pipefail", "-c", `git archive "$0" | tar -x -C "$1"`, r.commit, dir)
-	c.Dir = harness.Root()
-	if out, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return dir
+// listedPackage is the output of go list.
+type listedPackage struct {
+	ImportPath, Dir  string
+	GoFiles, Imports []string
+	ImportMap        map[string]string
 }
 
-// exported reads the public packages of a source tree from the compiler's export data. The flags
-// are those of the released binaries, so the data is in the build cache.
-func exported(t *testing.T, dir string) *apidiff.Module {
-	list := func(args ...string) []string {
+// checkedPackages are shared by source trees, by their directory and the packages that they import.
+type checkedPackages map[string]*types.Package
+
+// exported returns the public packages of a source tree. It checks only declarations, which takes a
+// fraction of the time that compiling a release would take.
+func (known checkedPackages) exported(t *testing.T, dir string) *apidiff.Module {
+	list := func(args ...string) []byte {
 		var stderr strings.Builder
-		c := exec.CommandContext(t.Context(), "go", append([]string{"list", "-trimpath", "-buildvcs=false"}, args...)...)
+		c := exec.CommandContext(t.Context(), "go", append([]string{"list", "-buildvcs=false"}, args...)...)
 		c.Dir, c.Env, c.Stderr = dir, append(os.Environ(), "CGO_ENABLED=0"), &stderr
 		out, err := c.Output()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", c, err, &stderr)
 		}
-		return strings.Split(strings.TrimSpace(string(out)), "\n")
+		return out
 	}
-	paths := slices.DeleteFunc(list("-find", "./..."), func(path string) bool {
+	paths := slices.DeleteFunc(strings.Fields(string(list("-find", "./..."))), func(path string) bool {
 		return !public.MatchString(path) || strings.Contains(path+"/", "/internal/")
 	})
-	files := map[string]string{}
-	for _, line := range list(append([]string{"-export", "-f", "{{.ImportPath}} {{.Export}}"}, paths...)...) {
-		path, file, _ := strings.Cut(line, " ")
-		files[path] = file
+	tree := packageImporter{"unsafe": types.Unsafe}
+	listed := json.NewDecoder(bytes.NewReader(list(append([]string{"-deps", "-json=ImportPath,Dir,GoFiles,Imports,ImportMap"}, paths...)...)))
+	for listed.More() { // a package follows its imports
+		var p listedPackage
+		if err := listed.Decode(&p); err != nil {
+			t.Fatal(err)
+		}
+		if tree[p.ImportPath] == nil {
+			tree[p.ImportPath] = known.check(t, p, tree)
+		}
 	}
-	from := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
 	m := &apidiff.Module{Path: module}
 	for _, path := range paths {
-		p, err := from.Import(path)
+		m.Packages = append(m.Packages, tree[path])
+	}
+	return m
+}
+
+func (known checkedPackages) check(t *testing.T, p listedPackage, tree packageImporter) *types.Package {
+	key, imports := p.Dir, packageImporter{}
+	for _, path := range p.Imports {
+		key += fmt.Sprintf(" %p", tree[path])
+		imports[path] = tree[path]
+	}
+	if known[key] != nil {
+		return known[key]
+	}
+	for written, path := range p.ImportMap {
+		imports[written] = tree[path]
+	}
+	set := token.NewFileSet()
+	var files []*ast.File
+	for _, name := range p.GoFiles {
+		file, err := parser.ParseFile(set, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.Packages = append(m.Packages, p)
+		files = append(files, file)
 	}
-	return m
+	checked, err := (&types.Config{Importer: imports, IgnoreFuncBodies: true}).Check(p.ImportPath, set, files, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	known[key] = checked
+	return checked
+}
+
+// packageImporter has packages by their import paths.
+type packageImporter map[string]*types.Package
+
+func (all packageImporter) Import(path string) (*types.Package, error) {
+	if all[path] == nil {
+		return nil, fmt.Errorf("go list did not name %s", path)
+	}
+	return all[path], nil
 }

@@ -4,6 +4,7 @@ package compat
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -33,18 +34,13 @@ var forPrograms = regexp.MustCompile(` (-o (json|yaml|env)|--field|--raw)\b`)
 // same for programs.
 func TestCommandsOfTheRelease(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, func(t *testing.T, r release) {
+	each(t, built(), func(t *testing.T, r release) {
 		old, today := r.build(), harness.Build{}
 		lines := r.lines(t, "commands.txt")
 		if !testsize.Short() { // a released binary gains no commands
 			hasEachCommand(t, r, lines)
 		}
-		terminals := []*terminal{newTerminal(t, r, old, old), newTerminal(t, r, old, today)}
-		// The lines of the newest release include those of the others.
-		todaysCLI := !testsize.Short() || r == releases[len(releases)-1]
-		if todaysCLI {
-			terminals = append(terminals, newTerminal(t, r, today, today))
-		}
+		terminals := []*terminal{newTerminal(t, r, old, old), newTerminal(t, r, old, today), newTerminal(t, r, today, today)}
 		corrected := r.corrections(t)
 		var printed [3][]string
 		var runs sync.WaitGroup
@@ -67,7 +63,7 @@ func TestCommandsOfTheRelease(t *testing.T) {
 			if is := reworded(t, printed[1][i]); is != was {
 				differs("today's nodes", is)
 			}
-			if todaysCLI && (line[0] == '!' || forPrograms.MatchString(line)) && !within(fields(was), fields(reworded(t, printed[2][i]))) {
+			if (line[0] == '!' || forPrograms.MatchString(line)) && !within(fields(was), fields(reworded(t, printed[2][i]))) {
 				differs("today's CLI", printed[2][i])
 			}
 		}
@@ -75,8 +71,9 @@ func TestCommandsOfTheRelease(t *testing.T) {
 }
 
 // Today's CLI reported an endpoint that the server is too old for as a missing mount.
-func TestCommandsBesideAnOlderServer(t *testing.T) {
+func TestFirstReleaseAndTodaysCommands(t *testing.T) {
 	t.Parallel()
+	testsize.FullOnly(t, "it builds release 0.1.0")
 	c := harness.Start(t, harness.Options{Nodes: 1, Build: releases[0].build()})
 	env := append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, harness.Build{}))+":"+os.Getenv("PATH"))
 	for line, want := range map[string]string{
@@ -128,10 +125,15 @@ func newTerminal(t *testing.T, r release, cli, nodes harness.Build) *terminal {
 		at.env = append(at.env, strings.ToUpper(n.ID)+"="+n.Dir)
 	}
 	own := []string{c.Dir, "DIR"}
-	if r.services {
-		s := startServices(t)
-		at.env = append(at.env, "REDIS_HOST="+s.redisHost, "REDIS_PORT="+s.redisPort, "WEBHOOK="+s.webhook)
-		own = append(own, s.webhook, "WEBHOOK")
+	if r.host != "" {
+		s := startServices(t, anyHost(), newAccounts)
+		at.env = append(at.env, "REDIS_HOST="+s.host, "REDIS_PORT="+redisPort, "WEBHOOK="+s.url(webPort))
+		own = append(own, s.url(webPort), "WEBHOOK")
+		if r.systems {
+			s.startStores(nil)
+			at.env = append(at.env, "SERVICES="+s.host, "TESTDATA="+r.directory(t))
+			c.Nodes[0].Configure(fmt.Sprintf("seal \"file\" { path = %q }", filepath.Join(at.dir, "seal.key")))
+		}
 	}
 	at.own = strings.NewReplacer(own...)
 	if err := os.Mkdir(at.dir, 0o700); err != nil {

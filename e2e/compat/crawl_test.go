@@ -21,7 +21,7 @@ type answer struct {
 
 // unread are paths whose answers tell of the machine, the build or the moment, and not of what is
 // stored.
-var unread = regexp.MustCompile(`^(sys/(host-info|metrics|internal/specs/openapi|quotas/top|snapshot/save|(audit-search|readers|rotation/impact)/.*|policies/password/.*/generate)|auth/token/lookup-self)$`)
+var unread = regexp.MustCompile(`^(sys/(host-info|metrics|internal/specs/openapi|quotas/top|snapshot/save|(audit-search|readers|rotation/impact)/.*|policies/password/.*/generate)|auth/token/lookup-self|totp/code/.*)$`)
 
 // readAll reads all that there is to read, in each namespace: what the node's own description of
 // its API names, with all names that lists have. Then it asks for each token what it may do.
@@ -87,12 +87,16 @@ func (w *walk) ask(r request) (status int) {
 }
 
 // countsDown matches the paths whose responses have a remaining TTL.
-var countsDown = regexp.MustCompile(`^(auth/token/lookup|sys/leases/lookup|database/static-creds/)`)
+var countsDown = regexp.MustCompile(`^(auth/token/lookup|sys/leases/lookup|database/static-creds/|ldap/static-cred/)`)
 
 // answer is do without what every answer has around it. What errors say may change.
 func (s *site) answer(r request) answer {
 	s.Helper()
 	status, a := s.do(r)
+	return trimmed(r, status, a)
+}
+
+func trimmed(r request, status int, a any) answer {
 	if around, ok := a.(map[string]any); ok {
 		delete(around, "request_id")
 		delete(around, "errors")

@@ -3,7 +3,6 @@
 package compat
 
 import (
-	"archive/tar"
 	"bufio"
 	"bytes"
 	"compress/gzip"
@@ -13,14 +12,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
-	"io/fs"
 	"maps"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -44,8 +41,12 @@ type fixture struct {
 	Used []answer `json:"used"`
 	// Data is a tar archive of the data directory.
 	Data []byte `json:"data"`
-	// Accounts are the users of the database at the time of Data.
-	Accounts []string `json:"accounts,omitempty"`
+	// Home is a tar archive of the operator's home directory. The contexts in it name Address.
+	Home    []byte `json:"home,omitempty"`
+	Address string `json:"address,omitempty"`
+	// Kinds are the kinds of records that the release declares; see declaredKinds.
+	Kinds map[string][]string `json:"kinds,omitempty"`
+	serviceState
 }
 
 const fixtureFile = "fixture.json.gz"
@@ -54,7 +55,7 @@ const fixtureFile = "fixture.json.gz"
 // they were made: tokens and certificates in them end some day.
 func TestDataOfTheRelease(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, testData)
+	each(t, releases, testData)
 }
 
 func testData(t *testing.T, r release) {
@@ -62,20 +63,21 @@ func testData(t *testing.T, r release) {
 		return
 	}
 	f := r.load(t)
-	var targets *services
-	if r.services {
-		targets = startFixtureServices(t, f.Accounts)
-	}
 	c := harness.New(t, harness.Options{Nodes: 1, Build: harness.Build{Instrumented: true}})
 	n := c.Nodes[0]
 	n.Stop()
 	unpack(t, f.Data, n.Dir)
-	offset := time.Until(f.Made.Add(time.Minute))
-	n.SetClock(offset)
+	at := newWorkplace(t, r, c, r.startServices(t, r.host, &f.serviceState))
+	if f.Home != nil {
+		unpack(t, f.Home, c.Home())
+		at.moveContexts(t, f.Address)
+	}
+	at.setClock(time.Until(f.Made.Add(time.Minute)))
 	n.Start()
-	s := visit(t, n, []byte(f.CA), f.Kept)
-	s.tls.Time = func() time.Time { return time.Now().Add(offset) }
-	s.unseal(f.Shares)
+	s := visit(t, n, []byte(f.CA), f.Kept, at)
+	if !r.systems { // otherwise the release's seals must unseal the node
+		s.unseal(f.Shares)
+	}
 	n.AwaitReady()
 	// The build with a clock also has engines that only tests use.
 	catalog := correction{request: regexp.MustCompile(`sys/plugins/catalog`), field: regexp.MustCompile(`^data\.`), grown: true}
@@ -83,21 +85,37 @@ func testData(t *testing.T, r release) {
 	for _, want := range f.Read {
 		compare(t, corrected, want, s.answer(want.request))
 	}
+	f.checkKinds(r, s)
 	f.use(r, s)
-	if r.services {
-		targets.verify(s)
-	}
 	t.Logf("%d answers are as they were", len(f.Read)+len(f.Used))
 }
 
-// use repeats uses.txt at some nodes in turn.
+// use repeats uses.txt at some nodes in turn, and compares the responses with those of the release.
 func (f *fixture) use(of release, sites ...*site) {
 	s := sites[0]
 	s.Helper()
-	corrected := of.corrections(s)
-	for i, r := range script(of.lines(s, "uses.txt")...) {
-		compare(s, corrected, f.Used[i].masked(s), sites[i%len(sites)].answer(r).masked(s))
+	corrected, got := of.corrections(s), of.use(sites...)
+	if len(got) != len(f.Used) {
+		s.Fatalf("uses.txt has %d compared requests and the fixture has %d; record it again with -rewrite %s", len(got), len(f.Used), of.commit)
 	}
+	for i, want := range f.Used {
+		compare(s, corrected, want.masked(s), got[i])
+	}
+}
+
+// use runs uses.txt at some nodes in turn, and returns the responses that are compared.
+func (r release) use(sites ...*site) (all []answer) {
+	s := sites[0]
+	s.Helper()
+	for i, line := range r.lines(s, "uses.txt") {
+		if a := sites[i%len(sites)].run(line); a != nil {
+			all = append(all, a.masked(s))
+		}
+	}
+	if s.services != nil {
+		s.services.verify(s)
+	}
+	return all
 }
 
 // unseal gives shares until the node is open.
@@ -120,35 +138,35 @@ func (s *site) unseal(shares []string) {
 }
 
 func makeFixture(t *testing.T, of release) {
-	var targets *services
-	if of.services {
-		targets = startFixtureServices(t, newAccounts)
-	}
 	c := harness.New(t, harness.Options{Nodes: 1, Build: of.build()})
 	n := c.Nodes[0]
 	c.Init()
 	c.Unseal()
 	n.AwaitReady()
+	restart := func() {
+		n.Start()
+		if !of.systems {
+			c.Unseal()
+		}
+		n.AwaitReady()
+	}
 	f := fixture{CA: string(c.Config().CA), Shares: c.Shares[:3], Kept: outside(t)}
 	f.Kept["root"] = c.RootToken
-	s := visit(t, n, []byte(f.CA), f.Kept)
-	if of.services {
-		targets.keep(f.Kept)
-	}
-	s.fill(of, c)
+	at := newWorkplace(t, of, c, of.startServices(t, of.host, nil))
+	s := visit(t, n, []byte(f.CA), f.Kept, at)
+	s.fill(of)
 	f.Made = time.Now().UTC()
 	n.Stop()
-	if of.services {
-		f.Accounts = targets.query("ACL LIST")
-	}
 	f.Data = pack(t, n.Dir)
+	if at.services != nil {
+		f.serviceState = at.services.state()
+	}
+	if of.systems {
+		f.Home, f.Address, f.Kinds = pack(t, c.Home()), n.Address, of.declaredKinds(t)
+	}
 	var readings [2][]answer
 	for i := range readings {
-		if !n.Running() {
-			n.Start()
-		}
-		c.Unseal()
-		n.AwaitReady()
+		restart()
 		readings[i] = s.readAll()
 		n.Stop()
 	}
@@ -163,15 +181,15 @@ func makeFixture(t *testing.T, of release) {
 			t.Log(a.request, text)
 		}
 	}
-	n.Start()
-	c.Unseal()
-	n.AwaitReady()
-	kept := maps.Clone(f.Kept)
-	s.kept = kept
-	for _, r := range script(of.lines(t, "uses.txt")...) {
-		a := s.answer(r).masked(t)
+	restart()
+	s.kept = maps.Clone(f.Kept)
+	f.checkKinds(of, s)
+	f.Used = of.use(s)
+	for _, a := range f.Used {
 		t.Log(a.request, a.Status, encode(t, a.Answer))
-		f.Used = append(f.Used, a)
+	}
+	if t.Failed() {
+		return
 	}
 	var b bytes.Buffer
 	z, err := gzip.NewWriterLevel(&b, gzip.BestCompression)
@@ -184,18 +202,16 @@ func makeFixture(t *testing.T, of release) {
 }
 
 // fill makes the contents.
-func (s *site) fill(r release, c *harness.Cluster) {
+func (s *site) fill(r release) {
 	s.Helper()
-	for _, line := range r.lines(s, "contents.txt") {
-		if command, ok := strings.CutPrefix(line, "$ "); !ok {
-			s.play(line)
-		} else if out, err := shell(s, c.Dir, c.Environment(), "set -e; "+s.expand(command)); err != nil {
-			s.Errorf("%s: %v\n%s", command, err, out)
-		}
+	if s.services != nil {
+		s.services.keep(s.kept)
 	}
-	if s.Failed() {
-		s.FailNow()
+	shares := strings.Join(s.cluster.Shares[:3], "\n") + "\n"
+	if err := os.WriteFile(filepath.Join(s.cluster.Home(), "shares"), []byte(shares), 0o600); err != nil {
+		s.Fatal(err)
 	}
+	s.play(r.lines(s, "contents.txt"))
 	der, err := base64.StdEncoding.DecodeString(s.kept["web_certificate"])
 	if err != nil {
 		s.Fatal(err)
@@ -218,46 +234,19 @@ func (r release) load(t *testing.T) (f fixture) {
 	return f
 }
 
-// pack returns an archive of a data directory, without what each start makes anew.
+// pack returns an archive of a directory, without the files that a node creates at each start.
 func pack(t *testing.T, dir string) []byte {
-	var b bytes.Buffer
-	w := tar.NewWriter(&b)
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || slices.Contains([]string{"lock", "reserve", "setup.sock", "node.sock"}, d.Name()) {
-			return err
-		}
-		content, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		name, err := filepath.Rel(dir, path)
-		t.Log(name, len(content))
-		return errors.Join(err, w.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(content))}), write(w, content))
-	})
-	if err := errors.Join(err, w.Close()); err != nil {
+	b, err := exec.Command("tar", "-c", "-C", dir, "--exclude=./lock", "--exclude=./reserve", "--exclude=*.sock", "--owner=0", "--group=0", ".").Output()
+	if err != nil {
 		t.Fatal(err)
 	}
-	return b.Bytes()
+	return b
 }
 
-func write(w io.Writer, b []byte) error {
-	_, err := w.Write(b)
-	return err
-}
-
-func unpack(t *testing.T, data []byte, dir string) {
-	for r := tar.NewReader(bytes.NewReader(data)); ; {
-		h, err := r.Next()
-		if err == io.EOF {
-			return
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		path := filepath.Join(dir, h.Name)
-		content, err := io.ReadAll(r)
-		if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600)); err != nil {
-			t.Fatal(err)
-		}
+func unpack(t *testing.T, archive []byte, dir string) {
+	c := exec.Command("sh", "-c", `umask 077 && mkdir -p "$0" && tar -x -m --no-same-owner -C "$0"`, dir)
+	c.Stdin = bytes.NewReader(archive)
+	if out, err := c.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
 }

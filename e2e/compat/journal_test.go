@@ -11,12 +11,14 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	traffic "github.com/conclave-secrets/conclave/e2e/harness/load"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // The first release does not read the journal. So it refuses a node that was killed, and takes one
 // that has stopped cleanly with all its entries.
-func TestReleaseAndTheJournal(t *testing.T) {
+func TestFirstReleaseAndTheJournal(t *testing.T) {
 	t.Parallel()
+	testsize.FullOnly(t, "it builds release 0.1.0")
 	old, today := releases[0].build(), harness.Build{}
 	c := harness.Start(t, harness.Options{Build: old})
 	m, n := &mixed{T: t, cluster: c}, c.Nodes[0]

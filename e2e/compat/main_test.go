@@ -29,15 +29,19 @@ type site struct {
 	// otherwise; who has a NAME.pem and a NAME.key shows that certificate.
 	kept    map[string]string
 	clients map[string]*http.Client
+	*workplace
 }
 
 // visit returns the site of a node whose cluster has an authority and a root token.
-func visit(t testing.TB, n *harness.Node, authority []byte, kept map[string]string) *site {
+func visit(t testing.TB, n *harness.Node, authority []byte, kept map[string]string, from *workplace) *site {
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(authority) {
 		t.Fatal("the authority's certificate does not parse")
 	}
-	return &site{TB: t, url: n.HTTP(), tls: tls.Config{RootCAs: roots, ServerName: "localhost"}, kept: kept, clients: map[string]*http.Client{}}
+	return &site{
+		TB: t, url: n.HTTP(), tls: tls.Config{RootCAs: roots, ServerName: "localhost", Time: from.now},
+		kept: kept, clients: map[string]*http.Client{}, workplace: from,
+	}
 }
 
 func (s *site) client(who string) *http.Client {
@@ -81,25 +85,21 @@ func (r request) String() string {
 	return strings.TrimSpace(b.String() + r.Method + " " + r.Path + " " + r.Body)
 }
 
-// script parses requests.
-func script(lines ...string) (all []request) {
-	for _, line := range lines {
-		var r request
-		line, keep, _ := strings.Cut(line, " => ")
-		r.keep = strings.Fields(keep)
-		for _, option := range []struct {
-			word  string
-			value *string
-		}{{"as ", &r.As}, {"in ", &r.In}, {"wrapped ", &r.Wrapped}} {
-			if rest, ok := strings.CutPrefix(line, option.word); ok {
-				*option.value, line, _ = strings.Cut(rest, " ")
-			}
+// parseRequest parses a line of a script.
+func parseRequest(line string) (r request) {
+	line, keep, _ := strings.Cut(line, " => ")
+	r.keep = strings.Fields(keep)
+	for _, option := range []struct {
+		word  string
+		value *string
+	}{{"as ", &r.As}, {"in ", &r.In}, {"wrapped ", &r.Wrapped}} {
+		if rest, ok := strings.CutPrefix(line, option.word); ok {
+			*option.value, line, _ = strings.Cut(rest, " ")
 		}
-		r.Method, line, _ = strings.Cut(line, " ")
-		r.Path, r.Body, _ = strings.Cut(line, " ")
-		all = append(all, r)
 	}
-	return all
+	r.Method, line, _ = strings.Cut(line, " ")
+	r.Path, r.Body, _ = strings.Cut(line, " ")
+	return r
 }
 
 // expand replaces each {{NAME}} with what was kept.
@@ -148,16 +148,6 @@ func (s *site) do(r request) (status int, answer any) {
 		s.kept[name] = fmt.Sprint(dig(answer, path))
 	}
 	return a.StatusCode, answer
-}
-
-// play makes requests that must succeed.
-func (s *site) play(lines ...string) {
-	s.Helper()
-	for _, r := range script(lines...) {
-		if status, answer := s.do(r); status/100 != 2 {
-			s.Errorf("%s answers %d %v", r, status, answer)
-		}
-	}
 }
 
 // dig returns a field of an answer. Places in lists count from 0.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
 // release is a commit that later ones must be compatible with. Its directory in testdata has what
@@ -20,19 +21,33 @@ type release struct {
 	format uint32
 	// rejection is part of what it logs when it finds data of a later format.
 	rejection string
-	// services says that its tests need a database and a web service.
-	services bool
+	// host is the address of the database and the web service that its fixture names, if any. No
+	// other test uses that network: see testnet.Reserve.
+	host string
+	// systems says that its contents also need a directory server, cloud services and seals.
+	systems bool
 }
 
 // releases are in order of age.
 var releases = []release{
 	{commit: "197258b", format: 1, rejection: "run the newer version"},
-	{commit: "5b0ef9c", format: 2, rejection: "install version", services: true},
+	{commit: "5b0ef9c", format: 2, rejection: "install version", host: "127.255.0.1"},
+	{commit: harness.NewestRelease, format: 3, rejection: "supports formats up to 3: install version", host: "127.255.0.2", systems: true},
 }
 
-// eachRelease runs a parallel subtest for each release.
-func eachRelease(t *testing.T, test func(*testing.T, release)) {
-	for _, r := range releases {
+func newest() release { return releases[len(releases)-1] }
+
+// built returns the releases whose programs run in this size of the tests.
+func built() []release {
+	if testsize.Short() {
+		return []release{newest()}
+	}
+	return releases
+}
+
+// each runs a parallel subtest for each of some releases.
+func each(t *testing.T, some []release, test func(*testing.T, release)) {
+	for _, r := range some {
 		t.Run(r.commit, func(t *testing.T) {
 			t.Parallel()
 			test(t, r)
@@ -43,6 +58,15 @@ func eachRelease(t *testing.T, test func(*testing.T, release)) {
 func (r release) build() harness.Build { return harness.Build{Commit: r.commit} }
 
 func (r release) file(name string) string { return filepath.Join("testdata", r.commit, name) }
+
+// directory is the absolute path of its files, for commands that run elsewhere.
+func (r release) directory(t testing.TB) string {
+	dir, err := filepath.Abs(r.file(""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
 
 // lines returns the lines of a file of all releases up to this one.
 func (r release) lines(t testing.TB, name string) (all []string) {

@@ -3,9 +3,11 @@
 package compat
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -15,18 +17,45 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/dbtest"
+	"github.com/conclave-secrets/conclave/internal/ldaptest"
+	"github.com/conclave-secrets/conclave/internal/testnet"
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// services are the database and the webhook receiver that a cluster's contents name.
+// The ports of the services, at their host. They are the same in testdata.
+const (
+	redisPort      = "9379"
+	webPort        = "9380"
+	iamPort        = "9381"
+	awsPort        = "9382"
+	azurePort      = "9383"
+	infisicalPort  = "9384"
+	ldapPort       = "9389"
+	mysqlPort      = "9306"
+	postgreSQLPort = "9432"
+)
+
+// services are the external systems that a cluster's contents name.
 type services struct {
-	t                    *testing.T
-	redis                *dbtest.Server
-	redisHost, redisPort string
-	webhook              string
-	delivered            atomic.Pointer[delivery]
+	t         *testing.T
+	host      string
+	redis     *dbtest.Server
+	delivered atomic.Pointer[delivery]
+	systems
+}
+
+// serviceState is what the services held when a fixture was recorded.
+type serviceState struct {
+	// Accounts are the users of the database.
+	Accounts []string `json:"accounts,omitempty"`
+	// Entries are those of the directory server, by DN.
+	Entries map[string]ldaptest.Attributes `json:"entries,omitempty"`
+	IAM     json.RawMessage                `json:"iam,omitempty"`
+	// StoreRequests rebuild the contents of AWS Secrets Manager.
+	StoreRequests []storeRequest `json:"store_requests,omitempty"`
 }
 
 // delivery is a request to the webhook: what was signed, and the signature.
@@ -35,40 +64,60 @@ type delivery struct{ signed, signature string }
 // newAccounts are the Redis users before a cluster manages them, in the format of ACL LIST.
 var newAccounts = []string{"user conclave on >initial ~* &* +@all", "user app on >initial ~app:* +@read"}
 
-// startServices starts services on free ports.
-func startServices(t *testing.T) *services {
-	return startServicesAt(t, "127.0.0.1:0", "127.0.0.1:0", newAccounts)
-}
+// anyHost returns an address for services that no fixture names.
+func anyHost() string { return testnet.Reserve() + ".1" }
 
-// startFixtureServices starts services at the addresses that are stored in the fixtures. No other
-// test uses that network: see testnet.Reserve.
-func startFixtureServices(t *testing.T, accounts []string) *services {
-	return startServicesAt(t, "127.255.0.1:9379", "127.255.0.1:9380", accounts)
-}
-
-func startServicesAt(t *testing.T, redisAddress, webhookAddress string, accounts []string) *services {
-	s := &services{t: t, redis: dbtest.Redis(t)}
-	for _, account := range accounts {
-		s.redis.Exec("ACL SETUSER " + strings.TrimPrefix(account, "user "))
+// startServices starts the services that the release needs, or returns nil. A nil state means new
+// services.
+func (r release) startServices(t *testing.T, host string, saved *serviceState) *services {
+	if r.host == "" {
+		return nil
 	}
-	database := listen(t, redisAddress)
-	s.redisHost, s.redisPort, _ = net.SplitHostPort(database.Addr().String())
-	go forward(database, s.redis.Address())
-
-	web := &httptest.Server{Listener: listen(t, webhookAddress), Config: &http.Server{Handler: http.HandlerFunc(s.receive)}}
-	web.Start()
-	t.Cleanup(web.Close)
-	s.webhook = web.URL
+	saved = cmp.Or(saved, &serviceState{Accounts: newAccounts})
+	s := startServices(t, host, saved.Accounts)
+	if r.systems {
+		s.startSystems(saved)
+	}
 	return s
 }
 
-// listen waits for an address, which a concurrent run of the same test may have.
-func listen(t *testing.T, address string) (l net.Listener) {
-	testwait.Eventually(t, func() (err error) {
-		l, err = net.Listen("tcp", address)
+// startServices starts the database and the web service.
+func startServices(t *testing.T, host string, accounts []string) *services {
+	s := &services{t: t, host: host, redis: dbtest.Redis(t)}
+	for _, account := range accounts {
+		s.redis.Exec("ACL SETUSER " + strings.TrimPrefix(account, "user "))
+	}
+	go forward(s.listen(redisPort), s.redis.Address())
+	web := http.NewServeMux()
+	web.HandleFunc("/{$}", s.receive)
+	web.HandleFunc("/{receiver}", s.collect)
+	s.serve(webPort, web)
+	return s
+}
+
+func (s *services) state() serviceState {
+	state := serviceState{Accounts: s.query("ACL LIST")}
+	if s.directory != nil {
+		s.saveSystems(&state)
+	}
+	return state
+}
+
+func (s *services) url(port string) string { return "http://" + net.JoinHostPort(s.host, port) }
+
+func (s *services) serve(port string, handler http.Handler) {
+	server := &httptest.Server{Listener: s.listen(port), Config: &http.Server{Handler: handler}}
+	server.Start()
+	s.t.Cleanup(server.Close)
+}
+
+// listen waits for a port, which a concurrent run of the same test may have.
+func (s *services) listen(port string) (l net.Listener) {
+	testwait.Within(s.t, 10*time.Minute, func() (err error) {
+		l, err = net.Listen("tcp", net.JoinHostPort(s.host, port))
 		return err
 	})
-	t.Cleanup(func() { _ = l.Close() })
+	s.t.Cleanup(func() { _ = l.Close() })
 	return l
 }
 
@@ -101,8 +150,11 @@ func (s *services) receive(_ http.ResponseWriter, r *http.Request) {
 
 // keep names the services for contents.txt.
 func (s *services) keep(kept map[string]string) {
-	kept["redis_host"], kept["redis_port"], kept["webhook"] = s.redisHost, s.redisPort, s.webhook
+	kept["redis_host"], kept["redis_port"], kept["webhook"] = s.host, redisPort, s.url(webPort)
 	kept["backups"] = s.t.TempDir()
+	if s.iam != nil {
+		kept["services"], kept["iam_id"], kept["iam_secret"] = s.host, s.iam.Admin.AccessKeyID, s.iam.Admin.SecretAccessKey
+	}
 }
 
 func (s *services) query(command string) (all []string) {

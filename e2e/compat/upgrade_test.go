@@ -29,16 +29,11 @@ type mixed struct {
 // Whichever version leads, each node serves all that it did.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, testRollingUpgrade)
+	each(t, built(), testRollingUpgrade)
 }
 
 func testRollingUpgrade(t *testing.T, r release) {
 	kept := outside(t)
-	var targets *services
-	if r.services {
-		targets = startServices(t)
-		targets.keep(kept)
-	}
 	old, today := r.build(), harness.Build{}
 	c := harness.New(t, harness.Options{Build: old})
 	m := &mixed{T: t, cluster: c, corrected: r.corrections(t)}
@@ -47,20 +42,19 @@ func testRollingUpgrade(t *testing.T, r release) {
 	c.Unseal()
 	c.Join()
 	kept["root"] = c.RootToken
+	at := newWorkplace(t, r, c, r.startServices(t, anyHost(), nil))
 	for _, n := range c.Nodes {
-		m.sites = append(m.sites, visit(t, n, c.Config().CA, kept))
+		m.sites = append(m.sites, visit(t, n, c.Config().CA, kept, at))
 	}
 	f := r.load(t)
-	m.sites[0].fill(r, c)
-	m.sites[0].play(readLines(t, "testdata/work.txt")...)
+	m.sites[0].fill(r)
+	m.sites[0].play(readLines(t, "testdata/work.txt"))
 	for _, n := range c.Nodes {
 		m.lead(n)
 		m.work(n.ID)
 	}
+	at.useCLI(t, today)
 	f.use(r, m.sites...)
-	if r.services {
-		targets.verify(m.sites[2])
-	}
 	m.passCheckpoint()
 	contents := m.sites[0].readAll()
 	m.reads(contents)

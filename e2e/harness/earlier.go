@@ -13,6 +13,23 @@ import (
 	"testing"
 )
 
+// NewestRelease is the commit of the newest release. Short tests build no other release.
+const NewestRelease = "36c3223b"
+
+// Source returns a directory with the files of an earlier commit. It skips the test in a shallow
+// clone.
+func Source(t testing.TB, commit string) string {
+	t.Helper()
+	if err := command("git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
+		t.Skipf("needs commit %s (git fetch --unshallow)", commit)
+	}
+	dir := t.TempDir()
+	if out, err := command("bash", "-o", "pipefail", "-c", `git archive "$0" | tar -x -C "$1"`, commit, dir).CombinedOutput(); err != nil {
+		t.Fatalf("the files of %s: %v\n%s", commit, err, out)
+	}
+	return dir
+}
+
 // Program builds a program of a single file with the packages of an earlier commit and returns its
 // path.
 func Program(t testing.TB, commit, file string) string {
@@ -41,24 +58,11 @@ func earlier(t testing.TB, commit, name string, prepare func(source string) (str
 	if _, err := os.Stat(path); err == nil {
 		return path
 	}
-	if err := command("git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
-		t.Skipf("needs commit %s (git fetch --unshallow)", commit)
-	}
-	source, err := os.MkdirTemp("", "conclave-"+commit+"-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(source)
-	archive := filepath.Join(source, "source.tar")
-	out, err := command("git", "archive", "-o", archive, commit).CombinedOutput()
+	source := Source(t, commit)
+	dir, err := prepare(source)
+	var out []byte
 	if err == nil {
-		out, err = command("tar", "-xf", archive, "-C", source).CombinedOutput()
-	}
-	var dir string
-	if err == nil {
-		dir, err = prepare(source)
-	}
-	if err == nil {
+		// With -trimpath and the GOFLAGS of the tests, unchanged packages come from the build cache.
 		build := command("go", "build", "-trimpath", "-buildvcs=false", "-o", path+".new", dir)
 		build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 		out, err = build.CombinedOutput()

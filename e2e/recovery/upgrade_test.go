@@ -23,9 +23,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 
-// release is the commit whose nodes are upgraded.
-const release = "197258b"
-
 // clients call a cluster while its nodes restart: by gRPC, which knows all nodes, and by HTTP
 // through a load balancer.
 type clients struct {
@@ -123,25 +120,32 @@ func (w *clients) check(t *testing.T, c *harness.Cluster, excused func(error) bo
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	harness.Binary(t, harness.Build{}) // before anybody counts requests
-	c := harness.Start(t, harness.Options{Build: harness.Build{Commit: release}})
-	address := c.Balanced()
-	calls, excuses := fromTheRelease(t, c, address)
-	first := fmt.Sprintf("3 nodes of %s upgraded under %d requests, of which %d got an internal error from an old node that stopped; ", release, calls, excuses)
+	c := harness.Start(t, harness.Options{Build: harness.Build{Commit: harness.NewestRelease}})
+	for _, n := range c.Nodes {
+		n.Use(harness.Build{})
+	}
 	rounds := testsize.Rounds(5, 1)
-	harness.Report(t, "no unseal by hand, data whole, no failed request but for internal errors of old nodes",
-		"%s%d times all 3 updated at once under %d requests, of which none failed", first, rounds, inTheSameMinute(t, c, address, rounds))
+	harness.Report(t, "no manual unseal, no lost write, no failed request",
+		"3 nodes of %s upgraded at once and restarted %d more times under %d requests, of which none failed",
+		harness.NewestRelease, rounds, inTheSameMinute(t, c, c.Balanced(), 1+rounds))
 }
 
-// fromTheRelease upgrades the nodes by hand, one after the other: they have no socket to ask at.
-func fromTheRelease(t *testing.T, c *harness.Cluster, address string) (calls, excuses int) {
-	w := call(t, c, address, 2)
+// Nodes of 0.1.0 have no restart grants, so an operator upgrades them one after the other.
+func TestUpgradeFromTheFirstRelease(t *testing.T) {
+	t.Parallel()
+	testsize.FullOnly(t, "it builds release 0.1.0")
+	harness.Binary(t, harness.Build{}) // before anybody counts requests
+	c := harness.Start(t, harness.Options{Build: harness.Build{Commit: "197258b"}})
+	w := call(t, c, c.Balanced(), 2)
 	for _, n := range c.Nodes {
 		n.Use(harness.Build{})
 		n.Stop()
 		n.Start()
 		c.AwaitReady()
 	}
-	return w.check(t, c, func(err error) bool { return strings.Contains(err.Error(), "internal error") })
+	calls, excuses := w.check(t, c, func(err error) bool { return strings.Contains(err.Error(), "internal error") })
+	harness.Report(t, "no manual unseal, no lost write, no failed request except for internal errors of old nodes",
+		"3 nodes upgraded under %d requests, of which %d got an internal error from an old node that stopped", calls, excuses)
 }
 
 // inTheSameMinute restarts all nodes as the package does.

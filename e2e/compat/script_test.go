@@ -1,0 +1,144 @@
+//go:build accept && linux
+
+package compat
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testwait"
+)
+
+// workplace is where the commands of a script run: the home directory of a cluster's operator.
+type workplace struct {
+	cluster  *harness.Cluster
+	services *services
+	env      []string
+	// offset is how far the clock of the cluster is from the real time.
+	offset time.Duration
+}
+
+// newWorkplace also configures the seals that the contents of the release add.
+func newWorkplace(t testing.TB, r release, c *harness.Cluster, s *services) *workplace {
+	if r.systems {
+		for _, n := range c.Nodes {
+			n.Configure(fmt.Sprintf("seal \"file\" { path = %[1]q }\nseal \"exec\" { command = [\"/bin/sh\", %[2]q, %[1]q] }",
+				filepath.Join(c.Home(), "seal.key"), filepath.Join(r.directory(t), "seal.sh")))
+		}
+	}
+	n := c.Nodes[0]
+	return &workplace{cluster: c, services: s, env: append(c.Environment(), "TESTDATA="+r.directory(t), "IP1="+n.Address, "N1="+n.Dir)}
+}
+
+func (w *workplace) useCLI(t testing.TB, b harness.Build) {
+	w.env = append(w.env, "PATH="+filepath.Dir(harness.Binary(t, b))+":"+os.Getenv("PATH"))
+}
+
+// setClock moves the clock of a single instrumented node, of its commands and of its services.
+func (w *workplace) setClock(offset time.Duration) {
+	n := w.cluster.Nodes[0]
+	n.SetClock(offset)
+	w.offset, w.env = offset, append(w.env, n.Clock())
+	if w.services != nil {
+		w.services.setClock(w.now)
+	}
+}
+
+func (w *workplace) now() time.Time { return time.Now().Add(w.offset) }
+
+// moveContexts replaces the address of the node that a fixture was recorded with.
+func (w *workplace) moveContexts(t testing.TB, from string) {
+	files, err := filepath.Glob(filepath.Join(w.cluster.Home(), ".config", "conclave", "*.json"))
+	for i := 0; err == nil && i < len(files); i++ {
+		var text []byte
+		if text, err = os.ReadFile(files[i]); err == nil {
+			err = os.WriteFile(files[i], bytes.ReplaceAll(text, []byte(from), []byte(w.cluster.Nodes[0].Address)), 0o600)
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// play runs the lines of a script, and stops the test if one of them has failed.
+func (s *site) play(lines []string) {
+	s.Helper()
+	for _, line := range lines {
+		s.run(line)
+	}
+	if s.Failed() {
+		s.FailNow()
+	}
+}
+
+// run runs a line of a script; testdata/README.md has the syntax. It returns the response of a
+// request that is compared with the release.
+func (s *site) run(line string) (compared *answer) {
+	s.Helper()
+	line, repeats := strings.CutPrefix(line, "? ")
+	line, fails := strings.CutPrefix(line, "! ")
+	line, differs := strings.CutPrefix(line, "~ ")
+	attempt := func() (err error) {
+		s.kept["now"] = fmt.Sprint(s.now().Unix())
+		switch {
+		case strings.HasPrefix(line, "$ "):
+			err = s.command(line[2:])
+		case strings.HasPrefix(line, "@ "):
+			err = s.step(strings.Fields(s.expand(line[2:])))
+		default:
+			r := parseRequest(line)
+			status, body := s.do(r)
+			if status/100 != 2 {
+				err = fmt.Errorf("status %d: %v", status, body)
+			}
+			if a := trimmed(r, status, body); !differs {
+				compared = &a
+			}
+		}
+		switch {
+		case fails && err == nil:
+			return fmt.Errorf("%s succeeds, but must fail", line)
+		case !fails && err != nil:
+			return fmt.Errorf("%s: %w", line, err)
+		}
+		return nil
+	}
+	if repeats {
+		testwait.Within(s, 3*time.Minute, attempt) // longer than the longest backoff of a node
+	} else if err := attempt(); err != nil {
+		s.Error(err)
+	}
+	return compared
+}
+
+func (s *site) command(line string) error {
+	line, name, keeps := strings.Cut(line, " => ")
+	out, err := shell(s, s.cluster.Home(), s.env, "set -e; "+s.expand(line))
+	if err != nil {
+		return fmt.Errorf("%w\n%s", err, out)
+	}
+	if keeps {
+		s.kept[name] = strings.TrimSpace(out)
+	}
+	return nil
+}
+
+// step runs a part of a script that needs Go.
+func (s *site) step(words []string) error {
+	switch name, args := words[0], words[1:]; name {
+	case "acme-register":
+		return s.acmeRegister(args[0], args[1], args[2])
+	case "acme-order":
+		return s.acmeOrder(args[0], args[1])
+	case "database-login":
+		return s.services.databaseLogin(s, args[0])
+	default:
+		return s.services.step(name, args)
+	}
+}
