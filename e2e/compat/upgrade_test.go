@@ -49,11 +49,16 @@ func testRollingUpgrade(t *testing.T, r release) {
 	f := r.load(t)
 	m.sites[0].fill(r)
 	m.sites[0].play(readLines(t, "testdata/work.txt"))
+	at.useCLI(t, today)
 	for _, n := range c.Nodes {
 		m.lead(n)
 		m.work(n.ID)
+		if n == c.Nodes[2] {
+			m.storeVariables(r, "finish the upgrade of all nodes")
+		} else {
+			m.storeVariables(r, "unknown class")
+		}
 	}
-	at.useCLI(t, today)
 	f.use(r, m.sites...)
 	m.passCheckpoint()
 	contents := m.sites[0].readAll()
@@ -62,6 +67,8 @@ func testRollingUpgrade(t *testing.T, r release) {
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	m.change(n1, today, n1.AwaitReady)
 	m.work("with one node of the release")
+	m.lead(n1)
+	m.storeVariables(r, "finish the upgrade of all nodes")
 	m.formatIs(r.format)
 	m.change(n1, old, n1.AwaitReady)
 	m.change(n2, today, n2.AwaitReady)
@@ -76,6 +83,7 @@ func testRollingUpgrade(t *testing.T, r release) {
 	})
 	m.work("upgraded")
 	m.reads(contents)
+	m.storeVariables(r, "")
 
 	if r.format < member.NewestFormat {
 		m.rejects(r)
@@ -89,6 +97,26 @@ func testRollingUpgrade(t *testing.T, r release) {
 		}
 		return nil
 	})
+}
+
+// storeVariables writes a secret with the class variables, which format 4 adds. If rejection is not
+// empty, the write must fail with that text and store nothing.
+func (m *mixed) storeVariables(r release, rejection string) {
+	m.Helper()
+	if r.format != 3 || member.NewestFormat < 4 {
+		return
+	}
+	s := m.sites[0]
+	err := s.command("conclave kv put secret/settings PORT=8080 --class variables --owner shop --env dev")
+	status, a := s.do(request{Method: http.MethodGet, Path: "secret/metadata/settings"})
+	switch {
+	case rejection == "":
+		if err != nil || dig(a, "data.class") != "variables" {
+			m.Errorf("after the upgrade, the write returns %v, and the metadata is %v", err, a)
+		}
+	case err == nil || !strings.Contains(err.Error(), rejection) || status != http.StatusNotFound:
+		m.Errorf("with a node of the release, the write returns %v, and the metadata has status %d; want %q and 404", err, status, rejection)
+	}
 }
 
 // rejects checks that a release can neither start on data of a later format nor join its cluster.
