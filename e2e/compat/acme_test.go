@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -54,7 +55,10 @@ func (s *site) acmeOrder(who, name string) error {
 	ctx, client := s.Context(), s.acmeClient(who)
 	var record atomic.Value
 	record.Store("")
-	resolver := dnstest.Start(s, dnstest.Zone{TXT: func(string) []string { return []string{record.Load().(string)} }})
+	resolver := dnstest.Start(s, dnstest.Zone{
+		Address: func(string) netip.Addr { return netip.Addr{} },
+		TXT:     func(string) []string { return []string{record.Load().(string)} },
+	})
 	s.run(fmt.Sprintf(`POST pki/config/acme {"dns_resolver": %q}`, resolver))
 	order, err := client.AuthorizeOrder(ctx, acme.DomainIDs(name))
 	if err != nil {

@@ -131,6 +131,9 @@ func newTerminal(t *testing.T, r release, cli, nodes harness.Build) *terminal {
 		own = append(own, s.url(webPort), "WEBHOOK")
 		if r.systems {
 			s.startStores(nil)
+			for store, name := range map[string]string{"aws": "original", "azure": "original", "infisical": "/original"} {
+				s.stores[store].Set(name, "from-the-store")
+			}
 			at.env = append(at.env, "SERVICES="+s.host, "TESTDATA="+r.directory(t))
 			c.Nodes[0].Configure(fmt.Sprintf("seal \"file\" { path = %q }", filepath.Join(at.dir, "seal.key")))
 		}
@@ -184,7 +187,7 @@ func shell(t testing.TB, dir string, env []string, line string) (string, error) 
 }
 
 var (
-	hidden = regexp.MustCompile(made.String() + `|\b0\.\d+\.0-dev[+.\w]*|127\.\d+\.\d+\.\d+|\b[0-9a-f]{16,}\b|\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC|\b(\d+[dhms])+\b|\b1\.\d+\b|incarnation"?: \d+|(Format +|"format": )\d+`)
+	hidden = regexp.MustCompile(made.String() + "|" + moments.String() + `|\b0\.\d+\.0-dev[+.\w]*|127\.\d+\.\d+\.\d+|\b[0-9a-f]{16,}\b|\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC|\b(\d+[dhms])+\b|\b1\.\d+\b|incarnation"?: \d+|(Format +|"format": )\d+`)
 	// measured is missing until the leader has timed a round trip, or the nodes have reported a
 	// read.
 	measured = regexp.MustCompile(`,?\n *(?:"?round_trip_ms"?: [\d.]+|"last_read": "[^"]*")`)

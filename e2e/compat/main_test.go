@@ -9,6 +9,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 )
@@ -142,6 +144,9 @@ func (s *site) do(r request) (status int, answer any) {
 	}
 	if json.Unmarshal(text, &answer) != nil && len(text) > 0 {
 		answer = string(text)
+		if !utf8.Valid(text) { // a fixture is JSON, which cannot hold other bytes
+			answer = base64.StdEncoding.EncodeToString(text)
+		}
 	}
 	for _, k := range r.keep {
 		name, path, _ := strings.Cut(k, "=")

@@ -110,7 +110,7 @@ func (s *site) run(line string) (compared *answer) {
 		return nil
 	}
 	if repeats {
-		testwait.Within(s, 3*time.Minute, attempt) // longer than the longest backoff of a node
+		testwait.Within(s, 5*time.Minute, attempt) // a node may be in a pause between retries
 	} else if err := attempt(); err != nil {
 		s.Error(err)
 	}

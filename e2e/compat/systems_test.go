@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os/exec"
 	"strings"
 	"sync"
 	"time"
@@ -47,14 +48,19 @@ type systems struct {
 	recovered bool
 }
 
-// storeRequest is a request to AWS Secrets Manager. Its client chooses the version IDs, so repeating
-// the requests gives the same contents.
+// storeRequest is a request to AWS Secrets Manager. Its client chooses the version IDs and the
+// ARNs are fixed, so repeating the requests gives the same contents.
 type storeRequest struct {
 	Header http.Header `json:"header"`
 	Body   string      `json:"body"`
 }
 
 func (s *services) startSystems(saved *serviceState) {
+	for program, pkg := range map[string]string{"curl": "curl", "oathtool": "oathtool", "openssl": "openssl", "ssh-keygen": "openssh-client"} {
+		if _, err := exec.LookPath(program); err != nil { // the scripts run these
+			s.t.Skipf("needs %s (Debian package %s)", program, pkg)
+		}
+	}
 	s.startDirectory(saved.Entries)
 	s.startStores(saved.StoreRequests)
 	s.iam = iamtest.Unstarted()
@@ -85,7 +91,7 @@ func (s *services) startDirectory(entries map[string]ldaptest.Attributes) {
 
 func (s *services) startStores(requests []storeRequest) {
 	s.aws = smtest.Start(s.t)
-	s.aws.Keys.AccessKeyID = initial
+	s.aws.Keys.AccessKeyID, s.aws.ARNSuffix = initial, "Stable"
 	for _, saved := range requests {
 		r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(saved.Body))
 		r.Header = saved.Header
@@ -182,9 +188,6 @@ func (s *services) step(name string, args []string) error {
 	case "store-has":
 		value, _ := s.stores[args[0]].Get(args[1])
 		ok = strings.Contains(value, args[2])
-	case "store-set":
-		s.stores[args[0]].Set(args[1], args[2])
-		ok = true
 	default:
 		s.t.Fatalf("a script has the unknown step %q", name)
 	}
@@ -204,6 +207,7 @@ func (s *services) databaseLogin(at *site, role string) error {
 	if role == "postgresql" {
 		server = dbtest.PostgreSQL(s.t)
 		server.Exec("CREATE ROLE keeper SUPERUSER LOGIN PASSWORD '" + initial + "'")
+		server.Exec("CREATE ROLE shop")
 		go forward(s.listen(postgreSQLPort), server.Address())
 	} else {
 		server = dbtest.MariaDB(s.t)

@@ -49,6 +49,9 @@ func testRollingUpgrade(t *testing.T, r release) {
 	f := r.load(t)
 	m.sites[0].fill(r)
 	m.sites[0].play(readLines(t, "testdata/work.txt"))
+	if r.systems {
+		m.sites[0].run("@ recover") // before the pauses between retries grow long
+	}
 	at.useCLI(t, today)
 	for _, n := range c.Nodes {
 		m.lead(n)

@@ -76,7 +76,7 @@ type secret struct {
 
 func (s *Server) add(name string) *secret {
 	x := &secret{versions: map[string]sm.Value{}}
-	x.Secret = sm.Secret{ARN: arnPrefix + name + "-" + rand.Text()[:6], Name: name, CreatedDate: s.stamp(), Stages: map[string][]string{}}
+	x.Secret = sm.Secret{ARN: arnPrefix + name + "-" + cmp.Or(s.ARNSuffix, rand.Text()[:6]), Name: name, CreatedDate: s.stamp(), Stages: map[string][]string{}}
 	s.secrets[name] = x
 	return x
 }

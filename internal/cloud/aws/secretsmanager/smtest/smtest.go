@@ -26,6 +26,8 @@ type Server struct {
 	// URL also serves AssumeRoleWithWebIdentity of STS; see Trust.
 	URL  string
 	Keys aws.Credentials
+	// ARNSuffix replaces the six random characters at the end of a new secret's ARN.
+	ARNSuffix string
 
 	transport http.RoundTripper
 
