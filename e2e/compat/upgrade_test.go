@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -95,7 +96,8 @@ func testRollingUpgrade(t *testing.T, r release) {
 		m.work("after a downgrade in the same format")
 	}
 	testwait.Eventually(t, func() error { // those of a restart pass; that of a node whose state differs stays
-		if alarms := m.status().Alarms; len(alarms) > 0 {
+		expected := func(alarm string) bool { return strings.Contains(alarm, "has emergency access") } // from contents.txt
+		if alarms := slices.DeleteFunc(m.status().Alarms, expected); len(alarms) > 0 {
 			return fmt.Errorf("alarms: %v", alarms)
 		}
 		return nil
@@ -228,10 +230,15 @@ func (m *mixed) passCheckpoint() {
 	}
 }
 
-// moving are answers that tell of the nodes and the log.
+// moving are answers that tell of the nodes, the log and the time.
 var moving = []correction{
-	{request: regexp.MustCompile(`(GET|LIST) (work|sys/(ha-status|members|storage/raft|config/state/sanitized)).*`), field: regexp.MustCompile(`.*`)},
+	{request: regexp.MustCompile(`(GET|LIST) (work|sys/(ha-status|members|upgrade-check|snapshots/archives|storage/raft|config/state/sanitized)).*`), field: regexp.MustCompile(`.*`)},
 	{request: regexp.MustCompile(`.*`), field: regexp.MustCompile(`data\.revision\.index`)},
+	{request: regexp.MustCompile(`^GET sys/seals`), field: regexp.MustCompile(`\.last_success$`)},
+	// Each node signs its own copy of a CRL. uses.txt verifies one.
+	{request: regexp.MustCompile(`^GET pki/crl`), field: regexp.MustCompile(`^$`)},
+	// A report has its own time, at which a credential of unknown age is due.
+	{request: regexp.MustCompile(`GET sys/(checklist|inventory|search|rotation/report)$`), field: regexp.MustCompile(`^data\.time$|\.due$`)},
 }
 
 // reads compares what the nodes, one after the other, answer with what one has answered.
