@@ -218,6 +218,10 @@ func (s *services) databaseLogin(at *site, role string) error {
 	if status != http.StatusOK {
 		return fmt.Errorf("status %d: %v", status, a)
 	}
-	_, err := server.Query(fmt.Sprint(dig(a, "data.username")), fmt.Sprint(dig(a, "data.password")), "SELECT 1")
+	user := fmt.Sprint(dig(a, "data.username"))
+	if role == "postgresql" { // the clock of a fixture's node is in the past, and that of the server is not
+		server.Exec(`ALTER ROLE "` + user + `" VALID UNTIL 'infinity'`)
+	}
+	_, err := server.Query(user, fmt.Sprint(dig(a, "data.password")), "SELECT 1")
 	return err
 }

@@ -62,7 +62,8 @@ func earlier(t testing.TB, commit, name string, prepare func(source string) (str
 	dir, err := prepare(source)
 	var out []byte
 	if err == nil {
-		// With -trimpath and the GOFLAGS of the tests, unchanged packages come from the build cache.
+		// With -trimpath and the GOFLAGS of the tests, unchanged packages come from the build
+		// cache.
 		build := command("go", "build", "-trimpath", "-buildvcs=false", "-o", path+".new", dir)
 		build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 		out, err = build.CombinedOutput()
