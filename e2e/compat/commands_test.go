@@ -187,7 +187,7 @@ func shell(t testing.TB, dir string, env []string, line string) (string, error) 
 }
 
 var (
-	hidden = regexp.MustCompile(made.String() + "|" + moments.String() + `|\b0\.\d+\.0-dev[+.\w]*|127\.\d+\.\d+\.\d+|\b[0-9a-f]{16,}\b|\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC|\b(\d+[dhms])+\b|\b1\.\d+\b|incarnation"?: \d+|(Format +|"format": )\d+`)
+	hidden = regexp.MustCompile(made.String() + "|" + moments.String() + `|\b0\.\d+\.0-dev[+.\w]*|127\.\d+\.\d+\.\d+|\b[0-9a-f]{16,}\b|\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)? UTC|\b(\d+[dhms])+\b|\b1\.\d+\b|incarnation"?: \d+|([Ff]ormat +|"format": )\d+`)
 	// measured is missing until the leader has timed a round trip, or the nodes have reported a
 	// read.
 	measured = regexp.MustCompile(`,?\n *(?:"?round_trip_ms"?: [\d.]+|"last_read": "[^"]*")`)
