@@ -80,14 +80,15 @@ type correction struct {
 }
 
 // incidental are fields that a node updates in the background: its addresses after it has moved,
-// the time of the last read, the counters that its record changes, and the progress of the audit
-// log. A report also has its own time.
+// its version, the time of the last read, the counters that its record changes, and the progress of
+// the audit log. A report also has its own time.
 var incidental = []correction{
 	{request: regexp.MustCompile(`^GET sys/(members|ha-status|config/state/sanitized|storage/raft/.*)$`), field: regexp.MustCompile(`addr(ess)?$`)},
 	{request: regexp.MustCompile(`GET sys/rotation/`), field: regexp.MustCompile(`\.last_read$|^data\.time$`)},
 	{request: regexp.MustCompile(`^GET sys/key-status$`), field: regexp.MustCompile(`^(data\.)?(encryptions|records)$`)},
 	{request: regexp.MustCompile(`^GET sys/audit-checkpoint$`), field: regexp.MustCompile(`^data\.(logs|sequence|text|time)`)},
 	{request: regexp.MustCompile(`^GET sys/audit-sinks`), field: regexp.MustCompile(`\.nodes\.\d+\.(delivered|lag_\w+|last_delivery)$`)},
+	{request: regexp.MustCompile(`^GET sys/upgrade-check$`), field: regexp.MustCompile(`\.(version|format)$`)},
 }
 
 // corrections returns those that were made after the release. The unreleased ones are in testdata
