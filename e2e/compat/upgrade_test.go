@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -29,16 +30,11 @@ type mixed struct {
 // Whichever version leads, each node serves all that it did.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, testRollingUpgrade)
+	each(t, built(), testRollingUpgrade)
 }
 
 func testRollingUpgrade(t *testing.T, r release) {
 	kept := outside(t)
-	var targets *services
-	if r.services {
-		targets = startServices(t)
-		targets.keep(kept)
-	}
 	old, today := r.build(), harness.Build{}
 	c := harness.New(t, harness.Options{Build: old})
 	m := &mixed{T: t, cluster: c, corrected: r.corrections(t)}
@@ -47,20 +43,27 @@ func testRollingUpgrade(t *testing.T, r release) {
 	c.Unseal()
 	c.Join()
 	kept["root"] = c.RootToken
+	at := newWorkplace(t, r, c, r.startServices(t, anyHost(), nil))
 	for _, n := range c.Nodes {
-		m.sites = append(m.sites, visit(t, n, c.Config().CA, kept))
+		m.sites = append(m.sites, visit(t, n, c.Config().CA, kept, at))
 	}
 	f := r.load(t)
-	m.sites[0].fill(r, c)
-	m.sites[0].play(readLines(t, "testdata/work.txt")...)
+	m.sites[0].fill(r)
+	m.sites[0].play(readLines(t, "testdata/work.txt"))
+	if r.systems {
+		m.sites[0].run("@ recover") // before the pauses between retries grow long
+	}
+	at.useCLI(t, today)
 	for _, n := range c.Nodes {
 		m.lead(n)
 		m.work(n.ID)
+		if n == c.Nodes[2] {
+			m.storeVariables(r, "finish the upgrade of all nodes")
+		} else {
+			m.storeVariables(r, "unknown class")
+		}
 	}
 	f.use(r, m.sites...)
-	if r.services {
-		targets.verify(m.sites[2])
-	}
 	m.passCheckpoint()
 	contents := m.sites[0].readAll()
 	m.reads(contents)
@@ -68,6 +71,8 @@ func testRollingUpgrade(t *testing.T, r release) {
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	m.change(n1, today, n1.AwaitReady)
 	m.work("with one node of the release")
+	m.lead(n1)
+	m.storeVariables(r, "finish the upgrade of all nodes")
 	m.formatIs(r.format)
 	m.change(n1, old, n1.AwaitReady)
 	m.change(n2, today, n2.AwaitReady)
@@ -82,6 +87,7 @@ func testRollingUpgrade(t *testing.T, r release) {
 	})
 	m.work("upgraded")
 	m.reads(contents)
+	m.storeVariables(r, "")
 
 	if r.format < member.NewestFormat {
 		m.rejects(r)
@@ -90,11 +96,32 @@ func testRollingUpgrade(t *testing.T, r release) {
 		m.work("after a downgrade in the same format")
 	}
 	testwait.Eventually(t, func() error { // those of a restart pass; that of a node whose state differs stays
-		if alarms := m.status().Alarms; len(alarms) > 0 {
+		expected := func(alarm string) bool { return strings.Contains(alarm, "has emergency access") } // from contents.txt
+		if alarms := slices.DeleteFunc(m.status().Alarms, expected); len(alarms) > 0 {
 			return fmt.Errorf("alarms: %v", alarms)
 		}
 		return nil
 	})
+}
+
+// storeVariables writes a secret with the class variables, which format 4 adds. If rejection is not
+// empty, the write must fail with that text and store nothing.
+func (m *mixed) storeVariables(r release, rejection string) {
+	m.Helper()
+	if r.format != 3 || member.NewestFormat < 4 {
+		return
+	}
+	s := m.sites[0]
+	err := s.command("conclave kv put secret/settings PORT=8080 --class variables --owner shop --env dev")
+	status, a := s.do(request{Method: http.MethodGet, Path: "secret/metadata/settings"})
+	switch {
+	case rejection == "":
+		if err != nil || dig(a, "data.class") != "variables" {
+			m.Errorf("after the upgrade, the write returns %v, and the metadata is %v", err, a)
+		}
+	case err == nil || !strings.Contains(err.Error(), rejection) || status != http.StatusNotFound:
+		m.Errorf("with a node of the release, the write returns %v, and the metadata has status %d; want %q and 404", err, status, rejection)
+	}
 }
 
 // rejects checks that a release can neither start on data of a later format nor join its cluster.
@@ -203,10 +230,15 @@ func (m *mixed) passCheckpoint() {
 	}
 }
 
-// moving are answers that tell of the nodes and the log.
+// moving are answers that tell of the nodes, the log and the time.
 var moving = []correction{
-	{request: regexp.MustCompile(`(GET|LIST) (work|sys/(ha-status|members|storage/raft|config/state/sanitized)).*`), field: regexp.MustCompile(`.*`)},
+	{request: regexp.MustCompile(`(GET|LIST) (work|sys/(ha-status|members|upgrade-check|snapshots/archives|storage/raft|config/state/sanitized)).*`), field: regexp.MustCompile(`.*`)},
 	{request: regexp.MustCompile(`.*`), field: regexp.MustCompile(`data\.revision\.index`)},
+	{request: regexp.MustCompile(`^GET sys/seals`), field: regexp.MustCompile(`\.last_success$`)},
+	// Each node signs its own copy of a CRL. uses.txt verifies one.
+	{request: regexp.MustCompile(`^GET pki/crl`), field: regexp.MustCompile(`^$`)},
+	// A report has its own time, at which a credential of unknown age is due.
+	{request: regexp.MustCompile(`GET sys/(checklist|inventory|search|rotation/report)$`), field: regexp.MustCompile(`^data\.time$|\.due$`)},
 }
 
 // reads compares what the nodes, one after the other, answer with what one has answered.
