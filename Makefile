@@ -4,7 +4,9 @@ GO    ?= go
 TOOL  := $(GO) tool -modfile=internal/tools/go.mod
 # Building buf takes minutes, so one that is installed goes first.
 BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/internal/tools/buf/go.mod github.com/bufbuild/buf/cmd/buf)
-RELEASES := 197258b 5b0ef9c
+RELEASES := 36c3223b
+# These releases had no package options for Java and C#.
+EARLY_RELEASES := 197258b 5b0ef9c
 OURS   = $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
 CHECKS := $(GO) run ./internal/checks
 
@@ -79,6 +81,7 @@ fmt: ## format the code and wrap its comments
 contract: ## check the API against its style and against the releases
 	cd api && $(BUF) lint
 	for release in $(RELEASES); do git archive $$release:api | (cd api && $(BUF) breaking --against -#format=tar) || exit 1; done
+	for release in $(EARLY_RELEASES); do git archive $$release:api | (cd api && $(BUF) breaking --config buf.before-0.3.yaml --against -#format=tar) || exit 1; done
 
 GENERATE_INTO := api
 DESCRIPTIONS  := internal/apidoc/descriptions.tsv
