@@ -37,7 +37,10 @@ func (c *Config) savedAs(file string) {
 // assigns another slice means exactly those addresses, even if the context has the same.
 func (c *Config) learning() *savedContext {
 	s := c.saved
-	if s == nil || !s.is(c.Cluster, c.Addresses) || &c.Addresses[0] != s.first {
+	if s == nil || !slices.Equal(s.addresses, c.Addresses) || &c.Addresses[0] != s.first {
+		return nil
+	}
+	if s.cluster != "" && s.cluster != c.Cluster { // Enroll names the cluster even if the context does not
 		return nil
 	}
 	return s

@@ -3,6 +3,7 @@
 package company
 
 import (
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -39,6 +40,7 @@ func everyday(secret string) [][]string {
 func management(secret string) [][]string {
 	return [][]string{
 		{"kv", "metadata", "put", secret, "--sensitivity", "high"},
+		{"kv", "search", path.Dir(secret)},
 		{"access", "who", secret},
 		{"share", secret, "--with", "bob"},
 		{"share", secret, "--with", "bob", "--revoke"},
@@ -75,8 +77,10 @@ func TestTeamPolicies(t *testing.T) {
 	c.Lead.Denied("app", "create", "billing", "--owner", "payments-eu", "--env", "dev", "--identity", "cert", "--out", "eu.token")
 	c.Lead.Denied("kv", "destroy", prod, "--versions", "1", "--yes")
 	c.Lead.Denied("kv", "metadata", "purge", prod, "--yes")
-	if visible := c.Lead.Run("inventory"); strings.Contains(visible, "payments-eu") || !strings.Contains(visible, prod) {
-		t.Errorf("the lead's inventory is:\n%s", visible)
+	for _, args := range [][]string{{"inventory"}, {"kv", "search", "secret/payments"}} {
+		if visible := c.Lead.Run(args...); strings.Contains(visible, "payments-eu") || !strings.Contains(visible, "billing/prod/config") {
+			t.Errorf("%s shows the lead:\n%s", args, visible)
+		}
 	}
 
 	// A copy keeps the label dev, so only its path protects it.

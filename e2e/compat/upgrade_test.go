@@ -57,11 +57,7 @@ func testRollingUpgrade(t *testing.T, r release) {
 	for _, n := range c.Nodes {
 		m.lead(n)
 		m.work(n.ID)
-		if n == c.Nodes[2] {
-			m.storeVariables(r, "finish the upgrade of all nodes")
-		} else {
-			m.storeVariables(r, "unknown class")
-		}
+		m.storeVariables(r, "finish the upgrade of all nodes")
 	}
 	f.use(r, m.sites...)
 	m.passCheckpoint()

@@ -18,6 +18,7 @@ type person struct {
 const (
 	leadPolicy = `path "secret/data/payments/*"           { capabilities = ["create", "read", "update", "patch", "delete"] }
 path "secret/metadata/payments/*"       { capabilities = ["create", "read", "update", "patch", "list"] }
+path "secret/search/payments/*"         { capabilities = ["list"] }
 path "secret/subkeys/payments/*"        { capabilities = ["read"] }
 path "secret/delete/payments/*"         { capabilities = ["update"] }
 path "secret/undelete/payments/*"       { capabilities = ["update"] }

@@ -75,12 +75,14 @@ outside of single quotes, is rejected.`,
 // putVariables sets the class only if the mount asks for one, so that an existing class is kept.
 func putVariables(ctx context.Context, kv *client.KV, path string, value client.Value, options []client.PutOption) (client.Version, error) {
 	version, err := kv.Put(ctx, path, value, options...)
-	if err == nil || !slices.Contains(phrase.MissingLabels(err.Error()), "class") {
+	if !errors.Is(err, client.ErrInvalid) {
 		return version, err
 	}
-	version, err = kv.Put(ctx, path, value, append(options, client.SetClass(client.Variables))...)
-	if errors.Is(err, client.ErrInvalid) && strings.Contains(err.Error(), "unknown class") {
-		err = fmt.Errorf("this mount requires a class, and the server is too old for the class variables: upgrade the cluster, or add --class (%w)", err)
+	if slices.Contains(phrase.MissingLabels(err.Error()), "class") {
+		return kv.Put(ctx, path, value, append(options, client.SetClass(client.Variables))...)
+	}
+	if m, unread := kv.Describe(ctx, path); unread == nil && m.Class != "" && m.Class != client.Variables {
+		err = fmt.Errorf("%w. The secret has the class %s: import into another path, or add --class variables, after which no rotator changes it", err, m.Class)
 	}
 	return version, err
 }

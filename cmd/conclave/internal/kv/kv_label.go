@@ -34,13 +34,21 @@ func labelSecret(c *cobra.Command, name string, fields []client.SetMetadata) err
 	return cli.Show(c, map[string]string{"path": name}, text)
 }
 
-// withLabelFlags adds the flags to the error of a mount that requires labels.
+// withLabelFlags adds the flags to the error of a mount that requires labels, and explains the
+// error of a server that lacks a class.
 func withLabelFlags(err error) error {
+	if _, valid, found := strings.Cut(err.Error(), "unknown class; valid classes: "); found && !strings.Contains(valid, string(client.Variables)) {
+		return fmt.Errorf("%w. The class variables needs version 0.4.0: finish the upgrade of all nodes, or choose another --class", err)
+	}
 	missing := phrase.MissingLabels(err.Error())
 	if missing == nil {
 		return err
 	}
-	err = fmt.Errorf("%w; add --%s", err, strings.Replace(strings.Join(missing, " and --"), "environment", "env", 1))
+	flags := strings.Replace("--"+strings.Join(missing, ", --"), "environment", "env", 1)
+	if i := strings.LastIndex(flags, ", "); i >= 0 {
+		flags = flags[:i] + " and" + flags[i+1:]
+	}
+	err = fmt.Errorf("%w; add %s", err, flags)
 	if slices.Contains(missing, "class") {
 		return fmt.Errorf("%w. The class variables fits any set of names and values; --help lists the classes for single credentials", err)
 	}
