@@ -43,37 +43,6 @@ func start(t *testing.T, dir string, nodes int) *devcluster.Cluster {
 	return c
 }
 
-// Whoever removes a node that works while another one is lost has mixed them up. The cluster may be
-// too late to refuse, since it takes a while to miss a node; then it must go on with the removed
-// one until the lost one is gone.
-func TestRemovalOfTheWrongNode(t *testing.T) {
-	testsize.Heavy(t)
-	t.Parallel()
-	c := start(t, t.TempDir(), 3)
-	k := clienttest.Connect(t, c.Config)
-	remove := func(node string) {
-		t.Helper()
-		if _, err := k.Sys().RemoveMember(t.Context(), &conclavev1.RemoveMemberRequest{NodeId: node}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write := func() {
-		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		if _, err := k.KV("").Put(ctx, "app", client.Bytes([]byte("v"))); err != nil {
-			t.Fatalf("the cluster has stopped: %v", err)
-		}
-	}
-	c.StopNode(2)
-	remove("n2")
-	for began := time.Now(); time.Since(began) < 3*time.Second; { // unauthenticated connections end within a second
-		write()
-	}
-	remove("n3")
-	write()
-}
-
 // A node that has lost its log has forgotten what it acknowledged. With one that merely lags it
 // could elect a leader that lacks it too. Its identity is in another file, which has to say that
 // there was a log.

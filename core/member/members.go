@@ -269,7 +269,11 @@ func Move(m, place *peerv1.MemberRecord) (changed bool) {
 	return !proto.Equal(before, m)
 }
 
-func (s *Store) removeMember(_ context.Context, call *engine.Call, _ *conclavev1.RemoveMemberRequest) (*conclavev1.RemoveMemberResponse, error) {
+func (s *Store) removeMember(ctx context.Context, call *engine.Call, _ *conclavev1.RemoveMemberRequest) (*conclavev1.RemoveMemberResponse, error) {
+	_, err := engine.Ask(ctx, call, "voters", func(ctx context.Context) (bool, error) { return true, s.awaitOtherVoters(ctx, call.Path) })
+	if err != nil {
+		return nil, err
+	}
 	return &conclavev1.RemoveMemberResponse{}, s.Remove(state.Whole(call.Tx), call.Path)
 }
 
