@@ -157,7 +157,7 @@ func (n *nodes) Invoke(ctx context.Context, method string, in, out any, options 
 			if t != nil && len(t.header[leaderHeader]) > 0 {
 				n.lead(t.header[leaderHeader][0])
 			}
-			if status, ok := out.(*conclavev1.StatusResponse); ok && status.GetSealed() {
+			if status, ok := out.(*conclavev1.StatusResponse); ok && (status.GetSealed() || n.lacksLeader(status)) {
 				n.serving(attempt, node, in, status)
 			}
 			return nil

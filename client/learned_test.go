@@ -29,12 +29,13 @@ const blackHole = "hole.test:8210"
 // listingCluster has three nodes that list the members, and a context with only the first one.
 type listingCluster struct {
 	*fakeCluster
-	nodes   []*fakeNode
-	members atomic.Pointer[[]string] // nil for a release that lists none
-	sealed  [3]atomic.Bool
-	frozen  [3]atomic.Bool
-	file    string
-	dialed  sync.Map
+	nodes      []*fakeNode
+	members    atomic.Pointer[[]string] // nil for a release that lists none
+	sealed     [3]atomic.Bool
+	frozen     [3]atomic.Bool
+	leaderless [3]atomic.Bool
+	file       string
+	dialed     sync.Map
 }
 
 func newListingCluster(t *testing.T) *listingCluster {
@@ -45,13 +46,13 @@ func newListingCluster(t *testing.T) *listingCluster {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
-			sealed := c.sealed[i].Load()
-			if !sealed {
+			sealed, leaderless := c.sealed[i].Load(), c.leaderless[i].Load()
+			if !sealed && !leaderless {
 				c.list(ctx)
 			}
 			switch {
 			case call.Method == conclavev1.Sys_Status_FullMethodName:
-				return &conclavev1.StatusResponse{Initialized: true, Sealed: sealed}, nil
+				return &conclavev1.StatusResponse{Initialized: true, Sealed: sealed, Leaderless: leaderless, NodeId: c.nodes[i].address}, nil
 			case sealed:
 				return nil, refusal(codes.Unavailable, "sealed", "sealed")
 			}
@@ -182,6 +183,69 @@ func TestStreamOpensAtALearnedNode(t *testing.T) {
 			}
 		}
 	})
+}
+
+// status returns the number of the node whose status the client reports.
+func (c *listingCluster) status(k *client.Client) int {
+	c.t.Helper()
+	s, err := k.Sys().Status(c.t.Context(), new(conclavev1.StatusRequest))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return 1 + slices.IndexFunc(c.nodes, func(n *fakeNode) bool { return n.address == s.NodeId })
+}
+
+func TestStatusPrefersANodeWithALeader(t *testing.T) {
+	withListingCluster(t, func(t *testing.T, c *listingCluster) {
+		c.read(c.command())
+		want := func(node int, when string, changes ...func(*client.Config)) {
+			t.Helper()
+			if got := c.status(c.command(changes...)); got != node {
+				t.Errorf("%s: got the status of node %d, want %d", when, got, node)
+			}
+		}
+		assigned := func(config *client.Config) {
+			config.Addresses, config.InOrder = []string{c.nodes[0].address, c.nodes[2].address}, true
+		}
+		c.leaderless[0].Store(true)
+		c.leaderless[1].Store(true)
+		want(3, "partitioned")
+		want(1, "partitioned, with assigned addresses", assigned)
+		c.leaderless[2].Store(true)
+		want(1, "no leader anywhere")
+
+		c.sealed[0].Store(true)
+		c.sealed[1].Store(true)
+		want(3, "only one node is unsealed")
+		want(3, "only one node is unsealed, with assigned addresses", assigned)
+	})
+}
+
+func TestStreamOpensAtANodeWithALeader(t *testing.T) {
+	t.Parallel()
+	for name, sealed := range map[string]bool{"partitioned": false, "sealed": true} {
+		t.Run(name, func(t *testing.T) {
+			withListingCluster(t, func(t *testing.T, c *listingCluster) {
+				c.read(c.command())
+				c.sealed[0].Store(sealed)
+				c.leaderless[0].Store(true)
+				c.leaderless[1].Store(true)
+				const streams = 20 // each client orders the learned nodes at random
+				for range streams {
+					stream, err := c.command().Sys().RestoreSnapshot(t.Context())
+					if err == nil {
+						_, err = stream.CloseAndRecv()
+					}
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				if got := c.nodes[2].restores.Load(); got != streams {
+					t.Errorf("the node with a leader got %d of %d streams", got, streams)
+				}
+			})
+		})
+	}
 }
 
 func TestConfiguredAddressesComeFirst(t *testing.T) {

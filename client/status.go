@@ -2,49 +2,76 @@ package client
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 )
 
-// serving replaces the status of a sealed node by that of one that serves, if there is any. A node
-// that was removed or has just started is sealed while the cluster is not.
-func (n *nodes) serving(ctx context.Context, sealed *node, in any, status *conclavev1.StatusResponse) {
+// lacksLeader reports whether a status is a reason to look for a node that has a leader. It never
+// is for a client with assigned addresses.
+func (n *nodes) lacksLeader(status *conclavev1.StatusResponse) bool {
+	return n.learned != nil && status.GetLeaderless()
+}
+
+// nodeStatus is the status that a node has reported.
+type nodeStatus struct {
+	from   *node
+	status *conclavev1.StatusResponse
+}
+
+// serving replaces the status of a sealed or leaderless node with that of a node that serves, if
+// there is any. A node that was removed, has just started or is partitioned does not show the state
+// of the cluster. If no node serves, an unsealed node takes precedence over a sealed one.
+func (n *nodes) serving(ctx context.Context, first *node, in any, status *conclavev1.StatusResponse) {
+	var best nodeStatus
 	for asked := 0; asked == 0 || n.learned.await(ctx, asked); {
 		list := n.all()
-		if from, s := firstServing(ctx, list[min(asked, len(list)):], sealed, in); from != nil {
-			n.leave(sealed)
-			n.learned.served(from)
-			proto.Reset(status)
-			proto.Merge(status, s)
-			return
+		found := n.bestUnsealed(ctx, list[min(asked, len(list)):], first, in)
+		if found.from != nil && !n.lacksLeader(found.status) {
+			best = found
+			break
+		}
+		if best.from == nil && status.GetSealed() {
+			best = found
 		}
 		asked = len(list)
 	}
+	if best.from == nil {
+		return
+	}
+	n.leave(first)
+	n.mu.Lock()
+	if n.learned != nil && slices.Contains(n.list, best.from) { // leave may have chosen another partitioned node
+		n.current.Store(best.from)
+	}
+	n.mu.Unlock()
+	n.learned.served(best.from)
+	proto.Reset(status)
+	proto.Merge(status, best.status)
 }
 
-func firstServing(ctx context.Context, list []*node, sealed *node, in any) (*node, *conclavev1.StatusResponse) {
+// bestUnsealed returns the first node to report that it serves, or else any unsealed node.
+func (n *nodes) bestUnsealed(ctx context.Context, list []*node, skip *node, in any) (best nodeStatus) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	type response struct {
-		from   *node
-		status *conclavev1.StatusResponse
-	}
-	answers := make(chan response, len(list))
+	answers := make(chan nodeStatus, len(list))
 	for _, other := range list {
 		go func() {
 			s := &conclavev1.StatusResponse{Sealed: true}
-			if other != sealed {
+			if other != skip {
 				_ = other.attempt(ctx, patience, 0, conclavev1.Sys_Status_FullMethodName, in, s, nil) // then it does not serve
 			}
-			answers <- response{other, s}
+			answers <- nodeStatus{other, s}
 		}()
 	}
 	for range list {
 		if r := <-answers; r.status.GetInitialized() && !r.status.GetSealed() {
-			return r.from, r.status
+			if best = r; !n.lacksLeader(r.status) {
+				break
+			}
 		}
 	}
-	return nil, nil
+	return best
 }
