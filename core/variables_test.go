@@ -87,6 +87,40 @@ func TestNoRotatorChangesVariables(t *testing.T) {
 	}
 }
 
+func TestSetIsCompromisedUntilEveryLeakedCredentialIsReplaced(t *testing.T) {
+	t.Parallel()
+	s, _ := setUpKeeper(t)
+	set := variableSet()
+	set.Metadata.MaxVersions = new(uint32)
+	*set.Metadata.MaxVersions = 1
+	s.must(engine.Write, "secret/data/env", set)
+	s.op(engine.Patch, "secret/data/env", `{"data": {"API_KEY": "added", "OLD_KEY": "unused", "TOKEN_TTL": "15m"}}`)
+	for i, step := range []struct {
+		patch   string // empty for a leak
+		exposed bool
+	}{
+		{"", true},
+		{`{"TOKEN_TTL": "30m"}`, true},
+		{`{"OLD_KEY": null}`, true},
+		{`{"password": null, "DB": "first"}`, true},
+		{`{"DB": null, "password": "second"}`, true},
+		{`{"API_KEY": "replaced"}`, false},
+		{`{"API_KEY": "added"}`, true},
+		{"", true},
+		{`{"API_KEY": "third"}`, true},
+		{`{"password": "fourth"}`, false},
+	} {
+		if step.patch == "" {
+			s.Rejects(engine.Write, "sys/rotation/rotate/secret/env", `{"compromised": true}`, "")
+		} else {
+			s.op(engine.Patch, "secret/data/env", `{"data": `+step.patch+`}`)
+		}
+		if notes := fmt.Sprint(s.why("env")["notes"]); strings.Contains(notes, "compromised") != step.exposed {
+			t.Errorf("step %d, %s: %s", i, step.patch, notes)
+		}
+	}
+}
+
 func TestFindingIsNeverASetOfVariables(t *testing.T) {
 	t.Parallel()
 	s := setUp(t).unseal()

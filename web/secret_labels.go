@@ -35,7 +35,7 @@ func withClassAdvice(err error) error {
 	if err == nil || !slices.Contains(phrase.MissingLabels(err.Error()), "class") {
 		return err
 	}
-	return fault.Wrap(errNoClass, fault.Invalid, "%s. The class variables fits any set of names and values.", err)
+	return fault.Wrap(errNoClass, fault.Invalid, "%s. Use password for a password, or variables for a set of names and values.", err)
 }
 
 func labelFields(m *conclavev1.Metadata) []view.Field {

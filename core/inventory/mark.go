@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // A mark covers the present value of a credential and all earlier ones. Its record stays when the
@@ -48,6 +49,10 @@ func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by strin
 	}
 	if item.Alternates { // the other account's password is known too
 		r.Generation++
+	}
+	if item.Kind == engine.KindSecret && item.Class == conclavev1.Class_CLASS_VARIABLES {
+		// The generation is that of the oldest credential in the set, and the newer ones have leaked too.
+		r.Generation = max(r.Generation, uint64(item.Version))
 	}
 	before, err := state.Read(tx, item.markPath(), new(peerv1.CompromiseRecord))
 	if err != nil {

@@ -81,6 +81,9 @@ func (e *edit) setIndex(m *conclavev1.Metadata) error {
 			for i := range e.versions {
 				e.versions[i].print = 0
 			}
+			if err := e.resetCredentials(*m.Class); err != nil {
+				return err
+			}
 		}
 		x.Class = int32(*m.Class)
 	}

@@ -161,7 +161,6 @@ func (e *edit) originOf(v version, data []byte) (origin, error) {
 		return o, e.trace()
 	}
 	value := class.Value{Object: v.kind == object, Data: data}
-	o.print = class.Print(e.class(), value)
 	draft, err := e.draftOf(value)
 	if err != nil {
 		return o, err
@@ -169,6 +168,10 @@ func (e *edit) originOf(v version, data []byte) (origin, error) {
 	if draft != nil {
 		o.made, o.by = min(o.made, draft.Created.AsTime().UnixMilli()), o.by|drafted
 	}
+	if e.class() == conclavev1.Class_CLASS_VARIABLES {
+		return e.originOfSet(value, o)
+	}
+	o.print = class.Print(e.class(), value)
 	i, found, err := e.earlier(value)
 	if err == nil && i >= 0 {
 		o = o.repeating(e.versions[i].origin, class.Renewed(e.class(), found, value))

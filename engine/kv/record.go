@@ -22,6 +22,7 @@ import (
 //	13 writer  14 older writers        since format 2; name*, each with its length, in the order of 10
 //	15 origins                         since format 3; see encodeOrigins
 //	16 staging  17 purge time          since format 3; a peerv1.KvStaging, and see deletion.go
+//	18 credentials                     since format 4, in a set of variables; see variables.go
 type secret struct {
 	created, updated int64
 	settings
@@ -32,6 +33,7 @@ type secret struct {
 	origins       []byte
 	staging       []byte
 	purgeAt       int64
+	credentials   []byte
 	custom        []byte
 	value         []byte
 }
@@ -81,7 +83,7 @@ func (v *version) setState(state uint64) bool {
 var errDamaged = fault.New(fault.Internal, "cannot decode the stored secret: it was written by a newer version or is damaged; restore it from a snapshot or purge it")
 
 func (s *secret) encode() []byte {
-	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+len(s.newest.writer)+len(s.olderWriters)+len(s.origins)+len(s.staging)+108)
+	b := make([]byte, 0, len(s.value)+len(s.older)+len(s.custom)+len(s.newest.writer)+len(s.olderWriters)+len(s.origins)+len(s.staging)+len(s.credentials)+114)
 	for i, v := range [...]uint64{
 		uint64(s.created), uint64(s.updated), uint64(s.maxVersions), s.deleteAfter, protowire.EncodeBool(s.casRequired),
 		protowire.EncodeBool(s.derivedExpiry), uint64(s.newest.created), uint64(s.newest.deleted), s.newest.state(),
@@ -118,6 +120,10 @@ func (s *secret) encode() []byte {
 	if s.purgeAt != 0 {
 		b = protowire.AppendTag(b, 17, protowire.VarintType)
 		b = protowire.AppendVarint(b, uint64(s.purgeAt))
+	}
+	if len(s.credentials) > 0 {
+		b = protowire.AppendTag(b, 18, protowire.BytesType)
+		b = protowire.AppendBytes(b, s.credentials)
 	}
 	if s.newest.kind != none {
 		b = protowire.AppendTag(b, 11, protowire.BytesType)
@@ -168,6 +174,8 @@ func (s *secret) setBytes(number protowire.Number, v []byte) bool {
 		s.origins = v
 	case 16:
 		s.staging = v
+	case 18:
+		s.credentials = v
 	default:
 		return false
 	}

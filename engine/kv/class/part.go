@@ -44,7 +44,7 @@ func part(c conclavev1.Class, v Value) []byte {
 // replaces nothing.
 func Same(c conclavev1.Class, earlier, v Value) bool {
 	if c == conclavev1.Class_CLASS_VARIABLES {
-		earlier = credentialsOf(earlier)
+		return keepsCredential(earlier, v)
 	}
 	if IsSingle(c) && Extends(earlier, v) && object.Keeps(earlier.Data, v.Data) {
 		return true
@@ -66,11 +66,8 @@ func Renewed(c conclavev1.Class, earlier, v Value) bool {
 }
 
 // Print is a checksum of the secret part that is never 0. It is short, so that it rules out most
-// comparisons without identifying a value.
+// comparisons without identifying a value. It does not apply to a set of variables.
 func Print(c conclavev1.Class, v Value) uint16 {
-	if c == conclavev1.Class_CLASS_VARIABLES {
-		v = credentialsOf(v)
-	}
 	var sum uint32
 	if p := part(c, v); p != nil || !v.Object {
 		sum = crc32.ChecksumIEEE(p)

@@ -1,8 +1,12 @@
 package class
 
 import (
-	"encoding/json"
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"net/url"
 	"regexp"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/internal/object"
 )
@@ -11,11 +15,18 @@ import (
 // and could neither keep the settings nor know which variables to replace.
 const NoRotator = "no rotator applies to a set of variables: change them with 'conclave kv patch', or store the credential as a secret of its own"
 
+// maxVariables bounds the digests that are stored next to a set.
+const maxVariables = 10000
+
 func variables(v Value) (int64, error) {
 	if !v.Object {
 		return 0, invalid("a set of variables must be a JSON object; import a .env file with 'conclave import env'")
 	}
+	count := 0
 	for f := range object.Fields(v.Data) {
+		if count++; count > maxVariables {
+			return 0, invalid("a set can have at most %d variables; split it into several secrets", maxVariables)
+		}
 		if first := f.Value[0]; first == '{' || first == '[' {
 			return 0, invalid("the value of a variable cannot be an object or an array; store it as a string")
 		}
@@ -23,32 +34,77 @@ func variables(v Value) (int64, error) {
 	return 0, nil
 }
 
-// These decide the stored checksums of secret parts, see Print.
 var (
-	credentialName  = regexp.MustCompile(`(?i)(pass|password|passwd|passphrase|pwd|secret|token|key|credential|salt|dsn)s?($|[^a-z])`)
-	settingValue    = regexp.MustCompile(`(?i)^(|null|true|false|[0-9]{1,5})$`)
-	passwordInValue = regexp.MustCompile(`(?i)://[^/@:\s]*:[^@\s]+@|(password|pwd)=|PRIVATE KEY-----`)
+	credentialName = regexp.MustCompile(`(?i)(pass|password|passwd|passphrase|pwd|secret|token|key|credential|salt|dsn)s?($|[^a-z])`)
+	settingName    = regexp.MustCompile(`(?i)[_.-](algorithm|dir|env|file|header|host|key_id|length|level|mode|name|path|prefix|region|ttl|type|user|username)$`)
+	// A setting is empty, a boolean, a short number, a duration, or a URL without a user or query.
+	settingValue = regexp.MustCompile(`(?i)^(|null|true|false|[0-9]{1,5}|([0-9]{1,5}(ms|[smhdwy])){1,3}|[a-z][a-z0-9+.:-]*://[^@?;\s]*)$`)
+	// Exactly one group matches, and it is the password.
+	passwordInValue = regexp.MustCompile(`(?i)://[^/@:\s]*:([^\s/?]+|[^@\s]+)@|(?:password|pwd)=(?:'([^']+)'|"([^"]+)"|([^;&\s]+))`)
 )
 
-// credentialsOf returns the variables that look like credentials, so that a new PORT does not pass
-// for a rotation. It returns all variables if none does.
-func credentialsOf(v Value) Value {
-	if !v.Object {
-		return v
+// Digest identifies the value of a variable. Store it only in encrypted records.
+type Digest uint64
+
+func digestOf(text []byte) Digest {
+	sum := sha256.Sum256(text)
+	return Digest(binary.BigEndian.Uint64(sum[:]))
+}
+
+// passwordsIn returns the passwords of a connection string, so that a new host does not pass for a
+// new password.
+func passwordsIn(text []byte) (found []Digest) {
+	for _, groups := range passwordInValue.FindAllSubmatch(text, 4) {
+		password := bytes.Join(groups[1:], nil)
+		if decoded, err := url.PathUnescape(string(password)); err == nil && bytes.Contains(text, []byte("://")) {
+			password = []byte(decoded)
+		}
+		found = append(found, digestOf(password))
 	}
-	found := map[string]json.RawMessage{}
+	return found
+}
+
+// Credentials returns the values of a set that look like credentials, and all of its values. If no
+// value looks like a credential, every value that is not an obvious setting is treated as one.
+func Credentials(v Value) (credentials, all []Digest) {
+	if !v.Object { // a version from before the secret had this class
+		all = append(passwordsIn(v.Data), digestOf(bytes.TrimSpace(v.Data)))
+		return all, all
+	}
+	var unknown []Digest
 	for f := range object.Fields(v.Data) {
 		text, isText := object.Text(f.Value)
 		if !isText {
 			text = f.Value
 		}
-		if credentialName.MatchString(f.Name()) && !settingValue.Match(text) || passwordInValue.Match(text) {
-			found[f.Name()] = f.Value
+		text = bytes.TrimSpace(text)
+		whole, passwords := digestOf(text), passwordsIn(text)
+		all = append(append(all, whole), passwords...)
+		switch {
+		case len(passwords) > 0:
+			credentials = append(credentials, passwords...)
+		case bytes.Contains(text, []byte("PRIVATE KEY-----")):
+			credentials = append(credentials, whole)
+		case settingValue.Match(text) || settingName.MatchString(f.Name()):
+		case credentialName.MatchString(f.Name()):
+			credentials = append(credentials, whole)
+		default:
+			unknown = append(unknown, whole)
 		}
 	}
-	doc, err := json.Marshal(found)
-	if err != nil || len(found) == 0 {
-		return v
+	if len(credentials) == 0 {
+		return unknown, all
 	}
-	return Value{Object: true, Data: doc}
+	return credentials, all
+}
+
+// keepsCredential reports whether a set has any credential of an earlier one, under any name.
+func keepsCredential(earlier, v Value) bool {
+	credentials, _ := Credentials(earlier)
+	_, all := Credentials(v)
+	slices.Sort(all)
+	return slices.ContainsFunc(credentials, func(d Digest) bool {
+		_, found := slices.BinarySearch(all, d)
+		return found
+	})
 }

@@ -50,7 +50,7 @@ func withLabelFlags(err error) error {
 	}
 	err = fmt.Errorf("%w; add %s", err, flags)
 	if slices.Contains(missing, "class") {
-		return fmt.Errorf("%w. The class variables fits any set of names and values; --help lists the classes for single credentials", err)
+		return fmt.Errorf("%w. Use password for a password, or variables for a set of names and values; --help lists all classes", err)
 	}
 	return err
 }
