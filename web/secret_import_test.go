@@ -19,6 +19,9 @@ func TestImportIntoAMountThatRequiresAClass(t *testing.T) {
 	v.get("secrets/import?path=secret/before").submit("Import", "file", "A=1", "options", "Update an existing secret").shows("Saved version 2")
 	w.expect(classOf("before"), "")
 
+	v.get("secrets/new?path=secret/single").submit("Create secret", "Name of the new field", "a", "Value of the new field", "x").
+		shows("Use password for a password, or variables")
+
 	form := v.get("secrets/import?path=secret/env")
 	form.submit("Import", "file", file).shows("missing: owner")
 	form.submit("Import", "file", file, "owner", "shop").shows("Saved version 1")
