@@ -51,7 +51,8 @@ func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by strin
 		r.Generation++
 	}
 	if item.Kind == engine.KindSecret && item.Class == conclavev1.Class_CLASS_VARIABLES {
-		// The generation is that of the oldest credential in the set, and the newer ones have leaked too.
+		// The generation is that of the oldest credential in the set, and the newer ones have
+		// leaked too.
 		r.Generation = max(r.Generation, uint64(item.Version))
 	}
 	before, err := state.Read(tx, item.markPath(), new(peerv1.CompromiseRecord))
