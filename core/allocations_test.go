@@ -1,3 +1,7 @@
+//go:build !race
+
+// The race detector changes what a request allocates.
+
 package core_test
 
 import (

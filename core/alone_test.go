@@ -2,6 +2,7 @@ package core_test
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -53,14 +54,19 @@ type alone struct {
 	// after that.
 	stepDown func()
 	members  members
+	// mu guards clock, before and members in tests that change them while jobs run.
+	mu sync.Mutex
 }
 
 func (n *alone) Propose(ctx context.Context, txn fsm.Txn) (fsm.Verdict, error) {
 	if n.down != nil {
 		return fsm.Verdict{}, n.down
 	}
-	if before := n.before; before != nil {
-		n.before = nil
+	n.mu.Lock()
+	before := n.before
+	n.before = nil
+	n.mu.Unlock()
+	if before != nil {
 		before()
 	}
 	verdict, err := n.Node.Propose(ctx, txn)
@@ -87,7 +93,10 @@ func (n *alone) View(context.Context) (*fsm.State, time.Time, error) {
 }
 
 func (n *alone) Now() time.Time {
-	now := n.clock.Add(-state.SetBack(n.fsm.State()))
+	n.mu.Lock()
+	now := n.clock
+	n.mu.Unlock()
+	now = now.Add(-state.SetBack(n.fsm.State()))
 	if !n.running.IsZero() {
 		now = now.Add(time.Since(n.running))
 	}

@@ -77,6 +77,8 @@ func (n *alone) Epoch(context.Context, string) (uint64, error) {
 
 func (n *alone) Format(_ context.Context, server string, in *peerv1.FormatRequest) (*peerv1.FormatResponse, error) {
 	id, _, _ := strings.Cut(server, ".")
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	return n.members.ask(id, in)
 }
 
@@ -96,7 +98,9 @@ func TestFormatRisesWithTheLastMember(t *testing.T) {
 		after := func(what string, want uint32, knows map[string]uint32) {
 			t.Helper()
 			synctest.Wait()
+			s.node.mu.Lock()
 			m.knows = knows
+			s.node.mu.Unlock()
 			<-time.After(3 * time.Second)
 			synctest.Wait()
 			if got := s.format(); got != want {
@@ -105,6 +109,7 @@ func TestFormatRisesWithTheLastMember(t *testing.T) {
 		}
 		after("with a member of the first release", 1, map[string]uint32{"n2": 1, "n3": member.NewestFormat})
 		after("with a member that is down", 1, map[string]uint32{"n3": member.NewestFormat})
+		s.node.mu.Lock()
 		if len(m.adopted) != 2 || m.adopted["n2"]+m.adopted["n3"] != 0 {
 			t.Errorf("adopted too early: %v", m.adopted)
 		}
@@ -113,6 +118,7 @@ func TestFormatRisesWithTheLastMember(t *testing.T) {
 				t.Error(err)
 			}
 		}
+		s.node.mu.Unlock()
 		all := map[string]uint32{"n2": member.NewestFormat, "n3": member.NewestFormat}
 		after("with a member that was not asked", 1, all)
 		all = maps.Clone(all)

@@ -32,7 +32,11 @@ func (s *stage) readBy(want ...string) {
 }
 
 // later lets time pass.
-func (s *stage) later(d time.Duration) { s.node.clock = s.node.clock.Add(d) }
+func (s *stage) later(d time.Duration) {
+	s.node.mu.Lock()
+	defer s.node.mu.Unlock()
+	s.node.clock = s.node.clock.Add(d)
+}
 
 func TestReaders(t *testing.T) {
 	t.Parallel()
