@@ -1,11 +1,9 @@
-//go:build !race
-
-// The race detector changes what a request allocates.
-
 package core_test
 
 import (
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"sync"
 	"testing"
 
@@ -17,6 +15,9 @@ import (
 // Allocations are the part of a request's cost that does not depend on the machine. The counts
 // include building the request. The test is not parallel, because it counts for the whole process.
 func TestAllocationsOfARequest(t *testing.T) {
+	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("needs a build without the race detector, which adds allocations")
+	}
 	s := setUp(t).unseal()
 	value := make([]byte, 256)
 	s.policy("app", `path "secret/data/app/*" { capabilities = ["read"] }`)
