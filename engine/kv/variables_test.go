@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -58,4 +59,18 @@ func TestSetIsAsOldAsItsOldestCredential(t *testing.T) {
 			}
 		}
 	}
+}
+
+func FuzzCredentials(f *testing.F) {
+	f.Add(encodeCredentials([]credential{{digest: 1 << 63, origin: origin{generation: 2, made: 3}}}))
+	f.Add([]byte{1, 2, 0x80})
+	f.Fuzz(func(t *testing.T, stored []byte) {
+		list, err := decodeCredentials(stored)
+		if err != nil {
+			return
+		}
+		if again, err := decodeCredentials(encodeCredentials(list)); err != nil || !slices.Equal(again, list) {
+			t.Errorf("%v reads back as %v, %v", list, again, err)
+		}
+	})
 }
