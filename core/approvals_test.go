@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/coretest"
-	"github.com/conclave-secrets/conclave/core/snapshot"
+	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -48,7 +48,7 @@ var approvalProbes = map[string]func(*testing.T){
 // bind.
 var unprobed = map[string][]string{
 	"core/approval tests it":                 {"write sys/wrapping/unwrap", "write sys/wrapping/rewrap", "read sys/approvals/+", "write sys/approvals/+/run"},
-	"core/secretsync tests it":               {"write sys/sync/+"},
+	"lifecycle/secretsync tests it":          {"write sys/sync/+"},
 	"only key holders can decrypt it":        {"read sys/snapshot/save", "write sys/snapshots/schedule", "read sys/snapshot/fetch"},
 	"a follower has the keys, like a node":   {"write sys/dr/token"},
 	"it returns only counts or keyed hashes": {"write sys/snapshot/verify", "write sys/audit-hash/*", "write sys/audit-sinks/+"},

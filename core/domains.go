@@ -5,7 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/mount"
-	"github.com/conclave-secrets/conclave/core/tidy"
+	"github.com/conclave-secrets/conclave/core/operate/tidy"
 	"github.com/conclave-secrets/conclave/engine"
 )
 

@@ -218,7 +218,7 @@ func TestEveryListHasPages(t *testing.T) {
 				switch name {
 				case "sys/dr/unreplicated": // takes a fenced cluster: e2e/follower reads its pages
 					return
-				case "sys/access/who/*", "sys/access/what": // an item can have several grants: core/effective reads their pages
+				case "sys/access/who/*", "sys/access/what": // an item can have several grants: govern/effective reads their pages
 					return
 				case "sys/policies/paths":
 					input["accessor"] = stars["accessor"]

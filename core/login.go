@@ -4,7 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/core/mfa"
+	"github.com/conclave-secrets/conclave/core/iam/mfa"
 	"github.com/conclave-secrets/conclave/engine"
 )
 

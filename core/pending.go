@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/credential/intent"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/intent"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"

@@ -17,13 +17,13 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/copies"
-	"github.com/conclave-secrets/conclave/core/secretsync"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/destination/destinationtest"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
 
 // syncStore is a stand-in for AWS that can be down. Start it outside of virtual time.

@@ -4,8 +4,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
-	"github.com/conclave-secrets/conclave/core/quota"
-	"github.com/conclave-secrets/conclave/core/wrapping"
+	"github.com/conclave-secrets/conclave/core/iam/quota"
+	"github.com/conclave-secrets/conclave/core/iam/wrapping"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/audit/sink"
-	"github.com/conclave-secrets/conclave/core/auditsink"
+	"github.com/conclave-secrets/conclave/core/auditlog/auditsink"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 

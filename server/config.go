@@ -14,9 +14,9 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsimple"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
-	"github.com/conclave-secrets/conclave/core/auditsink"
-	"github.com/conclave-secrets/conclave/core/member"
-	"github.com/conclave-secrets/conclave/core/seals"
+	"github.com/conclave-secrets/conclave/core/auditlog/auditsink"
+	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/conclave-secrets/conclave/audit"
-	"github.com/conclave-secrets/conclave/core/seals"
+	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 	"github.com/conclave-secrets/conclave/seal"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster/gossip"
-	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )

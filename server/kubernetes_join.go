@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
-	"github.com/conclave-secrets/conclave/core/member"
+	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/fsync"
 	"github.com/conclave-secrets/conclave/internal/sleep"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/conclave-secrets/conclave/core/seals"
+	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/awskms"

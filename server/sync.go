@@ -3,7 +3,7 @@ package server
 import (
 	"path/filepath"
 
-	"github.com/conclave-secrets/conclave/core/secretsync"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
 )
 
 // SyncTokenFile lets the [syncs](../secrets/sync.md#credentials) of the root namespace authenticate

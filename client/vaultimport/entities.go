@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/core/identity"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/engine"
 )
 

@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/conclave-secrets/conclave/core/identity"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
 )
 
 const entityFolder = "identity/entity/id"

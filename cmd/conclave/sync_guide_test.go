@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/destination/destinationtest"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
 
 // The page runs against stand-ins on the loopback interface.

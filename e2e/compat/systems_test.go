@@ -25,9 +25,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud/azure/azuretest"
 	"github.com/conclave-secrets/conclave/internal/cloud/infisical/infisicaltest"
 	"github.com/conclave-secrets/conclave/internal/dbtest"
-	"github.com/conclave-secrets/conclave/internal/destination/destinationtest"
 	"github.com/conclave-secrets/conclave/internal/ldaptest"
 	"github.com/conclave-secrets/conclave/internal/testsize"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
 
 // initial is the first password, key or token of every service.

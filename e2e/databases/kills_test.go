@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testwait"
 )
 
-// strike is what happens to the leader at a step of a change. The steps of core/intent are marks in
+// strike is what happens to the leader at a step of a change. The steps of core/credential/intent are marks in
 // the code; those of the database are packets between the two.
 type strike struct{ change, step, how string }
 

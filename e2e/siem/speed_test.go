@@ -65,7 +65,7 @@ func TestHungSinkStopsNothing(t *testing.T) {
 	if heap := metric(t, n, "go_memstats_heap_alloc_bytes"); heap > 128<<20 && !testsize.Short() || len(traffic.Failures()) > 0 {
 		t.Errorf("the heap has %v bytes, and these requests failed: %v", heap, traffic.Failures())
 	}
-	// The alarm takes 15 seconds. The tests of core/auditsink check it in virtual time.
+	// The alarm takes 15 seconds. The tests of core/auditlog/auditsink check it in virtual time.
 	want := regexp.MustCompile(`Audit sink +siem: \d+ records`)
 	if !testsize.Short() {
 		want = regexp.MustCompile(`(?s)Audit sink +siem: \d+ records waiting.*ALARM +n1 cannot deliver to the audit sink siem`)

@@ -11,9 +11,9 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/clientside/cloudimport"
 	sm "github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
-	"github.com/conclave-secrets/conclave/internal/cloudimport"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 )
 

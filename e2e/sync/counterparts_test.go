@@ -15,9 +15,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	sm "github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
-	toaws "github.com/conclave-secrets/conclave/internal/destination/aws"
-	"github.com/conclave-secrets/conclave/internal/destination/destinationtest"
 	"github.com/conclave-secrets/conclave/internal/testsize"
+	toaws "github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/aws"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
 
 func TestStandInWithTheSDK(t *testing.T) {

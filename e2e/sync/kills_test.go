@@ -20,9 +20,9 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	sm "github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager/smtest"
-	"github.com/conclave-secrets/conclave/internal/destination/destinationtest"
 	"github.com/conclave-secrets/conclave/internal/testsize"
 	"github.com/conclave-secrets/conclave/internal/testwait"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
 )
 
 // counters are secrets whose values only increase.

@@ -20,44 +20,46 @@ const module = "github.com/conclave-secrets/conclave/"
 // internal/fault and internal/inject are open to all. The longest name that fits a folder counts. A
 // folder that is not named fails.
 var layers = map[string]string{
-	"api":      "",
-	"internal": "",
-	"crypto":   "",
-	"fsm":      "crypto",
-	"cluster":  "fsm crypto",
-	"seal":     "crypto",
-	"audit":    "crypto",
-	"engine":   "crypto",
-	"auth":     "engine crypto",
-	"core":     "core engine audit seal cluster fsm crypto",
+	"api":       "",
+	"internal":  "",
+	"crypto":    "",
+	"fsm":       "crypto",
+	"cluster":   "fsm crypto",
+	"seal":      "crypto",
+	"audit":     "crypto",
+	"engine":    "crypto",
+	"auth":      "engine crypto",
+	"core":      "govern lifecycle core engine audit seal cluster fsm crypto",
+	"lifecycle": "core engine audit seal cluster fsm crypto",
+	"govern":    "lifecycle core engine audit seal cluster fsm crypto",
 	// The compiler keeps the domains below core free of cycles. These packages are below all
 	// domains.
 	"core/state":  "engine seal fsm crypto",
 	"core/policy": "engine crypto",
 	// The CLI imports it, so it must not import the rest of core.
-	"core/snapshot/snapfile": "core/state seal fsm crypto",
-	"transport":              "core engine audit seal cluster fsm crypto",
-	"server":                 "transport core engine auth audit seal cluster fsm crypto client web",
-	"client":                 "crypto",
-	"client/clienttest":      "client server crypto",
-	"client/faketest":        "client engine transport crypto",
+	"core/operate/snapshot/snapfile": "core/state seal fsm crypto",
+	"transport":                      "core engine audit seal cluster fsm crypto",
+	"server":                         "govern lifecycle transport core engine auth audit seal cluster fsm crypto client web",
+	"client":                         "crypto",
+	"client/clienttest":              "client server crypto",
+	"client/faketest":                "client engine transport crypto",
 	// An import asks the engines what they would take, so that it can tell before it writes.
 	"client/vaultimport":  "client core engine auth crypto",
 	"agent":               "client",
-	"cmd/conclave":        "client agent scan web crypto audit server core/snapshot/snapfile",
+	"cmd/conclave":        "client agent scan web crypto audit server core/operate/snapshot/snapfile",
 	"cmd/conclave-pkcs11": "",
-	"e2e":                 "client crypto server auth audit cmd fsm cluster core engine seal transport scan",
+	"e2e":                 "client crypto server auth audit cmd fsm cluster core engine seal transport scan lifecycle",
 	"web":                 "client",
 	"scan":                "",
 	// Evidence packs are signed with the key of the audit checkpoints.
 	"internal/evidencepack": "audit",
 	// An import checks the limits of the KV engine before it writes.
-	"internal/cloudimport": "client engine",
+	"internal/clientside/cloudimport": "client engine",
 	// The injector and the sync controller are clients, as the agent is.
-	"internal/demo":       "client",
-	"internal/kubernetes": "client agent",
-	"deploy":              "",
-	"examples":            "client",
+	"internal/clientside/demo":       "client",
+	"internal/clientside/kubernetes": "client agent",
+	"deploy":                         "",
+	"examples":                       "client",
 }
 
 // serverSide lists the command packages that may import each server-side layer.
@@ -156,11 +158,11 @@ func TestImportsGoDownOnly(t *testing.T) {
 			}
 			to, _ := layerOf(folder)
 			switch {
-			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "web" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster" || folder == "client/awsauth" || from == "transport" && to == "auth"): // tests use the real thing
+			case strings.HasSuffix(path, "_test.go") && (from == "core" || from == "govern" || from == "lifecycle" || from == "web" || from == "cmd/conclave" || to == "client/clienttest" || folder == "server/devcluster" || folder == "client/awsauth" || from == "transport" && to == "auth"): // tests use the real thing
 			case strings.HasSuffix(path, "_test.go") && strings.HasSuffix(engineOf(path), "/ldap") && (to == "core" || to == "fsm"): // lockouts and leases on real directories
 			case from == "cmd/conclave" && serverSide[to] != nil && !slices.Contains(serverSide[to], filepath.Base(filepath.Dir(path))):
 				t.Errorf("%s imports %s: only the command packages %v may", path, folder, serverSide[to])
-			case !forTests(path) && from != "server" && from != "client/vaultimport" && from != "internal/cloudimport" && engineOf(folder) != "" && engineOf(folder) != engineOf(path):
+			case !forTests(path) && from != "server" && from != "client/vaultimport" && from != "internal/clientside/cloudimport" && engineOf(folder) != "" && engineOf(folder) != engineOf(path):
 				t.Errorf("%s imports %s: only the list in server and the import know the engines", path, folder)
 			case !allowed(from, to):
 				t.Errorf("%s imports %s, which is not below it", path, folder)
@@ -271,12 +273,12 @@ func TestDomainsCommitThroughPackageDomain(t *testing.T) {
 }
 
 // Routes return stored values, so a handler runs in one place, after authorization. The
-// exception is core/app, which authorizes its own changes of roles and policies, and runs no route
+// exception is lifecycle/app, which authorizes its own changes of roles and policies, and runs no route
 // of a secrets engine (ADR 61).
 func TestRoutesRunInOnePlace(t *testing.T) {
 	var places []string
 	files(t, func(path string, file *ast.File, set *token.FileSet) {
-		if top, _, _ := strings.Cut(path, "/"); forTests(path) || path == "core/app/app.go" || top != "core" && top != "server" && top != "transport" {
+		if top, _, _ := strings.Cut(path, "/"); forTests(path) || path == "lifecycle/app/app.go" || top != "core" && top != "server" && top != "transport" {
 			return
 		}
 		ast.Inspect(file, func(n ast.Node) bool {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/conclave-secrets/conclave/core/awssession"
+	"github.com/conclave-secrets/conclave/core/iam/awssession"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/awssession"
+	"github.com/conclave-secrets/conclave/core/iam/awssession"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/awssession"
+	"github.com/conclave-secrets/conclave/core/iam/awssession"
 	"github.com/conclave-secrets/conclave/transport/awsapi"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/snapshot"
-	"github.com/conclave-secrets/conclave/core/sys"
+	"github.com/conclave-secrets/conclave/core/operate/snapshot"
+	"github.com/conclave-secrets/conclave/core/operate/sys"
 	"github.com/conclave-secrets/conclave/engine"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/lease"
+	"github.com/conclave-secrets/conclave/core/credential/lease"
 	"github.com/conclave-secrets/conclave/core/stale"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/fault"

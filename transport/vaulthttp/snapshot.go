@@ -8,8 +8,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/mount"
-	"github.com/conclave-secrets/conclave/core/snapshot"
-	"github.com/conclave-secrets/conclave/core/snapshot/snapfile"
+	"github.com/conclave-secrets/conclave/core/operate/snapshot"
+	"github.com/conclave-secrets/conclave/core/operate/snapshot/snapfile"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )

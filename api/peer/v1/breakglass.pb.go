@@ -482,7 +482,7 @@ type OrderRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Order *v1.Order              `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"`
 	Scope *Scope                 `protobuf:"bytes,2,opt,name=scope,proto3" json:"scope,omitempty"`
-	// What is next, see core/breakglass.
+	// What is next, see govern/breakglass.
 	Step string `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
 	// The entity or else the id of the proposer.
 	Proposer string `protobuf:"bytes,4,opt,name=proposer,proto3" json:"proposer,omitempty"`

@@ -11,12 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/clientside/cloudimport"
 	"github.com/conclave-secrets/conclave/internal/cloud"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws"
 	"github.com/conclave-secrets/conclave/internal/cloud/aws/secretsmanager"
 	"github.com/conclave-secrets/conclave/internal/cloud/azure"
 	"github.com/conclave-secrets/conclave/internal/cloud/infisical"
-	"github.com/conclave-secrets/conclave/internal/cloudimport"
 )
 
 func checkURL(flag, address string) error {

@@ -12,7 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/auth/aws"
 	"github.com/conclave-secrets/conclave/core/coretest"
-	coresnapshot "github.com/conclave-secrets/conclave/core/snapshot"
+	coresnapshot "github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/engine"
 )
 

@@ -15,7 +15,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/core/snapshot/snapfile"
+	"github.com/conclave-secrets/conclave/core/operate/snapshot/snapfile"
 	"github.com/conclave-secrets/conclave/internal/bucket"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )

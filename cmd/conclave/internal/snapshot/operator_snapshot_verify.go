@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
-	"github.com/conclave-secrets/conclave/core/snapshot/snapfile"
+	"github.com/conclave-secrets/conclave/core/operate/snapshot/snapfile"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )

@@ -1,0 +1,111 @@
+// Package idtoken issues identity tokens: JWTs that tell other systems who a caller is.
+//
+// Each namespace has two issuers. Roles sign for entities with named keys. The cluster's own cloud
+// clients use the federation issuer, whose key no role can name.
+package idtoken
+
+import (
+	"context"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cloud"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// The records are below corePrefix, at the paths of their routes.
+const (
+	corePrefix = "core/"
+	configPath = "oidc/config"
+	keyPrefix  = "oidc/key/"
+	rolePrefix = "oidc/role/"
+	// fencePath changes with each role, so that a key's changes conflict with a new role.
+	fencePath = "oidc/fence"
+)
+
+// Store serves identity/oidc.
+type Store struct {
+	Host       domain.Host
+	Identities *identity.Store
+	Gate       *cutoff.Gate
+}
+
+// Domain is what the store does for core.
+func (s *Store) Domain() domain.Domain {
+	routes := slices.Concat([]engine.Route{
+		engine.Handle(engine.Write, configPath, "set the issuer of identity tokens", writeConfig),
+		engine.Handle(engine.Read, configPath, "read the issuer of identity tokens", readConfig),
+		engine.Handle(engine.Read, "oidc/token/{name}", "generate an identity token for the caller", issue).
+			Issuing().InVault(engine.Vault{Missing: engine.BadRequest}),
+		engine.Handle(engine.Write, "oidc/introspect", "verify an identity token", s.introspect).
+			AsReadOnly().InVault(engine.Vault{Beside: true}),
+	}, keyRoutes(), roles.Routes().All(), entities.routes(), federation.routes())
+	return domain.Domain{
+		Mounts:      map[string]*engine.Engine{"identity": {Routes: routes}},
+		Records:     engine.Declare(engine.RestoreWithCluster, corePrefix+"oidc/*"),
+		Credentials: credentials(),
+		Jobs:        []cluster.Job{{Name: jobName, Run: s.rotateDue}},
+	}
+}
+
+func recordsOf(v *state.View) engine.Tx { return v.Begin(false).Below(corePrefix) }
+
+func invalid(format string, args ...any) error { return fault.New(fault.Invalid, format, args...) }
+
+func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.IdentityTokenConfig, error) {
+	config, _, err := engine.Load(call.Tx, configPath, new(conclavev1.IdentityTokenConfig))
+	return config, err
+}
+
+func writeConfig(ctx context.Context, call *engine.Call, in *conclavev1.IdentityTokenConfig) (*conclavev1.Nothing, error) {
+	if in.Issuer == "" {
+		call.Tx.Delete(configPath)
+		return new(conclavev1.Nothing), nil
+	}
+	if engine.FormatBelow(call.Tx, 3) {
+		return nil, fault.New(fault.Precondition, "some nodes run an older version that would accept identity tokens as logins; upgrade all nodes first")
+	}
+	if err := cloud.CheckURL(in.Issuer); err != nil {
+		return nil, invalid("issuer %v", err)
+	}
+	if u, _ := url.Parse(in.Issuer); u.Path != "" && u.Path != "/" || len(in.Issuer) > 255 {
+		return nil, invalid("issuer must have only a scheme, a host and a port, such as https://conclave.example.com:8200")
+	}
+	if _, err := ensureKey(ctx, call, federationKey); err != nil {
+		return nil, err
+	}
+	return new(conclavev1.Nothing), engine.Store(call.Tx, configPath, in)
+}
+
+// issuer is one of the two issuers of a namespace, by its path in the mount.
+type issuer string
+
+const (
+	entities   issuer = "oidc"
+	federation issuer = "oidc/plugins"
+)
+
+var errNoIssuer = fault.New(fault.Precondition,
+	"identity tokens have no issuer in this namespace; run 'conclave write identity/oidc/config issuer=https://HOST:8200'")
+
+// url returns the value of the claim iss.
+func (i issuer) url(v *state.View) (string, error) {
+	config, ok, err := engine.Load(recordsOf(v), configPath, new(conclavev1.IdentityTokenConfig))
+	if err != nil {
+		return "", err
+	}
+	if !ok {
+		return "", errNoIssuer
+	}
+	namespace, err := v.Path()
+	return strings.TrimSuffix(config.Issuer, "/") + path.Join("/v1", namespace, "identity", string(i)), err
+}

@@ -1,0 +1,118 @@
+package token
+
+import (
+	"cmp"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/state"
+)
+
+// Holder names whom something was given to, in the fields that an index has room for. It is theirs
+// for as long as Holds says.
+type Holder struct {
+	// Name says which record the caller stands with, see state.View.Holder: the own one of a token
+	// or certificate, the parent of a batch token, or the entity of who has called without a token.
+	Name string
+	// Origin is the record of the role or user by which callers without a record have come.
+	Origin string
+}
+
+// Holder returns who a caller is as a holder, and when that ends by time alone, 0 when it does not.
+// The view may be of any namespace.
+func (s *Store) Holder(v *state.View, c *access.Caller) (h Holder, until int64) {
+	home, _ := v.In(c.Namespace)
+	switch {
+	case c.Record != "":
+		return Holder{Name: home.Holder(c.Record, state.HolderSelf)}, 0
+	case c.Token != nil && len(c.Parents) > 0:
+		h.Name = home.Holder(c.Parents[0], state.HolderParent)
+	case c.Entity != nil:
+		h.Name = home.Holder(identity.EntitiesPrefix+c.Entity.ID, state.HolderEntity)
+	default:
+		h.Name = home.Holder("", state.HolderSelf)
+	}
+	h.Origin = cmp.Or(c.Origin, c.Certifier)
+	return h, c.Token.GetExpires()
+}
+
+// Holds reports whether the holder of what was given or renewed at a position still stands. That of
+// a sealed namespace does, as nobody can tell.
+func (s *Store) Holds(v *state.View, h Holder, position uint64, now time.Time) bool {
+	at, mark := state.RecordOf(h.Name)
+	if mark == 0 {
+		return false
+	}
+	home, open := v.In(at.Namespace)
+	if !open {
+		return true
+	}
+	switch {
+	case mark == state.HolderSelf && at.Path != "":
+		id, err := s.Caller(home, at.Path)
+		return err != nil || id != nil && id.Stands(home, now)
+	case mark == state.HolderParent && !access.Stand(home, []string{at.Path}, now):
+		return false
+	case mark == state.HolderEntity && !identity.Exists(home, strings.TrimPrefix(at.Path, identity.EntitiesPrefix)):
+		return false
+	}
+	return h.Origin == "" || !s.ended(home, h.Origin, 0, position)
+}
+
+// HolderEnds returns when a holder or one of its parent tokens expires, without renewals and with
+// as many as possible. Both times are Unix seconds, and math.MaxInt64 means never.
+func (s *Store) HolderEnds(v *state.View, h Holder) (ends, latest int64, err error) {
+	ends, latest = math.MaxInt64, math.MaxInt64
+	at, mark := state.RecordOf(h.Name)
+	home, open := v.In(at.Namespace)
+	if !open || at.Path == "" || mark == state.HolderEntity {
+		return ends, latest, nil
+	}
+	c, err := s.Caller(home, at.Path)
+	if err != nil || c == nil {
+		return ends, latest, err
+	}
+	for _, path := range append([]string{at.Path}, c.Parents...) {
+		in, record := access.Parent(home, path)
+		x := in.Index(record)
+		if x == nil || x.Gone { // a parent that has let its tokens go
+			break
+		}
+		if x.Expires == 0 {
+			continue
+		}
+		owner, err := s.Caller(in, record)
+		if err != nil {
+			return 0, 0, err
+		}
+		last := x.Expires
+		if owner != nil && owner.Token.GetRenewable() {
+			last = cmp.Or(owner.Token.Latest, math.MaxInt64)
+		}
+		ends, latest = min(ends, x.Expires), min(latest, last)
+	}
+	return ends, latest, nil
+}
+
+// GuardHolder makes a write depend on the record of a holder, on the role that they came by, and on
+// their namespace being open.
+func (s *Store) GuardHolder(tx *state.Tx, h Holder) {
+	at, _ := state.RecordOf(h.Name)
+	home, open := tx.View.In(at.Namespace)
+	if !open {
+		return
+	}
+	if at.Path != "" {
+		tx.In(home).Guard(at.Path)
+	}
+	if h.Origin != "" {
+		tx.In(home).GuardRights()
+	}
+	for above, inside := home.Above(); inside; above, inside = home.Above() {
+		tx.In(above).Guard(state.KeysPrefix + home.Namespace())
+		home = above
+	}
+}

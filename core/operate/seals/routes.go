@@ -1,0 +1,154 @@
+package seals
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/operate/ceremony"
+	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/sleep"
+)
+
+// requestPatience bounds the use of a seal while a caller waits.
+const requestPatience = 7 * time.Second
+
+// Domain has the routes, and responds to other nodes.
+func (s *Store) Domain() domain.Domain {
+	consent := engine.Handle(engine.Write, "seals/consent/update", "submit a key share to consent to a seal", s.giveConsent)
+	consent.Anonymous = true
+	return domain.Domain{
+		Records: engine.DeclareLocal(recordPath),
+		Answer:  s.respond,
+		Sys: domain.ForOperators(
+			engine.Handle(engine.Read, "seals", "read the seals and their state on each node", s.reporter(false)).ByLeader(),
+			engine.Handle(engine.Write, "seals/check", "check the seals on each node now", s.reporter(true)),
+			engine.Handle(engine.Write, "seals/remove", "remove a seal", s.removeSeal).Freeing(),
+			engine.Handle(engine.Write, "seals/consent/attempt", "test a seal and ask the key holders to add it", s.startAdding),
+			engine.Handle(engine.Read, "seals/consent/attempt", "read the progress of a request to add a seal", s.consentStatus).ByLeader(),
+			engine.Handle(engine.Delete, "seals/consent/attempt", "cancel a request to add a seal", s.cancelAdding),
+			consent,
+		),
+	}
+}
+
+func (s *Store) respond(ctx context.Context, message proto.Message) proto.Message {
+	switch in := message.(type) {
+	case *peerv1.SealsQuery:
+		if in.Check {
+			s.checkNow(ctx)
+		}
+		return &peerv1.SealsReport{Seals: s.Health()}
+	case *peerv1.SealTest:
+		a, err := s.Test(ctx, s.binding(in.Name))
+		if err != nil {
+			return &peerv1.SealTestResult{Problem: oneLine(err)}
+		}
+		return &peerv1.SealTestResult{Type: a.Type, Key: a.Key}
+	}
+	return nil
+}
+
+// checkNow checks all seals that the cluster has at the time of the call.
+func (s *Store) checkNow(ctx context.Context) {
+	soon, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	_, _, _ = s.Host.Node().View(soon) // a node that lags reports what it knows
+	for !s.isTracking(s.phase()) && sleep.For(soon, tick/10) {
+	}
+	var all sync.WaitGroup
+	for _, h := range s.tracked() {
+		all.Go(func() {
+			s.check(ctx, h, requestPatience)
+			select {
+			case h.checked <- struct{}{}:
+			default:
+			}
+		})
+	}
+	all.Wait()
+}
+
+// reply is the response of a member. It is nil if the member is sealed or unreachable.
+type reply[T proto.Message] struct {
+	node     string
+	voter    bool
+	response T
+}
+
+// askAll sends a message to all members concurrently, and returns their replies by name.
+func askAll[T proto.Message](ctx context.Context, s *Store, message proto.Message) []reply[T] {
+	limit := requestPatience + 3*time.Second
+	if query, ok := message.(*peerv1.SealsQuery); ok && !query.Check {
+		limit = 2 * time.Second
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	members, servers := slices.Sorted(maps.Keys(member.All(s.Host.State()))), s.Host.Node().Servers()
+	replies := make([]reply[T], len(members))
+	var all sync.WaitGroup
+	for i, server := range members {
+		replies[i].node = member.NodeID(server)
+		replies[i].voter = server == s.Self || slices.ContainsFunc(servers, func(v cluster.Server) bool { return v.ID == server && v.Voter })
+		all.Go(func() {
+			if server == s.Self {
+				replies[i].response, _ = s.respond(ctx, message).(T)
+			} else if response, err := s.Ask(ctx, server, message); err == nil {
+				replies[i].response, _ = response.(T)
+			}
+		})
+	}
+	all.Wait()
+	return replies
+}
+
+// reporter returns the handler that describes the seals, optionally after a check.
+func (s *Store) reporter(check bool) func(context.Context, *engine.Call, *conclavev1.Nothing) (*conclavev1.AutoSeals, error) {
+	return func(ctx context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.AutoSeals, error) {
+		tx := state.Whole(call.Tx)
+		r, err := load(tx)
+		out := &conclavev1.AutoSeals{SharesVerified: ceremony.SharesVerified(tx.View, call.Now)}
+		if err != nil || len(r.Seals) == 0 {
+			return out, err
+		}
+		replies, err := engine.Ask(ctx, call, "nodes", func(ctx context.Context) ([]reply[*peerv1.SealsReport], error) {
+			return askAll[*peerv1.SealsReport](ctx, s, &peerv1.SealsQuery{Check: check}), nil
+		})
+		out.WaitsForFollower = state.ServesInPair(tx.View.State()) || state.InColdWait(tx.View.State())
+		for _, a := range r.Seals {
+			described, usable := describeSeal(a, replies)
+			if out.Seals = append(out.Seals, described); usable {
+				out.ColdStartSeals = append(out.ColdStartSeals, a.Name)
+			}
+		}
+		return out, err
+	}
+}
+
+// describeSeal also reports whether the seal works on a voter. One is enough: it becomes the leader
+// and unseals the others.
+func describeSeal(a *peerv1.ApprovedSeal, replies []reply[*peerv1.SealsReport]) (out *conclavev1.AutoSeal, usable bool) {
+	out = &conclavev1.AutoSeal{Name: a.Name, Type: a.Type, Key: a.Key, Added: timestamppb.New(time.Unix(a.Added, 0)), AddedBy: a.AddedBy}
+	for _, r := range replies {
+		h := &conclavev1.SealHealth{Seal: a.Name, Node: r.node, Problem: "the node is sealed or does not respond"}
+		if r.response != nil {
+			h.Problem = notChecked
+		}
+		if i := slices.IndexFunc(r.response.GetSeals(), func(h *conclavev1.SealHealth) bool { return h.Seal == a.Name }); i >= 0 {
+			h = r.response.Seals[i]
+		}
+		out.Nodes, usable = append(out.Nodes, h), usable || h.Working && r.voter
+	}
+	return out, usable
+}

@@ -1,0 +1,192 @@
+package breakglass
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/operate/authority"
+	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/sleep"
+)
+
+// refuse denies a call about an order. Its audit record has the text, and so the incident.
+func (e *entry) refuse(format string, args ...any) error {
+	return fault.New(fault.Denied, "permission denied (incident %s): %s", e.said.Incident, fmt.Sprintf(format, args...))
+}
+
+// approve adds a signature, and puts the order in force if that is the last one that it needs.
+func (s *Store) approve(ctx context.Context, call *engine.Call, in *conclavev1.OrderApproval) (*conclavev1.Order, error) {
+	e, err := named(call)
+	if err != nil {
+		return nil, err
+	}
+	table, err := cutoff.Load(e.tx)
+	if err != nil {
+		return nil, err
+	}
+	if err := e.addApproval(table, access.CallerOf(ctx), call, in.Signature); err != nil {
+		return nil, err
+	}
+	if e.Activated != 0 || !e.said.Emergency && needsApprovers(e.said) && len(e.Order.Approvals) < int(table.Settings.Threshold) {
+		return e.Order, s.hand(e)
+	}
+	if e.Step == stepStage {
+		_, err := engine.Ask(ctx, call, "staged", func(ctx context.Context) (bool, error) { return s.awaitStaged(ctx, e.said.Id), nil })
+		return nil, cmp.Or(err, error(fault.New(fault.Unavailable, "the targets of the order are still being stored; approve it again in a moment")))
+	}
+	found, err := s.assess(ctx, call, e, table)
+	if err != nil {
+		return nil, err
+	}
+	if !e.said.Emergency && len(e.Order.Approvals) < int(e.Order.Required) {
+		return e.Order, s.hand(e)
+	}
+	if found != nil {
+		if err := e.checkScope(table, found); err != nil {
+			return nil, e.refuse("%s", fault.From(err).Msg)
+		}
+	}
+	if err := s.activate(e, table); err != nil {
+		return nil, err
+	}
+	if found != nil {
+		s.matched.Store(e.said.Id, matched{e.Activated, found.targets})
+	}
+	return e.Order, s.hand(e)
+}
+
+func (s *Store) awaitStaged(ctx context.Context, id string) bool {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	for sleep.For(ctx, 10*time.Millisecond) {
+		v, err := s.Host.View()
+		if err != nil {
+			return false
+		}
+		if x := v.Index(ordersPrefix + id); x == nil || x.Description != stepStage {
+			return true
+		}
+	}
+	return false
+}
+
+func (e *entry) addApproval(table *cutoff.Table, by *access.Caller, call *engine.Call, signature []byte) error {
+	if !access.IsCertificate(by.Record) || len(call.Certificates) == 0 {
+		return e.refuse("approving an order requires an operator certificate, not a token")
+	}
+	certificate, pending := call.Certificates[0], e.Order.State == order.Pending
+	if pending {
+		e.dropVoid(table)
+	}
+	switch {
+	case needsApprovers(e.said) && !table.IsApprover(access.FirstSerial(by.Record, e.tx.View.Index(by.Record))):
+		return e.refuse("this certificate does not belong to an approver; see 'conclave breakglass setup'")
+	case e.Order.State == order.Expired || pending && !e.now.Before(e.said.Expires.AsTime()):
+		return e.refuse("the order has expired; propose it again")
+	case !pending && !e.unreviewed(table):
+		return e.refuse("the order is %s and accepts no more approvals", e.Order.State)
+	case slices.ContainsFunc(e.Order.Approvals, func(a *conclavev1.OrderApproval) bool { return a.Name == by.Name }):
+		return e.refuse("%s has already approved the order; another approver is required", by.Name)
+	case !order.Signed(e.said, certificate, signature):
+		return e.refuse("the signature does not match this order's selector, actions and bound")
+	}
+	a := &conclavev1.OrderApproval{Name: by.Name, Signature: signature, Certificate: certificate.Raw, Time: timestamppb.New(e.now)}
+	if call.Remote.IsValid() {
+		a.Address = call.Remote.String()
+	}
+	e.Order.Approvals = append(e.Order.Approvals, a)
+	e.event("approved", "by %s (certificate %s), %d of %d", by.Name, by.ID, len(e.Order.Approvals), e.Order.Required)
+	return nil
+}
+
+// unreviewed reports whether one approver has acted alone, and too few have signed since.
+func (e *entry) unreviewed(table *cutoff.Table) bool {
+	return e.said.Emergency && e.Activated != 0 && len(e.Order.Approvals) < int(min(e.Order.Required, table.Highest()))
+}
+
+// dropVoid takes back the approvals of those who could not give them any more.
+func (e *entry) dropVoid(table *cutoff.Table) {
+	unable := table.Unable(e.tx.View, e.now)
+	e.Order.Approvals = slices.DeleteFunc(e.Order.Approvals, func(a *conclavev1.OrderApproval) bool {
+		if c, err := x509.ParseCertificate(a.Certificate); err == nil {
+			sum := sha256.Sum256(c.Raw)
+			record := authority.CertificatePath(ca.Serial(c), sum[:])
+			e.tx.Guard(record)
+			if x := e.tx.View.Index(record); access.Lives(x, e.now) && table.IsApprover(access.FirstSerial(record, x)) && !slices.Contains(unable, a.Name) {
+				return false
+			}
+		}
+		e.event("approval-void", "%s is revoked, disabled or no longer an approver", a.Name)
+		return true
+	})
+}
+
+// activate buffers the one entry by which an order takes effect.
+func (s *Store) activate(e *entry, table *cutoff.Table) (err error) {
+	inject.Point("before", "activate")
+	e.tx.After(func(context.Context) error { inject.Point("after", "activate"); return nil })
+	e.Activated, e.Order.State, e.Step = e.now.Unix(), order.Running, stepCollect
+	if e.said.Emergency {
+		e.event("emergency", "%s acted alone", e.Order.Approvals[0].Name)
+	}
+	e.event("activated", "%s", order.Summary(e.said))
+	switch {
+	case e.has(order.Access):
+		e.Step = stepAccess
+		return nil
+	case e.has(order.Configure):
+		e.Order.State, e.Step = order.Done, ""
+		table.Settings, err = s.checkSettings(e.tx.View, e.now, table, e.said.Settings)
+	case e.has(order.Undo):
+		e.Order.State, e.Step = order.Done, ""
+		err = e.lift(table)
+	case e.Scope.Node != "":
+		err = s.expel(e, table)
+	default:
+		table = table.With(e.cutoff())
+		e.tx.EndComputed()
+	}
+	if err != nil {
+		return err
+	}
+	return table.Save(e.tx)
+}
+
+func (e *entry) cutoff() *peerv1.Cutoff {
+	c := &peerv1.Cutoff{Order: e.said.Id, Incident: e.said.Incident, Selector: e.said.Selector, Scope: e.Scope, Unsorted: e.Proposed}
+	c.Epoch, c.Index = e.tx.View.Revision().Epoch, e.tx.View.Position()
+	c.Actions = slices.DeleteFunc(slices.Clone(e.said.Actions), func(a string) bool { return a != order.Revoke && !lasts(a) })
+	return c
+}
+
+// lift ends what another order has in force.
+func (e *entry) lift(table *cutoff.Table) error {
+	other, err := e.undone()
+	if err != nil {
+		return err
+	}
+	if c := table.Of(other.said.Id); c != nil {
+		c.Actions = slices.DeleteFunc(c.Actions, lasts)
+	}
+	other.Lifted = true
+	other.event("undone", "by the order %s", e.said.Id)
+	if other.has(order.Access) {
+		other.endAccess()
+	}
+	return other.save()
+}

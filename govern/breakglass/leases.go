@@ -1,0 +1,89 @@
+package breakglass
+
+import (
+	"path"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/credential/intent"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+// findLeases makes each lease a target or an exclusion. That includes leases that have ended while
+// their credentials may still work.
+func (f *search) findLeases(in *space) error {
+	tx := in.Begin(false)
+	for record, x := range in.Scan(mount.Leases, "") {
+		err := f.sortLease(in, record[len(mount.Leases):], x, func() (string, error) {
+			r, err := state.Read(tx, record, new(peerv1.LeaseRecord))
+			return r.GetEnd().GetSubject(), err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for e, err := range intent.Endings(in.View, "") {
+		if err != nil {
+			return err
+		}
+		prefix, _ := splitRecord(e.Intent[len(mount.Intents):])
+		err := f.sortLease(in, prefix+e.Lease, &engine.Index{Owner: e.Holder, Environment: e.Origin}, func() (string, error) {
+			r, err := state.Read(tx, e.Intent, new(peerv1.IntentRecord))
+			return r.GetIntent().GetSubject(), err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return f.findUnexpired(in)
+}
+
+// sortLease takes a lease by the prefix of its mount and its name there.
+func (f *search) sortLease(in *space, lease string, x *engine.Index, subject func() (string, error)) error {
+	held, err := f.hasHolder(x)
+	if err != nil {
+		return err
+	}
+	prefix, name := splitRecord(lease)
+	var reason, detail string
+	switch m := f.Mounts.ByPrefix(in.View, prefix); {
+	case held:
+	case !f.scope.Covers(in.View):
+		return nil
+	case f.scope.NamesCallers():
+		reason = whyNoAccess
+	case m != nil:
+		reason, detail = f.mismatch(in, m, name)
+	case f.scope.NamesLabels() || f.scope.Kind != "" || f.scope.NamesIssued() || !f.scope.HasPlace(in.View, prefix, name): // its mount is being removed
+		reason = whyNotSelected
+	}
+	if (reason == "" || reason == whyNoLabel) && (!f.has(order.Revoke) || f.scope.Node != "") {
+		reason, detail = whyNoAction, ""
+	}
+	if reason != "" {
+		f.omit(reason, in, kindLease, f.pathOf(in, lease), detail)
+		return nil
+	}
+	account, err := subject()
+	f.add(in, kindLease, mount.Leases+lease, f.pathOf(in, lease), account)
+	return err
+}
+
+// hasHolder reports whether the holder of a lease is selected.
+func (f *search) hasHolder(lease *engine.Index) (bool, error) {
+	at, mark := state.RecordOf(lease.Owner)
+	if f.selected[at] || mark == state.HolderSelf && at.Path != "" {
+		return f.selected[at], nil
+	}
+	who := cutoff.Who{Namespace: at.Namespace, Origin: lease.Environment}
+	if home, open := f.root.In(at.Namespace); open && mark == state.HolderEntity && f.scope.NamesIdentities() {
+		var err error
+		if who.Entity, err = f.entity(home, path.Base(at.Path), nil); err != nil {
+			return false, err
+		}
+	}
+	return f.scope.HasCaller(f.root, &who) && (mark != state.HolderParent || !f.scope.Whole()), nil
+}

@@ -1,0 +1,58 @@
+package breakglass
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/order"
+)
+
+// A residual target is revoked in the cluster, but may still be accepted outside. It keeps its
+// order open until its time has passed, or an approver accepts the risk.
+
+func (e *entry) settleResidual(t *target) (status, detail string) {
+	switch until := t.Shown.ResidualUntil; {
+	case until != nil && !e.now.Before(until.AsTime()) && slices.Contains([]string{kindUnstored, kindUnexpired, kindLease}, t.Shown.Kind):
+		return order.Done, "expired"
+	case until != nil && !e.now.Before(until.AsTime()):
+		if detail = "rotated, and the previous value has expired"; strings.HasSuffix(t.Shown.Detail, otherFields) {
+			detail += otherFields
+		}
+		return order.Done, detail
+	case e.AcceptedBy != "":
+		return order.Accepted, t.Shown.Detail + "; accepted by " + e.AcceptedBy
+	}
+	return order.Residual, t.Shown.Detail
+}
+
+func (s *Store) accept(ctx context.Context, call *engine.Call, in *conclavev1.AcceptResidualRequest) (*conclavev1.Order, error) {
+	e, err := named(call)
+	if err != nil {
+		return nil, err
+	}
+	if strings.TrimSpace(in.Reason) == "" {
+		return nil, invalid("specify why the remaining risk is acceptable")
+	}
+	if err := engine.CheckLine("the reason", in.Reason, 512); err != nil {
+		return nil, err
+	}
+	table, err := cutoff.Load(e.tx)
+	by := access.CallerOf(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case !table.IsApprover(cutoff.WhoIs(e.tx.View, by).Serial):
+		return nil, e.refuse("only an approver can accept residual targets; see 'conclave breakglass setup'")
+	case e.Order.State != order.Residual:
+		return nil, fault.New(fault.Precondition, "the order is %s; residual targets can be accepted only when no other target is in progress", e.Order.State)
+	}
+	e.AcceptedBy, e.Order.State, e.Step = by.Name, order.Running, stepWork
+	e.event("accepted", "by %s, residual targets: %d; %s", by.Name, order.Count(e.Order.Counts, order.Residual), in.Reason)
+	return e.Order, s.hand(e)
+}

@@ -1,0 +1,127 @@
+package effective
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Assignment is a stored link that gives access to some secrets.
+type Assignment struct {
+	*conclavev1.ReviewedGrant
+	access kinds
+	// counted is the last class that Secrets includes.
+	counted *Secret
+}
+
+// placedLink is a link and its namespace.
+type placedLink struct {
+	in *Space
+	link
+}
+
+// id stays the same while the link exists.
+func (l placedLink) id() string {
+	return fmt.Sprintf("%.6x", sha256.Sum256(fmt.Appendf(nil, "%q %q", l.in.Namespace(), l.link)))
+}
+
+// HasOwner reports whether the secret has an owner label. Every secret matches the empty one.
+func (s *Secret) HasOwner(owner string) bool { return owner == "" || engine.SameLabel(owner, s.Owner) }
+
+// Assignments returns the links that give access to an owner's secrets, sorted by identity.
+func (g *Graph) Assignments(owner string) ([]*Assignment, error) {
+	found := map[placedLink]*Assignment{}
+	err := g.eachClass(func(s *Secret) bool { return s.HasOwner(owner) }, func(secrets []*Secret, hits []hit) error {
+		reads, err := g.lastReads(secrets)
+		for _, h := range hits {
+			for s := range h.origins {
+				at := placedLink{h.who.home, s.link}
+				if s.kind == shared {
+					at.in = secrets[0].in
+				}
+				if found[at] == nil {
+					found[at] = newAssignment(at, s, h.who)
+				}
+				found[at].include(secrets, &h, s, reads[s.actor])
+			}
+		}
+		return err
+	})
+	return slices.SortedFunc(maps.Values(found), func(a, b *Assignment) int { return CompareGrants(a.ReviewedGrant, b.ReviewedGrant) }), err
+}
+
+// CompareGrants sorts by identity.
+func CompareGrants(a, b *conclavev1.ReviewedGrant) int {
+	return slices.Compare([]string{a.Namespace, a.Identity, a.Through, a.Id}, []string{b.Namespace, b.Identity, b.Through, b.Id})
+}
+
+func newAssignment(at placedLink, s source, p *Principal) *Assignment {
+	grant := &conclavev1.ReviewedGrant{
+		Id: at.id(), Identity: s.identity, Namespace: p.Namespace, Through: s.through, Removal: removals[s.kind], Manual: s.kind == manual,
+	}
+	switch {
+	case s.kind == membership:
+		grant.Through = "group " + s.group
+	case s.holder == p.Caller.Record && p.Caller.Token != nil:
+		grant.Through = strings.TrimSpace("token " + p.Name)
+	}
+	return &Assignment{ReviewedGrant: grant}
+}
+
+func (a *Assignment) include(secrets []*Secret, h *hit, s source, lastRead time.Time) {
+	if a.counted != secrets[0] {
+		a.counted, a.Example = secrets[0], cmp.Or(a.Example, secrets[0].Path)
+		a.Secrets += uint32(len(secrets))
+	}
+	if h.access&^a.access != 0 {
+		a.access |= h.access
+		a.Access = a.access.names()
+	}
+	if s.policy != "" && !slices.Contains(a.Policies, s.policy) {
+		a.Policies = append(a.Policies, s.policy)
+	}
+	personal := s.identity == h.who.Identity || s.kind == membership || s.kind == entityPolicy
+	if id := h.who.entityID(); id != "" && personal && !slices.Contains(a.EntityIds, id) {
+		a.EntityIds = append(a.EntityIds, id)
+	}
+	if lastRead.After(a.LastUsed.AsTime()) {
+		a.LastUsed = timestamppb.New(lastRead)
+	}
+}
+
+// actorsOf returns all that a source can know a reader by.
+func actorsOf(r readers.Reader) []string {
+	return []string{r.Caller(), r.Who.GetEntityId(), r.Who.GetOrigin(), r.Who.GetSerial()}
+}
+
+// lastReads returns when each actor last read one of the secrets.
+func (g *Graph) lastReads(secrets []*Secret) (map[string]time.Time, error) {
+	last := map[string]time.Time{}
+	for _, s := range secrets {
+		if s.in.Index(readers.Prefix+s.record()) == nil {
+			continue
+		}
+		history, err := g.store.Readers.History(s.in.View, s.record())
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range history.Readers {
+			for _, actor := range actorsOf(r) {
+				if actor != "" && r.Last.After(last[actor]) {
+					last[actor] = r.Last
+				}
+			}
+		}
+	}
+	return last, nil
+}

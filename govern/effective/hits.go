@@ -1,0 +1,188 @@
+package effective
+
+import (
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval"
+	"github.com/conclave-secrets/conclave/core/approval/required"
+	"github.com/conclave-secrets/conclave/core/iam/sharing"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/span"
+)
+
+// hit is access of a principal to a secret. Exactly one of question, share and indirect is set.
+type hit struct {
+	who    *Principal
+	access kinds
+	// question is one that acl allows.
+	question  *policy.Question
+	acl       *policy.ACL
+	share     *sharing.Share
+	indirect  string
+	condition string
+}
+
+// hits returns all access to a secret.
+func (g *Graph) hits(s *Secret, ways []way) []hit {
+	return withIndirect(s, ways, append(g.direct(s, ways), g.byShares(s, ways)...))
+}
+
+func (g *Graph) question(s *Secret, w way, path string) *policy.Question {
+	q := &policy.Question{Path: path, Capability: w.capability, Now: g.Now, Environments: []string{s.pinned}, Approvable: true}
+	if w.access == relabel {
+		q.Environments = append(q.Environments, each)
+	}
+	if s.mount != nil {
+		return q
+	}
+	q.Environments = nil
+	if t, ok := g.store.Mounts.Resolve(s.in.View, access.VerbOf(w.capability), w.path, func(*engine.Route) bool { return true }); ok {
+		if t.Route.Sudo {
+			q.Capability |= policy.Sudo
+		}
+		call := &engine.Call{Path: t.Rest, Route: t.Route, Now: g.Now, Tx: s.in.Begin(false).Below(t.Mount.Prefix)}
+		q.Environments, _ = t.Environments(call, nil) // without them, more rules apply
+	}
+	return q
+}
+
+// direct returns the access that policies grant.
+func (g *Graph) direct(s *Secret, ways []way) (all []hit) {
+	elsewhere := map[*policy.ACL]kinds{} // what it grants in another environment
+	for _, w := range ways {             // relabeling comes last
+		for holders, path := range s.in.candidates(w.path) {
+			acl, q := holders[0].Caller.ACL, g.question(s, w, path)
+			d := acl.Decide(q)
+			if d.Reason == policy.OtherEnvironment {
+				elsewhere[acl] |= w.access &^ relabel
+			}
+			h := hit{access: w.access, question: q, acl: acl, condition: joined(conditionOf(d), g.approvalOf(s, w, acl, q))}
+			if w.access == relabel {
+				h = hit{access: elsewhere[acl], indirect: "can change the secret's environment"}
+			}
+			if !d.Possible() || h.access == 0 {
+				continue
+			}
+			for _, h.who = range holders {
+				all = append(all, h)
+			}
+		}
+	}
+	return all
+}
+
+func conditionOf(d policy.Decision) string {
+	switch d.Reason {
+	case policy.WrappingTTL:
+		return "with response wrapping"
+	case policy.ParameterMissing:
+		return "with the parameter " + d.Parameter
+	}
+	return ""
+}
+
+func (s *Secret) needsApproval() bool {
+	return s.mount != nil && required.Applies(s.in.View, s.mount.Prefix, s.name)
+}
+
+// isRequired reports whether the requirement of a secret or mount covers a request.
+func (g *Graph) isRequired(s *Secret, w way) bool {
+	if s.in.RevisionOf(required.Fence) == 0 {
+		return false
+	}
+	t, ok := g.store.Mounts.Resolve(s.in.View, access.VerbOf(w.capability), w.path, func(*engine.Route) bool { return true })
+	return ok && approval.IsRequired(s.in.View, t)
+}
+
+func (g *Graph) approvalOf(s *Secret, w way, acl *policy.ACL, q *policy.Question) string {
+	if len(acl.Controls(q)) > 0 || g.isRequired(s, w) {
+		return "with approval"
+	}
+	return ""
+}
+
+func (g *Graph) byShares(s *Secret, ways []way) (all []hit) {
+	for _, share := range s.in.shares[s.Local()] {
+		for _, p := range g.receivers[share.Receiver] {
+			if !s.in.Inside(p.home.Namespace()) || s.needsApproval() {
+				continue
+			}
+			d := p.Caller.ACL.Decide(g.question(s, ways[0], s.in.pathFrom(p.home, ways[0].path)))
+			if d.Allowed || sharing.Supplements(d.Reason) {
+				all = append(all, hit{who: p, access: read, share: &share, condition: "until " + span.Date(share.Expires)})
+			}
+		}
+	}
+	return all
+}
+
+// byClaims returns the access of roles whose templates a login could fill to match the secret.
+func (g *Graph) byClaims(s *Secret, ways []way) (all []hit) {
+	for _, p := range g.Principals {
+		if p.claims == "" || !s.in.Inside(p.home.Namespace()) {
+			continue
+		}
+		for _, w := range ways {
+			q := g.question(s, w, s.in.pathFrom(p.home, w.path))
+			if w.access == relabel || p.Caller.ACL.Decide(q).Possible() {
+				continue
+			}
+			for _, a := range p.Caller.ACL.Assumptions(p.claims, q.Path) {
+				if a.ACL.Decide(q).Possible() {
+					all = append(all, hit{who: p, access: w.access, question: q, acl: a.ACL, condition: "if " + a.Values})
+				}
+			}
+		}
+	}
+	return all
+}
+
+// withIndirect adds the administrators, and all who can obtain the credentials of a principal with
+// access, in any number of steps.
+func withIndirect(s *Secret, ways []way, all []hit) []hit {
+	var possible kinds
+	for _, w := range ways {
+		possible |= w.access &^ relabel
+	}
+	gained := map[*Principal]kinds{}
+	gain := func(e escalation, k kinds) {
+		if k &^= gained[e.by]; k != 0 {
+			gained[e.by] |= k
+			all = append(all, hit{who: e.by, access: k, indirect: e.how})
+		}
+	}
+	for in := s.in; in != nil; in = in.parent {
+		for _, e := range in.administrators {
+			gain(e, possible)
+		}
+	}
+	for i := 0; i < len(all); i++ {
+		for _, e := range all[i].who.obtainers {
+			gain(e, all[i].access)
+		}
+	}
+	return all
+}
+
+// origins yields the assignments behind a hit, each with its rule if it has one.
+func (h *hit) origins(yield func(source, *policy.Rule) bool) {
+	p := h.who
+	switch {
+	case h.share != nil:
+		yield(source{link: link{kind: shared, holder: h.share.Record}, identity: p.Identity, through: "shared by " + h.share.Giver, actor: p.entityID()}, nil)
+	case h.indirect != "":
+		yield(source{link: link{kind: manual, holder: p.Identity}, identity: p.Identity, through: h.indirect}, nil)
+	case p.Caller.IsRoot():
+		s := p.sources[0]
+		s.policy = access.Root
+		yield(s, nil)
+	default:
+		for _, rule := range h.acl.Granting(h.question) {
+			for _, s := range p.sources {
+				if s.policy == rule.Policy && !yield(s, rule) {
+					return
+				}
+			}
+		}
+	}
+}

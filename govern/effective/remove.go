@@ -1,0 +1,111 @@
+package effective
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/iam/token"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+var removals = map[linkKind]string{
+	rolePolicy:      "detaches the policy from the role or user, and revokes its tokens",
+	tokenRolePolicy: "disallows the policy in the token role, and revokes its tokens",
+	entityPolicy:    "detaches the policy from the entity",
+	groupPolicy:     "detaches the policy from the group",
+	membership:      "removes the entity from the group",
+	credential:      "revokes the token or certificate",
+	shared:          "revokes the share",
+	manual:          "an operator must remove this access before the sign-off",
+}
+
+// Remove buffers the removal of the assignments with some IDs. It skips the manual ones and those
+// that are gone, and fails if anyone would gain access.
+func (g *Graph) Remove(tx *state.Tx, ids map[string]bool) error {
+	links := map[placedLink]bool{}
+	for _, p := range g.Principals {
+		lost := map[link]bool{}
+		for _, s := range p.sources {
+			if at := (placedLink{p.home, s.link}); s.kind != manual && ids[at.id()] {
+				links[at], lost[s.link] = true, true
+			}
+		}
+		if err := g.checkNarrows(p, lost); err != nil {
+			return err
+		}
+	}
+	for _, in := range g.Spaces {
+		for _, share := range slices.Concat(slices.Collect(maps.Values(in.shares))...) {
+			if at := (placedLink{in, link{kind: shared, holder: share.Record}}); ids[at.id()] {
+				links[at] = true
+			}
+		}
+	}
+	for at := range links {
+		if err := g.unlink(tx.In(at.in.View), at.link); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkNarrows rejects the loss of a rule that restricts what the principal's other policies allow.
+func (g *Graph) checkNarrows(p *Principal, lost map[link]bool) error {
+	if len(lost) == 0 || lost[link{kind: credential, holder: p.Caller.Record}] {
+		return nil
+	}
+	after := new(access.Caller)
+	for _, s := range p.sources {
+		if !lost[s.link] {
+			after.Policies = append(after.Policies, s.policy)
+		}
+	}
+	if p.Caller.Entity != nil {
+		after.Entity = &access.Entity{Subject: p.subjectWithout(lost)}
+	}
+	acl, err := g.store.Policies.ACL(p.home.View, after, p.inline)
+	if err != nil {
+		return err
+	}
+	if rule := p.Caller.ACL.Restrains(acl, g.Now); rule != nil {
+		return fault.New(fault.Precondition, "the removal would give %s more access, because %q (policy %s, line %d) restricts "+
+			"its other policies; remove those grants too, or have an operator make the change", p.Identity, rule.Path, rule.Policy, rule.Line)
+	}
+	return nil
+}
+
+func (p *Principal) subjectWithout(lost map[link]bool) *policy.Subject {
+	kept := map[string]bool{}
+	for _, m := range p.home.groups.Memberships(p.Caller.Entity) {
+		for _, g := range m.Groups {
+			kept[g.ID] = kept[g.ID] || !lost[link{membership, p.entityID(), m.Groups[0].ID}]
+		}
+	}
+	subject := *p.Caller.Entity.Subject
+	subject.Groups = slices.DeleteFunc(slices.Clone(subject.Groups), func(g policy.Named) bool { return !kept[g.ID] })
+	return &subject
+}
+
+func (g *Graph) unlink(tx *state.Tx, l link) error {
+	tx.GuardRights()
+	switch l.kind {
+	case rolePolicy:
+		g.store.Tokens.EndDeleted(tx, g.Now, l.holder) // tokens keep the policies of their login
+		m, name := g.store.Mounts.Of(tx.View, l.holder)
+		return m.Engine.Roles.Detach(tx.Below(m.Prefix), name, l.target)
+	case tokenRolePolicy:
+		return token.Disallow(tx, g.Now, l.holder, l.target)
+	case entityPolicy:
+		return identity.DetachFromEntity(tx, g.Now, l.holder, l.target)
+	case groupPolicy:
+		return g.store.Identities.DetachFromGroup(tx, g.Now, l.holder, l.target)
+	case membership:
+		return g.store.Identities.Leave(tx, g.Now, l.holder, l.target)
+	}
+	tx.Delete(l.holder)
+	return tx.View.CheckRemovable(l.holder)
+}

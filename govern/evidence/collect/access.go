@@ -1,0 +1,186 @@
+package collect
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/auditlog/auditsearch"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/govern/effective"
+	"github.com/conclave-secrets/conclave/govern/machine"
+	"github.com/conclave-secrets/conclave/govern/review"
+	"github.com/conclave-secrets/conclave/internal/evidencepack"
+)
+
+var accessItem = definition{
+	"access", "Access and reviews", (*item).access,
+	"The access to each owner's secrets was reviewed and signed off recently, and no review is overdue.",
+}
+
+// analyze returns a fact from the effective access in all namespaces. The author needs an
+// endpoint's permission in each of them.
+func analyze[T any](it *item, endpoint string, compute func(*effective.Graph) (T, error)) (fact T) {
+	for _, namespace := range it.namespaces() {
+		if !it.permitted(namespace, policy.Read, endpoint) {
+			return fact
+		}
+	}
+	fact, err := viewOnce(it, it.Name+" "+endpoint, "", func(root *state.View) (none T, err error) {
+		g, err := it.Effective.Graph(root, it.Now)
+		if err != nil {
+			return none, err
+		}
+		return compute(g)
+	})
+	it.failed("", "the effective access", err)
+	return fact
+}
+
+// grants are who exists, and what gives them access.
+type grants struct {
+	principals  []*effective.Principal
+	assignments []*effective.Assignment
+	notCovered  []string
+}
+
+func (it *item) access() {
+	it.checkReviews()
+	all := analyze(it, "sys/access/what", func(g *effective.Graph) (grants, error) {
+		assignments, err := g.Assignments("")
+		return grants{g.Principals, assignments, g.NotCovered}, err
+	})
+	t := it.table("identities", "Identities", "namespace", "identity", "name", "login", "person", "policies")
+	for _, p := range all.principals {
+		t.Add(p.Namespace, p.Identity, p.Name, p.Login, yesNo(p.Person), list(p.Caller.AllPolicies()))
+	}
+	t = it.table("grants", "Effective access", "namespace", "identity", "through", "policies", "access", "secrets", "last_read", "unused")
+	for _, a := range all.assignments {
+		unused := ""
+		if slices.Contains(a.Access, "read") {
+			unused = yesNo(it.olderThan(timeOf(a.LastUsed), it.want.MaxInactiveSeconds))
+		}
+		t.Add(a.Namespace, a.Identity, a.Through, list(a.Policies), list(a.Access), fmt.Sprint(a.Secrets), stamp(a.LastUsed), unused)
+	}
+	it.notCovered(all.notCovered...)
+	it.notCovered("A grant is marked as unused if no read was recorded within " + duration(it.want.MaxInactiveSeconds) + ". That is for a review to decide on, and is no violation.")
+}
+
+// owner is an owner label in a namespace, in lowercase.
+type owner struct{ namespace, name string }
+
+func (it *item) checkReviews() {
+	t := it.table("reviews", "Access reviews", "namespace", "review", "owner", "state", "started", "signed_off", "signed_off_by", "kept", "removed")
+	reviewed, owned := map[owner]bool{}, 0
+	for _, namespace := range it.namespaces() { // parents come first
+		if !it.permitted(namespace, policy.Read, "sys/access/reviews") {
+			return
+		}
+		all, err := viewOnce(it, "reviews", namespace, func(v *state.View) ([]*conclavev1.AccessReview, error) { return review.All(v, it.Now) })
+		if it.failed(namespace, "the access reviews", err) {
+			return
+		}
+		for _, r := range all {
+			t.Add(namespace, r.Id, r.Owner, r.State, stamp(r.Started), stamp(r.SignedOff), r.SignedOffBy, fmt.Sprint(r.Kept), fmt.Sprint(r.Removed))
+			if !it.olderThan(timeOf(r.SignedOff), it.want.ReviewIntervalSeconds) {
+				reviewed[owner{namespace, strings.ToLower(r.Owner)}] = true
+			}
+			if r.State == "overdue" {
+				it.violation(namespace, "review "+r.Id, "The review of "+r.Owner+" was due on "+date(timeOf(r.Due))+".", "access review show "+r.Id)
+			}
+		}
+		owned += it.checkOwners(namespace, reviewed)
+	}
+	if owned+len(it.Gaps) == 0 {
+		it.gap("", "The cluster stores no credentials.")
+	}
+}
+
+// checkOwners returns the number of owners in a namespace.
+func (it *item) checkOwners(namespace string, reviewed map[owner]bool) int {
+	owners := it.countBy(namespace, "owner", func(c *inventory.Item) string { return c.Owner })
+	for _, name := range slices.Sorted(maps.Keys(owners)) {
+		covered := reviewed[owner{"", name}]
+		for at := path.Clean(namespace); at != "."; at = path.Dir(at) { // a review covers child namespaces
+			covered = covered || reviewed[owner{at, name}]
+		}
+		if !covered {
+			problem := fmt.Sprintf("No review of its %s was signed off within %s.", count(owners[name], "credential"), duration(it.want.ReviewIntervalSeconds))
+			it.violation(namespace, "owner "+name, problem, "access review start "+quote(name)+" --reviewer NAME")
+		}
+	}
+	return len(owners)
+}
+
+// countBy counts the credentials of a namespace by a label in lowercase. Those without it are a
+// gap.
+func (it *item) countBy(namespace, label string, value func(*inventory.Item) string) map[string]int {
+	counts := map[string]int{}
+	for _, c := range it.credentials(namespace) {
+		if !isIssued(c.Kind) {
+			counts[strings.ToLower(value(c))]++
+		}
+	}
+	if n := counts[""]; n > 0 {
+		it.gap(namespace, "The check cannot cover %s without an %s.", count(n, "credential"), label)
+	}
+	delete(counts, "")
+	return counts
+}
+
+// listKeyUsers lists who has access to keys, by their paths from the root namespace.
+func (it *item) listKeyUsers(keys []evidencepack.Key) {
+	t := it.table("users", "Who can use, export or change the keys", "key", "identity", "namespace", "access", "policy", "through")
+	var paths []string
+	for _, k := range keys {
+		if !k.PublicOnly && k.Kind != clusterKind && it.permitted(k.Namespace, policy.Read, "sys/access/who/"+k.Path) {
+			paths = append(paths, path.Join(k.Namespace, k.Path))
+		}
+	}
+	if len(paths) == 0 {
+		return
+	}
+	rows := analyze(it, "sys/access/what", func(g *effective.Graph) (rows [][]string, err error) {
+		for _, at := range paths {
+			who, err := g.Who(at)
+			if err := cmp.Or(err, it.ctx.Err()); err != nil {
+				return nil, err
+			}
+			for _, a := range who.Grants {
+				rows = append(rows, []string{at, a.Identity, a.Namespace, strings.Replace(list(a.Access), "read", "export", 1), a.Policy, a.Through})
+			}
+		}
+		return rows, nil
+	})
+	t.Rows = append(t.Rows, rows...)
+}
+
+// checkMachines finds root tokens, and credentials that never expire or are shared.
+func (it *item) checkMachines() {
+	if !it.permitted("", policy.Read|policy.Sudo, "sys/checklist") {
+		return
+	}
+	seen, _ := once(it, "networks", func() (*machine.Seen, error) { return it.Machines.Gather(it.ctx), nil })
+	for _, node := range seen.Unreachable {
+		it.unreachable(node, auditsearch.Failure(nil))
+	}
+	for _, node := range seen.Full {
+		it.gap("", "The node %s has reached its limit, and does not track the networks of all credentials.", node)
+	}
+	offenders := analyze(it, "sys/access/what", func(g *effective.Graph) ([]machine.Offender, error) {
+		r, err := it.Machines.Check(g, seen)
+		if err != nil {
+			return nil, err
+		}
+		return r.Offenders, nil
+	})
+	for _, o := range offenders {
+		it.violation(o.Namespace, o.Identity, "It "+o.Detail+".", strings.TrimPrefix(o.Fix, "conclave "))
+	}
+}

@@ -1,0 +1,126 @@
+package collect
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/auditlog/auditsink"
+	"github.com/conclave-secrets/conclave/core/iam/policyhistory"
+	"github.com/conclave-secrets/conclave/core/journal"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/internal/span"
+)
+
+var changesItem = definition{
+	"changes", "Changes during the period", (*item).changes,
+	"Changes that can weaken a control. They affect no result, and are listed for the reviewer, even if they were undone later.",
+}
+
+// Changes lists the loosened policies, removed sources and changed sinks of the period.
+func (r *Run) Changes(ctx context.Context) *evidencepack.Item {
+	it := r.newItem(ctx, changesItem)
+	it.run(changesItem)
+	return it.Item
+}
+
+func (it *item) changes() {
+	policies := it.table("policies", "Loosened policies", "time", "namespace", "policy", "by", "detail")
+	sources := it.table("sources", "Removed sources", "time", "namespace", "source", "by", "detail")
+	sinks := it.table("sinks", "Changed and removed audit sinks", "time", "namespace", "sink", "by", "detail")
+	for _, namespace := range it.namespaces() {
+		it.listLoosenedACLs(namespace, policies)
+		for _, e := range it.journal(namespace, journal.LoosenedPolicy, it.Since) {
+			if it.permitted(namespace, policy.Read, e.Object) {
+				addEntry(policies, namespace, e)
+			}
+		}
+		if it.permitted(namespace, policy.List|policy.Sudo, "sys/findings/sources") {
+			for _, e := range it.journal(namespace, journal.RemovedSource, it.Since) {
+				addEntry(sources, namespace, e)
+			}
+		}
+	}
+	if it.permitted("", policy.Read|policy.Sudo, "sys/audit-sinks") {
+		for _, e := range it.journal("", journal.ChangedSink, it.Since) {
+			addEntry(sinks, "", e)
+		}
+	}
+	it.listConfiguredSinks(sinks)
+	for _, t := range it.Tables {
+		slices.SortStableFunc(t.Rows, func(a, b []string) int { return strings.Compare(a[0], b[0]) })
+	}
+	it.notCovered("Attaching a policy to an identity, changes in namespaces that were deleted, changes that a restore has lost, and changes under an earlier version.",
+		"ACL policies that were deleted more than two years ago.")
+}
+
+func (it *item) listLoosenedACLs(namespace string, t *evidencepack.Table) {
+	all, err := viewOnce(it, "policy history", namespace, policyhistory.All)
+	it.failed(namespace, "the policy history", err)
+	for _, h := range all {
+		if it.permitted(namespace, policy.Read, "sys/policies/history/"+h.Name) {
+			it.listLoosenedVersions(namespace, h, t)
+		}
+	}
+}
+
+// maxWays bounds the description of one change. The policy's history has the diff.
+const maxWays = 10
+
+func (it *item) listLoosenedVersions(namespace string, h *conclavev1.PolicyHistory, t *evidencepack.Table) {
+	object := "sys/policies/acl/" + h.Name
+	for i, v := range h.Versions {
+		previous := ""
+		switch {
+		case timeOf(v.Time).Before(it.Since):
+			continue
+		case i > 0:
+			previous = h.Versions[i-1].Policy
+		case h.Dropped:
+			it.gap(namespace, "The history of %s has no versions before number %d.", object, v.Version)
+			continue
+		}
+		before, err := policyOf(h.Name, previous)
+		after, errAfter := policyOf(h.Name, v.Policy)
+		if it.failed(namespace, "the history of "+object, cmp.Or(err, errAfter)) {
+			continue
+		}
+		ways := policy.Loosenings(before, after, timeOf(v.Time))
+		if len(ways) > maxWays {
+			ways = append(ways[:maxWays], fmt.Sprintf("and %d more", len(ways)-maxWays))
+		}
+		if len(ways) > 0 {
+			t.Add(stamp(v.Time), namespace, object, v.Author, fmt.Sprintf("version %d %s", v.Version, strings.Join(ways, "; ")))
+		}
+	}
+}
+
+// policyOf returns a policy without rules for the empty text of one that does not exist.
+func policyOf(name, text string) (*policy.Policy, error) {
+	if text == "" {
+		return new(policy.Policy), nil
+	}
+	return policy.Parse(name, []byte(text))
+}
+
+func addEntry(t *evidencepack.Table, namespace string, e *journal.Entry) {
+	t.Add(unixStamp(e.Time), namespace, e.Object, e.By, e.Detail)
+}
+
+// listConfiguredSinks finds the changes of configuration files, which only the audit logs have.
+func (it *item) listConfiguredSinks(t *evidencepack.Table) {
+	entries, cutOff := it.search("sys/audit/sink", &conclavev1.AuditSearchRequest{Kind: "event"})
+	for _, e := range entries {
+		if what := path.Base(e.Path); e.Details["by"] == auditsink.ByConfiguration && (what == "changed" || what == "removed") {
+			t.Add(stamp(e.Time), "", e.Details["sink"], "the configuration of "+e.Node, what)
+		}
+	}
+	if !cutOff.IsZero() {
+		it.gap("", "Changes of sinks in configuration files before %s were not searched.", span.Date(cutOff))
+	}
+}

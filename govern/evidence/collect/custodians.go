@@ -1,0 +1,133 @@
+package collect
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/operate/ceremony"
+	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/evidencepack"
+	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/seal"
+)
+
+var custodiansItem = definition{
+	"custodians", "Key custodians", (*item).custodians,
+	"The root key needs as many key shares as the framework requires. Each custodian has verified their share recently, and every seal works on every node.",
+}
+
+// shares describes the cluster's key shares, which anyone can learn from its status.
+func (it *item) shares() (p seal.Params, known bool) {
+	err := it.view("", func(v *state.View) (err error) {
+		stored, _ := v.Open(state.OpenParams)
+		p, err = seal.ParseParams(stored)
+		return err
+	})
+	return p, !it.failed("", "the key share settings", err)
+}
+
+func (it *item) seals() []*conclavev1.AutoSeal {
+	return read[*conclavev1.AutoSeals](it, "", "sys/seals", nil).GetSeals()
+}
+
+func (it *item) custodians() {
+	ways := it.table("root-key", "What can decrypt the data", "kind", "name", "detail", "added", "added_by")
+	if p, known := it.shares(); known {
+		ways.Add("key shares", fmt.Sprintf("generation %d", p.Generation), fmt.Sprintf("%d of %d", p.Threshold, p.Shares), "", "")
+		it.checkShares(p)
+	}
+	for _, s := range it.seals() {
+		ways.Add("seal", s.Name, s.Type+" "+s.Key, stamp(s.Added), s.AddedBy)
+		it.checkSeal(s)
+	}
+	if status, _ := readOptional[*conclavev1.JoinRuleStatus](it, "sys/join-rule"); status != nil {
+		r := status.Rule
+		ways.Add("join rule", r.ServiceAccountNamespace+"/"+r.ServiceAccountName, "may join as "+list(r.NodeIds), "", "")
+	}
+	if pair := read[*conclavev1.ReplicationStatus](it, "", "sys/dr/status", nil); pair.GetPartner() != "" {
+		ways.Add("follower cluster", pair.Partner, "has the keyring, and key shares of its own", "", "")
+	}
+	for _, server := range it.servers() {
+		ways.Add("node", member.NodeID(server), "has the root key in memory while unsealed", "", "")
+	}
+	it.listCeremonies()
+	it.notCovered("Who holds each share, and their written acknowledgments. A share is submitted without a login, so most requests show only an address.",
+		"The key shares of namespaces and of a follower cluster.")
+}
+
+func (it *item) checkShares(p seal.Params) {
+	if least := int(it.want.MinShareThreshold); p.Threshold < least {
+		it.violation("", "key shares", fmt.Sprintf("The threshold is %d, and %d is required.", p.Threshold, least),
+			fmt.Sprintf("operator rekey start --shares %d --threshold %d", max(p.Shares, 2*least-1), least))
+	}
+	verified := map[int]time.Time{}
+	err := it.view("", func(v *state.View) error {
+		for _, check := range ceremony.ShareChecks(v, p) {
+			verified[int(check.Share)] = timeOf(check.Time)
+		}
+		return nil
+	})
+	if it.failed("", "the verifications of shares", err) {
+		return
+	}
+	t, limit := it.table("shares", "Key shares", "share", "last_verified"), it.want.ShareCheckIntervalSeconds
+	for number := 1; number <= p.Shares; number++ {
+		t.Add(strconv.Itoa(number), evidencepack.Stamp(verified[number]))
+		if it.olderThan(verified[number], limit) {
+			it.violation("", fmt.Sprintf("key share %d", number), "Its custodian has not verified it within "+duration(limit)+".", "operator share verify")
+		}
+	}
+}
+
+func (it *item) checkSeal(s *conclavev1.AutoSeal) {
+	var failing []string
+	for _, n := range s.Nodes {
+		if !n.Working && it.isCurrent(n.Node) { // a node that is down leaves a gap in the ceremonies
+			failing = append(failing, n.Node)
+		}
+	}
+	if len(failing) > 0 {
+		it.violation("", "seal "+s.Name, "It does not work on "+list(failing)+".", "operator seals check")
+	}
+}
+
+// ceremonies are the endpoints that take a key share, and what for.
+var ceremonies = [][2]string{
+	{"sys/unseal", "unseal"},
+	{"sys/share/verify", "verify a share"},
+	{"sys/rekey/update", "rekey"},
+	{"sys/rekey/verify", "confirm a new share"},
+	{"sys/generate-root/holder", "generate a root token"},
+	{"sys/generate-root/update", "generate a root token"},
+	{"sys/seals/consent/update", "add a seal"},
+	{"sys/join-rule/update", "set the join rule"},
+	{"sys/dr/consent/update", "pair a follower cluster"},
+	{"sys/dr/promote/update", "promote this cluster"},
+}
+
+func (it *item) listCeremonies() {
+	t := it.table("ceremonies", "Requests to submit a key share", "time", "purpose", "caller", "address", "node", "request")
+	for _, c := range ceremonies {
+		gaps := len(it.Gaps)
+		entries, cutOff := it.search(c[0], &conclavev1.AuditSearchRequest{Kind: "request", Result: "ok"})
+		for _, e := range entries {
+			if e.Verb == string(engine.Write) {
+				t.Add(stamp(e.Time), c[1], e.IdentityName, e.Remote, e.Node, e.RequestId)
+			}
+		}
+		if !cutOff.IsZero() {
+			it.gap("", "Requests to %s before %s were not searched.", c[0], span.Date(cutOff))
+		}
+		if len(it.Gaps) > gaps && it.missesNodes() { // each further search would wait for them
+			it.gap("", "The search for ceremonies stopped after %s.", c[0])
+			break
+		}
+	}
+	slices.SortStableFunc(t.Rows, func(a, b []string) int { return strings.Compare(a[0], b[0]) })
+}

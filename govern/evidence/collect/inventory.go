@@ -1,0 +1,195 @@
+package collect
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/copies"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/govern/findings"
+	"github.com/conclave-secrets/conclave/internal/evidencepack"
+)
+
+var inventoryItem = definition{
+	"inventory", "Inventory", (*item).inventory,
+	"Every stored credential has an owner and an environment, and every versioned secret a class. " +
+		"Each registered source was scanned recently, and has no unresolved finding.",
+}
+
+func (it *item) inventory() {
+	stored := it.table("credentials", "Credentials", "namespace", "path", "kind", "class", "owner", "environment", "sensitivity", "changed", "expires")
+	outside := it.table("copies", "Copies in other stores, readable outside and not audited here", "namespace", "path", "store", "location", "name", "sync", "state")
+	sources := it.table("sources", "Scanned sources", "namespace", "source", "owner", "last_scan", "by", "last_complete_scan")
+	found := it.table("findings", "Secrets found outside the cluster", "namespace", "finding", "state", "class", "source", "place", "first_seen")
+	for _, namespace := range it.namespaces() {
+		for _, c := range it.credentials(namespace) {
+			stored.Add(namespace, c.Path, c.Kind, c.Values()[0], c.Owner, c.Environment, c.Sensitivity, evidencepack.Stamp(c.Made), evidencepack.Stamp(c.Expires))
+			it.checkLabels(namespace, c)
+		}
+		it.listCopies(namespace, outside)
+		it.checkSources(namespace, sources)
+		it.checkFindings(namespace, found)
+	}
+	if complete := len(it.Gaps) == 0; complete {
+		if len(stored.Rows) == 0 {
+			it.gap("", "The cluster stores no credentials.")
+		}
+		if len(sources.Rows) == 0 {
+			it.gap("", "No source is registered, so secrets outside the cluster are unknown; see 'conclave findings source create'.")
+		}
+	}
+	it.notCovered("Leases, tokens, deleted secrets, cubbyholes and the credentials of auth methods.", "Repositories, hosts and images that are not registered as sources.",
+		"Whether the issuer of an outdated finding still accepts its value.")
+}
+
+// listing is the inventory of a namespace, as far as the author sees it.
+type listing struct {
+	items []*inventory.Item
+	// hidden counts the others by their mount.
+	hidden     map[string]int
+	unreadable []string
+}
+
+// credentials returns the stored credentials of a namespace. Unlike sys/inventory, it notices those
+// that the author may not see.
+func (it *item) credentials(namespace string) []*inventory.Item {
+	if !it.permitted(namespace, policy.Read, "sys/inventory") {
+		return nil
+	}
+	l, err := viewOnce(it, "inventory", namespace, func(v *state.View) (*listing, error) {
+		l := &listing{hidden: map[string]int{}}
+		return l, it.listCredentials(v, namespace, l)
+	})
+	if it.failed(namespace, "the inventory", err) {
+		return nil
+	}
+	for _, at := range slices.Sorted(maps.Keys(l.hidden)) {
+		it.gap(namespace, "The author may not read the metadata of %s in %s.", count(l.hidden[at], "credential"), at)
+	}
+	for _, at := range l.unreadable {
+		it.gap(namespace, "The record of %s cannot be read.", at)
+	}
+	return l.items
+}
+
+func (it *item) listCredentials(v *state.View, namespace string, l *listing) error {
+	viewer := inventory.ViewerOf(access.With(it.ctx, it.Caller, access.Called{From: strings.TrimPrefix(namespace+"/", "/")}), it.Now)
+	for c, err := range it.Inventory.List(v, it.Now, inventory.Query{NoLeases: true, NoDomains: true}) {
+		if c.Path == "" || it.ctx.Err() != nil {
+			return cmp.Or(err, it.ctx.Err())
+		}
+		switch visible, _, _ := viewer.Sees(c); {
+		case c.Deleted && c.Compromised == nil:
+		case !visible:
+			l.hidden[strings.TrimSuffix(c.Path, c.Name)]++
+		case err != nil:
+			l.unreadable = append(l.unreadable, c.Path)
+		default:
+			l.items = append(l.items, c)
+		}
+	}
+	return nil
+}
+
+// isIssued reports whether a kind is a certificate that only its holder has the key of.
+func isIssued(kind string) bool {
+	return kind == engine.KindCertificate || kind == engine.KindSSHCertificate
+}
+
+func (it *item) checkLabels(namespace string, c *inventory.Item) {
+	versioned := c.Kind == engine.KindSecret && c.Version != 0
+	var missing, flags []string
+	require := func(lacks bool, label, flag string) {
+		if lacks {
+			missing, flags = append(missing, label), append(flags, flag)
+		}
+	}
+	require(c.Owner == "", "owner", "--owner OWNER")
+	require(c.Environment == "", "environment", "--env ENVIRONMENT")
+	require(c.Class == 0 && versioned, "class", "--class CLASS")
+	if len(missing) == 0 || isIssued(c.Kind) {
+		return
+	}
+	fix := "kv metadata put " + quote(c.Path)
+	if !versioned {
+		fix = "mount labels " + quote(strings.TrimSuffix(c.Path, "/"+c.Name))
+	}
+	it.violation(namespace, c.Path, "It has no "+strings.Join(missing, " and no ")+".", fix+" "+strings.Join(flags, " "))
+}
+
+func (it *item) checkSources(namespace string, t *evidencepack.Table) {
+	const at = "sys/findings/sources"
+	all, err := request[*conclavev1.FindingSources](it, namespace, engine.List, at, nil)
+	if it.failed(namespace, at, err) {
+		return
+	}
+	coverage, err := viewOnce(it, "coverage", namespace, func(v *state.View) ([]*findings.Coverage, error) { return findings.CoverageOf(v, it.Now) })
+	if it.failed(namespace, at, err) {
+		return
+	}
+	complete := map[string]time.Time{}
+	for _, c := range coverage {
+		complete[c.Source] = c.Complete
+	}
+	for _, s := range all.GetSources() {
+		last := s.LastReport
+		t.Add(namespace, s.Name, s.Owner, stamp(last.GetTime()), last.GetBy(), evidencepack.Stamp(complete[s.Name]))
+		if limit := it.want.ScanIntervalSeconds; it.olderThan(complete[s.Name], limit) {
+			it.violation(namespace, at+"/"+s.Name, "No complete scan has reported within "+duration(limit)+".", "scan --report "+quote(s.Name))
+		}
+	}
+}
+
+// findings returns those that are still there. Without sudo, their states are unknown.
+func (it *item) findings(namespace string) *conclavev1.Findings {
+	if !it.permitted(namespace, policy.Read|policy.Sudo, "sys/findings") {
+		return nil
+	}
+	return read[*conclavev1.Findings](it, namespace, "sys/findings", nil)
+}
+
+func placeOf(f *conclavev1.Finding) string {
+	place := strings.TrimSpace(f.Target + " " + f.Place.GetPath())
+	if line := f.Place.GetLine(); line != 0 {
+		return fmt.Sprintf("%s:%d", place, line)
+	}
+	return place
+}
+
+func (it *item) checkFindings(namespace string, t *evidencepack.Table) {
+	all := it.findings(namespace)
+	for _, text := range all.GetNotCovered() {
+		it.gap(namespace, "%s", text)
+	}
+	for _, f := range all.GetFindings() {
+		t.Add(namespace, f.Id, f.State, f.Class, f.Source, placeOf(f), stamp(f.FirstSeen))
+		if f.State != "outdated" { // that value was replaced
+			problem := fmt.Sprintf("A scan of %s found a secret at %s (%s).", f.Source, placeOf(f), f.State)
+			it.risk(namespace, "finding "+f.Id, problem, "findings show "+f.Id, findingException(f))
+		}
+	}
+}
+
+func (it *item) listCopies(namespace string, t *evidencepack.Table) {
+	if !it.permitted(namespace, policy.Read, "sys/copies") {
+		return
+	}
+	it.failed(namespace, "the copies in other stores", it.view(namespace, func(v *state.View) error {
+		for c, err := range copies.All(v) {
+			if err != nil {
+				return err
+			}
+			t.Add(namespace, c.Path, c.Store, c.Location, c.Name, c.Sync, c.State)
+		}
+		return nil
+	}))
+}

@@ -1,0 +1,113 @@
+package findings
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval/required"
+	"github.com/conclave-secrets/conclave/core/iam/token"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/core/webhook"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+var (
+	errSudo      = fault.New(fault.Denied, `permission denied: this requires the sudo capability on "sys/findings"`)
+	errNoFinding = fault.New(fault.NotFound, "there is no such finding; see 'conclave findings list'")
+)
+
+// HasSudo reports whether the caller may see every place and every match in the request's
+// namespace.
+func HasSudo(ctx context.Context, now time.Time) bool { return webhook.SeesFindings(ctx, now) }
+
+// viewer decides what the caller of a request sees of a finding.
+type viewer struct {
+	*Store
+	view   *state.View
+	caller *access.Caller
+	from   string // the path from the caller's namespace to this one
+	now    time.Time
+	sudo   bool
+}
+
+func (s *Store) viewerOf(ctx context.Context, call *engine.Call) *viewer {
+	return &viewer{s, state.Whole(call.Tx).View, access.CallerOf(ctx), access.CalledBy(ctx).From, call.Now, HasSudo(ctx, call.Now)}
+}
+
+func (w *viewer) seesPlaces(source *peerv1.FindingSourceRecord) bool {
+	return w.sudo || owns(w.caller, source)
+}
+
+// mayRead reports whether the caller's policies allow reading the value of a credential.
+func (w *viewer) mayRead(key string) bool {
+	m, path, name := w.locate(w.view, key)
+	if m == nil || required.Applies(w.view, m.Prefix, name) {
+		return false
+	}
+	for i := range m.Engine.Routes {
+		route := &m.Engine.Routes[i]
+		if route.Reveals == nil || !strings.HasPrefix(name, route.Reveals.Record) {
+			continue
+		}
+		t := mount.Target{Namespace: w.view.Namespace(), Mount: m, Route: route, Rest: name[len(route.Reveals.Record):]}
+		q := policy.Question{Path: w.from + path + "/" + route.Path(t.Rest), Capability: policy.Read, Now: w.now}
+		if w.caller.ACL.Pinned(&q) {
+			var err error
+			if q.Environments, err = t.Environments(&engine.Call{Path: t.Rest, Now: w.now, Options: m.Options, Tx: w.view.Begin(false).Below(m.Prefix)}, nil); err != nil {
+				return false
+			}
+		}
+		return w.caller.ACL.Decide(&q).Allowed
+	}
+	return false
+}
+
+// describe returns what the caller may know of a finding. It returns nil if the finding would have
+// expired but for a match that the caller may not know.
+func (w *viewer) describe(f *finding, source *peerv1.FindingSourceRecord) *conclavev1.Finding {
+	out := &conclavev1.Finding{
+		Id: f.id, Class: f.Class, Owner: ownerLabel(source), FirstSeen: stamp(f.FirstSeen), LastSeen: stamp(f.LastSeen), Removed: stamp(f.Removed),
+	}
+	if w.seesPlaces(source) {
+		out.Source, out.Kind, out.Target, out.Place, out.Acceptance = f.Source, f.Kind, f.Target, f.Place, f.Acceptance
+	}
+	var known []*match
+	for _, m := range f.Matches {
+		if w.sudo || w.mayRead(m.Key) {
+			known, out.Matches = append(known, m), append(out.Matches, w.describeMatch(m))
+		}
+	}
+	if out.State = f.stateWith(known, w.now); w.sudo {
+		out.State, out.MoreMatches = f.state(w.now), f.MoreMatches
+	}
+	if out.State == stateGone && w.now.Sub(time.Unix(f.Removed, 0)) >= retention {
+		return nil
+	}
+	return out
+}
+
+func (w *viewer) describeMatch(m *match) *conclavev1.FindingMatch {
+	out := &conclavev1.FindingMatch{Field: m.Field, Version: m.Version, Live: m.Live}
+	if isToken(m.Key) {
+		out.TokenAccessor = token.AccessorOf(m.Key)
+	} else if at, path, name := w.locate(w.view, m.Key); at != nil {
+		out.Path = path + "/" + name
+	}
+	return out
+}
+
+func stamp(seconds int64) *timestamppb.Timestamp {
+	if seconds == 0 {
+		return nil
+	}
+	return &timestamppb.Timestamp{Seconds: seconds}
+}

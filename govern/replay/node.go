@@ -1,0 +1,195 @@
+package replay
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/auditlog/auditsearch"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/iam/sharing"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// Why a request cannot be evaluated.
+const (
+	unknownVersion    = "an older version logged it without the caller's policies"
+	unknownShare      = "it was authorized by a share, which depends on the policies of the user who shared the secret"
+	unknownEntity     = "a policy has templates, and the caller's entity no longer exists"
+	unknownNamespace  = "its namespace was deleted or is sealed"
+	unknownParameters = "a rule restricts parameters, which the log does not have in full"
+)
+
+var errChanged = errors.New("the policy changed during the replay")
+
+func (s *Store) answer(ctx context.Context, message proto.Message) proto.Message {
+	if q, ok := message.(*peerv1.ReplayQuery); ok {
+		return s.read(ctx, q)
+	}
+	return nil
+}
+
+// read evaluates a part of this node's log.
+func (s *Store) read(ctx context.Context, q *peerv1.ReplayQuery) *peerv1.ReplayResult {
+	ctx, cancel := context.WithTimeout(ctx, readTime)
+	defer cancel()
+	if _, _, err := s.Host.Node().View(ctx); err != nil {
+		return &peerv1.ReplayResult{Failure: "it cannot reach the leader"}
+	}
+	s.reading.Lock() // a round that has waited for another still reads one block
+	defer s.reading.Unlock()
+	e := &evaluator{Store: s, query: q, tally: newTally(), holders: map[string]*holder{}, quoted: []byte(`"` + q.Name + `"`)}
+	var pass audit.Pass
+	err := domain.Read(s.Host, e.prepare)
+	if err == nil {
+		pass, err = s.Log.Requests(ctx, audit.Range{Since: q.Since.AsTime(), Until: q.Until.AsTime(), Before: audit.Position(q.Before), Wanted: e.wants}, func(r *audit.Record) error {
+			return domain.Read(s.Host, func(root *state.View) error { return e.take(root, r) })
+		})
+	}
+	switch {
+	case err == errChanged:
+		return &peerv1.ReplayResult{Failure: err.Error()}
+	case fault.Is(err, fault.Sealed):
+		return &peerv1.ReplayResult{Failure: auditsearch.Failure(err)}
+	case err != nil:
+		s.Host.Logger().Error("the audit log cannot be replayed", "cause", fault.Detail(err))
+		return &peerv1.ReplayResult{Failure: "it cannot replay its audit log; see its server log"}
+	}
+	out := &peerv1.ReplayResult{Tally: e.tally.message(), Rest: uint64(pass.Rest)}
+	if !pass.Begins.IsZero() {
+		out.Begins = timestamppb.New(pass.Begins)
+	}
+	return out
+}
+
+// evaluator is one round on one node.
+type evaluator struct {
+	*Store
+	query  *peerv1.ReplayQuery
+	quoted []byte // the name of the policy
+	// namespace is the path of the policy's namespace.
+	namespace string
+	// stored and proposed are nil where the policy does not exist.
+	stored, proposed *policy.Policy
+	holders          map[string]*holder
+	tally            *tally
+}
+
+func (e *evaluator) prepare(root *state.View) (err error) {
+	home, open := root.In(e.query.NamespaceId)
+	if !open || home.PositionOf(access.PoliciesPrefix+e.query.Name) != e.query.Position {
+		return errChanged
+	}
+	stored, err := e.Policies.Parsed(home, []string{e.query.Name})
+	if err != nil {
+		return err
+	}
+	if len(stored) > 0 {
+		e.stored = stored[0]
+	}
+	if e.proposed, err = proposalOf(e.query); err != nil {
+		return err
+	}
+	e.namespace, err = home.Path()
+	return err
+}
+
+func (e *evaluator) wants(line []byte) bool {
+	return bytes.Contains(line, e.quoted) || bytes.Contains(line, []byte(sharing.GiverField)) || !bytes.Contains(line, []byte(`"mount":`))
+}
+
+// wayTo returns the way from the policy's namespace to one in it, as rules spell it.
+func (e *evaluator) wayTo(namespace string) (from string, inside bool) {
+	switch {
+	case namespace == e.namespace:
+		return "", true
+	case e.namespace == "":
+		return namespace + "/", true
+	}
+	return strings.CutPrefix(namespace+"/", e.namespace+"/")
+}
+
+func (e *evaluator) take(root *state.View, r *audit.Record) error {
+	from, inside := e.wayTo(r.Namespace)
+	names := access.Sorted(slices.Concat(r.Policies, r.IdentityPolicies))
+	callerNamespace := r.Namespace
+	if r.CallerNamespace != "" {
+		callerNamespace = strings.TrimPrefix(r.CallerNamespace, "/")
+	}
+	unknown := ""
+	switch {
+	case !inside || r.Identity.Kind == "" || r.Identity.Kind == "node" || r.Decision != "allowed" && r.Decision != "denied":
+	case r.Mount == "" && len(names) == 0:
+		unknown = unknownVersion
+	case r.Field(sharing.GiverField) != "":
+		unknown = unknownShare
+	case callerNamespace == e.namespace && slices.Contains(names, e.query.Name) && !slices.Contains(r.Policies, access.Root):
+		var err error
+		if unknown, err = e.evaluate(root, r, names, from); err != nil {
+			return err
+		}
+	}
+	if unknown != "" {
+		e.tally.unknown[unknown]++
+	}
+	return nil
+}
+
+// evaluate counts a request by a holder of the policy, or returns why it cannot.
+func (e *evaluator) evaluate(root *state.View, r *audit.Record, names []string, from string) (unknown string, err error) {
+	at, err := state.Within(root, r.Namespace)
+	if err != nil || at.Closed != nil && !at.Shut() {
+		return unknownNamespace, err
+	}
+	c := &recorded{Record: r, mounts: e.Mounts, view: at.View(), from: from, now: e.Host.Node().Now()}
+	c.target, c.found = e.Mounts.Resolve(c.view, engine.Verb(r.Verb), r.Path, func(*engine.Route) bool { return true })
+	if c.found && (c.target.Route.Anonymous || c.target.Route.Open) {
+		return "", nil
+	}
+	h, err := e.holderOf(root, r, names)
+	if err != nil || h == nil {
+		return unknownEntity, err
+	}
+	today, err := c.decide(h.today)
+	if err != nil {
+		return "", err
+	}
+	if e.query.Proposed == nil {
+		e.markUsed(r, today)
+		e.tally.replayed++
+		return "", nil
+	}
+	then, err := c.decide(h.proposed)
+	switch {
+	case err != nil:
+		return "", err
+	case today.question.Path == then.question.Path && policy.SameRules(today.rules, then.rules):
+	case then.needsParameters, today.needsParameters && then.allowed && r.Decision != "allowed":
+		return unknownParameters, nil
+	case !then.allowed && (today.allowed && !today.needsParameters || today.needsParameters && r.Decision == "allowed"):
+		e.tally.denied.count(r, names, c.example(then))
+	case then.allowed && !today.allowed && !today.needsParameters:
+		e.tally.allowed.count(r, names, c.example(then))
+	}
+	e.tally.replayed++
+	return "", nil
+}
+
+func (e *evaluator) markUsed(r *audit.Record, d decision) {
+	for _, rule := range d.rules {
+		if i := slices.Index(e.stored.Rules, rule); i >= 0 && r.Decision == "allowed" {
+			e.tally.used[uint32(i)] |= uint32(rule.Capabilities & d.question.Capability)
+		}
+	}
+}

@@ -1,0 +1,183 @@
+package review
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/twoperson"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/govern/effective"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// forReviewer returns the open review of a request, if the caller is one of its reviewers.
+func forReviewer(caller *access.Caller, call *engine.Call) (*entry, error) {
+	e, err := named(call)
+	if err = cmp.Or(err, twoperson.CheckPerson(caller)); err != nil {
+		return nil, err
+	}
+	if !twoperson.Includes(e.Reviewers, caller) {
+		return nil, fault.New(fault.Denied, "permission denied: the reviewers are %s", strings.Join(e.Review.Reviewers, ", "))
+	}
+	if e.Review.State == signedOff {
+		return nil, errSignedOff
+	}
+	return e, nil
+}
+
+func isOwn(g *conclavev1.ReviewedGrant, e *access.Entity) bool {
+	return slices.ContainsFunc(g.EntityIds, func(id string) bool { return id == e.ID || slices.Contains(e.Merged, id) })
+}
+
+// decisionsIn returns the decisions by grant.
+func decisionsIn(in *conclavev1.AccessReviewDecisions) (map[string]string, error) {
+	all := map[string]string{}
+	for _, id := range in.Keep {
+		all[id] = keep
+	}
+	for _, id := range in.Remove {
+		if all[id] == keep {
+			return nil, fault.New(fault.Invalid, "a grant cannot be both kept and removed")
+		}
+		all[id] = remove
+	}
+	return all, nil
+}
+
+func decide(ctx context.Context, call *engine.Call, in *conclavev1.AccessReviewDecisions) (*conclavev1.AccessReview, error) {
+	caller := access.CallerOf(ctx)
+	e, err := forReviewer(caller, call)
+	if err != nil {
+		return nil, err
+	}
+	decisions, err := decisionsIn(in)
+	if err != nil {
+		return nil, err
+	}
+	counts := map[string]uint32{}
+	for _, g := range e.grants {
+		switch decision := decisions[g.Id]; {
+		case decision == keep && isOwn(g, caller.Entity):
+			return nil, fault.New(fault.Denied, "permission denied: the grant %s (%s) is your own, so another reviewer must keep it", g.Id, g.Identity)
+		case decision != "":
+			g.Decision, g.DecidedBy = decision, twoperson.Of(caller).Name
+			err = cmp.Or(err, e.saveGrant(g))
+			delete(decisions, g.Id)
+		}
+		counts[g.Decision]++
+	}
+	switch {
+	case len(decisions) > 0:
+		return nil, fault.New(fault.Invalid, "the review does not have %d of these grants; see 'conclave access review show %s'", len(decisions), call.Path)
+	case counts[remove] > maxRemovals:
+		return nil, fault.New(fault.Exhausted, "a review can remove at most %d grants; remove the rest in the next review", maxRemovals)
+	}
+	r := e.Review
+	r.Kept, r.Removed, r.Undecided, r.Version = counts[keep], counts[remove], counts[""], r.Version+1
+	return e.describe(), cmp.Or(err, e.save())
+}
+
+func (s *Store) signOff(ctx context.Context, call *engine.Call, in *conclavev1.AccessReviewSignOff) (*conclavev1.AccessReview, error) {
+	caller := access.CallerOf(ctx)
+	e, err := forReviewer(caller, call)
+	if err != nil {
+		return nil, err
+	}
+	if err := twoperson.Check(e.Author, caller); err != nil {
+		return nil, err
+	}
+	r := e.Review
+	switch {
+	case r.Undecided > 0:
+		return nil, fault.New(fault.Precondition, "grants without a decision: %d; see 'conclave access review show %s'", r.Undecided, r.Id)
+	case in.Version != r.Version:
+		return nil, fault.New(fault.Precondition, "the decisions have changed; check them again with 'conclave access review show %s'", r.Id)
+	}
+	g, err := s.Effective.Graph(e.tx.View, e.now)
+	if err != nil {
+		return nil, err
+	}
+	if err := e.apply(g); err != nil {
+		return nil, err
+	}
+	r.State, r.SignedOffBy, r.SignedOff = signedOff, twoperson.Of(caller).Name, timestamppb.New(e.now)
+	call.Audit("removed", fmt.Sprint(r.Removed))
+	e.tx.After(func(context.Context) error { return s.auditRemovals(e) })
+	return e.describe(), cmp.Or(e.save(), s.announce(e, "review.signed_off"))
+}
+
+// apply buffers the removals. It fails unless all of them take effect.
+func (e *entry) apply(g *effective.Graph) error {
+	current, err := g.Assignments(e.Review.Owner)
+	if err != nil {
+		return err
+	}
+	removed := map[string]bool{} // false for those that are kept
+	for _, grant := range e.grants {
+		removed[grant.Id] = grant.Decision == remove
+		closed := func(name string) bool { return strings.HasPrefix(grant.Example, name+"/") }
+		if removed[grant.Id] && slices.ContainsFunc(g.Closed, closed) {
+			return fault.New(fault.Precondition, "the grant %s cannot be removed while the namespace of %s is sealed or locked", grant.Id, grant.Example)
+		}
+	}
+	added := 0
+	for _, a := range current {
+		if unwanted, reviewed := removed[a.Id]; !reviewed {
+			added++
+		} else if unwanted && a.Manual {
+			return fault.New(fault.Precondition, "%s still has the grant %s (%s), which an operator must remove before the sign-off", a.Identity, a.Id, a.Through)
+		}
+	}
+	if err := e.checkReplaced(current, removed); err != nil {
+		return err
+	}
+	if added > 0 {
+		e.Review.NotCovered = append(e.Review.NotCovered, fmt.Sprintf("Grants that were added after the review started: %d.", added))
+	}
+	return g.Remove(e.tx, removed)
+}
+
+// checkReplaced rejects a removal that would have no effect, because the identity has received the
+// same policy again since the start. A reissued certificate is the usual cause.
+func (e *entry) checkReplaced(current []*effective.Assignment, removed map[string]bool) error {
+	type holding struct{ namespace, identity, policy string }
+	decisions := map[holding]string{}
+	for _, g := range e.grants {
+		for _, name := range g.Policies {
+			if h := (holding{g.Namespace, g.Identity, name}); decisions[h] != keep {
+				decisions[h] = g.Decision
+			}
+		}
+	}
+	for _, a := range current {
+		_, reviewed := removed[a.Id]
+		for _, name := range a.Policies {
+			if !reviewed && decisions[holding{a.Namespace, a.Identity, name}] == remove {
+				return fault.New(fault.Precondition, "%s would keep the policy %s through a grant that is newer than the review (%s); "+
+					"have an operator remove that grant, or change the decision", a.Identity, name, a.Through)
+			}
+		}
+	}
+	return nil
+}
+
+// auditRemovals writes an event for each, because the sign-off's own record names no role or group.
+func (s *Store) auditRemovals(e *entry) (err error) {
+	for _, g := range e.grants {
+		if g.Decision == remove {
+			err = cmp.Or(err, s.Host.Note("access/removed",
+				audit.Field{Name: "review", Value: e.Review.Id}, audit.Field{Name: "holder", Value: g.Identity},
+				audit.Field{Name: "through", Value: g.Through}, audit.Field{Name: "policies", Value: strings.Join(g.Policies, ",")},
+			))
+		}
+	}
+	return err
+}

@@ -1,0 +1,148 @@
+package controller
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+)
+
+const stateAnnotation = kubeapi.Domain + "/state"
+
+// state describes the data of a Secret. It is written together with the data, as in
+//
+//	{"revision":"v4-K7Q2M4XA","source":"9f86d081884c7d65","current":{"path":"secret/data/app","version":4},
+//	 "inUse":{"path":"secret/data/app","version":3},"rolledOut":"v3-ZB5T2NQC"}
+type state struct {
+	// Revision changes with the data. It is random, so it reveals nothing about a value.
+	Revision string `json:"revision"`
+	Source   string `json:"source"`
+	// Current is what the Secret has, and InUse is the oldest that a pod may have.
+	Current version `json:"current"`
+	InUse   version `json:"inUse"`
+	// RolledOut is the last revision that all pods had.
+	RolledOut string `json:"rolledOut,omitempty"`
+	// Lease covers the data. Pods may still use what the Former leases cover.
+	Lease  string   `json:"lease,omitempty"`
+	Former []string `json:"former,omitempty"`
+}
+
+type version struct {
+	Path   string `json:"path"`
+	Number uint32 `json:"version,omitempty"`
+}
+
+func newRevision(number uint32) string {
+	if number == 0 {
+		return rand.Text()[:8]
+	}
+	return fmt.Sprintf("v%d-%s", number, rand.Text()[:8])
+}
+
+type secret struct {
+	Metadata kubeapi.Meta
+	Data     map[string][]byte
+}
+
+func sameData(a, b map[string][]byte) bool { return maps.EqualFunc(a, b, bytes.Equal) }
+
+// load reads the Secret. A worker without a state takes over the Secret's. Any other keeps its own,
+// because the Secret may have been replaced by an older copy.
+func (w *worker) load(ctx context.Context) error {
+	s := new(secret)
+	switch err := w.Kubernetes.Get(ctx, w.secretRef(), s); {
+	case kubeapi.HasCode(err, http.StatusNotFound):
+		w.secret = nil
+		return nil
+	case err != nil:
+		return explain("read the Secret", err)
+	case !slices.ContainsFunc(s.Metadata.OwnerReferences, func(o kubeapi.Owner) bool { return o.UID == w.Metadata.UID }):
+		return fmt.Errorf("the Secret %s exists and does not belong to this resource: delete the Secret, or use another name", w.Metadata.Name)
+	}
+	var stored state
+	err := json.Unmarshal([]byte(s.Metadata.Annotations[stateAnnotation]), &stored)
+	if w.secret = s; err == nil && stored.Revision != "" && w.state.Revision == "" {
+		w.state, w.data = stored, s.Data
+	}
+	return nil
+}
+
+// save makes the Secret have a state and data, unless the Secret has changed since it was loaded.
+func (w *worker) save(ctx context.Context, next state, data map[string][]byte) (err error) {
+	text, _ := json.Marshal(next) // strings and numbers always encode
+	metadata, saved := object{"annotations": object{stateAnnotation: string(text)}}, new(secret)
+	values := object{}
+	for key, value := range data {
+		values[key] = append([]byte{}, value...) // null would remove the key
+	}
+	switch old := w.secret; {
+	case old == nil:
+		metadata["name"], metadata["labels"] = w.Metadata.Name, object{"app.kubernetes.io/managed-by": "conclave"}
+		metadata["ownerReferences"] = []kubeapi.Owner{{APIVersion: apiVersion, Kind: kind, Name: w.Metadata.Name, UID: w.Metadata.UID, Controller: true}}
+		err = w.Kubernetes.Apply(ctx, w.secretRef(), object{"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": w.Spec.Type, "data": values}, saved)
+	case old.Metadata.Annotations[stateAnnotation] == string(text) && sameData(old.Data, data):
+		saved = old
+	default:
+		for key := range old.Data {
+			if _, kept := data[key]; !kept {
+				values[key] = nil
+			}
+		}
+		metadata["resourceVersion"] = old.Metadata.ResourceVersion
+		err = w.Kubernetes.Merge(ctx, w.secretRef(), object{"metadata": metadata, "data": values}, saved)
+	}
+	if err != nil {
+		return explain("write the Secret", err)
+	}
+	if next.Revision != w.state.Revision {
+		w.log.Info("wrote the Secret", "revision", next.Revision)
+	}
+	w.secret, w.state, w.data = saved, next, data
+	return nil
+}
+
+// write puts the pending value into the Secret. Without a usable one, it restores the last data.
+func (w *worker) write(ctx context.Context) error {
+	v, next := w.pending, w.state
+	var data map[string][]byte
+	var err error
+	if v != nil {
+		data, err = w.Spec.render(v)
+	}
+	if v == nil || err != nil {
+		if w.unusable = err; next.Revision == "" {
+			return nil
+		}
+		return w.save(ctx, next, w.data)
+	}
+	w.unusable = nil
+	next.Source, next.Current, next.Lease = w.Spec.source(), version{v.Path, v.Version}, ""
+	if v.Lease != nil {
+		next.Lease = v.Lease.ID
+	}
+	if old := w.state.Lease; old != "" && old != next.Lease {
+		next.Former = append(slices.Clone(next.Former), old)
+	}
+	if next.Revision == "" { // the status remembers the version in use if the Secret was deleted
+		if next.InUse = next.Current; w.Status.ConfirmedVersion > 0 {
+			next.InUse.Number = min(w.Status.ConfirmedVersion, v.Version)
+		}
+	}
+	if next.InUse.Path == v.Path { // the numbers start again if the secret was removed and re-created
+		next.InUse.Number = min(next.InUse.Number, v.Version)
+	}
+	if next.Revision == "" || !sameData(data, w.data) {
+		next.Revision = newRevision(v.Version)
+	}
+	if err := w.save(ctx, next, data); err != nil {
+		return err
+	}
+	w.pending = nil
+	return nil
+}

@@ -1,0 +1,193 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/agent"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/clientside/kubernetes/kubeapi"
+)
+
+const (
+	// clusterTimeout bounds the retries of a request to Conclave.
+	clusterTimeout = 30 * time.Second
+	// leaveTimeout is how long an unreachable cluster delays the end of a worker.
+	leaveTimeout = 10 * time.Second
+	// recheck finds a grant that was withdrawn, which no watch reports.
+	recheck = tokenLife / 2
+)
+
+// worker serves one generation of a resource. Only its loop touches it.
+type worker struct {
+	*Options
+	resource
+	log     *slog.Logger
+	tokens  *tokenSource
+	cluster *client.Client // nil until there are a token and a CA
+	helpers sync.WaitGroup
+	wake    chan struct{}
+	values  chan agent.Value // nil until the path is followed
+
+	pending              *agent.Value // not in the Secret yet
+	unreadable, unusable error        // why there is no newer value, and why pending is not written
+	leases               map[string]*client.Lease
+
+	secret  *secret // as last seen; nil if it does not exist
+	state   state
+	data    map[string][]byte // of state.Revision
+	rollout rollout
+
+	confirmed   version
+	confirmedAt time.Time
+}
+
+func newWorker(o *Options, r resource) *worker {
+	account := r.ref("v1", "serviceaccounts", r.Spec.ServiceAccountName)
+	account.Subresource = "token"
+	return &worker{
+		Options: o, resource: r, log: o.Log.With("namespace", r.Metadata.Namespace, "name", r.Metadata.Name),
+		tokens: &tokenSource{kubernetes: o.Kubernetes, account: account}, wake: make(chan struct{}, 1), leases: map[string]*client.Lease{},
+	}
+}
+
+func (w *worker) run(ctx context.Context) {
+	w.watch(ctx, w.secretRef())
+	for _, ref := range w.Spec.Workloads {
+		w.watch(ctx, w.workloadRef(ref))
+	}
+	for failures := 0; ctx.Err() == nil; {
+		pause := recheck
+		if w.pass(ctx) {
+			failures = 0
+		} else {
+			failures++
+			pause = kubeapi.Retries.Jittered(failures)
+		}
+		if r := w.rollout; r.waiting != "" && !r.drained.IsZero() && (failures == 0 || time.Now().Before(r.drained)) {
+			pause = min(pause, time.Until(r.drained))
+		}
+		select {
+		case v := <-w.values:
+			w.take(v)
+		case <-w.wake:
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+	w.helpers.Wait()
+	if w.cluster == nil {
+		return
+	}
+	defer w.cluster.Close()
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
+	defer cancel()
+	if err := w.leave(last, errors.Is(context.Cause(ctx), errDeleted)); err != nil {
+		w.log.Warn("failed to clean up", "error", err)
+	}
+}
+
+// watch wakes the worker when an object changes. The worker reports errors from its own requests.
+func (w *worker) watch(ctx context.Context, ref kubeapi.Ref) {
+	wake := func() {
+		select {
+		case w.wake <- struct{}{}:
+		default:
+		}
+	}
+	failed := false
+	w.helpers.Go(func() {
+		kubeapi.Watch(ctx, w.Kubernetes, ref, kubeapi.Watcher[struct{}]{
+			Listed: func([]struct{}) { wake() }, Changed: func(struct{}, bool) { failed = false; wake() },
+			Failed: func(err error) {
+				if !failed && kubeapi.HasCode(err, http.StatusForbidden) {
+					w.log.Warn("cannot watch an object, so its changes are noticed late", "error", err)
+				}
+				failed = true
+				wake()
+			},
+		})
+	})
+}
+
+// pass brings everything up to date, and returns false if it must be repeated.
+func (w *worker) pass(ctx context.Context) bool {
+	err := w.sync(ctx)
+	var rollErr error // which the RolledOut condition shows
+	if err == nil && w.state.Revision != "" {
+		rollErr = w.roll(ctx)
+		err = cmp.Or(w.release(ctx), w.confirm(ctx))
+	}
+	if ctx.Err() != nil || kubeapi.HasCode(err, http.StatusConflict) { // the Secret has changed meanwhile
+		return false
+	}
+	reportErr := w.report(ctx, err)
+	if reportErr != nil && ctx.Err() == nil && !kubeapi.HasCode(reportErr, http.StatusNotFound) {
+		w.log.Warn("failed to update the status", "error", reportErr)
+	}
+	return cmp.Or(err, rollErr, reportErr) == nil
+}
+
+// sync makes the Secret current. It requests nothing from Conclave for a Secret that it could not
+// read or does not own.
+func (w *worker) sync(ctx context.Context) error {
+	if _, err := w.tokens.get(ctx); err != nil {
+		return err
+	}
+	if err := w.load(ctx); err != nil {
+		return err
+	}
+	if err := w.connect(); err != nil {
+		return err
+	}
+	if err := w.resume(ctx); err != nil {
+		return err
+	}
+	if w.values == nil {
+		var held *client.Lease
+		if w.state.Source == w.Spec.source() {
+			held = w.leases[w.state.Lease]
+		}
+		w.values = make(chan agent.Value)
+		log := func(format string, args ...any) { w.log.Info(fmt.Sprintf(format, args...)) }
+		w.helpers.Go(func() { agent.Follow(ctx, w.cluster, w.Spec.Path, held, log, w.values) })
+	}
+	return w.write(ctx)
+}
+
+func (w *worker) connect() (err error) {
+	if w.cluster != nil {
+		return nil
+	}
+	ca := w.CA()
+	if ca == "" {
+		return errors.New("the cluster has not published its CA certificate yet: initialize the cluster")
+	}
+	w.cluster, err = client.New(client.Config{
+		Addresses: w.Addresses, CA: client.PEM(ca), Namespace: w.Spec.Namespace, Timeout: clusterTimeout,
+		Method: w.Spec.AuthPath, Role: w.Spec.Role, Proof: w.tokens.proof,
+	})
+	return err
+}
+
+// take makes a value the pending one.
+func (w *worker) take(v agent.Value) {
+	if w.unreadable = nil; v.Err != nil {
+		w.unreadable = fmt.Errorf("%s: %w", w.Spec.Path, v.Err)
+		return
+	}
+	// The write of a skipped lease may have had an unknown outcome, so it expires.
+	if skipped := w.pending; skipped != nil && skipped.Lease != nil {
+		skipped.Lease.Close()
+		delete(w.leases, skipped.Lease.ID)
+	}
+	if w.pending = &v; v.Lease != nil {
+		w.leases[v.Lease.ID] = v.Lease
+	}
+}

@@ -1,0 +1,116 @@
+package app
+
+import (
+	"bytes"
+	"net/netip"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+func denied(format string, args ...any) error {
+	return fault.New(fault.Denied, "permission denied: "+format, args...)
+}
+
+// isAdministrator reports whether the caller could write the app's policy and role directly, and so
+// gains nothing by these routes. A rule that allows only some values does not count.
+func (r *request) isAdministrator(a *conclavev1.App) bool {
+	may := func(capability policy.Capability, path string, fields ...string) bool {
+		q := &policy.Question{Path: access.CalledBy(r.ctx).From + path, Capability: capability, Now: r.call.Now}
+		q.Parameters = func() (arbitrary []engine.Parameter) {
+			for _, name := range fields {
+				arbitrary = append(arbitrary, engine.Parameter{Names: []string{name}, Values: []string{"\x00"}})
+			}
+			return arbitrary
+		}
+		return access.CallerOf(r.ctx).ACL.Decide(q).Allowed
+	}
+	if !may(policy.Update, "sys/policies/acl/"+a.Role, "policy") {
+		return false
+	}
+	if a.Identity == certificate {
+		return may(policy.Update|policy.Sudo, "sys/enrollment/tokens", "policies")
+	}
+	return may(policy.Update, rolePath(a), "token_policies", "certificate")
+}
+
+// edited returns which parts of an existing app differ from what the app wrote. A part that is
+// missing is not edited.
+func (r *request) edited() (policyEdited, roleEdited bool, err error) {
+	a := r.stored.App
+	if a == nil {
+		return false, false, nil
+	}
+	text, err := r.digest(access.PoliciesPrefix + a.Role)
+	if err != nil {
+		return false, false, err
+	}
+	role, err := r.roleDigest(a)
+	return text != nil && !bytes.Equal(text, r.stored.PolicyDigest), role != nil && !bytes.Equal(role, r.stored.RoleDigest), err
+}
+
+// permitDirectory verifies that the caller can read all that the app's own policy grants. A policy
+// for one environment still matches the routes of every app, which have no labels.
+func (r *request) permitDirectory(a *conclavev1.App) error {
+	policyEdited, roleEdited, err := r.edited()
+	switch {
+	case err != nil || r.isAdministrator(a):
+		return err
+	case policyEdited || roleEdited: // it may now grant anything
+		return denied("the app's policy or role was edited directly, so only a caller who can write both can manage the app; 'conclave app create --overwrite' restores them")
+	}
+	own, err := policy.Parse(a.Role, []byte(policyText(a, access.CalledBy(r.ctx).From)))
+	if err != nil {
+		return err
+	}
+	if covers, _ := access.CallerOf(r.ctx).ACL.Covers(own, r.call.Now); !covers {
+		return denied("you cannot manage an app that has more access than you; you need read on %[1]s/data/%[2]s/*, and read and list on %[1]s/metadata/%[2]s and below, for the environment %[3]s",
+			a.Mount, idOf(a), a.Environment)
+	}
+	return nil
+}
+
+// permit verifies that the caller holds everything that the app grants. A caller who chooses the
+// workload, or gets its credential, can act as the app.
+func (r *request) permit(a *conclavev1.App) error {
+	if err := r.permitDirectory(a); err != nil || r.isAdministrator(a) {
+		return err
+	}
+	by, remote := access.CallerOf(r.ctx), netip.AddrPortFrom(r.call.Remote, 0).String()
+	if err := r.orders.AdmitDelegation(cutoff.Call{View: r.tx.View, Now: r.call.Now, Caller: by, Remote: remote}); err != nil {
+		return err
+	}
+	for _, name := range a.Policies {
+		if holds, err := r.policies.Holds(by, r.tx.View, name, r.call.Now); err != nil || !holds {
+			return fault.Wrap(err, fault.Denied, "permission denied: the app has the policy %s, which you do not hold in full", name)
+		}
+	}
+	return nil
+}
+
+// checkWorkload keeps one workload out of two environments, and out of a second team's apps.
+func (r *request) checkWorkload(a *conclavev1.App) error {
+	if workload(a) == "" || r.stored.App != nil && workload(r.stored.App) == workload(a) {
+		return nil
+	}
+	r.tx.Guard(fencePath)
+	r.tx.Put(fencePath, new(engine.Record))
+	for path, x := range r.tx.View.Scan(prefix, "") {
+		if x.Description != workload(a) {
+			continue
+		}
+		other := strings.Split(path[len(prefix):], "/")
+		switch {
+		case other[0] != a.Owner && !r.isAdministrator(a):
+			return denied("%s is the identity of another team's app; ask an operator", a.Subject)
+		case other[2] != a.Environment:
+			return fault.New(fault.AlreadyExists, "%s is the identity of the app %s in the environment %s, and could then read both environments; use a separate identity for each", a.Subject, other[1], other[2])
+		}
+	}
+	return nil
+}

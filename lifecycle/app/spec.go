@@ -1,0 +1,159 @@
+package app
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
+)
+
+// The kinds of identity.
+const (
+	kubernetes  = "k8s"
+	github      = "github"
+	gitlab      = "gitlab"
+	spiffe      = "spiffe"
+	appRole     = "approle"
+	certificate = "cert"
+)
+
+// kind is what differs between the kinds of identity, apart from their roles.
+type kind struct {
+	// methods are the types of auth method that can verify it, the usual one first, at authPath.
+	methods  []string
+	authPath string
+	// subject is nil if the kind has none. It admits no wildcard.
+	subject *regexp.Regexp
+	example string
+	snippet string
+	// manual is the page that describes the auth method's configuration.
+	manual string
+}
+
+const dnsLabel = `[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?`
+
+var kinds = map[string]kind{
+	kubernetes: {
+		methods: []string{"kubernetes", "jwt", "oidc"}, authPath: "kubernetes", snippet: "kubernetes", manual: "Kubernetes auth method",
+		subject: regexp.MustCompile(`^` + dnsLabel + `/` + dnsLabel + `(\.` + dnsLabel + `)*$`), example: "NAMESPACE/SERVICE-ACCOUNT, such as payments-prod/billing",
+	},
+	github: {
+		methods: []string{"jwt", "oidc"}, authPath: "github", snippet: "github-actions", manual: "JWT auth method",
+		subject: regexp.MustCompile(`^[\w.-]+/[\w.-]+$`), example: "the repository, such as acme/billing",
+	},
+	gitlab: {
+		methods: []string{"jwt", "oidc"}, authPath: "gitlab", snippet: "gitlab-ci", manual: "JWT auth method",
+		subject: regexp.MustCompile(`^[\w.-]+(/[\w.-]+)+$`), example: "the project path, such as acme/billing",
+	},
+	spiffe: {
+		methods: []string{"cert"}, authPath: "cert", snippet: "systemd",
+		subject: regexp.MustCompile(`^spiffe://[a-z0-9._-]+(/[\w.-]+)+$`), example: "the SPIFFE ID, such as spiffe://prod.example/billing",
+	},
+	appRole:     {methods: []string{"approle"}, authPath: "approle", snippet: "systemd"},
+	certificate: {snippet: "systemd"},
+}
+
+// These forms have no character with a meaning in policies, YAML, shells or unit files. A name has
+// no dot either, so that no two apps have the same role name.
+var (
+	nameForm   = regexp.MustCompile(`^` + dnsLabel + `$`)
+	pathForm   = regexp.MustCompile(`^\w[\w.-]*(/\w[\w.-]*)*$`)
+	branchForm = lazyregexp.New(`^[\w*][\w.*/-]{0,199}$`)
+)
+
+const (
+	// maxRole is the longest name that a certificate can have.
+	maxRole    = 64
+	maxSubject = 400
+	maxExtra   = 32
+)
+
+func invalid(format string, args ...any) error { return fault.New(fault.Invalid, format, args...) }
+
+// specify validates a request for the app OWNER/NAME/ENVIRONMENT, and fills in the defaults.
+func specify(id string, in *conclavev1.WriteAppRequest) (*conclavev1.App, error) {
+	parts := strings.Split(id, "/")
+	for i, what := range []string{"owner", "name", "environment"} {
+		if !nameForm.MatchString(parts[i]) {
+			return nil, invalid("the %s of an app must have only lowercase letters, digits and hyphens, and start and end with a letter or digit", what)
+		}
+	}
+	k, known := kinds[in.Identity]
+	a := &conclavev1.App{
+		Owner: parts[0], Name: parts[1], Environment: parts[2], Role: "app." + strings.Join(parts, "."),
+		Identity: in.Identity, Subject: in.Subject, Branch: in.Branch, Addresses: in.Addresses,
+		AuthPath: cmp.Or(strings.TrimPrefix(strings.Trim(in.AuthPath, "/"), "auth/"), k.authPath),
+		Mount:    cmp.Or(strings.Trim(in.Mount, "/"), "secret"),
+	}
+	a.Directory = a.Mount + "/" + id
+	a.Policies = slices.DeleteFunc(access.Sorted(access.Lower(in.Policies)), func(name string) bool { return name == access.Default || name == a.Role })
+	switch {
+	case !known:
+		return nil, invalid("the identity must be k8s, github, gitlab, spiffe, approle or cert")
+	case len(a.Role) > maxRole:
+		return nil, invalid("the owner, name and environment of an app can have at most %d characters in total", maxRole-len("app..."))
+	case !pathForm.MatchString(a.Mount) || a.AuthPath != "" && !pathForm.MatchString(a.AuthPath):
+		return nil, invalid("an app can use only mounts and auth methods whose paths have letters, digits and - _ . /")
+	case len(a.Policies) > maxExtra || slices.Contains(a.Policies, access.Root):
+		return nil, invalid("an app can have at most %d additional policies, and not the root policy", maxExtra)
+	}
+	return a, cmp.Or(specifyIdentity(a, k, in), access.CheckPolicies(a.Policies), enrollment.CheckAddresses(a.Addresses))
+}
+
+func specifyIdentity(a *conclavev1.App, k kind, in *conclavev1.WriteAppRequest) error {
+	ci := a.Identity == github || a.Identity == gitlab
+	if ci {
+		a.Branch = cmp.Or(strings.TrimPrefix(a.Branch, "refs/heads/"), "main")
+	}
+	if a.Identity == kubernetes {
+		a.Subject = cmp.Or(a.Subject, a.Owner+"-"+a.Environment+"/"+a.Name)
+	}
+	switch {
+	case k.subject == nil && a.Subject != "":
+		return invalid("the %s identity has no subject", a.Identity)
+	case k.subject != nil && (len(a.Subject) > maxSubject || !k.subject.MatchString(a.Subject)):
+		return invalid("the %s identity requires a subject without wildcards: %s", a.Identity, k.example)
+	case !ci && a.Branch != "":
+		return invalid("a branch applies only to the github and gitlab identities")
+	case ci && !branchForm.MatchString(a.Branch):
+		return invalid("a branch must have at most 200 letters, digits and - _ . / *")
+	case a.Identity != spiffe && in.TrustBundle != "":
+		return invalid("a trust bundle applies only to the spiffe identity")
+	case a.Identity == certificate && a.AuthPath != "":
+		return invalid("the cert identity uses the cluster's CA and no auth method; for certificates from your own CA, use the spiffe identity")
+	}
+	return nil
+}
+
+// policyText is the policy of an app. From is the path of its namespace in the one that the rules
+// are for.
+func policyText(a *conclavev1.App, from string) string {
+	return fmt.Sprintf(`# Written by "conclave app create". To grant more, use its --policy flag.
+environment = %[1]q
+
+path "%[2]s/data/%[3]s/*"     { capabilities = ["read"] }
+path "%[2]s/metadata/%[3]s/*" { capabilities = ["read", "list"] }
+path "%[2]s/metadata/%[3]s"   { capabilities = ["list"] }
+`, a.Environment, from+a.Mount, idOf(a))
+}
+
+func policiesOf(a *conclavev1.App) []string { return append([]string{a.Role}, a.Policies...) }
+
+// workload names who can log in as an app, and is empty if Conclave issues the credential. CI jobs
+// of one repository differ by their environment claim.
+func workload(a *conclavev1.App) string {
+	switch {
+	case a.Subject == "":
+		return ""
+	case a.Branch != "":
+		return a.AuthPath + " " + a.Subject + " " + a.Environment
+	}
+	return a.AuthPath + " " + a.Subject
+}

@@ -1,0 +1,341 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/policyhistory"
+	"github.com/conclave-secrets/conclave/core/mount"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
+)
+
+// The actions of an AppChange.
+const (
+	create = "create"
+	update = "update"
+	keep   = "keep"
+	remove = "delete"
+	revoke = "revoke"
+)
+
+const keptEdits = "edited directly; overwrite restores it"
+
+func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.WriteAppRequest) (*conclavev1.AppDetails, error) {
+	a, err := specify(call.Path, in)
+	if err != nil {
+		return nil, err
+	}
+	r, err := s.begin(ctx, call, in.DryRun)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.admit(a); err != nil {
+		return nil, err
+	}
+	policyEdited, roleEdited, err := r.edited()
+	if err != nil {
+		return nil, err
+	}
+	next := &peerv1.AppRecord{App: a, PolicyDigest: r.stored.PolicyDigest, RoleDigest: r.stored.RoleDigest}
+	if err := r.noteDirectory(a); err != nil {
+		return nil, err
+	}
+	if err := r.writePolicy(next, policyEdited, in.Overwrite); err != nil {
+		return nil, err
+	}
+	if a.Identity == certificate {
+		err = r.writeCertificates(a)
+	} else {
+		err = r.writeRole(next, in, roleEdited)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if old := r.stored.App; old != nil && !slices.Equal(old.Addresses, a.Addresses) {
+		r.note(update, "addresses", cmp.Or(strings.Join(a.Addresses, ","), "all nodes"), "for new snippets and enrollment tokens")
+	}
+	if !proto.Equal(next, r.stored) {
+		if err := state.WriteIndexed(r.tx, prefix+call.Path, next, engine.Index{Owner: a.Mount, Description: workload(a)}); err != nil {
+			return nil, err
+		}
+	}
+	if !in.DryRun {
+		r.auditChanges(a)
+	}
+	out, err := r.details(a)
+	if err == nil && in.DryRun { // a RoleID from a dry run would be wrong
+		out.Snippet, out.RoleId = "", ""
+	}
+	return out, err
+}
+
+// admit verifies that the app can be written, and sets when it was created.
+func (r *request) admit(a *conclavev1.App) error {
+	old := r.stored.App
+	switch {
+	case state.FormatOf(r.tx.View) < 3:
+		return fault.New(fault.Precondition, "some nodes run an older version that would not label an app's secrets; upgrade all nodes first")
+	case a.Identity == certificate && r.tx.View.Namespace() != "":
+		return invalid("certificates of the cluster belong to the root namespace; in another namespace, use the approle or spiffe identity")
+	case old != nil && (old.Identity != a.Identity || old.AuthPath != a.AuthPath || old.Mount != a.Mount):
+		return fault.New(fault.AlreadyExists, "the app exists with the identity %s and the directory %s; to change its identity, auth method or mount, run 'conclave app remove' first", old.Identity, old.Directory)
+	}
+	if err := r.permit(a); err != nil {
+		return err
+	}
+	if err := r.checkWorkload(a); err != nil {
+		return err
+	}
+	for _, name := range a.Policies {
+		if r.tx.View.RevisionOf(access.PoliciesPrefix+name) == 0 {
+			return invalid("the policy %s does not exist; run 'conclave policy list'", name)
+		}
+	}
+	if old != nil {
+		a.Created, a.CreatedBy = old.Created, old.CreatedBy
+		return nil
+	}
+	a.Created, a.CreatedBy = timestamppb.New(r.call.Now.Truncate(time.Second)), r.call.Caller
+	text, err := r.digest(access.PoliciesPrefix + a.Role)
+	role, failed := r.roleDigest(a)
+	if err = cmp.Or(err, failed); err == nil && (text != nil || role != nil) {
+		return fault.New(fault.AlreadyExists, "a policy or role named %s exists and belongs to no app; delete it, or choose another name", a.Role)
+	}
+	return err
+}
+
+// directory returns the KV mount of an app, the number of secrets in its directory, and the names
+// of those that the app cannot read because of their environment.
+func (r *request) directory(a *conclavev1.App) (m *mount.Mount, secrets int, unreadable []string, err error) {
+	m, rest := r.mounts.Of(r.tx.View, a.Mount)
+	if m == nil || rest != "" || m.Engine.Type != "kv" {
+		return nil, 0, nil, fault.New(fault.Precondition, "no versioned KV engine is mounted at %s; run 'conclave mount list'", a.Mount)
+	}
+	inside := m.Prefix + idOf(a) + "/"
+	for path, x := range r.tx.View.Scan(inside, "") {
+		if secrets++; x.Environment != a.Environment {
+			unreadable = append(unreadable, a.Directory+"/"+path[len(inside):])
+		}
+	}
+	return m, secrets, unreadable, nil
+}
+
+func unreadableText(a *conclavev1.App, paths []string) string {
+	which := paths[0]
+	if len(paths) > 1 {
+		which += fmt.Sprintf(" and %d more", len(paths)-1)
+	}
+	return fmt.Sprintf("The app cannot read %s, because the environment label is not %s; run 'conclave kv metadata put PATH --env %[2]s'", which, a.Environment)
+}
+
+// noteDirectory changes nothing: the app's record labels the secrets that are created from now on.
+func (r *request) noteDirectory(a *conclavev1.App) error {
+	m, secrets, unreadable, err := r.directory(a)
+	if err != nil {
+		return err
+	}
+	if err := m.Options.CheckLabels(new(engine.Labels), engine.Labels{Owner: a.Owner, Environment: a.Environment}); err != nil {
+		return err
+	}
+	if len(unreadable) > 0 {
+		r.call.Warn("%s", unreadableText(a, unreadable))
+	}
+	action, detail := keep, fmt.Sprintf("new secrets get owner=%s and environment=%s", a.Owner, a.Environment)
+	if r.stored.App == nil {
+		if action = create; secrets > 0 {
+			detail += fmt.Sprintf("; existing secrets: %d", secrets)
+		}
+	}
+	r.note(action, "directory", a.Directory+"/", detail)
+	return nil
+}
+
+func (r *request) writePolicy(next *peerv1.AppRecord, edited, overwrite bool) (err error) {
+	a, action := next.App, create
+	path, detail := access.PoliciesPrefix+a.Role, "reads the directory's "+a.Environment+" secrets"
+	switch {
+	case edited && overwrite:
+		action = update
+	case edited:
+		r.note(keep, "policy", a.Role, keptEdits)
+		return nil
+	case r.tx.View.RevisionOf(path) != 0:
+		r.note(keep, "policy", a.Role, detail)
+		return nil
+	}
+	r.note(action, "policy", a.Role, detail)
+	if _, err := r.invoke(engine.Write, "sys/policies/acl/"+a.Role, &conclavev1.WritePolicyRequest{Policy: policyText(a, "")}); err != nil {
+		return err
+	}
+	next.PolicyDigest, err = r.digest(path)
+	return err
+}
+
+// accepts describes who can log in, and with which policies.
+func accepts(a *conclavev1.App) string {
+	text := "accepts " + cmp.Or(a.Subject, "its SecretIDs")
+	switch {
+	case a.Identity == certificate:
+		text = "one for each enrolled server"
+	case a.Branch != "":
+		text += ", branch " + a.Branch + ", environment " + a.Environment
+	}
+	if len(a.Policies) > 0 {
+		text += "; also grants " + strings.Join(a.Policies, ", ")
+	}
+	return text
+}
+
+func (r *request) writeCertificates(a *conclavev1.App) error {
+	old := r.stored.App
+	switch {
+	case old == nil:
+		r.note(create, "certificate", a.Role, accepts(a))
+	case slices.Equal(old.Policies, a.Policies):
+		r.note(keep, "certificate", a.Role, accepts(a))
+	default:
+		r.note(update, "certificate", a.Role, accepts(a)+was(old))
+		enrolled, err := enrollment.Of(r.tx, r.call.Now, idOf(a))
+		if err != nil {
+			return err
+		}
+		return enrolled.SetPolicies(r.tx, policiesOf(a))
+	}
+	return nil
+}
+
+func was(old *conclavev1.App) string { return " (was: " + accepts(old) + ")" }
+
+func (r *request) writeRole(next *peerv1.AppRecord, in *conclavev1.WriteAppRequest, edited bool) error {
+	a, old := next.App, cmp.Or(r.stored.App, next.App)
+	m, err := r.method(a)
+	if err != nil {
+		return err
+	}
+	existing, err := r.roleDigest(a)
+	if err != nil {
+		return err
+	}
+	narrows := old.Subject != a.Subject || old.Branch != a.Branch || len(access.Difference(old.Policies, a.Policies)) > 0
+	changed, bundle := narrows || !slices.Equal(old.Policies, a.Policies), ""
+	if a.Identity == spiffe {
+		if bundle, err = r.trustBundle(a, m, in.TrustBundle); err != nil {
+			return err
+		}
+		stored, _ := r.invoke(engine.Read, rolePath(a), nil) // a missing role has no bundle
+		role, _ := stored.(*conclavev1.CertRole)
+		changed = changed || role.GetCertificate() != bundle
+	}
+	switch detail := accepts(a); {
+	case existing == nil:
+		r.note(create, "role", rolePath(a), detail)
+	case edited && !in.Overwrite && changed:
+		return fault.New(fault.Conflict, "the role %s was edited directly, and this change would discard the edits; add --overwrite to do that", rolePath(a))
+	case edited && !in.Overwrite:
+		r.note(keep, "role", rolePath(a), keptEdits)
+		return nil
+	case !edited && !changed:
+		r.note(keep, "role", rolePath(a), detail)
+		return nil
+	default:
+		if err := r.replaceRole(a, old, edited, narrows); err != nil {
+			return err
+		}
+	}
+	if _, err := r.invoke(engine.Write, rolePath(a), roleOf(a, m.Engine.Type, bundle)); err != nil {
+		return err
+	}
+	next.RoleDigest, err = r.roleDigest(a)
+	return err
+}
+
+// replaceRole prepares the write of an existing role. A write changes only the fields that it sets,
+// so the role is deleted first, except where that would needlessly revoke SecretIDs.
+func (r *request) replaceRole(a, old *conclavev1.App, edited, narrows bool) error {
+	detail := accepts(a)
+	if detail != accepts(old) {
+		detail += was(old)
+	} else if !edited {
+		detail += "; new trust bundle"
+	}
+	if edited || narrows {
+		r.tokens.EndDeleted(r.tx, r.call.Now, rolePath(a))
+		detail += "; revokes its tokens"
+	}
+	if a.Identity == appRole && edited {
+		detail += ", RoleID and SecretIDs"
+	}
+	r.note(update, "role", rolePath(a), detail)
+	if a.Identity == appRole && !edited {
+		return nil
+	}
+	_, err := r.invoke(engine.Delete, rolePath(a), nil)
+	return err
+}
+
+func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.RemoveAppRequest) (*conclavev1.AppDetails, error) {
+	r, err := s.find(ctx, call, in.DryRun)
+	if err != nil {
+		return nil, err
+	}
+	a := r.stored.App
+	if err := r.permitDirectory(a); err != nil {
+		return nil, err
+	}
+	if err := r.removeIdentity(a); err != nil {
+		return nil, err
+	}
+	if r.tx.View.RevisionOf(access.PoliciesPrefix+a.Role) != 0 {
+		r.note(remove, "policy", a.Role, "")
+		if !in.DryRun {
+			if err := policyhistory.Record(r.ctx, r.call, a.Role, ""); err != nil {
+				return nil, err
+			}
+		}
+		r.tx.Delete(access.PoliciesPrefix + a.Role)
+	}
+	if _, secrets, _, err := r.directory(a); err == nil { // the mount may be gone
+		r.note(keep, "directory", a.Directory+"/", fmt.Sprintf("secrets: %d", secrets))
+	}
+	r.tx.Delete(prefix + call.Path)
+	if !in.DryRun {
+		r.auditChanges(a)
+	}
+	return &conclavev1.AppDetails{App: a, Changes: r.changes}, nil
+}
+
+func (r *request) removeIdentity(a *conclavev1.App) error {
+	if a.Identity != certificate {
+		if role, err := r.roleDigest(a); role == nil {
+			return err
+		}
+		r.note(remove, "role", rolePath(a), "revokes its tokens and their leases")
+		r.tokens.EndDeleted(r.tx, r.call.Now, rolePath(a))
+		_, err := r.invoke(engine.Delete, rolePath(a), nil)
+		return err
+	}
+	enrolled, err := enrollment.Of(r.tx, r.call.Now, idOf(a))
+	if err != nil {
+		return err
+	}
+	for _, c := range enrolled.Certificates {
+		r.note(revoke, "certificate", c.Serial, c.Host)
+	}
+	for _, t := range enrolled.Tokens {
+		r.note(revoke, "enrollment token", t.Id, "")
+	}
+	return enrolled.Revoke(r.tx)
+}

@@ -1,0 +1,59 @@
+package rotation
+
+import (
+	"time"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Rotator is what would rotate a compromised credential.
+type Rotator struct {
+	// Name is generate, webhook or the type of an engine. It is empty if Obstacle says why there is
+	// none.
+	Name, Obstacle string
+	// Policy is the policy that applies, and Webhook the one that would receive the values.
+	Policy, Webhook string
+	// Role is where the pki rotator issues certificates.
+	Role string
+}
+
+// Rotators returns a function that finds the rotator of each credential in a namespace.
+func (s *Store) Rotators(v *state.View) (func(*inventory.Item) Rotator, error) {
+	all, err := loadRules(v.Begin(false))
+	return func(item *inventory.Item) Rotator { return rotatorOf(item, all.of(item)) }, err
+}
+
+// Compromise begins a rotation without a grace period, and reports false if the secret has no
+// rotator. The caller marks the secret, and puts the rotation on record.
+func (s *Store) Compromise(tx *state.Tx, now time.Time, path string) (begun bool, err error) {
+	x, err := s.find(tx, now, path)
+	if err == errNoSecret {
+		return false, nil
+	}
+	if err != nil || x.rotator().Name == "" {
+		return false, err
+	}
+	x.r.Emergency = true
+	return true, (&turn{Store: s, secret: x}).begin(true)
+}
+
+// Status is the state of a secret's present or last rotation.
+type Status struct {
+	// Step is empty if no rotation is in progress. Failure is why it last failed.
+	Step, Failure string
+	// Revoking says that the new value is current, and the former one is not revoked yet.
+	Revoking bool
+	// Canceled says who canceled the last rotation, and why. The former value may still work.
+	Canceled string
+	// AcceptedUntil is when the target stops accepting the former value, if it has said so.
+	AcceptedUntil time.Time
+}
+
+// StatusOf returns the status of the secret with an inventory.Item.Key.
+func StatusOf(v *state.View, key string) (Status, error) {
+	r, err := state.Read(v.Begin(false), statesPrefix+key, new(peerv1.RotationRecord))
+	return Status{r.Step, r.Failure, r.Step == stepGrace || r.Promoted, r.Canceled, engine.UnixTime(r.AcceptedUntil)}, err
+}

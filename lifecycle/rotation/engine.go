@@ -1,0 +1,177 @@
+package rotation
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/core/credential/intent"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/backoff"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// An engine's own rotator supplies engine.Steps. A step and the record of the rotation change in
+// one transaction. If the step has an intent, the rotation waits until that is settled.
+
+var engineSteps = []string{stepCreate, stepSet, stepTest, stepPromote, stepGrace}
+
+// stepOf returns the engine's function for the present step, or nil. Of several rotations in a
+// row, only the last one retires: a failure must not keep the next account from its new password.
+func (t *turn) stepOf() engine.Step {
+	s := t.Mount.Engine.Credentials.Steps
+	if t.r.Step == stepGrace && t.r.Again > 0 {
+		return nil
+	}
+	return map[string]engine.Step{
+		stepCreate: s.Create, stepSet: s.Set, stepTest: s.Test, stepPromote: s.Promote, stepGrace: s.Retire, stepUndo: s.Undo,
+	}[t.r.Step]
+}
+
+// advance goes on after a step of the engine has succeeded.
+func (t *turn) advance() error {
+	switch t.r.Step {
+	case stepUndo:
+		return t.end(t.r.Failure)
+	case stepGrace:
+		if err := t.tell("rotation.finished", map[string]any{"id": t.r.Id}); err != nil {
+			return err
+		}
+		return t.end("")
+	}
+	t.r.Failure = ""
+	return t.enter(engineSteps[slices.Index(engineSteps, t.r.Step)+1])
+}
+
+// perform buffers the next step that the engine has, and what follows from it.
+func (t *turn) perform(ctx context.Context, answers *engine.Answers) error {
+	for t.stepOf() == nil {
+		id := t.r.Id
+		if err := t.advance(); err != nil || t.r.Id != id {
+			return err
+		}
+	}
+	call := t.call()
+	call.Answers = answers
+	switch err := t.stepOf()(ctx, call, engine.Rotation{Compromised: t.r.Compromised, Requested: t.r.Requested}); {
+	case err == engine.ErrNotYet:
+		t.r.Attempts++
+		return t.plan(t.now.Add(backoff.Pauses{First: time.Second, Max: glances}.After(int(t.r.Attempts))))
+	case err != nil:
+		return err
+	}
+	if call.Intent == nil {
+		return t.advance()
+	}
+	r := &peerv1.IntentRecord{Intent: intent.ToPeer(call.Intent), Backup: call.Intent.Backup, Urgent: t.r.Compromised}
+	if err := t.intents.Begin(t.tx, t.now, t.Mount.Prefix, r); err != nil {
+		return err
+	}
+	return t.awaitIntent(t.tx.Settles()[0].Path)
+}
+
+// awaitIntent has the present step wait for a change at a target.
+func (t *turn) awaitIntent(path string) error {
+	t.r.Intent, t.r.Attempts = path, 1
+	return t.plan(t.now.Add(time.Second))
+}
+
+// await goes on once the intent of the step is settled, and shows why it is not.
+func (t *turn) await() error {
+	if t.r.Attempts == 0 && t.r.Failure != "" {
+		return t.rejected()
+	}
+	r, err := state.Read(t.tx, t.r.Intent, new(peerv1.IntentRecord))
+	if err != nil {
+		return err
+	}
+	if r.Intent == nil {
+		return t.advance()
+	}
+	if t.r.Attempts++; r.Failure != "" && t.r.Step != stepUndo {
+		if t.r.Failure == "" {
+			if err := t.tell("rotation.failed", map[string]any{"id": t.r.Id, "step": t.r.Step, "reason": r.Failure}); err != nil {
+				return err
+			}
+		}
+		t.r.Failure = r.Failure
+	}
+	return t.plan(t.now.Add(backoff.Pauses{First: time.Second, Max: glances}.After(int(t.r.Attempts))))
+}
+
+// rejected goes on after withdrawn: Retire and Undo run, or run again, after a pause.
+func (t *turn) rejected() error {
+	step := t.r.Step
+	if step == stepUndo {
+		step = stepSet
+	}
+	if err := t.tell("rotation.failed", map[string]any{"id": t.r.Id, "step": step, "reason": t.r.Failure}); err != nil {
+		return err
+	}
+	if t.r.Intent = ""; t.stepOf() == nil {
+		return t.advance()
+	}
+	t.r.Failures++
+	return t.plan(t.now.Add(retries.Jittered(int(t.r.Failures))))
+}
+
+// withdrawn fails the step that waits for an intent, and marks that by zero attempts. Without it,
+// the intent's absence would look like a success.
+func withdrawn(tx *state.Tx, mountPrefix, intent, why string) error {
+	reader := tx.View.Begin(false)
+	for path := range tx.View.Scan(statesPrefix+mountPrefix, "") {
+		r, err := state.Read(reader, path, new(peerv1.RotationRecord))
+		if err != nil {
+			return err
+		}
+		if r.Intent != intent {
+			continue
+		}
+		tx.Guard(path)
+		if r.Failure, r.Attempts = why, 0; r.Step != stepGrace {
+			r.Step = stepUndo
+		}
+		return state.Write(tx, path, r, 0)
+	}
+	return nil
+}
+
+// start commits a step of the engine, or why it has failed.
+func (s *Store) start(ctx context.Context, at place, o *order) error {
+	var t *turn
+	var reached string
+	committed, failure := s.commit(ctx, func(tx *state.Tx, answers *engine.Answers) (err error) {
+		in, open := tx.View.In(at.namespace)
+		if !open {
+			return nil
+		}
+		if t, err = s.open(tx.In(in), at); t == nil || !o.isOf(t) {
+			return err
+		}
+		defer func() { reached = t.r.Step }()
+		return t.perform(ctx, answers)
+	})
+	if committed {
+		return t.note()
+	}
+	if failure == nil || failure == domain.ErrMoved || reached == "" {
+		return failure
+	}
+	return s.change(ctx, at, func(t *turn) error {
+		if !o.isOf(t) {
+			return nil
+		}
+		t.r.Step = reached // the steps before it are nil
+		earlier, busy := failure.(*intent.Pending)
+		if !busy {
+			return t.stumble(fault.From(failure))
+		}
+		if t.r.Compromised && reached != stepGrace { // that change gives it a new value too, but readers have seen it as pending
+			t.r.Again = t.accounts()
+		}
+		return t.awaitIntent(earlier.At.Path)
+	})
+}

@@ -1,0 +1,271 @@
+package rotation
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/span"
+)
+
+func (s *Store) routes() []engine.Route {
+	// A policy changes secrets that its author may not write, and gives them to a webhook.
+	write := engine.Handle(engine.Write, "rotation/policies/+", "write a rotation policy", s.writePolicy).Accepts(schema.OneOf("max_age_seconds", "renew_before_seconds"))
+	remove := engine.Handle(engine.Delete, "rotation/policies/+", "delete a rotation policy", deletePolicy)
+	approve := engine.Handle(engine.Write, "rotation/approve/*", "approve a rotation exception for a secret", s.approve)
+	preview := engine.Handle(engine.Write, "rotation/policies/+/preview", "show what writing a rotation policy would change", s.preview).AsReadOnly()
+	write.Sudo, remove.Sudo, approve.Sudo, preview.Sudo = true, true, true, true
+	return []engine.Route{
+		preview, write, remove, approve,
+		engine.Handle(engine.Read, "rotation/policies/+", "read a rotation policy", readPolicy),
+		engine.Handle(engine.List, "rotation/policies", "list rotation policies", listPolicies),
+		engine.Handle(engine.Read, "rotation/report", "report the age and next rotation of secrets", s.report),
+		// Whoever may read what describes a secret may know these of it, and whoever may write it
+		// may do the others.
+		engine.Handle(engine.Read, "rotation/why/*", "explain which rotation policy applies to a secret", s.why),
+		engine.Handle(engine.Read, "rotation/impact/*", "show which clients a rotation affects", s.impact),
+		engine.Handle(engine.Write, "rotation/rotate/*", "rotate a secret now", s.rotate),
+		engine.Handle(engine.Write, "rotation/cancel/*", "cancel the rotation of a secret that is in progress", s.cancel),
+		engine.Handle(engine.Write, "rotation/pause/*", "pause or resume the rotation of a secret", s.setPause),
+		engine.Handle(engine.Write, "rotation/exceptions/*", "request a rotation exception for a secret", s.except).Accepts(schema.Requiring("reason", "expires")),
+		engine.Handle(engine.Delete, "rotation/exceptions/*", "remove the rotation exception of a secret", s.endException),
+	}
+}
+
+// named finds the secret of a request whose caller may see it, or change it. Others do not learn
+// whether there is one.
+func (s *Store) named(ctx context.Context, call *engine.Call, changes bool) (*secret, error) {
+	tx, viewer := state.Whole(call.Tx), inventory.ViewerOf(ctx, call.Now)
+	x, err := s.find(tx, call.Now, call.Path)
+	item := s.inventory.Placeholder(tx.View, call.Path)
+	if err == nil {
+		item = x.Item
+	}
+	allowed, capability, path := viewer.Sees(item)
+	if changes {
+		capability = policy.Update
+		allowed, path = viewer.Changes(item)
+	}
+	if !allowed {
+		return nil, fault.New(fault.Denied, "permission denied: no policy allows %s on %q", capability, path)
+	}
+	if err == nil && x.Deleted && x.r.Id == "" && x.Compromised == nil {
+		err = errNoSecret
+	}
+	return x, err
+}
+
+// told finds the secret of a call that asks about it.
+func (s *Store) told(ctx context.Context, call *engine.Call) (*secret, error) {
+	return s.named(ctx, call, false)
+}
+
+// changed finds the secret of a call that changes it.
+func (s *Store) changed(ctx context.Context, call *engine.Call) (*turn, error) {
+	x, err := s.named(ctx, call, true)
+	return &turn{Store: s, secret: x}, err
+}
+
+func (s *Store) why(ctx context.Context, call *engine.Call, _ *conclavev1.RotationRequest) (*conclavev1.RotationWhy, error) {
+	x, err := s.told(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	out := new(conclavev1.RotationWhy)
+	if out.State, err = s.describe(x); err != nil {
+		return nil, err
+	}
+	for _, r := range x.rules {
+		c := &conclavev1.RotationWhy_Candidate{Policy: r.RotationPolicy}
+		switch {
+		case !r.matches(x.Item):
+			continue
+		case !r.selects(x.Item):
+			c.Reason = "does not apply: an earlier release stored it, so it ignores inherited labels and other spellings until it is saved again"
+		case r != x.rule:
+			c.Reason = "does not apply: " + x.rule.Name + " " + x.rule.prevails(r)
+		default:
+			c.Reason = "applies: it is the most specific policy that matches the secret"
+			if x.obstacle() != "" {
+				c.Reason += "; but its rotator " + r.Rotator + " cannot rotate it"
+			}
+			out.Policies = append([]*conclavev1.RotationWhy_Candidate{c}, out.Policies...)
+			continue
+		}
+		out.Policies = append(out.Policies, c)
+	}
+	return out, nil
+}
+
+func (s *Store) impact(ctx context.Context, call *engine.Call, _ *conclavev1.RotationRequest) (*conclavev1.RotationImpact, error) {
+	x, err := s.told(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	return s.impactOf(x, false)
+}
+
+func (s *Store) impactOf(x *secret, compromised bool) (*conclavev1.RotationImpact, error) {
+	out := new(conclavev1.RotationImpact)
+	var err error
+	if out.State, err = s.describe(x); err != nil {
+		return nil, err
+	}
+	copied, err := x.copies()
+	if err != nil {
+		return nil, err
+	}
+	known, err := s.readers.Of(x.tx.View, x.Mount.Prefix, x.Name)
+	for _, c := range copied {
+		known = append(known, asReader(c))
+	}
+	programs := 0
+	for _, r := range known {
+		if r.Consumes() {
+			programs++
+		}
+		out.Readers = append(out.Readers, &conclavev1.Readers_Reader{
+			Kind: r.Kind, Id: r.ID, Name: r.Name, First: timestamppb.New(r.First), Last: timestamppb.New(r.Last), Version: r.Version, Confirms: r.Confirms,
+		})
+	}
+	say := func(text string) { out.Advice = append(out.Advice, text) }
+	switch {
+	case x.rotator().Name == "" && !x.rule.rotates():
+		say("No policy specifies a rotator, so this secret must be rotated manually. See 'conclave rotation policy --help' to set a rotator.")
+	case x.rotator().Name == "":
+		say("This secret cannot be rotated: " + x.rotator().Obstacle + ".")
+	case x.Kind == engine.KindTransitKey:
+		say("The key gets a new version. Earlier versions still decrypt and verify until you raise min_decryption_version.")
+	case x.Alternates && compromised:
+		say("Both accounts of the pair get new passwords in sequence, so the previous passwords stop working within seconds.")
+	case x.Alternates:
+		say("Two accounts alternate, so the previous password works until the next rotation.")
+	case x.hasSteps():
+		say("The target accepts only one password, so the previous password stops working immediately. With alternating accounts (alternate_username), it works until the next rotation.")
+	case compromised:
+		say("The previous value expires immediately, with no grace period.")
+	case len(copied) > 0:
+		say("The readers of copies in other stores are unknown. The previous value remains readable until " + graceText(x.rule) + " after the rotation.")
+		say("It remains readable longer if a synced copy lacks the new value. A copy without a sync is not updated.")
+	case len(known) >= readers.Most:
+		say("There may be more readers than are listed. The previous value remains readable until " + graceText(x.rule) + " after the rotation.")
+	case programs == 0:
+		say("No client is known to have read the secret recently. The previous value remains readable until " + graceText(x.rule) + " after the rotation.")
+	default:
+		say("The previous value remains readable until all of these clients have read the new value, for at most " + graceText(x.rule) + ".")
+	}
+	if compromised && x.Can&engine.EndSessions != 0 {
+		say("The open sessions of the account are closed.")
+	}
+	return out, err
+}
+
+func graceText(r *rule) string { return span.String(graceOf(r.RotationPolicy)) }
+
+// rotate marks a compromised secret even if nothing can rotate it. It fails all the same then, so
+// that no client reports a rotation.
+func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.RotateRequest) (*conclavev1.RotationImpact, error) {
+	t, err := s.changed(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	marks, rotator := in.Compromised && !in.DryRun, t.rotator()
+	if marks {
+		if err := s.inventory.Mark(t.tx, t.now, t.Item, "", access.CallerOf(ctx).Name); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case rotator.Name == "" && marks:
+		t.tx.Await(func(context.Context) ([]string, error) {
+			return nil, fault.New(fault.Precondition, "the secret is marked as compromised until its value changes, but it was not rotated: %s", rotator.Obstacle)
+		})
+	case rotator.Name == "" && t.values() != nil && !t.rule.rotates():
+		return nil, fault.New(fault.Precondition, "no rotation policy specifies a rotator for this secret: create one (see 'conclave rotation policy --help'), or write the new value yourself")
+	case rotator.Name == "":
+		return nil, fault.New(fault.Precondition, "%s", rotator.Obstacle)
+	case !in.DryRun:
+		t.r.Requested = true
+		if err := t.begin(in.Compromised); err != nil {
+			return nil, err
+		}
+		t.tx.After(func(context.Context) error { return t.note() })
+	}
+	return s.impactOf(t.secret, in.Compromised)
+}
+
+// cancel ends a rotation without asking its target. What the target may have stays readable.
+func (s *Store) cancel(ctx context.Context, call *engine.Call, in *conclavev1.RotationCancel) (*conclavev1.RotationEmpty, error) {
+	t, err := s.changed(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	if err := inventory.CheckReason(in.Reason); err != nil {
+		return nil, err
+	}
+	if t.r.Id == "" {
+		return nil, fault.New(fault.Precondition, "no rotation of this secret is in progress")
+	}
+	by, id, step := access.CallerOf(ctx).Name, t.r.Id, t.r.Step
+	if err := t.abandon(call); err != nil {
+		return nil, err
+	}
+	t.r.Again = 0
+	if err := t.end(""); err != nil {
+		return nil, err
+	}
+	t.r.Promoted = step == stepGrace
+	t.r.Canceled, t.r.Next = "by "+by+" at the step "+step+": "+in.Reason, t.now.Add(retries.Max).Unix()
+	return new(conclavev1.RotationEmpty), t.announce("rotation.canceled", map[string]any{"id": id, "step": step, "reason": in.Reason, "by": by})
+}
+
+// abandon removes what a canceled rotation no longer needs, and warns of what it leaves.
+func (t *turn) abandon(call *engine.Call) error {
+	switch {
+	case t.r.Step == stepGrace:
+		call.Warn("The previous value was not revoked at its target. Revoke it there if it is still valid")
+		if t.r.Intent != "" {
+			t.tx.Delete(t.r.Intent)
+		}
+	case t.r.Intent != "":
+		call.Warn("The change at the target may have been made, so the cluster keeps trying to complete it")
+	case t.hasSteps():
+	case t.r.Step == stepCreate:
+		return t.propose(nil)
+	default:
+		call.Warn("The target may have the new value. It stays readable with --stage pending until the next rotation")
+	}
+	return nil
+}
+
+func (s *Store) setPause(ctx context.Context, call *engine.Call, in *conclavev1.RotationPause) (*conclavev1.RotationEmpty, error) {
+	t, err := s.changed(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	if err := engine.CheckLine("the reason", in.Reason, 512); err != nil {
+		return nil, err
+	}
+	if in.Until != nil && (in.Until.CheckValid() != nil || !in.Until.AsTime().After(call.Now)) {
+		return nil, fault.New(fault.Invalid, "the end of a pause must be in the future")
+	}
+	if t.r.Paused, t.r.Pause = in.Paused, nil; !in.Paused {
+		return new(conclavev1.RotationEmpty), t.keep()
+	}
+	t.r.Pause = &conclavev1.RotationPause{Paused: true, Reason: in.Reason, Until: in.Until, PausedBy: access.CallerOf(ctx).Name}
+	data := map[string]any{"reason": in.Reason, "by": t.r.Pause.PausedBy}
+	if in.Until != nil {
+		data["until"] = in.Until.AsTime().UTC().Format(time.RFC3339)
+	}
+	return new(conclavev1.RotationEmpty), t.announce("rotation.paused", data)
+}

@@ -1,0 +1,389 @@
+package rotation
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
+	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/backoff"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// The steps of a rotation. Each is committed before the next begins, so whoever leads goes on with
+// it. What a service is asked for can be asked again, and it knows repetitions by the id.
+//
+//	create   the new value is made, and kept as the pending one
+//	set      the target gets it; from now on it may take either value
+//	test     the target is asked whether it takes it; then it is promoted, in the same transaction
+//	grace    the former value stays readable until all its readers have the new one, or time is up
+//	         then the target revokes it, which is retried until it is accepted or canceled
+//	undo     the target did not take the new value: it gets the present one again
+const (
+	stepCreate = "create"
+	stepSet    = "set"
+	stepTest   = "test"
+	// stepPromote is a step of its own only for engine.Steps.
+	stepPromote = "promote"
+	stepGrace   = "grace"
+	stepUndo    = "undo"
+)
+
+const (
+	plansPrefix = "core/rotation-plans/"
+	// glances is the pause between two looks whether all readers have the new value. What they have
+	// read reaches the record within that time.
+	glances = time.Minute
+)
+
+// retries is the backoff of a step that has failed, and of a secret whose rotation has failed.
+var retries = backoff.Pauses{First: 20 * time.Second, Max: time.Hour}
+
+// turn is a look at a secret whose rotation goes on, in a transaction of its own.
+type turn struct {
+	*Store
+	*secret
+	// notes go on record once the transaction is committed.
+	told []event
+}
+
+type event struct {
+	name   string
+	fields []audit.Field
+}
+
+func (s *Store) warn(what string, err error) { s.host.Logger().Warn(what, "cause", fault.Detail(err)) }
+
+// open returns a turn, nil while the cluster is held.
+func (s *Store) open(tx *state.Tx, at place) (*turn, error) {
+	if hold.Of(tx.View) != nil {
+		return nil, nil
+	}
+	x, err := s.find(tx, s.host.Node().Now(), s.mounts.PathOf(tx.View, at.mount)+"/"+at.name)
+	if err != nil {
+		return nil, err
+	}
+	return &turn{Store: s, secret: x}, nil
+}
+
+// change commits what do changes of a secret and its rotation.
+func (s *Store) change(ctx context.Context, at place, do func(*turn) error) error {
+	var t *turn
+	committed, err := domain.ChangeIn(ctx, s.host, at.namespace, func(tx *state.Tx) (err error) {
+		if t, err = s.open(tx, at); t == nil {
+			return err
+		}
+		return do(t)
+	})
+	if !committed {
+		return err
+	}
+	return t.note()
+}
+
+func (t *turn) note() error {
+	for _, e := range t.told {
+		if err := t.host.Note(e.name, e.fields...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tell puts an event about the secret on record, and brings it to the webhooks that want it.
+func (t *turn) tell(name string, more map[string]any) error {
+	data := map[string]any{"path": t.Path, "owner": t.Owner, "environment": t.Environment}
+	fields := []audit.Field{{Name: "path", Value: t.Path}}
+	if id := t.tx.View.Namespace(); id != "" {
+		fields = append(fields, audit.Field{Name: "namespace_id", Value: id})
+	}
+	for _, key := range slices.Sorted(maps.Keys(more)) {
+		data[key] = more[key]
+		if text, ok := more[key].(string); ok {
+			fields = append(fields, audit.Field{Name: key, Value: text})
+		}
+	}
+	t.told = append(t.told, event{strings.ReplaceAll(name, ".", "/"), fields})
+	return t.webhooks.Raise(t.tx, t.now, name, data)
+}
+
+// unplan takes back the next step.
+func (t *turn) unplan() {
+	if t.r.Id != "" && t.r.Next != 0 {
+		engine.Unplan(t.tx.Below(plansPrefix), time.Unix(t.r.Next, 0), t.Key)
+	}
+}
+
+// plan buffers the record with the time of the next step.
+func (t *turn) plan(next time.Time) error {
+	t.unplan()
+	t.r.Next = next.Unix()
+	engine.Plan(t.tx.Below(plansPrefix), next, t.Key)
+	return t.keep()
+}
+
+// keep buffers the record, or removes it when it says nothing.
+func (t *turn) keep() error {
+	if proto.Size(t.r) == 0 {
+		t.tx.Delete(t.record())
+		return nil
+	}
+	return state.Write(t.tx, t.record(), t.r, 0)
+}
+
+// heed gives the warnings that are due, and begins the rotation if the policy says so.
+func (t *turn) heed() error {
+	all := t.warnings()
+	for _, w := range all {
+		more := map[string]any{"time": w.about.UTC().Format(time.RFC3339)}
+		if t.Made.IsZero() && w.event == "rotation.overdue" { // not a day in 1970
+			more["time"] = t.now.UTC().Format(time.RFC3339)
+		}
+		if w.event == exceptionEnded {
+			more = exceptionData(t.r.Exception)
+		} else if t.rule != nil {
+			more["policy"] = t.rule.Name
+		}
+		if err := t.tell(w.event, more); err != nil {
+			return err
+		}
+		t.warned(&w)
+	}
+	if t.begins() {
+		return t.begin(false)
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	return t.keep()
+}
+
+// warned notes that a warning was given. It takes the place of earlier ones of its kind.
+func (t *turn) warned(w *warning) {
+	t.r.Warned = append(slices.DeleteFunc(t.r.Warned, func(mark string) bool { return strings.HasPrefix(mark, w.event+" ") }), w.mark())
+}
+
+// begin starts a rotation by the policy as it is now. A compromised secret gets one for each of its
+// accounts.
+func (t *turn) begin(compromised bool) error {
+	if compromised {
+		if t.r.Id != "" {
+			return t.hurry()
+		}
+		t.r.Again = t.accounts() - 1
+	}
+	if t.r.Step == stepGrace {
+		return fault.New(fault.Precondition, "the last rotation is in progress until the previous value expires, at %s at the latest; --compromised expires it now",
+			time.Unix(t.r.Until, 0).UTC().Format("2006-01-02 15:04 UTC"))
+	}
+	if t.r.Id != "" {
+		return fault.New(fault.Precondition, "a rotation of this secret is in progress; see 'conclave rotation why %s'", t.Path)
+	}
+	policy := &conclavev1.RotationPolicy{Rotator: t.rotator().Name}
+	if t.rule != nil {
+		policy, t.r.Binding = proto.CloneOf(t.rule.RotationPolicy), t.rule.binding
+		policy.Rotator = t.rotator().Name
+	}
+	t.r.Id, t.r.Policy, t.r.Compromised = state.NewID(), policy, compromised
+	t.r.Former, t.r.Version, t.r.Until, t.r.Failure, t.r.Canceled = t.former(), 0, 0, "", ""
+	t.r.Promoted = false
+	t.r.Next = 0 // when a new rotation was allowed after a failure
+	if err := t.tell("rotation.begun", map[string]any{"id": t.r.Id, "policy": policy.Name}); err != nil {
+		return err
+	}
+	return t.enter(stepCreate)
+}
+
+// enter plans another step.
+func (t *turn) enter(step string) error {
+	t.r.Step, t.r.Attempts, t.r.Intent = step, 0, ""
+	return t.soon()
+}
+
+// soon plans the step for now, with a new request. Plans are taken in the order of their times, so
+// a compromised secret gets the earliest one.
+func (t *turn) soon() error {
+	at := t.tx.View.Revision()
+	if t.r.Sequence = at.Epoch<<40 + at.Index + 1; t.r.Compromised {
+		return t.plan(urgently)
+	}
+	return t.plan(t.now)
+}
+
+var urgently = time.Unix(1, 0)
+
+// hurry lets the rotation that is under way end without grace, and has new ones follow it.
+func (t *turn) hurry() error {
+	t.r.Compromised, t.r.Again = true, t.accounts()
+	if t.r.Step == stepGrace {
+		t.r.Until = t.now.Unix()
+	}
+	return t.soon()
+}
+
+// end forgets a rotation. Why says that it has failed; then the next one waits, the longer the more
+// have failed.
+func (t *turn) end(why string) error {
+	t.unplan()
+	before := t.r
+	t.r = &peerv1.RotationRecord{Paused: before.Paused, Pause: before.Pause, Exception: before.Exception, Warned: before.Warned, Failure: why}
+	t.r.ExceptionRequester, t.r.ExceptionBound = before.ExceptionRequester, before.ExceptionBound
+	if before.AcceptedUntil > t.now.Unix() {
+		t.r.AcceptedUntil = before.AcceptedUntil
+	}
+	if before.Again > 0 && why == "" && t.rotator().Name == "" {
+		why = "the secret needs another rotation, but " + t.rotator().Obstacle
+		t.r.Failure, before.Former = why, t.former()
+	}
+	if before.Again > 0 && t.rotator().Name != "" && (why == "" || !t.Alternates) { // of a pair, none may be left out
+		err := t.begin(true)
+		t.r.Again, t.r.Emergency = before.Again-1, before.Emergency
+		return cmp.Or(err, t.keep())
+	}
+	if why != "" {
+		t.r.Former, t.r.Failures = before.Former, before.Failures+1
+		t.r.Next = t.now.Add(retries.Jittered(int(t.r.Failures))).Unix()
+	}
+	return t.keep()
+}
+
+// isRefusal reports whether a step would fail again.
+func isRefusal(err error) bool {
+	return fault.Is(err, fault.Precondition) || fault.Is(err, fault.Invalid) || fault.Is(err, fault.NotFound)
+}
+
+// stumble notes that a step has failed. A target that rejects the new value gets the present one
+// back. Nothing ends the attempts to revoke the former value, but an operator or the next rotation,
+// whose finish step revokes all older values.
+func (t *turn) stumble(why error) error {
+	text, refused := fault.From(why).Msg, isRefusal(why)
+	if refused && t.r.Policy.Rotator == byWebhook {
+		text = "step " + t.requestStep() + ": " + text
+		if t.r.Step == stepUndo {
+			text += "; the step is retried until a webhook named " + t.r.Policy.Webhook + " accepts it"
+		}
+	}
+	if t.r.Step == stepGrace {
+		text += "; the previous value may still work, so the step is retried until it succeeds or 'conclave rotation cancel' stops it"
+	}
+	first := t.r.Failure == ""
+	t.r.Attempts++
+	t.r.Failure = text
+	if first {
+		if err := t.tell("rotation.failed", map[string]any{"id": t.r.Id, "step": t.r.Step, "reason": text}); err != nil {
+			return err
+		}
+	}
+	switch {
+	case t.r.Step == stepGrace && !t.hasSteps():
+		if err := t.hideFormer(); err != nil {
+			return err
+		}
+		if refused && t.r.Compromised && t.isDue() {
+			t.r.Again = max(t.r.Again, 1)
+		}
+		if refused && t.rotator().Name != "" && (t.r.Again > 0 || t.isDue()) {
+			return t.supersede()
+		}
+	case !refused, t.r.Step == stepGrace, t.r.Step == stepUndo:
+	case t.r.Step == stepCreate && !t.hasSteps():
+		if err := t.propose(nil); err != nil {
+			return err
+		}
+		return t.end(text)
+	default:
+		return t.enter(stepUndo)
+	}
+	pause := retries.Jittered(int(t.r.Attempts))
+	return t.plan(t.now.Add(max(pause, min(fault.From(why).After, retries.Max))))
+}
+
+// supersede replaces a rotation whose finish step is rejected with the next one.
+func (t *turn) supersede() error {
+	if err := t.end(""); err != nil || t.r.Id != "" {
+		return err
+	}
+	return t.begin(false)
+}
+
+func (t *turn) propose(value *conclavev1.Value) error {
+	values := t.values()
+	if values == nil {
+		return nil
+	}
+	return values.Propose(t.call(), value, engine.Rotation{Compromised: t.r.Compromised})
+}
+
+// take goes on after a step of the generate or webhook rotator has succeeded.
+func (t *turn) take(result response) error {
+	switch t.r.Step {
+	case stepCreate:
+		if result.value == nil {
+			return t.stumble(fault.New(fault.Precondition, `there is no new value: the service must respond to the create step with {"pending": `+
+				"VALUE}, or the secret needs a class whose values can be generated, such as password"))
+		}
+		if err := t.propose(result.value); err != nil {
+			return t.stumble(err)
+		}
+		if t.r.Policy.Rotator == byGenerate {
+			return t.promote()
+		}
+		return t.enter(stepSet)
+	case stepSet:
+		return t.enter(stepTest)
+	case stepTest:
+		return t.promote()
+	case stepUndo:
+		if err := t.propose(nil); err != nil {
+			return err
+		}
+		return t.end(t.r.Failure)
+	}
+	t.r.AcceptedUntil = max(t.r.AcceptedUntil, result.acceptedUntil)
+	return t.retire()
+}
+
+// promote makes the pending value the current one, unless somebody has written another meanwhile.
+func (t *turn) promote() error {
+	if t.Version != t.r.Former {
+		if t.r.Failure = "another value was written during the rotation"; t.r.Policy.Rotator != byWebhook {
+			t.r.Step = stepUndo
+			return t.take(response{})
+		}
+		return t.enter(stepUndo)
+	}
+	var err error
+	if t.r.Version, err = t.values().Promote(t.call(), t.nextExpiry(), t.r.Policy.Rotator == byGenerate); err != nil {
+		return err
+	}
+	promoted, err := t.find(t.tx, t.now, t.Path)
+	if err != nil {
+		return err
+	}
+	t.r.Failure, t.r.Until = "", t.now.Unix()
+	if !t.r.Compromised {
+		t.r.Until = t.now.Add(graceOf(t.r.Policy)).Unix()
+		if next := promoted.planned(); next.After(t.now) { // none begins during a grace
+			t.r.Until = min(t.r.Until, next.Unix())
+		}
+	}
+	if err := t.tell("rotation.promoted", map[string]any{"id": t.r.Id, "version": strconv.FormatUint(uint64(t.r.Version), 10)}); err != nil {
+		return err
+	}
+	if err := t.enter(stepGrace); err != nil || t.r.Compromised {
+		return err
+	}
+	return t.plan(t.now.Add(min(glances, time.Unix(t.r.Until, 0).Sub(t.now))))
+}

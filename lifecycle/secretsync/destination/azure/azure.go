@@ -1,0 +1,103 @@
+// Package azure syncs to Azure Key Vault.
+package azure
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"strings"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/cloud/azure"
+	"github.com/conclave-secrets/conclave/internal/cloud/content"
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination"
+)
+
+// Kind describes the store.
+var Kind = &destination.Kind{
+	Required:    []string{"url", "tenant_id", "client_id"},
+	Optional:    []string{"login_url", "identity_token", "token_file"},
+	Audience:    "api://AzureADTokenExchange",
+	Locate:      func(d *conclavev1.SyncDestination) (string, error) { return d.Url, nil },
+	Name:        strings.NewReplacer("/", "--", "_", "-", ".", "-").Replace,
+	IgnoresCase: true,
+	Check: func(name string, value content.Value) error {
+		return cmp.Or(azure.CheckName(name), azure.CheckValue(value.Data))
+	},
+	Open: open,
+}
+
+type store struct {
+	*destination.Connection
+	vault *azure.Vault
+}
+
+func open(c *destination.Connection) (destination.Store, error) {
+	authority := cmp.Or(c.LoginUrl, "https://login.microsoftonline.com")
+	login, err := c.Transport(authority)
+	if err != nil {
+		return nil, err
+	}
+	application := azure.Application{Transport: login, Authority: authority, Tenant: c.TenantId, ClientID: c.ClientId}
+	tokens := application.WithSecret(c.Secret)
+	if c.Federated != nil {
+		tokens = func(ctx context.Context, resource string) (string, error) {
+			assertion, err := c.Federated(ctx)
+			if err != nil {
+				return "", err
+			}
+			return application.WithAssertion(assertion)(ctx, resource)
+		}
+	}
+	transport, err := c.Transport(c.Url)
+	return &store{c, &azure.Vault{Transport: transport, Tokens: azure.Cached(tokens), URL: c.Url}}, err
+}
+
+func (s *store) Read(ctx context.Context, name, _ string) (*destination.Remote, error) {
+	secret, err := destination.Fetch(ctx, s.Connection, func() (*azure.Secret, error) { return s.vault.Secret(ctx, name) })
+	deleted := azure.HasCode(err, azure.SecretNotFound)
+	if deleted {
+		secret, err = destination.Fetch(ctx, s.Connection, func() (*azure.Secret, error) { return s.vault.DeletedSecret(ctx, name) })
+	}
+	switch {
+	case azure.HasCode(err, azure.SecretNotFound):
+		return nil, nil
+	case azure.HasCode(err, azure.SecretDisabled):
+		return &destination.Remote{Managed: "it is disabled in the key vault"}, nil
+	case err != nil:
+		return nil, err
+	}
+	r := &destination.Remote{Owner: secret.Tags[destination.Tag], Deleted: deleted, Native: secret}
+	if r.Version = secret.Version(); !deleted {
+		r.Value = &content.Value{Data: []byte(secret.Value)}
+	}
+	if secret.Managed {
+		r.Managed = "it belongs to a certificate of the key vault"
+	}
+	return r, nil
+}
+
+func (s *store) Write(ctx context.Context, c destination.Change) (destination.Revision, error) {
+	next := azure.Secret{Value: string(c.Value.Data), Tags: map[string]string{}}
+	if c.Seen != nil {
+		if c.Seen.Deleted {
+			if err := s.Send(ctx, func() error { return s.vault.RecoverSecret(ctx, c.Name) }); err != nil {
+				return destination.Revision{}, err
+			}
+		}
+		if before, ok := c.Seen.Native.(*azure.Secret); ok { // a new version inherits nothing
+			next.ContentType = before.ContentType
+			maps.Copy(next.Tags, before.Tags)
+		}
+	}
+	next.Tags[destination.Tag] = c.Owner
+	written, err := destination.Fetch(ctx, s.Connection, func() (*azure.Secret, error) { return s.vault.SetSecret(ctx, c.Name, next) })
+	if err != nil {
+		return destination.Revision{}, err
+	}
+	return destination.Revision{Version: written.Version()}, nil
+}
+
+func (s *store) Delete(ctx context.Context, name string, _ *destination.Remote) error {
+	return s.Send(ctx, func() error { return s.vault.DeleteSecret(ctx, name) })
+}

@@ -1,0 +1,12 @@
+package infisical
+
+import (
+	"testing"
+
+	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination/destinationtest"
+)
+
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	destinationtest.Run(t, Kind, destinationtest.Infisical)
+}
